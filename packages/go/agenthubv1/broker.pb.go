@@ -1517,7 +1517,10 @@ type ListTasksRequest struct {
 	// Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it. Needs feature level 3.
 	DeadLetterGroup string `protobuf:"bytes,9,opt,name=dead_letter_group,json=deadLetterGroup,proto3" json:"dead_letter_group,omitempty"`
 	// Only held tasks. Needs feature level 6.
-	Held          bool `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
+	Held bool `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
+	// Only the unfinished tasks with this serial key, without schedules. With `mailbox`, this filter needs no scan. Brokers
+	// before release 0.5.0 ignore it, so check `TaskView.serial_key`, or set another filter too.
+	SerialKey     string `protobuf:"bytes,11,opt,name=serial_key,json=serialKey,proto3" json:"serial_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1620,6 +1623,13 @@ func (x *ListTasksRequest) GetHeld() bool {
 		return x.Held
 	}
 	return false
+}
+
+func (x *ListTasksRequest) GetSerialKey() string {
+	if x != nil {
+		return x.SerialKey
+	}
+	return ""
 }
 
 type ListTasksResponse struct {
@@ -2578,7 +2588,9 @@ type ReadJournalRequest struct {
 	After uint32     `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
 	Lease *HeldLease `protobuf:"bytes,4,opt,name=lease,proto3" json:"lease,omitempty"`
 	// Without a lease: omits the results of steps, as `ReadEvents` does. The permission for the events then suffices.
-	OmitResults   bool `protobuf:"varint,5,opt,name=omit_results,json=omitResults,proto3" json:"omit_results,omitempty"`
+	OmitResults bool `protobuf:"varint,5,opt,name=omit_results,json=omitResults,proto3" json:"omit_results,omitempty"`
+	// With a lease: replaces the chunks with `OmittedOutput`. Brokers up to release 0.4.0 ignore it.
+	OmitOutput    bool `protobuf:"varint,6,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2644,6 +2656,13 @@ func (x *ReadJournalRequest) GetLease() *HeldLease {
 func (x *ReadJournalRequest) GetOmitResults() bool {
 	if x != nil {
 		return x.OmitResults
+	}
+	return false
+}
+
+func (x *ReadJournalRequest) GetOmitOutput() bool {
+	if x != nil {
+		return x.OmitOutput
 	}
 	return false
 }
@@ -3925,7 +3944,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\"J\n" +
 	"\x12CancelTaskResponse\x124\n" +
-	"\aoutcome\x18\x01 \x01(\x0e2\x1a.agenthub.v1.CancelOutcomeR\aoutcome\"\xcc\x02\n" +
+	"\aoutcome\x18\x01 \x01(\x0e2\x1a.agenthub.v1.CancelOutcomeR\aoutcome\"\xeb\x02\n" +
 	"\x10ListTasksRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12.\n" +
 	"\x06states\x18\x02 \x03(\x0e2\x16.agenthub.v1.TaskStateR\x06states\x12\x12\n" +
@@ -3939,7 +3958,9 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"context_id\x18\b \x01(\tR\tcontextId\x12*\n" +
 	"\x11dead_letter_group\x18\t \x01(\tR\x0fdeadLetterGroup\x12\x12\n" +
 	"\x04held\x18\n" +
-	" \x01(\bR\x04held\"\xa7\x01\n" +
+	" \x01(\bR\x04held\x12\x1d\n" +
+	"\n" +
+	"serial_key\x18\v \x01(\tR\tserialKey\"\xa7\x01\n" +
 	"\x11ListTasksResponse\x12+\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x15.agenthub.v1.TaskViewR\x05tasks\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12#\n" +
@@ -4008,13 +4029,15 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\tHeldLease\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x14\n" +
-	"\x05lease\x18\x02 \x01(\fR\x05lease\"\xae\x01\n" +
+	"\x05lease\x18\x02 \x01(\fR\x05lease\"\xcf\x01\n" +
 	"\x12ReadJournalRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\rR\x05after\x12,\n" +
 	"\x05lease\x18\x04 \x01(\v2\x16.agenthub.v1.HeldLeaseR\x05lease\x12!\n" +
-	"\fomit_results\x18\x05 \x01(\bR\vomitResults\"j\n" +
+	"\fomit_results\x18\x05 \x01(\bR\vomitResults\x12\x1f\n" +
+	"\vomit_output\x18\x06 \x01(\bR\n" +
+	"omitOutput\"j\n" +
 	"\x13ReadJournalResponse\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12!\n" +
 	"\ffirst_number\x18\x02 \x01(\rR\vfirstNumber\"\x84\x01\n" +

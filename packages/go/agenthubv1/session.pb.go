@@ -1480,6 +1480,7 @@ type JournalEntry struct {
 	//	*JournalEntry_WithdrawWait
 	//	*JournalEntry_Warning
 	//	*JournalEntry_ReplayPlan
+	//	*JournalEntry_KeepOutput
 	Entry         isJournalEntry_Entry `protobuf_oneof:"entry"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1576,6 +1577,15 @@ func (x *JournalEntry) GetReplayPlan() *ReplayPlan {
 	return nil
 }
 
+func (x *JournalEntry) GetKeepOutput() bool {
+	if x != nil {
+		if x, ok := x.Entry.(*JournalEntry_KeepOutput); ok {
+			return x.KeepOutput
+		}
+	}
+	return false
+}
+
 type isJournalEntry_Entry interface {
 	isJournalEntry_Entry()
 }
@@ -1608,6 +1618,12 @@ type JournalEntry_ReplayPlan struct {
 	ReplayPlan *ReplayPlan `protobuf:"bytes,6,opt,name=replay_plan,json=replayPlan,proto3,oneof"`
 }
 
+type JournalEntry_KeepOutput struct {
+	// True, in the first write of a lease: that write causes no `AttemptStarted` event. False, later: adds that event after
+	// all. See `JournalStart.may_keep_output`.
+	KeepOutput bool `protobuf:"varint,7,opt,name=keep_output,json=keepOutput,proto3,oneof"`
+}
+
 func (*JournalEntry_Header) isJournalEntry_Entry() {}
 
 func (*JournalEntry_HandOver) isJournalEntry_Entry() {}
@@ -1619,6 +1635,8 @@ func (*JournalEntry_WithdrawWait) isJournalEntry_Entry() {}
 func (*JournalEntry_Warning) isJournalEntry_Entry() {}
 
 func (*JournalEntry_ReplayPlan) isJournalEntry_Entry() {}
+
+func (*JournalEntry_KeepOutput) isJournalEntry_Entry() {}
 
 // Appends output and steps to a leased task, saves its state, changes its slot, reports its cost, or several of these.
 // Needs `Welcome.level` 3, and 4 for the fields after `slot`. The order of storing is entries, chunks, parts, steps.
@@ -3368,7 +3386,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x04Idle\x12\x14\n" +
 	"\x05waits\x18\x01 \x03(\tR\x05waits\x12\x1a\n" +
 	"\bsubtasks\x18\x02 \x03(\tR\bsubtasks\x12,\n" +
-	"\x05event\x18\x03 \x01(\v2\x16.agenthub.v1.SuspendedR\x05event\"\xd6\x02\n" +
+	"\x05event\x18\x03 \x01(\v2\x16.agenthub.v1.SuspendedR\x05event\"\xf9\x02\n" +
 	"\fJournalEntry\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.agenthub.v1.JournalHeaderH\x00R\x06header\x124\n" +
 	"\thand_over\x18\x02 \x01(\v2\x15.agenthub.v1.HandOverH\x00R\bhandOver\x126\n" +
@@ -3376,7 +3394,9 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\rwithdraw_wait\x18\x04 \x01(\tH\x00R\fwithdrawWait\x126\n" +
 	"\awarning\x18\x05 \x01(\v2\x1a.agenthub.v1.ReplayWarningH\x00R\awarning\x12:\n" +
 	"\vreplay_plan\x18\x06 \x01(\v2\x17.agenthub.v1.ReplayPlanH\x00R\n" +
-	"replayPlanB\a\n" +
+	"replayPlan\x12!\n" +
+	"\vkeep_output\x18\a \x01(\bH\x00R\n" +
+	"keepOutputB\a\n" +
 	"\x05entry\"\xe9\x02\n" +
 	"\x05Write\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\fR\x05lease\x12\x16\n" +
@@ -3699,6 +3719,7 @@ func file_agenthub_v1_session_proto_init() {
 		(*JournalEntry_WithdrawWait)(nil),
 		(*JournalEntry_Warning)(nil),
 		(*JournalEntry_ReplayPlan)(nil),
+		(*JournalEntry_KeepOutput)(nil),
 	}
 	file_agenthub_v1_session_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}

@@ -220,6 +220,7 @@ type StreamEvent struct {
 	//	*StreamEvent_WaitOpened
 	//	*StreamEvent_WaitEnded
 	//	*StreamEvent_Suspended
+	//	*StreamEvent_OmittedOutput
 	Event         isStreamEvent_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -397,6 +398,15 @@ func (x *StreamEvent) GetSuspended() *Suspended {
 	return nil
 }
 
+func (x *StreamEvent) GetOmittedOutput() *OmittedOutput {
+	if x != nil {
+		if x, ok := x.Event.(*StreamEvent_OmittedOutput); ok {
+			return x.OmittedOutput
+		}
+	}
+	return nil
+}
+
 type isStreamEvent_Event interface {
 	isStreamEvent_Event()
 }
@@ -464,6 +474,11 @@ type StreamEvent_Suspended struct {
 	Suspended *Suspended `protobuf:"bytes,15,opt,name=suspended,proto3,oneof"`
 }
 
+type StreamEvent_OmittedOutput struct {
+	// Only with `ReadJournalRequest.omit_output`. It is never stored.
+	OmittedOutput *OmittedOutput `protobuf:"bytes,16,opt,name=omitted_output,json=omittedOutput,proto3,oneof"`
+}
+
 func (*StreamEvent_Output) isStreamEvent_Event() {}
 
 func (*StreamEvent_Attempt) isStreamEvent_Event() {}
@@ -494,6 +509,122 @@ func (*StreamEvent_WaitEnded) isStreamEvent_Event() {}
 
 func (*StreamEvent_Suspended) isStreamEvent_Event() {}
 
+func (*StreamEvent_OmittedOutput) isStreamEvent_Event() {}
+
+// Stands for consecutive `output` events.
+type OmittedOutput struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FirstNumber   uint32                 `protobuf:"varint,1,opt,name=first_number,json=firstNumber,proto3" json:"first_number,omitempty"`
+	LastNumber    uint32                 `protobuf:"varint,2,opt,name=last_number,json=lastNumber,proto3" json:"last_number,omitempty"`
+	Steps         []*ChunkCount          `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OmittedOutput) Reset() {
+	*x = OmittedOutput{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OmittedOutput) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OmittedOutput) ProtoMessage() {}
+
+func (x *OmittedOutput) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OmittedOutput.ProtoReflect.Descriptor instead.
+func (*OmittedOutput) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *OmittedOutput) GetFirstNumber() uint32 {
+	if x != nil {
+		return x.FirstNumber
+	}
+	return 0
+}
+
+func (x *OmittedOutput) GetLastNumber() uint32 {
+	if x != nil {
+		return x.LastNumber
+	}
+	return 0
+}
+
+func (x *OmittedOutput) GetSteps() []*ChunkCount {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+// How many chunks have this `Content.step`.
+type ChunkCount struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Step          string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`
+	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChunkCount) Reset() {
+	*x = ChunkCount{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChunkCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChunkCount) ProtoMessage() {}
+
+func (x *ChunkCount) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChunkCount.ProtoReflect.Descriptor instead.
+func (*ChunkCount) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ChunkCount) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *ChunkCount) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 // Precedes the first output or question of an attempt. Readers discard the output since the last question or, if there
 // was no question, all output. A task that continues after an input or a wait is still in the same attempt.
 type AttemptStarted struct {
@@ -510,7 +641,7 @@ type AttemptStarted struct {
 
 func (x *AttemptStarted) Reset() {
 	*x = AttemptStarted{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[1]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -522,7 +653,7 @@ func (x *AttemptStarted) String() string {
 func (*AttemptStarted) ProtoMessage() {}
 
 func (x *AttemptStarted) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[1]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -535,7 +666,7 @@ func (x *AttemptStarted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptStarted.ProtoReflect.Descriptor instead.
 func (*AttemptStarted) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{1}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *AttemptStarted) GetAttempt() uint32 {
@@ -584,7 +715,7 @@ type Question struct {
 
 func (x *Question) Reset() {
 	*x = Question{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[2]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -596,7 +727,7 @@ func (x *Question) String() string {
 func (*Question) ProtoMessage() {}
 
 func (x *Question) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[2]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -609,7 +740,7 @@ func (x *Question) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Question.ProtoReflect.Descriptor instead.
 func (*Question) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{2}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Question) GetContent() *Content {
@@ -712,7 +843,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[3]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -724,7 +855,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[3]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -737,7 +868,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{3}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Step) GetId() string {
@@ -867,7 +998,7 @@ type StepError struct {
 
 func (x *StepError) Reset() {
 	*x = StepError{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[4]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -879,7 +1010,7 @@ func (x *StepError) String() string {
 func (*StepError) ProtoMessage() {}
 
 func (x *StepError) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[4]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -892,7 +1023,7 @@ func (x *StepError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepError.ProtoReflect.Descriptor instead.
 func (*StepError) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{4}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StepError) GetType() string {
@@ -964,7 +1095,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1107,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[5]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1120,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{5}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *HandOver) GetId() string {
@@ -1056,7 +1187,7 @@ type WaitOpened struct {
 
 func (x *WaitOpened) Reset() {
 	*x = WaitOpened{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1068,7 +1199,7 @@ func (x *WaitOpened) String() string {
 func (*WaitOpened) ProtoMessage() {}
 
 func (x *WaitOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[6]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1081,7 +1212,7 @@ func (x *WaitOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitOpened.ProtoReflect.Descriptor instead.
 func (*WaitOpened) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{6}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WaitOpened) GetId() string {
@@ -1177,7 +1308,7 @@ type WaitEnded struct {
 
 func (x *WaitEnded) Reset() {
 	*x = WaitEnded{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1189,7 +1320,7 @@ func (x *WaitEnded) String() string {
 func (*WaitEnded) ProtoMessage() {}
 
 func (x *WaitEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[7]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1202,7 +1333,7 @@ func (x *WaitEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitEnded.ProtoReflect.Descriptor instead.
 func (*WaitEnded) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{7}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WaitEnded) GetId() string {
@@ -1254,7 +1385,7 @@ type Suspended struct {
 
 func (x *Suspended) Reset() {
 	*x = Suspended{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[8]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1266,7 +1397,7 @@ func (x *Suspended) String() string {
 func (*Suspended) ProtoMessage() {}
 
 func (x *Suspended) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[8]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1279,7 +1410,7 @@ func (x *Suspended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspended.ProtoReflect.Descriptor instead.
 func (*Suspended) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{8}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Suspended) GetScopes() []*ScopePosition {
@@ -1308,7 +1439,7 @@ type ScopePosition struct {
 
 func (x *ScopePosition) Reset() {
 	*x = ScopePosition{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[9]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1320,7 +1451,7 @@ func (x *ScopePosition) String() string {
 func (*ScopePosition) ProtoMessage() {}
 
 func (x *ScopePosition) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[9]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1333,7 +1464,7 @@ func (x *ScopePosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScopePosition.ProtoReflect.Descriptor instead.
 func (*ScopePosition) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{9}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ScopePosition) GetScope() string {
@@ -1363,7 +1494,7 @@ type ReplayWarning struct {
 
 func (x *ReplayWarning) Reset() {
 	*x = ReplayWarning{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[10]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1375,7 +1506,7 @@ func (x *ReplayWarning) String() string {
 func (*ReplayWarning) ProtoMessage() {}
 
 func (x *ReplayWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[10]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1388,7 +1519,7 @@ func (x *ReplayWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayWarning.ProtoReflect.Descriptor instead.
 func (*ReplayWarning) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{10}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReplayWarning) GetKind() string {
@@ -1420,7 +1551,7 @@ type ReplayPlan struct {
 
 func (x *ReplayPlan) Reset() {
 	*x = ReplayPlan{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[11]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1432,7 +1563,7 @@ func (x *ReplayPlan) String() string {
 func (*ReplayPlan) ProtoMessage() {}
 
 func (x *ReplayPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[11]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1445,7 +1576,7 @@ func (x *ReplayPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayPlan.ProtoReflect.Descriptor instead.
 func (*ReplayPlan) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{11}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReplayPlan) GetDiscard() []string {
@@ -1483,7 +1614,7 @@ type StepPart struct {
 
 func (x *StepPart) Reset() {
 	*x = StepPart{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[12]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1626,7 @@ func (x *StepPart) String() string {
 func (*StepPart) ProtoMessage() {}
 
 func (x *StepPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[12]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1639,7 @@ func (x *StepPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepPart.ProtoReflect.Descriptor instead.
 func (*StepPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{12}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StepPart) GetStep() string {
@@ -1552,7 +1683,7 @@ type Wait struct {
 
 func (x *Wait) Reset() {
 	*x = Wait{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1564,7 +1695,7 @@ func (x *Wait) String() string {
 func (*Wait) ProtoMessage() {}
 
 func (x *Wait) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[13]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1577,7 +1708,7 @@ func (x *Wait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wait.ProtoReflect.Descriptor instead.
 func (*Wait) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{13}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Wait) GetStep() string {
@@ -1637,7 +1768,7 @@ type SubtaskQuestion struct {
 
 func (x *SubtaskQuestion) Reset() {
 	*x = SubtaskQuestion{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1649,7 +1780,7 @@ func (x *SubtaskQuestion) String() string {
 func (*SubtaskQuestion) ProtoMessage() {}
 
 func (x *SubtaskQuestion) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[14]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1662,7 +1793,7 @@ func (x *SubtaskQuestion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubtaskQuestion.ProtoReflect.Descriptor instead.
 func (*SubtaskQuestion) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{14}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SubtaskQuestion) GetMailbox() string {
@@ -1707,7 +1838,7 @@ type SubtaskQuestionClosed struct {
 
 func (x *SubtaskQuestionClosed) Reset() {
 	*x = SubtaskQuestionClosed{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1850,7 @@ func (x *SubtaskQuestionClosed) String() string {
 func (*SubtaskQuestionClosed) ProtoMessage() {}
 
 func (x *SubtaskQuestionClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[15]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1863,7 @@ func (x *SubtaskQuestionClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubtaskQuestionClosed.ProtoReflect.Descriptor instead.
 func (*SubtaskQuestionClosed) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{15}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SubtaskQuestionClosed) GetNumber() uint32 {
@@ -1760,7 +1891,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1772,7 +1903,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[16]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1785,7 +1916,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{16}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Ended) GetResult() *Result {
@@ -1836,7 +1967,7 @@ type TaskRecord struct {
 
 func (x *TaskRecord) Reset() {
 	*x = TaskRecord{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1848,7 +1979,7 @@ func (x *TaskRecord) String() string {
 func (*TaskRecord) ProtoMessage() {}
 
 func (x *TaskRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[17]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1861,7 +1992,7 @@ func (x *TaskRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecord.ProtoReflect.Descriptor instead.
 func (*TaskRecord) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{17}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TaskRecord) GetEvents() []*StreamEvent {
@@ -1974,7 +2105,7 @@ type AttemptFailure struct {
 
 func (x *AttemptFailure) Reset() {
 	*x = AttemptFailure{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1986,7 +2117,7 @@ func (x *AttemptFailure) String() string {
 func (*AttemptFailure) ProtoMessage() {}
 
 func (x *AttemptFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[18]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1999,7 +2130,7 @@ func (x *AttemptFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptFailure.ProtoReflect.Descriptor instead.
 func (*AttemptFailure) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{18}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AttemptFailure) GetAttempt() uint32 {
@@ -2066,7 +2197,7 @@ type TreeLedger struct {
 
 func (x *TreeLedger) Reset() {
 	*x = TreeLedger{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[19]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2078,7 +2209,7 @@ func (x *TreeLedger) String() string {
 func (*TreeLedger) ProtoMessage() {}
 
 func (x *TreeLedger) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[19]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2091,7 +2222,7 @@ func (x *TreeLedger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeLedger.ProtoReflect.Descriptor instead.
 func (*TreeLedger) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{19}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TreeLedger) GetReportedCost() uint64 {
@@ -2177,7 +2308,7 @@ type CostAccount struct {
 
 func (x *CostAccount) Reset() {
 	*x = CostAccount{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[20]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2189,7 +2320,7 @@ func (x *CostAccount) String() string {
 func (*CostAccount) ProtoMessage() {}
 
 func (x *CostAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[20]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2202,7 +2333,7 @@ func (x *CostAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CostAccount.ProtoReflect.Descriptor instead.
 func (*CostAccount) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{20}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CostAccount) GetVersion() uint32 {
@@ -2237,7 +2368,7 @@ type DeliveryCost struct {
 
 func (x *DeliveryCost) Reset() {
 	*x = DeliveryCost{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[21]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2249,7 +2380,7 @@ func (x *DeliveryCost) String() string {
 func (*DeliveryCost) ProtoMessage() {}
 
 func (x *DeliveryCost) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[21]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2262,7 +2393,7 @@ func (x *DeliveryCost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliveryCost.ProtoReflect.Descriptor instead.
 func (*DeliveryCost) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{21}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DeliveryCost) GetTag() uint32 {
@@ -2317,7 +2448,7 @@ type StepEstimate struct {
 
 func (x *StepEstimate) Reset() {
 	*x = StepEstimate{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2329,7 +2460,7 @@ func (x *StepEstimate) String() string {
 func (*StepEstimate) ProtoMessage() {}
 
 func (x *StepEstimate) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2342,7 +2473,7 @@ func (x *StepEstimate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepEstimate.ProtoReflect.Descriptor instead.
 func (*StepEstimate) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{22}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StepEstimate) GetId() string {
@@ -2372,7 +2503,7 @@ type RunningCost struct {
 
 func (x *RunningCost) Reset() {
 	*x = RunningCost{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2384,7 +2515,7 @@ func (x *RunningCost) String() string {
 func (*RunningCost) ProtoMessage() {}
 
 func (x *RunningCost) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2397,7 +2528,7 @@ func (x *RunningCost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunningCost.ProtoReflect.Descriptor instead.
 func (*RunningCost) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{23}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RunningCost) GetReported() uint64 {
@@ -2434,7 +2565,7 @@ type RoutedInput struct {
 
 func (x *RoutedInput) Reset() {
 	*x = RoutedInput{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2446,7 +2577,7 @@ func (x *RoutedInput) String() string {
 func (*RoutedInput) ProtoMessage() {}
 
 func (x *RoutedInput) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2459,7 +2590,7 @@ func (x *RoutedInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutedInput.ProtoReflect.Descriptor instead.
 func (*RoutedInput) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{24}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RoutedInput) GetIdHash() uint64 {
@@ -2518,7 +2649,7 @@ type JournalSummary struct {
 
 func (x *JournalSummary) Reset() {
 	*x = JournalSummary{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2530,7 +2661,7 @@ func (x *JournalSummary) String() string {
 func (*JournalSummary) ProtoMessage() {}
 
 func (x *JournalSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2543,7 +2674,7 @@ func (x *JournalSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalSummary.ProtoReflect.Descriptor instead.
 func (*JournalSummary) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{25}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JournalSummary) GetHasSteps() bool {
@@ -2664,7 +2795,7 @@ type TaskHold struct {
 
 func (x *TaskHold) Reset() {
 	*x = TaskHold{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2676,7 +2807,7 @@ func (x *TaskHold) String() string {
 func (*TaskHold) ProtoMessage() {}
 
 func (x *TaskHold) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2689,7 +2820,7 @@ func (x *TaskHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskHold.ProtoReflect.Descriptor instead.
 func (*TaskHold) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{26}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TaskHold) GetReason() string {
@@ -2733,7 +2864,7 @@ type WaitSummary struct {
 
 func (x *WaitSummary) Reset() {
 	*x = WaitSummary{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2745,7 +2876,7 @@ func (x *WaitSummary) String() string {
 func (*WaitSummary) ProtoMessage() {}
 
 func (x *WaitSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2758,7 +2889,7 @@ func (x *WaitSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitSummary.ProtoReflect.Descriptor instead.
 func (*WaitSummary) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{27}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WaitSummary) GetId() string {
@@ -2861,7 +2992,7 @@ type EarlyInput struct {
 
 func (x *EarlyInput) Reset() {
 	*x = EarlyInput{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2873,7 +3004,7 @@ func (x *EarlyInput) String() string {
 func (*EarlyInput) ProtoMessage() {}
 
 func (x *EarlyInput) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2886,7 +3017,7 @@ func (x *EarlyInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlyInput.ProtoReflect.Descriptor instead.
 func (*EarlyInput) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{28}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *EarlyInput) GetName() string {
@@ -2934,7 +3065,7 @@ type SealedEvents struct {
 
 func (x *SealedEvents) Reset() {
 	*x = SealedEvents{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2946,7 +3077,7 @@ func (x *SealedEvents) String() string {
 func (*SealedEvents) ProtoMessage() {}
 
 func (x *SealedEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2959,7 +3090,7 @@ func (x *SealedEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedEvents.ProtoReflect.Descriptor instead.
 func (*SealedEvents) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{29}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SealedEvents) GetParts() []*SealedPart {
@@ -2992,7 +3123,7 @@ type SealedPart struct {
 
 func (x *SealedPart) Reset() {
 	*x = SealedPart{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3004,7 +3135,7 @@ func (x *SealedPart) String() string {
 func (*SealedPart) ProtoMessage() {}
 
 func (x *SealedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3017,7 +3148,7 @@ func (x *SealedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedPart.ProtoReflect.Descriptor instead.
 func (*SealedPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{30}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SealedPart) GetFirstNumber() uint32 {
@@ -3088,7 +3219,7 @@ type SealedInputId struct {
 
 func (x *SealedInputId) Reset() {
 	*x = SealedInputId{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3100,7 +3231,7 @@ func (x *SealedInputId) String() string {
 func (*SealedInputId) ProtoMessage() {}
 
 func (x *SealedInputId) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3113,7 +3244,7 @@ func (x *SealedInputId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedInputId.ProtoReflect.Descriptor instead.
 func (*SealedInputId) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{31}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SealedInputId) GetNumber() uint32 {
@@ -3143,7 +3274,7 @@ type EarlierNode struct {
 
 func (x *EarlierNode) Reset() {
 	*x = EarlierNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3155,7 +3286,7 @@ func (x *EarlierNode) String() string {
 func (*EarlierNode) ProtoMessage() {}
 
 func (x *EarlierNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3168,7 +3299,7 @@ func (x *EarlierNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierNode.ProtoReflect.Descriptor instead.
 func (*EarlierNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{32}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *EarlierNode) GetNameHash() uint64 {
@@ -3232,7 +3363,7 @@ type TreeNode struct {
 
 func (x *TreeNode) Reset() {
 	*x = TreeNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3244,7 +3375,7 @@ func (x *TreeNode) String() string {
 func (*TreeNode) ProtoMessage() {}
 
 func (x *TreeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3257,7 +3388,7 @@ func (x *TreeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeNode.ProtoReflect.Descriptor instead.
 func (*TreeNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{33}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TreeNode) GetNumber() uint32 {
@@ -3424,7 +3555,7 @@ type TaskRecords struct {
 
 func (x *TaskRecords) Reset() {
 	*x = TaskRecords{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[34]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3436,7 +3567,7 @@ func (x *TaskRecords) String() string {
 func (*TaskRecords) ProtoMessage() {}
 
 func (x *TaskRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[34]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3449,7 +3580,7 @@ func (x *TaskRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecords.ProtoReflect.Descriptor instead.
 func (*TaskRecords) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{34}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TaskRecords) GetRecords() []*TaskRecord {
@@ -3463,7 +3594,7 @@ var File_agenthub_v1_stream_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x18agenthub/v1/stream.proto\x12\vagenthub.v1\x1a\x16agenthub/v1/task.proto\"\xd3\x06\n" +
+	"\x18agenthub/v1/stream.proto\x12\vagenthub.v1\x1a\x16agenthub/v1/task.proto\"\x98\a\n" +
 	"\vStreamEvent\x12.\n" +
 	"\x06output\x18\x01 \x01(\v2\x14.agenthub.v1.ContentH\x00R\x06output\x127\n" +
 	"\aattempt\x18\x02 \x01(\v2\x1b.agenthub.v1.AttemptStartedH\x00R\aattempt\x123\n" +
@@ -3483,8 +3614,18 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"waitOpened\x127\n" +
 	"\n" +
 	"wait_ended\x18\x0e \x01(\v2\x16.agenthub.v1.WaitEndedH\x00R\twaitEnded\x126\n" +
-	"\tsuspended\x18\x0f \x01(\v2\x16.agenthub.v1.SuspendedH\x00R\tsuspendedB\a\n" +
-	"\x05event\"[\n" +
+	"\tsuspended\x18\x0f \x01(\v2\x16.agenthub.v1.SuspendedH\x00R\tsuspended\x12C\n" +
+	"\x0eomitted_output\x18\x10 \x01(\v2\x1a.agenthub.v1.OmittedOutputH\x00R\romittedOutputB\a\n" +
+	"\x05event\"\x82\x01\n" +
+	"\rOmittedOutput\x12!\n" +
+	"\ffirst_number\x18\x01 \x01(\rR\vfirstNumber\x12\x1f\n" +
+	"\vlast_number\x18\x02 \x01(\rR\n" +
+	"lastNumber\x12-\n" +
+	"\x05steps\x18\x03 \x03(\v2\x17.agenthub.v1.ChunkCountR\x05steps\"6\n" +
+	"\n" +
+	"ChunkCount\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\tR\x04step\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\"[\n" +
 	"\x0eAttemptStarted\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x1a\n" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
@@ -3793,118 +3934,122 @@ func file_agenthub_v1_stream_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_agenthub_v1_stream_proto_goTypes = []any{
 	(StepState)(0),                // 0: agenthub.v1.StepState
 	(WaitKind)(0),                 // 1: agenthub.v1.WaitKind
 	(WaitEnd)(0),                  // 2: agenthub.v1.WaitEnd
 	(*StreamEvent)(nil),           // 3: agenthub.v1.StreamEvent
-	(*AttemptStarted)(nil),        // 4: agenthub.v1.AttemptStarted
-	(*Question)(nil),              // 5: agenthub.v1.Question
-	(*Step)(nil),                  // 6: agenthub.v1.Step
-	(*StepError)(nil),             // 7: agenthub.v1.StepError
-	(*HandOver)(nil),              // 8: agenthub.v1.HandOver
-	(*WaitOpened)(nil),            // 9: agenthub.v1.WaitOpened
-	(*WaitEnded)(nil),             // 10: agenthub.v1.WaitEnded
-	(*Suspended)(nil),             // 11: agenthub.v1.Suspended
-	(*ScopePosition)(nil),         // 12: agenthub.v1.ScopePosition
-	(*ReplayWarning)(nil),         // 13: agenthub.v1.ReplayWarning
-	(*ReplayPlan)(nil),            // 14: agenthub.v1.ReplayPlan
-	(*StepPart)(nil),              // 15: agenthub.v1.StepPart
-	(*Wait)(nil),                  // 16: agenthub.v1.Wait
-	(*SubtaskQuestion)(nil),       // 17: agenthub.v1.SubtaskQuestion
-	(*SubtaskQuestionClosed)(nil), // 18: agenthub.v1.SubtaskQuestionClosed
-	(*Ended)(nil),                 // 19: agenthub.v1.Ended
-	(*TaskRecord)(nil),            // 20: agenthub.v1.TaskRecord
-	(*AttemptFailure)(nil),        // 21: agenthub.v1.AttemptFailure
-	(*TreeLedger)(nil),            // 22: agenthub.v1.TreeLedger
-	(*CostAccount)(nil),           // 23: agenthub.v1.CostAccount
-	(*DeliveryCost)(nil),          // 24: agenthub.v1.DeliveryCost
-	(*StepEstimate)(nil),          // 25: agenthub.v1.StepEstimate
-	(*RunningCost)(nil),           // 26: agenthub.v1.RunningCost
-	(*RoutedInput)(nil),           // 27: agenthub.v1.RoutedInput
-	(*JournalSummary)(nil),        // 28: agenthub.v1.JournalSummary
-	(*TaskHold)(nil),              // 29: agenthub.v1.TaskHold
-	(*WaitSummary)(nil),           // 30: agenthub.v1.WaitSummary
-	(*EarlyInput)(nil),            // 31: agenthub.v1.EarlyInput
-	(*SealedEvents)(nil),          // 32: agenthub.v1.SealedEvents
-	(*SealedPart)(nil),            // 33: agenthub.v1.SealedPart
-	(*SealedInputId)(nil),         // 34: agenthub.v1.SealedInputId
-	(*EarlierNode)(nil),           // 35: agenthub.v1.EarlierNode
-	(*TreeNode)(nil),              // 36: agenthub.v1.TreeNode
-	(*TaskRecords)(nil),           // 37: agenthub.v1.TaskRecords
-	(*Content)(nil),               // 38: agenthub.v1.Content
-	(*Input)(nil),                 // 39: agenthub.v1.Input
-	(*Result)(nil),                // 40: agenthub.v1.Result
-	(*Task)(nil),                  // 41: agenthub.v1.Task
-	(*JournalHeader)(nil),         // 42: agenthub.v1.JournalHeader
-	(*InputSender)(nil),           // 43: agenthub.v1.InputSender
-	(*PayloadRef)(nil),            // 44: agenthub.v1.PayloadRef
-	(Outcome)(0),                  // 45: agenthub.v1.Outcome
+	(*OmittedOutput)(nil),         // 4: agenthub.v1.OmittedOutput
+	(*ChunkCount)(nil),            // 5: agenthub.v1.ChunkCount
+	(*AttemptStarted)(nil),        // 6: agenthub.v1.AttemptStarted
+	(*Question)(nil),              // 7: agenthub.v1.Question
+	(*Step)(nil),                  // 8: agenthub.v1.Step
+	(*StepError)(nil),             // 9: agenthub.v1.StepError
+	(*HandOver)(nil),              // 10: agenthub.v1.HandOver
+	(*WaitOpened)(nil),            // 11: agenthub.v1.WaitOpened
+	(*WaitEnded)(nil),             // 12: agenthub.v1.WaitEnded
+	(*Suspended)(nil),             // 13: agenthub.v1.Suspended
+	(*ScopePosition)(nil),         // 14: agenthub.v1.ScopePosition
+	(*ReplayWarning)(nil),         // 15: agenthub.v1.ReplayWarning
+	(*ReplayPlan)(nil),            // 16: agenthub.v1.ReplayPlan
+	(*StepPart)(nil),              // 17: agenthub.v1.StepPart
+	(*Wait)(nil),                  // 18: agenthub.v1.Wait
+	(*SubtaskQuestion)(nil),       // 19: agenthub.v1.SubtaskQuestion
+	(*SubtaskQuestionClosed)(nil), // 20: agenthub.v1.SubtaskQuestionClosed
+	(*Ended)(nil),                 // 21: agenthub.v1.Ended
+	(*TaskRecord)(nil),            // 22: agenthub.v1.TaskRecord
+	(*AttemptFailure)(nil),        // 23: agenthub.v1.AttemptFailure
+	(*TreeLedger)(nil),            // 24: agenthub.v1.TreeLedger
+	(*CostAccount)(nil),           // 25: agenthub.v1.CostAccount
+	(*DeliveryCost)(nil),          // 26: agenthub.v1.DeliveryCost
+	(*StepEstimate)(nil),          // 27: agenthub.v1.StepEstimate
+	(*RunningCost)(nil),           // 28: agenthub.v1.RunningCost
+	(*RoutedInput)(nil),           // 29: agenthub.v1.RoutedInput
+	(*JournalSummary)(nil),        // 30: agenthub.v1.JournalSummary
+	(*TaskHold)(nil),              // 31: agenthub.v1.TaskHold
+	(*WaitSummary)(nil),           // 32: agenthub.v1.WaitSummary
+	(*EarlyInput)(nil),            // 33: agenthub.v1.EarlyInput
+	(*SealedEvents)(nil),          // 34: agenthub.v1.SealedEvents
+	(*SealedPart)(nil),            // 35: agenthub.v1.SealedPart
+	(*SealedInputId)(nil),         // 36: agenthub.v1.SealedInputId
+	(*EarlierNode)(nil),           // 37: agenthub.v1.EarlierNode
+	(*TreeNode)(nil),              // 38: agenthub.v1.TreeNode
+	(*TaskRecords)(nil),           // 39: agenthub.v1.TaskRecords
+	(*Content)(nil),               // 40: agenthub.v1.Content
+	(*Input)(nil),                 // 41: agenthub.v1.Input
+	(*Result)(nil),                // 42: agenthub.v1.Result
+	(*Task)(nil),                  // 43: agenthub.v1.Task
+	(*JournalHeader)(nil),         // 44: agenthub.v1.JournalHeader
+	(*InputSender)(nil),           // 45: agenthub.v1.InputSender
+	(*PayloadRef)(nil),            // 46: agenthub.v1.PayloadRef
+	(Outcome)(0),                  // 47: agenthub.v1.Outcome
 }
 var file_agenthub_v1_stream_proto_depIdxs = []int32{
-	38, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
-	4,  // 1: agenthub.v1.StreamEvent.attempt:type_name -> agenthub.v1.AttemptStarted
-	5,  // 2: agenthub.v1.StreamEvent.question:type_name -> agenthub.v1.Question
-	39, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
-	19, // 4: agenthub.v1.StreamEvent.end:type_name -> agenthub.v1.Ended
-	6,  // 5: agenthub.v1.StreamEvent.step:type_name -> agenthub.v1.Step
-	15, // 6: agenthub.v1.StreamEvent.step_part:type_name -> agenthub.v1.StepPart
-	16, // 7: agenthub.v1.StreamEvent.wait:type_name -> agenthub.v1.Wait
-	39, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
-	17, // 9: agenthub.v1.StreamEvent.subtask_question:type_name -> agenthub.v1.SubtaskQuestion
-	18, // 10: agenthub.v1.StreamEvent.subtask_question_closed:type_name -> agenthub.v1.SubtaskQuestionClosed
-	8,  // 11: agenthub.v1.StreamEvent.hand_over:type_name -> agenthub.v1.HandOver
-	9,  // 12: agenthub.v1.StreamEvent.wait_opened:type_name -> agenthub.v1.WaitOpened
-	10, // 13: agenthub.v1.StreamEvent.wait_ended:type_name -> agenthub.v1.WaitEnded
-	11, // 14: agenthub.v1.StreamEvent.suspended:type_name -> agenthub.v1.Suspended
-	38, // 15: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
-	0,  // 16: agenthub.v1.Step.state:type_name -> agenthub.v1.StepState
-	7,  // 17: agenthub.v1.Step.error:type_name -> agenthub.v1.StepError
-	1,  // 18: agenthub.v1.WaitOpened.kind:type_name -> agenthub.v1.WaitKind
-	38, // 19: agenthub.v1.WaitOpened.question:type_name -> agenthub.v1.Content
-	2,  // 20: agenthub.v1.WaitEnded.end:type_name -> agenthub.v1.WaitEnd
-	12, // 21: agenthub.v1.Suspended.scopes:type_name -> agenthub.v1.ScopePosition
-	13, // 22: agenthub.v1.ReplayPlan.warning:type_name -> agenthub.v1.ReplayWarning
-	5,  // 23: agenthub.v1.SubtaskQuestion.question:type_name -> agenthub.v1.Question
-	40, // 24: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
-	3,  // 25: agenthub.v1.TaskRecord.events:type_name -> agenthub.v1.StreamEvent
-	41, // 26: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
-	40, // 27: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
-	22, // 28: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
-	21, // 29: agenthub.v1.TaskRecord.failures:type_name -> agenthub.v1.AttemptFailure
-	32, // 30: agenthub.v1.TaskRecord.sealed:type_name -> agenthub.v1.SealedEvents
-	13, // 31: agenthub.v1.TaskRecord.replay_warnings:type_name -> agenthub.v1.ReplayWarning
-	36, // 32: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
-	35, // 33: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
-	27, // 34: agenthub.v1.TreeLedger.routed_inputs:type_name -> agenthub.v1.RoutedInput
-	23, // 35: agenthub.v1.TreeLedger.account:type_name -> agenthub.v1.CostAccount
-	24, // 36: agenthub.v1.CostAccount.deliveries:type_name -> agenthub.v1.DeliveryCost
-	25, // 37: agenthub.v1.DeliveryCost.steps:type_name -> agenthub.v1.StepEstimate
-	31, // 38: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
-	42, // 39: agenthub.v1.JournalSummary.header:type_name -> agenthub.v1.JournalHeader
-	30, // 40: agenthub.v1.JournalSummary.waits:type_name -> agenthub.v1.WaitSummary
-	13, // 41: agenthub.v1.JournalSummary.warnings:type_name -> agenthub.v1.ReplayWarning
-	14, // 42: agenthub.v1.JournalSummary.replay_plan:type_name -> agenthub.v1.ReplayPlan
-	43, // 43: agenthub.v1.JournalSummary.senders:type_name -> agenthub.v1.InputSender
-	29, // 44: agenthub.v1.JournalSummary.hold:type_name -> agenthub.v1.TaskHold
-	1,  // 45: agenthub.v1.WaitSummary.kind:type_name -> agenthub.v1.WaitKind
-	2,  // 46: agenthub.v1.WaitSummary.end:type_name -> agenthub.v1.WaitEnd
-	31, // 47: agenthub.v1.WaitSummary.inputs:type_name -> agenthub.v1.EarlyInput
-	33, // 48: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
-	44, // 49: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
-	44, // 50: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
-	44, // 51: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
-	34, // 52: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
-	45, // 53: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
-	45, // 54: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
-	26, // 55: agenthub.v1.TreeNode.running:type_name -> agenthub.v1.RunningCost
-	20, // 56: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	40, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
+	6,  // 1: agenthub.v1.StreamEvent.attempt:type_name -> agenthub.v1.AttemptStarted
+	7,  // 2: agenthub.v1.StreamEvent.question:type_name -> agenthub.v1.Question
+	41, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
+	21, // 4: agenthub.v1.StreamEvent.end:type_name -> agenthub.v1.Ended
+	8,  // 5: agenthub.v1.StreamEvent.step:type_name -> agenthub.v1.Step
+	17, // 6: agenthub.v1.StreamEvent.step_part:type_name -> agenthub.v1.StepPart
+	18, // 7: agenthub.v1.StreamEvent.wait:type_name -> agenthub.v1.Wait
+	41, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
+	19, // 9: agenthub.v1.StreamEvent.subtask_question:type_name -> agenthub.v1.SubtaskQuestion
+	20, // 10: agenthub.v1.StreamEvent.subtask_question_closed:type_name -> agenthub.v1.SubtaskQuestionClosed
+	10, // 11: agenthub.v1.StreamEvent.hand_over:type_name -> agenthub.v1.HandOver
+	11, // 12: agenthub.v1.StreamEvent.wait_opened:type_name -> agenthub.v1.WaitOpened
+	12, // 13: agenthub.v1.StreamEvent.wait_ended:type_name -> agenthub.v1.WaitEnded
+	13, // 14: agenthub.v1.StreamEvent.suspended:type_name -> agenthub.v1.Suspended
+	4,  // 15: agenthub.v1.StreamEvent.omitted_output:type_name -> agenthub.v1.OmittedOutput
+	5,  // 16: agenthub.v1.OmittedOutput.steps:type_name -> agenthub.v1.ChunkCount
+	40, // 17: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
+	0,  // 18: agenthub.v1.Step.state:type_name -> agenthub.v1.StepState
+	9,  // 19: agenthub.v1.Step.error:type_name -> agenthub.v1.StepError
+	1,  // 20: agenthub.v1.WaitOpened.kind:type_name -> agenthub.v1.WaitKind
+	40, // 21: agenthub.v1.WaitOpened.question:type_name -> agenthub.v1.Content
+	2,  // 22: agenthub.v1.WaitEnded.end:type_name -> agenthub.v1.WaitEnd
+	14, // 23: agenthub.v1.Suspended.scopes:type_name -> agenthub.v1.ScopePosition
+	15, // 24: agenthub.v1.ReplayPlan.warning:type_name -> agenthub.v1.ReplayWarning
+	7,  // 25: agenthub.v1.SubtaskQuestion.question:type_name -> agenthub.v1.Question
+	42, // 26: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
+	3,  // 27: agenthub.v1.TaskRecord.events:type_name -> agenthub.v1.StreamEvent
+	43, // 28: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
+	42, // 29: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
+	24, // 30: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
+	23, // 31: agenthub.v1.TaskRecord.failures:type_name -> agenthub.v1.AttemptFailure
+	34, // 32: agenthub.v1.TaskRecord.sealed:type_name -> agenthub.v1.SealedEvents
+	15, // 33: agenthub.v1.TaskRecord.replay_warnings:type_name -> agenthub.v1.ReplayWarning
+	38, // 34: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
+	37, // 35: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
+	29, // 36: agenthub.v1.TreeLedger.routed_inputs:type_name -> agenthub.v1.RoutedInput
+	25, // 37: agenthub.v1.TreeLedger.account:type_name -> agenthub.v1.CostAccount
+	26, // 38: agenthub.v1.CostAccount.deliveries:type_name -> agenthub.v1.DeliveryCost
+	27, // 39: agenthub.v1.DeliveryCost.steps:type_name -> agenthub.v1.StepEstimate
+	33, // 40: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
+	44, // 41: agenthub.v1.JournalSummary.header:type_name -> agenthub.v1.JournalHeader
+	32, // 42: agenthub.v1.JournalSummary.waits:type_name -> agenthub.v1.WaitSummary
+	15, // 43: agenthub.v1.JournalSummary.warnings:type_name -> agenthub.v1.ReplayWarning
+	16, // 44: agenthub.v1.JournalSummary.replay_plan:type_name -> agenthub.v1.ReplayPlan
+	45, // 45: agenthub.v1.JournalSummary.senders:type_name -> agenthub.v1.InputSender
+	31, // 46: agenthub.v1.JournalSummary.hold:type_name -> agenthub.v1.TaskHold
+	1,  // 47: agenthub.v1.WaitSummary.kind:type_name -> agenthub.v1.WaitKind
+	2,  // 48: agenthub.v1.WaitSummary.end:type_name -> agenthub.v1.WaitEnd
+	33, // 49: agenthub.v1.WaitSummary.inputs:type_name -> agenthub.v1.EarlyInput
+	35, // 50: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
+	46, // 51: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
+	46, // 52: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
+	46, // 53: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
+	36, // 54: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
+	47, // 55: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
+	47, // 56: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
+	28, // 57: agenthub.v1.TreeNode.running:type_name -> agenthub.v1.RunningCost
+	22, // 58: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_stream_proto_init() }
@@ -3929,20 +4074,21 @@ func file_agenthub_v1_stream_proto_init() {
 		(*StreamEvent_WaitOpened)(nil),
 		(*StreamEvent_WaitEnded)(nil),
 		(*StreamEvent_Suspended)(nil),
+		(*StreamEvent_OmittedOutput)(nil),
 	}
-	file_agenthub_v1_stream_proto_msgTypes[3].OneofWrappers = []any{}
-	file_agenthub_v1_stream_proto_msgTypes[4].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[5].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[6].OneofWrappers = []any{}
-	file_agenthub_v1_stream_proto_msgTypes[19].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[7].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[8].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[21].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[23].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_stream_proto_rawDesc), len(file_agenthub_v1_stream_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   35,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1147,7 +1147,10 @@ type JournalStart struct {
 	// write causes an `AttemptStarted` event.
 	ContinuesAttempt bool `protobuf:"varint,3,opt,name=continues_attempt,json=continuesAttempt,proto3" json:"continues_attempt,omitempty"`
 	// Unset for replay version 1.
-	Header        *JournalHeader `protobuf:"bytes,4,opt,name=header,proto3" json:"header,omitempty"`
+	Header *JournalHeader `protobuf:"bytes,4,opt,name=header,proto3" json:"header,omitempty"`
+	// The task was postponed or held in this attempt, so the worker may write `JournalEntry.keep_output`. Set from feature
+	// level 6, and never with `continues_attempt`.
+	MayKeepOutput bool `protobuf:"varint,5,opt,name=may_keep_output,json=mayKeepOutput,proto3" json:"may_keep_output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1208,6 +1211,13 @@ func (x *JournalStart) GetHeader() *JournalHeader {
 		return x.Header
 	}
 	return nil
+}
+
+func (x *JournalStart) GetMayKeepOutput() bool {
+	if x != nil {
+		return x.MayKeepOutput
+	}
+	return false
 }
 
 // What the first write of a journal fixes until the task's end. Needs feature level 5.
@@ -1698,13 +1708,14 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\x05state\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\x05state\x12*\n" +
 	"\x06inputs\x18\x02 \x03(\v2\x12.agenthub.v1.InputR\x06inputs\x123\n" +
 	"\ajournal\x18\x03 \x01(\v2\x19.agenthub.v1.JournalStartR\ajournal\x12/\n" +
-	"\x14first_accepted_at_ms\x18\x04 \x01(\x03R\x11firstAcceptedAtMs\"\xa8\x01\n" +
+	"\x14first_accepted_at_ms\x18\x04 \x01(\x03R\x11firstAcceptedAtMs\"\xd0\x01\n" +
 	"\fJournalStart\x12\x16\n" +
 	"\x06events\x18\x01 \x03(\fR\x06events\x12\x1f\n" +
 	"\vevent_count\x18\x02 \x01(\rR\n" +
 	"eventCount\x12+\n" +
 	"\x11continues_attempt\x18\x03 \x01(\bR\x10continuesAttempt\x122\n" +
-	"\x06header\x18\x04 \x01(\v2\x1a.agenthub.v1.JournalHeaderR\x06header\"\x84\x01\n" +
+	"\x06header\x18\x04 \x01(\v2\x1a.agenthub.v1.JournalHeaderR\x06header\x12&\n" +
+	"\x0fmay_keep_output\x18\x05 \x01(\bR\rmayKeepOutput\"\x84\x01\n" +
 	"\rJournalHeader\x12%\n" +
 	"\x0ereplay_version\x18\x01 \x01(\rR\rreplayVersion\x12#\n" +
 	"\rkey_namespace\x18\x02 \x01(\tR\fkeyNamespace\x12'\n" +

@@ -89,7 +89,7 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   CostAccount DeliveryCost StepEstimate RunningCost
   EarlyInput HeldLease ReadJournalResponse ReserveCostResponse WakeTaskResponse
   JournalHeader JournalEntry HandOver WaitOpened WaitEnded WaitSummary Idle Suspended ScopePosition ReplayWarning ReplayPlan
-  StoreLoss ReadWaitEndsResponse TaskHold
+  StoreLoss ReadWaitEndsResponse TaskHold OmittedOutput ChunkCount
   SealedEvents SealedPart SealedInputId InputSender
   EraseTasksRequest EraseTasksResponse HeaderSelector GetErasureRequest GetErasureResponse ListErasuresRequest
   ListErasuresResponse

@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/stream.proto.
  */
 export const file_agenthub_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIrYFCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIABIqCgloYW5kX292ZXIYDCABKAsyFS5hZ2VudGh1Yi52MS5IYW5kT3ZlckgAEi4KC3dhaXRfb3BlbmVkGA0gASgLMhcuYWdlbnRodWIudjEuV2FpdE9wZW5lZEgAEiwKCndhaXRfZW5kZWQYDiABKAsyFi5hZ2VudGh1Yi52MS5XYWl0RW5kZWRIABIrCglzdXNwZW5kZWQYDyABKAsyFi5hZ2VudGh1Yi52MS5TdXNwZW5kZWRIAEIHCgVldmVudCJCCg5BdHRlbXB0U3RhcnRlZBIPCgdhdHRlbXB0GAEgASgNEhAKCGV4ZWN1dG9yGAIgASgJEg0KBWF0X21zGAMgASgDIsUBCghRdWVzdGlvbhIlCgdjb250ZW50GAEgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBINCgVhdF9tcxgCIAEoAxIMCgRzdGVwGAMgASgJEg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhUKDXRpbWVvdXRfYXRfbXMYBiABKAMSFQoNb3BlbmVkX251bWJlchgHIAEoDRIQCghyZXBlYXRlZBgIIAEoCBIRCglhbnN3ZXJlcnMYCSADKAki4gIKBFN0ZXASCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRILCgNrZXkYAyABKAkSJQoFc3RhdGUYBCABKA4yFi5hZ2VudGh1Yi52MS5TdGVwU3RhdGUSJQoFZXJyb3IYBSABKAsyFi5hZ2VudGh1Yi52MS5TdGVwRXJyb3ISEwoLY2h1bmtfY291bnQYBiABKA0SEQoEY29zdBgHIAEoDUgAiAEBEhMKC2R1cmF0aW9uX21zGAggASgNEg0KBWF0X21zGAkgASgDEhQKDHJlc3VsdF9ieXRlcxgKIAEoDRISCgpjb25jdXJyZW50GAsgASgIEhsKDnJldHJ5X2FmdGVyX21zGAwgASgNSAGIAQESFQoNc2xlZXBzX2JlZm9yZRgNIAEoDRIPCgdzdWJ0YXNrGA4gASgIEg4KBnJlc3VsdBgPIAEoDEIHCgVfY29zdEIRCg9fcmV0cnlfYWZ0ZXJfbXMingEKCVN0ZXBFcnJvchIMCgR0eXBlGAEgASgJEg8KB21lc3NhZ2UYAiABKAkSEQoJcGVybWFuZW50GAMgASgIEg4KBmZpZWxkcxgEIAEoCRINCgVmaW5hbBgFIAEoCBIWCglvdXRhZ2VfbXMYBiABKA1IAIgBARIaChJuZWVkc19jb25maXJtYXRpb24YByABKAhCDAoKX291dGFnZV9tcyKCAQoISGFuZE92ZXISCgoCaWQYASABKAkSEAoIcG9zaXRpb24YAiABKA0SDQoFY2FsbHMYAyABKA0SHwoSY2FuY2VsbGVkX2FmdGVyX21zGAQgASgNSACIAQESEQoJdGltZWRfb3V0GAUgASgIQhUKE19jYW5jZWxsZWRfYWZ0ZXJfbXMinwIKCldhaXRPcGVuZWQSCgoCaWQYASABKAkSIwoEa2luZBgCIAEoDjIVLmFnZW50aHViLnYxLldhaXRLaW5kEiYKCHF1ZXN0aW9uGAMgASgLMhQuYWdlbnRodWIudjEuQ29udGVudBIOCgZzY2hlbWEYBCABKAkSEgoKaW5wdXRfbmFtZRgFIAEoCRIYCgtkdXJhdGlvbl9tcxgGIAEoBEgAiAEBEg0KBWF0X21zGAcgASgDEhIKCmNvbmN1cnJlbnQYCCABKAgSFQoNc2xlZXBzX2JlZm9yZRgJIAEoDRIRCglhbnN3ZXJlcnMYCiADKAkSHQoVZHJvcHBlZF9pbnB1dF9udW1iZXJzGAsgAygNQg4KDF9kdXJhdGlvbl9tcyJ8CglXYWl0RW5kZWQSCgoCaWQYASABKAkSIQoDZW5kGAIgASgOMhQuYWdlbnRodWIudjEuV2FpdEVuZBIVCg1pbnB1dF9udW1iZXJzGAMgAygNEg0KBWF0X21zGAQgASgDEhoKEmpzb25faW5wdXRfbnVtYmVycxgFIAMoDSJJCglTdXNwZW5kZWQSKgoGc2NvcGVzGAEgAygLMhouYWdlbnRodWIudjEuU2NvcGVQb3NpdGlvbhIQCghxdWlldF9tcxgCIAEoDSIwCg1TY29wZVBvc2l0aW9uEg0KBXNjb3BlGAEgASgJEhAKCHBvc2l0aW9uGAIgASgNIi4KDVJlcGxheVdhcm5pbmcSDAoEa2luZBgBIAEoCRIPCgdtZXNzYWdlGAIgASgJImAKClJlcGxheVBsYW4SDwoHZGlzY2FyZBgBIAMoCRIUCgxjb25maXJtYXRpb24YAiABKAkSKwoHd2FybmluZxgDIAEoCzIaLmFnZW50aHViLnYxLlJlcGxheVdhcm5pbmciOAoIU3RlcFBhcnQSDAoEc3RlcBgBIAEoCRIOCgZvZmZzZXQYAiABKA0SDgoGcmVzdWx0GA8gASgMIm4KBFdhaXQSDAoEc3RlcBgBIAEoCRINCgVhdF9tcxgCIAEoAxIQCgh1bnRpbF9tcxgDIAEoAxIUCgxpbnB1dF9udW1iZXIYBCABKA0SEgoKaW5wdXRfbmFtZRgFIAEoCRINCgV3b2tlbhgGIAEoCCJ1Cg9TdWJ0YXNrUXVlc3Rpb24SDwoHbWFpbGJveBgBIAEoCRIPCgd0YXNrX2lkGAIgASgJEicKCHF1ZXN0aW9uGAMgASgLMhUuYWdlbnRodWIudjEuUXVlc3Rpb24SFwoPcXVlc3Rpb25fbnVtYmVyGAQgASgNIjYKFVN1YnRhc2tRdWVzdGlvbkNsb3NlZBIOCgZudW1iZXIYASABKA0SDQoFYXRfbXMYAiABKAMiQAoFRW5kZWQSIwoGcmVzdWx0GAEgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhIKCmluY29tcGxldGUYAiABKAgixQMKClRhc2tSZWNvcmQSKAoGZXZlbnRzGAEgAygLMhguYWdlbnRodWIudjEuU3RyZWFtRXZlbnQSHwoEdGFzaxgCIAEoCzIRLmFnZW50aHViLnYxLlRhc2sSIwoGcmVzdWx0GAMgASgLMhMuYWdlbnRodWIudjEuUmVzdWx0EhYKDmFjY2VwdGVkX2F0X21zGAQgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYBSABKAMSFQoNcGF5bG9hZF9ieXRlcxgGIAEoDRIUCgxyZXN1bHRfYnl0ZXMYByABKA0SEwoLZXZlbnRfY291bnQYCCABKA0SJwoGbGVkZ2VyGAkgASgLMhcuYWdlbnRodWIudjEuVHJlZUxlZGdlchItCghmYWlsdXJlcxgKIAMoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRGYWlsdXJlEhgKEG1ldGFkYXRhX29taXR0ZWQYCyABKAgSKQoGc2VhbGVkGAwgASgLMhkuYWdlbnRodWIudjEuU2VhbGVkRXZlbnRzEjMKD3JlcGxheV93YXJuaW5ncxgNIAMoCzIaLmFnZW50aHViLnYxLlJlcGxheVdhcm5pbmdKBAgPEBAiYAoOQXR0ZW1wdEZhaWx1cmUSDwoHYXR0ZW1wdBgBIAEoDRIQCghleGVjdXRvchgCIAEoCRINCgVhdF9tcxgDIAEoAxINCgVlcnJvchgEIAEoCRINCgVzdGFjaxgFIAEoCSLuAgoKVHJlZUxlZGdlchIaCg1yZXBvcnRlZF9jb3N0GAEgASgESACIAQESJAoFbm9kZXMYAiADKAsyFS5hZ2VudGh1Yi52MS5UcmVlTm9kZRIpCgdlYXJsaWVyGAMgAygLMhguYWdlbnRodWIudjEuRWFybGllck5vZGUSHAoUZmlyc3RfYWNjZXB0ZWRfYXRfbXMYBCABKAMSDwoHcmVwbGF5cxgFIAEoDRIvCg1yb3V0ZWRfaW5wdXRzGAYgAygLMhguYWdlbnRodWIudjEuUm91dGVkSW5wdXQSKQoHYWNjb3VudBgHIAEoCzIYLmFnZW50aHViLnYxLkNvc3RBY2NvdW50EhwKD2F3YWl0c19zdWJ0YXNrcxgIIAEoCEgBiAEBEhQKDGVhcmxpZXJfY29zdBgJIAEoBBIOCgZidWRnZXQYCiABKARCEAoOX3JlcG9ydGVkX2Nvc3RCEgoQX2F3YWl0c19zdWJ0YXNrcyJNCgtDb3N0QWNjb3VudBIPCgd2ZXJzaW9uGAEgASgNEi0KCmRlbGl2ZXJpZXMYAiADKAsyGS5hZ2VudGh1Yi52MS5EZWxpdmVyeUNvc3QimwEKDERlbGl2ZXJ5Q29zdBILCgN0YWcYASABKA0SEAoIZGVsaXZlcnkYAiABKA0SDQoFZXBvY2gYAyABKA0SFQoIcmVwb3J0ZWQYBCABKA1IAIgBARIoCgVzdGVwcxgFIAMoCzIZLmFnZW50aHViLnYxLlN0ZXBFc3RpbWF0ZRIPCgdzZXR0bGVkGAYgASgIQgsKCV9yZXBvcnRlZCIoCgxTdGVwRXN0aW1hdGUSCgoCaWQYASABKAkSDAoEY29zdBgCIAEoDSJCCgtSdW5uaW5nQ29zdBIQCghyZXBvcnRlZBgBIAEoBBIQCghyZXNlcnZlZBgCIAEoBBIPCgd2ZXJzaW9uGAMgASgNIjsKC1JvdXRlZElucHV0Eg8KB2lkX2hhc2gYASABKAYSDAoEbm9kZRgCIAEoDRINCgVldmVudBgDIAEoDSL0AwoOSm91cm5hbFN1bW1hcnkSEQoJaGFzX3N0ZXBzGAEgASgIEhwKFGF0dGVtcHRzX2F0X3Byb2dyZXNzGAIgASgNEhIKCnN0ZXBfYnl0ZXMYAyABKAQSFgoOcmVwZWF0ZWRfYnl0ZXMYBCABKAQSLQoMZWFybHlfaW5wdXRzGAUgAygLMhcuYWdlbnRodWIudjEuRWFybHlJbnB1dBIqCgZoZWFkZXIYBiABKAsyGi5hZ2VudGh1Yi52MS5Kb3VybmFsSGVhZGVyEicKBXdhaXRzGAcgAygLMhguYWdlbnRodWIudjEuV2FpdFN1bW1hcnkSFAoMa2VlcHNfb3V0cHV0GAggASgIEiwKCHdhcm5pbmdzGAkgAygLMhouYWdlbnRodWIudjEuUmVwbGF5V2FybmluZxIsCgtyZXBsYXlfcGxhbhgKIAEoCzIXLmFnZW50aHViLnYxLlJlcGxheVBsYW4SKQoHc2VuZGVycxgLIAMoCzIYLmFnZW50aHViLnYxLklucHV0U2VuZGVyEhMKC2Vhcmx5X2NvdW50GAwgASgNEhMKC2Vhcmx5X2J5dGVzGA0gASgEEhUKDWhhc19hbnN3ZXJlcnMYDiABKAgSIwoEaG9sZBgPIAEoCzIVLmFnZW50aHViLnYxLlRhc2tIb2xkIiwKCFRhc2tIb2xkEg4KBnJlYXNvbhgBIAEoCRIQCghzaW5jZV9tcxgCIAEoAyKpAgoLV2FpdFN1bW1hcnkSCgoCaWQYASABKAkSIwoEa2luZBgCIAEoDjIVLmFnZW50aHViLnYxLldhaXRLaW5kEhIKCmlucHV0X25hbWUYAyABKAkSDgoGbnVtYmVyGAQgASgNEhAKCHVudGlsX21zGAUgASgDEhgKEHF1ZXN0aW9uX251bWJlcnMYBiADKA0SEAoIaXNfc2hvd24YByABKAgSEgoKZW5kX251bWJlchgIIAEoDRIhCgNlbmQYCSABKA4yFC5hZ2VudGh1Yi52MS5XYWl0RW5kEicKBmlucHV0cxgKIAMoCzIXLmFnZW50aHViLnYxLkVhcmx5SW5wdXQSFAoMdGltZXJzX3NpbmNlGAsgASgNEhEKCWFuc3dlcmVycxgMIAMoCSJXCgpFYXJseUlucHV0EgwKBG5hbWUYASABKAkSDgoGbnVtYmVyGAIgASgNEgoKAmlkGAMgASgJEg4KBnNlbmRlchgEIAEoDRIPCgdpc19qc29uGAUgASgIIjYKDFNlYWxlZEV2ZW50cxImCgVwYXJ0cxgBIAMoCzIXLmFnZW50aHViLnYxLlNlYWxlZFBhcnQihAIKClNlYWxlZFBhcnQSFAoMZmlyc3RfbnVtYmVyGAEgASgNEhMKC2xhc3RfbnVtYmVyGAIgASgNEg0KBWJ5dGVzGAMgASgNEhEKCWxhc3Rfa2luZBgEIAEoDRInCgZldmVudHMYBSABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEigKB3Jlc3VsdHMYBiABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEicKBmlucHV0cxgHIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSLQoJaW5wdXRfaWRzGAggAygLMhouYWdlbnRodWIudjEuU2VhbGVkSW5wdXRJZCItCg1TZWFsZWRJbnB1dElkEg4KBm51bWJlchgBIAEoDRIMCgRoYXNoGAIgASgGIkcKC0VhcmxpZXJOb2RlEhEKCW5hbWVfaGFzaBgBIAEoBhIlCgdvdXRjb21lGAIgASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZSLmAwoIVHJlZU5vZGUSDgoGbnVtYmVyGAEgASgNEg4KBnBhcmVudBgCIAEoDRIPCgdtYWlsYm94GAMgASgJEgoKAmlkGAQgASgJEgwKBHR5cGUYBSABKAkSEAoIZGV0YWNoZWQYBiABKAgSDQoFc2hhcmQYByABKA0SDAoEY29zdBgIIAEoBBIVCg1jb3N0X3JlcG9ydGVkGAkgASgIEiUKB291dGNvbWUYCiABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lEhYKDmFjY2VwdGVkX2F0X21zGAsgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYDCABKAMSFgoOZmluaXNoZWRfYXRfbXMYDSABKAMSDwoHcmVwbGF5cxgOIAEoDRIXCg9xdWVzdGlvbl9udW1iZXIYDyABKA0SFgoOcXVlc3Rpb25fZXZlbnQYECABKA0SFAoMa2VlcHNfcmVzdWx0GBEgASgIEikKB3J1bm5pbmcYEiABKAsyGC5hZ2VudGh1Yi52MS5SdW5uaW5nQ29zdBISCgppc19hd2FpdGVkGBMgASgIEhEKCWhhc19zdGVwcxgUIAEoCBIcChRmaXJzdF9hY2NlcHRlZF9hdF9tcxgVIAEoAxITCgttYXlfcmVzdGFydBgWIAEoCCI3CgtUYXNrUmVjb3JkcxIoCgdyZWNvcmRzGAEgAygLMhcuYWdlbnRodWIudjEuVGFza1JlY29yZCpyCglTdGVwU3RhdGUSGgoWU1RFUF9TVEFURV9VTlNQRUNJRklFRBAAEhgKFFNURVBfU1RBVEVfU1VDQ0VFREVEEAESFQoRU1RFUF9TVEFURV9GQUlMRUQQAhIYChRTVEVQX1NUQVRFX0RJU0NBUkRFRBADKo0BCghXYWl0S2luZBIZChVXQUlUX0tJTkRfVU5TUEVDSUZJRUQQABIRCg1XQUlUX0tJTkRfQVNLEAESFQoRV0FJVF9LSU5EX1JFQ0VJVkUQAhITCg9XQUlUX0tJTkRfU0xFRVAQAxISCg5XQUlUX0tJTkRfVEFLRRAEEhMKD1dBSVRfS0lORF9SRVRSWRAFKnkKB1dhaXRFbmQSGAoUV0FJVF9FTkRfVU5TUEVDSUZJRUQQABISCg5XQUlUX0VORF9JTlBVVBABEhQKEFdBSVRfRU5EX0VMQVBTRUQQAhISCg5XQUlUX0VORF9XT0tFThADEhYKEldBSVRfRU5EX1dJVEhEUkFXThAEYgZwcm90bzM", [file_agenthub_v1_task]);
+  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIuwFCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIABIqCgloYW5kX292ZXIYDCABKAsyFS5hZ2VudGh1Yi52MS5IYW5kT3ZlckgAEi4KC3dhaXRfb3BlbmVkGA0gASgLMhcuYWdlbnRodWIudjEuV2FpdE9wZW5lZEgAEiwKCndhaXRfZW5kZWQYDiABKAsyFi5hZ2VudGh1Yi52MS5XYWl0RW5kZWRIABIrCglzdXNwZW5kZWQYDyABKAsyFi5hZ2VudGh1Yi52MS5TdXNwZW5kZWRIABI0Cg5vbWl0dGVkX291dHB1dBgQIAEoCzIaLmFnZW50aHViLnYxLk9taXR0ZWRPdXRwdXRIAEIHCgVldmVudCJiCg1PbWl0dGVkT3V0cHV0EhQKDGZpcnN0X251bWJlchgBIAEoDRITCgtsYXN0X251bWJlchgCIAEoDRImCgVzdGVwcxgDIAMoCzIXLmFnZW50aHViLnYxLkNodW5rQ291bnQiKQoKQ2h1bmtDb3VudBIMCgRzdGVwGAEgASgJEg0KBWNvdW50GAIgASgNIkIKDkF0dGVtcHRTdGFydGVkEg8KB2F0dGVtcHQYASABKA0SEAoIZXhlY3V0b3IYAiABKAkSDQoFYXRfbXMYAyABKAMixQEKCFF1ZXN0aW9uEiUKB2NvbnRlbnQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50Eg0KBWF0X21zGAIgASgDEgwKBHN0ZXAYAyABKAkSDgoGc2NoZW1hGAQgASgJEhIKCmlucHV0X25hbWUYBSABKAkSFQoNdGltZW91dF9hdF9tcxgGIAEoAxIVCg1vcGVuZWRfbnVtYmVyGAcgASgNEhAKCHJlcGVhdGVkGAggASgIEhEKCWFuc3dlcmVycxgJIAMoCSLiAgoEU3RlcBIKCgJpZBgBIAEoCRIMCgRuYW1lGAIgASgJEgsKA2tleRgDIAEoCRIlCgVzdGF0ZRgEIAEoDjIWLmFnZW50aHViLnYxLlN0ZXBTdGF0ZRIlCgVlcnJvchgFIAEoCzIWLmFnZW50aHViLnYxLlN0ZXBFcnJvchITCgtjaHVua19jb3VudBgGIAEoDRIRCgRjb3N0GAcgASgNSACIAQESEwoLZHVyYXRpb25fbXMYCCABKA0SDQoFYXRfbXMYCSABKAMSFAoMcmVzdWx0X2J5dGVzGAogASgNEhIKCmNvbmN1cnJlbnQYCyABKAgSGwoOcmV0cnlfYWZ0ZXJfbXMYDCABKA1IAYgBARIVCg1zbGVlcHNfYmVmb3JlGA0gASgNEg8KB3N1YnRhc2sYDiABKAgSDgoGcmVzdWx0GA8gASgMQgcKBV9jb3N0QhEKD19yZXRyeV9hZnRlcl9tcyKeAQoJU3RlcEVycm9yEgwKBHR5cGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIRCglwZXJtYW5lbnQYAyABKAgSDgoGZmllbGRzGAQgASgJEg0KBWZpbmFsGAUgASgIEhYKCW91dGFnZV9tcxgGIAEoDUgAiAEBEhoKEm5lZWRzX2NvbmZpcm1hdGlvbhgHIAEoCEIMCgpfb3V0YWdlX21zIoIBCghIYW5kT3ZlchIKCgJpZBgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDRINCgVjYWxscxgDIAEoDRIfChJjYW5jZWxsZWRfYWZ0ZXJfbXMYBCABKA1IAIgBARIRCgl0aW1lZF9vdXQYBSABKAhCFQoTX2NhbmNlbGxlZF9hZnRlcl9tcyKfAgoKV2FpdE9wZW5lZBIKCgJpZBgBIAEoCRIjCgRraW5kGAIgASgOMhUuYWdlbnRodWIudjEuV2FpdEtpbmQSJgoIcXVlc3Rpb24YAyABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50Eg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhgKC2R1cmF0aW9uX21zGAYgASgESACIAQESDQoFYXRfbXMYByABKAMSEgoKY29uY3VycmVudBgIIAEoCBIVCg1zbGVlcHNfYmVmb3JlGAkgASgNEhEKCWFuc3dlcmVycxgKIAMoCRIdChVkcm9wcGVkX2lucHV0X251bWJlcnMYCyADKA1CDgoMX2R1cmF0aW9uX21zInwKCVdhaXRFbmRlZBIKCgJpZBgBIAEoCRIhCgNlbmQYAiABKA4yFC5hZ2VudGh1Yi52MS5XYWl0RW5kEhUKDWlucHV0X251bWJlcnMYAyADKA0SDQoFYXRfbXMYBCABKAMSGgoSanNvbl9pbnB1dF9udW1iZXJzGAUgAygNIkkKCVN1c3BlbmRlZBIqCgZzY29wZXMYASADKAsyGi5hZ2VudGh1Yi52MS5TY29wZVBvc2l0aW9uEhAKCHF1aWV0X21zGAIgASgNIjAKDVNjb3BlUG9zaXRpb24SDQoFc2NvcGUYASABKAkSEAoIcG9zaXRpb24YAiABKA0iLgoNUmVwbGF5V2FybmluZxIMCgRraW5kGAEgASgJEg8KB21lc3NhZ2UYAiABKAkiYAoKUmVwbGF5UGxhbhIPCgdkaXNjYXJkGAEgAygJEhQKDGNvbmZpcm1hdGlvbhgCIAEoCRIrCgd3YXJuaW5nGAMgASgLMhouYWdlbnRodWIudjEuUmVwbGF5V2FybmluZyI4CghTdGVwUGFydBIMCgRzdGVwGAEgASgJEg4KBm9mZnNldBgCIAEoDRIOCgZyZXN1bHQYDyABKAwibgoEV2FpdBIMCgRzdGVwGAEgASgJEg0KBWF0X21zGAIgASgDEhAKCHVudGlsX21zGAMgASgDEhQKDGlucHV0X251bWJlchgEIAEoDRISCgppbnB1dF9uYW1lGAUgASgJEg0KBXdva2VuGAYgASgIInUKD1N1YnRhc2tRdWVzdGlvbhIPCgdtYWlsYm94GAEgASgJEg8KB3Rhc2tfaWQYAiABKAkSJwoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbhIXCg9xdWVzdGlvbl9udW1iZXIYBCABKA0iNgoVU3VidGFza1F1ZXN0aW9uQ2xvc2VkEg4KBm51bWJlchgBIAEoDRINCgVhdF9tcxgCIAEoAyJACgVFbmRlZBIjCgZyZXN1bHQYASABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQSEgoKaW5jb21wbGV0ZRgCIAEoCCLFAwoKVGFza1JlY29yZBIoCgZldmVudHMYASADKAsyGC5hZ2VudGh1Yi52MS5TdHJlYW1FdmVudBIfCgR0YXNrGAIgASgLMhEuYWdlbnRodWIudjEuVGFzaxIjCgZyZXN1bHQYAyABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQSFgoOYWNjZXB0ZWRfYXRfbXMYBCABKAMSFQoNc3RhcnRlZF9hdF9tcxgFIAEoAxIVCg1wYXlsb2FkX2J5dGVzGAYgASgNEhQKDHJlc3VsdF9ieXRlcxgHIAEoDRITCgtldmVudF9jb3VudBgIIAEoDRInCgZsZWRnZXIYCSABKAsyFy5hZ2VudGh1Yi52MS5UcmVlTGVkZ2VyEi0KCGZhaWx1cmVzGAogAygLMhsuYWdlbnRodWIudjEuQXR0ZW1wdEZhaWx1cmUSGAoQbWV0YWRhdGFfb21pdHRlZBgLIAEoCBIpCgZzZWFsZWQYDCABKAsyGS5hZ2VudGh1Yi52MS5TZWFsZWRFdmVudHMSMwoPcmVwbGF5X3dhcm5pbmdzGA0gAygLMhouYWdlbnRodWIudjEuUmVwbGF5V2FybmluZ0oECA8QECJgCg5BdHRlbXB0RmFpbHVyZRIPCgdhdHRlbXB0GAEgASgNEhAKCGV4ZWN1dG9yGAIgASgJEg0KBWF0X21zGAMgASgDEg0KBWVycm9yGAQgASgJEg0KBXN0YWNrGAUgASgJIu4CCgpUcmVlTGVkZ2VyEhoKDXJlcG9ydGVkX2Nvc3QYASABKARIAIgBARIkCgVub2RlcxgCIAMoCzIVLmFnZW50aHViLnYxLlRyZWVOb2RlEikKB2VhcmxpZXIYAyADKAsyGC5hZ2VudGh1Yi52MS5FYXJsaWVyTm9kZRIcChRmaXJzdF9hY2NlcHRlZF9hdF9tcxgEIAEoAxIPCgdyZXBsYXlzGAUgASgNEi8KDXJvdXRlZF9pbnB1dHMYBiADKAsyGC5hZ2VudGh1Yi52MS5Sb3V0ZWRJbnB1dBIpCgdhY2NvdW50GAcgASgLMhguYWdlbnRodWIudjEuQ29zdEFjY291bnQSHAoPYXdhaXRzX3N1YnRhc2tzGAggASgISAGIAQESFAoMZWFybGllcl9jb3N0GAkgASgEEg4KBmJ1ZGdldBgKIAEoBEIQCg5fcmVwb3J0ZWRfY29zdEISChBfYXdhaXRzX3N1YnRhc2tzIk0KC0Nvc3RBY2NvdW50Eg8KB3ZlcnNpb24YASABKA0SLQoKZGVsaXZlcmllcxgCIAMoCzIZLmFnZW50aHViLnYxLkRlbGl2ZXJ5Q29zdCKbAQoMRGVsaXZlcnlDb3N0EgsKA3RhZxgBIAEoDRIQCghkZWxpdmVyeRgCIAEoDRINCgVlcG9jaBgDIAEoDRIVCghyZXBvcnRlZBgEIAEoDUgAiAEBEigKBXN0ZXBzGAUgAygLMhkuYWdlbnRodWIudjEuU3RlcEVzdGltYXRlEg8KB3NldHRsZWQYBiABKAhCCwoJX3JlcG9ydGVkIigKDFN0ZXBFc3RpbWF0ZRIKCgJpZBgBIAEoCRIMCgRjb3N0GAIgASgNIkIKC1J1bm5pbmdDb3N0EhAKCHJlcG9ydGVkGAEgASgEEhAKCHJlc2VydmVkGAIgASgEEg8KB3ZlcnNpb24YAyABKA0iOwoLUm91dGVkSW5wdXQSDwoHaWRfaGFzaBgBIAEoBhIMCgRub2RlGAIgASgNEg0KBWV2ZW50GAMgASgNIvQDCg5Kb3VybmFsU3VtbWFyeRIRCgloYXNfc3RlcHMYASABKAgSHAoUYXR0ZW1wdHNfYXRfcHJvZ3Jlc3MYAiABKA0SEgoKc3RlcF9ieXRlcxgDIAEoBBIWCg5yZXBlYXRlZF9ieXRlcxgEIAEoBBItCgxlYXJseV9pbnB1dHMYBSADKAsyFy5hZ2VudGh1Yi52MS5FYXJseUlucHV0EioKBmhlYWRlchgGIAEoCzIaLmFnZW50aHViLnYxLkpvdXJuYWxIZWFkZXISJwoFd2FpdHMYByADKAsyGC5hZ2VudGh1Yi52MS5XYWl0U3VtbWFyeRIUCgxrZWVwc19vdXRwdXQYCCABKAgSLAoId2FybmluZ3MYCSADKAsyGi5hZ2VudGh1Yi52MS5SZXBsYXlXYXJuaW5nEiwKC3JlcGxheV9wbGFuGAogASgLMhcuYWdlbnRodWIudjEuUmVwbGF5UGxhbhIpCgdzZW5kZXJzGAsgAygLMhguYWdlbnRodWIudjEuSW5wdXRTZW5kZXISEwoLZWFybHlfY291bnQYDCABKA0SEwoLZWFybHlfYnl0ZXMYDSABKAQSFQoNaGFzX2Fuc3dlcmVycxgOIAEoCBIjCgRob2xkGA8gASgLMhUuYWdlbnRodWIudjEuVGFza0hvbGQiLAoIVGFza0hvbGQSDgoGcmVhc29uGAEgASgJEhAKCHNpbmNlX21zGAIgASgDIqkCCgtXYWl0U3VtbWFyeRIKCgJpZBgBIAEoCRIjCgRraW5kGAIgASgOMhUuYWdlbnRodWIudjEuV2FpdEtpbmQSEgoKaW5wdXRfbmFtZRgDIAEoCRIOCgZudW1iZXIYBCABKA0SEAoIdW50aWxfbXMYBSABKAMSGAoQcXVlc3Rpb25fbnVtYmVycxgGIAMoDRIQCghpc19zaG93bhgHIAEoCBISCgplbmRfbnVtYmVyGAggASgNEiEKA2VuZBgJIAEoDjIULmFnZW50aHViLnYxLldhaXRFbmQSJwoGaW5wdXRzGAogAygLMhcuYWdlbnRodWIudjEuRWFybHlJbnB1dBIUCgx0aW1lcnNfc2luY2UYCyABKA0SEQoJYW5zd2VyZXJzGAwgAygJIlcKCkVhcmx5SW5wdXQSDAoEbmFtZRgBIAEoCRIOCgZudW1iZXIYAiABKA0SCgoCaWQYAyABKAkSDgoGc2VuZGVyGAQgASgNEg8KB2lzX2pzb24YBSABKAgiNgoMU2VhbGVkRXZlbnRzEiYKBXBhcnRzGAEgAygLMhcuYWdlbnRodWIudjEuU2VhbGVkUGFydCKEAgoKU2VhbGVkUGFydBIUCgxmaXJzdF9udW1iZXIYASABKA0SEwoLbGFzdF9udW1iZXIYAiABKA0SDQoFYnl0ZXMYAyABKA0SEQoJbGFzdF9raW5kGAQgASgNEicKBmV2ZW50cxgFIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSKAoHcmVzdWx0cxgGIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSJwoGaW5wdXRzGAcgASgLMhcuYWdlbnRodWIudjEuUGF5bG9hZFJlZhItCglpbnB1dF9pZHMYCCADKAsyGi5hZ2VudGh1Yi52MS5TZWFsZWRJbnB1dElkIi0KDVNlYWxlZElucHV0SWQSDgoGbnVtYmVyGAEgASgNEgwKBGhhc2gYAiABKAYiRwoLRWFybGllck5vZGUSEQoJbmFtZV9oYXNoGAEgASgGEiUKB291dGNvbWUYAiABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lIuYDCghUcmVlTm9kZRIOCgZudW1iZXIYASABKA0SDgoGcGFyZW50GAIgASgNEg8KB21haWxib3gYAyABKAkSCgoCaWQYBCABKAkSDAoEdHlwZRgFIAEoCRIQCghkZXRhY2hlZBgGIAEoCBINCgVzaGFyZBgHIAEoDRIMCgRjb3N0GAggASgEEhUKDWNvc3RfcmVwb3J0ZWQYCSABKAgSJQoHb3V0Y29tZRgKIAEoDjIULmFnZW50aHViLnYxLk91dGNvbWUSFgoOYWNjZXB0ZWRfYXRfbXMYCyABKAMSFQoNc3RhcnRlZF9hdF9tcxgMIAEoAxIWCg5maW5pc2hlZF9hdF9tcxgNIAEoAxIPCgdyZXBsYXlzGA4gASgNEhcKD3F1ZXN0aW9uX251bWJlchgPIAEoDRIWCg5xdWVzdGlvbl9ldmVudBgQIAEoDRIUCgxrZWVwc19yZXN1bHQYESABKAgSKQoHcnVubmluZxgSIAEoCzIYLmFnZW50aHViLnYxLlJ1bm5pbmdDb3N0EhIKCmlzX2F3YWl0ZWQYEyABKAgSEQoJaGFzX3N0ZXBzGBQgASgIEhwKFGZpcnN0X2FjY2VwdGVkX2F0X21zGBUgASgDEhMKC21heV9yZXN0YXJ0GBYgASgIIjcKC1Rhc2tSZWNvcmRzEigKB3JlY29yZHMYASADKAsyFy5hZ2VudGh1Yi52MS5UYXNrUmVjb3JkKnIKCVN0ZXBTdGF0ZRIaChZTVEVQX1NUQVRFX1VOU1BFQ0lGSUVEEAASGAoUU1RFUF9TVEFURV9TVUNDRUVERUQQARIVChFTVEVQX1NUQVRFX0ZBSUxFRBACEhgKFFNURVBfU1RBVEVfRElTQ0FSREVEEAMqjQEKCFdhaXRLaW5kEhkKFVdBSVRfS0lORF9VTlNQRUNJRklFRBAAEhEKDVdBSVRfS0lORF9BU0sQARIVChFXQUlUX0tJTkRfUkVDRUlWRRACEhMKD1dBSVRfS0lORF9TTEVFUBADEhIKDldBSVRfS0lORF9UQUtFEAQSEwoPV0FJVF9LSU5EX1JFVFJZEAUqeQoHV2FpdEVuZBIYChRXQUlUX0VORF9VTlNQRUNJRklFRBAAEhIKDldBSVRfRU5EX0lOUFVUEAESFAoQV0FJVF9FTkRfRUxBUFNFRBACEhIKDldBSVRfRU5EX1dPS0VOEAMSFgoSV0FJVF9FTkRfV0lUSERSQVdOEARiBnByb3RvMw", [file_agenthub_v1_task]);
 
 /**
  * One event of a task. The events of a task are numbered from 1, without gaps, and have the same numbers for every
@@ -123,6 +123,14 @@ export type StreamEvent = Message<"agenthub.v1.StreamEvent"> & {
      */
     value: Suspended;
     case: "suspended";
+  } | {
+    /**
+     * Only with `ReadJournalRequest.omit_output`. It is never stored.
+     *
+     * @generated from field: agenthub.v1.OmittedOutput omitted_output = 16;
+     */
+    value: OmittedOutput;
+    case: "omittedOutput";
   } | { case: undefined; value?: undefined };
 };
 
@@ -132,6 +140,59 @@ export type StreamEvent = Message<"agenthub.v1.StreamEvent"> & {
  */
 export const StreamEventSchema: GenMessage<StreamEvent> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_stream, 0);
+
+/**
+ * Stands for consecutive `output` events.
+ *
+ * @generated from message agenthub.v1.OmittedOutput
+ */
+export type OmittedOutput = Message<"agenthub.v1.OmittedOutput"> & {
+  /**
+   * @generated from field: uint32 first_number = 1;
+   */
+  firstNumber: number;
+
+  /**
+   * @generated from field: uint32 last_number = 2;
+   */
+  lastNumber: number;
+
+  /**
+   * @generated from field: repeated agenthub.v1.ChunkCount steps = 3;
+   */
+  steps: ChunkCount[];
+};
+
+/**
+ * Describes the message agenthub.v1.OmittedOutput.
+ * Use `create(OmittedOutputSchema)` to create a new message.
+ */
+export const OmittedOutputSchema: GenMessage<OmittedOutput> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 1);
+
+/**
+ * How many chunks have this `Content.step`.
+ *
+ * @generated from message agenthub.v1.ChunkCount
+ */
+export type ChunkCount = Message<"agenthub.v1.ChunkCount"> & {
+  /**
+   * @generated from field: string step = 1;
+   */
+  step: string;
+
+  /**
+   * @generated from field: uint32 count = 2;
+   */
+  count: number;
+};
+
+/**
+ * Describes the message agenthub.v1.ChunkCount.
+ * Use `create(ChunkCountSchema)` to create a new message.
+ */
+export const ChunkCountSchema: GenMessage<ChunkCount> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 2);
 
 /**
  * Precedes the first output or question of an attempt. Readers discard the output since the last question or, if there
@@ -167,7 +228,7 @@ export type AttemptStarted = Message<"agenthub.v1.AttemptStarted"> & {
  * Use `create(AttemptStartedSchema)` to create a new message.
  */
 export const AttemptStartedSchema: GenMessage<AttemptStarted> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 1);
+  messageDesc(file_agenthub_v1_stream, 3);
 
 /**
  * The task is suspended until it gets an input.
@@ -239,7 +300,7 @@ export type Question = Message<"agenthub.v1.Question"> & {
  * Use `create(QuestionSchema)` to create a new message.
  */
 export const QuestionSchema: GenMessage<Question> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 2);
+  messageDesc(file_agenthub_v1_stream, 4);
 
 /**
  * A step of the handler has ended. A later event with the same id replaces this one.
@@ -353,7 +414,7 @@ export type Step = Message<"agenthub.v1.Step"> & {
  * Use `create(StepSchema)` to create a new message.
  */
 export const StepSchema: GenMessage<Step> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 3);
+  messageDesc(file_agenthub_v1_stream, 5);
 
 /**
  * The error of a step. Both texts together have at most 8 KiB.
@@ -414,7 +475,7 @@ export type StepError = Message<"agenthub.v1.StepError"> & {
  * Use `create(StepErrorSchema)` to create a new message.
  */
 export const StepErrorSchema: GenMessage<StepError> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 4);
+  messageDesc(file_agenthub_v1_stream, 6);
 
 /**
  * The SDK has given the handler the outcome of a call that overlapped another call of its scope, or that was cancelled.
@@ -464,7 +525,7 @@ export type HandOver = Message<"agenthub.v1.HandOver"> & {
  * Use `create(HandOverSchema)` to create a new message.
  */
 export const HandOverSchema: GenMessage<HandOver> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 5);
+  messageDesc(file_agenthub_v1_stream, 7);
 
 /**
  * The handler has begun a wait, and may still be running. The event replaces an earlier wait with its id.
@@ -551,7 +612,7 @@ export type WaitOpened = Message<"agenthub.v1.WaitOpened"> & {
  * Use `create(WaitOpenedSchema)` to create a new message.
  */
 export const WaitOpenedSchema: GenMessage<WaitOpened> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 6);
+  messageDesc(file_agenthub_v1_stream, 8);
 
 /**
  * @generated from message agenthub.v1.WaitEnded
@@ -594,7 +655,7 @@ export type WaitEnded = Message<"agenthub.v1.WaitEnded"> & {
  * Use `create(WaitEndedSchema)` to create a new message.
  */
 export const WaitEndedSchema: GenMessage<WaitEnded> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 7);
+  messageDesc(file_agenthub_v1_stream, 9);
 
 /**
  * A run of the handler has ended, because it was only waiting. A `Question` or a `Wait` may follow.
@@ -623,7 +684,7 @@ export type Suspended = Message<"agenthub.v1.Suspended"> & {
  * Use `create(SuspendedSchema)` to create a new message.
  */
 export const SuspendedSchema: GenMessage<Suspended> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 8);
+  messageDesc(file_agenthub_v1_stream, 10);
 
 /**
  * @generated from message agenthub.v1.ScopePosition
@@ -649,7 +710,7 @@ export type ScopePosition = Message<"agenthub.v1.ScopePosition"> & {
  * Use `create(ScopePositionSchema)` to create a new message.
  */
 export const ScopePositionSchema: GenMessage<ScopePosition> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 9);
+  messageDesc(file_agenthub_v1_stream, 11);
 
 /**
  * A run of the handler may differ from an earlier one.
@@ -677,7 +738,7 @@ export type ReplayWarning = Message<"agenthub.v1.ReplayWarning"> & {
  * Use `create(ReplayWarningSchema)` to create a new message.
  */
 export const ReplayWarningSchema: GenMessage<ReplayWarning> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 10);
+  messageDesc(file_agenthub_v1_stream, 12);
 
 /**
  * What a replay does, if the attempt that is ending makes the task a dead letter.
@@ -712,7 +773,7 @@ export type ReplayPlan = Message<"agenthub.v1.ReplayPlan"> & {
  * Use `create(ReplayPlanSchema)` to create a new message.
  */
 export const ReplayPlanSchema: GenMessage<ReplayPlan> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 11);
+  messageDesc(file_agenthub_v1_stream, 13);
 
 /**
  * A part of a step's result that exceeds `Limits.chunk_bytes`. The parts precede the `Step`, in order.
@@ -745,7 +806,7 @@ export type StepPart = Message<"agenthub.v1.StepPart"> & {
  * Use `create(StepPartSchema)` to create a new message.
  */
 export const StepPartSchema: GenMessage<StepPart> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 12);
+  messageDesc(file_agenthub_v1_stream, 14);
 
 /**
  * The handler has given up its worker without a question: it sleeps, or takes an early input. A later event with the same
@@ -798,7 +859,7 @@ export type Wait = Message<"agenthub.v1.Wait"> & {
  * Use `create(WaitSchema)` to create a new message.
  */
 export const WaitSchema: GenMessage<Wait> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 13);
+  messageDesc(file_agenthub_v1_stream, 15);
 
 /**
  * A descendant of this root is suspended. This task is not. To answer, send the root an input with the number of this event.
@@ -836,7 +897,7 @@ export type SubtaskQuestion = Message<"agenthub.v1.SubtaskQuestion"> & {
  * Use `create(SubtaskQuestionSchema)` to create a new message.
  */
 export const SubtaskQuestionSchema: GenMessage<SubtaskQuestion> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 14);
+  messageDesc(file_agenthub_v1_stream, 16);
 
 /**
  * The question of a descendant was answered or has timed out, or the descendant has ended. The end of the root closes all
@@ -865,7 +926,7 @@ export type SubtaskQuestionClosed = Message<"agenthub.v1.SubtaskQuestionClosed">
  * Use `create(SubtaskQuestionClosedSchema)` to create a new message.
  */
 export const SubtaskQuestionClosedSchema: GenMessage<SubtaskQuestionClosed> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 15);
+  messageDesc(file_agenthub_v1_stream, 17);
 
 /**
  * @generated from message agenthub.v1.Ended
@@ -889,7 +950,7 @@ export type Ended = Message<"agenthub.v1.Ended"> & {
  * Use `create(EndedSchema)` to create a new message.
  */
 export const EndedSchema: GenMessage<Ended> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 16);
+  messageDesc(file_agenthub_v1_stream, 18);
 
 /**
  * An ended task, as the history stores it.
@@ -991,7 +1052,7 @@ export type TaskRecord = Message<"agenthub.v1.TaskRecord"> & {
  * Use `create(TaskRecordSchema)` to create a new message.
  */
 export const TaskRecordSchema: GenMessage<TaskRecord> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 17);
+  messageDesc(file_agenthub_v1_stream, 19);
 
 /**
  * An attempt that has failed, has exceeded its time limit, or has lost its worker.
@@ -1040,7 +1101,7 @@ export type AttemptFailure = Message<"agenthub.v1.AttemptFailure"> & {
  * Use `create(AttemptFailureSchema)` to create a new message.
  */
 export const AttemptFailureSchema: GenMessage<AttemptFailure> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 18);
+  messageDesc(file_agenthub_v1_stream, 20);
 
 /**
  * The reported cost of a task and, if it is the root of a tree, its descendants. `GetTaskTree` presents it.
@@ -1124,7 +1185,7 @@ export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
  * Use `create(TreeLedgerSchema)` to create a new message.
  */
 export const TreeLedgerSchema: GenMessage<TreeLedger> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 19);
+  messageDesc(file_agenthub_v1_stream, 21);
 
 /**
  * What the last deliveries of a task have reported and reserved while they ran.
@@ -1152,7 +1213,7 @@ export type CostAccount = Message<"agenthub.v1.CostAccount"> & {
  * Use `create(CostAccountSchema)` to create a new message.
  */
 export const CostAccountSchema: GenMessage<CostAccount> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 20);
+  messageDesc(file_agenthub_v1_stream, 22);
 
 /**
  * @generated from message agenthub.v1.DeliveryCost
@@ -1202,7 +1263,7 @@ export type DeliveryCost = Message<"agenthub.v1.DeliveryCost"> & {
  * Use `create(DeliveryCostSchema)` to create a new message.
  */
 export const DeliveryCostSchema: GenMessage<DeliveryCost> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 21);
+  messageDesc(file_agenthub_v1_stream, 23);
 
 /**
  * @generated from message agenthub.v1.StepEstimate
@@ -1224,7 +1285,7 @@ export type StepEstimate = Message<"agenthub.v1.StepEstimate"> & {
  * Use `create(StepEstimateSchema)` to create a new message.
  */
 export const StepEstimateSchema: GenMessage<StepEstimate> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 22);
+  messageDesc(file_agenthub_v1_stream, 24);
 
 /**
  * What an unfinished descendant has reported in all its deliveries, and what its running steps have reserved.
@@ -1255,7 +1316,7 @@ export type RunningCost = Message<"agenthub.v1.RunningCost"> & {
  * Use `create(RunningCostSchema)` to create a new message.
  */
 export const RunningCostSchema: GenMessage<RunningCost> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 23);
+  messageDesc(file_agenthub_v1_stream, 25);
 
 /**
  * The question that an input was sent for. If the input is sent again, it can't reach another question.
@@ -1286,7 +1347,7 @@ export type RoutedInput = Message<"agenthub.v1.RoutedInput"> & {
  * Use `create(RoutedInputSchema)` to create a new message.
  */
 export const RoutedInputSchema: GenMessage<RoutedInput> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 24);
+  messageDesc(file_agenthub_v1_stream, 26);
 
 /**
  * What the broker stores about a task's events, so that it need not read them again.
@@ -1397,7 +1458,7 @@ export type JournalSummary = Message<"agenthub.v1.JournalSummary"> & {
  * Use `create(JournalSummarySchema)` to create a new message.
  */
 export const JournalSummarySchema: GenMessage<JournalSummary> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 25);
+  messageDesc(file_agenthub_v1_stream, 27);
 
 /**
  * Says that a worker's code can't continue the journal of a task. See `Released.held`.
@@ -1425,7 +1486,7 @@ export type TaskHold = Message<"agenthub.v1.TaskHold"> & {
  * Use `create(TaskHoldSchema)` to create a new message.
  */
 export const TaskHoldSchema: GenMessage<TaskHold> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 26);
+  messageDesc(file_agenthub_v1_stream, 28);
 
 /**
  * @generated from message agenthub.v1.WaitSummary
@@ -1511,7 +1572,7 @@ export type WaitSummary = Message<"agenthub.v1.WaitSummary"> & {
  * Use `create(WaitSummarySchema)` to create a new message.
  */
 export const WaitSummarySchema: GenMessage<WaitSummary> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 27);
+  messageDesc(file_agenthub_v1_stream, 29);
 
 /**
  * @generated from message agenthub.v1.EarlyInput
@@ -1554,7 +1615,7 @@ export type EarlyInput = Message<"agenthub.v1.EarlyInput"> & {
  * Use `create(EarlyInputSchema)` to create a new message.
  */
 export const EarlyInputSchema: GenMessage<EarlyInput> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 28);
+  messageDesc(file_agenthub_v1_stream, 30);
 
 /**
  * The first events of a task, which are stored in blobs so that the rest fits into a log record.
@@ -1573,7 +1634,7 @@ export type SealedEvents = Message<"agenthub.v1.SealedEvents"> & {
  * Use `create(SealedEventsSchema)` to create a new message.
  */
 export const SealedEventsSchema: GenMessage<SealedEvents> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 29);
+  messageDesc(file_agenthub_v1_stream, 31);
 
 /**
  * Consecutive events. Each blob holds a list of events, encoded like `TaskRecord.events`. `ExportPayload` reads it.
@@ -1639,7 +1700,7 @@ export type SealedPart = Message<"agenthub.v1.SealedPart"> & {
  * Use `create(SealedPartSchema)` to create a new message.
  */
 export const SealedPartSchema: GenMessage<SealedPart> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 30);
+  messageDesc(file_agenthub_v1_stream, 32);
 
 /**
  * @generated from message agenthub.v1.SealedInputId
@@ -1665,7 +1726,7 @@ export type SealedInputId = Message<"agenthub.v1.SealedInputId"> & {
  * Use `create(SealedInputIdSchema)` to create a new message.
  */
 export const SealedInputIdSchema: GenMessage<SealedInputId> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 31);
+  messageDesc(file_agenthub_v1_stream, 33);
 
 /**
  * A descendant in an earlier run of a replayed root.
@@ -1693,7 +1754,7 @@ export type EarlierNode = Message<"agenthub.v1.EarlierNode"> & {
  * Use `create(EarlierNodeSchema)` to create a new message.
  */
 export const EarlierNodeSchema: GenMessage<EarlierNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 32);
+  messageDesc(file_agenthub_v1_stream, 34);
 
 /**
  * A descendant of the root of a tree.
@@ -1849,7 +1910,7 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
  * Use `create(TreeNodeSchema)` to create a new message.
  */
 export const TreeNodeSchema: GenMessage<TreeNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 33);
+  messageDesc(file_agenthub_v1_stream, 35);
 
 /**
  * A batch of records for the search index.
@@ -1868,7 +1929,7 @@ export type TaskRecords = Message<"agenthub.v1.TaskRecords"> & {
  * Use `create(TaskRecordsSchema)` to create a new message.
  */
 export const TaskRecordsSchema: GenMessage<TaskRecords> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 34);
+  messageDesc(file_agenthub_v1_stream, 36);
 
 /**
  * @generated from enum agenthub.v1.StepState
