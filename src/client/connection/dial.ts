@@ -23,6 +23,8 @@ export interface TlsOptions {
 }
 
 const TLS = optionNames<TlsOptions>({ ca: true, cert: true, key: true, serverName: true });
+/** The targets on this machine, which the proxy in `https_proxy` can't reach. */
+const LOOPBACK = /^((dns|ipv4|ipv6):\/*)?(localhost|127(\.\d+){3}|\[::1\])(:\d+)?$/i;
 
 /**
  * A gRPC client for the broker at `address`, in plaintext without `tls`. It connects when it is first used.
@@ -33,6 +35,7 @@ export function dial(address: string, tls: TlsOptions | undefined, options: Chan
   return new Client(address, credentialsOf(address, tls), {
     ...options,
     ...nameOption(address, tls),
+    ...(LOOPBACK.test(address) && { 'grpc.enable_http_proxy': 0 }),
     // Otherwise gRPC looks up a service config in the DNS, even for `localhost`. If no DNS server responds, that delays
     // the program's exit by 30 seconds.
     'grpc.service_config_disable_resolution': 1,

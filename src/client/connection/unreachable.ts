@@ -2,6 +2,11 @@ import { HubError } from '../../std/errors.ts';
 
 /** Patterns of grpc-js connection errors, and their explanations. */
 const EXPLANATIONS: readonly (readonly [sign: RegExp, meaning: string])[] = [
+  // grpc-js gives no reason if its HTTP proxy fails.
+  [
+    /Last error: undefined/,
+    'the proxy in grpc_proxy, https_proxy or http_proxy did not connect to it; to connect directly, add the host to no_proxy',
+  ],
   [/ECONNREFUSED/, 'connection refused; `agenthub serve` starts one'],
   [/Name resolution failed/, 'DNS lookup failed'],
   [

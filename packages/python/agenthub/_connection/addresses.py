@@ -41,6 +41,15 @@ def host_and_port(address: str, default_port: int) -> str | None:
     return f"{host}:{port}" if host and port else None
 
 
+def is_loopback(target: str) -> bool:
+    """Whether a gRPC target names this machine."""
+    host = re.sub(r"^(dns|ipv4|ipv6):(///)?|:\d+$", "", target).strip("[]")
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host.lower() == "localhost"
+
+
 def is_ipv6(text: str) -> bool:
     try:
         ipaddress.IPv6Address(text)

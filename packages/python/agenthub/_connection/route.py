@@ -1,8 +1,11 @@
 """How to reach one broker."""
 
+import os
 from dataclasses import dataclass
 
 import grpc
+
+from agenthub._connection.addresses import is_loopback
 
 CHANNEL_OPTIONS: list[tuple[str, int | str]] = [
     # Otherwise a new channel reuses the connection of another channel, even a dead one.
@@ -22,15 +25,26 @@ class Route:
 
     def dial(self) -> grpc.Channel:
         if not self.credentials:
-            return grpc.insecure_channel(self.address, CHANNEL_OPTIONS)
-        return grpc.secure_channel(self.address, self.credentials, self._tls_options())
+            return grpc.insecure_channel(self.address, self._options())
+        return grpc.secure_channel(self.address, self.credentials, self._options())
 
     def dial_async(self) -> grpc.aio.Channel:
         """A channel for the running event loop."""
         if not self.credentials:
-            return grpc.aio.insecure_channel(self.address, CHANNEL_OPTIONS)
-        return grpc.aio.secure_channel(self.address, self.credentials, self._tls_options())
+            return grpc.aio.insecure_channel(self.address, self._options())
+        return grpc.aio.secure_channel(self.address, self.credentials, self._options())
 
-    def _tls_options(self) -> list[tuple[str, int | str]]:
-        override = [("grpc.ssl_target_name_override", self.server_name)] if self.server_name else []
-        return [*CHANNEL_OPTIONS, *override]
+    def _options(self) -> list[tuple[str, int | str]]:
+        options = [*CHANNEL_OPTIONS]
+        if self.credentials and self.server_name:
+            options.append(("grpc.ssl_target_name_override", self.server_name))
+        if is_loopback(self.address):
+            options.append(("grpc.enable_http_proxy", 0))
+        return options
+
+    def proxy_advice(self) -> str:
+        """The end of a connection error. gRPC's own message does not say where its proxy comes from."""
+        names = [name for name in ("grpc_proxy", "https_proxy", "http_proxy") if os.environ.get(name)]
+        if not names or is_loopback(self.address):
+            return ""
+        return f"; {names[0]} is set, so the connection uses that proxy unless no_proxy names the host"
