@@ -1,6 +1,7 @@
 /** `make chat`: starts a broker, the back end of a chat page, and a worker with the support agent. */
 import type { ChildProcessByStdio } from 'node:child_process';
 import { spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -23,28 +24,31 @@ async function main(python = '.tools/chat/bin/python'): Promise<void> {
   const stopped = once(stop.signal, 'abort');
 
   const model = await modelVariables(open);
+  // The user of the console is a clerk. The back end has its own token, so a customer can't approve a refund.
+  const backendToken = randomUUID();
+  const access = ['--auth-local-groups=clerks', `--auth-tokens=${backendToken}`];
   // With a short grace period, the task of a killed worker is soon delivered again.
-  const broker = open.use(await startBroker({ flags: ['--session-grace-ms=500ms'] }));
+  const broker = open.use(await startBroker({ flags: ['--session-grace-ms=500ms', ...access] }));
   open.defer(() => stop.abort());
 
   // The user's own AGENTHUB_* variables describe another broker.
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('AGENTHUB_'));
   const env = { ...Object.fromEntries(inherited), ...model, AGENTHUB_BROKER_ADDR: broker.address };
-  const start = (module: string[]): Child =>
+  const start = (module: string[], credentials: NodeJS.ProcessEnv = {}): Child =>
     spawn(resolve(python), ['-m', ...module], {
       cwd: join(import.meta.dirname, 'chat'),
-      env: { ...env, PYTHONPATH: join(import.meta.dirname, 'support') },
+      env: { ...env, ...credentials, PYTHONPATH: join(import.meta.dirname, 'support') },
       stdio: ['ignore', 'ignore', 'pipe'],
       signal: stop.signal,
       // The tasks end with the broker, so a graceful stop would only delay the exit.
       killSignal: 'SIGKILL',
     });
 
-  say(`Console at ${broker.url}`);
+  say(`Console at ${broker.url} where you approve refunds as a clerk, under Questions.`);
   await Promise.race([
     stopped,
     broker.failed,
-    runBackend(start(BACKEND)),
+    runBackend(start(BACKEND, { AGENTHUB_CLIENT_TOKEN: backendToken })),
     keepWorkerRunning(() => start(WORKER)),
   ]);
 }

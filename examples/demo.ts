@@ -50,7 +50,10 @@ async function main(args: string[]): Promise<void> {
   await using open = new AsyncDisposableStack();
   const data = await mkdtemp(join(tmpdir(), 'agenthub-demo-'));
   open.defer(() => rm(data, { recursive: true, force: true }));
-  const broker = await startBroker({ dataDir: data, flags: [...BROKER_FLAGS, `--http-port=${httpPort}`] });
+  const broker = await startBroker({
+    dataDir: data,
+    flags: [...BROKER_FLAGS, '--auth-local-groups=clerks', `--http-port=${httpPort}`],
+  });
   // `failed` has the error of a broker that has ended early.
   open.defer(() => broker.stop().catch(() => {}));
   try {

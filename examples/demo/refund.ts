@@ -4,8 +4,8 @@ import { orderNumber } from './orders.ts';
 import { delay, pick } from './simulation.ts';
 
 const APPROVAL_ABOVE = 100;
-/** Who may approve a refund. `loopback` is a local caller without credentials, as on a laptop. */
-const CLERKS = ['group:clerks', 'loopback'];
+/** Who may approve a refund. */
+const CLERKS = ['group:clerks'];
 
 const input = z.object({
   customer: z.string().min(1).max(80).describe("The customer's name"),

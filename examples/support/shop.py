@@ -6,8 +6,8 @@ import os
 from urllib.request import Request, urlopen
 
 MODEL = os.environ.get("LLM_MODEL") or "gpt-5.4-mini"
-# Who may approve a refund. `loopback` is a local caller without credentials, as on a laptop.
-CLERKS = ["group:clerks", "loopback"]
+# Who may approve a refund.
+CLERKS = ["group:clerks"]
 SUPPORT_PROMPT = "You support the customers of a shop. Look up the order and ask about the policy before you refund."
 POLICY_PROMPT = "You know the policy of a shop: damaged goods are refunded in full within 30 days. Answer briefly."
 

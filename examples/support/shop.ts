@@ -1,8 +1,8 @@
 /** The prompts of the support agent, and the shop's API. Without SHOP_URL, the shop is simulated. */
 
 export const MODEL = process.env['LLM_MODEL'] || 'gpt-5.4-mini';
-/** Who may approve a refund. `loopback` is a local caller without credentials, as on a laptop. */
-export const CLERKS = ['group:clerks', 'loopback'];
+/** Who may approve a refund. */
+export const CLERKS = ['group:clerks'];
 export const SUPPORT_PROMPT =
   'You support the customers of a shop. Look up the order and ask about the policy before you refund.';
 export const POLICY_PROMPT =

@@ -24,6 +24,8 @@ export interface AuthenticatorOptions {
   readonly adminTokens: () => readonly Tokens[];
   readonly issuers: readonly JwtIssuer[];
   readonly certificates: CertificateName;
+  /** The groups of local callers without credentials. */
+  readonly localGroups?: readonly string[] | undefined;
   /** Accepts anonymous callers, provided that no credentials are configured for agents. */
   readonly insecure: boolean;
   readonly clock: Clock;
@@ -110,7 +112,7 @@ export class Authenticator {
         'a task token only allows reading, answering or cancelling its own task over HTTP; use other credentials',
       );
     }
-    const { issuers, certificates, insecure } = this.#options;
+    const { issuers, certificates, localGroups, insecure } = this.#options;
     const agents = areRequired(this.#options.tokens()) || issuers.length > 0;
     const admins = areRequired(this.#options.adminTokens());
     if (authorization !== undefined && (agents || admins)) return this.#findByToken(authorization);
@@ -121,8 +123,8 @@ export class Authenticator {
     }
     const credentialsOptional = !agents && certificates === 'none';
     if (address !== undefined && isLocalPeer(address)) {
-      if (!admins) return loopback('admin');
-      if (credentialsOptional) return loopback('agent');
+      if (!admins) return loopback('admin', localGroups);
+      if (credentialsOptional) return loopback('agent', localGroups);
     }
     if (insecure && credentialsOptional) return ANONYMOUS;
     const needed = certificates === 'none' ? 'a token' : 'a token or a valid client certificate';

@@ -119,6 +119,7 @@ export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
     adminTokens,
     issuers,
     certificates: auth.certificates,
+    localGroups: auth.localGroups,
     insecure,
     clock,
   });

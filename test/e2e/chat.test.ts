@@ -44,7 +44,11 @@ test('make chat shows all parts of a refund despite a reload and a killed worker
     await ask(page, COMPLAINT, PHOTO);
     await until(async () => (await answerOf(page)).includes('I am sorry'));
     await page.reload();
-    await page.getByRole('button', { name: 'Approve' }).click();
+    await page.getByText('Waiting for a colleague').waitFor();
+    expect(await page.getByRole('button', { name: 'Approve' }).count()).toBe(0);
+    const clerk = await browser.open(demo.consoleUrl);
+    await clerk.getByRole('link', { name: 'Questions' }).first().click();
+    await clerk.getByRole('button', { name: 'Yes' }).click();
     await until(async () => (await answerOf(page)).includes('Refunded'));
     process.kill(await demo.nextWorkerPid(), 'SIGKILL');
     await finished(page);

@@ -20,7 +20,12 @@ const PLAN = 'Let me look at your order. ';
 const OFFER = 'I can refund your teapot. ';
 const REFUNDED = 'The money is on its way.';
 
-const broker = new TestBroker({ ...SETTINGS, session: { graceMs: '100ms' } });
+// The back ends are clerks here, so that the page gets the approvals.
+const broker = new TestBroker({
+  ...SETTINGS,
+  auth: { localGroups: 'clerks' },
+  session: { graceMs: '100ms' },
+});
 let hub: Hub;
 
 const address = () => `127.0.0.1:${broker.embedded.grpcPort}`;

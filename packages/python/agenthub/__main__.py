@@ -35,13 +35,14 @@ def run(arguments: argparse.Namespace) -> int:
 
     hub = cast(HubOptions, given("address", "token", "agent"))
     options = RunOptions(parse_target(arguments.target), hub, arguments.grace, arguments.log_level)
-    broker = given("port", "http_port", "data_dir")
+    broker = given("port", "http_port", "data_dir", "local_groups")
     if arguments.dev:
         if given("address", "token"):
             raise CommandError("--dev starts a broker of its own, so it takes neither --broker nor --token")
         return run_dev(options, BrokerOptions(**broker))
     if broker:
-        raise CommandError("--port, --http-port and --data-dir need --dev; to reach a running broker, use --broker")
+        flags = "--local-groups, --port, --http-port and --data-dir"
+        raise CommandError(f"{flags} need --dev; to reach a running broker, use --broker")
     Runner(options).run()
     return 0
 
@@ -67,6 +68,7 @@ def create_parser() -> argparse.ArgumentParser:
     add("--port", type=int, help=f"gRPC port of that broker; 0 is any free port (default: {BrokerOptions.port})")
     add("--http-port", type=int, metavar="PORT", help=f"port of its console (default: {BrokerOptions.http_port})")
     add("--data-dir", type=Path, metavar="PATH", help=f"folder of its tasks (default: {BrokerOptions.data_dir})")
+    add("--local-groups", metavar="NAMES", help="comma-separated groups of all its callers, such as clerks")
     return parser
 
 

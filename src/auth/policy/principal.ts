@@ -67,12 +67,12 @@ export function principal(
 }
 
 /** The principal of callers from this machine without credentials. */
-export function loopback(role: Role): Principal {
+export function loopback(role: Role, groups: readonly string[] = []): Principal {
   return {
     name: 'loopback',
     source: 'loopback',
     namespace: DEFAULT_NAMESPACE,
-    groups: [],
+    groups,
     role,
     expiresAt: Infinity,
   };

@@ -1,4 +1,4 @@
-import { oneOf, text, tokens } from '../kinds.ts';
+import { oneOf, text, texts, tokens } from '../kinds.ts';
 import { key, optional, section } from './builders.ts';
 
 /** The configuration keys `auth.*`. */
@@ -17,6 +17,10 @@ export function authSection() {
     adminTokensFile: optional(
       text,
       'File with more administrator tokens, in the format of `auth.tokensFile`.',
+    ),
+    localGroups: optional(
+      texts,
+      'Groups of all local callers without credentials, so that a developer can answer as a clerk. Not for production.',
     ),
     certificates: key(
       oneOf('none', 'cn', 'dns', 'uri'),

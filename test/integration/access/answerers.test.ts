@@ -440,3 +440,11 @@ test("an input that only the handler's type refuses is one warning, with its sen
   ]);
   expect(text).not.toContain('secret');
 });
+
+test('auth.localGroups lets a local caller answer, but not a local back end with a token', async () => {
+  await start({ auth: { tokensFile: join(dir, 'tokens'), localGroups: 'clerks' } });
+  const task = await asking();
+  expect((await task.send('customer')).status).toBe(403);
+  await new HttpClient(broker.embedded.httpPort).post(`${task.path}/input`, 'yes');
+  expect(await task.senders()).toEqual(['loopback']);
+});

@@ -48,7 +48,7 @@ describe.each(['ts', 'python', 'go'] as const)("the manual's %s blocks", (langua
   test(
     'the examples print the output that their pages show, and the workers exit on SIGTERM',
     async () => {
-      const address = `localhost:${(await start()).embedded.grpcPort}`;
+      const address = `localhost:${(await start({ auth: { localGroups: 'clerks,payments' } })).embedded.grpcPort}`;
       const runnable = ofKind('program', 'fragment', 'worker', 'app');
       const programs = runnable.map((example) => programOf(example).replaceAll('localhost:50051', address));
       const launcher = await toolchain.build(folder, programs);

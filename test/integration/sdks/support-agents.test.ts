@@ -40,6 +40,7 @@ describe.each(AGENTS)('%s', (file, environment) => {
   const grpc = { port: 0 };
   const broker = new TestBroker({
     grpc,
+    auth: { localGroups: 'clerks' },
     data: { log: 'file' },
     session: { graceMs: '100ms' },
     delivery: { backoffInitialMs: 1 },

@@ -29,6 +29,7 @@ class BrokerOptions:
     port: int = DEFAULT_PORT
     http_port: int = 8080
     data_dir: Path = Path("agenthub-data")
+    local_groups: str = ""
 
 
 def run_dev(options: RunOptions, broker_options: BrokerOptions) -> int:
@@ -53,10 +54,9 @@ def started_broker(options: BrokerOptions) -> Iterator[LocalBroker]:
         create_ignored_folder(options.data_dir)
     except OSError as error:
         raise CommandError(f"can't create the data folder: {error}; choose another one with --data-dir") from None
+    flags = [*BROKER_FLAGS, f"--auth-local-groups={options.local_groups}"] if options.local_groups else BROKER_FLAGS
     try:
-        with LocalBroker(
-            options.data_dir, port=options.port, http_port=options.http_port, flags=BROKER_FLAGS
-        ) as broker:
+        with LocalBroker(options.data_dir, port=options.port, http_port=options.http_port, flags=flags) as broker:
             yield broker
     except BrokerStartError as error:
         raise CommandError(str(error) + (PORT_ADVICE if "port is in use" in str(error) else ""), FAILED) from None
