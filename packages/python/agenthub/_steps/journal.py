@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import grpc
 
@@ -46,9 +46,11 @@ class Tries:
     postponed: int = 0
     """The number of such tries since an inner step last succeeded."""
     outage_since_ms: int = 0
+    error: stream_pb2.StepError | None = field(default=None, compare=False)
+    """The last one, even if it was discarded."""
 
     def after(self, failed: stream_pb2.Step) -> "Tries":
-        tries = replace(self, ever=self.ever + 1, at_ms=failed.at_ms)
+        tries = replace(self, ever=self.ever + 1, at_ms=failed.at_ms, error=failed.error)
         if failed.HasField("retry_after_ms") and failed.error.HasField("outage_ms"):
             # The delay passes at the broker, before the next delivery.
             since_ms = self.outage_since_ms or failed.at_ms
@@ -122,6 +124,9 @@ class Journal:
                 self.chunks.add(event.output)
                 if self.version == 1:
                     self._emitted.add(event.output)
+            case "omitted_output":
+                self.count = event.omitted_output.last_number
+                self.chunks.add_omitted(event.omitted_output)
             case "step":
                 self._add_step(event.step)
             case "step_part":
@@ -250,7 +255,7 @@ class Journal:
             del self.steps[call_id]
             self.followed_errors.discard(call_id)
         if tries := self.tries.get(call_id):
-            self.tries[call_id] = Tries(tries.ever)
+            self.tries[call_id] = Tries(tries.ever, error=tries.error)
         self.waits.pop(call_id, None)
         self.wait_records.forget(call_id)
 

@@ -16,12 +16,23 @@ MAX_RETRY_AFTER_MS = 3_600_000
 OUTAGE_CLASS = re.compile(
     r"(Connection|Connect|Network|RemoteProtocol|ChunkedEncoding|ClientPayload|IncompleteRead|IncompleteStream|SSLEOF"
     r"|Timeout|RateLimit|ModelUnavailable|Overloaded|Server)Error$|Timeout(Exception)?$|^(IncompleteRead|gaierror)$"
+    r"|^(ConnectionClosed|ResponseStreaming)Error$"
 )
 HOPELESS_CLASS = re.compile(r"^(ContextOverflow|Model(ContextWindowExceeded|InvalidRequest|NotFound))Error$")
 # Clients report these mistakes in a key, a URL or a certificate as connection errors.
 MISTAKE_CLASS = re.compile(r"^(LocalProtocolError|UnsupportedProtocol|InvalidURL|SSLCertVerificationError)$")
 
-SPENT_QUOTA = re.compile(r"insufficient_quota|billing_hard_limit|spend_limit|quotaId\W+\w*PerDay")
+SPENT_QUOTA = re.compile(
+    r"insufficient_quota|billing_hard_limit|spend_limit|quotaId\W+\w*PerDay|quotaValue\W+0\b|Too many tokens per day"
+)
+# OpenAI's 429 for a request that alone exceeds a rate limit has the code of any other 429.
+OVERSIZED = "Request too large for"
+# AWS sends some of these with the status 400 or 424. Inside a stream, their first letter is in lower case.
+AWS_OUTAGE_CODE = re.compile(
+    r"(Throttling|TooManyRequests|ProvisionedThroughputExceeded|ServiceQuotaExceeded|ServiceUnavailable|InternalServer"
+    r"|Model(NotReady|Timeout|StreamError))(Exception)?",
+    re.IGNORECASE,
+)
 # An error inside a stream has no status, and some frameworks keep its code only in their message.
 CODE = r"(?:^|\b(?:code|type|status)['\"]?[=:] ?['\"]?)"
 OUTAGE_CODE = re.compile(
@@ -52,6 +63,19 @@ def diagnose(error: BaseException, now_s: float) -> Diagnosis:
     return OTHER
 
 
+def has_outage_class(error: BaseException) -> bool:
+    """Like `diagnose`, but only for this error, and without reading its text."""
+    classes = () if status_of(error) else type(error).__mro__
+    return has_outage_status(error) or any(OUTAGE_CLASS.search(each.__name__) for each in classes)
+
+
+def has_outage_status(error: BaseException) -> bool:
+    status = status_of(error)
+    # A framework may wrap the error of botocore, and copy only its status.
+    codes = (str(member(each, "response", "Error", "Code")) for each in (error, error.__cause__))
+    return status in (408, 429) or (status >= 500 and status != 501) or any(map(AWS_OUTAGE_CODE.fullmatch, codes))
+
+
 def diagnosis_of(error: BaseException, now_s: float, ancestors: Ancestors) -> Diagnosis | None:
     status, classes = status_of(error), [each.__name__ for each in type(error).__mro__]
     if any(map(MISTAKE_CLASS.search, classes)):
@@ -69,8 +93,10 @@ def diagnosis_of(error: BaseException, now_s: float, ancestors: Ancestors) -> Di
     text = text_of(error)
     if status in (0, 429) and (SPENT_QUOTA.search(text) or "ModelQuotaExceededError" in classes):
         return OTHER
+    if status in (0, 429) and OVERSIZED in text:
+        return HOPELESS
     outage = Diagnosis("outage", round(min(max(requested_ms(error, text, now_s), 0), MAX_RETRY_AFTER_MS)))
-    if status in (408, 429) or (status >= 500 and status != 501):
+    if has_outage_status(error):
         return outage
     if status:
         return HOPELESS if status in HOPELESS_STATUSES else OTHER
@@ -90,8 +116,9 @@ def combined(members: list[Diagnosis | None]) -> Diagnosis:
 
 def status_of(error: BaseException) -> int:
     """0 without the status of an HTTP error."""
-    for owner in error, member(error, "response"), *(each for each in error.args if isinstance(each, dict)):
-        for name in "status_code", "status", "code":
+    responses = member(error, "response"), member(error, "response", "ResponseMetadata")
+    for owner in error, *responses, *(each for each in error.args if isinstance(each, dict)):
+        for name in "status_code", "status", "code", "HTTPStatusCode":
             value = member(owner, name)
             if isinstance(value, int | str) and re.fullmatch(r"[45]\d\d", str(value)):
                 return int(value)
@@ -101,11 +128,12 @@ def status_of(error: BaseException) -> int:
 def text_of(error: BaseException) -> str:
     parts = (f"{name}={member(error, name)}" for name in ("code", "type", "body", "details"))
     # Unlike `text`, this attribute of httpx and requests never reads from the connection.
-    return " ".join((str(error), *parts, str(member(member(error, "response"), "_content"))))
+    return " ".join((str(error), *parts, str(member(error, "response", "_content"))))
 
 
 def requested_ms(error: BaseException, text: str, now_s: float) -> float:
-    found = member(error, "headers") or member(member(error, "response"), "headers")
+    found = member(error, "headers") or member(error, "response", "headers")
+    found = found or member(error, "response", "ResponseMetadata", "HTTPHeaders")
     headers = {str(name).lower(): str(value) for name, value in found.items()} if hasattr(found, "items") else {}
     if NUMBER.fullmatch(after := headers.get("retry-after-ms", "")):
         return float(after)
@@ -117,7 +145,9 @@ def requested_ms(error: BaseException, text: str, now_s: float) -> float:
     return float(delay[1]) * 1000 if (delay := RETRY_DELAY.search(text)) else 0
 
 
-def member(owner: object, name: str) -> Any:
+def member(owner: object, *path: str) -> Any:
     with contextlib.suppress(Exception):
-        return owner.get(name) if isinstance(owner, dict) else getattr(owner, name)
+        for name in path:
+            owner = owner.get(name) if isinstance(owner, dict) else getattr(owner, name)
+        return owner
     return None

@@ -12,6 +12,7 @@ from agenthub import Hub
 from agenthub.testing import Harness
 
 pytest.register_assert_rewrite("deploying")
+os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
 
 @pytest.fixture

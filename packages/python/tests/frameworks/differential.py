@@ -26,6 +26,7 @@ class World:
 
     def __init__(self, provider, answer, *, durable):
         self.durable, self.url, self.requests = durable, provider.url, provider.requests
+        self.origin = provider.origin
         self.store = {}
         """Survives crashes, like a database."""
         self.result = self.error = self.run = None

@@ -1,4 +1,4 @@
-"""An OpenAI-compatible server in the test's process. It answers as a function of the request, and logs requests."""
+"""A server for the providers' APIs in the test's process. It answers as a function of the request, and logs requests."""
 
 import contextlib
 import json
@@ -7,7 +7,17 @@ import zlib
 from dataclasses import dataclass, field, replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from mock_formats import chat_completion, chat_events, response, response_events
+from mock_formats import Chat, Responses
+from mock_vendors import Anthropic, Bedrock, Google
+
+# By a part of the path.
+FORMATS = {
+    "/chat/completions": Chat(),
+    "/messages": Anthropic(),
+    "generatecontent": Google(),
+    "/converse": Bedrock(),
+    "/": Responses(),
+}
 
 
 @dataclass(frozen=True)
@@ -27,11 +37,30 @@ class Reply:
     calls: list | tuple = ()
     reasoning: str = ""
     finish: str = ""
+    """One of "length", "content_filter" and "blocked_prompt"."""
     cut: bool = False
     stall: bool = False
     done: bool = False
     """Whether a cut stream still ends with `[DONE]`."""
     delay_s: float = 0
+    think_s: float = 0
+    """The silence after the first event of a stream."""
+    overloaded: bool = False
+    """Whether a stream ends with an error event."""
+    usage: bool | str = True
+    """With "repeated", each chunk of Chat Completions has the usage."""
+    refusal: str = ""
+    indexes: str = ""
+    """Some Chat Completions servers stream tool calls with "equal" indexes, or with "none"."""
+
+    @property
+    def is_whole(self):
+        return not (self.cut or self.stall or self.overloaded)
+
+    def reason(self, stop, calls, length, blocked):
+        """The finish reason, among those of a format."""
+        reasons = {"stop": stop, "length": length, "content_filter": blocked, "blocked_prompt": blocked}
+        return reasons[self.finish] if self.finish else calls if self.calls else stop
 
 
 @dataclass(frozen=True)
@@ -39,13 +68,15 @@ class HttpError:
     status: int
     headers: dict = field(default_factory=dict)
     code: str | None = None
+    message: str = ""
 
 
 class Request:
-    """A request to either API. `repeats` counts the equal requests before it."""
+    """A request to any API. `repeats` counts the equal requests before it."""
 
-    def __init__(self, body, repeats):
+    def __init__(self, body, repeats, api, is_streamed):
         self.body, self.repeats, self.model = body, repeats, body.get("model")
+        self.is_streamed, body = is_streamed, api.as_chat(body)
         items = body.get("messages") or body.get("input") or []
         items = [{"role": "user", "content": items}] if isinstance(items, str) else items
         kinds = [each.get("role") or each.get("type") for each in items]
@@ -80,7 +111,8 @@ class MockProvider(ThreadingHTTPServer):
 
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self.server_port}/v1"
+        self.origin = f"http://127.0.0.1:{self.server_port}"
+        self.url = f"{self.origin}/v1"
         self.lock, self.released = threading.Lock(), threading.Event()
         self.reset(turns("done"))
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
@@ -95,9 +127,9 @@ class MockProvider(ThreadingHTTPServer):
         self.shutdown()
         self.server_close()
 
-    def answer(self, body):
+    def answer(self, body, api, is_streamed):
         with self.lock:
-            request = Request(body, sum(each.body == body for each in self.requests))
+            request = Request(body, sum(each.body == body for each in self.requests), api, is_streamed)
             self.requests.append(request)
         try:
             reply = self.model(request)
@@ -133,27 +165,28 @@ class Handler(BaseHTTPRequestHandler):
         size, released = int(self.headers["content-length"]), self.server.released
         if len(data := self.rfile.read(size)) < size:
             return
-        body, is_chat = json.loads(data), self.path.endswith("/chat/completions")
-        reply, name = self.server.answer(body)
+        body, path = json.loads(data), self.path.lower()
+        api = next(each for part, each in FORMATS.items() if part in path)
+        is_streamed = bool(body.get("stream")) or "stream" in path
+        reply, name = self.server.answer(body, api, is_streamed)
         if isinstance(reply, HttpError):
-            error = {"message": f"status {reply.status}", "type": "mock_error", "code": reply.code, "param": None}
-            self._send(reply.status, "application/json", json.dumps({"error": error}), reply.headers)
+            error = api.error(reply, reply.message or f"status {reply.status}")
+            self._send(reply.status, "application/json", json.dumps(error).encode(), reply.headers)
             return
         released.wait(reply.delay_s)
-        is_whole = not (reply.cut or reply.stall)
-        if body.get("stream"):
-            events = map(json.dumps, (chat_events if is_chat else response_events)(reply, name, body))
-            lines = [*events, "[DONE]"] if is_chat and (is_whole or reply.done) else events
-            self._send(200, "text/event-stream", "".join(f"data: {line}\n\n" for line in lines), {})
+        if is_streamed:
+            frames = list(map(api.frame, api.events(reply, name, body)))
+            self._send(200, api.stream_type, b"".join(frames[:1]), {})
+            released.wait(reply.think_s)
+            self.wfile.write(b"".join(frames[1:]))
             if reply.stall:
                 released.wait()
-        elif is_whole:
-            whole = (chat_completion if is_chat else response)(reply, name, body)
-            self._send(200, "application/json", json.dumps(whole), {})
+        elif reply.is_whole:
+            self._send(200, "application/json", json.dumps(api.whole(reply, name, body)).encode(), {})
 
-    def _send(self, status, kind, text, headers):
+    def _send(self, status, kind, data, headers):
         self.send_response(status)
         for name, value in {"content-type": kind, **headers}.items():
             self.send_header(name, value)
         self.end_headers()
-        self.wfile.write(text.encode())
+        self.wfile.write(data)

@@ -15,8 +15,7 @@ from agenthub._base.futures import HubFuture, running_future
 from agenthub._base.grace_period import GracePeriod
 from agenthub._base.threads import Threads
 from agenthub._connection.session import Session
-from agenthub._steps.handler_options import HandlerOptions
-from agenthub._steps.journal import fold
+from agenthub._steps.handler_options import RELEASED, HandlerOptions
 from agenthub._tasks.answers import Input
 from agenthub._tasks.messages import Payload, Task
 from agenthub._tasks.step_errors import ReplayWarning
@@ -28,6 +27,7 @@ from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.change_guard import ChangeGuard
 from agenthub._workers.steps.hold import Hold
 from agenthub._workers.steps.idling import Idle, Idling
+from agenthub._workers.steps.journal_load import load_journal
 from agenthub._workers.steps.lease_calls import LeaseCalls
 from agenthub._workers.steps.pending_call import PendingCall
 from agenthub._workers.steps.recorder import Recorder
@@ -92,6 +92,7 @@ class Run:
         """What the task is settled with after a restart."""
         self.recorder = Recorder(options.session, options.delivery, output, options.version)
         self.policy = options.handler.own_steps(is_ordered=self.recorder.is_ordered)
+        self.defaults = options.handler.defaults if self.recorder.is_ordered else RELEASED
         self.adapter_policy = options.handler.steps
         self.changes = ChangeGuard(options.handler, options.task, self.hold)
         self.journal = self.recorder.journal
@@ -110,8 +111,10 @@ class Run:
 
     def load(self) -> tuple[Input, ...]:
         """Reads the journal, which may block. Returns the answers to the questions of `suspend`."""
-        continues = self.delivery.task.continuation.journal.continues_attempt
-        self.journal = self.recorder.journal = fold(self.calls.journal_events(), continues, self.journal.version)
+        journal, match = load_journal(self.delivery.task.continuation.journal, self.calls, self.journal.version)
+        self.journal = self.recorder.journal = journal
+        if match:
+            self.output.keep(match)
         self.root.is_muted = "" in self.journal.mark.positions
         if self.journal.inputs or self.delivery.task.continuation.HasField("state"):
             self.root.continue_from_state()
@@ -197,11 +200,15 @@ class Run:
                 if self.ends.waiting.get(wait_id) is call:
                     del self.ends.waiting[wait_id]
 
+    @property
+    def has_budget(self) -> bool:
+        """Whether the task has a budget, or shares that of its tree."""
+        task = self.delivery.task
+        return task.budget > 0 or (task.HasField("parent") and not task.parent.detached and not task.parent.no_budget)
+
     def may_limit_cost(self) -> bool:
         """Whether a budget or a throttle may apply, so that a step must reserve its estimate."""
-        task = self.delivery.task
-        shares_budget = task.HasField("parent") and not task.parent.detached and not task.parent.no_budget
-        return task.budget > 0 or shares_budget or not self._session.is_unthrottled(self.delivery.attachment)
+        return self.has_budget or not self._session.is_unthrottled(self.delivery.attachment)
 
     @property
     def can_record(self) -> bool:

@@ -13,8 +13,15 @@ from agenthub.frameworks._shared.approvals import (
 from agenthub.frameworks._shared.approvers import AnswerersOption, ApprovalRequest
 from agenthub.frameworks._shared.calling import dispatch, resolved
 from agenthub.frameworks._shared.identity import run_key
-from agenthub.frameworks._shared.options import DEFAULT_STALL_TIMEOUT_S, CostFunction, ModelUsage, Options, StateOption
-from agenthub.frameworks._shared.output import Output, OutputMode, run_output
+from agenthub.frameworks._shared.options import (
+    DEFAULT_STALL_TIMEOUT_S,
+    CostFunction,
+    HookErrorsOption,
+    ModelUsage,
+    Options,
+    StateOption,
+)
+from agenthub.frameworks._shared.output import Output, OutputMode, StreamOption, run_output
 from agenthub.frameworks._shared.refusals import is_signal, refuse, warn
 from agenthub.frameworks._shared.stalls import StreamStalled, note_chunk, note_stream_end, watched
 from agenthub.frameworks._shared.steps import is_recorded, recorded_step
@@ -28,11 +35,13 @@ __all__ = [
     "Approval",
     "ApprovalRequest",
     "CostFunction",
+    "HookErrorsOption",
     "ModelUsage",
     "Options",
     "Output",
     "OutputMode",
     "StateOption",
+    "StreamOption",
     "StreamStalled",
     "approval_of",
     "approval_question",

@@ -9,6 +9,7 @@ from agenthub._steps.scope_failures import Failure
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared.calling import Function, dispatch, resolved
 from agenthub.frameworks._shared.fingerprints import Bindings, input_of, subject_hash
+from agenthub.frameworks._shared.hook_errors import GuardStep
 from agenthub.frameworks._shared.identity import Identity
 from agenthub.frameworks._shared.options import Options
 from agenthub.frameworks._shared.refusals import run_of
@@ -96,6 +97,7 @@ class AgentRun(Identity):
         key: str = "",
         *,
         is_permanent: IsPermanent = None,
+        is_guard: bool = False,
         released: bool = False,
         functions: Sequence[object] = (),
         hook: Function | None = None,
@@ -103,11 +105,15 @@ class AgentRun(Identity):
         """A callback that may decide differently next time. `released` says that release 0.3.0 had this step.
 
         The step notices changes in the variables of `functions`. A later run that lacks those changes, or changes in
-        undeclared deps, calls the `hook`.
+        undeclared deps, calls the `hook`. With `is_guard`, the step warns if it passes after a possible refusal.
         """
         if self.is_legacy and not released:
             return dispatch(resolved(function()))
-        return dispatch(self._record("decision", name, function, key, is_permanent, functions=functions, hook=hook))
+        return dispatch(
+            self._record(
+                "decision", name, function, key, is_permanent, functions=functions, hook=hook, is_guard=is_guard
+            )
+        )
 
     def step(
         self,
@@ -116,10 +122,11 @@ class AgentRun(Identity):
         key: str = "",
         *,
         is_permanent: IsPermanent = None,
+        is_guard: bool = False,
         retry: bool | None = None,
     ) -> Any:
         """A step that does not depend on the last response."""
-        return dispatch(self._record("other", name, function, key, is_permanent, retry))
+        return dispatch(self._record("other", name, function, key, is_permanent, retry, is_guard=is_guard))
 
     def reject_response(self, error: BaseException, *, with_tools: bool = False) -> bool:
         """If the error ends the attempt, the next one requests the last response again, and decides about it again.
@@ -152,6 +159,7 @@ class AgentRun(Identity):
         retry: bool | None = None,
         *,
         has_state: bool = True,
+        is_guard: bool = False,
         functions: Sequence[object] = (),
         hook: Function | None = None,
     ) -> Any:
@@ -161,14 +169,24 @@ class AgentRun(Identity):
         step.functions = () if self.is_legacy else functions
         # Another call would repeat the changes of declared state.
         step.hook = None if step.state and step.state.has_declared_fields else hook
+        if not is_guard:
+            return await self._call(kind, step)
+        guard = GuardStep(self.job, name, key, is_permanent)
+        step.is_permanent, step.new_note = guard.is_permanent, guard.note
+        value = await self._call(kind, step)
+        guard.passed()
+        return value
+
+    async def _call(self, kind: Kind, step: FrameworkStep) -> Any:
         # A later run does not reach the steps inside a finished one.
         if run_of(self.job).scope().id != self._scope.id:
             return await step.call()
-        step.new_note = self._starts_to_store
-        if is_model:
+        own_note = step.new_note
+        step.new_note = lambda: self._starts_to_store() | own_note()
+        if step.calls_model:
             self._turn = []
         # The guardrail of the input may end after the response, but does not depend on it.
-        turn = self._turn if is_model or self._turn else []
+        turn = self._turn if step.calls_model or self._turn else []
         value = await step.call()
         self._note_stored(step.note)
         turn.append((kind, step))

@@ -2,17 +2,18 @@
 
 import math
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, SupportsFloat
 
 from agenthub._base.arguments import InvalidArgument, invalid
 from agenthub._base.errors import StepMisuse
 from agenthub._steps.answerers import checked_answerers
+from agenthub._steps.handler_options import HookErrors
 from agenthub._tasks.cost import MAX_COST
 from agenthub._workers.current import current_job
 from agenthub.frameworks._shared.approvers import AnswerersOption
-from agenthub.frameworks._shared.output import OutputMode, check_output
-from agenthub.frameworks._shared.refusals import refuse
+from agenthub.frameworks._shared.output import OutputMode, StreamOption, check_output
+from agenthub.frameworks._shared.refusals import refuse, run_of, warn
 
 DEFAULT_STALL_TIMEOUT_S = 120.0
 
@@ -29,7 +30,8 @@ class ModelUsage:
     """The framework's own usage object."""
 
 
-StateOption = bool | Collection[str]
+StateOption = bool | Collection[str] | None
+HookErrorsOption = HookErrors | None
 CostFunction = Callable[[str, ModelUsage], SupportsFloat]
 
 
@@ -37,16 +39,18 @@ CostFunction = Callable[[str, ModelUsage], SupportsFloat]
 class Options:
     """Raises ValueError for an invalid option."""
 
-    state: StateOption = False
+    state: StateOption = None
     cost: CostFunction | None = None
     stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S
     answerers: AnswerersOption = None
     output: OutputMode | None = None
+    stream: StreamOption = None
+    hook_errors: HookErrorsOption = None
 
     def __post_init__(self) -> None:
         state, seconds = self.state, self.stall_timeout_s
         has_names = isinstance(state, list | tuple | set | frozenset) and all(isinstance(each, str) for each in state)
-        if not (isinstance(state, bool) or has_names):
+        if not (isinstance(state, bool | None) or has_names):
             raise invalid("state", "True, False, or a list of field names", state)
         if self.cost is not None and not callable(self.cost):
             raise invalid("cost", "a function of a model's name and its usage", self.cost)
@@ -54,11 +58,27 @@ class Options:
             raise invalid("stall_timeout_s", "a positive number of seconds, or None", seconds)
         if self.output is not None:
             check_output(self.output)
+        if self.stream not in (None, "always", "auto"):
+            raise invalid("stream", '"always" or "auto"', self.stream)
+        if self.hook_errors not in (None, "inferred", "final"):
+            raise invalid("hook_errors", '"inferred" or "final"', self.hook_errors)
         if self.answerers is not None and not callable(self.answerers):
             try:
                 checked_answerers(self.answerers)
             except StepMisuse as error:
                 raise InvalidArgument(str(error)) from None
+
+    def inheriting(self, outer: "Options") -> "Options":
+        """The options of an inner agent. For example, it must not add tokens to a budget in money."""
+        timed = outer if self.stall_timeout_s == DEFAULT_STALL_TIMEOUT_S else self
+        return replace(
+            self,
+            cost=self.cost or outer.cost,
+            stall_timeout_s=timed.stall_timeout_s,
+            answerers=self.answerers or outer.answerers,
+            stream=self.stream or outer.stream,
+            hook_errors=self.hook_errors or outer.hook_errors,
+        )
 
     def report_usage(self, model: str, usage: ModelUsage) -> None:
         """Adds the cost of one call to the running step. A faulty `cost` fails the task, because a retry pays again."""
@@ -67,6 +87,10 @@ class Options:
             cost = whole_cost(self.cost(model, usage) if self.cost else usage.input_tokens + usage.output_tokens)
         except Exception as error:
             raise refuse(job, f"the function `cost` has failed for the model {model!r}: {error!r}") from error
+        if not (cost or usage.input_tokens or usage.output_tokens) and run_of(job).has_budget:
+            problem = f"the model {model!r} has reported no usage, so its calls don't count against the budget"
+            advice = "make the provider report usage, or return an estimate from the option `cost`"
+            warn(job, "unrecorded", f"{problem}: {advice}")
         job.report_cost(cost)
 
 

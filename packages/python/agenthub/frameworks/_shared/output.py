@@ -10,13 +10,16 @@ from agenthub._base.arguments import invalid
 from agenthub._base.digests import digest
 from agenthub._base.futures import HubFuture
 from agenthub._base.logs import log
+from agenthub._steps.handler_options import Stream
 from agenthub._workers.job import Job
 from agenthub._workers.output import READY
 from agenthub.chat._output import emit_part
+from agenthub.chat._request import TURN_ID
 from agenthub.frameworks._shared.parts import Blocks, Chunk
 from agenthub.frameworks._shared.refusals import run_of, warn
 
 OutputMode = Literal["text", "parts", "none"]
+StreamOption = Stream | None
 
 HEADER = "agenthub-output"
 ADVICE = 'pass `output="none"`, and emit in the handler what your user may see'
@@ -71,6 +74,12 @@ class Output:
     @property
     def has_parts(self) -> bool:
         return self.mode == "parts"
+
+    def forces_stream(self, option: StreamOption) -> bool:
+        """Whether a plain request of the program is sent as a stream, so that readers get its text at once."""
+        task = self.job.task
+        has_reader = bool(self.chosen or task.headers.get(HEADER) == "parts" or TURN_ID.fullmatch(task.id))
+        return self.has_text and (has_reader or (option or run_of(self.job).defaults.stream) == "always")
 
     def emit(self, *chunks: Chunk) -> HubFuture[None]:
         """Emits those of the chunks that the mode has."""

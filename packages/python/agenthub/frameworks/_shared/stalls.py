@@ -14,9 +14,13 @@ from agenthub._workers.steps.runners import call_in_thread
 from agenthub.frameworks._shared.calling import Function, dispatch, resolved
 from agenthub.frameworks._shared.refusals import run_of
 
+# Outside its text, a silent model may be thinking. The default becomes ten minutes, as for a plain request to OpenAI.
+THINKING_FACTOR = 5
+MAX_DOUBLINGS = 3
+
 
 class StreamStalled(TimeoutError):
-    """The stream of a model has been silent for the adapter's `stall_timeout_s`. That counts as an outage."""
+    """The stream of a model has been silent for longer than `stall_timeout_s` allows. That counts as an outage."""
 
 
 class Silence:
@@ -25,29 +29,31 @@ class Silence:
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
         self.since: float | None = None
+        self.is_in_text = False
         self.error: StreamStalled | None = None
 
     def check(self) -> float:
         """Sets `error`, or returns the seconds until the next check."""
+        limit = self._seconds * (1 if self.is_in_text else THINKING_FACTOR)
         since = self.since
-        remaining = self._seconds if since is None else since + self._seconds - time.monotonic()
+        remaining = limit if since is None else since + limit - time.monotonic()
         if remaining <= 0:
             self.error = StreamStalled(
-                f"the model's stream has been silent for {self._seconds:g} s: if the model thinks that long, raise "
+                f"the model's stream has been silent for {limit:g} s: if the model thinks that long, raise "
                 "`stall_timeout_s`"
             )
-        return remaining
+        return min(remaining, self._seconds)
 
 
 current_silence: ContextVar[Silence | None] = ContextVar("agenthub.current_silence", default=None)
 
 
-def note_chunk() -> None:
-    """Called for each event of a stream. Raises in a thread that was abandoned."""
+def note_chunk(is_text: bool = False) -> None:
+    """Called for each event of a stream, with `is_text` for a piece of the answer. Raises in an abandoned thread."""
     if silence := current_silence.get():
         if silence.error:
             raise StreamStalled(*silence.error.args)
-        silence.since = time.monotonic()
+        silence.since, silence.is_in_text = time.monotonic(), is_text
 
 
 def note_stream_end() -> None:
@@ -57,9 +63,13 @@ def note_stream_end() -> None:
 
 
 def watched(function: Function, seconds: float | None) -> Any:
-    """The value of the function, or a coroutine for it. Raises StreamStalled `seconds` after its last `note_chunk`."""
+    """The value of the function, or a coroutine for it. Raises StreamStalled if `note_chunk` is overdue."""
     if seconds is None or seconds == math.inf:
         return resolved(function()) if running_loop() else function()
+    run = run_of(current_job())
+    # Otherwise a model that always needs longer would be paid for again and again.
+    if tries := run.journal.tries.get(run.scope().id):
+        seconds *= 2 ** min(tries.ever, MAX_DOUBLINGS)
     return (watch_on_loop if running_loop() else watch_in_thread)(function, Silence(seconds))
 
 

@@ -1,6 +1,7 @@
 import asyncio
 import contextlib
 import threading
+import time
 from decimal import Decimal
 
 import pytest
@@ -9,6 +10,7 @@ from agenthub import TaskFailedError
 from agenthub.frameworks import ModelUsage, StreamStalled
 from agenthub.frameworks._shared import AgentRun, Options, note_chunk, note_stream_end
 from agenthub.frameworks._shared.options import whole_cost
+from agenthub.frameworks._shared.stalls import Silence
 
 
 def parse(job, responses, *, has_tool=False):
@@ -102,6 +104,15 @@ def test_only_silence_within_a_stream_is_a_stall(harness):
     assert harness.run(handler, "type:a", check_replay=True).result.text() == "whole"
 
 
+@pytest.mark.parametrize(
+    ("is_in_text", "silent_s", "stalls"), [(True, 130, True), (False, 400, False), (False, 610, True)]
+)
+def test_a_model_may_think_for_longer_than_its_text_may_pause(is_in_text, silent_s, stalls):
+    silence = Silence(120)
+    silence.since, silence.is_in_text = time.monotonic() - silent_s, is_in_text
+    assert (silence.check() <= 0) == stalls
+
+
 @pytest.mark.parametrize("is_async", [False, True])
 def test_a_stalled_thread_is_abandoned_and_readers_lose_its_text(harness, is_async):
     def handler(task, job):
@@ -153,7 +164,10 @@ def test_a_faulty_cost_function_fails_the_task(harness, prices):
         harness.run(priced(lambda model, _: prices[model]), "type:a")
 
 
-@pytest.mark.parametrize(("name", "value"), [("state", "cart"), ("state", [1]), ("cost", 1), ("stall_timeout_s", 0)])
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [("state", "cart"), ("state", [1]), ("cost", 1), ("stall_timeout_s", 0), ("stream", "on"), ("hook_errors", "")],
+)
 def test_an_invalid_option_is_refused(name, value):
     with pytest.raises(ValueError, match=name):
         Options(**{name: value})
