@@ -9,13 +9,7 @@ from agenthub._steps.order import CANCELLED, Order
 from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.steps.branches import Branch, loop_of
 from agenthub._workers.steps.call import Call
-from agenthub._workers.steps.inspection import (
-    is_in_as_completed,
-    loops_over_set,
-    thread_uses_as_completed,
-    timer_of_wait,
-    will_call_as_completed,
-)
+from agenthub._workers.steps.inspection import is_in_as_completed, loops_over_set, timer_of_wait
 from agenthub._workers.steps.turns import Shared
 
 # How soon after a timeout the handler makes its next call or cancels one, in seconds.
@@ -72,12 +66,6 @@ class Checks:
                 self._recorder.warn(warnings.missing_keys(call.name) if call.kind == "step" else warnings.EQUAL_WAITS)
         calls.append((call, numbered_in))
 
-    def resumed_owner(self, call: Call) -> None:
-        """Called in the scope's own branch after a concurrent call, during which it could not read other outcomes."""
-        other_outcomes = self._order.handed - call.handed_before - 1
-        if other_outcomes > 1 and will_call_as_completed():
-            self._recorder.warn(warnings.LATE_AS_COMPLETED)
-
     def receive(self, call: Call) -> None:
         receives = self._receives.setdefault(call.name, [])
         while receives and receives[-1].id not in self._order.pending:
@@ -89,9 +77,8 @@ class Checks:
     def _inspect_order(self, call: Call, branch: Branch, previous: Branch) -> None:
         warning = warnings.unordered_steps(call.name) if call.kind == "step" else warnings.EQUAL_WAITS
         if not (loop := loop_of(branch)):
-            if branch is previous and self._last_concurrent and thread_uses_as_completed():
-                self._warn(warning)
-        elif branch is previous:
+            return
+        if branch is previous:
             loop.call_soon(lambda: self._warn(warning) if loops_over_set(branch) else None)
         elif is_in_as_completed(branch):
             self._warn(warning)

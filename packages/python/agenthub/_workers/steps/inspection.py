@@ -1,11 +1,9 @@
 """Finds the timers and the unordered loops around a call, of which asyncio and Python have no list."""
 
 import asyncio
-import dis
 import gc
 import inspect
 import os
-import traceback
 from collections.abc import Iterator
 from types import CellType, CodeType
 from typing import Any
@@ -68,18 +66,3 @@ def is_in_as_completed(task: Branch) -> bool:
     """`asyncio.as_completed` starts coroutines in the order of a set. Only its callback shows that it has a task."""
     callbacks = repr(task).partition(" cb=[")[2]
     return "as_completed.<locals>" in callbacks or "_AsCompletedIterator" in callbacks
-
-
-def thread_uses_as_completed() -> bool:
-    """`concurrent.futures.as_completed` gives the futures that have already ended in the order of a set."""
-    return any("as_completed" in frame.f_code.co_names for frame, _ in traceback.walk_stack(inspect.currentframe()))
-
-
-def will_call_as_completed() -> bool:
-    """Whether a function on the stack has `as_completed` in its remaining code."""
-    return any(
-        instruction.argval == "as_completed" and instruction.offset > frame.f_lasti
-        for frame, _ in traceback.walk_stack(inspect.currentframe())
-        if "as_completed" in frame.f_code.co_names
-        for instruction in dis.get_instructions(frame.f_code)
-    )

@@ -206,8 +206,6 @@ class Scope:
             self.catch_up.handed(call.id, turns.order.handed, number, is_subtask=call.is_subtask)
         if call.is_concurrent and call.rank != CANCELLED:
             self.resumed_at = time.monotonic()
-            if call.branch is self.owner and not call.is_subtask:
-                self.checks.resumed_owner(call)
         if self.is_muted:
             rank = 0 if call.rank == CANCELLED else call.record_number
             self.is_muted = recorder.journal.mark.covers(self.id, turns.order.handed, rank)

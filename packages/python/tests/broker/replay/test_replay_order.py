@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import threading
 import time
-from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, as_completed, wait
+from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 
 import pytest
 from replaying import forever, race, value_of
@@ -257,12 +257,7 @@ def test_steps_in_the_order_of_a_set_need_keys(run, has_keys, warnings):
         for each in done:
             await put(job, each.result())
 
-    def in_threads(task, job):
-        with ThreadPoolExecutor() as pool:
-            for each in as_completed([pool.submit(job.step, name, name.upper) for name in "ab"]):
-                put(job, each.result())
-
-    for handler in starts_in_any_order, loops_over_done, in_threads:
+    for handler in starts_in_any_order, loops_over_done:
         value_of(run(handler), *warnings)
 
 
@@ -322,23 +317,6 @@ def test_equal_waits_in_threads_or_under_as_completed_warn(run, method, question
 
     for handler in on_loop, in_threads:
         value_of(run(handler), *warnings)
-
-
-def test_as_completed_over_calls_that_have_ended_warns(run):
-    is_preparing = threading.Event()
-
-    async def on_loop(task, job):
-        quotes = [asyncio.ensure_future(job.step("quote", lambda: 1, key=key)) for key in "ab"]
-        await job.step("prepare", lambda: asyncio.gather(*quotes))
-        return [await each for each in asyncio.as_completed(quotes)]
-
-    def in_thread(task, job):
-        quotes = [job.request(f"{task.to}-quote", key) for key in "ab"]
-        job.step("prepare", lambda: is_preparing.set() or len(wait(quotes).done))
-        return next(as_completed(quotes)).result().text()
-
-    for handler in on_loop, in_thread:
-        value_of(run(handler, workers={"quote": lambda task, job: is_preparing.wait(TIMEOUT_S)}), "unrecorded")
 
 
 @pytest.mark.parametrize("timeout_s", [0, 0.05])
