@@ -21,6 +21,7 @@ from golden import assert_golden
 
 from agenthub.frameworks._keys import UniqueKeys
 from agenthub.frameworks._shared import closures
+from agenthub.frameworks._shared.budgets import Budget
 from agenthub.frameworks._shared.fingerprints import Bindings, amounts_of, prompt_hash, subject_hash, subject_of
 from agenthub.frameworks._shared.snapshots import Snapshot
 
@@ -170,7 +171,7 @@ def test_field_of_deps(request, value):
 
 @cases(FIELDS)
 def test_subject_of_deps(request, value):
-    assert_golden(request, [" ".join(subject_of(value)), " ".join(amounts_of(value))])
+    assert_golden(request, [" ".join(subject_of(value, Budget())), " ".join(amounts_of(value, Budget()))])
 
 
 @cases(FUNCTIONS)

@@ -10,7 +10,7 @@ from agenthub._workers.job import Job
 from agenthub.frameworks._shared.calling import Function, dispatch, resolved
 from agenthub.frameworks._shared.fingerprints import Bindings, input_of, subject_hash
 from agenthub.frameworks._shared.hook_errors import GuardStep
-from agenthub.frameworks._shared.identity import Identity
+from agenthub.frameworks._shared.identity import Identity, deps_budget
 from agenthub.frameworks._shared.options import Options
 from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks._shared.stalls import watched
@@ -45,12 +45,11 @@ class AgentRun(Identity):
     ) -> None:
         self.job, self.options, self._step_errors = job, options, step_errors
         state = self._shared_state = state_for(job, deps, options.state)
-        self.functions = list(functions)
-        """A tool's step notices changes in their variables. An adapter may add those that it finds later."""
+        functions, deps = list(functions), deps_budget(job).shortened(deps)
         bindings: Bindings = vars(run_of(job)).setdefault("agent_bindings", Bindings())
-        fingerprint = digest(state.fingerprint if state else "", *map(bindings.hash_of, self.functions))[:8]
-        fingerprint = f"{subject_hash(state.subject if state else [], self.functions)}.{fingerprint}"
-        given = input_of([prompt if input is None else input, state.subject if state else deps], self.functions)
+        fingerprint = digest(state.fingerprint if state else "", *map(bindings.hash_of, functions))[:8]
+        fingerprint = f"{subject_hash(state.subject if state else [], functions)}.{fingerprint}"
+        given = input_of([prompt if input is None else input, state.subject if state else deps], functions)
         prompt = [prompt, None if state else deps]
         super().__init__(job, agent, prompt, fingerprint, given, key, numbered_in_v1=numbered_in_v1)
         self._scope = run_of(job).call_scope()
@@ -88,7 +87,7 @@ class AgentRun(Identity):
         return dispatch(self._record("model", name, call, key, is_permanent, has_state=has_state))
 
     def tool(self, name: str, function: Function, key: str, *, is_permanent: IsPermanent = None) -> Any:
-        return dispatch(self._record("tool", name, function, key, is_permanent, functions=self.functions))
+        return dispatch(self._record("tool", name, function, key, is_permanent))
 
     def decide(
         self,
@@ -104,8 +103,7 @@ class AgentRun(Identity):
     ) -> Any:
         """A callback that may decide differently next time. `released` says that release 0.3.0 had this step.
 
-        The step notices changes in the variables of `functions`. A later run that lacks those changes, or changes in
-        undeclared deps, calls the `hook`. With `is_guard`, the step warns if it passes after a possible refusal.
+        A later run calls the `hook` if it lacks the step's changes in undeclared deps or in the closures of `functions`.
         """
         if self.is_legacy and not released:
             return dispatch(resolved(function()))
@@ -141,6 +139,8 @@ class AgentRun(Identity):
             if any(kind != "other" and run.journal.has_records_in(step.id) for kind, step in self._turn[1:]):
                 return False
         turn, self._turn = self._turn, []
+        if self._shared_state:
+            self._shared_state.expect_discards(self._scope.id)
         was_handled = not any(step.has_run or step.id == run.journal.last_id for _, step in turn)
         with run.lock:
             self._scope.prepare()

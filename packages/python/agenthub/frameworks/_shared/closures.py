@@ -1,4 +1,4 @@
-"""Notices that a later run lacks what a step has changed in the closure of a tool. Only hashes are stored."""
+"""Decides whether a later run must call a hook again to fill its closure. Only hashes are stored."""
 
 import contextlib
 import functools
@@ -23,7 +23,7 @@ def hashes_of(functions: Iterable[object]) -> dict[str, str]:
         for name, value in variables_of(function, MAX_DEPTH)
         if type(value) in PLAIN or shapes.is_of_program(type(value).__module__)
     }
-    # Many tools may enclose one object.
+    # Many functions may enclose one object.
     texts = Snapshot({str(id(value)): value for value in variables.values()}, lambda _: False).texts
     return {name: digest(texts[str(id(value))])[:8] for name, value in variables.items()}
 

@@ -12,8 +12,8 @@ from typing import Any
 
 from agenthub._base.digests import digest
 from agenthub.frameworks._shared import shapes
+from agenthub.frameworks._shared.budgets import Budget
 from agenthub.frameworks._shared.closures import variables_of
-from agenthub.frameworks._shared.module_variables import BOOKKEEPING
 from agenthub.frameworks._shared.numbering import Input
 from agenthub.frameworks._shared.values import Dumper
 
@@ -27,6 +27,9 @@ NUMBERS = int, float, decimal.Decimal
 READING = re.compile(
     r"(^|_)(at|now|t0|ts|time|timestamp|timeout|started|deadline|elapsed|expires|[mn]?s|attempts?|retries|seed|pid|port)$",
     re.IGNORECASE,
+)
+BOOKKEEPING = re.compile(
+    r"(^|_)(caches?|cached|memo|logs?|counts?|counters?|hits|misses|metrics|stats)$", re.IGNORECASE
 )
 MAX_DEPTH = 5
 MAX_PARTS = 64
@@ -44,54 +47,57 @@ def prompt_hash(prompt: object) -> str:
     return f"{digest(TIME.sub('', text))[:8]}.{digest(text)[:12]}"
 
 
-def subject_of(fields: dict[Any, Any], depth: int = 2) -> list[str]:
+def subject_of(fields: dict[Any, Any], budget: Budget, depth: int = 2) -> list[str]:
     """The texts and ids among the fields and in their records, which may say whom or what a run is about."""
     found = []
     for name, each in list(fields.items()):
         if not isinstance(name, str) or TRANSIENT.search(name) or shapes.SECRET.search(name):
             continue
         if type(each) in (IDENTIFIERS if name.lower().endswith("id") else (str,)):
-            found.append(f"{name}={each}")
+            found.append(f"{name}={budget.shortened(each)}")
         elif depth and type(each) is dict:
             # Its other entries may be a cache.
-            found += subject_of({key: each.get(key) for key in ("id", "name")}, 0)
+            found += subject_of({key: each.get(key) for key in ("id", "name")}, budget, 0)
         elif depth and shapes.is_record(type(each)) and shapes.is_of_program(type(each).__module__):
-            found += subject_of(shapes.attributes_of(each), depth - 1)
+            inner = shapes.attributes_of(each)
+            found += subject_of(inner, budget, depth - 1) if budget.take(len(inner)) else []
     return sorted(found)
 
 
-def amounts_of(value: Any, path: str = "", depth: int = 3) -> list[str]:
+def amounts_of(value: Any, budget: Budget, path: str = "", depth: int = 3) -> list[str]:
     """The numbers and the lists in the deps. In a closure, those are more often a test's counter or log."""
     kind = type(value)
     if kind in NUMBERS or (kind in IDENTIFIERS and "[" in path):
-        return [f"{path}={value}"]
+        return [f"{path}={value if path.endswith('[]') else budget.shortened(value)}"]
     if not depth:
         return []
     if kind in (list, tuple, set, frozenset):
         # A long list may be a whole database.
-        items = list(value) if len(value) <= MAX_ITEMS else []
-        return sorted(found for each in items for found in amounts_of(each, f"{path}[]", depth - 1))
+        items = list(value) if len(value) <= MAX_ITEMS and budget.take_items(value) else []
+        return sorted(found for each in items for found in amounts_of(each, budget, f"{path}[]", depth - 1))
     if kind is dict:
         # A dictionary in a field may be a cache.
-        fields = value.copy() if not path or "[" in path else {}
+        fields = value if not path or "[" in path else {}
     else:
         fields = shapes.attributes_of(value) if shapes.is_record(kind) and shapes.is_of_program(kind.__module__) else {}
+    if not budget.take_items(fields):
+        return []
     return sorted(
         found
-        for name, each in fields.items()
+        for name, each in list(fields.items())
         if not any(pattern.search(str(name)) for pattern in (TRANSIENT, READING, BOOKKEEPING, shapes.SECRET))
-        for found in amounts_of(each, f"{path}.{name}", depth - 1)
+        for found in amounts_of(each, budget, f"{path}.{name}", depth - 1)
     )
 
 
 def subject_hash(of_deps: list[str], functions: Iterable[object]) -> str:
     enclosed = {name.partition(" in ")[0]: value for each in functions for name, value in variables_of(each, 1)}
-    return prompt_hash([of_deps, subject_of(enclosed, 0)]).partition(".")[0]
+    return prompt_hash([of_deps, subject_of(enclosed, Budget(), 0)]).partition(".")[0]
 
 
 def input_of(given: object, functions: Iterable[object]) -> Input:
     variables = ({name.partition(" in ")[0]: value} for each in functions for name, value in variables_of(each, 1))
-    bound = {prompt_hash(text)[:8] for each in variables for text in subject_of(each, 0)}
+    bound = {prompt_hash(text)[:8] for each in variables for text in subject_of(each, Budget(), 0)}
     return Input(prompt_hash(given)[:8], sorted(bound))
 
 

@@ -13,6 +13,7 @@ from agenthub._steps.notes import Note, note_of
 from agenthub._workers.job import Job
 from agenthub._workers.steps.scope import current_scope
 from agenthub.frameworks._keys import UniqueKeys, bounded_key, state_of
+from agenthub.frameworks._shared.budgets import Budget
 from agenthub.frameworks._shared.fingerprints import prompt_hash
 from agenthub.frameworks._shared.numbering import Input, Numbering, Start, Swapped
 from agenthub.frameworks._shared.refusals import refuse, run_of, warn
@@ -21,6 +22,7 @@ ADVICE = "start each run inside `with agenthub.frameworks.run_key(...)`"
 # A record also names other runs that have no record yet, because a crash may cut off their first steps.
 MAX_OTHER_STARTS = 32
 MAX_BOUND_VALUES = 32
+SUBJECT_VALUES = 2000
 
 # With the step in which the key was given. The agents in the run's tools have their own scopes.
 current_key: ContextVar[tuple[object, str]] = ContextVar("agenthub.run_key", default=(None, ""))
@@ -83,6 +85,20 @@ def notes_by_series(job: Job) -> dict[str, list[Note]]:
             for name in (note := note_of(step)).get("runs", ()):
                 notes[name].append(note)
     return notes
+
+
+def has_released_hashes(job: Job) -> bool:
+    """Whether release 0.4.0 has begun the journal. It has hashed deps of any size, and has stored no `input`."""
+    run = run_of(job)
+    if "has_released_hashes" not in vars(run):
+        notes = map(note_of, run.journal.steps.copy().values())
+        vars(run)["has_released_hashes"] = next(("input" not in each for each in notes if "runs" in each), False)
+    return bool(vars(run)["has_released_hashes"])
+
+
+def deps_budget(job: Job) -> Budget:
+    """For what a run's deps say about its subject."""
+    return Budget() if has_released_hashes(job) else Budget(SUBJECT_VALUES)
 
 
 class Identity:

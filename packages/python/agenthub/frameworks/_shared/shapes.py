@@ -31,6 +31,8 @@ TEXTUAL = (
     ipaddress.IPv4Address,
     ipaddress.IPv6Address,
 )
+# Those of clients, connections, and Pydantic's secrets.
+RESOURCE_METHODS = "__exit__", "__aexit__", "get_secret_value"
 UNSTORED_ATTRIBUTES = "__dict__", "__weakref__", "__orig_class__"
 SECRET = re.compile(r"(token|(^_?|api_?|access_?|private_?|secret_?)key|secret|password|credentials?)$", re.IGNORECASE)
 
@@ -69,18 +71,37 @@ def is_record(kind: Any) -> bool:
 
 @functools.lru_cache(maxsize=1024)
 def is_data(kind: Any) -> bool:
-    """The other classes of libraries are clients, locks and the like."""
+    """Whether instances are stored even if the option `state` does not name their field."""
+    return is_copyable(kind) and (
+        is_record(kind) or kind in (UserDict, UserList) or is_of_program(str(kind.__module__))
+    )
+
+
+@functools.lru_cache(maxsize=1024)
+def is_plain(kind: Any) -> bool:
+    """Whether instances may be data, wherever the class is installed."""
+    is_resource = any(hasattr(kind, name) for name in RESOURCE_METHODS)
+    return is_copyable(kind) and not is_resource and not is_of_runtime(str(kind.__module__))
+
+
+def is_copyable(kind: Any) -> bool:
     is_native = any(base.__flags__ & IMMUTABLE_TYPE and base not in STANDARD for base in kind.__mro__[:-1])
-    if is_native or hasattr(kind, "__del__"):
-        return False
-    return is_record(kind) or kind in (UserDict, UserList) or is_of_program(str(kind.__module__))
+    return not is_native and not hasattr(kind, "__del__")
+
+
+def is_of_runtime(module: str) -> bool:
+    package = module.partition(".")[0]
+    return package in sys.stdlib_module_names or package == "agenthub"
 
 
 @functools.cache
 def is_of_program(module: str) -> bool:
-    """A program may be installed like a library, but only the program imports the SDK."""
+    """The rule of release 0.4.0, on which stored hashes and programs with `state=True` depend. Don't add uses.
+
+    A program may be installed like a library, but only the program imports the SDK.
+    """
     package = module.partition(".")[0]
-    if package in sys.stdlib_module_names or package == "agenthub":
+    if is_of_runtime(module):
         return False
     if "-packages" not in (getattr(sys.modules.get(module), "__file__", None) or ""):
         return True

@@ -1,15 +1,15 @@
 """Finds the fields of an object that have changed, and repeats such changes in place on another run's object."""
 
-import contextlib
+import itertools
 import json
 import math
-import zlib
 from collections.abc import Callable, Collection, MutableMapping
 from typing import Any
 
 from agenthub._base.digests import digest
 from agenthub._steps.classes import class_id
 from agenthub.frameworks._shared import shapes
+from agenthub.frameworks._shared.budgets import Budget
 from agenthub.frameworks._shared.values import TAG, Dumper, Loader
 
 # The only field of a list or a set.
@@ -17,12 +17,20 @@ WHOLE = ""
 OPAQUE = "opaque"
 # How many parts of each undeclared field are compared. The field may be a whole database.
 UNDECLARED_PARTS = 5000
+# The budget of a field also counts attributes, texts and buffers.
+VALUES_PER_PART = 5
+# All undeclared fields together have the budget of so many.
+LARGE_FIELDS = 3
 
 
-def fields_of(root: Any) -> dict[str, Any]:
-    if isinstance(root, MutableMapping) and all(type(key) is str and key for key in list(root)):
-        return dict(root)
-    if shapes.container_of(type(root)) or isinstance(root, MutableMapping):
+def fields_of(root: Any, limit: int | None = None, names: Collection[str] = ()) -> dict[str, Any]:
+    """Of a mapping, only the first `limit` entries, and those with these names."""
+    if isinstance(root, MutableMapping):
+        fields = dict(itertools.islice(root.items(), limit))
+        if not all(type(key) is str and key for key in fields):
+            return {WHOLE: root}
+        return fields | {name: root[name] for name in sorted(names) if name in root}
+    if shapes.container_of(type(root)):
         return {WHOLE: root}
     fields = shapes.attributes_of(root)
     fields.pop("__pydantic_fields_set__", None)
@@ -32,26 +40,48 @@ def fields_of(root: Any) -> dict[str, Any]:
 class Snapshot(Dumper):
     """The fields of an object at one moment. A part that is no data, such as a client, counts by its identity."""
 
+    has_budget = True
+
     def __init__(self, root: object, is_declared: Callable[[str], bool], max_parts: int = UNDECLARED_PARTS) -> None:
         super().__init__()
         self.texts: dict[str, str] = {}
         self.parts: dict[str, dict[str, Any]] = {}
         """The objects in each field, by their paths."""
         self._opaque: dict[str, dict[str, int]] = {}
-        for name, value in fields_of(root).items():
+        self.max_parts = max_parts
+        left: float = LARGE_FIELDS * VALUES_PER_PART * max_parts
+        for name, value in self.fields_of(root).items():
             self._field, self._room = name, math.inf if is_declared(name) else max_parts
+            budget = Budget(share := min(left, VALUES_PER_PART * max_parts))
+            self._budget = budget if self.has_budget and not is_declared(name) else Budget()
             self.parts[name], self._opaque[name] = {}, {}
             self.texts[name] = json.dumps(self.dump(value, repr(name)))
+            left -= share - budget.values
+
+    def fields_of(self, root: object) -> dict[str, Any]:
+        return fields_of(root, self.max_parts if self.has_budget else None)
+
+    def dump(self, value: Any, path: str = "") -> Any:
+        return super().dump(self._budget.shortened(value), path)
 
     def enters(self, value: Any, path: str) -> bool:
         self.parts[self._field][path] = value
-        self._room -= len(value) if issubclass(type(value), shapes.CONTAINERS) else 1
-        return self._room >= 0 and super().enters(value, path)
+        kind: Any = type(value)
+        size = len(value) if issubclass(kind, shapes.CONTAINERS) else 1
+        self._room -= size
+        if self._room < 0 or not self.accepts(value, path):
+            return False
+        if issubclass(kind, dict):
+            return self._budget.take_items(value)
+        return self._budget.take(size + (len(vars(value)) if kind.__dictoffset__ else 0))
+
+    def accepts(self, value: Any, path: str) -> bool:
+        return super().enters(value, path)
 
     def opaque(self, value: Any, path: str) -> Any:
         self.parts[self._field][path] = value
         self._opaque[self._field][path] = id(value)
-        return {TAG: OPAQUE, "check": 0 if id(value) in self._enclosing else checksum_of(value)}
+        return {TAG: OPAQUE, "check": 0 if id(value) in self._enclosing else self._budget.checksum_of(value)}
 
     def changed_since(self, before: "Snapshot") -> list[str]:
         return [name for name in self.texts | before.texts if self.content_of(name) != before.content_of(name)]
@@ -78,22 +108,23 @@ class Snapshot(Dumper):
             for path, part in self.parts.get(name, {}).items():
                 if path in self._opaque[name] and id(part) not in paths:
                     raise TypeError(f"a {type(part).__name__} can't be stored")
-                if known.get(path) is not part:
+                if known.get(path) is not part and not (
+                    path in known and self._is_pair_of_same_dict(name, path, known)
+                ):
                     origins[path] = paths.setdefault(id(part), f"+{len(origins)}")
         values = {name: json.loads(self.texts[name]) for name in names if name in self.texts}
         return {"values": values, "removed": [name for name in names if name not in values], "origins": origins}
 
+    def _is_pair_of_same_dict(self, name: str, path: str, known: dict[str, Any]) -> bool:
+        """Each snapshot makes new lists for the entries of a dictionary such as `{1: "a"}`, although none has moved."""
+        outer, _, index = path.rpartition("/")
+        return index.isdigit() and isinstance(owner := self.parts[name].get(outer), dict) and known.get(outer) is owner
 
-def checksum_of(value: Any) -> int:
-    """What can be seen of a large container, an array, a buffer or a queue without I/O."""
-    kind = type(value)
-    if issubclass(kind, shapes.CONTAINERS):
-        return len(value)
-    with contextlib.suppress(BufferError, TypeError, ValueError):
-        if kind.__module__ in ("queue", "asyncio.queues"):
-            return int(value.qsize())
-        return int(value.tell()) if kind.__name__ in ("StringIO", "BytesIO") else zlib.crc32(value)
-    return 0
+
+class ReleasedSnapshot(Snapshot):
+    """Reads all texts and buffers, as release 0.4.0 has done for its fingerprints."""
+
+    has_budget = False
 
 
 class Restorer(Loader):
@@ -109,9 +140,12 @@ class Restorer(Loader):
         if not (isinstance(stored, dict) and stored.get(TAG) == OPAQUE):
             return super().load(stored, path)
         value = self._objects[self._origins.get(path, path)]
-        if stored["check"] and stored["check"] != checksum_of(value):
+        if stored["check"] and stored["check"] != Budget().checksum_of(value):
             raise LookupError(f"the content of a {type(value).__name__} can't be stored")
         return value
+
+    def creates(self, kind: Any) -> bool:
+        return super().creates(kind) or shapes.is_plain(kind)
 
     def instance(self, kind: Any, path: str) -> Any:
         origin = self._origins.get(path, path)

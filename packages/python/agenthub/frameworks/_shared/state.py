@@ -4,15 +4,21 @@ import itertools
 import threading
 from collections.abc import Iterable, MutableMapping
 from dataclasses import dataclass, field
+from typing import Any
 
 from agenthub._base.digests import digest
 from agenthub._steps.notes import Note
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared.fingerprints import amounts_of, subject_of
+from agenthub.frameworks._shared.identity import deps_budget, has_released_hashes
 from agenthub.frameworks._shared.options import StateOption
 from agenthub.frameworks._shared.refusals import refuse, run_of, warn
-from agenthub.frameworks._shared.snapshots import WHOLE, Snapshot, apply_changes, fields_of
+from agenthub.frameworks._shared.snapshots import UNDECLARED_PARTS, WHOLE, ReleasedSnapshot, Snapshot, apply_changes
+from agenthub.frameworks._shared.state_snapshots import Declaration, StateSnapshot
+from agenthub.frameworks._shared.stored_fields import StoredFields
 
+# How many parts of a field are compared if only a warning depends on them.
+WARNING_PARTS = 250
 SEQUENTIALLY = "run the tools that share this state sequentially, for example by turning parallel tool calls off"
 
 
@@ -27,6 +33,9 @@ class Writer:
     may_have_changed: bool = True
     delegations: int = 0
     """The running agents that the step has started before any change. Their steps are writers themselves."""
+    version: list[int] = field(default_factory=list)
+    values: dict[str, Any] = field(default_factory=dict)
+    """The whole values of the fields that the step has stored with this version."""
 
 
 class State:
@@ -35,25 +44,33 @@ class State:
     def __init__(self, job: Job, root: object) -> None:
         self._job, self._root = job, root
         self._lock = threading.RLock()
-        self._is_whole = False
-        self._names: set[str] = set()
+        self._declared, self._stored = Declaration(), StoredFields()
+        self._warns = True
         self._writers: dict[str, Writer] = {}
         # Concurrent steps may reach the program in another order than they have ended. So changes have a version.
         self._epoch, self._count = run_of(job).delivery.task.continuation.journal.event_count, itertools.count()
         self._versions: dict[str, list[int]] = {}
         # What a later run will have when it applies the next changes.
-        self._base = self._snapshot()
+        self._base = (ReleasedSnapshot if has_released_hashes(job) else Snapshot)(root, self._declared.covers)
         self.fingerprint = digest(*self._base.texts.values())[:8]
         """Tells runs with equal prompts apart."""
-        self.subject = subject_of(fields_of(root)) + amounts_of(fields_of(root))
+        fields = self._base.fields_of(root)
+        self.subject = subject_of(fields, deps_budget(job)) + amounts_of(fields, deps_budget(job))
 
     def declare(self, option: StateOption) -> None:
-        if isinstance(option, bool):
-            self._is_whole |= option
+        if option is None or isinstance(option, bool):
+            self._declared.is_whole |= option is True
+            self._warns &= option is not False
             return
-        self._names.update(option)
-        fields = fields_of(self._root)
-        for name in filter(self._snapshot().is_opaque, sorted(option)):
+        with self._lock:
+            if not (names := set(option) - self._declared.names):
+                return
+            self._declared.names |= names
+            now = self._snapshot(WARNING_PARTS)
+            for name in names:
+                self._declared.unchanged |= now.storable.get(name, {})
+        fields = now.fields_of(self._root)
+        for name in filter(now.is_opaque, sorted(option)):
             raise refuse(
                 self._job, f"`state` names the field {name!r}, but a {type(fields[name]).__name__} can't be stored"
             )
@@ -63,19 +80,25 @@ class State:
 
     @property
     def has_declared_fields(self) -> bool:
-        return self._is_whole or bool(self._names)
+        return self._declared.is_whole or bool(self._declared.names)
 
     def hashes_of(self, names: Iterable[str]) -> dict[str, str]:
         now = self._snapshot()
         return {name: now.hash_of(name) for name in names}
 
-    def begin(self, step_id: str, name: str) -> None:
+    def begin(self, step_id: str, name: str, *, repeats: bool = False) -> None:
         """Called before each try of a step."""
         with self._lock:
             if writer := self._writers.get(step_id):
                 writer.may_have_changed = True
                 return
-            writer = Writer(step_id, name, self._snapshot(), self._others(step_id))
+            # With `state=False`, the step is still a writer, because an agent inside it may declare fields.
+            before = self._base
+            if repeats or self.has_declared_fields:
+                before = self._snapshot()
+            elif self._warns:
+                before = self._snapshot(WARNING_PARTS)
+            writer = Writer(step_id, name, before, self._others(step_id))
             if all(each.delegations for each in writer.beside):
                 self._base = writer.before
             for other in writer.beside:
@@ -87,16 +110,22 @@ class State:
         with self._lock:
             if not (writer := self._writers.get(step_id)):
                 return {}
-            now = self._snapshot()
+            if not (repeats or self.has_declared_fields or self._warns):
+                writer.may_have_changed = False
+                return {}
+            now = self._snapshot(writer.before.max_parts)
+            if isinstance(writer.before, StateSnapshot):
+                for name, kind in writer.before.skipped_changes(now):
+                    self._warn_of_skipped(name, kind)
             changed = now.changed_since(writer.before)
             filled = {}
-            for name in itertools.filterfalse(self._is_declared, changed):
+            for name in itertools.filterfalse(self._declared.covers, changed):
                 # A change inside a queue or a client is an effect, and no reason to run again.
                 if repeats and not writer.before.is_opaque(name) and now.hash_of(name) != writer.before.hash_of(name):
                     filled[name] = now.hash_of(name)
                 else:
                     self._warn(name)
-            names = list(filter(self._is_declared, changed))
+            names = list(filter(self._declared.covers, changed))
             writer.may_have_changed = bool(names)
             if not names:
                 return {"filled": filled} if filled else {}
@@ -109,22 +138,36 @@ class State:
                 raise refuse(self._job, f"the step {writer.name!r} has changed state, but {error}: {advice}") from None
             self._base, version = now, [self._epoch, next(self._count)]
             self._versions |= dict.fromkeys(names, version)
+            writer.version, writer.values = version, changes["values"]
+            if run_of(self._job).recorder.is_ordered and run_of(self._job).link.has_hold_level:
+                changes["values"] = {
+                    name: self._stored.compact(step_id, name, value, now.texts[name])
+                    for name, value in writer.values.items()
+                }
             beside = {each.id: each.name for each in writer.beside if each.may_have_changed and not each.delegations}
             return {"state": changes | {"beside": beside}, "version": version}
 
-    def end(self, step_id: str) -> None:
+    def end(self, step_id: str, note: Note | None = None) -> None:
+        """Only a step that has succeeded passes its `note`."""
         with self._lock:
-            self._writers.pop(step_id, None)
+            self._stored.forget(step_id)
+            if (writer := self._writers.pop(step_id, None)) and note and note.get("version") == writer.version:
+                self._stored.add(step_id, writer.values)
+
+    def expect_discards(self, scope_id: str) -> None:
+        """Called if steps of the scope may lose their records, although they have succeeded."""
+        with self._lock:
+            self._stored.forget(scope_id)
 
     def delegate(self, step_id: str) -> Writer | None:
         """Called when a step starts an agent. The caller must decrement `delegations` when the agent has ended."""
         with self._lock:
-            if not (writer := self._writers.get(step_id)) or self._changed_by(writer, self._snapshot()):
+            if not (writer := self._writers.get(step_id)) or (self.has_declared_fields and self._changed_by(writer)):
                 return None
             writer.delegations += 1
             return writer
 
-    def replay(self, step_id: str, name: str, note: Note) -> None:
+    def replay(self, step_id: str, name: str, note: Note, *, has_failed: bool) -> None:
         """Applies what an earlier run of the step has stored."""
         version, changes = note["version"], note["state"]
         names = [*changes["values"], *changes["removed"]]
@@ -133,11 +176,15 @@ class State:
             if version[0] < self._epoch and (conflict := self._conflict(step_id, names, changes["beside"], now)):
                 raise refuse(self._job, f"the state after {name!r} can't be restored, as {conflict}: {SEQUENTIALLY}")
             names = [each for each in names if self._versions.get(each, []) < version]
+            steps, stored = run_of(self._job).journal.steps, changes["values"]
             try:
-                apply_changes(self._root, now, changes, names)
+                values = {each: self._stored.expand(each, stored[each], steps) for each in stored if each in names}
+                apply_changes(self._root, now, changes | {"values": values}, names)
             except (LookupError, TypeError, ValueError) as error:
                 raise refuse(self._job, f"the state after {name!r} can't be restored: {error}") from error
             self._versions |= dict.fromkeys(names, version)
+            if not has_failed:
+                self._stored.add(step_id, values)
             if self._writers:
                 self._base = self._snapshot()
 
@@ -153,23 +200,36 @@ class State:
     def _others(self, step_id: str) -> list[Writer]:
         return [each for each in self._writers.values() if not step_id.startswith(each.id)]
 
-    def _changed_by(self, writer: Writer, now: Snapshot) -> bool:
+    def _changed_by(self, writer: Writer) -> bool:
         """What was recorded since the writer has begun is the work of other steps."""
-        return any(map(self._is_declared, set(now.changed_since(writer.before)) & set(now.changed_since(self._base))))
+        now = self._snapshot()
+        return any(
+            map(self._declared.covers, set(now.changed_since(writer.before)) & set(now.changed_since(self._base)))
+        )
 
-    def _is_declared(self, name: str) -> bool:
-        return self._is_whole or name in self._names
+    def _snapshot(self, max_parts: int = UNDECLARED_PARTS) -> StateSnapshot:
+        return StateSnapshot(self._root, self._declared, max_parts)
 
-    def _snapshot(self) -> Snapshot:
-        return Snapshot(self._root, self._is_declared)
+    def _warn_of_skipped(self, name: str, kind: type) -> None:
+        if not self._declared.covers(name):
+            self._warn(name)
+            return
+        is_named = name == WHOLE or name in self._declared.names
+        advice = (
+            "make it a data class, or move it out of the state" if is_named else "list the fields to store in `state`"
+        )
+        change = f"a {kind.__name__} in the field {name!r:.80} has changed during a step"
+        warn(self._job, "unrecorded", f"{change}, but is not stored, because it may be a client: {advice}")
 
     def _warn(self, name: str) -> None:
+        if not self._warns:
+            return
         what, option = ("the content", True) if name == WHOLE else (f"the field {name!r:.80}", f"[{name!r:.80}]")
         warn(
             self._job,
             "unrecorded",
             f"{what} of the agent's deps or context has changed during a step, and a later run will lack that change: "
-            f"if it belongs to this task alone, pass `state={option}` to the adapter",
+            f"if it belongs to this task alone, pass `state={option}` to the adapter; for a cache, pass `state=False`",
         )
 
 

@@ -1,18 +1,18 @@
 """The step in which an adapter records a JSON value or an error, together with the changes of state."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from agenthub._steps.notes import Note, note_of, with_note, without_note
+from agenthub._steps.notes import Note, with_note, without_note
 from agenthub._tasks.step_errors import StepError
 from agenthub._workers.job import Job
 from agenthub._workers.step_methods import adapter_step
 from agenthub._workers.steps.outcomes import recorded_error
-from agenthub.frameworks._shared import closures, module_variables
+from agenthub.frameworks._shared import closures
 from agenthub.frameworks._shared.calling import Function, dispatch, resolved
 from agenthub.frameworks._shared.errors import carrier_of, own_error, take_note
-from agenthub.frameworks._shared.refusals import is_signal, run_of, warn
+from agenthub.frameworks._shared.refusals import is_signal, run_of
 from agenthub.frameworks._shared.repeats import call_again, warn_of_lost_change
 from agenthub.frameworks._shared.state import State
 
@@ -60,6 +60,7 @@ class FrameworkStep:
     new_note: Callable[[], Note] = dict
     retry: bool | None = None
     functions: Sequence[object] = ()
+    """Those whose closures the hook may fill."""
     hook: Function | None = None
     """What a later run calls if it lacks the step's changes in memory."""
 
@@ -69,7 +70,6 @@ class FrameworkStep:
     """What the record has besides the outcome."""
     _carrier: StepError | None = field(default=None, init=False)
     _enclosed: dict[str, str] = field(default_factory=dict, init=False)
-    _named: dict[str, str] = field(default_factory=dict, init=False)
     _raised: Exception | None = field(default=None, init=False)
 
     async def call(self) -> Any:
@@ -82,14 +82,11 @@ class FrameworkStep:
             error = own_error(self.job, failure, raised, self.note, step_errors=self.step_errors)
         finally:
             if self.state:
-                self.state.end(self.id)
+                self.state.end(self.id, self.note if error is None else None)
         if self.state and not self.has_run and "state" in self.note:
-            self.state.replay(self.id, self.name, self.note)
+            self.state.replay(self.id, self.name, self.note, has_failed=error is not None)
         if self.hook and not self.has_run:
             await self._repeat(self.hook, has_failed=error is not None)
-        for variable in () if self.has_run else self._lost_variables():
-            advice = "keep that data in the agent's deps or context, and declare it with `state`"
-            warn(self.job, "unrecorded", f"this run lacks what an earlier one has changed in {variable}: {advice}")
         if error is not None:
             raise error
         return value
@@ -115,13 +112,6 @@ class FrameworkStep:
         if before == hashes() != filled:
             warn_of_lost_change(self.job, self.name)
 
-    def _lost_variables(self) -> Iterator[str]:
-        yield from closures.lost(self.note.get("closures", {}), self.functions)
-        if changes := self.note.get("globals"):
-            steps = run_of(self.job).journal.steps.copy().values()
-            of_all_steps = (note_of(each).get("globals", {}) for each in steps)
-            yield from module_variables.lost(changes, self.functions, of_all_steps)
-
     def _step(self) -> object:
         return adapter_step(
             self.job,
@@ -141,9 +131,9 @@ class FrameworkStep:
             # Otherwise a call that fails would count with the estimate.
             self.job.report_cost(0)
         if self.state:
-            self.state.begin(self.id, self.name)
-        self._enclosed = self._enclosed or closures.hashes_of(self.functions)
-        self._named = self._named or module_variables.hashes_of(self.functions)
+            self.state.begin(self.id, self.name, repeats=bool(self.hook))
+        if self.hook:
+            self._enclosed = self._enclosed or closures.hashes_of(self.functions)
         try:
             value = await resolved(self.function())
         except Exception as error:
@@ -157,10 +147,8 @@ class FrameworkStep:
 
     def _note(self) -> Note:
         changed = closures.changed(self._enclosed, self.functions)
-        named = module_variables.changed(self._named, self.functions)
         return (
             self.new_note()
             | ({"closures": changed} if changed else {})
-            | ({"globals": named} if named else {})
             | (self.state.changes(self.id, repeats=bool(self.hook)) if self.state else {})
         )

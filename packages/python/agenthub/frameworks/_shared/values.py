@@ -112,9 +112,12 @@ class Loader:
             return kind(self.load(stored["value"], path))
         if conversion := shapes.conversion_of(kind):
             return conversion[1](stored["value"])
-        if not shapes.is_data(kind):
+        if not self.creates(kind):
             raise LookupError(f"the class {name} is no data")
         return self._load_parts(kind, stored, path)
+
+    def creates(self, kind: Any) -> bool:
+        return shapes.is_data(kind)
 
     def instance(self, kind: Any, path: str) -> Any:
         """The object that gets the parts."""

@@ -60,23 +60,6 @@ def test_a_field_that_is_missing_or_no_data_is_refused(harness, name, message):
         harness.run(lambda task, job: start(job, [name]), "type:a")
 
 
-@pytest.mark.parametrize("owner", ["handler", "test", "state"])
-def test_a_change_in_a_closure_warns_only_if_a_later_run_lacks_it(harness, owner):
-    def handler(task, job):
-        def search():
-            sources.append("page")
-
-        sources = spy if owner == "test" else []
-        AgentRun(job, "", "", Options(True), deps=sources if owner == "state" else None, functions=[search]).tool(
-            "search", search, "1"
-        )
-        return sources
-
-    spy = []
-    with pytest.raises(AssertionError, match="sources in search") if owner == "handler" else contextlib.nullcontext():
-        assert harness.run(handler, "type:a", check_replay=spy.clear).result.json() == ["page"]
-
-
 def test_the_changes_of_a_failed_try_are_stored_with_the_last_try(harness):
     app = App()
 

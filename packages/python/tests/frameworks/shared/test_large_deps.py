@@ -1,0 +1,118 @@
+"""Undeclared deps cost a bounded time. These tests count the values and the bytes that are read."""
+
+import array
+import json
+import zlib
+from collections import Counter
+from dataclasses import dataclass
+from functools import partial, reduce
+from types import SimpleNamespace
+
+import pytest
+
+from agenthub.frameworks._shared import AgentRun, Options, budgets, fingerprints, identity, snapshots, state
+from agenthub.frameworks._shared.values import Dumper
+
+
+@dataclass
+class Deps:
+    index: object
+
+
+LARGE = {
+    "text": lambda n: Deps("x" * 2_000_000 * n),
+    "only a text": lambda n: "x" * 2_000_000 * n,
+    "bytes": lambda n: Deps(bytes(2_000_000 * n)),
+    "array": lambda n: Deps(array.array("f", bytes(2_000_000 * n))),
+    "documents": lambda n: Deps(["x" * 20_000] * 100 * n),
+    "long keys": lambda n: Deps({"x" * 2_000_000 * n: 1}),
+    "embeddings": lambda n: Deps([[0.5] * 768] * 50 * n),
+    "tree": lambda n: reduce(lambda inner, _: Deps([inner, inner]), range(12 * n), 1),
+    "many fields": lambda n: dict.fromkeys(map(str, range(6000 * n)), 1),
+}
+
+
+@pytest.fixture
+def reads(monkeypatch):
+    counts = Counter()
+
+    def counting(unit, function, size):
+        def counted(*args, **options):
+            result = function(*args, **options)
+            counts[unit] += size(args[0], result)
+            return result
+
+        return counted
+
+    dumps = counting("bytes", json.dumps, lambda _, text: len(text))
+    crc32 = counting("bytes", zlib.crc32, lambda buffer, _: memoryview(buffer).nbytes)
+    monkeypatch.setattr(Dumper, "dump", counting("values", Dumper.dump, lambda *_: 1))
+    monkeypatch.setattr(budgets, "zlib", SimpleNamespace(crc32=crc32))
+    for module in snapshots, fingerprints:
+        monkeypatch.setattr(module, "json", SimpleNamespace(dumps=dumps))
+    return counts
+
+
+@pytest.mark.parametrize("kind", LARGE)
+def test_ten_times_the_size_is_not_read(harness, reads, kind):
+    def handler(task, job):
+        reads.clear()
+        AgentRun(job, "", "", Options(), deps=LARGE[kind](task.json())).tool("read", dict, "1")
+        return dict(reads)
+
+    small, large = (harness.run(handler, "type:a", size).result.json() for size in (1, 10))
+    assert large["bytes"] < 2 * small["bytes"]
+    assert large["values"] < small["values"] + snapshots.UNDECLARED_PARTS
+
+
+@pytest.mark.short
+def test_with_state_false_a_tool_reads_nothing_and_does_not_warn(harness, reads):
+    def handler(task, job):
+        run = AgentRun(job, "", "", Options(False), deps=Deps(cache := {}))
+        reads.clear()
+        run.tool("read", partial(cache.update, tea=1), "1")
+        return reads.total()
+
+    assert harness.run(handler, "type:a", check_replay=True).result.json() == 0
+
+
+def test_with_state_false_hooks_and_the_state_of_an_inner_agent_still_work(harness):
+    def handler(task, job):
+        def delegate():
+            with AgentRun(job, "", "", Options(["cart"]), deps=deps) as inner:
+                inner.tool("add", partial(deps["cart"].append, "tea"), "1")
+
+        run = AgentRun(job, "", "", Options(False), deps=(deps := {"cart": []}))
+        run.decide("guard", hook := partial(deps.update, user="Ann"), hook=hook)
+        run.tool("delegate", delegate, "1")
+        return deps
+
+    assert harness.run(handler, "type:a", check_replay=True).result.json() == {"cart": ["tea"], "user": "Ann"}
+
+
+def test_a_change_beside_a_large_field_warns(harness):
+    def handler(task, job):
+        deps = {"index": ["x" * 1000] * 200, "cart": []}
+        AgentRun(job, "", "", Options(), deps=deps).tool("add", partial(deps["cart"].append, "tea"), "1")
+
+    with pytest.raises(AssertionError, match=r"state=\['cart'\]"):
+        harness.run(handler, "type:a", check_replay=True)
+
+
+def test_runs_with_large_deps_find_the_steps_of_release_0_4(harness, monkeypatch):
+    def handler(task, job):
+        names = next(orders)
+        runs = {name: AgentRun(job, "", "", Options(), deps=Deps(name * 1_100_000)) for name in names}
+        results = [runs[name].tool("name", name.upper, runs[name].call_key("1")) for name in "ab"]
+        monkeypatch.undo()
+        job.sleep(3600)
+        return results
+
+    def without_input(run, starts=AgentRun._starts_to_store):
+        return {"runs": starts(run)["runs"]}
+
+    orders = iter(["ab", "ba"])
+    monkeypatch.setattr(AgentRun, "_starts_to_store", without_input)
+    for module in identity, state:
+        monkeypatch.setattr(module, "has_released_hashes", lambda job: True)
+    assert harness.run(handler, "type:a").result.json() == ["A", "B"]
