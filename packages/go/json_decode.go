@@ -27,6 +27,14 @@ func unmarshalExactly(root string, payload []byte, into any) error {
 			return fmt.Errorf("%s%s %w", root, found.path, found.reason)
 		}
 	}
+	if target := reflect.ValueOf(into); target.Kind() == reflect.Pointer && !target.IsNil() && hasOneof(target.Type()) {
+		return unmarshalOneofs(payload, target.Elem())
+	}
+	return unmarshalNumbers(payload, into)
+}
+
+// unmarshalNumbers is [json.Unmarshal], but rounds no integer.
+func unmarshalNumbers(payload []byte, into any) error {
 	if !hasLongInteger(payload) || !json.Valid(payload) {
 		return json.Unmarshal(payload, into)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"reflect"
 	"time"
 
 	pb "agenthub/agenthubv1"
@@ -36,7 +37,8 @@ type StepOptions struct {
 //
 // The result is text, bytes, a [Content], an [Upload] or a JSON-serializable value, of at most the broker's
 // limits.payloadBytes or limits.taskBytes, whichever is larger. Every run gets it decoded from the stored form, the first run
-// too. A result that can't be stored, or decoded into T, fails the task permanently, whatever the handler returns.
+// too. A result that can't be stored, or decoded into T, fails the task permanently, whatever the handler returns. If T alone
+// shows that, as a channel or an interface with methods does, body is not called.
 //
 // An error or a panic of body is stored as well, and returned as a [*StepError]. With a [RetryPolicy], that error is final.
 // Without one, the step runs again if the error ends the attempt. [RetryLater] is not stored, and is returned unchanged. If
@@ -52,6 +54,11 @@ func Step[T any](ctx context.Context, task *Task, name string, body func(context
 		name:   name,
 		body:   func(ctx context.Context) (any, error) { return body(ctx) },
 		decode: func(content *pb.Content) error { return decodeValue("result", content, &result) },
+		result: func() any { return result },
+	}
+	if found := findTypeLoss(reflect.TypeFor[T]()); found != nil {
+		// The step fails as for any result that can't be stored, but has no effect.
+		call.body = func(context.Context) (any, error) { return found, nil }
 	}
 	if options != nil {
 		call.StepOptions = *options
@@ -76,6 +83,8 @@ type stepCall struct {
 	body func(context.Context) (any, error)
 	// Stores the result for the caller. The content is nil if the step has returned no value.
 	decode func(*pb.Content) error
+	// Returns what decode has stored.
+	result func() any
 }
 
 func (c *stepCall) run(ctx context.Context, task *Task) error {

@@ -287,7 +287,7 @@ func TestMisuseOfStepsFailsTheTaskAndIsNotRecorded(t *testing.T) {
 		"inside 16 other steps":          nest,
 		"Suspend is not possible inside": func(context.Context, *Task) (any, error) { return nil, Suspend("?", nil) },
 		"does not fit its type": func(ctx context.Context, task *Task) (any, error) {
-			Step(ctx, task, "ignored", func(context.Context) (fmt.Stringer, error) { return time.Second, nil }, nil)
+			Step(ctx, task, "ignored", func(context.Context) ([]fmt.Stringer, error) { return []fmt.Stringer{time.Second}, nil }, nil)
 			return nil, RetryLater(0, nil)
 		},
 		`step "tool" is called twice with the key "k"`: func(ctx context.Context, task *Task) (any, error) {

@@ -3,6 +3,7 @@ package agenthub
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"math"
 	"reflect"
 	"strings"
@@ -29,6 +30,8 @@ func serializeResult(value any) ([]byte, error) {
 	switch result := value.(type) {
 	case nil:
 		return nil, nil
+	case *loss:
+		return nil, fmt.Errorf("agenthub: result%s %w", result.path, result.reason)
 	case uploadedResult:
 		return proto.Marshal(&pb.Content{Value: &pb.Content_Data{Data: result.Payload}, ContentType: result.ContentType})
 	case string:
@@ -39,6 +42,9 @@ func serializeResult(value any) ([]byte, error) {
 	content, err := encodeContent("result", sanitizedContent(value))
 	if err != nil {
 		return nil, err
+	}
+	if encoded, ok := content.Value.(*pb.Content_Json); ok && hasResponse(reflect.TypeOf(value)) {
+		encoded.Json = string(withRawResponses(reflect.ValueOf(value), json.RawMessage(encoded.Json), nil))
 	}
 	return proto.Marshal(content)
 }

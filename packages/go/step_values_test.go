@@ -8,6 +8,10 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "agenthub/agenthubv1"
 )
 
 func expectRoundTrip[T any](t *testing.T, value, want T) {
@@ -120,3 +124,89 @@ func TestInvalidStepsAndWaitsAreRefusedWithTheCause(t *testing.T) {
 }
 
 func errorOf[T any](_ T, err error) error { return err }
+
+func throughStep[T any](t *testing.T, value T) T {
+	t.Helper()
+	got, err := Step(t.Context(), &Task{}, "value", func(context.Context) (T, error) { return value, nil }, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return got
+}
+
+func TestStepKeepsTheOneofsOfProtobufMessages(t *testing.T) {
+	wait := &pb.WaitOpened{Id: "a", DurationMs: proto.Uint64(1<<60 + 1), Question: &pb.Content{Value: &pb.Content_Json{}}}
+	write := &pb.Write{Entries: []*pb.JournalEntry{{Entry: &pb.JournalEntry_OpenWait{OpenWait: wait}}, {}}}
+	type wrapper struct {
+		*pb.Content
+		Writes map[int]*pb.Write
+	}
+	got := throughStep(t, wrapper{wait.Question, map[int]*pb.Write{7: write, 8: nil}})
+	if !proto.Equal(throughStep(t, write), write) || !proto.Equal(got.Writes[7], write) || !proto.Equal(got.Content, wait.Question) || got.Writes[8] != nil {
+		t.Errorf("got %v and %v", got.Content, got.Writes)
+	}
+	if err := decode("payload", []byte(`{"Value":{"Other":1}}`), jsonText, &pb.Content{}); err == nil {
+		t.Error("an unknown case was accepted")
+	}
+}
+
+// toolCall and toolArguments have the shape of the responses of OpenAI's and Anthropic's clients.
+type (
+	toolCall struct {
+		Name      string        `json:"name"`
+		Arguments toolArguments `json:"arguments"`
+		raw       string
+	}
+	toolArguments struct {
+		OfString string `json:",inline"`
+		OfAny    any    `json:",inline"`
+	}
+)
+
+func (c toolCall) RawJSON() string { return c.raw }
+
+func (c *toolCall) UnmarshalJSON(data []byte) error {
+	type fields toolCall
+	c.raw = string(data)
+	return json.Unmarshal(data, (*fields)(c))
+}
+
+func (a *toolArguments) UnmarshalJSON(data []byte) error {
+	_ = json.Unmarshal(data, &a.OfString)
+	return json.Unmarshal(data, &a.OfAny)
+}
+
+func TestStepKeepsAResponseWithItsRawJSONAndItsChanges(t *testing.T) {
+	var call toolCall
+	if err := json.Unmarshal([]byte(`{"name":"refund","arguments":"<40>","unknown":1}`), &call); err != nil {
+		t.Fatal(err)
+	}
+	nested := map[string]struct{ Calls []*toolCall }{"a": {[]*toolCall{&call, nil}}, "b": {}}
+	expectRoundTrip(t, call, call)
+	expectRoundTrip(t, nested, nested)
+	redacted := call
+	call.Name, redacted.Arguments.OfString = "", ""
+	for want, changed := range map[string]toolCall{
+		`{"arguments":"<40>","name":"","unknown":1}`:   call,
+		`{"arguments":"","name":"refund","unknown":1}`: redacted,
+		`{"arguments":"accumulated"}`:                  {Arguments: toolArguments{OfString: "accumulated"}},
+	} {
+		if got := throughStep(t, changed).raw; got != want {
+			t.Errorf("got %s instead of %s", got, want)
+		}
+	}
+}
+
+func expectRefusedType[T any](t *testing.T, cause string) {
+	t.Helper()
+	_, err := Step(t.Context(), &Task{}, "value", func(context.Context) (none T, _ error) { t.Error("the body has run"); return }, nil)
+	if err == nil || !strings.Contains(err.Error(), cause) || classify(err).kind != kindPermanent {
+		t.Errorf("%s: %v", cause, err)
+	}
+}
+
+func TestStepRefusesAnUnusableTypeBeforeItsBodyRuns(t *testing.T) {
+	expectRefusedType[proto.Message](t, "return a concrete type")
+	expectRefusedType[*struct{ Done func() }](t, "result.Done is a func()")
+	expectRoundTrip[error](t, nil, nil)
+}

@@ -133,14 +133,16 @@ export interface SleepOptions {
 }
 
 /** The type of a step's result after it was stored. For example, a `Date` becomes a string. */
-export type Stored<Result> = Result extends Uint8Array | Upload
+export type Stored<Result> = Result extends Buffer ? Buffer : StoredPart<Result>;
+
+type StoredPart<Result> = Result extends Uint8Array | Upload
   ? Uint8Array
   : Result extends { toJSON(): infer Json }
     ? Json
     : Result extends AsyncIterable<unknown>
       ? undefined
       : Result extends object
-        ? { [Key in keyof Result]: Stored<Result[Key]> }
+        ? { [Key in keyof Result]: StoredPart<Result[Key]> }
         : Result;
 
 type ValueOf<Answer> = [Answer] extends [StandardSchema<unknown, infer Parsed>] ? Parsed : unknown;

@@ -16,6 +16,8 @@ import { describeIssues } from '../values/schema-issues.ts';
 import type { RecordedStep } from './journal.ts';
 
 const NO_RESULT = new Uint8Array(0);
+/** The media type of bytes that were no Buffer. Other bytes are read as a Buffer. */
+const PLAIN_BYTES = 'application/octet-stream';
 const TOO_LARGE_ADVICE = 'store the data elsewhere, and return a reference';
 
 /** Checks the name of a step or an input. @throws HubError `invalid`, naming the field. */
@@ -47,7 +49,9 @@ export function encodeResult(step: string, value: unknown, limit: ResultLimit): 
   }
   let bytes: Uint8Array;
   try {
-    bytes = toBinary(ContentSchema, create(ContentSchema, { value: contentOf(value) }));
+    const content = contentOf(value);
+    const contentType = content.case === 'data' && !Buffer.isBuffer(value) ? PLAIN_BYTES : '';
+    bytes = toBinary(ContentSchema, create(ContentSchema, { value: content, contentType }));
   } catch (error) {
     throw invalidResult(step, `can't be stored: ${messageOf(error)}`);
   }
@@ -88,7 +92,12 @@ export async function decodeResult(
   try {
     const bytes = parts.length === 1 ? parts[0]! : Buffer.concat(parts);
     if (bytes.length !== resultBytes) throw new Error(`${bytes.length} of ${resultBytes} bytes are stored`);
-    validation = await parseContent(decode(ContentSchema, bytes), schema);
+    const content = decode(ContentSchema, bytes);
+    const { value: stored, contentType } = content;
+    // Copies, because the handler may change its bytes, and the next try of an outer step reads the record again.
+    if (stored.case === 'data')
+      stored.value = contentType === PLAIN_BYTES ? new Uint8Array(stored.value) : Buffer.from(stored.value);
+    validation = await parseContent(content, schema);
   } catch (error) {
     throw invalidResult(step, `can't be read: ${messageOf(error)}`);
   }

@@ -8,6 +8,7 @@ from typing import Any, Literal, NewType, get_origin
 from agenthub._base.errors import InvalidOutput, PermanentError
 from agenthub._payloads.models import dump_by_alias
 from agenthub._payloads.paths import Unencodable, segment
+from agenthub._payloads.tables import load_rows, validate_rows
 from agenthub._payloads.values import EncodedJson, encode, to_json
 
 # A type, which Pydantic validates, or a JSON Schema, which only describes. Unions and `Annotated` are no classes.
@@ -87,7 +88,7 @@ def parse_input(model: Any, payload: bytes) -> Any:
     As in `json()`, an empty payload is null, and a byte order mark is skipped.
     """
     try:
-        return model.model_validate_json(payload.removeprefix(codecs.BOM_UTF8) or b"null")
+        return validate_rows(model.model_validate_json(payload.removeprefix(codecs.BOM_UTF8) or b"null"))
     except ValueError as error:
         raise PermanentError(f"invalid input: {describe_problems(error)}") from None
 
@@ -95,7 +96,7 @@ def parse_input(model: Any, payload: bytes) -> Any:
 def dump_output(model: Any, result: object) -> EncodedJson:
     """The validated result, with the keys of the model's serialization schema. Raises InvalidOutput."""
     try:
-        dumped = dump_by_alias(model, model.model_validate(result))
+        dumped = dump_by_alias(model, load_rows(model.model_validate(result)))
         return EncodedJson(json.dumps(to_json(dumped, set())).encode())
     except Unencodable as error:
         raise InvalidOutput(f"invalid output: {describe_problem(error.path, str(error))}") from None

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Any, Literal, get_args, get_origin
 
 from agenthub._payloads.schemas import Schema, describe_problems, is_type, model_of, schema_text
+from agenthub._payloads.tables import is_row, load_rows, restore_rows, validate_rows
 from agenthub._payloads.values import encode, well_formed
 from agenthub._steps.schema_errors import schema_errors
 from agenthub._tasks.content import encode_content
@@ -60,6 +61,10 @@ class Codec:
             case "text":
                 return self._from_text(content.text)
         return self._from_bytes(content.data)
+
+    def decode_result(self, content: task_pb2.Content | None) -> Any:
+        """Like `decode`, for what `encode` has made."""
+        return self.decode(content)
 
     def _from_json(self, text: str) -> Any:
         return json.loads(text)
@@ -140,7 +145,16 @@ class ModelCodec(TypedCodec):
     def encode(self, value: object) -> task_pb2.Content | None:
         if value is None or isinstance(value, (str, bytes)):
             return super().encode(value)
-        return super().encode(validated(self._model.model_validate, value))
+        # For a row, `model_validate` would make a copy, and move the related rows to that copy.
+        if not (is_row(value) and isinstance(value, self._model)):
+            value = validated(self._model.model_validate, value)
+        return super().encode(load_rows(value))
+
+    def decode(self, content: task_pb2.Content | None) -> Any:
+        return validated(validate_rows, super().decode(content))
+
+    def decode_result(self, content: task_pb2.Content | None) -> Any:
+        return validated(restore_rows, super().decode(content))
 
     def _from_json(self, text: str) -> Any:
         if "\\ud" in text:

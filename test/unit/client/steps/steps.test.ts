@@ -120,7 +120,8 @@ describe('results', () => {
       seen.push([
         await step('date', () => ({ at: new Date(0) })),
         await step('parsed', () => new Date(0), { result: z.coerce.date() }),
-        [...(await step('bytes', () => Uint8Array.of(1, 255)))],
+        String(await step('bytes', () => Uint8Array.of(1, 255))),
+        String(await step('buffer', () => Buffer.from('hi'))),
         await step('empty', () => ''),
         await step('null', () => null),
         await step('nothing', () => {}),
@@ -136,7 +137,8 @@ describe('results', () => {
     const values = [
       { at: '1970-01-01T00:00:00.000Z' },
       new Date(0),
-      [1, 255],
+      '1,255',
+      'hi',
       '',
       null,
       undefined,

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 from agenthub._payloads.schemas import Schema
+from agenthub._payloads.tables import check_same_tables
 from agenthub._payloads.upload import Upload
 from agenthub._steps.codecs import UNTYPED
 from agenthub._steps.inference import result_type_of
@@ -15,6 +16,9 @@ from agenthub.v1 import task_pb2
 
 class StepResult:
     """A result that can't be converted fails the task."""
+
+    on_encoded: Callable[[object, object], None] | None = None
+    """For `agenthub.testing`. It gets what the function has returned, and what the step returns."""
 
     def __init__(self, run: Run, name: str, function: Callable[[], object], kind: Schema | None) -> None:
         self._run, self._name = run, name
@@ -36,18 +40,22 @@ class StepResult:
         """The serialized result, and the value that a later run would get."""
         try:
             content = self._codec.encode(returned)
-            value = self._codec.decode(content)
+            value = self._codec.decode_result(content)
+            if self._codec is not UNTYPED:
+                check_same_tables(returned, value)
         except Exception as error:  # noqa: BLE001 - a validator of the type may raise anything.
             raise self._run.fail(f"the step {self._name!r} has an invalid result: {error}") from None
         result = b"" if content is None else content.SerializeToString()
         self._check_size(len(result))
         if self._is_untyped:
             warn_if_type_is_lost(self._name, returned, value)
+        if self.on_encoded:
+            self.on_encoded(returned, value)
         return result, value
 
     def decode(self, result: bytes) -> Any:
         try:
-            return self._codec.decode(task_pb2.Content.FromString(result) if result else None)
+            return self._codec.decode_result(task_pb2.Content.FromString(result) if result else None)
         except Exception as error:  # noqa: BLE001 - a validator of the type may raise anything.
             raise self._run.fail(
                 f"the recorded result of the step {self._name!r} can't be read: {error}; "
