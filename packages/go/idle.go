@@ -94,6 +94,8 @@ func (j *job) watchIdle(touched <-chan struct{}) {
 			// The time may have passed while the process had no CPU.
 			confirmed = j.idle.activeAt
 			j.unlocked(letGoroutinesRun)
+		case j.client.hooks.KeepsWorker != nil && !j.idle.isRestarting && j.client.hooks.KeepsWorker(j.lease.taskID, found.message(j).Waits):
+			j.touch()
 		default:
 			j.suspend(&found)
 		}

@@ -182,7 +182,8 @@ func (j *job) needsEnds() bool {
 		return false
 	}
 	for id, c := range j.open.calls {
-		if wait := j.journal.opened[id]; wait != nil && wait.end == nil && (wait.Kind != pb.WaitKind_WAIT_KIND_SLEEP || c.hasCompany()) {
+		mayKeepWorker := c.hasCompany() || j.client.hooks.KeepsWorker != nil
+		if wait := j.journal.opened[id]; wait != nil && wait.end == nil && (wait.Kind != pb.WaitKind_WAIT_KIND_SLEEP || mayKeepWorker) {
 			return true
 		}
 	}
@@ -251,7 +252,7 @@ func (j *job) loadInputs(ends []*pb.WaitEnded) (err error) {
 				continue
 			}
 			var events []*pb.StreamEvent
-			if j.unlocked(func() { events, err = j.readPage(j.output.ctx, number-1) }); err != nil {
+			if j.unlocked(func() { events, err = j.readPage(j.output.ctx, number-1, false) }); err != nil {
 				return err
 			}
 			for i, event := range events {

@@ -148,6 +148,8 @@ func (r *stepRun) runTry() (record *pb.Step, err error) {
 		if record, err = r.endBody(body, bodyErr, start); record != nil && err == nil {
 			if result, err = spec.roundTrip(value, limit); j.failForResult(err) != nil {
 				record = nil
+			} else if _, isUpload := value.(uploadedResult); j.client.hooks.OnStepResult != nil && !isUpload {
+				j.client.hooks.OnStepResult(j.lease.taskID, spec.name, value, spec.result())
 			}
 		}
 		if record != nil {

@@ -56,7 +56,10 @@ import { Workers } from './workers/workers.ts';
 
 /** Options of a {@link Hub}. */
 export interface HubOptions
-  extends Omit<SessionOptions, 'onProgress'>, HandlerOptions, Pick<RunDependencies, 'skipsRetryDelays'> {
+  extends
+    Omit<SessionOptions, 'onProgress'>,
+    HandlerOptions,
+    Pick<RunDependencies, 'skipsRetryDelays' | 'observer'> {
   /** The default requester of tasks and name of workers; empty: none. */
   readonly agent: string;
   /** Timeout of unary calls, in milliseconds. */

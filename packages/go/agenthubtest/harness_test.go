@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"math/big"
 	"runtime"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"agenthub"
+	pb "agenthub/agenthubv1"
 )
 
 const day = 24 * time.Hour
@@ -125,6 +127,7 @@ func TestTheHarness(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *Harness){
 		"follows its script": testScript, "skips delays": testDelays, "reports mistakes": testMistakes,
 		"finds a loop over a map": testMapLoop, "reports holds": testHolds, "checks changes": testChanges,
+		"reports changed results": testChangedResults, "compares state": testState,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -255,4 +258,57 @@ func testChanges(t *testing.T, h *Harness) {
 		h.CheckChange(t, program(0, a, ask), program(0, b, ask), input, &Options{Answer: approve, Defaults: "0.5"})
 	})
 	expectFailure(t, "the old code has no step", func(t testing.TB) { h.CheckChange(t, program(0), program(0), input, nil) })
+}
+
+func testChangedResults(t *testing.T, h *Harness) {
+	type quote struct {
+		At      time.Time
+		Total   *big.Int
+		Message *pb.Content
+		Extra   any
+		Tags    []string `json:",omitempty"`
+		cache   int      `json:"-"`
+		cents   int
+	}
+	returning := func(cents int) StartWorkers {
+		return program(0, func(ctx context.Context, task *agenthub.Task, _ any) (any, error) {
+			value := quote{time.Now(), big.NewInt(7), &pb.Content{Value: &pb.Content_Text{Text: "a"}}, 1, []string{}, 1, cents}
+			_, err := agenthub.Step(ctx, task, "price", func(context.Context) ([]*quote, error) { return []*quote{&value}, nil }, nil)
+			return nil, err
+		})
+	}
+	options := &Options{CheckReplay: true}
+	expect(t, "[step 'price': result[0].Extra changes from int to float64]", h.Run(t, returning(0), input, options).ChangedResults)
+	expectFailure(t, "stored:\n  step 'price': result[0].cents changes from 4000 to 0\n", func(t testing.TB) { h.Run(t, returning(4000), input, options) })
+}
+
+func testState(t *testing.T, h *Harness) {
+	var rows atomic.Int32
+	write := func(commits bool) line {
+		return func(ctx context.Context, task *agenthub.Task, _ any) (any, error) {
+			var uncommitted int32
+			_, err := agenthub.Step(ctx, task, "write", func(context.Context) (any, error) {
+				if commits {
+					rows.Add(1)
+				} else {
+					uncommitted++
+				}
+				return nil, nil
+			}, nil)
+			if err == nil {
+				_, err = ask(ctx, task, nil)
+			}
+			return uncommitted, err
+		}
+	}
+	commit := func(_ context.Context, _ *agenthub.Task, uncommitted any) (any, error) {
+		rows.Add(uncommitted.(int32))
+		return nil, nil
+	}
+	options := &Options{Answer: approve, CheckReplay: true, Reset: func() { rows.Store(0) }, ReadState: func() any { return rows.Load() }}
+	h.Run(t, program(0, write(true), sleep, commit), input, options)
+	expectFailure(t, "without a suspension, the task differs from the undisturbed one:\n  state: \"1\" instead of \"0\"", func(t testing.TB) {
+		h.Run(t, program(0, write(false), sleep, commit), input, options)
+	})
+	expectFailure(t, "ReadState needs CheckReplay", func(t testing.TB) { h.Run(t, program(0), input, &Options{ReadState: options.ReadState}) })
 }

@@ -3,6 +3,7 @@ package agenthubtest
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -29,11 +30,13 @@ type probe struct {
 	stepsByBatch   map[uint64][][]*pb.Step
 	// The root's last suspension. Its next delivery shows that the suspension is stored.
 	suspensionID, suspensionName string
+	// See resultComparison.changes.
+	resultChanges map[string]bool
 }
 
 func newProbe(root taskKey, s *script, t *timeline) *probe {
 	return &probe{
-		root: root, script: s, timeline: t, mistake: make(chan error, 1),
+		root: root, script: s, timeline: t, mistake: make(chan error, 1), resultChanges: map[string]bool{},
 		waits: map[taskKey]*scriptedWaits{}, tasksByLease: map[string]taskKey{}, stepsByBatch: map[uint64][][]*pb.Step{},
 	}
 }
@@ -53,6 +56,27 @@ func (p *probe) withWaits(mailbox, id string, use func(*scriptedWaits) bool) boo
 	defer p.mu.Unlock()
 	waits := p.waits[taskKey{mailbox, id}]
 	return waits != nil && use(waits)
+}
+
+func (p *probe) keepsWorker(taskID string, waitIDs []string) bool {
+	return taskID == p.root.id && p.withWaits(p.root.mailbox, taskID, func(waits *scriptedWaits) bool { return waits.keepsWorker(waitIDs) })
+}
+
+func (p *probe) stepReturned(taskID, step string, returned, stored any) {
+	if taskID == p.root.id {
+		changes := resultChanges("step '"+step+"': result", returned, stored)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		maps.Copy(p.resultChanges, changes)
+	}
+}
+
+// changedResults returns the changes of all results, and those that lose content.
+func (p *probe) changedResults() (all, losses []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	all = slices.Sorted(maps.Keys(p.resultChanges))
+	return all, filter(all, func(text string) bool { return p.resultChanges[text] })
 }
 
 func (p *probe) checkScriptUsed() error {
@@ -136,6 +160,9 @@ func (p *probe) writing(task taskKey, write *pb.Write) {
 		switch entry := entry.Entry.(type) {
 		case *pb.JournalEntry_OpenWait:
 			p.fail(p.waits[task].opening(entry.OpenWait))
+			if task == p.root && p.briefSleeps[entry.OpenWait.Id] {
+				p.waits[task].shortenSleep(entry.OpenWait)
+			}
 			entry.OpenWait.Answerers = p.answerers.replace(entry.OpenWait.Answerers)
 		case *pb.JournalEntry_WithdrawWait:
 			if unsent, ok := p.waits[task].take(entry.WithdrawWait); ok {
@@ -189,6 +216,9 @@ func (p *probe) settling(task taskKey, settlement *pb.Settlement) {
 		p.fail(p.waits[task].suspending(released.Suspension))
 		if task == p.root {
 			p.suspensionID, p.suspensionName = string(settlement.Lease), p.describeWaits(released.Suspension.Idle)
+			if idle := released.Suspension.Idle; len(idle.GetWaits()) == 1 && len(idle.Subtasks) == 0 {
+				p.loneWaits[idle.Waits[0]] = true
+			}
 		}
 	case released != nil:
 		released.AfterMs = min(released.AfterMs, 1)

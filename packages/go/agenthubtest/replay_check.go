@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 )
 
 const (
@@ -12,6 +13,8 @@ const (
 	mapMissRate = 0.001
 	// A small map has this many slots. A loop begins at a random slot, and visits the slots in order.
 	mapSlots = 8
+
+	shownLosses = 10
 
 	mapAdvice = "In a loop over a map, give each step a Key, or sort the map's keys."
 )
@@ -21,10 +24,18 @@ func checkReplay(s setup, workers StartWorkers, first *trial) error {
 	if err := first.checkWarnings("without a crash"); err != nil {
 		return err
 	}
+	if shown := first.losses[:min(len(first.losses), shownLosses)]; len(shown) > 0 {
+		return fmt.Errorf("a result changes by being stored:\n  %s\nReturn only the data that the handler needs, in exported fields. "+
+			"Tag a field `json:\"-\"` to omit it on purpose.", strings.Join(shown, "\n  "))
+	}
+	points := crashPoints(first)
+	// A wait inside a transaction rolls it back in every run that is suspended, also in the undisturbed one.
+	if s.ReadState != nil && len(first.pointsOf(kindWait)) > 0 {
+		points = append(points, reachedPoint{})
+	}
 	var varying []string
-	for _, at := range crashPoints(first) {
-		crashed, err := s.withSpareAttempt().run(workers, workers, at.point)
-		where := "with a crash " + crashed.where(at.point)
+	for _, at := range points {
+		crashed, where, err := rerun(s, workers, first, at.point)
 		if err != nil {
 			return fmt.Errorf("%s: %w", where, err)
 		}
@@ -43,13 +54,33 @@ func checkReplay(s setup, workers StartWorkers, first *trial) error {
 		varying = slices.AppendSeq(varying, maps.Keys(differences(first.facts, control.facts, varying)))
 		if unstable := differences(first.facts, control.facts, varying); len(unstable) > 0 {
 			return fmt.Errorf("two runs without a crash differ:%s\nRead the time, random values and other state only in steps. "+
-				"If your fakes have state, set Reset. %s", describeDifferences(unstable), mapAdvice)
+				"If your fakes have state, set Reset. %s", describeDifferences(unstable),
+				adviceFor(unstable, "Leave generated IDs and times out of ReadState."))
 		}
 		if found := differences(first.facts, crashed.facts, varying); len(found) > 0 {
-			return fmt.Errorf("%s, the task differs from the undisturbed one:%s\n%s", where, describeDifferences(found), mapAdvice)
+			return fmt.Errorf("%s, the task differs from the undisturbed one:%s\n%s", where, describeDifferences(found),
+				adviceFor(found, "Make each write inside a step, and commit it there."))
 		}
 	}
 	return nil
+}
+
+// rerun runs a task with a crash at a point. For the zero point, it runs a task without suspensions.
+func rerun(s setup, workers StartWorkers, first *trial, at point) (t *trial, where string, err error) {
+	if at == (point{}) {
+		s.briefSleeps = first.loneWaits
+		t, err = s.run(workers, workers, at)
+		return t, "without a suspension", err
+	}
+	t, err = s.withSpareAttempt().run(workers, workers, at)
+	return t, "with a crash " + t.where(at), err
+}
+
+func adviceFor(differences map[string]string, stateAdvice string) string {
+	if differences["state"] != "" {
+		return stateAdvice
+	}
+	return mapAdvice
 }
 
 // crashPoints returns a point for each step. Steps with one name, different results and no keys may be in a loop over a

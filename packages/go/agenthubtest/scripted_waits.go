@@ -25,10 +25,12 @@ type scriptedWaits struct {
 	sleeps  map[string]time.Time
 	skipped time.Duration
 	idle    *pb.Idle
+	// For each wait, whether it ends without a suspension.
+	endsSoon map[string]bool
 }
 
 func newScriptedWaits(mailbox string) *scriptedWaits {
-	return &scriptedWaits{mailbox: mailbox, unanswered: map[string]*pb.WaitOpened{}, sleeps: map[string]time.Time{}}
+	return &scriptedWaits{mailbox: mailbox, unanswered: map[string]*pb.WaitOpened{}, sleeps: map[string]time.Time{}, endsSoon: map[string]bool{}}
 }
 
 // opening changes the duration of a wait before the broker gets it.
@@ -40,6 +42,7 @@ func (w *scriptedWaits) opening(wait *pb.WaitOpened) (err error) {
 		wait.DurationMs, w.sleeps[wait.Id] = proto.Uint64(uint64(duration.Milliseconds())), time.Now().Add(duration)
 	case pb.WaitKind_WAIT_KIND_ASK, pb.WaitKind_WAIT_KIND_RECEIVE:
 		err = w.assign(wait)
+		w.endsSoon[wait.Id] = w.indexOf(wait.Id) >= 0 || (w.unanswered[wait.Id] != nil && wait.DurationMs != nil)
 		if w.indexOf(wait.Id) >= 0 {
 			// An answer must not race with a short timeout.
 			wait.DurationMs = nil
@@ -48,6 +51,20 @@ func (w *scriptedWaits) opening(wait *pb.WaitOpened) (err error) {
 		}
 	}
 	return err
+}
+
+func (w *scriptedWaits) shortenSleep(wait *pb.WaitOpened) {
+	if wait.Kind == pb.WaitKind_WAIT_KIND_SLEEP {
+		wait.DurationMs, w.endsSoon[wait.Id] = proto.Uint64(1), true
+	}
+}
+
+// keepsWorker makes the replies due, and reports whether one of the waits ends without a suspension.
+func (w *scriptedWaits) keepsWorker(waitIDs []string) bool {
+	for i := range w.unsent {
+		w.unsent[i].since = time.Time{}
+	}
+	return slices.ContainsFunc(waitIDs, func(id string) bool { return w.endsSoon[id] })
 }
 
 // suspending returns an error if nothing could continue the task.

@@ -38,6 +38,8 @@ type timeline struct {
 	stack      string
 	crashAt    point
 	hasCrashed bool
+	// The IDs of the waits that were the only cause of a suspension, and of the sleeps that end at once.
+	loneWaits, briefSleeps map[string]bool
 }
 
 func (t *timeline) pointsOf(kind string) []reachedPoint {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -31,6 +32,9 @@ type TaskRun struct {
 	Cost int64
 	// Events are all events of the task, including those of failed attempts.
 	Events []agenthub.Event
+	// ChangedResults says how storing has changed the results of the task's own steps, such as
+	// "step 'price': result.cents changes from 4000 to 0".
+	ChangedResults []string
 }
 
 // trial is a run with what the checks need.
@@ -38,6 +42,8 @@ type trial struct {
 	TaskRun
 	timeline
 	facts []fact
+	// The ChangedResults that lose content.
+	losses []string
 	// The error about answers or inputs that are left.
 	unused error
 }
@@ -50,6 +56,8 @@ type setup struct {
 	task    agenthub.TaskInput
 	// If not nil, it replaces the version of the task's handler.
 	rootVersion *int
+	// Not nil for a run without suspensions: the IDs of the sleeps that end at once.
+	briefSleeps map[string]bool
 }
 
 // withSpareAttempt allows for a crash, which uses an attempt.
@@ -81,7 +89,7 @@ func (s setup) run(first, afterCrash StartWorkers, crashAt point) (*trial, error
 	if s.Reset != nil {
 		s.Reset()
 	}
-	t := &trial{timeline: timeline{crashAt: crashAt}}
+	t := &trial{timeline: timeline{crashAt: crashAt, loneWaits: map[string]bool{}, briefSleeps: s.briefSleeps}}
 	namespace := "test-" + strings.ToLower(rand.Text())
 	caller := s
 	caller.LargePayloads = true
@@ -111,7 +119,23 @@ func (s setup) run(first, afterCrash StartWorkers, crashAt point) (*trial, error
 	}
 	t.Steps, t.Cost = lastExecutions(steps), tree.Tasks[0].TotalCost
 	t.facts = factsOf(t.TaskRun, tree.Tasks, p.subtaskResults)
+	t.ChangedResults, t.losses = p.changedResults()
+	if s.ReadState != nil {
+		t.facts = append(t.facts, factsOfState(s.ReadState())...)
+	}
 	return t, nil
+}
+
+// factsOfState has a fact for each item of a slice, or one for another value.
+func factsOfState(state any) (facts []fact) {
+	items := reflect.ValueOf(state)
+	if items.Kind() != reflect.Slice || items.Type().Elem().Kind() == reflect.Uint8 {
+		items = reflect.ValueOf([]any{state})
+	}
+	for _, item := range items.Seq2() {
+		facts = append(facts, fact{derived, "state", fmt.Sprintf("%+v", item.Interface())})
+	}
+	return facts
 }
 
 // resultsWithoutKey returns the outcomes of the steps that have no key, by name.

@@ -57,7 +57,11 @@ func (w *Workers) Work(mailbox string, handler agenthub.Handler, options *agenth
 func connectWorkers(s setup, namespace string, p *probe) (w *Workers, err error) {
 	w = &Workers{setup: s, probe: p}
 	interceptors := []grpc.DialOption{grpc.WithChainStreamInterceptor(w.openStream), grpc.WithChainUnaryInterceptor(w.invoke)}
-	if w.Client, err = s.connect(namespace, testhooks.Hooks{SkipsRetryDelays: true, DialOptions: interceptors}); err != nil {
+	hooks := testhooks.Hooks{SkipsRetryDelays: true, DialOptions: interceptors, OnStepResult: p.stepReturned}
+	if s.briefSleeps != nil {
+		hooks.KeepsWorker = p.keepsWorker
+	}
+	if w.Client, err = s.connect(namespace, hooks); err != nil {
 		return nil, err
 	}
 	w.ctx, w.cancel = context.WithCancel(s.ctx)

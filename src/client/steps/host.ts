@@ -12,6 +12,20 @@ import type { TaskOrigin } from './step-ids.ts';
 export interface RunDependencies extends StreamDependencies, HandlerOptions {
   /** For tests of handlers: the next try of a step follows at once, and an outage is an ordinary failure. */
   readonly skipsRetryDelays?: boolean | undefined;
+  readonly observer?: RunObserver | undefined;
+}
+
+/** What a test of handlers learns from a run, besides its frames. */
+export interface RunObserver {
+  /** Gets what the body of a step has returned, and what the step returns. */
+  stepReturned(
+    taskId: string,
+    step: { readonly name: string; readonly schema: unknown },
+    returned: unknown,
+    stored: unknown,
+  ): void;
+  /** Whether the waits of an idle task end without a suspension. */
+  keepsWorker(taskId: string, waitIds: readonly string[]): boolean;
 }
 
 /** The job whose handler a run follows. */

@@ -53,6 +53,7 @@ export class OrderedRun extends Run {
       root: this.root,
       journal,
       waits: this.waits,
+      keepsWorker: (idle) => deps.observer?.keepsWorker(host.taskId, idle.waits) ?? false,
       unwind: (idle) => this.unwind(idle),
       onError: (error) => this.setFatal(error),
     });

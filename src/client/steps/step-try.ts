@@ -198,6 +198,8 @@ export class StepTry {
       // Otherwise each later run would repeat the body.
       return this.run.fail(error);
     }
+    if (this.step.role === undefined)
+      this.run.deps.observer?.stepReturned(this.run.host.taskId, this.step, returned, value);
     await this.record(scope, { state: StepState.SUCCEEDED, result });
     return { kind: 'value', value };
   }

@@ -40,7 +40,7 @@ export class AppWorker implements AsyncDisposable {
     const crash = Promise.withResolvers<void>();
     this.hub = await connectWith(this.connection, (transport, options) => {
       this.transport = new ProbedTransport(transport, this.probe, crash.resolve);
-      return new Hub(this.transport, { ...options, skipsRetryDelays: true });
+      return new Hub(this.transport, { ...options, skipsRetryDelays: true, observer: this.probe });
     });
     // The first worker may crash while later ones still attach.
     await Promise.race([crash.promise, this.start(this.hub)]);

@@ -30,7 +30,7 @@ import type { Answers, Inputs } from './script.ts';
 import { Script } from './script.ts';
 import { Timeline } from './timeline.ts';
 import type { TaskRun, Trial } from './trial.ts';
-import { factsOf, lastExecutions } from './trial.ts';
+import { factsOf, factsOfState, lastExecutions } from './trial.ts';
 
 /** Options of {@link Harness.run}. `logger` and the options of handlers go to the workers' hub, which logs nothing by default. */
 export interface RunOptions extends HandlerOptions, Pick<ConnectOptions, 'logger'> {
@@ -41,10 +41,15 @@ export interface RunOptions extends HandlerOptions, Pick<ConnectOptions, 'logger
   readonly crashAfter?: number | undefined;
   /**
    * After the undisturbed run, runs a new task for each step, with a crash after that step. Fails on a replay warning other
-   * than `diverged`, or if steps, questions, sub-tasks or the result differ. A function is called before each run, to reset
-   * your fakes.
+   * than `diverged`, if storing loses a part of a step's result, or if steps, questions, sub-tasks or the result differ. A
+   * function is called before each run, to reset your fakes.
    */
   readonly checkReplay?: boolean | (() => unknown) | undefined;
+  /**
+   * Returns plain values, such as a table's rows, or a promise of them. `checkReplay` calls it after each task, and compares
+   * the items of an array in any order. It then also runs a task that its waits don't suspend.
+   */
+  readonly readState?: (() => unknown) | undefined;
   /** With false, a task that does not succeed is returned instead of thrown. */
   readonly check?: boolean | undefined;
   /** How long each task may take. Default: 60 s. */
@@ -52,7 +57,7 @@ export interface RunOptions extends HandlerOptions, Pick<ConnectOptions, 'logger
 }
 
 /** Options of {@link Harness.checkChange}. They apply to the old and the new workers. */
-export interface ChangeOptions extends Omit<RunOptions, 'crashAfter' | 'checkReplay'> {
+export interface ChangeOptions extends Omit<RunOptions, 'crashAfter' | 'checkReplay' | 'readState'> {
   /** Called before each task, to reset your fakes. */
   readonly reset?: (() => unknown) | undefined;
   /** With true, findings are returned instead of thrown. */
@@ -92,7 +97,12 @@ const COMMON_OPTIONS = {
   logger: true,
   ...HANDLER_OPTIONS,
 } as const;
-const OPTIONS = optionNames<RunOptions>({ ...COMMON_OPTIONS, crashAfter: true, checkReplay: true });
+const OPTIONS = optionNames<RunOptions>({
+  ...COMMON_OPTIONS,
+  crashAfter: true,
+  checkReplay: true,
+  readState: true,
+});
 const CHANGE_OPTIONS = optionNames<ChangeOptions>({ ...COMMON_OPTIONS, reset: true, returnFindings: true });
 const TIMEOUT_MS = 60_000;
 const BROKER_FLAGS = [
@@ -128,19 +138,23 @@ async function run(
   count(options.crashAfter, 'crashAfter', 1);
   if (options.checkReplay && options.crashAfter !== undefined)
     throw invalidField('crashAfter', "can't be combined with checkReplay, which crashes after each step");
+  if (options.readState !== undefined) {
+    checkHandler(options.readState, 'readState');
+    if (!options.checkReplay) throw invalidField('readState', 'needs checkReplay');
+  }
 
   const reset = typeof options.checkReplay === 'function' ? options.checkReplay : undefined;
   const setup = { ...options, address, reset, needsFacts: Boolean(options.checkReplay) };
-  const runWith = (input: TaskInput, number?: number): Promise<Trial> =>
-    runOnce(workers, input, new Timeline(number ? { kind: 'step', number } : undefined), setup);
+  const planned = new Timeline(options.crashAfter ? { kind: 'step', number: options.crashAfter } : undefined);
   // Only the first run is checked here. The comparison with it says more about the others.
-  const first = checkOutcome(await runWith(task, options.crashAfter), options);
+  const first = checkOutcome(await runOnce(workers, task, planned, setup), options);
   const endedSteps = first.timeline.pointsOf('step').length;
   if (endedSteps < (options.crashAfter ?? 0))
     fail(`crashAfter ${options.crashAfter} was not reached: the number of ended steps is ${endedSteps}`);
   first.script.checkUsed();
-  if (options.checkReplay)
-    await checkReplay(first, (crashAfter) => runWith(crashAfter ? withSpareAttempt(task) : task, crashAfter));
+  const rerun = (timeline: Timeline): Promise<Trial> =>
+    runOnce(workers, timeline.crashAt ? withSpareAttempt(task) : task, timeline, setup);
+  if (options.checkReplay) await checkReplay(first, rerun, options.readState !== undefined);
   return first.run;
 }
 
@@ -193,7 +207,7 @@ async function runOnce(
   workers: StartWorkers,
   task: TaskInput,
   timeline: Timeline,
-  options: ChangeOptions & { readonly address: string; readonly needsFacts: boolean },
+  options: RunOptions & ChangeOptions & { readonly address: string; readonly needsFacts: boolean },
 ): Promise<Trial> {
   const { address, logger = false, timeoutMs = TIMEOUT_MS } = options;
   const script = new Script(options.answers, options.inputs);
@@ -218,9 +232,11 @@ async function runOnce(
       output: stream.text,
       cost: tree[0]?.totalCost ?? 0,
       events,
+      changedResults: [...timeline.resultChanges.keys()],
     };
     const facts = options.needsFacts ? await factsOf(ended, tree, probe.subtaskResults) : [];
-    return { run: ended, facts, timeline, script, stack: probe.stack };
+    const state = options.readState ? factsOfState(await options.readState()) : [];
+    return { run: ended, facts: [...facts, ...state], timeline, script, stack: probe.stack };
   } finally {
     await worker?.[Symbol.asyncDispose]();
     await hub[Symbol.asyncDispose]();

@@ -5,14 +5,16 @@ import type { Step, WaitOpened } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState, WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { TaskRef } from '../events/event-reader.ts';
+import type { RunObserver } from '../steps/host.ts';
 import { Content } from '../values/content.ts';
+import { resultChanges } from './result-changes.ts';
 import type { Script } from './script.ts';
 import { quoted } from './script.ts';
 import { ScriptedWaits } from './scripted-waits.ts';
 import type { Timeline } from './timeline.ts';
 
 /** Reads the frames of the workers of one run, shortens the delays in them, and decides when a worker crashes. */
-export class Probe {
+export class Probe implements RunObserver {
   readonly root: TaskRef;
   readonly subtaskResults: Uint8Array[] = [];
   /** The stack of the root's last failure. */
@@ -77,6 +79,18 @@ export class Probe {
     }
   }
 
+  readonly stepReturned: RunObserver['stepReturned'] = (taskId, { name, schema }, returned, stored) => {
+    if (taskId !== this.root.id) return;
+    // A schema selects and converts properties on purpose.
+    for (const { text, isLoss } of resultChanges(returned, stored))
+      this.timeline.resultChanges.set(`step '${name}': ${text}`, isLoss && schema === undefined);
+  };
+
+  keepsWorker(taskId: string, waitIds: readonly string[]): boolean {
+    if (taskId !== this.root.id || !this.timeline.briefSleeps) return false;
+    return this.waitsOf(this.root)?.keepsWorker(waitIds) ?? false;
+  }
+
   /** Returns the inputs that no wait has got to the script. */
   finish(): void {
     for (const waits of this.waitsByTask.values()) for (const id of waits.unsent.keys()) waits.withdrawn(id);
@@ -127,7 +141,9 @@ export class Probe {
     return ended;
   }
 
-  private opening({ kind, id, question, inputName: name }: WaitOpened): void {
+  private opening(wait: WaitOpened): void {
+    const { kind, id, question, inputName: name } = wait;
+    if (this.timeline.briefSleeps?.has(id)) this.waitsOf(this.root)?.shortenSleep(wait);
     if (kind === WaitKind.ASK)
       this.timeline.called({ kind: 'question', id, name, text: `question ${quoted(new Content(question))}` });
     if (kind === WaitKind.RECEIVE) this.timeline.called({ kind: 'input', id, name, text: `input '${name}'` });
@@ -151,7 +167,9 @@ export class Probe {
     verdict.value.afterMs &&= 1;
     if (!suspension) return;
     if (isRoot) {
-      const names = suspension.idle?.waits.map((id) => this.timeline.calls.get(id)?.text ?? 'sleep');
+      const { idle } = suspension;
+      if (idle?.waits.length === 1 && idle.subtasks.length === 0) this.timeline.loneWaits.add(idle.waits[0]!);
+      const names = idle?.waits.map((id) => this.timeline.calls.get(id)?.text ?? 'sleep');
       this.suspension = { id: lease.join(), name: names?.join(', ') ?? 'suspend' };
     }
     this.waitsOf({ mailbox: task.to, id: task.id })?.suspending(suspension, systemClock.elapsed());

@@ -1,37 +1,66 @@
 /** The option `checkReplay`. */
 import { AssertionError, fail } from 'node:assert';
 import { messageOf } from '../../std/errors.ts';
+import type { Difference } from './comparison.ts';
 import { describeDifferences, differences } from './comparison.ts';
+import { Timeline } from './timeline.ts';
 import type { Trial } from './trial.ts';
+
+const SHOWN_LOSSES = 10;
 
 /** Runs a new task for each step of `first`, with a crash after that step. @throws AssertionError that says where. */
 export async function checkReplay(
   first: Trial,
-  rerun: (crashAfter?: number) => Promise<Trial>,
+  rerun: (timeline: Timeline) => Promise<Trial>,
+  readsState: boolean,
 ): Promise<void> {
   checkWarnings(first, 'without a crash');
+  checkResults(first);
+  const timelines = first.timeline.pointsOf('step').map((point) => new Timeline(point));
+  // A wait inside a transaction rolls it back in every run that is suspended, also in the undisturbed one.
+  if (readsState && first.timeline.pointsOf('wait').length > 0)
+    timelines.push(new Timeline(undefined, first.timeline.loneWaits));
   const varying = new Set<string>();
-  for (const point of first.timeline.pointsOf('step')) {
-    const { number } = point;
+  for (const planned of timelines) {
+    const { crashAt } = planned;
     const where = ({ timeline }: Trial): string =>
-      `with a crash ${timeline.where(point) ?? `after step ${number} (not reached)`}`;
-    const crashed = await located(rerun(number), where(first));
+      crashAt
+        ? `with a crash ${timeline.where(crashAt) ?? `after step ${crashAt.number} (not reached)`}`
+        : 'without a suspension';
+    const crashed = await located(rerun(planned), where(first));
     checkWarnings(crashed, where(crashed));
     if (differences(first.facts, crashed.facts, varying).length === 0) continue;
 
     // Only another undisturbed run tells the effects of the crash from a step that returns, for example, the time.
-    const control = await located(rerun(), 'in a second run without a crash');
+    const control = await located(rerun(new Timeline()), 'in a second run without a crash');
     for (const { label } of differences(first.facts, control.facts, varying)) varying.add(label);
     const unstable = differences(first.facts, control.facts, varying);
     if (unstable.length > 0)
       fail(
         `two runs without a crash differ:${describeDifferences(unstable)}\n` +
-          'Read the time, random values and other state only in steps. If your fakes have state, pass a function that resets them as checkReplay.',
+          'Read the time, random values and other state only in steps. If your fakes have state, pass a function that resets them as checkReplay.' +
+          (hasState(unstable) ? ' Leave generated ids and times out of readState.' : ''),
       );
     const found = differences(first.facts, crashed.facts, varying);
     if (found.length > 0)
-      fail(`${where(crashed)}, the task differs from the undisturbed one:${describeDifferences(found)}`);
+      fail(
+        `${where(crashed)}, the task differs from the undisturbed one:${describeDifferences(found)}` +
+          (hasState(found) ? '\nMake each write inside a step, and commit it there.' : ''),
+      );
   }
+}
+
+function hasState(found: readonly Difference[]): boolean {
+  return found.some(({ label }) => label === 'state');
+}
+
+function checkResults({ timeline }: Trial): void {
+  const losses = [...timeline.resultChanges].flatMap(([text, isLoss]) => (isLoss ? text : []));
+  if (losses.length > 0)
+    fail(
+      `a result changes by being stored:\n  ${losses.slice(0, SHOWN_LOSSES).join('\n  ')}\n` +
+        'Return only the data that the handler needs, as plain objects and arrays.',
+    );
 }
 
 function checkWarnings({ timeline }: Trial, where: string): void {

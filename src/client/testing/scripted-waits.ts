@@ -13,13 +13,15 @@ const LONGEST_SLEEP_MS = 3650 * 86_400_000;
 /** The waits of one task: their replies, and the time that their sleeps have skipped. */
 export class ScriptedWaits {
   /** The replies that are still to be sent, by the id of the wait; '' for `suspend`. */
-  readonly unsent = new Map<string, Reply & { readonly sinceMs: number }>();
+  readonly unsent = new Map<string, Reply & { sinceMs: number }>();
   private readonly unanswered = new Map<
     string,
     { readonly question: Content; readonly hasTimeout: boolean }
   >();
   /** When each sleep ends at the broker. */
   private readonly sleeps = new Map<string, number>();
+  /** For each wait, whether it ends without a suspension. */
+  private readonly endsSoon = new Map<string, boolean>();
   private skippedMs = 0;
   private idle: Pick<Idle, 'waits' | 'subtasks'> = { waits: [], subtasks: [] };
   private readonly mailbox: string;
@@ -40,11 +42,24 @@ export class ScriptedWaits {
       this.sleeps.set(wait.id, nowMs + durationMs);
     } else if (wait.kind === WaitKind.ASK || wait.kind === WaitKind.RECEIVE) {
       this.assign(wait, nowMs);
+      this.endsSoon.set(wait.id, this.unanswered.get(wait.id)?.hasTimeout ?? this.unsent.has(wait.id));
       // An answer must not race with a short timeout.
       if (this.unsent.has(wait.id)) wait.durationMs = undefined;
       else if (this.unanswered.get(wait.id)?.hasTimeout) wait.durationMs = 1n;
     }
     if (wait.answerers.length > 0) wait.answerers = [...SCRIPTED_ANSWERERS];
+  }
+
+  shortenSleep(wait: WaitOpened): void {
+    if (wait.kind !== WaitKind.SLEEP) return;
+    wait.durationMs = 1n;
+    this.endsSoon.set(wait.id, true);
+  }
+
+  /** Makes the replies due, and returns whether one of the waits ends without a suspension. */
+  keepsWorker(waitIds: readonly string[]): boolean {
+    for (const reply of this.unsent.values()) reply.sinceMs = -Infinity;
+    return waitIds.some((id) => this.endsSoon.get(id));
   }
 
   withdrawn(id: string): void {

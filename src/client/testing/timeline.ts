@@ -20,8 +20,15 @@ export class Timeline {
   version = 0;
   hasCrashed = false;
   readonly crashAt: Point | undefined;
+  /** Set for a run without suspensions: the ids of the sleeps that end at once. */
+  readonly briefSleeps: ReadonlySet<string> | undefined;
+  /** The ids of the waits that were the only cause of a suspension. */
+  readonly loneWaits = new Set<string>();
+  /** Whether content is lost, by the text of each change to a step's result. */
+  readonly resultChanges = new Map<string, boolean>();
 
-  constructor(crashAt?: Point) {
+  constructor(crashAt?: Point, briefSleeps?: ReadonlySet<string>) {
+    this.briefSleeps = briefSleeps;
     this.crashAt = crashAt;
   }
 

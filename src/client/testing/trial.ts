@@ -1,6 +1,7 @@
 /** What a test sees of one task. */
 import { isUtf8 } from 'node:buffer';
 import { buffer } from 'node:stream/consumers';
+import { inspect } from 'node:util';
 import type { StreamEvent } from '../events/stream-event.ts';
 import type { TaskResult } from '../messages.ts';
 import type { TreeTask } from '../queries/task-tree.ts';
@@ -25,6 +26,8 @@ export interface TaskRun {
   readonly cost: number;
   /** All events of the task, including those of failed attempts. */
   readonly events: readonly StreamEvent[];
+  /** How storing has changed the results of the task's own steps, such as `step 'price': result.cents is lost`. */
+  readonly changedResults: readonly string[];
 }
 
 /** A run with what the checks need. */
@@ -71,6 +74,18 @@ export async function factsOf(
     ...tree.map(({ id }) => fact('id', 'task id', id)),
     ...subtaskResults.map((payload) => fact('given', 'result of a sub-task', textOf(payload))),
   ];
+}
+
+/** A fact for each item of an array, or one for another value. */
+export function factsOfState(state: unknown): Fact[] {
+  const whole = {
+    depth: null,
+    maxArrayLength: null,
+    maxStringLength: null,
+    breakLength: Infinity,
+    sorted: true,
+  };
+  return [state].flat().map((item) => ({ origin: 'derived', label: 'state', text: inspect(item, whole) }));
 }
 
 /** Decodes any bytes, so that they can be compared and shown. */

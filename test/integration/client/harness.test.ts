@@ -187,6 +187,56 @@ describe('checkReplay finds', () => {
   });
 });
 
+describe('a result that changes by being stored', () => {
+  test('fails the replay check if content is lost', async () => {
+    class Quote {
+      readonly order = 'A-17';
+      readonly #cents = 4000;
+      get cents() {
+        return this.#cents;
+      }
+    }
+    await expect(check((_task, { step }) => step('price', () => [new Quote()]))).rejects.toThrow(
+      "a result changes by being stored:\n  step 'price': result[0].cents is lost\n",
+    );
+  });
+
+  test('is only listed after a documented conversion', async () => {
+    const { changedResults } = await check(async (_task, { step }) => {
+      await step('load', () => ({ at: new Date(0), note: undefined, same: [{ a: 1 }], close() {} }));
+      await step('read', () => Buffer.from('hi'));
+    });
+    expect(changedResults).toEqual([
+      "step 'load': result.at changes from Date to '1970-01-01T00:00:00.000Z'",
+      "step 'load': result.close is lost",
+    ]);
+  });
+});
+
+test('readState finds a write that is not committed inside its step', async () => {
+  const rows: object[] = [];
+  const book =
+    (commits: boolean): Handler =>
+    async (_task, { step, ask, sleep }) => {
+      const uncommitted: object[] = [];
+      await step('write', () => (commits ? rows : uncommitted).push({ euros: 40 }));
+      await ask('Pay?');
+      await sleep(DAY_MS);
+      rows.push(...uncommitted);
+    };
+  const options = {
+    answers: [true],
+    checkReplay: () => rows.splice(0),
+    readState: () => Promise.resolve(rows),
+  };
+  await run(book(true), options);
+  expect(rows).toEqual([{ euros: 40 }]);
+  await expect(run(book(false), options)).rejects.toThrow(
+    'without a suspension, the task differs from the undisturbed one:\n  state: "{ euros: 40 }" instead of none',
+  );
+  await expect(run(book(true), { ...options, checkReplay: false })).rejects.toThrow('needs checkReplay');
+});
+
 describe('a run', () => {
   test.each([
     ['yes', 'yes'],

@@ -15,6 +15,10 @@ type Hooks struct {
 	IgnoresEnvironment bool
 	// DialOptions apply to each connection of the client. A stream interceptor sees the frames of the session.
 	DialOptions []grpc.DialOption
+	// OnStepResult gets what the body of a step has returned, and what the step returns.
+	OnStepResult func(taskID, step string, returned, stored any)
+	// KeepsWorker reports whether the waits of an idle task end without a suspension.
+	KeepsWorker func(taskID string, waitIDs []string) bool
 }
 
 type key struct{}

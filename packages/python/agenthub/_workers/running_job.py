@@ -72,6 +72,10 @@ class RunningJob(Job):
         """For `agenthub.testing`, which counts the steps and crashes after one."""
         self._step_type = step_type
 
+    def keep_worker_if(self, keeps_worker: Callable[[list[str]], bool]) -> None:
+        """See `Idling.keeps_worker`."""
+        self._open_run().idling.keeps_worker = keeps_worker
+
     @property
     def is_unwinding(self) -> bool:
         return self._run is not None and self._run.unwinding is not None

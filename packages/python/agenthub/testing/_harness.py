@@ -24,7 +24,7 @@ from agenthub.testing._change_check import Change, Finding, describe_findings
 from agenthub.testing._driver import Driver
 from agenthub.testing._obstacles import Obstacles, no_handler
 from agenthub.testing._probe import Probe
-from agenthub.testing._replay_check import Trial, compare_with_crashes
+from agenthub.testing._replay_check import Trial, compare_with_crashes, items_of
 from agenthub.testing._script import Answers, Inputs, Script, TaskKey
 from agenthub.testing._task_run import TaskRun, step_runs
 from agenthub.testing._timeline import Point, Timeline
@@ -58,6 +58,7 @@ class RunOptions(TrialOptions, total=False):
 
     crash_after: int | None
     check_replay: bool | Callable[[], object]
+    read_state: Callable[[], object] | None
     check: bool
 
 
@@ -112,8 +113,10 @@ class Harness:
         - `inputs`: for each name that `receive` waits for, such a list.
         - `crash_after`: the worker crashes when this many steps of the task have ended, and a new worker continues.
         - `check_replay`: after the undisturbed run, runs a new task for each step, with a crash after that step. Fails on
-          a replay warning other than `diverged`, or if steps, questions, sub-tasks or the result differ. A function in
-          place of True is called before each run, to reset your fakes.
+          a replay warning other than `diverged`, if storing loses a part of a step's result, or if steps, questions,
+          sub-tasks or the result differ. A function in place of True is called before each run, to reset your fakes.
+        - `read_state`: a function that returns plain values, such as a table's rows. `check_replay` calls it after each
+          task, and compares the items in any order. It then also runs a task that its waits don't suspend.
         - `check`: unless it is False, a task that does not succeed raises TaskFailedError from the handler's exception.
         - `timeout_s`: how long the task may take. The default is 60, and None means no limit.
 
@@ -139,8 +142,8 @@ class Harness:
         """Checks that the new app can continue a task of the old one.
 
         Runs the task undisturbed with each app. Then runs it once for each step, suspension and requested sub-task, with
-        a switch from the old to the new app at that point. `options` are those of `run`, without `crash_after` and
-        `check_replay`, and these:
+        a switch from the old to the new app at that point. `options` are those of `run`, without `crash_after`,
+        `check_replay` and `read_state`, and these:
 
         - `reset`: a function that is called before each task, to reset your fakes.
         - `return_findings`: with True, findings are returned instead of raised.
@@ -170,6 +173,7 @@ class Harness:
         *,
         crash_after: int | None = None,
         check_replay: bool | Callable[[], object] = False,
+        read_state: Callable[[], object] | None = None,
         check: bool = True,
         **options: Unpack[TrialOptions],
     ) -> TaskRun:
@@ -181,17 +185,18 @@ class Harness:
             raise invalid("crash_after", "None with check_replay, which crashes after each step", crash_after)
         if inspect.iscoroutinefunction(check_replay):
             raise invalid("check_replay", "a bool, or a function that is not async", check_replay)
+        if read_state is not None and (not callable(read_state) or inspect.iscoroutinefunction(read_state)):
+            raise invalid("read_state", "a function that is not async", read_state)
+        if read_state and not check_replay:
+            raise invalid("read_state", "None without check_replay", read_state)
         reset = check_replay if callable(check_replay) else None
-        with self._trials(mailbox, payload, caller, reset, **options) as run_once:
-
-            def run_with_crash(number: int | None) -> Trial:
-                return run_once(Code(app, app), Timeline(Point("step", number) if number else None))
-
-            first = check_outcome(run_with_crash(crash_after), check)
+        with self._trials(mailbox, payload, caller, reset, read_state, **options) as run_once:
+            run_app = partial(run_once, Code(app, app))
+            first = check_outcome(run_app(Timeline(Point("step", crash_after) if crash_after else None)), check)
             first.probe.check_crashed()
             first.probe.check_script_used()
             if check_replay:
-                compare_with_crashes(first, run_with_crash)
+                compare_with_crashes(first, run_app)
             return first.run
 
     def _check_change(
@@ -212,7 +217,7 @@ class Harness:
         old_app, new_app = app_of(old_handlers, mailbox), app_of(new_handlers, mailbox)
         if reset is not None and (not callable(reset) or inspect.iscoroutinefunction(reset)):
             raise invalid("reset", "a function that is not async", reset)
-        with self._trials(mailbox, payload, caller, reset, **options) as run_once:
+        with self._trials(mailbox, payload, caller, reset, None, **options) as run_once:
 
             def undisturbed(which: str, code: Code) -> Trial:
                 try:
@@ -240,6 +245,7 @@ class Harness:
         payload: object,
         caller: Caller,
         reset: Callable[[], object] | None,
+        read_state: Callable[[], object] | None,
         /,
         *,
         answers: Answers = (),
@@ -262,7 +268,8 @@ class Harness:
             probes.append(probe)
             worker = AppWorker(code, self._connection, caller.loop, probe)
             driver = Driver(self._hub, worker, probe, Obstacles(code.first, probe.root))
-            return self._trial_of(stream, probe, driver.follow(stream, limit_s, caller.is_cancelled))
+            events = driver.follow(stream, limit_s, caller.is_cancelled)
+            return self._trial_of(stream, probe, events, items_of(read_state()) if read_state else None)
 
         if not self._running.acquire(blocking=False):
             raise RuntimeError("a test can have only one run at a time, because runs would take each other's tasks")
@@ -271,7 +278,7 @@ class Harness:
         finally:
             self._running.release()
 
-    def _trial_of(self, stream: Stream, probe: Probe, events: list[StreamEvent]) -> Trial:
+    def _trial_of(self, stream: Stream, probe: Probe, events: list[StreamEvent], state: list[str] | None) -> Trial:
         steps, tree = self._hub.steps(*probe.root).result(), self._hub.task_tree(*probe.root).result()
         assert stream.result and tree
         run = TaskRun(
@@ -282,8 +289,9 @@ class Harness:
             output=stream.text(),
             cost=tree.tasks[0].total_cost,
             events=events,
+            changed_results=list(probe.timeline.result_changes),
         )
-        return Trial(run, tree, probe)
+        return Trial(run, tree, probe, state)
 
 
 def sync_caller(method: str) -> Caller:

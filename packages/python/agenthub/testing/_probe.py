@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator
 from agenthub._tasks.content import Content
 from agenthub._tasks.failures import chain_of
 from agenthub._tasks.messages import Task, TaskFailedError
+from agenthub.testing._result_changes import result_changes
 from agenthub.testing._script import Script, TaskKey, quoted
 from agenthub.testing._scripted_waits import SHORTEST_MS, ScriptedWaits
 from agenthub.testing._timeline import Timeline
@@ -72,6 +73,11 @@ class Probe:
         with self._lock:
             self.runs[step_id] += 1
 
+    def step_returned(self, name: str, returned: object, stored: object) -> None:
+        with self._keeping_mistakes():
+            for text, is_loss in result_changes(returned, stored):
+                self.timeline.result_changes[f"step {name!r}: {text}"] = is_loss
+
     def step_ended(self, step_id: str, name: str, key: str) -> bool:
         """Called when the outcome of a step is stored. Returns whether the worker must crash now."""
         return self.timeline.reached("step", step_id, describe_step(name, key))
@@ -98,6 +104,8 @@ class Probe:
                 case "open_wait":
                     with self._keeping_mistakes():
                         self.waits[task].opening(entry.open_wait, time.monotonic())
+                    if task == self.root and entry.open_wait.id in (self.timeline.brief_sleeps or ()):
+                        self.waits[task].shorten_sleep(entry.open_wait)
                 case "withdraw_wait":
                     self.waits[task].withdrawn(entry.withdraw_wait)
                 # A refused answer is no fault of the handler, and the settlement reports a hold.
@@ -120,8 +128,10 @@ class Probe:
             released.after_ms = SHORTEST_MS
         if released.HasField("suspension"):
             if key_of(task) == self.root:
-                calls = self.timeline.calls
-                names = [calls[each].text if each in calls else "sleep" for each in released.suspension.idle.waits]
+                calls, idle = self.timeline.calls, released.suspension.idle
+                if len(idle.waits) == 1 and not idle.subtasks:
+                    self.timeline.lone_waits.update(idle.waits)
+                names = [calls[each].text if each in calls else "sleep" for each in idle.waits]
                 self._suspension = uuid.uuid4().hex, ", ".join(names) or "suspend"
             with self._keeping_mistakes():
                 self.waits[key_of(task)].suspending(released.suspension, time.monotonic())

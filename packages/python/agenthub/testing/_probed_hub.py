@@ -86,7 +86,10 @@ class ProbedWorker(AttachedWorker):
         job, span = super()._begin(attempt)
         if attempt.delivery.HasField("task"):
             probe.delivered(attempt.delivery.lease, job.task)
-            job.create_steps_with(partial(ProbedStep, self._hub) if key_of(job.task) == probe.root else UndelayedStep)
+            is_root = key_of(job.task) == probe.root
+            job.create_steps_with(partial(ProbedStep, self._hub) if is_root else UndelayedStep)
+            if is_root and probe.timeline.brief_sleeps is not None:
+                job.keep_worker_if(probe.waits[probe.root].keeps_worker)
         return job, span
 
     def _finish(
@@ -125,6 +128,8 @@ class ProbedStep(UndelayedStep):
     def __init__(self, hub: ProbedHub, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._hub = hub
+        if self.role == "handler":
+            self._result.on_encoded = partial(hub.probe.step_returned, self._name)
 
     async def _run_and_record(self, runner: Runner, scope: Scope) -> Any:
         self._hub.probe.step_started(self._id)

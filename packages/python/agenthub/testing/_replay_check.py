@@ -1,6 +1,8 @@
 """The option `check_replay`."""
 
-from collections.abc import Callable, Iterator
+import pprint
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -8,9 +10,11 @@ from agenthub._queries.trees import TaskTree
 from agenthub.testing._comparison import Fact, differences
 from agenthub.testing._probe import Probe
 from agenthub.testing._task_run import TaskRun
-from agenthub.testing._timeline import Point
+from agenthub.testing._timeline import Point, Timeline
 
 __tracebackhide__ = True
+
+SHOWN_LOSSES = 10
 
 
 @dataclass(frozen=True)
@@ -20,6 +24,8 @@ class Trial:
     run: TaskRun
     tree: TaskTree
     probe: Probe
+    state: list[str] | None
+    """The items that `read_state` has returned, if that option is set."""
 
     @cached_property
     def facts(self) -> list[Fact]:
@@ -32,6 +38,7 @@ class Trial:
             *(Fact("derived", "question", text_of(question.payload)) for question in self.run.questions),
             *(Fact("derived", "sub-task", task.mailbox) for task in self.tree.tasks if task.depth == 1),
             Fact("derived", "result", outcome),
+            *(Fact("derived", "state", item) for item in self.state or ()),
             *(Fact("id", "task id", task.id) for task in self.tree.tasks),
             *(Fact("given", "result of a sub-task", text_of(payload)) for payload in self.probe.subtask_results),
         ]
@@ -42,9 +49,17 @@ class Trial:
             yield Fact("derived", f"step {step.name!r}", step.state + (step.key and f" with the key {step.key}"))
             yield Fact("recorded", f"result of step {step.name!r}", (step.key and f"{step.key}: ") + value)
 
-    def describe_crash(self, number: int) -> str:
-        where = self.probe.timeline.points.get(Point("step", number), f"after step {number} (not reached)")
-        return f"with a crash {where}"
+    def describe(self, crash_at: Point | None) -> str:
+        if not crash_at:
+            return "without a suspension"
+        return f"with a crash {self.probe.timeline.points.get(crash_at, f'after step {crash_at.number} (not reached)')}"
+
+    def check_results(self) -> None:
+        if losses := [text for text, is_loss in self.probe.timeline.result_changes.items() if is_loss]:
+            raise AssertionError(
+                "\n  ".join(["a result changes by being stored:", *losses[:SHOWN_LOSSES]])
+                + "\nReturn only the data that the handler needs, in public fields of the declared type."
+            )
 
     def check_warnings(self, where: str) -> None:
         # Under `on_change="continue"`, a handler may make new calls before it reaches its last wait.
@@ -52,36 +67,52 @@ class Trial:
             raise AssertionError("\n  ".join([f"{where}, there is a replay warning:", *sorted(warnings)]))
 
 
-def compare_with_crashes(first: Trial, rerun: Callable[[int | None], Trial]) -> None:
+def compare_with_crashes(first: Trial, rerun: Callable[[Timeline], Trial]) -> None:
     """Runs a new task for each step of `first`, with a crash after that step. Raises AssertionError that says where."""
 
-    def located(crash_after: int | None, where: str) -> Trial:
+    def located(timeline: Timeline, where: str) -> Trial:
         try:
-            return rerun(crash_after)
+            return rerun(timeline)
         except AssertionError as error:
             raise AssertionError(f"{where}: {error}") from error
 
     first.check_warnings("without a crash")
+    first.check_results()
+    timelines = [Timeline(point) for point in first.probe.timeline.points_of("step")]
+    # A wait inside a transaction rolls it back in every run that is suspended, also in the undisturbed one.
+    if first.state is not None and first.probe.timeline.points_of("wait"):
+        timelines.append(Timeline(brief_sleeps=first.probe.timeline.lone_waits))
     varying: set[str] = set()
-    for _, number in first.probe.timeline.points_of("step"):
-        crashed = located(number, first.describe_crash(number))
-        where = crashed.describe_crash(number)
+    for timeline in timelines:
+        crashed = located(timeline, first.describe(timeline.crash_at))
+        where = crashed.describe(timeline.crash_at)
         crashed.check_warnings(where)
         if not differences(first.facts, crashed.facts, varying):
             continue
 
         # Only another undisturbed run tells the effects of the crash from a step that returns, for example, the time.
-        control = located(None, "in a second run without a crash")
+        control = located(Timeline(), "in a second run without a crash")
         varying.update(differences(first.facts, control.facts, varying))
         if unstable := differences(first.facts, control.facts, varying):
             raise AssertionError(
                 f"two runs without a crash differ:{''.join(unstable.values())}\n"
                 "Read the time, random values and other state only in steps. "
                 "If your fakes have state, pass a function that resets them as `check_replay`."
+                + (" Leave generated ids and times out of `read_state`." if "state" in unstable else "")
             )
         if found := differences(first.facts, crashed.facts, varying):
             message = f"{where}, the task differs from the undisturbed one:{''.join(found.values())}"
+            if "state" in found:
+                message += "\nMake each write inside a step, and commit it there."
             raise AssertionError(message) from crashed.probe.error_of(crashed.probe.root)
+
+
+def items_of(state: object) -> list[str]:
+    """A text for each item of a collection, or for a single value."""
+    if isinstance(state, Mapping):
+        state = state.items()
+    items = state if isinstance(state, Iterable) and not isinstance(state, (str, bytes, tuple)) else [state]
+    return [pprint.pformat(item, width=sys.maxsize) for item in items]
 
 
 def text_of(payload: bytes) -> str:

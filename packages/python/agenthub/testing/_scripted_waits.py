@@ -31,6 +31,8 @@ class ScriptedWaits:
         self._script = script
         self._unsent: dict[str, Unsent] = {}
         self._timing_out: set[str] = set()
+        # For each wait, whether it ends without a suspension.
+        self._ends_soon: dict[str, bool] = {}
         # The questions that get no answer and have no timeout.
         self._endless: dict[str, Content] = {}
         # When each sleep ends at the broker, in seconds.
@@ -49,6 +51,7 @@ class ScriptedWaits:
                 self._sleeps[wait.id] = now_s + wait.duration_ms / 1000
             elif wait.kind in (stream_pb2.WAIT_KIND_ASK, stream_pb2.WAIT_KIND_RECEIVE):
                 self._assign(wait.id, wait, wait.HasField("duration_ms"), now_s)
+                self._ends_soon[wait.id] = wait.id in self._unsent or wait.id in self._timing_out
                 # An answer must not race with a short timeout.
                 if wait.id in self._unsent:
                     wait.ClearField("duration_ms")
@@ -56,6 +59,16 @@ class ScriptedWaits:
                     wait.duration_ms = SHORTEST_MS
             if wait.answerers:
                 wait.answerers[:] = SCRIPTED_ANSWERERS
+
+    def shorten_sleep(self, wait: stream_pb2.WaitOpened) -> None:
+        if wait.kind == stream_pb2.WAIT_KIND_SLEEP:
+            wait.duration_ms, self._ends_soon[wait.id] = SHORTEST_MS, True
+
+    def keeps_worker(self, wait_ids: list[str]) -> bool:
+        """Makes the replies due, and returns whether one of the waits ends without a suspension."""
+        with self._lock:
+            self._unsent = {wait_id: each._replace(since_s=-math.inf) for wait_id, each in self._unsent.items()}
+            return any(map(self._ends_soon.get, wait_ids))
 
     def suspending(self, suspension: session_pb2.Suspension, now_s: float) -> None:
         """Raises AssertionError if nothing could continue the task."""

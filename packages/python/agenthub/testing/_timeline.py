@@ -18,8 +18,14 @@ class Point(NamedTuple):
 class Timeline:
     """The probe fills it from any thread. It outlasts a run that fails."""
 
-    def __init__(self, crash_at: Point | None = None) -> None:
+    def __init__(self, crash_at: Point | None = None, brief_sleeps: set[str] | None = None) -> None:
         self.crash_at = crash_at
+        self.brief_sleeps = brief_sleeps
+        """Set for a run without suspensions: the ids of the sleeps that end at once."""
+        self.lone_waits: set[str] = set()
+        """The ids of the waits that were the only cause of a suspension."""
+        self.result_changes: dict[str, bool] = {}
+        """Whether content is lost, by the text of each change to a step's result."""
         self.points: dict[Point, str] = {}
         """The points that the task has reached, in order, each with a text such as `after step 1 ('pay')`."""
         self.calls: dict[str, Call] = {}

@@ -1,12 +1,16 @@
 """The option `check_replay`, and combined waits. test/integration/client/harness.test.ts runs these tests."""
 
 import asyncio
+import contextlib
+import datetime
 import itertools
+import sqlite3
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from pydantic import BaseModel, Field, field_validator
 
 from agenthub import AnswerTimeout, App, Retry, StepError
 
@@ -179,3 +183,94 @@ def test_skipped_sleeps_add_up_to_a_deadline(agenthub):
         await first_of(poll(), job.sleep(2.5 * DAY_S, key="deadline"))
 
     assert len(agenthub.run(handler, "type:a").steps) == 3
+
+
+class Quote(BaseModel):
+    order: str = "A-17"
+    token: str = Field("", exclude=True)
+    _cents: int = 0
+
+
+class Offer(Quote):
+    discount: int = 5
+
+
+class Doubled(BaseModel):
+    euros: int
+    double = field_validator("euros")(lambda euros: 2 * euros)
+
+
+def test_content_that_a_stored_result_loses_is_found(agenthub):
+    def handler(task, job):
+        quote = Quote()
+        quote._cents = 4000
+        job.step("price", lambda: [quote, Offer()], result=list[Quote])
+        job.step("total", lambda: Doubled(euros=1), result=Doubled)
+
+    with pytest.raises(AssertionError, match="a result changes by being stored") as failure:
+        agenthub.run(handler, "type:a", check_replay=True)
+    assert str(failure.value).splitlines()[1:-1] == [
+        "  step 'price': result[0]._cents changes from 4000 to 0",
+        "  step 'price': result[1].discount is lost",
+        "  step 'total': result.euros changes from 2 to 4",
+    ]
+
+
+def test_documented_conversions_pass_and_are_listed(agenthub):
+    def handler(task, job):
+        job.step("load", lambda: {"due": datetime.date(2030, 1, 2), "pair": (1, 2), 7: None, "same": [1.5]})
+        job.step("price", lambda: Quote(token="t"), result=Quote)
+
+    assert agenthub.run(handler, "type:a", check_replay=True).changed_results == [
+        "step 'load': result.due changes from date to str",
+        "step 'load': result.pair changes from tuple to list",
+        "step 'load': the key 7 of result changes",
+        "step 'price': result.token changes from 't' to ''",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("calls", "failure"),
+    [
+        ("write ask write", r"with a crash after step 2 .*\n  state: none instead of '\(2,\)'"),
+        ("write ask sleep", r"without a suspension, .*\n  state: '\(0,\)' instead of none"),
+        ("commit ask sleep", None),
+    ],
+)
+def test_a_write_must_be_committed_inside_its_step(agenthub, tmp_path, calls, failure):
+    @contextlib.contextmanager
+    def transaction():
+        with contextlib.closing(sqlite3.connect(tmp_path / "db")) as db, db:
+            yield db
+
+    def execute(*statement):
+        with transaction() as db:
+            return db.execute(*statement).fetchall()
+
+    def handler(task, job):
+        insert = "insert into ledger values (?)"
+        with transaction() as db:
+            actions = {
+                "write": lambda row: job.step("write", lambda: db.execute(insert, row).rowcount),
+                "commit": lambda row: job.step("write", lambda: execute(insert, row)),
+                "ask": lambda _: job.ask("Pay?"),
+                "sleep": lambda _: job.sleep(DAY_S),
+            }
+            for number, call in enumerate(calls.split()):
+                actions[call]([number])
+
+    execute("create table ledger (entry)")
+    with pytest.raises(AssertionError, match=failure) if failure else contextlib.nullcontext():
+        agenthub.run(
+            handler,
+            "type:a",
+            answers=[True],
+            check_replay=lambda: execute("delete from ledger"),
+            read_state=lambda: execute("select * from ledger"),
+        )
+        assert execute("select * from ledger") == [(0,)]
+
+
+def test_state_is_read_only_for_the_replay_check(agenthub):
+    with pytest.raises(ValueError, match="read_state must be None without check_replay"):
+        agenthub.run(seat_booking, "type:a", read_state=list)

@@ -15,6 +15,7 @@ export interface SuspenderOptions {
   readonly root: Scope;
   readonly journal: Journal;
   readonly waits: OpenWaits;
+  readonly keepsWorker: (idle: Idle) => boolean;
   /** Ends the handler. Without `idle`, the task is only released. */
   readonly unwind: (idle?: Idle) => void;
   readonly onError: (error: unknown) => void;
@@ -72,7 +73,7 @@ export class Suspender {
   };
 
   private check(): void {
-    const { root, waits, clock, unwind, onError } = this.options;
+    const { root, clock, unwind } = this.options;
     this.isCheckDue = false;
     for (const [scope, resolve] of this.closing)
       if (!scope.scheduler?.hasRunningSteps && this.closing.delete(scope)) resolve();
@@ -84,6 +85,11 @@ export class Suspender {
         this.quiet = clock.after(BRIEF_MS, () => this.awaitQuiet(BRIEF_MS));
       else if (this.awaitQuiet(0).isSleeping && !this.wasInterrupted) return;
     }
+    this.poll();
+  }
+
+  private poll(): void {
+    const { waits, onError } = this.options;
     waits.pollOnce()?.then(() => {
       this.wasInterrupted = false;
       this.requestCheck();
@@ -91,11 +97,13 @@ export class Suspender {
   }
 
   private awaitQuiet(passedMs: number): Idle {
-    const { root, journal, waits, clock, unwind } = this.options;
+    const { root, journal, waits, clock, keepsWorker, unwind } = this.options;
     const idle = idleOf(root, journal, waits.hasAsked);
     this.quiet = clock.after(idle.quietMs - passedMs, () => {
       this.quiet = undefined;
-      if (root.isBlocked && !waits.isReading) unwind(idle);
+      if (!root.isBlocked || waits.isReading) return;
+      if (keepsWorker(idle)) this.poll();
+      else unwind(idle);
     });
     return idle;
   }

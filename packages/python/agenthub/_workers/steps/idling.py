@@ -79,6 +79,8 @@ class Idling:
         self.restarts = False
         """Whether the run must end, so that readers discard the output of a failed try."""
         self.has_asked = False
+        self.keeps_worker: Callable[[list[str]], bool] | None = None
+        """For `agenthub.testing`: whether the waits with these ids end without a suspension."""
         self._active_at = 0.0
         self._timer: Timer | None = None
         self._is_over = False
@@ -122,6 +124,9 @@ class Idling:
                 if idle.quiet_s > QUIET_S or wait_s > QUIET_S:
                     self._ends.poll()
                 self._check_at(now + wait_s)
+            elif self.keeps_worker and not self.restarts and self.keeps_worker([call.wait_id for call in idle.waits]):
+                self._ends.poll()
+                self.note_activity()
             else:
                 self.stop()
                 self._on_idle(idle)

@@ -1,0 +1,127 @@
+"""SQLModel tables as the types of results, payloads and answers."""
+
+import datetime
+import uuid
+from dataclasses import dataclass
+from decimal import Decimal
+
+import pytest
+from pydantic import field_serializer, field_validator
+from sqlmodel import Field, Relationship, Session, SQLModel, create_engine
+
+from agenthub import PermanentError
+from agenthub._payloads.schemas import model_of, parse_input
+from agenthub._payloads.tables import check_same_tables
+from agenthub._steps.codecs import codec_of
+from agenthub.testing._result_changes import result_changes
+from agenthub.v1.task_pb2 import Content
+
+
+class Bill(SQLModel, table=True):
+    id: int = Field(default=None, primary_key=True)
+    customer: uuid.UUID | None = None
+    due: datetime.date
+    price: Decimal = Field(gt=0)
+    note: str = ""
+    fees: list["Fee"] = Relationship()
+
+    @field_validator("note")
+    @classmethod
+    def sign(cls, note):
+        return f"{note}!"
+
+
+class Fee(SQLModel, table=True):
+    id: int = Field(primary_key=True, foreign_key="bill.id")
+    euros: Decimal
+
+    @field_serializer("euros")
+    def to_cents(self, euros):
+        return int(euros * 100)
+
+    @field_validator("euros", mode="before")
+    @classmethod
+    def from_cents(cls, cents):
+        return Decimal(cents) / 100
+
+
+class Memo(SQLModel, table=True):
+    id: int | None = Field(default=None, primary_key=True)
+
+
+class Page(SQLModel):
+    bills: list[Bill]
+
+
+@dataclass
+class Found:
+    bill: Bill
+
+
+COLUMNS = {"id": None, "customer": uuid.uuid4(), "due": datetime.date(2030, 1, 2), "price": Decimal(40), "note": "a"}
+
+
+def stored(kind, value):
+    return codec_of(kind).decode_result(codec_of(kind).encode(value))
+
+
+@pytest.fixture
+def session():
+    engine = create_engine("sqlite://")
+    SQLModel.metadata.create_all(engine)
+    with Session(engine) as session:
+        yield session
+    engine.dispose()
+
+
+@pytest.mark.parametrize(
+    ("kind", "wrap", "unwrap"),
+    [
+        (Bill, lambda row: row, lambda row: row),
+        (Bill | None, lambda row: row, lambda row: row),
+        (dict[str, tuple[int, list[Bill]]], lambda row: {"a": (1, [row])}, lambda value: value["a"][1][0]),
+        (Page, lambda row: Page(bills=[row]), lambda page: page.bills[0]),
+        (Found, Found, lambda found: found.bill),
+    ],
+)
+def test_a_stored_row_has_the_columns_of_the_returned_one(kind, wrap, unwrap):
+    assert unwrap(stored(kind, wrap(Bill(**COLUMNS)))).model_dump() == COLUMNS
+
+
+def test_a_validator_reads_what_a_serializer_has_written():
+    assert stored(Fee, Fee(id=1, euros=Decimal(4))).euros == 4
+
+
+def test_an_expired_row_is_loaded_or_refused(session):
+    session.add(bill := stored(Bill, Bill(**COLUMNS)))
+    session.commit()
+    assert stored(list[Bill], [bill])[0].model_dump() == COLUMNS | {"id": 1}
+    session.commit()
+    session.close()
+    with pytest.raises(ValueError, match="is not loaded: refresh the row"):
+        stored(list[Bill], [bill])
+
+
+def test_a_lost_relationship_is_reported():
+    bill = Bill(**COLUMNS, fees=[Fee(id=1)])
+    assert list(result_changes(bill, stored(Bill, bill))) == [("result.fees is lost", True)]
+
+
+def test_a_row_is_not_read_as_another_table():
+    bill = Bill(**COLUMNS)
+    with pytest.raises(TypeError, match="a row of Bill would be read as Memo"):
+        check_same_tables(bill, stored(Memo | Bill, bill))
+
+
+@pytest.mark.parametrize(
+    "parse",
+    [
+        lambda text: parse_input(model_of(list[Bill]), f"[{text}]".encode()).root[0],
+        lambda text: codec_of(Bill).decode(Content(json=text)),
+    ],
+)
+def test_the_rows_of_payloads_and_answers_are_validated(parse):
+    assert parse(Bill(**COLUMNS).model_dump_json()).model_dump() == COLUMNS | {"note": "a!"}
+    assert parse('{"due": "2030-01-02", "price": 1}').note == ""
+    with pytest.raises((PermanentError, ValueError), match="due: Field required; price: Input should be greater"):
+        parse('{"price": -1}')
