@@ -53,7 +53,7 @@ export interface OwnerView extends Only<
     readonly partitions: { of(mailbox: number): Only<PartitionWorkers, 'hasCandidate'> | undefined };
     readonly audience: Only<Audience, 'size' | 'namespaces'>;
     readonly leaseTable: LeaseTableView;
-    readonly serialKeys: Only<SerialKeys, 'queueOf'>;
+    readonly serialKeys: Only<SerialKeys, 'queueOf' | 'slotsOf'>;
     readonly throttling: ThrottlingView;
     readonly outages: Only<Outages, 'isPostponed'>;
   };

@@ -1,4 +1,5 @@
 import { ChurnMap } from '../../std/collections/churn-map.ts';
+import { MAX_SPREAD, parsePartition, partition } from '../placement/rules.ts';
 import type { ShardState } from './state.ts';
 import type { TaskHeap } from './task-heaps.ts';
 import { TaskHeaps } from './task-heaps.ts';
@@ -31,6 +32,8 @@ export class SerialKeys {
   private readonly heaps: TaskHeaps;
   private readonly byName = new ChurnMap<string, Queue>();
   private readonly bySlot: (Queue | undefined)[] = [];
+  /** The numbers of the partitions that have had a key in this shard, under any placement rules. */
+  private readonly partitions = new Set<number>();
 
   /** @param keyOf returns the serial key of the task in a slot */
   constructor(state: ShardState, keyOf: (slot: number) => string) {
@@ -49,6 +52,15 @@ export class SerialKeys {
   /** The holder of each key, which is `NONE` for a key that is only locked. */
   *holders(): Generator<number> {
     for (const { holder } of this.byName.values()) yield holder;
+  }
+
+  /** The tasks with this key in a mailbox and its partitions, in any order. */
+  slotsOf(mailbox: string, key: string): number[] {
+    const partitions = [...this.partitions].map((number) => partition(mailbox, MAX_SPREAD, number));
+    return [...new Set([mailbox, ...partitions])].flatMap((name) => {
+      const queue = this.byName.get(nameOf(name, key));
+      return queue && queue.holder !== NONE ? [queue.holder, ...queue.waiting] : [];
+    });
   }
 
   /** The queue that the task is in, if any. */
@@ -78,6 +90,8 @@ export class SerialKeys {
     if (known) return known;
     const { mailboxes, tasks } = this.state;
     const [mailbox, key] = [mailboxes.name(tasks.mailbox[slot]!), this.keyOf(slot)];
+    const part = parsePartition(mailbox);
+    if (part && part.number < MAX_SPREAD) this.partitions.add(part.number);
     const name = nameOf(mailbox, key);
     let queue = this.byName.get(name);
     if (!queue) this.byName.set(name, (queue = { mailbox, key, holder: NONE, waiting: [], locks: 0 }));

@@ -76,10 +76,11 @@ export class TaskFilter {
   private hasSelectedColumns(slot: number): boolean {
     const { owner } = this;
     const { tasks, types } = owner.state;
-    const { leaseTable } = owner.queues;
-    const { type, states, executor, deadLetterGroup, held } = this.selection;
+    const { leaseTable, serialKeys } = owner.queues;
+    const { type, states, executor, deadLetterGroup, serialKey, held } = this.selection;
     this.work += 2;
     if (held && !owner.state.streams.get(slot)?.journal.hold) return false;
+    if (serialKey !== '' && serialKeys.queueOf(slot)?.key !== serialKey) return false;
     if (type !== '' && types.text(tasks.type[slot]!) !== type) return false;
     if (states.length > 0 && !states.includes(stateOf(owner, slot, this.now))) return false;
     if (deadLetterGroup !== '' && owner.tasks.deadLetterIndex.keyOf(slot) !== deadLetterGroup) return false;

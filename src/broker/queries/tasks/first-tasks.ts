@@ -86,6 +86,9 @@ export class FirstTasks {
 
   /** The slots in the order of the scan. Each range has its first slot, and the slot beyond its last one. */
   private rangesOf(owner: OwnerView): (readonly [number, number])[] {
+    const { mailbox, serialKey } = this.selection;
+    if (mailbox !== '' && serialKey !== '')
+      return owner.queues.serialKeys.slotsOf(mailbox, serialKey).map((slot) => [slot, slot + 1]);
     const { newest, end } = owner.state.tasks;
     return this.isNewestFirst
       ? [

@@ -10,6 +10,7 @@ import { BY_SHARD, NEWEST_FIRST } from './order.ts';
 export interface Selection extends Omit<SearchTasksRequest, '$typeName' | 'pageToken'> {
   readonly namespace: string;
   readonly deadLetterGroup: string;
+  readonly serialKey: string;
   /** If false, dead letters and queued results match too, and so do kept results if `states` names their state. */
   readonly isUnfinishedOnly: boolean;
   readonly order: TaskOrder;
@@ -25,7 +26,7 @@ export function listSelection({ namespace, request }: Scoped<ListTasksRequest>):
 
 /** The selection of a search of unfinished tasks. @throws HubError `invalid` for the size or the token of the page. */
 export function searchSelection({ namespace, request }: Scoped<SearchTasksRequest>): Selection {
-  const conditions = { ...request, deadLetterGroup: '' };
+  const conditions = { ...request, deadLetterGroup: '', serialKey: '' };
   return { ...conditions, ...pagingOf(request, NEWEST_FIRST), namespace, isUnfinishedOnly: true };
 }
 

@@ -85,6 +85,24 @@ test.each([1, 2, 3])(
   },
 );
 
+test('a list by serial key has the unfinished tasks of that key, also while they change partitions', async () => {
+  const { world, client, list } = setUp(4);
+  const { broker } = world.brokers[0]!;
+  const mailbox = 'type:chat';
+  const tasks = ['a1', 'b1', 'a2', 'a3', 'a4'].map((id) => ({ to: mailbox, id, serialKey: id[0] }));
+  client.send({ publish: [{ batch: 1n, tasks: [...tasks, { to: 'other', id: 'a5', serialKey: 'a' }] }] });
+  world.clock.advance(100);
+  broker.cancel(mailbox, 'a3', '', (error) => expect(error).toBeUndefined());
+  world.clock.advance(100);
+  expect(idsOf(await list({ serialKey: 'a' })).sort()).toEqual(['a1', 'a2', 'a4', 'a5']);
+  for (const [version, spread] of [4, 7, 1].entries()) {
+    const rules = [{ pool: 'default', taskTypes: 'chat', spread }];
+    broker.cluster.place({ version, defaultPool: 'default', rules }, () => {});
+    world.until(() => broker.shardMap.layout.rules.version > version);
+    expect(idsOf(await list({ mailbox, serialKey: 'a', pageSize: 2 }))).toEqual(['a1', 'a2', 'a4']);
+  }
+});
+
 test('a list and a search both find a short task as running until its end is committed', async () => {
   const { world, client, list, search } = setUp(1);
   const attach = [{ attachment: 1, mailbox: 'a', window: 1 }];
