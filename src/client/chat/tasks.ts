@@ -1,10 +1,12 @@
 /** The calls to the broker that start, find and stop the turns of a chat. */
 import { HubError, unless } from '../../std/errors.ts';
+import { systemClock } from '../../std/system.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { QuestionTerms, SubtaskQuestionEvent } from '../events/stream-event.ts';
+import type { QuestionTerms, StreamEvent, SubtaskQuestionEvent } from '../events/stream-event.ts';
 import type { Hub } from '../hub.ts';
 import type { TaskInput } from '../messages.ts';
 import type { TaskInfo } from '../queries/task-query.ts';
+import { listAllTasks } from '../queries/task-query.ts';
 import type { Decision } from './decision.ts';
 import { decisionIn, recordedName } from './decision.ts';
 import type { NewTurn } from './request.ts';
@@ -12,6 +14,8 @@ import { isTurnOf } from './request.ts';
 
 /** Has the Unix milliseconds at which the request of a turn has arrived. */
 export const ARRIVAL_HEADER = 'agenthub-chat-arrival';
+/** Stored events arrive by the thousand, so other requests get the event loop after this many. */
+const EVENTS_PER_SLICE = 256;
 
 /** The latest turn of a chat. */
 export interface LatestTurn {
@@ -69,7 +73,12 @@ export class ChatTasks {
   /** The unfinished turns, newest first. */
   private async unfinished(conversation: string): Promise<TaskInfo[]> {
     const states = ['queued', 'delayed', 'running', 'suspended'] as const;
-    const tasks = this.hub.listTasks({ mailbox: this.mailbox, contextId: conversation, states });
+    // The serial key saves a scan. Older brokers ignore it, and select by the context id.
+    const tasks = listAllTasks(
+      (request) => this.hub.call(Broker.method.listTasks, { ...request, serialKey: conversation }),
+      { mailbox: this.mailbox, contextId: conversation, states },
+      () => {},
+    );
     const turns = (await Array.fromAsync(tasks)).filter(({ id }) => isTurnOf(conversation, id));
     return turns.sort((a, b) => a.acceptedAtMs - b.acceptedAtMs).reverse();
   }
@@ -110,8 +119,12 @@ export class ChatTasks {
   }
 
   /** The events of a turn, from the first one. */
-  events(id: string, signal: AbortSignal): ReturnType<Hub['events']> {
-    return this.hub.events({ mailbox: this.mailbox, id }, { signal });
+  async *events(id: string, signal: AbortSignal): AsyncGenerator<StreamEvent, undefined> {
+    let count = 0;
+    for await (const event of this.hub.events({ mailbox: this.mailbox, id }, { signal })) {
+      yield event;
+      if (++count % EVENTS_PER_SLICE === 0) await new Promise<void>((resolve) => systemClock.soon(resolve));
+    }
   }
 
   /** Whether a question still waits. Its answer may be the next event, so only the state of the task is conclusive. */

@@ -26,6 +26,8 @@ export class TextReply implements Reply {
   private readonly taskId: string;
   private readonly errorTextOf: (result: TaskResult) => string;
   private parts: (TextPart | ToolPart)[] = [];
+  /** The latest text of each step. */
+  private latestTexts = new Map<string, TextPart>();
   private state: TurnState = 'running';
   private errorText = '';
   private readonly finishedSteps = new Set<string>();
@@ -109,8 +111,8 @@ export class TextReply implements Reply {
     if (delta === '' || this.skipRepeat(step, delta)) return [];
     const dropped = this.dropExpected();
     // Each step has its own part, so that concurrent steps don't mix their words.
-    const part = this.openTexts.findLast((each) => each.step === step);
-    if (part !== undefined && (step !== '' || part === this.parts.at(-1))) {
+    const part = this.latestTexts.get(step);
+    if (part?.isFinal === false && (step !== '' || part === this.parts.at(-1))) {
       part.deltas.push(delta);
       return [...dropped, { type: 'text-delta', id: part.id, delta }];
     }
@@ -242,6 +244,7 @@ export class TextReply implements Reply {
 
   private append(part: TextPart | ToolPart): Chunk[] {
     this.parts.push(part);
+    if (part.kind === 'text') this.latestTexts.set(part.step, part);
     return chunksOf(part);
   }
 
@@ -252,6 +255,7 @@ export class TextReply implements Reply {
   }
 
   private reset(): Chunk[] {
+    this.latestTexts = new Map(this.openTexts.map((part) => [part.step, part]));
     return [{ type: 'reset-step' }, ...this.parts.flatMap(chunksOf)];
   }
 }

@@ -9,18 +9,21 @@ from grpc import StatusCode
 
 from agenthub._base.errors import HubError
 from agenthub._hub import Hub
-from agenthub._queries.browse import ListedState, TaskInfo
+from agenthub._queries.browse import ListedState, TaskInfo, list_tasks, state_names
 from agenthub._requests.questions import is_answerer
 from agenthub._tasks.events import QuestionEvent, StreamEvent, SubtaskQuestionEvent
 from agenthub._tasks.fields import TaskFields
 from agenthub.chat._decision import Decision, decision_in, recorded_name
 from agenthub.chat._request import NewTurn, is_turn_of
+from agenthub.v1.broker_pb2 import ListTasksRequest
 
 # Has the Unix milliseconds at which the request of a turn has arrived.
 ARRIVAL_HEADER = "agenthub-chat-arrival"
 UNFINISHED: tuple[ListedState, ...] = ("queued", "delayed", "running", "suspended")
 # Without a broker, a publish would wait forever.
 PUBLISH_TIMEOUT_S = 30
+# Stored events arrive by the thousand, so other requests get the event loop after this many.
+EVENTS_PER_SLICE = 256
 
 
 @dataclass(frozen=True)
@@ -68,7 +71,11 @@ class ChatTasks:
 
     async def _unfinished(self, conversation: str) -> list[TaskInfo]:
         """The unfinished turns, newest first."""
-        tasks = self._hub.list_tasks(self._mailbox, states=UNFINISHED, context_id=conversation)
+        # The serial key saves a scan. Older brokers ignore it, and select by the context id.
+        query = ListTasksRequest(
+            mailbox=self._mailbox, states=state_names(UNFINISHED), context_id=conversation, serial_key=conversation
+        )
+        tasks = list_tasks(self._hub._link, query)  # noqa: SLF001 - the hub's method has no such filter.
         turns = [task async for task in tasks if is_turn_of(conversation, task.id)]
         return sorted(turns, key=lambda task: task.accepted_at_ms)[::-1]
 
@@ -103,7 +110,15 @@ class ChatTasks:
 
     def events(self, id: str) -> aclosing[AsyncGenerator[StreamEvent, None]]:
         """The events of a turn, from the first one."""
-        return aclosing(aiter(self._hub.events(self._mailbox, id)))
+        return aclosing(self._sliced_events(id))
+
+    async def _sliced_events(self, id: str) -> AsyncGenerator[StreamEvent, None]:
+        count = 0
+        async with aclosing(aiter(self._hub.events(self._mailbox, id))) as events:
+            async for event in events:
+                yield event
+                if (count := count + 1) % EVENTS_PER_SLICE == 0:
+                    await asyncio.sleep(0)
 
     async def is_open(self, id: str, question: int) -> bool:
         """Whether a question still waits. Its answer may be the next event, so only the task's state is conclusive."""

@@ -27,6 +27,8 @@ class TextReply:
         self._task_id = task_id
         self._error_text_of = error_text_of
         self._parts: list[TextPart | ToolPart] = []
+        # The latest text of each step.
+        self._latest_texts: dict[str, TextPart] = {}
         self._turn_state: TurnState = "running"
         self._error_text = ""
         self._finished_steps: set[str] = set()
@@ -97,8 +99,8 @@ class TextReply:
             return []
         dropped = self._drop_expected()
         # Each step has its own part, so that concurrent steps don't mix their words.
-        part = next((each for each in reversed(self._open_texts()) if each.step == step), None)
-        if part and (step or part is self._parts[-1]):
+        part = self._latest_texts.get(step)
+        if part and not part.is_final and (step or part is self._parts[-1]):
             part.deltas.append(delta)
             return [*dropped, {"type": "text-delta", "id": part.id, "delta": delta}]
         return dropped + self._append(TextPart(str(number), step, [delta]))
@@ -213,6 +215,8 @@ class TextReply:
 
     def _append(self, part: TextPart | ToolPart) -> list[Chunk]:
         self._parts.append(part)
+        if isinstance(part, TextPart):
+            self._latest_texts[part.step] = part
         return part.chunks()
 
     def _remove(self, parts: Sequence[TextPart | ToolPart]) -> list[Chunk]:
@@ -222,4 +226,5 @@ class TextReply:
         return self._reset()
 
     def _reset(self) -> list[Chunk]:
+        self._latest_texts = {part.step: part for part in self._open_texts()}
         return [{"type": "reset-step"}, *(chunk for part in self._parts for chunk in part.chunks())]

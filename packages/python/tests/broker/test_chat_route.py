@@ -62,6 +62,28 @@ def test_a_browser_that_leaves_ends_the_response_but_not_the_task(hub, mailbox, 
     assert [task.state for task in hub.list_tasks(mailbox)] == ["queued"]
 
 
+def test_a_long_stored_answer_does_not_block_the_event_loop(hub, mailbox):
+    def answer(task, job):
+        for number in range(1000):
+            job.emit({"type": "data-row", "data": number})
+
+    hub.work(mailbox, answer)
+    route, writes_per_tick = ChatRoute(hub, mailbox, user=user, parts=True), [0]
+
+    async def counting(scope, receive, send):
+        async def count(message):
+            if writes_per_tick[-1] == 0:
+                asyncio.get_running_loop().call_soon(writes_per_tick.append, 0)
+            writes_per_tick[-1] += 1
+            await send(message)
+
+        await route(scope, receive, count)
+
+    asyncio.run(post(route))
+    assert asyncio.run(post(counting))[1].count("data-row") == 1000
+    assert max(writes_per_tick) < 300
+
+
 def test_a_refusal_by_the_broker_is_logged_and_not_shown(hub, caplog):
     route = ChatRoute(hub, "dead:letters", user=user)
     assert asyncio.run(post(route)) == (503, "The assistant is not available. Try again later.")

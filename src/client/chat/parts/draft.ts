@@ -1,7 +1,7 @@
 /** Builds the assistant's message from a task's output, as `useChat` builds it from the same chunks. Pure. */
 import type { Content } from '../../values/content.ts';
 import { exactNumber } from '../decision.ts';
-import type { Chunk, Part, UiMessage } from './message.ts';
+import type { Change, Chunk, Part, UiMessage } from './message.ts';
 import { defined, isObject, lastStepOf, pick } from './message.ts';
 import { PIECE, QUESTION_LINK } from './output.ts';
 import { isToolInput, withToolChunk } from './tool-parts.ts';
@@ -17,12 +17,20 @@ interface Block {
 /** The message so far. It is plain data, so that it can be copied. A part is replaced, and never changed. */
 export interface Draft {
   readonly parts: Part[];
+  /** Collects the changes of parts, by index. Becomes undefined when parts are removed. */
+  changes?: Map<number, Change> | undefined;
+  /** The index at which the parts of the last step begin. */
+  lastStep: number;
+  /** The ids of all tool calls so far, so that a new call needs no search. */
+  readonly callIds: Set<unknown>;
   metadata: unknown;
   /** The first `start`, and the last `finish`, `abort` and `error`. */
   readonly marks: { start?: Chunk; finish?: Chunk; abort?: Chunk; error?: Chunk };
   /** Whether there is text since the last question. */
   hasText: boolean;
   blocks: Block[];
+  /** The text outside blocks, by outermost step. */
+  readonly plainTexts: Map<string, Block>;
   /** The ids of the tool calls that the browser runs. */
   readonly browserCalls: Set<unknown>;
   /** By the `toolCallId` of a question. */
@@ -44,12 +52,16 @@ const WHOLE_PARTS = new Map([
 
 /** @param base the message that the task continues */
 export function newDraft(base?: UiMessage): Draft {
+  const parts = [...(base?.parts ?? [])];
   return {
-    parts: [...(base?.parts ?? [])],
+    parts,
+    lastStep: lastStepOf(parts),
+    callIds: new Set(parts.map(({ toolCallId }) => toolCallId)),
     metadata: base?.metadata,
     marks: {},
     hasText: false,
     blocks: [],
+    plainTexts: new Map(),
     browserCalls: new Set(),
     links: new Map(),
     pieces: new Map(),
@@ -82,15 +94,15 @@ export function addText(draft: Draft, text: string, step: string): void {
   if (text === '') return;
   const [outermost = ''] = step.split('/');
   const block =
-    draft.blocks.findLast((one) => one.type === 'text' && one.id !== undefined && one.step === step) ??
-    draft.blocks.find((one) => one.id === undefined && one.step === outermost) ??
+    draft.blocks.findLast((one) => one.type === 'text' && one.step === step) ??
+    draft.plainTexts.get(outermost) ??
     openBlock(draft, 'text', undefined, outermost);
   extend(draft, block, text);
 }
 
 /** Ends the text outside blocks. */
 export function endPlainTexts(draft: Draft): void {
-  for (const block of draft.blocks.filter(({ id }) => id === undefined)) endBlock(draft, block);
+  for (const block of draft.plainTexts.values()) endBlock(draft, block);
 }
 
 function chunkIn({ pieces }: Draft, json: string, step: string): Chunk | undefined {
@@ -154,54 +166,70 @@ function addToBlock(draft: Draft, chunk: Chunk, step: string): void {
 function openBlock(draft: Draft, type: string, id: string | undefined, step: string): Block {
   append(draft, defined({ type, id: type === 'reasoning' ? id : undefined, text: '', state: 'streaming' }));
   const block = { type, id, step, index: draft.parts.length - 1 };
-  draft.blocks.push(block);
+  if (id === undefined) draft.plainTexts.set(step, block);
+  else draft.blocks.push(block);
   return block;
 }
 
 function extend(draft: Draft, { type, index }: Block, delta: string, fields = {}): void {
   const part = draft.parts[index]!;
-  draft.parts[index] = { ...part, ...fields, text: part.text! + delta };
+  put(draft, index, { ...part, ...fields, text: part.text! + delta }, delta);
   draft.hasText ||= type === 'text' && delta !== '';
 }
 
 function endBlock(draft: Draft, block: Block): void {
-  draft.parts[block.index] = { ...draft.parts[block.index]!, state: 'done' };
-  draft.blocks = draft.blocks.filter((one) => one !== block);
+  put(draft, block.index, { ...draft.parts[block.index]!, state: 'done' });
+  if (block.id === undefined) draft.plainTexts.delete(block.step);
+  else draft.blocks = draft.blocks.filter((one) => one !== block);
 }
 
 function addToTool(draft: Draft, chunk: Chunk): void {
-  const { parts } = draft;
-  const { type, toolCallId, approvalId } = chunk;
-  const index = parts.findLastIndex((part) =>
-    type === 'tool-approval-response'
-      ? approvalId !== undefined && part.approval?.id === approvalId
-      : toolCallId !== undefined && part.toolCallId === toolCallId,
-  );
+  const { parts, lastStep } = draft;
+  const { type, toolCallId } = chunk;
+  const index = indexOfCall(draft, chunk);
+  const delta = type === 'tool-input-delta' ? String(chunk['inputTextDelta']) : '';
   // A call that the page may already have must not be given to it again.
-  const isKnown = index >= lastStepOf(parts) && parts[index]!.state === 'input-available';
+  const isKnown = index >= lastStep && parts[index]!.state === 'input-available';
   if (chunk['inBrowser'] === true && !isKnown) draft.browserCalls.add(toolCallId);
   else if (type === 'tool-input-available' && !isKnown) draft.browserCalls.delete(toolCallId);
   // Some providers repeat their ids in each step.
-  if (isToolInput(chunk) && index < lastStepOf(parts)) append(draft, withToolChunk(undefined, chunk));
-  else if (index >= 0) parts[index] = withToolChunk(parts[index], chunk);
+  if (isToolInput(chunk) && index < lastStep) append(draft, withToolChunk(undefined, chunk));
+  else if (index >= 0) put(draft, index, withToolChunk(parts[index], chunk), delta);
+}
+
+function indexOfCall({ parts, callIds }: Draft, { type, toolCallId, approvalId }: Chunk): number {
+  if (type === 'tool-approval-response')
+    return parts.findLastIndex((part) => approvalId !== undefined && part.approval?.id === approvalId);
+  if (toolCallId === undefined || !callIds.has(toolCallId)) return -1;
+  return parts.findLastIndex((part) => part.toolCallId === toolCallId);
 }
 
 function addData(draft: Draft, chunk: Chunk): void {
   const { type, id, data } = chunk;
   const index = id === undefined ? -1 : draft.parts.findIndex((one) => one.type === type && one.id === id);
   if (index < 0) append(draft, { type, ...pick(chunk, 'id', 'data', 'transient') });
-  else draft.parts[index] = { ...draft.parts[index]!, data };
+  else put(draft, index, { ...draft.parts[index]!, data });
 }
 
 function append(draft: Draft, part: Part): void {
-  const plain = draft.blocks.find(({ id, step }) => id === undefined && step === '');
+  const plain = draft.plainTexts.get('');
   if (plain) endBlock(draft, plain);
-  draft.parts.push(part);
+  put(draft, draft.parts.length, part);
+  draft.callIds.add(part.toolCallId);
+  if (part.type === 'step-start') draft.lastStep = draft.parts.length;
+}
+
+function put({ parts, changes }: Draft, index: number, to: Part, delta = ''): void {
+  const earlier = changes?.get(index);
+  changes?.set(index, earlier ? { ...earlier, to, delta: '' } : { index, from: parts[index], to, delta });
+  parts[index] = to;
 }
 
 function resetStep(draft: Draft): void {
-  draft.parts.length = lastStepOf(draft.parts);
+  draft.parts.length = draft.lastStep;
   draft.blocks = [];
+  draft.plainTexts.clear();
+  draft.changes = undefined;
 }
 
 function merged(base: unknown, change: unknown): unknown {

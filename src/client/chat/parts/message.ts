@@ -23,6 +23,15 @@ export interface Part {
   readonly [field: string]: unknown;
 }
 
+/** A part that was replaced or, without `from`, appended. */
+export interface Change {
+  readonly index: number;
+  readonly from: Part | undefined;
+  readonly to: Part;
+  /** What a delta chunk has added to the part's text or raw input; '' for any other change. */
+  readonly delta: string;
+}
+
 /** A message as `useChat` has it. The AI SDK calls this type `UIMessage`. */
 export interface UiMessage {
   readonly id: string;

@@ -1,5 +1,5 @@
 /** Finds the chunks that turn the parts on a page into other parts. Pure. */
-import type { Chunk, Part } from './message.ts';
+import type { Change, Chunk, Part } from './message.ts';
 import { defined, isBlock, isEqual, isTool, lastStepOf, pick } from './message.ts';
 import { canBecome, toolChunks } from './tool-parts.ts';
 
@@ -23,10 +23,15 @@ export class Page {
   private shown: Shown[];
   /** Whether the page may have more than the new parts, which then must not replace what it has. */
   private isAhead: boolean;
+  /** Whether the page has got the last update. */
+  private isCurrent = false;
+  /** The index at which the parts of the page's last step begin. */
+  private lastStep: number;
 
   constructor(parts: readonly Part[]) {
     this.shown = parts.map((part) => ({ part }));
     this.isAhead = parts.length > 0;
+    this.lastStep = lastStepOf(parts);
   }
 
   /** Call when the message starts over, as in a new attempt. */
@@ -37,8 +42,22 @@ export class Page {
   /** Updates the page, unless it is still ahead of the parts. */
   update(parts: readonly Part[]): Chunk[] {
     const pairing = this.pair(parts, false);
-    if (pairing.paired.includes(undefined) || (this.isAhead && this.isAheadOf(pairing))) return [];
-    return this.apply(pairing);
+    this.isCurrent = !pairing.paired.includes(undefined) && !(this.isAhead && this.isAheadOf(pairing));
+    return this.isCurrent ? this.apply(pairing) : [];
+  }
+
+  /**
+   * Like {@link update}, but reads only the changes since the last update. Returns undefined if they are not enough.
+   *
+   * @param maxParts the message has at most that many parts
+   */
+  patch(changes: readonly Change[], maxParts: number): Chunk[] | undefined {
+    if (!this.isCurrent) return this.staysAhead(changes, maxParts) ? [] : undefined;
+    const indexes = changes.map((change) => this.indexFor(change));
+    if (indexes.includes(-1)) return undefined;
+    return changes.flatMap(({ to, delta }, at) =>
+      delta === '' ? this.change(indexes[at]!, to) : this.extend(indexes[at]!, to, delta),
+    );
   }
 
   /** Updates the page for the last time; undefined if it has text or tool calls that it can't remove. */
@@ -49,8 +68,36 @@ export class Page {
     return this.shown.some(isStale) ? undefined : this.apply(pairing);
   }
 
+  private staysAhead(changes: readonly Change[], maxParts: number): boolean {
+    if (maxParts < this.lastStep) return true;
+    const isShown = ({ index, to }: Change): boolean => precedes(to, this.shown[index]?.part);
+    return this.isAhead && maxParts < this.shown.length && changes.every(isShown);
+  }
+
+  /** Where the page can make a change, or -1. Approvals may have moved the part to a higher index. */
+  private indexFor({ index, from, to, delta }: Change): number {
+    if (from === undefined) return this.shown.length;
+    for (let at = index; at < this.shown.length; at++) {
+      const one = this.shown[at]!;
+      if (one.part !== from) continue;
+      const isInLastStep = at >= this.lastStep;
+      const isOpen = one.blockId !== undefined || (isInLastStep && from.state === 'input-streaming');
+      return (delta === '' ? canChange(one, to, isInLastStep) : isOpen) ? at : -1;
+    }
+    return -1;
+  }
+
+  /** Like {@link change}, without comparing the texts. */
+  private extend(index: number, to: Part, delta: string): Chunk[] {
+    const { blockId } = this.shown[index]!;
+    this.shown[index] = { part: to, blockId };
+    return isTool(to)
+      ? [{ type: 'tool-input-delta', toolCallId: to.toolCallId, inputTextDelta: delta }]
+      : [{ type: `${to.type}-delta`, id: blockId, delta }];
+  }
+
   private pair(parts: readonly Part[], isLast: boolean): Pairing {
-    const fixed = this.shown.slice(0, lastStepOf(this.shown.map(({ part }) => part)));
+    const fixed = this.shown.slice(0, this.lastStep);
     const changed = fixed.findIndex(({ part }, index) => part !== parts[index]);
     const unchanged = changed < 0 ? fixed.length : changed;
     const rest = parts.slice(unchanged);
@@ -67,9 +114,7 @@ export class Page {
 
   private isAheadOf({ paired, rest }: Pairing): boolean {
     const lastStep = this.shown.slice(paired.length).map(({ part }) => part);
-    const precedes = (part: Part, index: number): boolean =>
-      index < lastStep.length && canChange({ part, blockId: '' }, lastStep[index]!, true);
-    return rest.every(precedes) && !isEqual(rest, lastStep);
+    return rest.every((part, index) => precedes(part, lastStep[index])) && !isEqual(rest, lastStep);
   }
 
   private apply({ paired, rest }: Pairing): Chunk[] {
@@ -100,13 +145,19 @@ export class Page {
     if (isEqual(one?.part, to)) return [];
     if (isTool(to)) return toolChunks(one?.part, to);
     if (isBlock(to)) return blockChunks(one?.part, to, blockId!);
-    return [to.type === 'step-start' ? { type: 'start-step' } : to];
+    if (to.type !== 'step-start') return [to];
+    this.lastStep = index + 1;
+    return [{ type: 'start-step' }];
   }
 
   /** A page keeps the id of a reasoning. */
   private newBlockId({ id }: Part, index: number): string {
     return id === undefined || this.shown.some(({ blockId }) => blockId === id) ? `#${index}` : id;
   }
+}
+
+function precedes(part: Part, later: Part | undefined): boolean {
+  return later !== undefined && canChange({ part, blockId: '' }, later, true);
 }
 
 function canChange({ part: from, blockId }: Shown, to: Part, isInLastStep: boolean): boolean {

@@ -11,7 +11,7 @@ import type { AskedApproval } from './approvals.ts';
 import { placeOf, withApprovals } from './approvals.ts';
 import type { Draft } from './draft.ts';
 import { addOutput, addText, copyOf, endPlainTexts, newDraft } from './draft.ts';
-import type { Chunk, Part, UiMessage } from './message.ts';
+import type { Change, Chunk, Part, UiMessage } from './message.ts';
 import { defined, isEqual, pick } from './message.ts';
 import { Page } from './page.ts';
 import { visibleParts } from './visible-parts.ts';
@@ -29,6 +29,8 @@ export interface ReplyOptions {
 export type TurnEnd = 'succeeded' | 'stopped' | 'failed';
 
 const CHANGED = 'The answer has changed. Reload the page.';
+/** The events that change at most the draft's own parts, and no approval. */
+const PATCHED = new Set<StreamEvent['kind']>(['output', 'step', 'wait', 'earlyInput']);
 
 /** The assistant's message, as the task's adapters or its handler describe it. */
 export class PartsReply implements Reply {
@@ -87,8 +89,9 @@ export class PartsReply implements Reply {
   }
 
   add(event: StreamEvent, isForUser = true): Chunk[] {
+    this.draft.changes = PATCHED.has(event.kind) ? new Map() : undefined;
     const transient = this.apply(event, isForUser);
-    return [...this.update(), ...(transient && this.isResponding ? [transient] : [])];
+    return [...this.update(this.draft.changes), ...(transient && this.isResponding ? [transient] : [])];
   }
 
   decide(question: number, decision: Decision | undefined): Chunk[] {
@@ -216,14 +219,25 @@ export class PartsReply implements Reply {
     this.conclude('failed');
   }
 
-  private update(): Chunk[] {
+  private update(changes?: ReadonlyMap<number, Change>): Chunk[] {
     if (!this.isResponding || this.isOtherMessage) return [];
     const isWaiting = this.otherQuestions.size > 0;
     const state = { type: 'data-turn', data: { state: isWaiting ? 'waiting' : 'running' }, transient: true };
     const notice = isWaiting === this.isShownWaiting ? [] : [state];
     this.isShownWaiting = isWaiting;
     if (this.id === undefined) return notice;
-    return [...this.head(), ...this.page.update(this.visibleParts(false)), ...notice];
+    const patch = changes && this.patch([...changes.values()]);
+    return [...this.head(), ...(patch ?? this.page.update(this.visibleParts(false))), ...notice];
+  }
+
+  /** Undefined if an approval or a call for the browser may affect how the page shows a change. */
+  private patch(changes: readonly Change[]): Chunk[] | undefined {
+    const { draft, approvals } = this;
+    for (const { index, from, delta } of changes) {
+      if (delta === '' && draft.browserCalls.size > 0) return undefined;
+      if (from === undefined && approvals.some((asked) => asked.index >= index)) return undefined;
+    }
+    return this.page.patch(changes, draft.parts.length + approvals.length);
   }
 
   /** The start of the message, or else a change of its metadata. */

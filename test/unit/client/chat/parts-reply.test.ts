@@ -1,9 +1,16 @@
 /** The AI SDK's own reader is the oracle for the message that a route folds, and for the chunks that it sends. */
-import { expect, test } from '@jest/globals';
+import { fromJson } from '@bufbuild/protobuf';
+import { afterEach, expect, jest, test } from '@jest/globals';
 import { readUIMessageStream } from 'ai';
+import { Page } from '../../../../src/client/chat/parts/page.ts';
 import { PartsReply } from '../../../../src/client/chat/parts/parts-reply.ts';
+import { streamEventOf } from '../../../../src/client/events/stream-event.ts';
 import { Content } from '../../../../src/client/values/content.ts';
+import { StreamEventSchema } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import { Cases } from '../../../conformance/chat/random-cases.ts';
 import fc from '../../../support/fast-check.ts';
+
+afterEach(() => void jest.restoreAllMocks());
 
 const optional = (fields) => fc.record(fields, { requiredKeys: [] });
 const metadata = { providerMetadata: fc.record({ mock: fc.record({ n: fc.nat(2) }) }) };
@@ -93,6 +100,10 @@ const answer = fc.array(step, { minLength: 1, maxLength: 3 }).map((steps) => {
 });
 
 const asJson = (value) => JSON.parse(JSON.stringify(value));
+const outputOf = (chunk) => ({
+  kind: 'output',
+  content: new Content({ value: { case: 'json', value: JSON.stringify(chunk) } }),
+});
 
 async function messageOf(chunks) {
   const stream = ReadableStream.from(asJson(chunks));
@@ -106,13 +117,7 @@ test('after any lost attempts, a page that joins at any event has the message of
     fc.nat(80),
     async (chunks, cuts, joinAt) => {
       const events = [
-        ...[...cuts, Infinity].flatMap((cut) => [
-          { kind: 'attempt' },
-          ...chunks.slice(0, cut).map((chunk) => ({
-            kind: 'output',
-            content: new Content({ value: { case: 'json', value: JSON.stringify(chunk) } }),
-          })),
-        ]),
+        ...[...cuts, Infinity].flatMap((cut) => [{ kind: 'attempt' }, ...chunks.slice(0, cut).map(outputOf)]),
         { kind: 'end', result: { outcome: 'succeeded', contentType: '' } },
       ];
       const reply = new PartsReply('task');
@@ -123,4 +128,46 @@ test('after any lost attempts, a page that joins at any event has the message of
     },
   );
   await fc.assert(property, { numRuns: 150 });
+});
+
+function chunksOf(seed: number) {
+  const reply = new PartsReply('task');
+  const chunks = new Cases(seed).calls().map(({ start, decide, decision, event, isForUser }, index) => {
+    if (start) return reply.start();
+    if (decide) return reply.decide(decide, decision);
+    return reply.add(streamEventOf(fromJson(StreamEventSchema, event), index + 1, undefined)!, isForUser);
+  });
+  return JSON.stringify([...chunks, reply.finish()]);
+}
+
+test('patches give the same chunks as comparisons of the whole message', () => {
+  const seeds = Array.from({ length: 100 }, (_, index) => index + 1);
+  const patched = seeds.map(chunksOf);
+  jest.spyOn(Page.prototype, 'patch').mockReturnValue(undefined);
+  expect(patched).toEqual(seeds.map(chunksOf));
+});
+
+test.each([
+  ['with steps', [{ type: 'start-step' }]],
+  ['without steps', []],
+])('a long answer %s is compared no more often than a short one, also after a crash', (_name, start) => {
+  const update = jest.spyOn(Page.prototype, 'update');
+  const [short, long] = [5, 50].map((length) => {
+    const output = Array.from({ length }, (_, toolCallId) => [
+      ...start,
+      ...['start', 'delta', 'end'].map((type) => ({ type: `text-${type}`, id: '0', delta: 'word' })),
+      { type: 'tool-input-start', toolCallId, toolName: 'read' },
+      { type: 'tool-input-delta', toolCallId, inputTextDelta: '{}' },
+      { type: 'tool-input-available', toolCallId, toolName: 'read', input: {} },
+      { type: 'tool-output-available', toolCallId, output: 1 },
+    ])
+      .flat()
+      .map(outputOf);
+    const reply = new PartsReply('task');
+    reply.start();
+    update.mockClear();
+    for (const event of [...output, { kind: 'attempt' }, ...output]) reply.add(event);
+    return update.mock.calls.length;
+  });
+  expect(long).toBe(short);
 });

@@ -21,7 +21,7 @@ from agenthub.chat._json import (
     parse_exact,
     pick,
 )
-from agenthub.chat._parts.message import Chunk, Part, UiMessage, last_index, last_step_of
+from agenthub.chat._parts.message import Change, Chunk, Part, UiMessage, last_index, last_step_of
 from agenthub.chat._parts.output import PIECE, QUESTION_LINK
 from agenthub.chat._parts.tool_parts import is_same_call, is_tool_input, with_tool_chunk
 
@@ -52,11 +52,19 @@ class Draft:
 
     parts: list[Part]
     metadata: Any
+    last_step: int
+    """The index at which the parts of the last step begin."""
+    call_ids: set[Hashable]
+    """The keys of the ids of all tool calls so far, so that a new call needs no search."""
+    changes: dict[int, Change] | None = None
+    """Collects the changes of parts, by index. Becomes None when parts are removed."""
     marks: dict[str, Chunk] = field(default_factory=dict)
     """The first `start`, and the last `finish`, `abort` and `error`."""
     has_text: bool = False
     """Whether there is text since the last question."""
     blocks: list[Block] = field(default_factory=list)
+    plain_texts: dict[str, Block] = field(default_factory=dict)
+    """The text outside blocks, by outermost step."""
     browser_calls: set[Hashable] = field(default_factory=set)
     """The keys of the ids of the tool calls that the browser runs."""
     links: dict[Hashable, Chunk] = field(default_factory=dict)
@@ -74,7 +82,8 @@ class Draft:
 
 def new_draft(base: UiMessage | None = None) -> Draft:
     """`base` is the message that the task continues."""
-    return Draft(list(base["parts"]) if base else [], get(base, "metadata"))
+    parts = list(base["parts"]) if base else []
+    return Draft(parts, get(base, "metadata"), last_step_of(parts), {key_of(get(one, "toolCallId")) for one in parts})
 
 
 def add_output(draft: Draft, content: Content, step: str) -> Chunk | None:
@@ -95,14 +104,14 @@ def add_text(draft: Draft, text: str, step: str) -> None:
     if not text:
         return
     outermost = step.partition("/")[0]
-    begun = (one for one in reversed(draft.blocks) if one.type == "text" and one.id is not None and one.step == step)
-    block = next(begun, None) or plain_block(draft, outermost) or open_block(draft, "text", None, outermost)
+    begun = (one for one in reversed(draft.blocks) if one.type == "text" and one.step == step)
+    block = next(begun, None) or draft.plain_texts.get(outermost) or open_block(draft, "text", None, outermost)
     extend(draft, block, text, {})
 
 
 def end_plain_texts(draft: Draft) -> None:
     """Ends the text outside blocks."""
-    for block in [one for one in draft.blocks if one.id is None]:
+    for block in list(draft.plain_texts.values()):
         end_block(draft, block)
 
 
@@ -177,68 +186,85 @@ def add_to_block(draft: Draft, chunk: Chunk, step: str) -> None:
         end_block(draft, block)
 
 
-def plain_block(draft: Draft, step: str) -> Block | None:
-    return next((one for one in draft.blocks if one.id is None and one.step == step), None)
-
-
 def open_block(draft: Draft, type: str, id: str | None, step: str) -> Block:
     append(
         draft, defined({"type": type, "id": id if type == "reasoning" else ABSENT, "text": "", "state": "streaming"})
     )
-    draft.blocks.append(block := Block(type, id, step, len(draft.parts) - 1))
+    block = Block(type, id, step, len(draft.parts) - 1)
+    if id is None:
+        draft.plain_texts[step] = block
+    else:
+        draft.blocks.append(block)
     return block
 
 
 def extend(draft: Draft, block: Block, delta: str, fields: Fields) -> None:
     part = draft.parts[block.index]
-    draft.parts[block.index] = part | fields | {"text": joined(part["text"], delta)}
+    put(draft, block.index, part | fields | {"text": joined(part["text"], delta)}, delta)
     draft.has_text |= block.type == "text" and delta != ""
 
 
 def end_block(draft: Draft, block: Block) -> None:
-    draft.parts[block.index] = draft.parts[block.index] | {"state": "done"}
-    draft.blocks.remove(block)
+    put(draft, block.index, draft.parts[block.index] | {"state": "done"})
+    if block.id is None:
+        del draft.plain_texts[block.step]
+    else:
+        draft.blocks.remove(block)
 
 
 def add_to_tool(draft: Draft, chunk: Chunk) -> None:
     parts, type = draft.parts, chunk["type"]
-
-    def is_meant(part: Part) -> bool:
-        if type == "tool-approval-response":
-            return "approvalId" in chunk and is_equal(get(part.get("approval"), "id"), chunk["approvalId"])
-        return "toolCallId" in chunk and is_same_call(part, chunk)
-
-    index = last_index(parts, is_meant)
+    index = index_of_call(draft, chunk)
+    delta = as_string(get(chunk, "inputTextDelta")) if type == "tool-input-delta" else ""
     # A call that the page may already have must not be given to it again.
-    is_known = index >= last_step_of(parts) and parts[index].get("state") == "input-available"
+    is_known = index >= draft.last_step and parts[index].get("state") == "input-available"
     if chunk.get("inBrowser") is True and not is_known:
         draft.browser_calls.add(key_of(get(chunk, "toolCallId")))
     elif type == "tool-input-available" and not is_known:
         draft.browser_calls.discard(key_of(get(chunk, "toolCallId")))
     # Some providers repeat their ids in each step.
-    if is_tool_input(chunk) and index < last_step_of(parts):
+    if is_tool_input(chunk) and index < draft.last_step:
         append(draft, with_tool_chunk(None, chunk))
     elif index >= 0:
-        parts[index] = with_tool_chunk(parts[index], chunk)
+        put(draft, index, with_tool_chunk(parts[index], chunk), delta)
+
+
+def index_of_call(draft: Draft, chunk: Chunk) -> int:
+    if chunk["type"] == "tool-approval-response":
+        id = get(chunk, "approvalId")
+        return last_index(draft.parts, lambda part: id is not ABSENT and is_equal(get(part.get("approval"), "id"), id))
+    if "toolCallId" not in chunk or key_of(chunk["toolCallId"]) not in draft.call_ids:
+        return -1
+    return last_index(draft.parts, lambda part: is_same_call(part, chunk))
 
 
 def add_data(draft: Draft, chunk: Chunk) -> None:
     for index, part in enumerate(draft.parts if "id" in chunk else ()):
         if part["type"] == chunk["type"] and is_equal(get(part, "id"), chunk["id"]):
-            draft.parts[index] = defined(part | {"data": get(chunk, "data")})
+            put(draft, index, defined(part | {"data": get(chunk, "data")}))
             return
     append(draft, pick(chunk, "type", "id", "data", "transient"))
 
 
 def append(draft: Draft, part: Part) -> None:
-    if plain := plain_block(draft, ""):
+    if plain := draft.plain_texts.get(""):
         end_block(draft, plain)
-    draft.parts.append(part)
+    put(draft, len(draft.parts), part)
+    draft.call_ids.add(key_of(get(part, "toolCallId")))
+    if part["type"] == "step-start":
+        draft.last_step = len(draft.parts)
+
+
+def put(draft: Draft, index: int, new: Part, delta: str = "") -> None:
+    if draft.changes is not None:
+        earlier, old = draft.changes.get(index), draft.parts[index] if index < len(draft.parts) else None
+        draft.changes[index] = Change(index, earlier.old, new, "") if earlier else Change(index, old, new, delta)
+    draft.parts[index : index + 1] = [new]
 
 
 def reset_step(draft: Draft) -> None:
-    del draft.parts[last_step_of(draft.parts) :]
-    draft.blocks = []
+    del draft.parts[draft.last_step :]
+    draft.blocks, draft.plain_texts, draft.changes = [], {}, None
 
 
 def merged(base: object, change: object) -> object:

@@ -1,7 +1,7 @@
 """The messages of the AI SDK's `useChat`, and the chunks of its UI message stream. Pure."""
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from agenthub.chat._json import get
 
@@ -17,6 +17,16 @@ Part = dict[str, Any]
 
 UiMessage = dict[str, Any]
 """A message as `useChat` has it: `id`, `role`, `parts`, and maybe `metadata`."""
+
+
+class Change(NamedTuple):
+    """A part that was replaced or, without `old`, appended."""
+
+    at: int
+    old: Part | None
+    new: Part
+    delta: str
+    """What a delta chunk has added to the part's text or raw input; '' for any other change."""
 
 
 def is_tool(part: Part) -> bool:

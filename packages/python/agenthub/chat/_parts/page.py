@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from agenthub.chat._json import delta_between, get, is_equal, pick
-from agenthub.chat._parts.message import Chunk, Part, is_block, is_tool, last_step_of
+from agenthub.chat._parts.message import Change, Chunk, Part, is_block, is_tool, last_step_of
 from agenthub.chat._parts.tool_parts import can_become, is_same_call, tool_chunks
 
 
@@ -33,6 +33,10 @@ class Page:
         self._shown = [Shown(part) for part in parts]
         # Whether the page may have more than the new parts, which then must not replace what it has.
         self._is_ahead = bool(parts)
+        # Whether the page has got the last update.
+        self._is_current = False
+        # The index at which the parts of the page's last step begin.
+        self._last_step = last_step_of(parts)
 
     def rewind(self) -> None:
         """Call when the message starts over, as in a new attempt."""
@@ -41,9 +45,23 @@ class Page:
     def update(self, parts: Sequence[Part]) -> list[Chunk]:
         """Updates the page, unless it is still ahead of the parts."""
         pairing = self._pair(parts, is_last=False)
-        if None in pairing.paired or (self._is_ahead and self._is_ahead_of(pairing)):
-            return []
-        return self._apply(pairing)
+        self._is_current = None not in pairing.paired and not (self._is_ahead and self._is_ahead_of(pairing))
+        return self._apply(pairing) if self._is_current else []
+
+    def patch(self, changes: Sequence[Change], max_parts: int) -> list[Chunk] | None:
+        """Like `update`, but reads only the changes since the last update. Returns None if they are not enough.
+
+        The message has at most `max_parts` parts.
+        """
+        if not self._is_current:
+            return [] if self._stays_ahead(changes, max_parts) else None
+        indexes = [self._index_for(change) for change in changes]
+        if -1 in indexes:
+            return None
+        chunks = []
+        for index, (_, _, new, delta) in zip(indexes, changes, strict=True):
+            chunks += self._extend(index, new, delta) if delta else self._change(index, new)
+        return chunks
 
     def finish(self, parts: Sequence[Part]) -> list[Chunk] | None:
         """Updates the page for the last time; None if it has text or tool calls that it can't remove."""
@@ -51,8 +69,35 @@ class Page:
         stale = (one.part for one, new in zip(self._shown, pairing.paired, strict=False) if new is None)
         return None if any(is_block(part) or is_tool(part) for part in stale) else self._apply(pairing)
 
+    def _stays_ahead(self, changes: Sequence[Change], max_parts: int) -> bool:
+        if max_parts < self._last_step:
+            return True
+        are_shown = (can_change(Shown(one.new, ""), self._shown[one.at].part, is_in_last_step=True) for one in changes)
+        return self._is_ahead and max_parts < len(self._shown) and all(are_shown)
+
+    def _index_for(self, change: Change) -> int:
+        """Where the page can make a change, or -1. Approvals may have moved the part to a higher index."""
+        if change.old is None:
+            return len(self._shown)
+        for at in range(change.at, len(self._shown)):
+            if (one := self._shown[at]).part is not change.old:
+                continue
+            is_in_last_step = at >= self._last_step
+            is_open = one.block_id is not None or (is_in_last_step and one.part.get("state") == "input-streaming")
+            is_possible = is_open if change.delta else can_change(one, change.new, is_in_last_step=is_in_last_step)
+            return at if is_possible else -1
+        return -1
+
+    def _extend(self, index: int, new: Part, delta: str) -> list[Chunk]:
+        """Like `_change`, without comparing the texts."""
+        block_id = self._shown[index].block_id
+        self._shown[index] = Shown(new, block_id)
+        if is_tool(new):
+            return [{"type": "tool-input-delta", "toolCallId": new["toolCallId"], "inputTextDelta": delta}]
+        return [{"type": f"{new['type']}-delta", "id": block_id, "delta": delta}]
+
     def _pair(self, parts: Sequence[Part], *, is_last: bool) -> Pairing:
-        fixed = self._shown[: last_step_of([one.part for one in self._shown])]
+        fixed = self._shown[: self._last_step]
         unchanged = 0
         while unchanged < min(len(fixed), len(parts)) and fixed[unchanged].part is parts[unchanged]:
             unchanged += 1
@@ -101,7 +146,10 @@ class Page:
             return tool_chunks(old, new)
         if is_block(new):
             return block_chunks(old, new, block_id)
-        return [{"type": "start-step"} if new["type"] == "step-start" else new]
+        if new["type"] != "step-start":
+            return [new]
+        self._last_step = index + 1
+        return [{"type": "start-step"}]
 
     def _new_block_id(self, part: Part, index: int) -> str:
         """A page keeps the id of a reasoning."""

@@ -10,7 +10,7 @@ from agenthub.chat._decision import Decision, decision_in, tool_call_in
 from agenthub.chat._json import ABSENT, defined, get, is_equal, pick
 from agenthub.chat._parts.approvals import AskedApproval, place_of, with_approvals
 from agenthub.chat._parts.draft import add_output, add_text, end_plain_texts, new_draft
-from agenthub.chat._parts.message import Chunk, Part, UiMessage
+from agenthub.chat._parts.message import Change, Chunk, Part, UiMessage
 from agenthub.chat._parts.page import Page
 from agenthub.chat._parts.visible_parts import State, visible_parts
 from agenthub.chat._reply import FAILED, NO_SUCH_ANSWER, NOT_STORED, text_of_result
@@ -19,6 +19,8 @@ from agenthub.chat._request import approval_id_of
 TurnEnd = Literal["succeeded", "stopped", "failed"]
 
 CHANGED = "The answer has changed. Reload the page."
+# The events that change at most the draft's own parts, and no approval.
+PATCHED = "output", "step", "wait", "early_input"
 
 
 class PartsReply:
@@ -80,8 +82,9 @@ class PartsReply:
         return self._update()
 
     def add(self, event: StreamEvent, *, is_for_user: bool = True) -> list[Chunk]:
+        self._draft.changes = {} if event.kind in PATCHED else None
         transient = self._apply(event, is_for_user)
-        return self._update() + ([transient] if transient and self._is_responding else [])
+        return self._update(self._draft.changes) + ([transient] if transient and self._is_responding else [])
 
     def decide(self, question: int, decision: Decision | None) -> list[Chunk]:
         if asked := self._approval_at(question):
@@ -205,7 +208,7 @@ class PartsReply:
             return text
         return own if isinstance(own := get(self._draft.marks.get("error"), "errorText"), str) else FAILED
 
-    def _update(self) -> list[Chunk]:
+    def _update(self, changes: dict[int, Change] | None = None) -> list[Chunk]:
         if not self._is_responding or self._is_other_message:
             return []
         is_waiting = bool(self._other_questions)
@@ -214,7 +217,18 @@ class PartsReply:
         self._is_shown_waiting = is_waiting
         if self._id is None:
             return notice
-        return self._head() + self._page.update(self._visible_parts(awaits_approval=False)) + notice
+        if changes is None or (chunks := self._patch(list(changes.values()))) is None:
+            chunks = self._page.update(self._visible_parts(awaits_approval=False))
+        return self._head() + chunks + notice
+
+    def _patch(self, changes: list[Change]) -> list[Chunk] | None:
+        """None if an approval or a call for the browser may affect how the page shows a change."""
+        for change in changes:
+            if not change.delta and self._draft.browser_calls:
+                return None
+            if change.old is None and any(asked.place.index >= change.at for asked in self._approvals):
+                return None
+        return self._page.patch(changes, len(self._draft.parts) + len(self._approvals))
 
     def _head(self) -> list[Chunk]:
         """The start of the message, or else a change of its metadata."""
