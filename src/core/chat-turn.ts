@@ -14,3 +14,6 @@ export const CHAT_ID_HEADER = 'agenthub-chat-id';
 
 /** Has the id of the turn that was unfinished when a route with the option `parts` published this one. */
 export const PREVIOUS_HEADER = 'agenthub-chat-previous';
+
+/** Is `1` on a turn whose payload repeats the earlier messages of its chat, so that the history need not keep all of it. */
+export const TRANSCRIPT_HEADER = 'agenthub-chat-transcript';

@@ -1,5 +1,5 @@
 /** Starts, continues, resumes and stops the turns of a route. */
-import { CHAT_ID_HEADER, PREVIOUS_HEADER } from '../../core/chat-turn.ts';
+import { CHAT_ID_HEADER, PREVIOUS_HEADER, TRANSCRIPT_HEADER } from '../../core/chat-turn.ts';
 import { systemClock } from '../../std/system.ts';
 import { withTimeout } from '../../std/timeout.ts';
 import type { Hub } from '../hub.ts';
@@ -124,10 +124,11 @@ export class Chats {
   }
 
   private ownHeaders({ chatId, uiMessages }: Turn): Record<string, string> {
-    const { parts, resume } = this.options;
+    const { parts, payload, resume } = this.options;
     const last = uiMessages.at(-1);
     return {
       ...(parts && { [OUTPUT_HEADER]: PARTS, [CHAT_ID_HEADER]: chatId }),
+      ...(parts && !payload && uiMessages.length > 1 && { [TRANSCRIPT_HEADER]: '1' }),
       ...(resume === 'unfinished' && last?.role === 'user' && { [MESSAGE_HEADER]: idOf([last.id]) }),
     };
   }

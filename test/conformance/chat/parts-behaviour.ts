@@ -140,6 +140,19 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
     expect((await reloaded(page)).lastMessage).toEqual(expected);
   });
 
+  test('the history keeps a long message once, and the answers of all turns', async () => {
+    const turns = await recordTurns();
+    const page = pageOf();
+    const long = 'x'.repeat(50_000);
+    for (const one of [long, 'More']) await page.sendMessage({ text: one });
+    const storedBytes = async ({ task: { id } }) =>
+      (await hub.getTask({ mailbox, id, includeHistory: true })).record.task.size;
+    await until(async () => (await storedBytes(turns[1])) === 16_384);
+    expect(await storedBytes(turns[0])).toBe(turns[0].task.size);
+    expect(turns[1].messages.map(({ content }) => content)).toEqual([long, 'Hello', 'More']);
+    expect((await reloaded(page)).lastMessage).toEqual(page.lastMessage);
+  });
+
   test('without the option, the page gets only text, and a task does not ask for parts', async () => {
     options = {};
     await hub.work(mailbox, (task, context) =>

@@ -28,6 +28,8 @@ from agenthub.chat._turn import Turn, encode_turn
 
 # Has a hash of the id of the message that a turn answers.
 MESSAGE_HEADER = "agenthub-chat-message"
+# Is "1" on a turn whose payload repeats the earlier messages of its chat, so that the history need not keep all of it.
+TRANSCRIPT_HEADER = "agenthub-chat-transcript"
 # A full mailbox delays a note.
 NOTE_TIMEOUT_S = 1
 
@@ -128,6 +130,8 @@ class Chats:
 
     def _own_headers(self, turn: Turn) -> dict[str, str]:
         headers = {OUTPUT_HEADER: PARTS, CHAT_ID_HEADER: turn.chat_id} if self._options.parts else {}
+        if self._options.parts and not self._options.payload and len(turn.ui_messages) > 1:
+            headers[TRANSCRIPT_HEADER] = "1"
         if self._options.resume == "unfinished" and turn.ui_messages and turn.ui_messages[-1]["role"] == "user":
             headers[MESSAGE_HEADER] = id_of(turn.ui_messages[-1]["id"])
         return headers

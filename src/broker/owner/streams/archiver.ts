@@ -13,6 +13,7 @@ import type { SealedStore } from '../offload/sealed-store.ts';
 import type { TaskContents } from '../offload/task-contents.ts';
 import { sealRecord } from './record-sealer.ts';
 import type { StreamQuota } from './stream-quota.ts';
+import { truncateTranscript } from './transcripts.ts';
 import { taskKey } from '../../../core/task-name.ts';
 
 /** How long readers can still get events that the history will not store, in milliseconds. */
@@ -159,10 +160,11 @@ export class Archiver {
       else store.put(mailbox, id, record, done);
     };
     contents.loadRecord(stored, (error, whole) => {
-      if (error) done(error);
+      if (error) return done(error);
+      const record = truncateTranscript(whole);
       // Each attempt would leave new blobs.
-      else if (this.isFailing || this.isClosed) put(whole);
-      else sealRecord(sealedStore, mailbox, whole, put);
+      if (this.isFailing || this.isClosed) put(record);
+      else sealRecord(sealedStore, mailbox, record, put);
     });
   }
 

@@ -9,7 +9,7 @@ import {
   ReadEventsRequestSchema,
   SearchTasksRequestSchema,
 } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import { TaskSchema as NativeTaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { PayloadRefSchema, TaskSchema as NativeTaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Task } from '../../../wire/gen/compat/a2a_pb.ts';
 import { isTaskId, MAX_RUNS, runId, taskIdOf } from '../names.ts';
 import { messageOf } from '../mapping/stored-message.ts';
@@ -102,7 +102,11 @@ export async function readRun(
   );
   const events = lists?.flat() ?? [];
   const stored = view.task ?? record?.task ?? create(NativeTaskSchema, { type: view.type });
-  return { task: foldTask(messageOf({ ...stored, id }), view, events), view };
+  // This service can't mark a payload as truncated, so it gets the same notice as an uploaded one.
+  const size = view.task ? 0 : (record?.payloadBytes ?? 0);
+  const isTruncated = stored.payload.length > 0 && stored.payload.length < size;
+  const payloadRef = isTruncated ? create(PayloadRefSchema, { size: BigInt(size) }) : stored.payloadRef;
+  return { task: foldTask(messageOf({ ...stored, id, payloadRef }), view, events), view };
 }
 
 /** The state of one native task; `undefined` if there is none that the caller may see. */
