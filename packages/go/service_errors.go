@@ -11,22 +11,28 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
 const (
 	maxRetryAfter = time.Hour
+	// OpenAI's 429 for one request with more tokens than the account may send in a minute.
+	oversizedRequest = "Request too large for"
 	// An error inside a stream has no status, and clients keep its code only in their message.
 	codePrefix = `(?:^|\b(?:code|type|status)['"]?[=:] ?['"]?)`
 )
 
 var (
 	hopelessStatuses = []int{400, 404, 413, 422}
-	spentQuota       = regexp.MustCompile(`insufficient_quota|billing_hard_limit|spend_limit|quotaId\W+\w*PerDay`)
+	spentQuota       = regexp.MustCompile(`insufficient_quota|billing_hard_limit|spend_limit|quotaId\W+\w*PerDay|quotaValue\W+0\b|Too many tokens per day`)
 	outageCode       = regexp.MustCompile(codePrefix + `((internal_)?server_error|api_error|overloaded(_error)?|server_is_overloaded|` +
 		`service_unavailable(_error)?|rate_limit_(error|exceeded)|timeout_error|UNAVAILABLE|RESOURCE_EXHAUSTED)\b`)
 	hopelessCode = regexp.MustCompile(codePrefix + `(context_length_exceeded|invalid_prompt|request_too_large)\b`)
 	delayInBody  = regexp.MustCompile(`retryDelay\W+(\d+(?:\.\d+)?)s`)
+	// AWS also sends these with the status 400 or 424, and in streams with a small first letter.
+	awsOutageCode = regexp.MustCompile(`(?i)^(Throttling|TooManyRequests|ProvisionedThroughputExceeded|ServiceQuotaExceeded|` +
+		`ServiceUnavailable|InternalServer|Model(NotReady|Timeout|StreamError))(Exception)?$`)
 	// Package net/http does not export these errors.
 	lostConnection = regexp.MustCompile(`^(stream error: |http2: (server sent GOAWAY|client connection lost)|http: server closed idle)`)
 )
@@ -73,13 +79,24 @@ func ownDiagnosis(err error, status int, now time.Time) (found diagnosis, isKnow
 	switch {
 	case (status == 0 || status == 429) && spentQuota.MatchString(text):
 		return diagnosis{}, true
-	case status == 408, status == 429, status >= 500 && status != 501, status == 0 && (isNetworkError(err) || outageCode.MatchString(text)):
+	case (status == 0 || status == 429) && strings.Contains(text, oversizedRequest):
+		return diagnosis{isHopeless: true}, true
+	case status == 408, status == 429, status >= 500 && status != 501, isAWSOutage(err),
+		status == 0 && (isNetworkError(err) || outageCode.MatchString(text)):
 		seconds := min(max(requestedSeconds(err, text, now), 0), maxRetryAfter.Seconds())
 		return diagnosis{isOutage: true, retryAfter: time.Duration(seconds * float64(time.Second))}, true
 	case slices.Contains(hopelessStatuses, status), status == 0 && hopelessCode.MatchString(text):
 		return diagnosis{isHopeless: true}, true
 	}
 	return diagnosis{}, status != 0
+}
+
+// isAWSOutage also looks at the direct cause, because the client of AWS wraps the code in an error with the status.
+func isAWSOutage(err error) bool {
+	return slices.ContainsFunc([]error{err, errors.Unwrap(err)}, func(each error) bool {
+		coded, ok := each.(interface{ ErrorCode() string })
+		return ok && !isNilPointer(each) && awsOutageCode.MatchString(coded.ErrorCode())
+	})
 }
 
 func isNetworkError(err error) bool {

@@ -69,6 +69,28 @@ func TestDiagnosisWithoutStatus(t *testing.T) {
 	}
 }
 
+type awsError string
+
+func (e awsError) Error() string     { return "api error" }
+func (e awsError) ErrorCode() string { return string(e) }
+
+type awsBadRequest struct{ error }
+
+func (e awsBadRequest) HTTPStatusCode() int { return 400 }
+func (e awsBadRequest) Unwrap() error       { return e.error }
+
+func TestDiagnosisOfAWSCodes(t *testing.T) {
+	for err, want := range map[error]diagnosis{
+		awsError("ThrottlingException"):                {isOutage: true},
+		awsBadRequest{awsError("ThrottlingException")}: {isOutage: true},
+		awsBadRequest{awsError("ValidationException")}: {isHopeless: true},
+	} {
+		if got := diagnose(fmt.Errorf("Converse: %w", err), time.Now()); got != want {
+			t.Errorf("%#v: got %+v, want %+v", err, got, want)
+		}
+	}
+}
+
 func TestOutageWithoutJournalCountsTries(t *testing.T) {
 	tries := 0
 	_, err := Step(t.Context(), &Task{}, "model", func(context.Context) (any, error) {

@@ -24,7 +24,13 @@ const NETWORK_CODE =
 /** Clients report these mistakes in a key, a URL or a certificate as connection errors. */
 const MISTAKE_CODE = /CERT|^UNABLE_TO_VERIFY|^ERR_INVALID_|^UND_ERR_INVALID_ARG$/;
 
-const SPENT_QUOTA = /insufficient_quota|billing_hard_limit|spend_limit|quotaId\W+\w*PerDay/;
+const SPENT_QUOTA =
+  /insufficient_quota|billing_hard_limit|spend_limit|quotaId\W+\w*PerDay|quotaValue\W+0\b|Too many tokens per day/;
+/** OpenAI's 429 for one request with more tokens than the account may send in a minute. */
+const OVERSIZED = 'Request too large for';
+/** AWS also sends these with the status 400 or 424, and in streams with a small first letter. */
+const AWS_OUTAGE =
+  /^(Throttling|TooManyRequests|ProvisionedThroughputExceeded|ServiceQuotaExceeded|ServiceUnavailable|InternalServer|Model(NotReady|Timeout|StreamError))(Exception)?$/i;
 /** An error inside a stream has no status, and some frameworks keep its code only in their message. */
 const CODE = String.raw`(?:^|\b(?:code|type|status)['"]?[=:] ?['"]?)`;
 const OUTAGE_CODE = new RegExp(
@@ -54,9 +60,11 @@ export function diagnose(error: unknown, nowMs: number): Diagnosis {
 function ownDiagnosis(error: object, status: number, nowMs: number): Diagnosis | undefined {
   const [text, code] = [textOf(error), textAt(error, 'code')];
   if ([0, 429].includes(status) && SPENT_QUOTA.test(text)) return OTHER;
+  if ([0, 429].includes(status) && text.includes(OVERSIZED)) return HOPELESS;
   const retryAfterMs = Math.round(Math.min(Math.max(requestedMs(error, text, nowMs), 0), MAX_RETRY_AFTER_MS));
   const outage = { kind: 'outage', retryAfterMs } as const;
   if ([408, 429].includes(status) || (status >= 500 && status !== 501)) return outage;
+  if (awsCodesOf(error).some((one) => AWS_OUTAGE.test(one))) return outage;
   if (status > 0) return HOPELESS_STATUSES.includes(status) ? HOPELESS : OTHER;
   if (MISTAKE_CODE.test(code)) return OTHER;
   const hasClass = [error, error.constructor].some((one) => OUTAGE_CLASS.test(textAt(one, 'name')));
@@ -83,7 +91,13 @@ function statusOf(error: object): number {
   const values = [error, at(error, 'response') ?? responseIn(error)].flatMap((owner) =>
     ['statusCode', 'status', 'code'].map((name) => textAt(owner, name)),
   );
+  values.push(textAt(at(error, '$metadata'), 'httpStatusCode'));
   return Number(values.find((value) => /^[45]\d\d$/.test(value)) ?? 0);
+}
+
+function awsCodesOf(error: object): string[] {
+  const [inHeader = ''] = headerOf(error, 'x-amzn-errortype').split(':');
+  return [inHeader, ...['name', 'code', 'type'].map((name) => textAt(error, name))];
 }
 
 /** `fetch` does not throw for a status. A program may throw the body as the message, and the response as the cause. */
