@@ -1,8 +1,9 @@
 /** Records what the program's functions decide about an agent's loop, so that later runs take the same path. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Output, StopCondition, ToolCallRepairFunction, ToolSet } from 'ai';
-import { hasToolCall, isLoopFinished, isStepCount, parsePartialJson } from 'ai';
+import * as ai from 'ai';
 import { idempotencyKeyOf } from '../steps/step-ids.ts';
+import { hasFinalHooks, mayBeRefusal } from './hook-errors.ts';
 import type { AgentRun } from './runs.ts';
 import { runStatefulStep } from './state.ts';
 import { fingerprintOf } from './state-values.ts';
@@ -47,6 +48,7 @@ export async function decide<T>(
       name,
       key,
       body: async (step) => toStored(await runAsTool(job, step, decision)),
+      isOfHook: () => true,
       notes: () => ownNotes,
     },
     mayRunAgain ? onUndeclared : undefined,
@@ -62,6 +64,36 @@ export async function decide<T>(
   }
   if (failure) throw errorOf(failure);
   return fromStored(value) as T;
+}
+
+/** Calls a function that runs in every run. Only its final error needs a step, so that no later run passes. */
+export async function guarded<T>(
+  run: AgentRun,
+  name: string,
+  turn: number,
+  hook: () => T | PromiseLike<T>,
+): Promise<T> {
+  const { agent } = run;
+  const key = run.keyOf(String(turn));
+  let result: T;
+  try {
+    result = await hook();
+  } catch (error) {
+    if (!hasFinalHooks(agent) || !mayBeRefusal(agent, error)) throw error;
+    return refuseRun(run, name, key, error);
+  }
+  return recordOf(agent.job, name, key) ? refuseRun(run, name, key) : result;
+}
+
+async function refuseRun(run: AgentRun, name: string, key: string, thrown?: unknown): Promise<never> {
+  try {
+    return await decide<never>(run, name, key, () => {
+      throw thrown;
+    });
+  } catch (error) {
+    run.noteFailure(error);
+    throw error;
+  }
 }
 
 /** The replacements for those settings. */
@@ -82,7 +114,7 @@ export function recordingDecisions(turns: Turns, settings: DecisionSettings): De
 
 /** These depend only on recorded steps. */
 function isBuiltIn(condition: Condition): boolean {
-  return [isStepCount(1), hasToolCall(), isLoopFinished()].some(
+  return [ai.isStepCount(1), ai.hasToolCall(), ai.isLoopFinished()].some(
     (one) => one.toString() === condition.toString(),
   );
 }
@@ -92,9 +124,11 @@ function recordingStop(turns: Turns, conditions: readonly Condition[]): Conditio
   const { job } = turns.agent;
   return async (options) => {
     // A condition may count its calls, so it is called in every run.
-    const verdicts = await Promise.all(conditions.map(async (condition) => condition(options)));
+    const ask = (): Promise<boolean[]> =>
+      Promise.all(conditions.map(async (condition) => condition(options)));
     const run = turns.runWithSteps(options.steps);
-    if (run === undefined) return verdicts.some(Boolean);
+    if (run === undefined) return (await ask()).some(Boolean);
+    const verdicts = await guarded(run, 'stopWhen', options.steps.length, ask);
     const key = run.keyOf(String(options.steps.length));
     const stops =
       recordOf(job, 'stop', key) !== undefined ||
@@ -108,7 +142,7 @@ function recordingOutput(turns: Turns, output: Output.Output<unknown>): Output.O
   const parseCompleteOutput: typeof output.parseCompleteOutput = async (response, context) => {
     const parsed = await output.parseCompleteOutput(response, context);
     const stored = toStored(parsed);
-    const { value: json } = await parsePartialJson(response.text);
+    const { value: json } = await ai.parsePartialJson(response.text);
     const given = [response.text, json, ...(isObject(json) ? Object.values(json) : [])];
     if (given.some((one) => isDeepStrictEqual(one, stored))) return parsed;
     const run = turns.runWithMessages([]);

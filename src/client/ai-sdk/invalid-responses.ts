@@ -1,5 +1,5 @@
 /** Finds the response for which the AI SDK has failed a run, so that the next attempt requests it again. Pure. */
-import { NoObjectGeneratedError, NoOutputGeneratedError, ToolChoiceViolationError } from 'ai';
+import * as ai from 'ai';
 import type { ModelCall, ModelResponse } from './response.ts';
 import { textOf } from './response.ts';
 
@@ -15,7 +15,7 @@ export function violationOf(
   );
   if (hasCall !== (toolChoice.type === 'none')) return undefined;
   const { provider, modelId } = model;
-  return new ToolChoiceViolationError({ toolChoice, finishReason: unified, provider, modelId, content });
+  return new ai.ToolChoiceViolationError({ toolChoice, finishReason: unified, provider, modelId, content });
 }
 
 /** Recognizes the errors that this response causes. A response whose tools have run must stay, or they would run again. */
@@ -27,13 +27,13 @@ export function rejectionOf(
   const isOutput = !content.some(({ type }) => type === 'tool-call') && responseFormat?.type === 'json';
   const text = isOutput ? textOf({ content }) : undefined;
   return (error) => {
-    if (NoObjectGeneratedError.isInstance(error))
+    if (ai.NoObjectGeneratedError.isInstance(error))
       return (
         isOutput &&
         error.response?.id === response?.id &&
         [text, structuredOutputText].includes(error.text ?? '')
       );
-    if (NoOutputGeneratedError.isInstance(error)) return text === '' && finishReason.unified !== 'stop';
-    return isViolation && ToolChoiceViolationError.isInstance(error);
+    if (ai.NoOutputGeneratedError.isInstance(error)) return text === '' && finishReason.unified !== 'stop';
+    return isViolation && ai.ToolChoiceViolationError.isInstance(error);
   };
 }

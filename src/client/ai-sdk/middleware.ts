@@ -61,6 +61,9 @@ class StepStream {
   async open(): Promise<ModelStream> {
     const { run } = this.turn;
     run.isStreamed = true;
+    run.hasTap ??= this.turn.isOfAgent || this.turn.output.claimTap();
+    const { journal } = run.agent.job.currentRun;
+    if (run.hasTap && journal.loadKeptOutput) await journal.loadKeptOutput();
     const tapped = this.tap();
     const stream = new ReadableStream<StreamPart>({
       start: (controller) => void (this.controller = controller),
@@ -85,7 +88,6 @@ class StepStream {
   private tap(): TappedTurn | undefined {
     const { turn, call } = this;
     const { run } = turn;
-    run.hasTap ??= turn.isOfAgent || turn.output.claimTap();
     if (!run.hasTap) return undefined;
     const { job } = run.agent;
     const step = job.scope.ids.peekStep(...run.nextModelStep);

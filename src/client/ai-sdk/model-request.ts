@@ -1,8 +1,8 @@
 /** Requests one response from a model, and emits it. */
-import { InvalidResponseDataError, UnsupportedFunctionalityError, wrapLanguageModel } from 'ai';
-import { isError } from '../../std/errors.ts';
+import { InvalidResponseDataError } from 'ai';
 import { systemClock } from '../../std/system.ts';
 import { unlessAborted } from '../../std/timeout.ts';
+import { askingForUsage, asPlainResponse, isStreamRefused, streamsAlike } from './forced-streams.ts';
 import { streamOf } from './output/chunks.ts';
 import type { StepOutput } from './output/step-output.ts';
 import type { ModelCall, ModelResponse, ModelStream, StreamPart } from './response.ts';
@@ -29,9 +29,10 @@ export interface RequestOptions {
 }
 
 const STALL_TIMEOUT_MS = 120_000;
+/** Outside the text of its answer, a silent model may be thinking. */
+const THINKING_FACTOR = 5;
+const MAX_DOUBLINGS = 3;
 const NO_OUTPUT = new Set(['stream-start', 'response-metadata', 'ping', 'raw']);
-/** The argument of `wrapStream`. Another copy of `ai` may be minified differently, but a minifier keeps property names. */
-const CALLS_MIDDLEWARE = /\{\s*doGenerate\b[^]*\bdoStream\b[^]*\bparams\s*:/;
 
 /** One try of a model step. */
 export class ModelRequest {
@@ -51,11 +52,12 @@ export class ModelRequest {
   async send(): Promise<ModelResponse> {
     const { model, params } = this.call;
     const { maxRetries, signal, listener, prefersStream, output, needsBody } = this.options;
-    if (listener || (prefersStream && !needsBody && streamsAlike(model))) {
+    if (listener) return this.stream(model);
+    if (prefersStream && !needsBody && streamsAlike(model)) {
       try {
-        return await this.stream();
+        return asPlainResponse(model, await this.stream(askingForUsage(model)));
       } catch (error) {
-        if (listener || this.phase !== 'request' || !isUnsupported(error)) throw error;
+        if (this.phase !== 'request' || !isStreamRefused(error)) throw error;
       }
     }
     const response = await withRetries(maxRetries, signal, () =>
@@ -65,8 +67,8 @@ export class ModelRequest {
     return response;
   }
 
-  private async stream(): Promise<ModelResponse> {
-    const { model, params } = this.call;
+  private async stream(model: ModelCall['model']): Promise<ModelResponse> {
+    const { params } = this.call;
     const { maxRetries, signal, listener, output } = this.options;
     const { scope } = this.agent.job;
     const stall = new AbortController();
@@ -103,7 +105,10 @@ export class ModelRequest {
     stall: AbortController,
     signal: AbortSignal,
   ): AsyncGenerator<StreamPart> {
-    const { stallTimeoutMs: ms = STALL_TIMEOUT_MS } = this.agent.options;
+    const { job, options } = this.agent;
+    const { failures } = job.currentRun.journal.triesOf(job.scope.id);
+    const inTextMs = (options.stallTimeoutMs ?? STALL_TIMEOUT_MS) * 2 ** Math.min(failures, MAX_DOUBLINGS);
+    let ms = inTextMs * THINKING_FACTOR;
     const onStall = (): void => {
       this.phase = 'part';
       const message = `the model's stream was silent for ${ms} ms; raise stallTimeoutMs if the model thinks that long`;
@@ -117,27 +122,13 @@ export class ModelRequest {
         const { done, value } = await unlessAborted(reader.read(), signal).finally(() => timer?.cancel());
         this.phase = 'part';
         if (done) return;
+        ms = value.type === 'text-delta' && value.delta !== '' ? inTextMs : inTextMs * THINKING_FACTOR;
         yield value;
       }
     } finally {
       reader.cancel().catch(() => {});
     }
   }
-}
-
-/** A stream would bypass a middleware's `wrapGenerate`, such as a guardrail. All wrapped models have the same methods. */
-function streamsAlike(model: ModelCall['model']): boolean {
-  const wrapped = wrapLanguageModel({ model, middleware: {} });
-  if (typeof model.doStream !== 'function') return false;
-  const source = model.doStream.toString();
-  return source !== wrapped.doStream.toString() && !CALLS_MIDDLEWARE.test(source);
-}
-
-/** The message is that of the AI SDK's mock models. */
-function isUnsupported(error: unknown): boolean {
-  return (
-    UnsupportedFunctionalityError.isInstance(error) || (isError(error) && error.message === 'Not implemented')
-  );
 }
 
 function isMissingEnd(error: unknown): error is Error {

@@ -1,14 +1,15 @@
 /** Runs each call of a model as a step. */
-import { createIdGenerator } from 'ai';
-import { messageOf } from '../../std/errors.ts';
+import { AISDKError, createIdGenerator } from 'ai';
+import { isError, messageOf } from '../../std/errors.ts';
 import type { RunningStep } from '../steps/context.ts';
 import { hasTimedOut } from './aborts.ts';
+import { hasMiddleware } from './forced-streams.ts';
 import { rejectionOf, violationOf } from './invalid-responses.ts';
 import type { Listener } from './model-request.ts';
 import { ModelRequest } from './model-request.ts';
 import type { ModelUsage } from './options.ts';
 import type { AgentOutput } from './output/agent-output.ts';
-import { outputOf } from './output/mode.ts';
+import { forcesStream, outputOf } from './output/mode.ts';
 import { StepOutput } from './output/step-output.ts';
 import type { TappedTurn } from './output/tapped-turn.ts';
 import type { ModelCall, ModelResponse, PackedPart } from './response.ts';
@@ -17,7 +18,6 @@ import type { AgentRun, RunHashes } from './runs.ts';
 import type { Agent, Outcome } from './steps.ts';
 import { refuse, runStep, warn } from './steps.ts';
 import { fromStored, toStored } from './stored-values.ts';
-import { runningTool } from './tool-step.ts';
 
 /** Like the AI SDK. */
 const generateId = createIdGenerator({ prefix: 'aitxt', size: 24 });
@@ -68,7 +68,7 @@ export async function modelStep(
   const id = scope.ids.peekStep(name, key);
   const hashes = run.modelCalls === 0 ? run.hashes : undefined;
   const output = turn.tapped ? 'none' : outputOf(agent);
-  const prefersStream = hasText(call) && runningTool.getStore()?.context !== job;
+  const prefersStream = hasText(call) && forcesStream(agent);
   let request: ModelRequest;
   let isPartial = false;
   let headers: Record<string, string> | undefined;
@@ -104,6 +104,7 @@ export async function modelStep(
     if (!response) return toStored(parts);
     headers = response.response?.headers;
     reportCost(agent, call.model.modelId, response.usage);
+    checkUsage(agent, call.model.modelId, response.usage);
     return toStored(kept(response, include, listener && isOrdered ? parts : undefined), {
       isLegacy: !isOrdered,
     });
@@ -114,6 +115,7 @@ export async function modelStep(
     name,
     key,
     callsModel: true,
+    isOfHook: (error) => !signal.aborted && isOfMiddleware(error, call),
     hasOwnOutput: turn.tapped !== undefined,
     signal,
     body,
@@ -144,6 +146,11 @@ export async function modelStep(
   const isCause = rejectionOf(response, call.params, violation !== undefined);
   if (isOrdered) scope.failures.doubt(step, (error) => run.modelCalls === modelCalls && isCause(error));
   return { ...outcome, response };
+}
+
+/** Providers throw the errors of the AI SDK. Those of the AI Gateway have other classes, and a status. */
+function isOfMiddleware(error: unknown, { model }: ModelCall): boolean {
+  return hasMiddleware(model) && isError(error) && !AISDKError.isInstance(error) && !('statusCode' in error);
 }
 
 function kept(
@@ -187,6 +194,18 @@ function reportCost({ job, options }: Agent, model: string, raw: ModelResponse['
       `the option cost must give a number of at least 0 for ${JSON.stringify(model)}: ${messageOf(error)}`,
     );
   }
+}
+
+function checkUsage(
+  { job }: Agent,
+  model: string,
+  { inputTokens, outputTokens }: ModelResponse['usage'],
+): void {
+  if (job.mayHaveBudget && !job.scope.cost && !inputTokens.total && !outputTokens.total)
+    warn(
+      job,
+      `the model ${JSON.stringify(model)} has reported no usage, so its calls don't count against the budget; make the provider report usage, for example with includeUsage, or return an estimate from the option cost`,
+    );
 }
 
 /** The values may be cookies, so the journal has only the names. */

@@ -26,11 +26,15 @@ export interface DurableOptions {
   /**
    * The task's own state, whose changes by tools are stored and restored: `true` for all fields of `runtimeContext` and of
    * the contexts in `toolsContext`, a list with the names of such fields, or an object that the tools refer to.
+   * With `false`, changes to the contexts are not looked for.
    */
   readonly state?: boolean | readonly string[] | object | undefined;
   /** The cost of a call, from the model's id and the usage. A fraction is rounded up. Default: input plus output tokens. */
   readonly cost?: ((model: string, usage: ModelUsage) => number) | undefined;
-  /** A response that has begun fails after so many milliseconds of silence. Default: 120 s. `Infinity` turns that off. */
+  /**
+   * A stream fails after so many milliseconds of silence within its text. Elsewhere the model may be thinking, and has five
+   * times as long. Each failure of a call doubles these limits, at most three times. Default: 120 s. May be `Infinity`.
+   */
   readonly stallTimeoutMs?: number | undefined;
   /** Set it to false for a server whose complete streams have no finish reason. Default: true. */
   readonly requiresFinishReason?: boolean | undefined;
@@ -39,6 +43,16 @@ export interface DurableOptions {
    * Inside `uiStreamHandler`, an agent never emits anything itself.
    */
   readonly output?: Output | undefined;
+  /**
+   * When `generateText` requests a stream, unless `output` is `none`. `auto`: only if `output` is set, or if the task is a chat
+   * turn or asks for parts. Default: `always`, or `auto` with `defaults: '0.5'`.
+   */
+  readonly stream?: 'always' | 'auto' | undefined;
+  /**
+   * With `final`, the error of a hook, such as `toolApproval`, `prepareStep` or a middleware, is retried only if it is transient.
+   * With `inferred`, it is retried like any other error. Default: `inferred`, or `final` with `defaults: '0.5'`.
+   */
+  readonly hookErrors?: 'inferred' | 'final' | undefined;
   /** Who may approve tool calls, also those of agents inside tools. Default: as for `ask`, which includes the requester. */
   readonly answerers?: Answerers | undefined;
   /** Your own classes of errors that tools or models throw, so that `instanceof` also holds for a recorded error. */
@@ -54,15 +68,24 @@ const NAMES = optionNames<DurableOptions>({
   errors: true,
   answerers: true,
   output: true,
+  stream: true,
+  hookErrors: true,
 });
+
+const CHOICES = {
+  output: ['text', 'parts', 'none'],
+  stream: ['always', 'auto'],
+  hookErrors: ['inferred', 'final'],
+};
 
 /** @throws HubError `invalid`, naming the field. */
 export function checkOptions(options: DurableOptions): void {
   checkOptionNames(options, NAMES);
-  const { key = '', state = false, cost, stallTimeoutMs, errors = [], answerers, output = 'text' } = options;
+  const { key = '', state = false, cost, stallTimeoutMs, errors = [], answerers } = options;
   shortName(key, 'key');
-  if (!['text', 'parts', 'none'].includes(output))
-    throw invalidField('output', 'must be text, parts or none');
+  for (const [name, choices] of Object.entries(CHOICES))
+    if (![undefined, ...choices].includes(options[name as keyof typeof CHOICES]))
+      throw invalidField(name, `must be ${choices.slice(0, -1).join(', ')} or ${choices.at(-1)}`);
   if (answerers !== undefined && typeof answerers !== 'function') checkedAnswerers(answerers);
   if (cost !== undefined) checkHandler(cost, 'cost');
   checkTimeout(stallTimeoutMs, 'stallTimeoutMs');

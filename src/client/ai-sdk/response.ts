@@ -70,11 +70,10 @@ export function cutStream(): Error {
 
 /** The packages of some providers add such an end to a stream that has none. */
 function isMadeUp({ finishReason, usage }: Pick<ModelResponse, 'finishReason' | 'usage'>): boolean {
-  return (
-    finishReason.unified === 'other' &&
-    finishReason.raw === undefined &&
-    usage.outputTokens.total === undefined
-  );
+  const { unified, raw } = finishReason;
+  // Only Chat Completions sends its usage last. Anthropic and Google send theirs from the beginning.
+  const hasLastEvent = usage.raw?.['completion_tokens'] !== undefined;
+  return !hasLastEvent && (unified === 'interrupted' || (unified === 'other' && raw === undefined));
 }
 
 /** A part of a stream, or consecutive deltas of one block. */

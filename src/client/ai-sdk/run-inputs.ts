@@ -1,5 +1,6 @@
 /** Recognizes a run of an agent whose instructions, model or list of tools have changed. Pure. */
 import type { ModelMessage } from 'ai';
+import { sampleOf } from './samples.ts';
 import type { Contexts } from './state.ts';
 import { fingerprintOf } from './state-values.ts';
 
@@ -9,6 +10,27 @@ export const HASH_DIGITS = 16;
 export interface RunInput {
   readonly exact: readonly string[];
   readonly timeless: readonly string[];
+}
+
+/** Replaces each large context by its sample. The others keep the hashes that release 0.4.0 has stored. */
+export function sampledContexts({ runtimeContext, toolsContext }: Contexts): {
+  contexts: Contexts;
+  skipped: unknown[];
+} {
+  const ofTools: [string, unknown][] = Object.entries(toolsContext ?? {});
+  const distinct = new Set([runtimeContext, ...ofTools.map(([, context]) => context)]);
+  const samples = new Map([...distinct].map((context) => [context, sampleOf(context)]));
+  const sampled = (context: unknown): unknown => {
+    const { parts, skipped } = samples.get(context)!;
+    return skipped.length > 0 ? parts : context;
+  };
+  return {
+    contexts: {
+      runtimeContext: sampled(runtimeContext),
+      toolsContext: toolsContext && Object.fromEntries(ofTools.map(([tool, one]) => [tool, sampled(one)])),
+    },
+    skipped: [...samples.values()].flatMap(({ skipped }) => skipped),
+  };
 }
 
 /** System messages count as instructions. */

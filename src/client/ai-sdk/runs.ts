@@ -6,7 +6,7 @@ import type { Scope } from '../steps/scope.ts';
 import { idOf } from '../workers/subtask-ids.ts';
 import type { TappedTurn } from './output/tapped-turn.ts';
 import type { RunInput } from './run-inputs.ts';
-import { HASH_DIGITS, inputOf, runsWithInput } from './run-inputs.ts';
+import { HASH_DIGITS, inputOf, runsWithInput, sampledContexts } from './run-inputs.ts';
 import type { Contexts } from './state.ts';
 import { fingerprintOf } from './state-values.ts';
 import type { Agent } from './steps.ts';
@@ -17,12 +17,13 @@ import { withoutTimes } from './times.ts';
 const MAX_GAP = 64;
 const KEY_ADVICE = 'give each run its own key: durable(context, settings, { key })';
 
-/** What tells a run apart from others. The closures of its tools' `functions` can't be read. */
+/** What tells a run apart from others. */
 interface Start {
   readonly prompt: unknown;
   readonly messages: readonly ModelMessage[];
   readonly contexts: Contexts;
-  readonly functions: readonly unknown[];
+  /** What no hash covers: its tools' functions, and the large values of its contexts. */
+  readonly unread: readonly unknown[];
 }
 
 /** What the first model step of a run stores, so that later executions find the run. */
@@ -61,11 +62,12 @@ export class AgentRun {
   /** The keys that approvals have named, by the input of the tool call, because a response may repeat a call id. */
   private readonly reservedKeys = new Map<unknown, string>();
 
-  /** Without `start`, this stands for the approved calls in a prompt, which precede the first turn. */
-  constructor(agent: Agent, start?: Start) {
+  /** Without `given`, this stands for the approved calls in a prompt, which precede the first turn. */
+  constructor(agent: Agent, given?: Start) {
     this.agent = { ...agent, options: { ...inheritedOptions(agent.job.scope), ...agent.options } };
     this.runs = runsOf(agent);
-    this.hashes = start && agent.job.isOrdered ? this.runs.identify(start) : undefined;
+    const start = given && agent.job.isOrdered ? this.runs.bounded(given) : undefined;
+    this.hashes = start && this.runs.identify(start);
     this.prefix = prefixOf(agent, start && this.hashes ? this.runs.claim(this.hashes, start) : 1);
   }
 
@@ -143,12 +145,20 @@ class Runs {
   private readonly byNumber = new Map<number, RecordedRun>();
   private readonly claimed = new Set<number>();
   /** The latest run with each prompt and contexts. */
-  private readonly twins = new Map<string, Pick<Start, 'functions'> & { readonly number: number }>();
+  private readonly twins = new Map<string, Pick<Start, 'unread'> & { readonly number: number }>();
   private firstFree = 1;
   private searched = 0;
 
   constructor(agent: Agent) {
     this.agent = agent;
+  }
+
+  /** Release 0.4.0 has hashed whole contexts, so its tasks continue to do that. */
+  bounded(start: Start): Start {
+    this.search();
+    if (this.byNumber.values().some(({ input }) => input === undefined)) return start;
+    const { contexts, skipped } = sampledContexts(start.contexts);
+    return { ...start, contexts, unread: [...start.unread, ...skipped] };
   }
 
   /** Equal prompts are counted, so that a run without a record does not take the record of a later one. */
@@ -167,7 +177,7 @@ class Runs {
   }
 
   /** Returns the recorded number of a run, or else the first free one. */
-  claim({ identity, input }: RunHashes, { functions }: Start): number {
+  claim({ identity, input }: RunHashes, { unread }: Start): number {
     const { job } = this.agent;
     while (this.claimed.has(this.firstFree)) this.firstFree++;
     this.search();
@@ -181,7 +191,8 @@ class Runs {
       );
       return this.firstFree;
     }
-    const isRecognized = identity.slice(0, 2).some((one) => this.recorded.has(one)) || isUnambiguous(edited);
+    const isRecognized =
+      this.decisive(identity).some((one) => this.recorded.has(one)) || isUnambiguous(edited);
     if (!isRecognized && !this.agent.options.key && this.byNumber.has(number))
       warn(
         job,
@@ -191,17 +202,23 @@ class Runs {
     const hash = hashOf(identity);
     const twin = this.twins.get(hash);
     if (
-      twin?.functions.some((one, at) => one !== functions[at]) &&
+      twin?.unread.some((one, at) => one !== unread[at]) &&
       [number, twin.number].some((one) => this.byNumber.has(one))
     )
       warn(
         job,
-        `runs differ only in their tools, so they may get each other's results; ${KEY_ADVICE}`,
+        `runs differ only in their tools or in large values of their contexts, so they may get each other's results; ${KEY_ADVICE}`,
         'keys',
       );
-    this.twins.set(hash, { functions, number });
+    this.twins.set(hash, { unread, number });
     this.claimed.add(number);
     return number;
+  }
+
+  /** With `state: false`, a context may have a cache. So a prompt that only one run had is enough to recognize that run. */
+  private decisive(identity: readonly string[]): readonly string[] {
+    const isPromptUnique = !this.recorded.has(`${hashOf(identity.slice(2))}#2`);
+    return this.agent.options.state === false && isPromptUnique ? identity : identity.slice(0, 2);
   }
 
   private unclaimedWith(input: RunInput): RecordedRun[] {

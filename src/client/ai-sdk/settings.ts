@@ -6,8 +6,7 @@ import type {
   StreamTextTransform,
   ToolSet,
 } from 'ai';
-import { simulateStreamingMiddleware } from 'ai';
-import { HubError } from '../../std/errors.ts';
+import type { HubError } from '../../std/errors.ts';
 import { invalidField } from '../checks.ts';
 import { TaskSuspended } from '../failures.ts';
 import type { Job, TaskContext } from '../job.ts';
@@ -25,6 +24,10 @@ import { recordingTools } from './tools.ts';
 import type { TurnSettings } from './turns.ts';
 import { Turns } from './turns.ts';
 import { checkTools } from './unrecorded.ts';
+import { checkVersion } from './version.ts';
+
+// At import, so that a worker does not start and then fail every task.
+checkVersion();
 
 /** The settings that the adapter reads or replaces. */
 interface Settings extends TurnSettings, DecisionSettings {
@@ -61,8 +64,6 @@ export function durable<Given extends { readonly model: LanguageModel }>(
   options: DurableOptions = {},
 ): Given {
   checkContext(context);
-  if (simulateStreamingMiddleware().specificationVersion !== 'v4')
-    throw new HubError('precondition', 'durable() needs version 7 of the package "ai"');
   try {
     checkOptions(options);
   } catch (error) {

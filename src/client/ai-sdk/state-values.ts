@@ -4,7 +4,8 @@ import { types } from 'node:util';
 import { isPlainObject } from '../values/schema.ts';
 import { formerInstances, isObject } from './stored-values.ts';
 
-const MAX_DEPTH = 12;
+/** Deeper values are not compared. */
+export const MAX_DEPTH = 12;
 
 /** A hash of any value. It ignores the insides of connections and clients, which change by themselves. */
 export function fingerprintOf(root: unknown, normalize = (text: string) => text): string {
@@ -118,7 +119,8 @@ function entriesOf(container: object): [unknown, unknown][] {
   return Object.entries(types.isSet(container) ? [...container] : container);
 }
 
-function partsOf(value: Record<string, unknown>): unknown[] {
+/** The items, or the names and values, that count in a fingerprint. */
+export function partsOf(value: Record<string, unknown>): unknown[] {
   if (Array.isArray(value) || types.isSet(value)) return [...value] as unknown[];
   if (types.isMap(value)) return [...value].flat();
   if (ArrayBuffer.isView(value) || typeof value['on'] === 'function') return [];

@@ -2,9 +2,8 @@
 import { messageOf } from '../../std/errors.ts';
 import { shared } from '../brand.ts';
 import type { Scope } from '../steps/scope.ts';
-import type { Variables } from './closures.ts';
 import type { DurableOptions } from './options.ts';
-import type { Origins } from './state-values.ts';
+import { isLarge, sampleOf } from './samples.ts';
 import {
   fingerprintOf,
   hasClass,
@@ -17,6 +16,8 @@ import {
 } from './state-values.ts';
 import type { Agent, AgentCall, Outcome } from './steps.ts';
 import { refuse, runStep, warn } from './steps.ts';
+import type { Field, StoredField } from './stored-fields.ts';
+import { fromStoredField, noteFields, toStoredField } from './stored-fields.ts';
 import { fromStored, isObject, toStored } from './stored-values.ts';
 
 /** The settings in which the AI SDK passes state. */
@@ -32,12 +33,7 @@ interface Owner {
 }
 
 interface Changes {
-  readonly fields: readonly {
-    readonly owner: string;
-    readonly name: string;
-    readonly value: unknown;
-    readonly origins: Origins;
-  }[];
+  readonly fields: readonly StoredField[];
   /** The steps that have run at the same time, whose changes may be among these. */
   readonly beside: readonly string[];
 }
@@ -63,12 +59,8 @@ export async function runStatefulStep<Notes extends object>(
   onUndeclared?: () => boolean,
 ): Promise<Outcome<Notes>> {
   const { scope, isOrdered } = agent.job;
-  const watch = new Watch(
-    agent,
-    call.name,
-    ownersOf(contexts, agent.options.state ?? false, scope, isOrdered),
-    scope,
-  );
+  const id = scope.ids.peekStep(call.name, call.key);
+  const watch = new Watch(agent, call.name, ownersOf(contexts, agent.options.state, scope, isOrdered), scope);
   try {
     const outcome = await runStep<Partial<Notes> & { state: Changes | undefined }>(agent, {
       ...call,
@@ -82,27 +74,12 @@ export async function runStatefulStep<Notes extends object>(
       }),
     });
     if (!outcome.isLive && outcome.notes.state) watch.apply(outcome.notes.state);
+    if (!outcome.failure && outcome.notes.state)
+      noteFields(agent.job, id, watch.changed, outcome.notes.state.fields);
     return outcome as Outcome<Notes>;
   } finally {
     watch.end();
   }
-}
-
-/** The names of the fields that are stored, and of the variables that refer to them, which a minifier renames. */
-export function declaredNames(
-  { job, options: { state = false } }: Agent,
-  contexts: Contexts,
-  { ofFunctions, ofModule }: Variables,
-): Set<string> {
-  const fields = [...ownersOf(contexts, state, job.scope, job.isOrdered)].flatMap(
-    ([name, { object, declared }]): [string, unknown][] =>
-      declared === true
-        ? [[name, object], ...Object.entries(object)]
-        : (declared || []).map((field) => [field, object[field]]),
-  );
-  const objects = new Set<unknown>(fields.map(([, value]) => value).filter(isObject));
-  const variables = [...new Map([...ofModule, ...ofFunctions])].filter(([, value]) => objects.has(value));
-  return new Set([...fields, ...variables].map(([name]) => name));
 }
 
 /** The state around one step. */
@@ -110,6 +87,8 @@ class Watch {
   readonly owners: ReadonlyMap<string, Owner>;
   /** The id of the step, once its body has begun. */
   id = '';
+  /** The fields that the step has stored or restored. */
+  changed: readonly Field[] = [];
   private readonly agent: Agent;
   private readonly step: string;
   private readonly running: Set<Watch>;
@@ -158,7 +137,7 @@ class Watch {
   /** @param isStored false after an error, which another try may follow */
   changes(isStored: boolean): Changes | undefined {
     const [before, after] = [this.before!, this.snapshot()];
-    const fields = [...new Map([...before.values, ...after.values])]
+    this.changed = [...new Map([...before.values, ...after.values])]
       .filter(([path]) => before.values.get(path)?.json !== after.values.get(path)?.json)
       .map(([path, { owner, name }]) => {
         const value = this.owners.get(owner)!.object[name];
@@ -169,6 +148,7 @@ class Watch {
     this.hasReturned = isStored;
     // A later run applies the changes of the other steps after these.
     if (isStored) for (const other of this.beside) if (!other.hasReturned) other.continueFrom(after);
+    const fields = this.changed.map((field) => toStoredField(this.agent.job, field));
     return fields.length === 0 ? undefined : { fields, beside: [...this.beside].map(({ id }) => id) };
   }
 
@@ -181,7 +161,8 @@ class Watch {
       );
     const objects = new Map([...this.snapshot().paths].map(([object, path]) => [path, object]));
     const onLoss = (): never => this.refuseInstance();
-    for (const { owner, name, value, origins } of fields) {
+    this.changed = fields.map((field) => fromStoredField(job, field));
+    for (const { owner, name, value, origins } of this.changed) {
       const { object } =
         this.owners.get(owner) ?? refuse(job, `${this.step} has changed ${owner}, which this run lacks`);
       if (value === undefined) Reflect.deleteProperty(object, name);
@@ -224,9 +205,9 @@ class Watch {
   }
 
   private fingerprint(): string {
-    return fingerprintOf(
-      this.fields(false).filter(([, , value]) => !this.before!.paths.has(value as object)),
-    );
+    if (this.agent.options.state === false) return '';
+    const undeclared = this.fields(false).filter(([, , value]) => !this.before!.paths.has(value as object));
+    return fingerprintOf(sampleOf(undeclared).parts);
   }
 
   private snapshot(): Snapshot {
@@ -259,12 +240,13 @@ class Watch {
 /** An agent in a tool inherits the declared state of that tool. Replay version 1 stores no state. */
 function ownersOf(
   { runtimeContext, toolsContext }: Contexts,
-  state: NonNullable<DurableOptions['state']>,
+  state: DurableOptions['state'],
   scope: Scope,
   isOrdered: boolean,
 ): Map<string, Owner> {
   const owners = new Map<string, Owner>();
   const add = (name: string, object: unknown, declared: Owner['declared']): void => {
+    if (!declared && (state === false || isLarge(object))) return;
     if (isObject(object) && !owners.values().some((owner) => owner.object === object))
       owners.set(name, { object, declared: isOrdered && declared });
   };

@@ -4,7 +4,7 @@ import { decode } from '../../wire/codec/decode.ts';
 import { ContentSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { MAX_ERROR_BYTES } from '../../wire/native/streams/step-events.ts';
 import { shared } from '../brand.ts';
-import { standsFor, StepError, unrecordedErrors } from '../failures.ts';
+import { hiddenCauses, standsFor, StepError, unrecordedErrors } from '../failures.ts';
 import type { Job } from '../job.ts';
 import type { RunningStep } from '../steps/context.ts';
 import { OWN_OUTPUT } from '../steps/context.ts';
@@ -15,6 +15,7 @@ import type { OrderedRun } from '../steps/ordered-run.ts';
 import { ROLE } from '../steps/outages.ts';
 import type { Scope } from '../steps/scope.ts';
 import { typeOf } from '../workers/handler-error.ts';
+import { hasFinalHooks, mayBeRefusal } from './hook-errors.ts';
 import type { DurableOptions } from './options.ts';
 import type { StoredError } from './stored-errors.ts';
 import { fromStoredError, isShortened, lostClassOf, toStoredError } from './stored-errors.ts';
@@ -33,6 +34,8 @@ export interface AgentCall<Notes> {
   readonly name: string;
   readonly key: string;
   readonly callsModel?: boolean;
+  /** Whether the option `hookErrors` applies to an error of the body. */
+  readonly isOfHook?: (error: unknown) => boolean;
   /** Whether the adapter emits the output of the step again in each run. */
   readonly hasOwnOutput?: boolean;
   readonly signal?: AbortSignal | undefined;
@@ -62,9 +65,9 @@ const optionsByScope = shared('optionsByScope', () => new WeakMap<Scope, Durable
 /** The options that an agent takes from the agent around it, so that both count cost in the same unit. */
 export function inheritedOptions(scope: Scope | undefined): DurableOptions {
   if (scope === undefined) return {};
-  const { cost, stallTimeoutMs, requiresFinishReason, errors } =
+  const { cost, stallTimeoutMs, requiresFinishReason, errors, stream, hookErrors } =
     optionsByScope.get(scope) ?? inheritedOptions(scope.outer);
-  return { cost, stallTimeoutMs, requiresFinishReason, errors };
+  return { cost, stallTimeoutMs, requiresFinishReason, errors, stream, hookErrors };
 }
 
 /** Uses the worker's defaults for `retry` and `timeoutMs`. Rejects only with errors that are not recorded. */
@@ -75,6 +78,7 @@ export async function runStep<Notes extends object>(
   const { job } = agent;
   const { name, key, signal } = call;
   let isLive = false;
+  let isFinal = false;
   let original: Thrown | undefined;
 
   async function runTry(step: RunningStep): Promise<unknown> {
@@ -90,8 +94,16 @@ export async function runStep<Notes extends object>(
       // A model may throw the same object again.
       if (call.callsModel) standsFor.delete(error as Error);
       original = { error };
-      throw carrierOf(agent, name, error, call.notes?.(original) ?? {});
+      const isOfHook = call.isOfHook?.(error) === true && mayBeRefusal(agent, error);
+      const carrier = carrierOf(agent, name, error, {
+        ...call.notes?.(original),
+        ...(isOfHook && { isOfHook }),
+      });
+      isFinal = isOfHook && hasFinalHooks(agent);
+      if (isFinal) makeFinal(name, carrier);
+      throw carrier;
     }
+    if (call.isOfHook) checkEarlierRefusal(job, name);
     return job.isOrdered ? withNotes(value, call.notes?.() ?? {}) : value;
   }
 
@@ -106,6 +118,7 @@ export async function runStep<Notes extends object>(
     return { ...splitNotes(await job.step(name, runTry, options)), isLive };
   } catch (recorded) {
     if (!(recorded instanceof StepError)) throw recorded;
+    if (isFinal) hiddenCauses.delete(recorded);
     const { thrown, notes = {} } = detailsOf(recorded.fields);
     const error = thrown === undefined ? recorded : (original?.error ?? restored(agent, recorded, thrown));
     return { failure: { error, recorded }, notes, isLive };
@@ -183,6 +196,23 @@ function carrierOf(
   const carrier = Object.assign(new Error(message, { cause: error }), { name }, fields);
   standsFor.set(carrier, inner);
   return carrier;
+}
+
+/** A step whose body throws a final error is neither tried again, nor discarded for the next attempt. */
+function makeFinal(step: string, carrier: Error): void {
+  const { name: type, message, cause } = carrier;
+  if (isError(cause)) carrier.stack = cause.stack ?? '';
+  standsFor.set(carrier, new StepError(step, { type, message, permanent: false, final: true }));
+}
+
+/** Call in a step that is about to succeed. Only the replay of a dead letter repeats a final error, and that is intended. */
+function checkEarlierRefusal(job: Job, step: string): void {
+  const error = job.currentRun.journal.lastErrors.get(job.scope.id);
+  if (error && !error.final && 'isOfHook' in (detailsOf(decodeFields(error)).notes ?? {}))
+    warn(
+      job,
+      `a hook has thrown in ${step}, and has passed when it was retried; to refuse a request, throw a PermanentError, or pass hookErrors: 'final' to durable()`,
+    );
 }
 
 function detailsOf({ [DETAILS]: json }: StepError['fields']): { thrown?: StoredError; notes?: object } {

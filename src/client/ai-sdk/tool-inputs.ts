@@ -1,7 +1,7 @@
 /** Gives a tool call the same input in every run, although its schema adds a random id or the time. */
 import { types } from 'node:util';
 import type { Schema, Tool } from 'ai';
-import { asSchema, jsonSchema } from 'ai';
+import * as ai from 'ai';
 import { shared } from '../brand.ts';
 import { decide } from './decisions.ts';
 import { fingerprintOf, hasClass, pathsIn } from './state-values.ts';
@@ -18,9 +18,9 @@ export const inputHashes = shared('inputHashes', () => new WeakMap<object, strin
 /** The replacement for a tool's `inputSchema`. */
 export function recordingSchema(turns: Turns, tool: string, given: Tool['inputSchema']): Schema {
   let resolved: Schema | undefined;
-  const schema = (): Schema => (resolved ??= asSchema<unknown>(given));
+  const schema = (): Schema => (resolved ??= ai.asSchema<unknown>(given));
   const name = `input:${tool}`;
-  const recording = jsonSchema((): object => schema().jsonSchema as object, {
+  const recording = ai.jsonSchema((): object => schema().jsonSchema as object, {
     async validate(raw) {
       const run = turns.runWithMessages([]);
       const key = run.uniqueKey(name, fingerprintOf(raw));

@@ -18,7 +18,7 @@ import { fromStored, isObject, toStored } from './stored-values.ts';
 import { inputHashes, recordingSchema } from './tool-inputs.ts';
 import { runAsTool } from './tool-step.ts';
 import type { Turns } from './turns.ts';
-import { checkClosure, recordedTools, watchingAgents } from './unrecorded.ts';
+import { recordedTools, watchingAgents } from './unrecorded.ts';
 
 type Options = ToolExecutionOptions<unknown>;
 type ModelOutput = Awaited<ReturnType<NonNullable<Tool['toModelOutput']>>>;
@@ -126,7 +126,6 @@ class ToolCall {
       return this.interrupt(error);
     }
     const { value, failure, notes, isLive } = outcome;
-    if (!isLive) checkClosure(run, name, this.tool.execute!);
     if (notes.inputHash !== undefined && notes.inputHash !== inputHash)
       warn(
         run.agent.job,

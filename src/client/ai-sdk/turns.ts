@@ -1,6 +1,7 @@
 /** Follows the loops of one agent, any number of which may share its settings. */
 import type { LanguageModel, ModelMessage, PrepareStepFunction, PrepareStepResult, ToolSet } from 'ai';
-import { gateway, wrapLanguageModel } from 'ai';
+import * as ai from 'ai';
+import { guarded } from './decisions.ts';
 import type { ErrorSettings } from './middleware.ts';
 import { recordingMiddleware } from './middleware.ts';
 import type { ModelNotes, Turn } from './model-step.ts';
@@ -61,7 +62,8 @@ export class Turns {
   async prepare(step: Step, isOfAgent: boolean): Promise<PrepareStepResult<ToolSet>> {
     const { settings } = this;
     const run = this.runs.get(step.steps) ?? this.start(step);
-    const { activeTools, toolChoice, ...given } = (await settings.prepareStep?.(step)) ?? {};
+    const { activeTools, toolChoice, ...given } =
+      (await guarded(run, 'prepareStep', step.stepNumber, () => settings.prepareStep?.(step))) ?? {};
     // With other tools than in an earlier run, a recorded call that was rejected would be executed.
     const record = settings.prepareStep && recordOf(this.agent.job, ...run.nextModelStep);
     const { prepared = { activeTools, toolChoice } }: Partial<ModelNotes> = record ? notesOf(record) : {};
@@ -86,7 +88,7 @@ export class Turns {
       ...given,
       ...prepared,
       messages,
-      model: wrapLanguageModel({ model: resolved(given.model ?? step.model), middleware }),
+      model: ai.wrapLanguageModel({ model: resolved(given.model ?? step.model), middleware }),
     };
   }
 
@@ -104,11 +106,11 @@ export class Turns {
       initialMessages,
       Object.keys(this.settings.tools ?? {}),
     ];
-    const functions = Object.values(this.settings.tools ?? {}).map(({ execute }) => execute);
+    const unread = Object.values(this.settings.tools ?? {}).map(({ execute }) => execute);
     const run = new AgentRun(this.agent, {
       prompt,
       messages: initialMessages,
-      functions,
+      unread,
       contexts: { runtimeContext, toolsContext },
     });
     this.runs.set(steps, run);
@@ -120,5 +122,5 @@ export class Turns {
 
 function resolved(model: LanguageModel): Exclude<LanguageModel, string> {
   if (typeof model !== 'string') return model;
-  return (globalThis.AI_SDK_DEFAULT_PROVIDER ?? gateway).languageModel(model);
+  return (globalThis.AI_SDK_DEFAULT_PROVIDER ?? ai.gateway).languageModel(model);
 }

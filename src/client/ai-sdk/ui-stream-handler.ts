@@ -1,5 +1,5 @@
 import type { UIMessageChunk } from 'ai';
-import { parseJsonEventStream, uiMessageChunkSchema } from 'ai';
+import * as ai from 'ai';
 import type { Chunk } from '../chat/parts/message.ts';
 import { checkHandler } from '../checks.ts';
 import { PermanentError, TaskSuspended } from '../failures.ts';
@@ -31,6 +31,7 @@ export function uiStreamHandler(
   checkHandler(respond, 'respond');
   return async (task, context) => {
     checkContext(context);
+    await context.currentRun.journal.loadKeptOutput?.();
     const relay = new StreamRelay(context);
     relays.set(context, relay);
     const chunks = await chunksOf(context, await respond(task, context));
@@ -66,7 +67,7 @@ async function chunksOf(job: Job, given: UiStream): Promise<ReadableStream<Chunk
     throw new PermanentError(
       'the function of uiStreamHandler() must return a UI message stream, or its response',
     );
-  return parseJsonEventStream({ stream: response.body, schema: uiMessageChunkSchema }).pipeThrough(
+  return ai.parseJsonEventStream({ stream: response.body, schema: ai.uiMessageChunkSchema }).pipeThrough(
     new TransformStream({
       transform(parsed, controller) {
         if (!parsed.success)

@@ -1,24 +1,17 @@
 /** Warns about the parts of a program that the adapter can't record. */
 import { channel } from 'node:diagnostics_channel';
 import type { ToolSet } from 'ai';
-import { AI_SDK_TELEMETRY_TRACING_CHANNEL } from 'ai';
+import * as ai from 'ai';
 import { shared } from '../brand.ts';
 import type { Job } from '../job.ts';
 import { isOwnJob } from '../job.ts';
-import { variablesAround } from './closure-variables.ts';
-import { changedVariable } from './closures.ts';
-import type { AgentRun } from './runs.ts';
-import { declaredNames } from './state.ts';
 import { warn } from './steps.ts';
 import { runningTool } from './tool-step.ts';
 
 /** The `execute` functions that run as steps. */
 export const recordedTools = shared('recordedTools', () => new WeakSet<object>());
 
-/** The options of the run for which each tool was last checked, because a run may call a tool many times. */
-const lastChecks = new WeakMap<object, object>();
-
-const starts = channel(`tracing:${AI_SDK_TELEMETRY_TRACING_CHANNEL}:start`);
+const starts = channel(`tracing:${ai.AI_SDK_TELEMETRY_TRACING_CHANNEL}:start`);
 let watchers = 0;
 
 /** Call with the tools of a run. */
@@ -29,23 +22,6 @@ export function checkTools(job: Job, tools: ToolSet = {}): void {
     warn(
       job,
       `the tool ${JSON.stringify(name)} is no step, so it may run again, and can't ask for an approval; pass all settings of its agent through durable()`,
-    );
-}
-
-/** Call when a run skips a finished tool. */
-export function checkClosure(
-  { agent, contexts }: AgentRun,
-  step: string,
-  execute: (...args: never[]) => unknown,
-): void {
-  if (agent.options.state === false || lastChecks.get(execute) === agent.options) return;
-  lastChecks.set(execute, agent.options);
-  const variables = variablesAround(execute);
-  const name = changedVariable(execute, declaredNames(agent, contexts, variables), variables);
-  if (name !== undefined)
-    warn(
-      agent.job,
-      `${step} changes the variable ${name}, but this run skips that step; keep the value in an object, and pass that as the option state of durable(), or pass state: false if the task does not need the value`,
     );
 }
 

@@ -11,7 +11,7 @@ export type OnChange = 'continue' | 'hold';
 export interface HandlerOptions {
   /**
    * Selects the recommended values of that release for the options that are not set. `'0.5'`: `retry` for the handler's own
-   * steps, `onChange: 'hold'`, and `stream: 'auto'` for adapters.
+   * steps, `onChange: 'hold'`, and `stream: 'auto'` and `hookErrors: 'final'` for adapters.
    */
   readonly defaults?: '0.5' | undefined;
   /** Defaults for the options of all steps. */
@@ -33,13 +33,13 @@ interface Defaults {
   readonly retry: boolean;
   readonly onChange: OnChange;
   readonly stream: 'always' | 'auto';
+  readonly hookErrors: 'inferred' | 'final';
 }
 
-const RELEASED: Defaults = { retry: false, onChange: 'continue', stream: 'always' };
-const RECOMMENDED = { '0.5': { retry: true, onChange: 'hold', stream: 'auto' } } satisfies Record<
-  string,
-  Defaults
->;
+const RELEASED: Defaults = { retry: false, onChange: 'continue', stream: 'always', hookErrors: 'inferred' };
+const RECOMMENDED = {
+  '0.5': { retry: true, onChange: 'hold', stream: 'auto', hookErrors: 'final' },
+} satisfies Record<string, Defaults>;
 
 /** The names in {@link HandlerOptions}. */
 export const HANDLER_OPTIONS = { defaults: true, steps: true, onChange: true, version: true } as const;

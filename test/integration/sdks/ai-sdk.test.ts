@@ -16,6 +16,7 @@ import { prompt, textOf, toolOf } from '../../support/frameworks/ai-sdk/helpers.
 import type { Script } from '../../support/frameworks/ai-sdk/provider.ts';
 import { MockProvider, turns, use } from '../../support/frameworks/ai-sdk/provider.ts';
 import { VALUE_PROGRAMS } from '../../support/frameworks/ai-sdk/value-programs.ts';
+import { scriptedModel } from '../../support/frameworks/scripted-model.ts';
 import { longTest } from '../../support/full-form.ts';
 
 const provider = new MockProvider();
@@ -438,6 +439,176 @@ describe('state that a later run could not restore', () => {
   });
 });
 
+describe('the replay check finds an undeclared change to', () => {
+  class Till {
+    #sales = 0;
+    sell() {
+      this.#sales++;
+    }
+    toJSON() {
+      return this.#sales;
+    }
+  }
+
+  longTest.each([
+    ['a variable', (total = 0) => [() => ++total, () => total]],
+    ['a list', (cart = []) => [() => cart.push('tea'), () => cart]],
+    ['a set', (seen = new Set()) => [() => seen.add('tea'), () => seen.size]],
+    ['an object', (order = {}) => [() => Object.assign(order, { isPaid: true }), () => order]],
+    ['a private field', (till = new Till()) => [() => till.sell(), () => till]],
+  ])('%s', async (_what, create) => {
+    provider.reset(turns(use('change')));
+    const handler = async (_task, context) => {
+      const [change, read] = create();
+      await textOf(durable(context, { model: provider.model(), tools: { change: toolOf(change) } }));
+      return [read()];
+    };
+    await expect(
+      harness.run((own) => own.work('type:a', handler), { to: 'type:a' }, { checkReplay: true }),
+    ).rejects.toThrow('the task differs from the undisturbed one');
+  });
+});
+
+describe('a large context', () => {
+  async function search(rows: number, options = {}) {
+    let reads = 0;
+    const embedding = () => new Proxy(Array(500).fill(1), { get: (list, name) => (reads++, list[name]) });
+    const context = { index: Array.from({ length: rows }, embedding), cache: [] };
+    const settings = {
+      tools: { find: toolOf(() => context.cache.push(1)) },
+      toolsContext: { find: context },
+    };
+    const { warnings } = await replayed(turns(use('find')), (adapt) => textOf(adapt(settings, options)));
+    return { reads, warnings };
+  }
+
+  test('is read only in part, and with state: false only at the start of a run', async () => {
+    const [small, large, ignored] = [
+      await search(20),
+      await search(200),
+      await search(200, { state: false }),
+    ];
+    expect(large.reads).toBeLessThan(2 * small.reads);
+    expect(large.warnings).toContainEqual(expect.stringContaining('has changed its context'));
+    expect(ignored).toEqual({ reads: large.reads / 2, warnings: [] });
+  });
+
+  longTest('tells runs apart by its small fields', async () => {
+    const index = Array(9_000).fill(1);
+    const seen = await replayed(
+      ({ repeats }) => `Reply ${repeats}`,
+      async (adapt, { attempt }) => {
+        const ask = (user) => textOf(adapt({ runtimeContext: { index, user } }, { state: false }));
+        if (attempt === 1) await ask('Ann');
+        return ask('Bob');
+      },
+    );
+    expect(seen).toMatchObject({ result: 'Reply 1', warnings: [] });
+  });
+});
+
+describe.each([
+  ['one tool', [['add']], test],
+  ['concurrent tools', [['add'], ['slowAdd'], ['slowAdd']], longTest],
+  ['tools that fail', [['add'], ['failingAdd']], longTest],
+  ['an inner agent', [['delegate']], longTest],
+  ['concurrent tools of an inner agent, in a tool that is retried', [['flaky']], longTest],
+])('a list that grows through %s', (_what, calls, define) => {
+  define('is stored by its additions, and restored whatever it began with', async () => {
+    const states = [];
+    const script = ({ prompt: last }) =>
+      last === prompt ? { calls } : { calls: [['slowAdd'], ['slowAdd']] };
+    const { steps, warnings } = await replayed(script, async (adapt, { attempt, step }) => {
+      const state = { book: { count: 0, notes: [{ attempt }] } };
+      const add = () => state.book.notes.push({ text: `${++state.book.count}`.padEnd(1_000) });
+      const delegate = () => textOf(adapt({ prompt: 'Inner', tools, stopWhen: isStepCount(1) }));
+      const tools = {
+        add: toolOf(add),
+        slowAdd: toolOf(() => step('fetch', () => 1).then(add)),
+        failingAdd: toolOf(() => Promise.reject(new Error(`${(state.book.count *= 2)}`))),
+        delegate: toolOf(delegate),
+        flaky: toolOf(() =>
+          delegate().then(() => toolStep().attempt > 1 || Promise.reject(new Error('again'))),
+        ),
+      };
+      await textOf(adapt({ tools }, { state }));
+      states.push(state);
+    });
+    expect(states[0].book.notes.length).toBeGreaterThan(9);
+    expect({ state: states[1], warnings }).toEqual({ state: states[0], warnings: [] });
+    const sizes = steps.map(({ result }) => result?.text().length ?? 0);
+    expect(Math.max(...sizes)).toBeLessThan(5_000);
+  });
+});
+
+describe.each([
+  ['generateText', textOf, test],
+  ['streamText', (settings) => streamText(settings).text, longTest],
+])('a hook of %s that throws once', (name, answer, define) => {
+  const HOOKS = {
+    toolApproval: (check) => ({ toolApproval: check }),
+    prepareStep: (check) => ({ prepareStep: check }),
+    stopWhen: (check) => ({ stopWhen: check }),
+    middleware(check) {
+      const middleware = { transformParams: ({ params }) => check().then(() => params) };
+      return { model: wrapLanguageModel({ model: provider.model(), middleware }) };
+    },
+  };
+
+  async function runWith(hook: string, error: Error, options = {}) {
+    provider.reset(turns(use('pay')));
+    const to = `type:${randomUUID()}`;
+    const check = jest.fn(() => Promise.resolve()).mockRejectedValueOnce(error);
+    const agent = { model: provider.model(), prompt, tools: { pay: toolOf(() => 'paid') }, onError() {} };
+    const settings = { ...agent, stopWhen: isStepCount(2), ...HOOKS[hook](check) };
+    await hub.work(to, (_task, context) => answer(durable(context, settings, options)), { defaults: '0.5' });
+    const result = await hub.request({ to, id: 'a' }).then(
+      (one) => one.text(),
+      (failed) => failed.result.error,
+    );
+    return { ...(await hub.getTask({ mailbox: to, id: 'a', includeHistory: true })), text: result };
+  }
+
+  define.each(Object.keys(HOOKS))('fails the task with the recommended defaults: %s', async (hook) => {
+    // Before its first turn, streamText replaces the error.
+    const isHidden = name === 'streamText' && hook === 'prepareStep';
+    expect((await runWith(hook, new RangeError('blocked'))).text).toMatch(
+      isHidden ? /NoOutputGenerated/ : /^the step "[^"]+" has failed: RangeError: blocked$/,
+    );
+  });
+
+  longTest.each(['toolApproval', 'prepareStep', 'middleware'])(
+    'is retried after a lost connection: %s',
+    async (hook) => {
+      const error = new TypeError('fetch failed', { cause: { code: 'ECONNRESET' } });
+      expect(await runWith(hook, error)).toMatchObject({ text: 'paid', replayWarnings: [] });
+    },
+  );
+
+  longTest.each(['toolApproval', 'middleware'])(
+    'passes with a warning if errors are not final: %s',
+    async (hook) => {
+      expect(await runWith(hook, new Error('blocked'), { hookErrors: 'inferred' })).toMatchObject({
+        text: 'paid',
+        replayWarnings: [{ message: expect.stringContaining('hookErrors') }],
+      });
+    },
+  );
+});
+
+test('a model may be silent for longer before its text, and after each failure', async () => {
+  const silence = () => new Promise(() => {});
+  const replies = [['Half', silence], [silence], ['Half', silence], ['Whole']];
+  const model = scriptedModel(() => replies.shift());
+  const { result, steps } = await run(turns(), (adapt) => textOf(adapt({ model }, { stallTimeoutMs: 5 })));
+  expect(result).toBe('Whole');
+  expect(JSON.stringify(steps.map(({ error }) => error?.message)).match(/\d+ ms/g)).toEqual([
+    '5 ms',
+    '50 ms',
+    '20 ms',
+  ]);
+});
+
 describe('a replay warning', () => {
   class Item extends Error {}
   const acting = (execute) => ({ tools: { act: toolOf(execute) }, toolsContext: { act: { cart: [] } } });
@@ -452,15 +623,6 @@ describe('a replay warning', () => {
     [
       'only in their tools',
       (adapt) => Promise.all(['Ann', 'Bob'].map((name) => textOf(adapt(acting(() => name))))),
-    ],
-    [
-      'the variable instructions',
-      (adapt) => {
-        let instructions = 'Sell';
-        return textOf(
-          adapt({ ...acting(() => (instructions = 'Refund')), prepareStep: () => ({ instructions }) }),
-        );
-      },
     ],
     ['or context', (adapt, { attempt }) => textOf(adapt({ runtimeContext: { customer: attempt } }))],
     [
@@ -483,25 +645,9 @@ describe('a replay warning', () => {
         ),
     ],
     [
-      'the variable total',
-      (adapt) => {
-        const cart = [];
-        let total = 0;
-        return textOf(
-          adapt(
-            acting(() => cart.push((total += 1))),
-            { state: { cart } },
-          ),
-        );
-      },
-    ],
-    [
-      'the variable seen',
-      (adapt) => {
-        const seen = new Set();
-        const note = (item) => seen.add(item).size;
-        return textOf(adapt(acting(() => note('tea'))));
-      },
+      'large values',
+      (adapt) =>
+        Promise.all([1, 2].map((row) => textOf(adapt({ runtimeContext: { rows: Array(2_000).fill(row) } })))),
     ],
     [
       'another input',
@@ -548,6 +694,8 @@ describe('options', () => {
     { stallTimeoutMs: 0 },
     { errors: ['a'] },
     { keys: 'a' },
+    { stream: true },
+    { hookErrors: 'never' },
   ])('%p fails the task, although the handler catches the error', async (options) => {
     const { result } = await run(turns('Hi'), (adapt) =>
       Promise.allSettled([(async () => textOf(adapt({}, options)))()]),

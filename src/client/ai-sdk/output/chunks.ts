@@ -1,6 +1,6 @@
 /** Converts the parts of models and agents to chunks of the UI message stream. Pure. */
 import type { StepResult, TextStreamPart, ToolSet, TypedToolCall } from 'ai';
-import { toUIMessageChunk } from 'ai';
+import * as ai from 'ai';
 import type { Chunk } from '../../chat/parts/message.ts';
 import type { ModelResponse, StreamPart } from '../response.ts';
 import { isOfBlock } from '../response.ts';
@@ -9,7 +9,7 @@ export type AgentPart = TextStreamPart<ToolSet>;
 
 /** The chunk for a part of an agent's stream, if any. */
 export function chunkOf(part: AgentPart, tools: ToolSet = {}): Chunk | undefined {
-  const chunk = toUIMessageChunk(part, { tools, sendSources: true });
+  const chunk = ai.toUIMessageChunk(part, { tools, sendSources: true });
   return chunk && part.type === 'tool-call' && isForBrowser(part, tools)
     ? { ...chunk, inBrowser: true }
     : chunk;

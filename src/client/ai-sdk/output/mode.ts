@@ -1,8 +1,10 @@
 /** Decides what a model call adds to the task's output. */
+import { TURN_ID } from '../../../core/chat-turn.ts';
 import { shared } from '../../brand.ts';
 import type { Chunk } from '../../chat/parts/message.ts';
 import { OUTPUT_HEADER, PARTS } from '../../chat/parts/output.ts';
 import type { Job } from '../../job.ts';
+import { defaultsOf } from '../../steps/handler-options.ts';
 import type { Scope } from '../../steps/scope.ts';
 import type { Output } from '../options.ts';
 import type { Agent } from '../steps.ts';
@@ -32,4 +34,15 @@ export function outputOf({ job, options: { output } }: Agent): Output {
   if (output !== undefined) return output;
   if (runningTool.getStore()?.context === job) return 'none';
   return job.task!.headers[OUTPUT_HEADER] === PARTS ? 'parts' : 'text';
+}
+
+/** Whether a call of `generateText` requests a stream, so that readers get its text as it arrives. */
+export function forcesStream(agent: Agent): boolean {
+  const { job, options } = agent;
+  const { stream = defaultsOf(job.currentRun.deps, job.isOrdered).stream } = options;
+  const output = outputOf(agent);
+  if (output === 'none') return false;
+  return (
+    stream === 'always' || options.output !== undefined || output === 'parts' || TURN_ID.test(job.task!.id)
+  );
 }

@@ -7,6 +7,7 @@ import type { Scope } from '../../steps/scope.ts';
 import { idOf } from '../../workers/subtask-ids.ts';
 import { warn } from '../steps.ts';
 import { ChunkWriter } from './chunk-writer.ts';
+import { EarlierIds } from './earlier-ids.ts';
 import type { ChunkSource, Relay } from './mode.ts';
 import { RepeatedChunks } from './repeated-chunks.ts';
 
@@ -28,12 +29,14 @@ export class StreamRelay implements Relay {
   private readonly announced = new Map<string, Announcement>();
   private readonly heldSteps: Chunk[] = [];
   private readonly repeated: RepeatedChunks;
+  private readonly ids: EarlierIds;
   /** How often each chunk has arrived during a step. */
   private readonly counts = new WeakMap<Scope, Map<string, number>>();
 
   constructor(job: Job) {
     this.job = job;
     this.repeated = new RepeatedChunks(job.currentRun.journal);
+    this.ids = new EarlierIds(job.currentRun.recorder, '');
     // Web streams pass their chunks on in microtasks.
     job.currentRun.flushOutput = () => setImmediate();
   }
@@ -58,8 +61,9 @@ export class StreamRelay implements Relay {
     };
     if (typeof chunk['id'] === 'string') chunk['id'] = chunk['id'].replace(ID_SUFFIX, '');
     for (const one of [...(chunk.type === 'message-metadata' ? [] : this.heldSteps.splice(0)), chunk]) {
-      if (source) void source.write(one);
-      else this.addOwn(one);
+      const next = one.type === 'start' ? this.ids.apply(one) : one;
+      if (source) void source.write(next);
+      else this.addOwn(next);
     }
   }
 

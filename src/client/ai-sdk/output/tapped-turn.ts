@@ -12,6 +12,7 @@ import { CallWatch } from './call-watch.ts';
 import { ChunkWriter } from './chunk-writer.ts';
 import type { AgentPart } from './chunks.ts';
 import { chunkOf } from './chunks.ts';
+import { EarlierIds } from './earlier-ids.ts';
 import type { ChunkSource } from './mode.ts';
 import { relays } from './mode.ts';
 
@@ -28,6 +29,7 @@ export class TappedTurn implements ChunkSource {
   private readonly output: Output;
   private readonly hasText: boolean;
   private readonly writer: ChunkWriter;
+  private readonly ids: EarlierIds;
   /** What readers have of the response. A transform may lag behind a suspension, so the SDK's muting is not exact. */
   private keptText = '';
   /** Whether a transform has given another text in an earlier run. Readers keep that text. */
@@ -44,7 +46,8 @@ export class TappedTurn implements ChunkSource {
     this.output = output;
     this.hasText = hasText;
     this.writer = new ChunkWriter(output === 'parts' || relays.has(job));
-    const { journal } = job.currentRun;
+    const { journal, recorder } = job.currentRun;
+    this.ids = new EarlierIds(recorder, step);
     for (const { value } of journal.steps.has(step) ? journal.keptOutputOf(step) : []) {
       if (value.case === 'text') this.keptText += value.value;
       else if (value.case === 'json') this.keptChunks.push(value.value);
@@ -65,7 +68,8 @@ export class TappedTurn implements ChunkSource {
     if (chunk['id'] === DISCARDED_ID || Interruption.isOutputOf(chunk)) return Promise.resolve();
     const { job, scope, step, isRecorded } = this;
     this.written.passed(chunk.type === 'tool-input-available' ? chunk['toolCallId'] : undefined);
-    const values = this.writer.valuesOf(chunk);
+    const mayMatch = isRecorded && this.keptChunks.length === 0;
+    const values = this.writer.valuesOf(mayMatch ? this.ids.apply(chunk) : chunk);
     const emitted = OTHER_CHUNK.test(chunk.type)
       ? values.map((value) => job.relay(scope, value))
       : values

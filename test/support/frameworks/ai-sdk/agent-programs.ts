@@ -1,6 +1,8 @@
 /** Programs with several agents, state and decisions. */
 import { expect } from '@jest/globals';
-import { generateText, hasToolCall, Output, streamText, ToolLoopAgent, toolSearch } from 'ai';
+import { generateText, hasToolCall, Output, streamText, ToolLoopAgent } from 'ai';
+// The oldest supported version lacks `toolSearch`.
+import * as ai from 'ai';
 import { z } from 'zod';
 import type { Program } from './differential.ts';
 import { prompt, textOf, toolOf, withApprovals } from './helpers.ts';
@@ -201,7 +203,7 @@ export const AGENT_PROGRAMS: Record<string, Program> = {
     run: ({ adapt, effect }) =>
       textOf(
         adapt({
-          tools: { search: toolSearch(), weather: toolOf(() => effect('rain'), { deferLoading: true }) },
+          tools: { search: ai.toolSearch(), weather: toolOf(() => effect('rain'), { deferLoading: true }) },
         }),
       ),
     result: '{"tools":[{"name":"weather"}]}, rain',

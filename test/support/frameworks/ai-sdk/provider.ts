@@ -68,7 +68,7 @@ export class MockProvider {
     return createOpenAICompatible({ name: 'mock', baseURL, supportsStructuredOutputs: true })(id);
   }
 
-  private respond({ stream, ...body }, response: ServerResponse): void {
+  private respond({ stream, stream_options: _options, ...body }, response: ServerResponse): void {
     const key = JSON.stringify(body);
     const contentsOf = (role: string) =>
       body.messages.filter((one) => one.role === role).map((one) => one.content);

@@ -1,0 +1,64 @@
+/** Reads a bounded part of a value that may be very large, such as an index in a context. */
+import { types } from 'node:util';
+import { MAX_DEPTH, partsOf } from './state-values.ts';
+import { isObject } from './stored-values.ts';
+
+/** Journals contain hashes of samples, so these limits must not change. */
+const MAX_VALUES = 5_000;
+const MAX_ITEMS = 1_000;
+const BYTES_PER_VALUE = 100;
+
+/** JavaScript can't count the keys of an object without listing them all, so that happens only once. */
+const wideObjects = new WeakSet<object>();
+
+/** The beginning of a value, in breadth-first order. */
+export interface Sample {
+  /** Its scalars, and the sizes of its other values. */
+  readonly parts: unknown[];
+  /** The values that count only with their sizes. */
+  readonly skipped: unknown[];
+}
+
+/** Example: of `{ index, user }`, the sample has the whole user, and only the size of a large index. */
+export function sampleOf(root: unknown): Sample {
+  const sample: Sample = { parts: [], skipped: [] };
+  const seen = new Set<unknown>();
+  let room = MAX_VALUES;
+  const visit = (value: unknown): unknown[] => {
+    const size = seen.has(value) ? 0 : sizeOf(value);
+    const fits = size <= Math.min(room, MAX_ITEMS);
+    sample.parts.push(fits && !hasParts(value) ? value : size);
+    if (fits) room -= size;
+    else sample.skipped.push(value);
+    if (!fits || !hasParts(value) || seen.has(value)) return [];
+    seen.add(value);
+    return partsOf(value);
+  };
+  for (let depth = 0, level = [root]; depth <= MAX_DEPTH; depth++) level = level.flatMap(visit);
+  return sample;
+}
+
+/** Whether no sample has the items of this value. */
+export function isLarge(value: unknown): boolean {
+  return sizeOf(value) > MAX_ITEMS;
+}
+
+function sizeOf(value: unknown): number {
+  if (typeof value === 'string') return Math.floor(value.length / BYTES_PER_VALUE);
+  if (!isObject(value)) return 0;
+  if (isBinary(value)) return Math.floor(value.byteLength / BYTES_PER_VALUE);
+  if (Array.isArray(value)) return value.length;
+  if (types.isMap(value) || types.isSet(value)) return value.size;
+  const size = wideObjects.has(value) ? Infinity : Object.keys(value).length;
+  if (size <= MAX_ITEMS) return size;
+  wideObjects.add(value);
+  return Infinity;
+}
+
+function hasParts(value: unknown): value is Record<string, unknown> {
+  return isObject(value) && !isBinary(value) && !types.isDate(value) && !(value instanceof URL);
+}
+
+function isBinary(value: object): value is ArrayBufferView | ArrayBufferLike {
+  return ArrayBuffer.isView(value) || types.isAnyArrayBuffer(value);
+}

@@ -1,0 +1,50 @@
+/** The adapter with other versions of `ai` than the one in the lock file. */
+import { cpSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from '@jest/globals';
+import { OLDEST_AI } from '../../src/client/ai-sdk/version.ts';
+import { Sandbox } from '../release/sandbox.ts';
+import { CURRENT } from '../release/versions.ts';
+import { ROOT } from '../suites.ts';
+
+const SUITES = ['ai-sdk', 'ai-sdk-providers', 'ai-sdk-stored-steps'].map((name) => `sdks/${name}.test.ts`);
+/** These tests use features that the oldest version lacks, also without the adapter. */
+const RECENT = [
+  'a search loads a deferred tool',
+  'a stop condition counts its calls',
+  'onError gets a failed request',
+  'onError asks for another stream',
+];
+
+const install = (sandbox: Sandbox, ...packages: string[]) =>
+  sandbox.run('npm', 'install', '--prefix=.', '--no-audit', '--no-fund', ...packages);
+
+test.each([
+  [OLDEST_AI, [`--testNamePattern=^(?!.*(${RECENT.join('|')}))`]],
+  ['7', []],
+])("the adapter's suites pass with ai@%s", async (version, filter) => {
+  await using sandbox = new Sandbox();
+  await install(sandbox, `ai@${version}`);
+  const mapper = JSON.stringify({ '^ai(/test|)$': join(sandbox.dir, 'node_modules/ai/dist$1/index.js') });
+  const jest = ['--experimental-vm-modules', 'node_modules/jest/bin/jest.js', '--runInBand', '--json'];
+  const report = await sandbox.runIn(
+    ROOT,
+    'node',
+    ...jest,
+    `--moduleNameMapper=${mapper}`,
+    ...filter,
+    '--',
+    ...SUITES,
+  );
+  expect(JSON.parse(report)).toMatchObject({ numPassedTestSuites: SUITES.length });
+});
+
+test.each(['5', '7.0.0', '7.0.87'])('the import says what to install instead of ai@%s', async (version) => {
+  await using sandbox = new Sandbox();
+  cpSync(CURRENT.path('packages/client/package.json'), join(sandbox.dir, 'package.json'));
+  cpSync(CURRENT.path('src'), join(sandbox.dir, 'src'), { recursive: true });
+  await install(sandbox, '--save-prod', `ai@${version}`);
+  await expect(sandbox.run('node', 'src/client/ai-sdk/index.ts')).rejects.toThrow(
+    `at least ${OLDEST_AI}; run: npm install ai@7`,
+  );
+});

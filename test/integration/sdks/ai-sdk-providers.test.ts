@@ -1,0 +1,173 @@
+/** The real packages of the AI SDK's providers, on a local server, with and without the adapter. */
+import { randomUUID } from 'node:crypto';
+import { json } from 'node:stream/consumers';
+import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { generateText, isStepCount, streamText } from 'ai';
+import { durable } from '../../../src/client/ai-sdk/index.ts';
+import type { Hub } from '../../../src/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
+import type { Harness } from '../../../src/client/testing/index.ts';
+import { startHarness } from '../../../src/client/testing/index.ts';
+import { Sandbox } from '../../release/sandbox.ts';
+import { prompt, toolOf } from '../../support/frameworks/ai-sdk/helpers.ts';
+import type { Format } from '../../support/frameworks/ai-sdk/provider-formats.ts';
+import { FORMATS } from '../../support/frameworks/ai-sdk/provider-formats.ts';
+import { longTest } from '../../support/full-form.ts';
+
+const sandbox = new Sandbox();
+let harness: Harness;
+let hub: Hub;
+
+beforeAll(async () => {
+  harness = await startHarness();
+  hub = await connect({ address: harness.address, env: {}, logger: false });
+});
+
+afterAll(async () => {
+  await hub.close({ graceMs: 0 });
+  await harness.stop();
+});
+
+const WHOLE = { text: 'You owe 400.', calls: [], end: 'stop' };
+const PAYMENTS = {
+  text: 'Paying. ',
+  calls: [1, 2].map((euros) => ({ id: `call${euros}`, name: 'pay', input: { euros } })),
+  end: 'tools',
+};
+
+/** An agent whose server gives these replies in turn, and then {@link WHOLE}. */
+async function agentOf(format: Format, begin, ...replies: object[]) {
+  const [requests, paid] = [[], []];
+  const baseURL = await sandbox.listen((request, response) => {
+    void json(request).then((body) => {
+      const { status, fault, ...answer } = { ...WHOLE, ...replies[requests.length] };
+      const isStreamed = body.stream ?? /stream/i.test(request.url);
+      requests.push({ isStreamed, body });
+      if (status) return response.writeHead(status).end(JSON.stringify({ error: { message: answer.text } }));
+      if (!isStreamed) return response.end(JSON.stringify(format.plain(answer)));
+      const { content, end, overload } = format.stream(answer, body);
+      for (const event of [...content, ...({ cut: [], overload: [overload] }[fault] ?? end)])
+        response.write(format.encode(event));
+      return response.end();
+    });
+  });
+  const model = format.model({ baseURL, apiKey: 'dummy' });
+  const tools = { pay: toolOf(({ euros }) => paid.push(euros)) };
+  async function run(adapt = (settings) => settings) {
+    const result = await begin(
+      adapt({ model, prompt, tools, stopWhen: isStepCount(3), maxRetries: 0, onError() {} }),
+    );
+    const steps = await result.steps;
+    return steps.map(({ text, finishReason, usage }) => ({ text, finishReason, tokens: usage.totalTokens }));
+  }
+  return { run, requests, paid };
+}
+
+/** The first attempt fails at its end. The second one replays the journal with the other value of `stream`. */
+async function runTask(agent, options = {}, task = {}, defaults?: '0.5') {
+  const to = `type:${randomUUID()}`;
+  const handler = async (_task, context) => {
+    const isFirst = context.attempt === 1;
+    const later = { ...options, stream: agent.requests[0]?.isStreamed ? 'auto' : 'always' };
+    const result = await agent.run((settings) => durable(context, settings, isFirst ? options : later));
+    if (isFirst) throw new Error('crash');
+    return result;
+  };
+  await hub.work(to, handler, { defaults });
+  const stream = hub.stream({ to, maxAttempts: 2, ...task });
+  const { result } = (await Array.fromAsync(stream)).at(-1);
+  const { replayWarnings } = await hub.getTask({ mailbox: to, id: stream.id, includeHistory: true });
+  return {
+    result: result.outcome === 'succeeded' ? result.json() : result.error,
+    text: stream.text,
+    warnings: replayWarnings.map(({ message }) => message),
+  };
+}
+
+describe.each(Object.entries(FORMATS))('%s', (_provider, format) => {
+  describe.each([
+    ['generateText with a stream', generateText, 'always', test],
+    ['generateText', generateText, 'auto', longTest],
+    ['streamText', streamText, 'auto', longTest],
+  ])('%s', (way, begin, stream, define) => {
+    define.each([
+      ['parallel tool calls', PAYMENTS, 'tool-calls', [1, 2]],
+      ['a safety block', { text: 'First mix', end: 'blocked' }, 'content-filter', []],
+    ])('gets %s as without the adapter', async (_what, reply, finishReason, paid) => {
+      const [plain, adapted] = [await agentOf(format, begin, reply), await agentOf(format, begin, reply)];
+      const expected = await plain.run();
+      expect(expected[0]).toMatchObject({ finishReason });
+      const { result, warnings } = await runTask(adapted, { stream });
+      expect({ result, warnings, paid: adapted.paid }).toEqual({ result: expected, warnings: [], paid });
+      if (stream === 'auto') expect(adapted.requests).toEqual(plain.requests);
+      else
+        expect(adapted.requests).toMatchObject(
+          plain.requests.map(({ body }) => ({ isStreamed: true, body })),
+        );
+    });
+
+    define('outlasts an outage, and uses no part of an unfinished answer', async () => {
+      const broken = [
+        { ...PAYMENTS, fault: 'cut' },
+        { text: 'You owe 4', fault: 'cut' },
+        { fault: 'overload' },
+      ];
+      const agent = await agentOf(format, begin, { status: 429 }, ...(way === 'generateText' ? [] : broken));
+      // The first attempt must succeed, or else the second one would hide an error that is no outage.
+      let successes = 0;
+      const run = (adapt) => agent.run(adapt).then((result) => (successes++, result));
+      const { text } = WHOLE;
+      expect(await runTask({ ...agent, run }, { stream })).toMatchObject({ result: [{ text }], text });
+      expect({ successes, paid: agent.paid }).toEqual({ successes: 2, paid: [] });
+    });
+  });
+
+  longTest('a budget stops generateText', async () => {
+    const agent = await agentOf(format, generateText, PAYMENTS);
+    expect((await runTask(agent, {}, { budget: 12 })).result).toContain('(task.budget)');
+  });
+
+  longTest('generateText works for an account that may not stream', async () => {
+    const agent = await agentOf(format, generateText, {
+      status: 400,
+      text: 'You must be verified to stream',
+    });
+    expect(await runTask(agent)).toMatchObject({ text: WHOLE.text });
+    expect(agent.requests).toMatchObject([{ isStreamed: true }, { isStreamed: false }]);
+  });
+});
+
+const compatible = FORMATS['OpenAI-compatible'];
+
+test.each([
+  [undefined, {}, {}, true],
+  [undefined, { output: 'none' }, {}, false],
+  ['0.5', {}, {}, false],
+  ['0.5', { stream: 'always' }, {}, true],
+  ['0.5', { output: 'text' }, {}, true],
+  ['0.5', {}, { headers: { 'agenthub-output': 'parts' } }, true],
+  ['0.5', {}, { id: `chat-${'a'.repeat(32)}-${'b'.repeat(32)}` }, true],
+])(
+  'with the defaults %s, %j and the task %j, generateText streams: %s',
+  async (defaults, options, task, isStreamed) => {
+    const agent = await agentOf(compatible, generateText);
+    const { text } = await runTask(agent, options, task, defaults);
+    expect(text).toBe(options.output === 'none' ? '' : WHOLE.text);
+    expect(agent.requests).toMatchObject([{ isStreamed }]);
+  },
+);
+
+test.each([
+  [{}, [expect.stringContaining('has reported no usage')]],
+  [{ cost: () => 5 }, []],
+])('a call without usage is not silently free under a budget, with %p', async (options, warnings) => {
+  const agent = await agentOf(compatible, streamText);
+  expect(await runTask(agent, options, { budget: 100 })).toMatchObject({ text: WHOLE.text, warnings });
+});
+
+test('a request above the limit of tokens per minute is not repeated', async () => {
+  const text = 'Request too large for small on tokens per min (TPM): Limit 10, Requested 20.';
+  expect((await runTask(await agentOf(compatible, generateText, { status: 429, text }))).result).toContain(
+    text,
+  );
+});
