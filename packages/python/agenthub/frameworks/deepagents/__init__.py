@@ -1,5 +1,9 @@
 """Durable agents of Deep Agents. Needs the extra `deepagents`."""
 
+from agenthub.frameworks._shared.versions import require_versions
+
+require_versions("deepagents")
+
 from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import Any
@@ -19,8 +23,10 @@ from agenthub.frameworks._shared import (
     DEFAULT_STALL_TIMEOUT_S,
     AnswerersOption,
     CostFunction,
+    HookErrorsOption,
     OutputMode,
     StateOption,
+    StreamOption,
     refuse,
 )
 from agenthub.frameworks.langchain import durable
@@ -38,21 +44,30 @@ def create_deep_agent(
     tools: Any = None,
     *,
     types: Iterable[type] = (),
-    state: StateOption = False,
+    state: StateOption = None,
     cost: CostFunction | None = None,
     stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S,
     answerers: AnswerersOption = None,
     output: OutputMode | None = None,
+    stream: StreamOption = None,
+    hook_errors: HookErrorsOption = None,
     **arguments: Any,
 ) -> CompiledStateGraph[Any, Any, Any, Any]:
     """Like the function of Deep Agents. In a handler, the agent and its sub-agents record their calls as steps.
 
-    Their files, summaries and memory survive a crash, and `interrupt_on` asks through `Job.ask`. `types`, `state`,
-    `cost`, `stall_timeout_s`, `answerers` and `output` are those of `agenthub.frameworks.langchain.durable`.
+    Their files, summaries and memory survive a crash, and `interrupt_on` asks through `Job.ask`. The options from
+    `types` to `hook_errors` are those of `agenthub.frameworks.langchain.durable`.
     """
     model = deepagents.graph.get_default_model() if model is None else model
     adapt = partial(
-        durable, types=tuple(types), state=state, cost=cost, stall_timeout_s=stall_timeout_s, answerers=answerers
+        durable,
+        types=tuple(types),
+        state=state,
+        cost=cost,
+        stall_timeout_s=stall_timeout_s,
+        answerers=answerers,
+        stream=stream,
+        hook_errors=hook_errors,
     )
     backend, given = arguments.pop("backend", None) or StateBackend(), list(arguments.get("middleware") or ())
     if (sources := arguments.get("memory")) is not None:

@@ -1,5 +1,9 @@
 """Middleware for LangChain's `create_agent`. Needs the extra `langchain`."""
 
+from agenthub.frameworks._shared.versions import require_versions
+
+require_versions("langchain")
+
 from collections.abc import Iterable
 
 from langchain.agents.middleware import HumanInTheLoopMiddleware
@@ -8,9 +12,11 @@ from agenthub.frameworks._shared import (
     DEFAULT_STALL_TIMEOUT_S,
     AnswerersOption,
     CostFunction,
+    HookErrorsOption,
     Options,
     OutputMode,
     StateOption,
+    StreamOption,
 )
 from agenthub.frameworks.langchain._adapting import adapted, has_own_model_hook
 from agenthub.frameworks.langchain._calls import Settings
@@ -26,11 +32,13 @@ def durable(
     middleware: Iterable[Middleware] = (),
     *,
     types: Iterable[type] = (),
-    state: StateOption = False,
+    state: StateOption = None,
     cost: CostFunction | None = None,
     stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S,
     answerers: AnswerersOption = None,
     output: OutputMode | None = None,
+    stream: StreamOption = None,
+    hook_errors: HookErrorsOption = None,
 ) -> list[Middleware]:
     """The `middleware` for `create_agent`, with which an agent in a handler records its model and tool calls as steps.
 
@@ -46,10 +54,14 @@ def durable(
 
     `output` says what the agent emits: "text", "parts" for a chat page, or "none". The default is "parts" if the task
     asks for them, and otherwise "text".
+
+    With `stream="always"`, an agent that emits calls its model with streaming. With "auto", it does so only for a chat,
+    or if `output` is set. With `hook_errors="final"`, only the transient errors of hooks are retried. With "inferred",
+    so are those from other modules. The handler's `defaults` select the defaults of both.
     """
     given = list(middleware)
     settings = Settings(
-        Options(state, cost, stall_timeout_s, answerers, output),
+        Options(state, cost, stall_timeout_s, answerers, output, stream, hook_errors),
         tuple(types),
         any(map(has_own_model_hook, given)),
         Transformers(factory for each in given for factory in getattr(each, "transformers", ())),

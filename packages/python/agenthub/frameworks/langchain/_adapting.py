@@ -14,10 +14,10 @@ from langchain.agents.middleware import (
 )
 
 from agenthub._workers.current import running_job
-from agenthub.frameworks._shared import warn
+from agenthub.frameworks._shared import dispatch, resolved, warn
 from agenthub.frameworks.langchain._calls import Hook, Settings, is_in_turn, open_call
 from agenthub.frameworks.langchain._decisions import is_built_in, watch_attributes
-from agenthub.frameworks.langchain._hooks import NODE_HOOKS, overrides, recorded_hooks
+from agenthub.frameworks.langchain._hooks import NODE_HOOKS, judge_error, overrides, recorded_hooks
 from agenthub.frameworks.langchain._invocations import current_invocation
 from agenthub.frameworks.langchain._middleware import Middleware, ModelSteps
 from agenthub.frameworks.langchain._tools import Approvals
@@ -30,7 +30,7 @@ def adapted(middleware: Middleware, settings: Settings) -> Middleware:
     """A copy whose hooks call those of the original, so that the original keeps its own state."""
     recorded = {form: hook for name in NODE_HOOKS for form, hook in recorded_hooks(middleware, name, settings).items()}
     hooks = {name: getattr(middleware, name) for name in HOOKS} | recorded
-    hooks |= keeping_commands(middleware, settings) | watching_tool_hooks(middleware)
+    hooks |= keeping_commands(middleware, settings) | watching_tool_hooks(middleware, settings)
     if isinstance(middleware, HumanInTheLoopMiddleware):
         hooks |= without_interrupts(middleware)
     clone, kind = copy.copy(middleware), type(middleware)
@@ -56,14 +56,37 @@ def warning_of_changes(middleware: Middleware) -> Iterator[None]:
         warn(call.job, "unrecorded", f"a later run lacks the changes of the attributes of {middleware.name}: {advice}")
 
 
-def watching_tool_hooks(middleware: Middleware) -> dict[str, Hook]:
+@contextlib.contextmanager
+def judging_errors(middleware: Middleware, settings: Settings, handler: Hook) -> Iterator[Hook]:
+    """Gives the handler for a `wrap_*` hook. An error is the hook's own unless its last call of the handler has failed."""
+    if not (job := running_job()) or is_built_in(middleware):
+        yield handler
+        return
+    is_own = True
+
+    async def call(request: object) -> object:
+        nonlocal is_own
+        is_own = False
+        response = await resolved(handler(request))
+        is_own = True
+        return response
+
+    try:
+        yield lambda request: dispatch(call(request))
+    except Exception as error:
+        if is_own:
+            judge_error(job, settings, middleware.name, error, lambda *_: False)
+        raise
+
+
+def watching_tool_hooks(middleware: Middleware, settings: Settings) -> dict[str, Hook]:
     def wrap_tool_call(request: ToolCallRequest, handler: Hook) -> Any:
-        with warning_of_changes(middleware):
-            return middleware.wrap_tool_call(request, handler)
+        with warning_of_changes(middleware), judging_errors(middleware, settings, handler) as inner:
+            return middleware.wrap_tool_call(request, inner)
 
     async def awrap_tool_call(request: ToolCallRequest, handler: Hook) -> Any:
-        with warning_of_changes(middleware):
-            return await middleware.awrap_tool_call(request, handler)
+        with warning_of_changes(middleware), judging_errors(middleware, settings, handler) as inner:
+            return await middleware.awrap_tool_call(request, inner)
 
     return {"wrap_tool_call": wrap_tool_call, "awrap_tool_call": awrap_tool_call}
 
@@ -92,15 +115,15 @@ def keeping_commands(middleware: Middleware, settings: Settings) -> dict[str, Ho
 
     def wrap_model_call(request: ModelRequest[Any], handler: Hook) -> Any:
         def inside_step(own: ModelRequest[Any]) -> Any:
-            with warning_of_changes(middleware):
-                return kept(middleware.wrap_model_call(own, restarting(handler)))
+            with warning_of_changes(middleware), judging_errors(middleware, settings, handler) as inner:
+                return kept(middleware.wrap_model_call(own, restarting(inner)))
 
         return steps.wrap_model_call(request, inside_step)
 
     async def awrap_model_call(request: ModelRequest[Any], handler: Hook) -> Any:
         async def inside_step(own: ModelRequest[Any]) -> Any:
-            with warning_of_changes(middleware):
-                return kept(await middleware.awrap_model_call(own, restarting(handler)))
+            with warning_of_changes(middleware), judging_errors(middleware, settings, handler) as inner:
+                return kept(await middleware.awrap_model_call(own, restarting(inner)))
 
         return await steps.awrap_model_call(request, inside_step)
 

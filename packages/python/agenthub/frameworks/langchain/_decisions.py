@@ -12,13 +12,14 @@ from langgraph.channels import UntrackedValue
 from langgraph.runtime import get_runtime
 
 from agenthub.frameworks._shared import closures, dump_value, resolved
+from agenthub.frameworks._shared.hook_errors import is_refusal
 from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks._shared.repeats import call_again
 from agenthub.frameworks._shared.snapshots import Snapshot
 from agenthub.frameworks._shared.state import state_for
 from agenthub.frameworks._shared.steps import next_step_id
 from agenthub.frameworks.langchain._calls import Call, Hook
-from agenthub.frameworks.langchain._errors import is_verdict
+from agenthub.frameworks.langchain._errors import is_final, is_from_hook
 from agenthub.frameworks.langchain._middleware import Middleware
 
 
@@ -38,7 +39,7 @@ async def decided(call: Call, step: str, middleware: Middleware, function: Hook,
         repeats = bool(resources) or any(has_changed() for has_changed in watches)
         repeats |= changes_context() and (bool(variables) or not call.options.state)
         # Such a hook changes the context again, so its step must not.
-        if repeats and (tracked := state_for(call.job, context, False)):
+        if repeats and (tracked := state_for(call.job, context, None)):
             tracked.end(run_of(call.job).scope().id)
         pairs = enumerate(zip(fields, map(editable_fields, messages), strict=True))
         return {
@@ -52,9 +53,12 @@ async def decided(call: Call, step: str, middleware: Middleware, function: Hook,
         with call.listening():
             return await resolved(function())
 
+    def is_permanent(error: Exception) -> bool:
+        return is_final(error) or is_refusal(call.job, call.options.hook_errors, is_from_hook, error)
+
     call.results.refer_to(messages)
     step_id = next_step_id(call.job, step, key := call.run.counted_key(step))
-    outcome = await call.step(call.run.decide, step, decide, key, is_permanent=is_verdict, hook=repeat)
+    outcome = await call.step(call.run.decide, step, decide, key, is_permanent=is_permanent, is_guard=True, hook=repeat)
     if not call.has_run and (outcome["repeats"] or closures.lost(outcome["closures"], call.functions)):
         live = await call_again(call.job, step_id, step, repeat)
     for index, fields in outcome["edits"]:

@@ -4,13 +4,16 @@ import functools
 from typing import Any
 
 from langchain.agents.middleware import AgentMiddleware, SummarizationMiddleware
+from langgraph.errors import GraphBubbleUp
 
 from agenthub._workers.current import running_job
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared import mark_permanent, resolved
+from agenthub.frameworks._shared.hook_errors import is_refusal, may_be_refusal, warn_of_retried_hook
 from agenthub.frameworks.langchain._calls import Call, Hook, Settings, blocking, is_in_turn
 from agenthub.frameworks.langchain._decisions import decided
-from agenthub.frameworks.langchain._errors import is_verdict
+from agenthub.frameworks.langchain._errors import is_final, is_from_hook
+from agenthub.frameworks.langchain._listener import current_listener
 from agenthub.frameworks.langchain._middleware import Middleware
 
 NODE_HOOKS = "before_agent", "before_model", "after_model", "after_agent"
@@ -46,6 +49,16 @@ def recorded_hooks(middleware: Middleware, name: str, settings: Settings) -> dic
     return {name: in_thread, f"a{name}": on_loop}
 
 
+def judge_error(job: Job, settings: Settings, name: str, error: Exception, is_own: Hook) -> None:
+    """For a hook without a step of its own. No record would show that it passes later, so this warns at once."""
+    if isinstance(error, GraphBubbleUp) or not (listener := current_listener.get()):
+        return
+    if is_final(error) or is_refusal(job, settings.options.hook_errors or listener.options.hook_errors, is_own, error):
+        mark_permanent(error)
+    elif may_be_refusal(error):
+        warn_of_retried_hook(job, name)
+
+
 async def hook_step(
     job: Job, middleware: Middleware, name: str, settings: Settings, hook: Hook, state: Any, injected: dict[str, Any]
 ) -> Any:
@@ -54,8 +67,7 @@ async def hook_step(
         try:
             return await resolved(hook(state, **injected))
         except Exception as error:
-            if is_verdict(error):
-                mark_permanent(error)
+            judge_error(job, settings, f"{name}:{middleware.name}", error, is_from_hook)
             raise
     call = Call(job, state, settings, middleware.name)
     call.functions = [getattr(hook, "__func__", hook)]

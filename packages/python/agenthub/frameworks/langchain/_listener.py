@@ -2,10 +2,9 @@
 
 import concurrent.futures
 import contextlib
-import functools
 from collections.abc import Iterator
 from contextvars import ContextVar
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 from uuid import UUID
 
@@ -16,31 +15,17 @@ from langchain_core.outputs import LLMResult
 from langchain_core.tracers.context import register_configure_hook
 from langgraph.constants import TAG_NOSTREAM
 
-from agenthub._base.logs import log
 from agenthub._steps.outages import mark_origin
 from agenthub._tasks.failures import chain_of
 from agenthub._workers.job import Job
-from agenthub.frameworks._shared import (
-    DEFAULT_STALL_TIMEOUT_S,
-    ModelUsage,
-    Options,
-    Output,
-    StreamStalled,
-    note_chunk,
-    note_stream_end,
-    parts,
-)
-from agenthub.frameworks._shared.stream_ends import StreamEnd, are_done, watch_next_streams
-from agenthub.frameworks.langchain._metadata import complete_metadata
+from agenthub.frameworks._shared import ModelUsage, Options, Output, StreamStalled, note_chunk, note_stream_end, parts
 from agenthub.frameworks.langchain._parts import OWN_OUTPUT, content_chunks, reasoning_of
+from agenthub.frameworks.langchain._streams import Stream
 from agenthub.frameworks.langchain._texts import NodeTexts, Text, streaming_node
 
 current_listener: ContextVar["Listener | None"] = ContextVar("agenthub.langchain.listener", default=None)
 register_configure_hook(current_listener, inheritable=False)
 
-# Their streams end with one of these fields. With a custom URL, LangChain does not check that.
-CHECKED_PROVIDERS = "openai", "azure", "anthropic"
-END_FIELDS = "finish_reason", "stop_reason", "status"
 # Before the tag `nostream`, middleware has hidden its calls with this key in their metadata.
 INTERNAL_CALL = "lc_internal_call"
 CUT_STREAM = "the stream has ended without a finish reason: if the server never sends one, set `disable_streaming=True`"
@@ -49,10 +34,8 @@ CUT_STREAM = "the stream has ended without a finish reason: if the server never 
 @dataclass
 class ModelCall:
     model: str = ""
-    provider: str = ""
+    stream: Stream = field(default_factory=Stream)
     is_streamed: bool = False
-    ends_with_usage: bool = False
-    ends: list[StreamEnd] = field(default_factory=list)
     own_output: str | None = None
     """Under `run_turn`, the mode that applies to this call in place of that of the turn."""
     text: Text = field(default_factory=Text)
@@ -69,7 +52,7 @@ class Listener(BaseCallbackHandler):
         self.job = job
         self.outer: Listener | None = outer
         """That of the tool or the node around the step. The agents in those don't write to the task's output."""
-        self.options: Options = inherited(options, outer.options) if outer else options
+        self.options: Options = options.inheriting(outer.options) if outer else options
         self.node_texts: NodeTexts | None = outer.node_texts if outer and node_texts is None else node_texts
         self.is_in_turn: bool = self.node_texts is not None
         """Whether `run_turn` has started the graph, which then continues at its checkpoint."""
@@ -122,8 +105,7 @@ class Listener(BaseCallbackHandler):
 
     def on_chat_model_start(self, *_: Any, run_id: UUID, metadata: dict[str, Any] | None = None, **run: Any) -> None:
         known = metadata or {}
-        call = self._calls[run_id] = ModelCall(known.get("ls_model_name", ""), known.get("ls_provider", ""))
-        call.ends = watch_next_streams()
+        call = self._calls[run_id] = ModelCall(known.get("ls_model_name", ""), Stream(known.get("ls_provider", "")))
         # A call without a parent does not have the graph's callbacks.
         is_shown = run.get("parent_run_id") and TAG_NOSTREAM not in (run.get("tags") or ())
         if self.turn and self.turn.output.has_text:
@@ -141,11 +123,15 @@ class Listener(BaseCallbackHandler):
         # ChatOpenAI reads with `asyncio.wait_for`, which loses a cancellation that arrives with a token in Python 3.11.
         if self.job.aborted.is_set():
             raise concurrent.futures.CancelledError("the task was aborted")
-        note_chunk()
-        call = self._calls.setdefault(run_id, ModelCall())
-        # LangChain appends an empty last chunk, also to a stream that was cut.
-        if isinstance(message := getattr(chunk, "message", None), AIMessageChunk) and not message.chunk_position:
-            call.ends_with_usage = call.is_streamed and is_only_usage(message)
+        note_chunk(is_text=bool(chunk and chunk.text))
+        call = self._calls.get(run_id) or self._calls.setdefault(run_id, ModelCall())
+        if isinstance(message := getattr(chunk, "message", None), AIMessageChunk):
+            call.stream.chunks.append(message)
+            # In `on_llm_end`, the model's cache would already have half an answer.
+            if call.stream.is_cut():
+                if usage := call.stream.usage():
+                    self._report(call.model, usage)
+                raise IncompleteStreamError(CUT_STREAM)
         call.is_streamed = True
         if TAG_NOSTREAM in (tags or ()) or not chunk or call.own_output == "none":
             return
@@ -167,27 +153,27 @@ class Listener(BaseCallbackHandler):
         # The candidates of one prompt each have the usage of the whole call.
         for candidates in filter(None, response.generations):
             message: Any = getattr(candidates[0], "message", None)
-            if usage := getattr(message, "usage_metadata", None):
-                cached = usage.get("input_token_details", {}).get("cache_read") or 0
-                model = call.model or message.response_metadata.get("model_name", "")
-                self.options.report_usage(
-                    model, ModelUsage(usage["input_tokens"], usage["output_tokens"], cached, usage)
-                )
-            if is_cut(call, message):
-                self._drop_text(call)
-                self._errors.append(error := IncompleteStreamError(CUT_STREAM))
-                raise error
-            if not usage:
-                warn_of_missing_usage()
+            model = call.model or getattr(message, "response_metadata", {}).get("model_name", "")
+            self._report(model, getattr(message, "usage_metadata", None))
             if isinstance(message, AIMessage):
                 call.text.message_id = message.id or call.text.message_id
                 if call.own_output:
                     message.response_metadata[OWN_OUTPUT] = call.own_output
-                if call.is_streamed:
-                    complete_metadata(message)
-                else:
+                if not call.is_streamed:
                     call.text.parts.append(str(message.text))
                     call.text.reasoning.append(self._reasoning_of(call, message))
+                # A program that reads chunks has asked for the stream itself.
+                elif not isinstance(message, AIMessageChunk):
+                    if call.stream.is_withdrawn(message):
+                        message.content, message.tool_calls = message.content[:0], []
+                        self._drop_text(call)
+                    call.stream.complete(message)
+
+    def _report(self, model: str, usage: Any) -> None:
+        counts = usage or {}
+        cached = counts.get("input_token_details", {}).get("cache_read") or 0
+        tokens = counts.get("input_tokens", 0), counts.get("output_tokens", 0), cached
+        self.options.report_usage(model, ModelUsage(*tokens, usage))
 
     def _reasoning_of(self, call: ModelCall, message: object) -> str:
         is_shown = (self.turn or self).output.has_parts and not call.own_output
@@ -199,31 +185,7 @@ class Listener(BaseCallbackHandler):
         call.text.reasoning.clear()
 
     def _end(self, run_id: UUID) -> ModelCall:
-        call = self._calls.pop(run_id, ModelCall())
+        call = self._calls.pop(run_id, None) or ModelCall()
         if not any(each.is_streamed for each in list(self._calls.values())):
             note_stream_end()
         return call
-
-
-def is_only_usage(chunk: AIMessageChunk) -> bool:
-    """Some servers add the usage to every chunk. Only a chunk without a choice lacks the provider's name."""
-    return bool(chunk.usage_metadata) and not chunk.text and "model_provider" not in chunk.response_metadata
-
-
-def is_cut(call: ModelCall, message: AIMessage) -> bool:
-    is_checked = (
-        call.is_streamed and call.provider in CHECKED_PROVIDERS and not (call.ends_with_usage or are_done(call.ends))
-    )
-    return is_checked and all(message.response_metadata.get(each) in (None, "in_progress") for each in END_FIELDS)
-
-
-def inherited(own: Options, outer: Options) -> Options:
-    """The costs of one task need one unit, so an inner agent keeps the options that it does not set."""
-    timed = outer if own.stall_timeout_s == DEFAULT_STALL_TIMEOUT_S else own
-    cost, answerers = own.cost or outer.cost, own.answerers or outer.answerers
-    return replace(own, cost=cost, stall_timeout_s=timed.stall_timeout_s, answerers=answerers)
-
-
-@functools.cache
-def warn_of_missing_usage() -> None:
-    log.warning("a model has reported no tokens, so its calls have no cost; ChatOpenAI may need stream_usage=True")

@@ -3,13 +3,10 @@
 import sys
 from typing import Any
 
-from langchain_core.messages import AIMessage, AIMessageChunk
+from langchain_core.messages import AIMessage
 
 
 def complete_metadata(message: AIMessage) -> None:
-    # A program that reads chunks has asked for the stream itself.
-    if isinstance(message, AIMessageChunk):
-        return
     known, usage = message.response_metadata, message.usage_metadata
     added: dict[str, Any] = {}
     if known.get("model_provider") == "anthropic":

@@ -2,7 +2,6 @@
 
 import contextlib
 import itertools
-import math
 from collections.abc import Collection
 from dataclasses import replace
 from functools import partial
@@ -19,7 +18,6 @@ from agenthub._base.digests import digest
 from agenthub._workers.job import Job
 from agenthub.frameworks._keys import state_of
 from agenthub.frameworks._shared import (
-    DEFAULT_STALL_TIMEOUT_S,
     Output,
     is_recorded,
     recorded_step,
@@ -70,7 +68,6 @@ async def model_step(job: Job, settings: Settings, request: ModelRequest[Any], h
         "messages": refusals_first(request.messages, call.invocation.refused),
     }
     name, function = f"model{call.suffix}", partial(respond, call, traits, request.override(**changes), handler)
-    call.run.functions += [each for each in call.functions if each not in call.run.functions]
     key, showing = call.run.counted_key(name), showing_of(call)
     if showing:
         showing.catch_up(request.state["messages"])
@@ -180,18 +177,22 @@ async def call_model(job: Job, settings: Settings, request: ModelRequest[Any], h
 
 
 async def watch(listener: Listener, request: ModelRequest[Any], handler: Hook) -> Any:
-    model, seconds = request.model, listener.options.stall_timeout_s
-    if isinstance(model, BaseChatModel):
-        # With a custom URL, ChatOpenAI does not ask for the usage of a stream by default.
-        fields: dict[str, Any] = {"stream_usage": True} if getattr(model, "stream_usage", False) is None else {}
-        unset = type(model).model_fields.keys() - model.model_fields_set
-        if listener.is_streaming and not model.disable_streaming and "streaming" not in model.model_fields_set:
-            fields["streaming"] = True
-        # ChatOpenAI has a limit of its own, with the same default.
-        if "stream_chunk_timeout" in unset and (seconds or math.inf) > DEFAULT_STALL_TIMEOUT_S:
-            fields["stream_chunk_timeout"] = None
-        request = request.override(model=model.model_copy(update=fields))
-    return await resolved(watched(partial(handler, request), seconds))
+    if isinstance(request.model, BaseChatModel):
+        is_forced = listener.is_streaming and listener.output.forces_stream(listener.options.stream)
+        request = request.override(model=ready_to_stream(request.model, is_forced=is_forced))
+    return await resolved(watched(partial(handler, request), listener.options.stall_timeout_s))
+
+
+def ready_to_stream(model: BaseChatModel, *, is_forced: bool = False) -> BaseChatModel:
+    """Keeps all that the program has set. Unless the stream `is_forced`, a plain request stays as it is."""
+    # With a custom URL, ChatOpenAI does not ask for the usage of a stream by default.
+    fields: dict[str, Any] = {"stream_usage": True} if getattr(model, "stream_usage", False) is None else {}
+    if is_forced and not model.disable_streaming and "streaming" not in model.model_fields_set:
+        fields["streaming"] = True
+    # ChatOpenAI's own limit would end each call of a model that thinks for two minutes.
+    if getattr(model, "stream_chunk_timeout", None) and "stream_chunk_timeout" not in model.model_fields_set:
+        fields["stream_chunk_timeout"] = None
+    return model.model_copy(update=fields) if fields else model
 
 
 def own_functions(request: ModelRequest[Any]) -> list[Hook]:

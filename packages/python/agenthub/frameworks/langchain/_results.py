@@ -16,6 +16,7 @@ from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 from langgraph.types import Command, Overwrite
 from pydantic import BaseModel, TypeAdapter
 
+from agenthub._payloads.tables import restore_rows
 from agenthub._payloads.values import encode
 from agenthub._steps.classes import class_id
 from agenthub._workers.current import current_job
@@ -138,7 +139,7 @@ class Results:
 
 
 def validated(kind: type, fields: object) -> object:
-    return TypeAdapter[object](kind).validate_json(json.dumps(fields), strict=False)
+    return restore_rows(TypeAdapter[object](kind).validate_json(json.dumps(fields), strict=False))
 
 
 def fields_of(instance: Any) -> dict[str, Any]:

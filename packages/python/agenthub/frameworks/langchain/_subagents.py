@@ -40,7 +40,7 @@ def parent_settings() -> Settings | None:
     if not isinstance(call, Call) or not call.tool_key or call.results.is_legacy or open_call():
         return None
     # The parent's declaration of state covers only the parent's context.
-    return Settings(replace(call.options, state=False, output=None), call.settings.types)
+    return Settings(replace(call.options, state=None, output=None), call.settings.types)
 
 
 def register_for_subagents() -> None:

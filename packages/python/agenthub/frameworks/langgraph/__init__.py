@@ -3,6 +3,10 @@
 The graph's checkpointer has the state, and the task's journal has the output and the answers.
 """
 
+from agenthub.frameworks._shared.versions import require_versions
+
+require_versions("langchain")
+
 import contextlib
 import dataclasses
 import itertools
@@ -22,9 +26,11 @@ from agenthub.frameworks._shared import (
     AgentRun,
     AnswerersOption,
     CostFunction,
+    HookErrorsOption,
     Options,
     OutputMode,
     StateOption,
+    StreamOption,
     refuse,
 )
 from agenthub.frameworks._shared.fingerprints import without_instructions
@@ -48,24 +54,27 @@ async def run_turn(
     config: RunnableConfig | None = None,
     *,
     context: Any = None,
-    state: StateOption = False,
+    state: StateOption = None,
     cost: CostFunction | None = None,
     stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S,
     answerers: AnswerersOption = None,
     output: OutputMode | None = None,
+    stream: StreamOption = None,
+    hook_errors: HookErrorsOption = None,
 ) -> Any:
     """Runs a graph that has a checkpointer for the task of the current handler, and returns the graph's output.
 
     The thread is `<namespace>/<mailbox>/<serial key>`; a task without a serial key gets a new thread. A later run of
     the handler continues at the thread's checkpoint, so the thread gets `input` only once. Each `interrupt` becomes a
     `Job.ask`. The text of AI messages is emitted, and tokens are reported as cost. `config` and `context` are those of
-    `ainvoke`. `state`, `cost`, `stall_timeout_s` and `output` are those of `agenthub.frameworks.langchain.durable`.
+    `ainvoke`. The other options are those of `agenthub.frameworks.langchain.durable`.
 
     `answerers` says who may answer: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
     """
     answerers = answerers_of(graph) if answerers is None else answerers
     output = marked_output(graph) if output is None else output
-    job, config, options = current_job(), config or {}, Options(state, cost, stall_timeout_s, answerers, output)
+    job, config = current_job(), config or {}
+    options = Options(state, cost, stall_timeout_s, answerers, output, stream, hook_errors)
     if graph.checkpointer in (None, False, True):
         raise refuse(job, "`run_turn` needs a graph with its own checkpointer, which all workers share")
     graphs: list[Any] = [graph, *dict(graph.get_subgraphs(recurse=True)).values()]

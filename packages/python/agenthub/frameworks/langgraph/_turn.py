@@ -27,6 +27,7 @@ from agenthub.frameworks.langchain._texts import NodeTexts
 from agenthub.frameworks.langchain._transforms import Transformers
 from agenthub.frameworks.langgraph._checkpoints import Graph, responses_in
 from agenthub.frameworks.langgraph._refusals import Refusals, with_answer
+from agenthub.frameworks.langgraph._requests import NO_SUBGRAPHS, control_streams
 from agenthub.frameworks.langgraph._showing import OpenCalls, StepOutput, TurnOutput
 
 Emit = Callable[[list[Chunk]], Any]
@@ -210,8 +211,14 @@ class Turn:
 
     async def _start(self, input: Any, position: Position, emit: Emit) -> Position:
         self._texts.clear()
+        control_streams()
         events = self._graph.astream(
-            input, self._config, context=self._context, stream_mode=["messages", "checkpoints"], durability="sync"
+            input,
+            self._config,
+            context=self._context,
+            stream_mode=["messages", "checkpoints"],
+            durability="sync",
+            subgraphs=NO_SUBGRAPHS,
         )
         self._events = cast(AsyncGenerator[Any, None], events)
         return await self._follow(position, emit)

@@ -1,5 +1,9 @@
 """Runs the agents of the OpenAI Agents SDK with steps. Needs the extra `openai-agents`."""
 
+from agenthub.frameworks._shared.versions import require_versions
+
+require_versions("openai-agents")
+
 import asyncio
 import contextlib
 import dataclasses
@@ -13,7 +17,14 @@ from agents.run import RunOptions
 
 from agenthub._base.event_loops import running_loop
 from agenthub._workers.current import running_job
-from agenthub.frameworks._shared import AnswerersOption, CostFunction, OutputMode, StateOption
+from agenthub.frameworks._shared import (
+    AnswerersOption,
+    CostFunction,
+    HookErrorsOption,
+    OutputMode,
+    StateOption,
+    StreamOption,
+)
 from agenthub.frameworks.openai_agents._agent_tools import AgentToolRunner
 from agenthub.frameworks.openai_agents._internals import wrap_default_runner
 from agenthub.frameworks.openai_agents._recording import RunnerOptions
@@ -30,6 +41,8 @@ class _Options(RunOptions[Any], total=False):
     stall_timeout_s: float | None
     answerers: AnswerersOption
     output: OutputMode | None
+    stream: StreamOption
+    hook_errors: HookErrorsOption
     requires_finish_reason: bool
 
 
@@ -43,6 +56,8 @@ class Runner:
     - `cost`: a function from a model's name and a `ModelUsage` to the cost of a call. By default, the tokens count.
     - `stall_timeout_s`: how long a stream that has begun may be silent. The default is 120, and `None` is no limit.
     - `answerers`: who may approve: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
+    - `stream`: with "always", a run that emits streams its requests. With "auto", only for a chat, or if `output` is set.
+    - `hook_errors`: with "final", only the transient errors of guardrails and callbacks are retried. With "inferred", all.
     - `requires_finish_reason`: False for a server whose complete streams have no finish reason, usage or `[DONE]`.
 
     The option `output` says what this run emits: "text", "parts" for a chat page, or "none". The default is "parts" if

@@ -7,7 +7,10 @@ from typing import Any
 
 from agents import Agent, FunctionTool, Handoff, RunContextWrapper
 
+from agenthub.frameworks._shared import mark_permanent
+from agenthub.frameworks._shared.hook_errors import may_be_refusal, warn_of_retried_hook
 from agenthub.frameworks.openai_agents._decisions import decide, recorded_condition, recorded_guardrails
+from agenthub.frameworks.openai_agents._errors import is_final_in_hook
 from agenthub.frameworks.openai_agents._handoffs import recorded_handoff
 from agenthub.frameworks.openai_agents._models import recorded_model, runner_settings
 from agenthub.frameworks.openai_agents._native_tools import recorded_native_tool, recorded_server
@@ -46,8 +49,16 @@ class Wrappers:
     def hooks(self, hooks: object) -> Any:
         """Hooks are no steps. They only get the program's own agents and tools."""
 
-        def call(name: str, *args: object, **kwargs: object) -> object:
-            return call_program(getattr(hooks, name), *(self._originals.get(id(each), each) for each in args), **kwargs)
+        async def call(name: str, *args: object, **kwargs: object) -> object:
+            originals = [self._originals.get(id(each), each) for each in args]
+            try:
+                return await call_program(getattr(hooks, name), *originals, **kwargs)
+            except Exception as error:
+                if is_final_in_hook(self.recording, error):
+                    mark_permanent(error)
+                elif may_be_refusal(error):
+                    warn_of_retried_hook(self.recording.job, name)
+                raise
 
         methods = {name: partial(call, name) for name in dir(hooks) if name.startswith("on_")}
         return None if hooks is None else Proxy(hooks, **methods)

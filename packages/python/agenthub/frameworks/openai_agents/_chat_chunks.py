@@ -4,7 +4,6 @@ from collections.abc import AsyncIterator, Callable
 from typing import Any
 
 import agents
-import openai
 
 from agenthub.frameworks._shared import note_chunk
 from agenthub.frameworks._shared.stream_ends import StreamEnd, are_done
@@ -14,8 +13,7 @@ from agenthub.frameworks.openai_agents._proxies import Proxy
 class CheckedChunks(Proxy):
     _has_ended: bool
 
-    def __init__(self, chunks: object, on_reason: Callable[[str], None]) -> None:
-        ends = [StreamEnd(chunks.response)] if isinstance(chunks, openai.AsyncStream) else []
+    def __init__(self, ends: list[StreamEnd], on_reason: Callable[[str], None], chunks: object) -> None:
         super().__init__(chunks, _has_ended=False, _ends=ends, _on_reason=on_reason)
 
     async def __aiter__(self) -> AsyncIterator[Any]:
@@ -27,8 +25,13 @@ class CheckedChunks(Proxy):
                 self._on_reason(reason)
             self._has_ended |= is_usage or bool(reason)
             yield chunk
-        if not (self._has_ended or are_done(self._ends)):
+        if not ((self._has_ended and not is_invented(self.wrapped)) or are_done(self._ends)):
             raise agents.ModelBehaviorError(
                 "the model's stream has ended without a finish reason: "
                 "if the server never sends one, pass `requires_finish_reason=False` to the runner"
             ) from ConnectionError()
+
+
+def is_invented(chunks: object) -> bool:
+    """LiteLLM ends a cut stream with a finish reason and a usage of its own."""
+    return not any(getattr(chunks, f"{each}_finish_reason", True) for each in ("received", "intermittent"))

@@ -16,6 +16,7 @@ from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks._shared.repeats import call_again, warn_of_lost_change
 from agenthub.frameworks._shared.steps import next_step_id
 from agenthub.frameworks.openai_agents._changes import hashes_of
+from agenthub.frameworks.openai_agents._errors import is_final_in_hook
 from agenthub.frameworks.openai_agents._proxies import Proxy, call_program
 from agenthub.frameworks.openai_agents._recording import Recording
 from agenthub.frameworks.openai_agents._usage import add_usage, counting_usage
@@ -39,7 +40,8 @@ async def decide(
     name, live = bounded_key(name), []
     context = args[0] if isinstance(args[0], RunContextWrapper) else RunContextWrapper(None)
 
-    hashes = partial(hashes_of, callback or function, recording.agent, None if recording.has_state else recording.deps)
+    watched, deps = (None, None) if recording.has_state else (callback or function, recording.deps)
+    hashes = partial(hashes_of, watched, recording.agent, deps)
     has_repeated = False
 
     async def invoke() -> tuple[Any, dict[str, Any]]:
@@ -62,7 +64,14 @@ async def decide(
 
     try:
         step_id = next_step_id(recording.job, name, key := recording.next_key(name, call_id))
-        stored = await recording.run.decide(name, call, key, hook=None if recording.has_state else repeat)
+        stored = await recording.run.decide(
+            name,
+            call,
+            key,
+            is_permanent=partial(is_final_in_hook, recording),
+            is_guard=True,
+            hook=None if recording.has_state else repeat,
+        )
     except Exception as error:
         if is_signal(error):
             recording.signal = error
@@ -74,7 +83,8 @@ async def decide(
         # Another call would repeat the changes of declared state.
         if not recording.has_state:
             await call_again(recording.job, step_id, name, repeat)
-        if recording.has_state or (stored["has_calls"] and lost.items() <= hashes().items()):
+        is_lost = recording.has_state or (stored["has_calls"] and lost.items() <= hashes().items())
+        if is_lost and recording.options.state is not False:
             warn_of_lost_change(recording.job, name, min(lost))
     if "lacks_info" in stored:
         warn(recording.job, "unrecorded", f"the `output_info` of {name!r} could not be stored: return plain data in it")

@@ -9,6 +9,7 @@ from agenthub._tasks.messages import TaskFailedError
 from agenthub._tasks.step_errors import StepError, failure_of, link_failure
 from agenthub.frameworks._shared import is_signal, mark_permanent
 from agenthub.frameworks._shared.error_forms import also_step_error
+from agenthub.frameworks._shared.hook_errors import is_refusal
 from agenthub.frameworks.openai_agents._proxies import original_fields
 from agenthub.frameworks.openai_agents._recording import Recording
 
@@ -45,6 +46,12 @@ def error_of_run(recording: Recording, error: Exception) -> Exception:
     if recording.outer and error in recording.agent_errors:
         recording.outer.agent_errors.append(error)
     return error
+
+
+def is_final_in_hook(recording: Recording, error: Exception) -> bool:
+    """An invalid response to the agent of a guardrail is requested again."""
+    is_invalid = isinstance(error, agents.ModelBehaviorError)
+    return not is_invalid and is_refusal(recording.job, recording.options.hook_errors, lambda *_: False, error)
 
 
 def invalid_call(recording: Recording, step: str, message: str) -> Exception:

@@ -2,6 +2,8 @@
 
 import contextlib
 from collections.abc import AsyncIterator, Callable
+from functools import partial
+from operator import attrgetter
 from typing import Any, cast
 
 import agents
@@ -9,12 +11,12 @@ from openai.types.responses import Response, ResponseCompletedEvent
 
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared import refuse
-from agenthub.frameworks.openai_agents._chat_chunks import CheckedChunks
 from agenthub.frameworks.openai_agents._proxies import Proxy, original
 
 # OpenAI's client documents `_request_id` as public.
 RESPONSE_DETAILS = {"request_id": "_request_id", "raw_usage": "_agents_sdk_raw_usage"}
-TURN_DETAILS = "end_turn", "checkpoint_reason"
+# Release 0.30 has added them.
+TURN_DETAILS = ("end_turn", "checkpoint_reason") if hasattr(agents.ModelResponse, "end_turn") else ()
 CHAT_MODELS = "OpenAIChatCompletionsModel", "LitellmModel"
 
 
@@ -58,9 +60,9 @@ def target_of(job: Job, handoff: agents.Handoff[Any, Any]) -> Any:
 
 def require_details(job: Job, settings: agents.ModelSettings) -> None:
     """Each detail is optional, so a response can't show that its attribute has another name."""
-    event = ResponseCompletedEvent.model_construct(response=None)
-    probe = details_of(agents.Model.with_turn_decision(event, end_turn=False, checkpoint_reason="probe"))
-    if (probe["end_turn"], probe["checkpoint_reason"]) != (False, "probe"):
+    probe = dict(zip(TURN_DETAILS, (False, "probe")))
+    event = with_details(ResponseCompletedEvent.model_construct(response=None), probe)
+    if not probe.items() <= details_of(event).items():
         raise unsupported(job, "_agents_control")
     raw_usage = RESPONSE_DETAILS["raw_usage"]
     if settings.preserve_raw_usage and getattr(agents.usage, "_RAW_USAGE_ATTRIBUTE", None) != raw_usage:
@@ -81,13 +83,20 @@ def with_details(completed: Any, details: dict[str, Any]) -> Any:
     return agents.Model.with_turn_decision(completed, **decision) if decision else completed
 
 
-def checked_stream(job: Job, model: Any, request: dict[str, Any], on_reason: Callable[[str], None]) -> Any:
+def usage_of_error(error: agents.ModelBehaviorError) -> agents.Usage | None:
+    """The tokens of a response that the SDK has rejected, as at the token limit."""
+    return getattr(error, "_terminal_usage", None)
+
+
+def checked_stream(job: Job, model: Any, request: dict[str, Any], check: Callable[[object], object]) -> Any:
     """The SDK takes a cut Chat Completions stream for a whole answer, unless the server is OpenAI's own.
 
-    `on_reason` gets the finish reason, which the SDK drops.
+    `check` wraps the chunks of such a stream.
     """
     fetch = getattr(model, "_fetch_response", None)
     method = getattr(model.stream_response, "__func__", None)
+    if method and any(each.__name__ == "AnyLLMModel" for each in model.__class__.__mro__):
+        return method(checking_any_llm(job, model, check), **request)
     sdk_methods = [each.stream_response for each in model.__class__.__mro__ if each.__name__ in CHAT_MODELS]
     if sdk_methods and not fetch:
         raise unsupported(job, "_fetch_response")
@@ -100,7 +109,7 @@ def checked_stream(job: Job, model: Any, request: dict[str, Any], on_reason: Cal
         match fetched := await fetch(*args, **kwargs):
             case (Response() as response, chunks):
                 is_checked = True
-                return response, CheckedChunks(chunks, on_reason)
+                return response, check(chunks)
         return fetched
 
     async def requiring_check(events: Any) -> AsyncIterator[object]:
@@ -113,3 +122,12 @@ def checked_stream(job: Job, model: Any, request: dict[str, Any], on_reason: Cal
     events = method(Proxy(model, _fetch_response=fetch_checked), **request)
     # The method of a subclass may answer without a request.
     return requiring_check(events) if method in sdk_methods else events
+
+
+def checking_any_llm(job: Job, model: Any, check: Callable[[object], object]) -> Proxy:
+    try:
+        stream, normalize = attrgetter("_stream_response_via_chat.__func__", "_normalize_chat_stream")(model)
+    except AttributeError as error:
+        raise unsupported(job, str(error.name)) from None
+    inner = Proxy(model, _normalize_chat_stream=lambda *args, **kwargs: check(normalize(*args, **kwargs)))
+    return Proxy(model, _stream_response_via_chat=partial(stream, inner))

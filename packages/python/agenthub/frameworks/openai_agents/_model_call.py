@@ -14,7 +14,9 @@ from agents.models.fake_id import FAKE_RESPONSES_ID
 from agenthub._base.errors import RetryLater
 from agenthub.frameworks._shared import ModelUsage, note_chunk, note_stream_end, parts, refuse
 from agenthub.frameworks._shared.parts import Chunk
+from agenthub.frameworks._shared.stream_ends import watch_next_streams
 from agenthub.frameworks.openai_agents._approvals import keep_questions
+from agenthub.frameworks.openai_agents._chat_chunks import CheckedChunks
 from agenthub.frameworks.openai_agents._events import EXTRAS, Json, append_event, derived_events, json_of, stored_events
 from agenthub.frameworks.openai_agents._internals import (
     RESPONSE_DETAILS,
@@ -22,6 +24,7 @@ from agenthub.frameworks.openai_agents._internals import (
     checked_stream,
     details_of,
     require_details,
+    usage_of_error,
 )
 from agenthub.frameworks.openai_agents._items import chunks_of_event
 from agenthub.frameworks.openai_agents._output import hold
@@ -89,7 +92,7 @@ class ModelCall:
         if self._first_event() and not self._recording.run.is_legacy:
             # The program has read a part of a failed try, and only a new run of the handler discards that part.
             raise RetryLater(0.001)
-        self._events, self._held, self._has_begun = [], [], False
+        self._events, self._held, self._has_begun, self._has_reported = [], [], False, False
         self._blocks = self._recording.output.target.blocks()
         try:
             response, extras = await self._respond_in_time()
@@ -115,10 +118,14 @@ class ModelCall:
         try:
             async with asyncio.timeout(self._timeout_s) as deadline:
                 self._deadline = deadline
-                if self._on_event or not overrides_get_response(self._model):
+                if self._on_event or self._forces_stream():
                     with contextlib.suppress(NotImplementedError):
                         return await self._stream()
                 return await self._get_whole()
+        except ModelBehaviorError as error:
+            if not self._has_reported and (usage := usage_of_error(error)):
+                self._report(usage)
+            raise
         except TimeoutError:
             if not deadline.expired():
                 raise
@@ -128,25 +135,30 @@ class ModelCall:
         finally:
             self._deadline = None
 
+    def _forces_stream(self) -> bool:
+        is_wanted = self._recording.output.target.forces_stream(self._recording.options.stream)
+        return is_wanted and not overrides_get_response(self._model)
+
     async def _stream(self) -> tuple[Json, Json]:
         model, request, is_checked = self._model, self._request, self._recording.options.requires_finish_reason
-        job, on_reason = self._recording.job, self._reasons.append
-        stream = checked_stream(job, model, request, on_reason) if is_checked else model.stream_response(**request)
+        job, check = self._recording.job, partial(CheckedChunks, watch_next_streams(), self._reasons.append)
+        stream = checked_stream(job, model, request, check) if is_checked else model.stream_response(**request)
         last, items = None, []
         async with contextlib.AsyncExitStack() as stack:
             if inspect.isasyncgen(stream):
                 stack.push_async_callback(stream.aclose)
             async for event in await stream if inspect.isawaitable(stream) else stream:
                 if event.type in TERMINAL_EVENTS:
-                    last = event
-                    self._report(usage_of(getattr(event, "response", None)))
+                    last, usage = event, usage_of(getattr(event, "response", None))
+                    if event.type == "response.completed" or usage.input_tokens or usage.output_tokens:
+                        self._report(usage)
                 else:
                     # Time that a slow reader takes is no silence of the model.
                     note_stream_end()
                     await self._pass_on(event)
                 if event.type == "response.output_item.done":
                     items.append(event.item)
-                note_chunk()
+                note_chunk(is_text=event.type == "response.output_text.delta" and bool(event.delta))
         if last is None:
             raise ModelBehaviorError("Model did not produce a final response!") from ConnectionError(
                 "the stream is cut"
@@ -188,6 +200,7 @@ class ModelCall:
             await output.target.emit(*held)
 
     def _report(self, usage: Usage) -> None:
+        self._has_reported = True
         tokens = usage.input_tokens, usage.output_tokens, usage.input_tokens_details.cached_tokens
         self._recording.run.options.report_usage(self._name, ModelUsage(*tokens, raw=usage))
 

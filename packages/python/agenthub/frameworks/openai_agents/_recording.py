@@ -16,6 +16,8 @@ from agenthub.frameworks.openai_agents._output import RunOutput
 
 current_recording: ContextVar["Recording | None"] = ContextVar("agenthub.current_recording", default=None)
 
+UNSET_IF_NONE = "answerers", "stream", "hook_errors"
+
 
 @dataclasses.dataclass(frozen=True)
 class RunnerOptions(Options):
@@ -54,9 +56,8 @@ class Recording:
         instructions = agent.instructions if isinstance(agent.instructions, str) else None
         model = config.model or agent.model
         model_name = next((each for each in (model, getattr(model, "model", None)) if isinstance(each, str)), None)
-        inherited = dataclasses.replace(self.outer.options, state=False, output=None) if self.outer else RunnerOptions()
-        if options.get("answerers") is None:
-            options = options | {"answerers": inherited.answerers}
+        inherited = dataclasses.replace(self.outer.options, state=None, output=None) if self.outer else RunnerOptions()
+        options = {name: each for name, each in options.items() if each is not None or name not in UNSET_IF_NONE}
         self.options: RunnerOptions = dataclasses.replace(inherited, **options)
         self.deps = context.context if isinstance(context, RunContextWrapper) else context
         self.run: AgentRun = AgentRun(

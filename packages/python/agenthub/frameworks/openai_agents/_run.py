@@ -31,7 +31,7 @@ class RunnerCall:
     def __init__(self, job: Job, runner: Any, arguments: dict[str, Any], options: dict[str, Any]) -> None:
         given, session = arguments.get("run_config") or {}, arguments.get("session")
         config = RunConfig(**given) if isinstance(given, dict) else given
-        if isinstance(arguments["input"], agents.RunState) or config.input_queue is not None:
+        if isinstance(arguments["input"], agents.RunState) or getattr(config, "input_queue", None) is not None:
             raise refuse(job, "a RunState or an input queue can't be recorded: pass the messages as the input")
         if agents.is_openai_responses_compaction_aware_session(session):
             raise refuse(job, "compaction can't be recorded: pass the underlying session, and compact it in a step")

@@ -8,6 +8,7 @@ from typing import Any
 from agents import FunctionTool, ItemHelpers
 from pydantic import PydanticUserError, TypeAdapter
 
+from agenthub._payloads.tables import restore_rows
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared import dump_value, load_value, warn
 from agenthub.frameworks.openai_agents._decisions import loaded
@@ -35,7 +36,10 @@ def model_form(tool: FunctionTool, tool_call: Any, output: object) -> dict[str, 
             with contextlib.suppress(AttributeError, KeyError, NameError, PydanticUserError, TypeError, ValueError):
                 adapter = adapter_of(tool) if is_typed else JSON
                 text = adapter.dump_json(output, by_alias=True, warnings="error").decode()
-                if item_of(restored := adapter.validate_json(text)) == item_of(output) or tool.output_json_schema:
+                if (
+                    item_of(restored := restore_rows(adapter.validate_json(text))) == item_of(output)
+                    or tool.output_json_schema
+                ):
                     return {"typed": text} if is_typed else {"output": restored}
     return {"output": output if isinstance(output, str) else str(output)}
 
@@ -50,7 +54,7 @@ def output_of(job: Job, tool: FunctionTool, stored: dict[str, Any]) -> Any:
     if "value" in stored or "is_inexact" in stored:
         advice = "return plain data, or a dataclass or a model that is defined at the top of a module"
         warn(job, "unrecorded", f"a later run gets the output of the tool {tool.name!r} without its type: {advice}")
-    return adapter_of(tool).validate_json(stored["typed"]) if "typed" in stored else stored["output"]
+    return restore_rows(adapter_of(tool).validate_json(stored["typed"])) if "typed" in stored else stored["output"]
 
 
 def adapter_of(tool: FunctionTool) -> TypeAdapter[Any]:

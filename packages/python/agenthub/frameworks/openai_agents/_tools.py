@@ -24,7 +24,7 @@ from agenthub.frameworks.openai_agents._decisions import recorded_guardrails
 from agenthub.frameworks.openai_agents._errors import ends_attempt, invalid_call, is_outage
 from agenthub.frameworks.openai_agents._internals import require_default_runner
 from agenthub.frameworks.openai_agents._proxies import Proxy, original
-from agenthub.frameworks.openai_agents._recording import Recording, function_of
+from agenthub.frameworks.openai_agents._recording import Recording
 from agenthub.frameworks.openai_agents._tool_outputs import exact_form, model_form, output_of
 from agenthub.frameworks.openai_agents._usage import add_usage, counting_usage
 
@@ -70,9 +70,6 @@ class Invoker(Proxy):
         key = recording.next_key(name, context.tool_call_id)
         inexact: list[object] = []
         recording.tool_calls += 1
-        if (function := function_of(tool)) not in recording.run.functions:
-            # The tool of a handoff's target may change its closure too.
-            recording.run.functions.append(function)
         stored = await recording.run.tool(name, partial(self._call, context, arguments, inexact), key)
         if "invalid" in stored:
             raise invalid_call(recording, name, stored["invalid"])

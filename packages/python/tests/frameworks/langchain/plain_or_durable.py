@@ -26,7 +26,7 @@ def chat(world, name="main", **fields):
     return ChatOpenAI(model=name, base_url=world.url, api_key="unused", max_retries=0, **fields)
 
 
-def agent_of(world, tools=(), middleware=(), *, model=None, state=False, **arguments):
+def agent_of(world, tools=(), middleware=(), *, model=None, state=None, **arguments):
     middleware = durable(middleware, state=state) if world.durable else middleware
     return create_agent(model or chat(world), list(tools), middleware=middleware, **arguments)
 
@@ -57,7 +57,7 @@ async def talk(world, agent, input="Hello", **options):
     return await resuming(world, agent.copy({"checkpointer": InMemorySaver()}), input, **options)
 
 
-async def turn(world, graph, input, *, state=False, **options):
+async def turn(world, graph, input, *, state=None, **options):
     graph = graph.copy({"checkpointer": world.store.setdefault("checkpoints", InMemorySaver())})
     if world.durable:
         return await run_turn(graph, input, state=state, **options)

@@ -3,7 +3,7 @@
 import sqlite3
 from functools import partial
 
-import mock_provider
+import mock_formats
 import pytest
 from httpx import ReadTimeout
 from langchain.agents import create_agent
@@ -106,7 +106,7 @@ def test_a_stream_without_a_finish_reason_must_end_with_only_its_usage(hub, prov
         *chunks, _, usage = chat_events(Reply("done"), *arguments)
         return [*chunks, usage] if is_whole else [each | {"usage": CHAT_USAGE} for each in [*chunks, chunks[0]]]
 
-    monkeypatch.setattr(mock_provider, "chat_events", events)
+    monkeypatch.setattr(mock_formats, "chat_events", events)
     provider.reset(turns(Reply(cut=True)))
     report = mw.ModelRetryMiddleware(max_retries=0, on_failure=str)
     outcome = run(hub, handler_of(kind, chat(provider), middleware=[report]))

@@ -40,7 +40,7 @@ def runner_of(world):
     return Runner if world.durable else agents.Runner
 
 
-async def run(world, agent, given="Hello", *, events=None, state=False, **options):
+async def run(world, agent, given="Hello", *, events=None, state=None, **options):
     """With a list for the `events`, the run is streamed. Without the adapter, the program handles approvals itself."""
     options |= {"state": state} if world.durable else {}
     while True:

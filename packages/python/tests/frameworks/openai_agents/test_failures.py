@@ -212,17 +212,6 @@ def test_the_model_gets_the_text_of_an_output_that_cannot_be_stored(compare):
     assert seen.result == "range(0, 3) | pay is done"
 
 
-def test_a_lost_change_of_a_closure_is_a_warning_also_after_a_handoff(compare):
-    async def program(world):
-        sources = []
-        cite = function_tool(lambda: sources.append("manual"), name_override="cite")
-        await output_of(world, agent_of(world, handoffs=[agent_of(world, "b", tools=[cite])]))
-        if world.durable:
-            await current_job().sleep(60)
-
-    assert compare(program, turns(Call("transfer_to_b"), Call("cite"), "Done."), warns="unrecorded").error is None
-
-
 def test_a_handoff_that_chooses_another_agent_in_a_later_run_fails_the_task(run, provider):
     async def choose(context, arguments):
         return agent_of(provider, names.pop())

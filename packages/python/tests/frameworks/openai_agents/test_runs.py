@@ -13,6 +13,7 @@ from waiting import TIMEOUT_S
 from agenthub import RetryLater, current_job
 from agenthub.frameworks.openai_agents import Runner
 
+INPUT_QUEUE = getattr(agents, "RunInputQueue", object)()
 PERSISTENT = {"experimental": {"persistent": {"deadline": "24h"}}}
 
 
@@ -203,7 +204,7 @@ def test_a_write_to_a_session_that_was_cut_off_is_not_repeated(run, handler_of):
     ("options", "advice"),
     [
         ({"input": agents.RunState(agents.RunContextWrapper(None), "Hello", Agent("a"))}, "pass the messages"),
-        ({"run_config": RunConfig(input_queue=agents.RunInputQueue())}, "pass the messages"),
+        pytest.param({"run_config": {"input_queue": INPUT_QUEUE}}, "pass the messages", marks=pytest.mark.recent),
         ({"starting_agent": Agent("a", model=model_of(), tools=[agents.ComputerTool(object)])}, "ComputerTool"),
         ({"run_config": RunConfig(sandbox={})}, "a sandbox"),
         ({"run_config": {"model_settings": {"reasoning": PERSISTENT}}}, "persistent reasoning"),
