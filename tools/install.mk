@@ -68,9 +68,11 @@ WHEEL_SOURCES := package.json package-lock.json $(wildcard tsconfig*.json) $(CON
 	@.tools/pip/bin/pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir $(@D) ./packages/python ./packages/server
 	@touch $@
 
-.tools/python/installed: examples/python/embedder-requirements.txt $(PYTHON_SDK)
-	@echo 'Installing packages for Python: half a minute the first time.'
-	@examples/python/install.sh $(@D) $<
+PYTHON_REQUIREMENTS := examples/python/embedder-requirements.txt packages/python/requirements-databases.txt
+
+.tools/python/installed: $(PYTHON_REQUIREMENTS) $(PYTHON_SDK)
+	@echo 'Installing packages for Python: a minute the first time.'
+	@examples/python/install.sh $(@D) $(PYTHON_REQUIREMENTS)
 	@touch $@
 
 .tools/chat/installed: examples/chat/requirements.txt $(PYTHON_SDK)
@@ -188,7 +190,8 @@ prometheus: prerequisites .tools/bin/prometheus .tools/bin/promtool
 check-tools: lint-tools console-packages chat-page-packages .tools/python/linters .tools/bin/actionlint
 
 extended-test-tools: test-tools adapters kube-apiserver releases chat-page-packages .tools/bin/weed .tools/node-20/installed \
-  .tools/web/installed $(JOURNAL_RELEASES:=/.tools/python/installed)
+  .tools/web/installed .tools/postgresql/installed $(JOURNAL_RELEASES:=/.tools/python/installed)
 
 e2e-tools: extended-test-tools release-tools runtimes lint-tools chat-page prometheus .tools/bin/nats-server-2.10 .tools/bin/traefik \
-  .tools/wheels/built .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed)
+  .tools/wheels/built .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) \
+  .tools/ollama/installed .tools/model/downloaded

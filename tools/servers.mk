@@ -8,6 +8,11 @@ HELM_VERSION := 4.2.0
 COMPOSE_VERSION := 5.5.1
 SEAWEEDFS_VERSION := 4.18
 TRAEFIK_VERSION := 3.7.1
+POSTGRESQL_VERSION := 18.6
+OLLAMA_VERSION := 0.24.0
+
+# A language model on Hugging Face, of 270 MB.
+SMALL_MODEL := HuggingFaceTB/SmolLM2-135M-Instruct
 
 GATEWAY_API := sigs.k8s.io/gateway-api@v1.5.1
 
@@ -57,6 +62,28 @@ kube-tools: prerequisites kube-apiserver .tools/kube/node-installed .tools/bin/c
 
 .tools/bin/traefik: $(CONDA_SOURCES) | .tools/gateway-api/installed
 	@$(CONDA_INSTALL) traefik==$(TRAEFIK_VERSION) traefik
+
+.tools/postgresql/installed: tools/servers.mk
+	$(call conda-environment,postgresql==$(POSTGRESQL_VERSION))
+
+.tools/ollama/installed: tools/servers.mk
+	$(call conda-environment,ollama=$(OLLAMA_VERSION)=cpu*)
+
+# For a server that needs the libraries of other packages. Its own package cache allows parallel installations.
+define conda-environment
+@echo 'Installing $(1) from conda-forge.'
+@rm -rf $(@D)
+@CONDA_PKGS_DIRS="$(CURDIR)/$(@D)-packages" \
+  micromamba create --quiet --yes --prefix "$(CURDIR)/$(@D)" --override-channels --channel conda-forge '$(1)'
+@rm -rf $(@D)-packages
+@touch $@
+endef
+
+.tools/model/downloaded: tools/servers.mk | .tools/python/installed
+	@echo 'Downloading $(SMALL_MODEL).'
+	@.tools/python/bin/hf download --quiet --local-dir $(@D) $(SMALL_MODEL) \
+	  config.json model.safetensors tokenizer.json tokenizer_config.json
+	@touch $@
 
 # The CRDs that Traefik needs on Kubernetes.
 .tools/gateway-api/installed: tools/servers.mk

@@ -11,7 +11,10 @@ import { pytestFailures } from '../support/clients/pytest.ts';
 jest.setTimeout(1_800_000);
 
 /** As in .tools/python. The tests use some of these packages. */
-const REQUIREMENTS = 'examples/python/embedder-requirements.txt';
+const REQUIREMENTS = [
+  'examples/python/embedder-requirements.txt',
+  'packages/python/requirements-databases.txt',
+];
 
 const run = promisify(execFile);
 const { start } = brokers();
@@ -36,7 +39,7 @@ describe.each([
     for (const path of ['packages/python', 'proto', 'examples/python/install.sh'])
       cpSync(path, join(sandbox.dir, path), { recursive: true });
     const env = { ...process.env, PATH: [bin, process.env['PATH']].join(delimiter) };
-    await run(join(sandbox.dir, 'examples/python/install.sh'), [environment, REQUIREMENTS], { env });
+    await run(join(sandbox.dir, 'examples/python/install.sh'), [environment, ...REQUIREMENTS], { env });
     await sandbox.run(python.path, '-m', 'compileall', '-q', 'packages/python/agenthub');
   });
 
