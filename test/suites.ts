@@ -28,6 +28,8 @@ export const EXTENDED_SUITES = [
   'test/integration/http/nginx.test.ts',
   // An S3 server
   'test/integration/admin/backup-bucket.test.ts',
+  // PostgreSQL
+  'test/integration/sdks/databases.test.ts',
   // Helm, or a Kubernetes API server
   'test/chart/',
   'test/operator/controller/crd-installer.test.ts',
@@ -39,6 +41,7 @@ export const EXTENDED_SUITES = [
   'test/integration/sdks/adapters.test.ts',
   'test/integration/sdks/ai-sdk-chat.test.ts',
   'test/integration/sdks/ai-sdk-deploys.test.ts',
+  'test/integration/sdks/ai-sdk-providers.test.ts',
   'test/integration/sdks/ai-sdk-stored-steps.test.ts',
   'test/integration/sdks/ai-sdk.test.ts',
   'test/integration/sdks/incidents.test.ts',
@@ -68,6 +71,7 @@ export const TWO_FORMS = [
   'test/integration/sdks/adapters.test.ts',
   'test/integration/sdks/ai-sdk-chat.test.ts',
   'test/integration/sdks/ai-sdk-deploys.test.ts',
+  'test/integration/sdks/ai-sdk-providers.test.ts',
   'test/integration/sdks/ai-sdk.test.ts',
   'test/integration/sdks/incidents.test.ts',
   'test/integration/sdks/support-agents.test.ts',

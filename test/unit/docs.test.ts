@@ -67,7 +67,9 @@ describe('the documentation', () => {
   test('the code on the pages about frameworks is taken from the examples', () => {
     const unindented = (code: string) => code.replace(/^ +/gm, '').trim();
     const options = { cwd: ROOT, exclude: ['**/node_modules'] };
-    const programs = globSync('examples/{support,chat}/**/*.{py,ts,tsx}', options).map(read).map(unindented);
+    const programs = globSync('examples/{support,chat,databases}/**/*.{py,ts,tsx}', options)
+      .map(read)
+      .map(unindented);
     const blocks = globSync(EXCERPT_PAGES, options).flatMap((path) =>
       [...read(path).matchAll(/^```(?:python|tsx?)\n(.*?)^```/gms)].map(([, code = '']) => code),
     );

@@ -13,6 +13,9 @@ T = TypeVar("T")
 # How long an idle thread is kept, in seconds.
 IDLE_S = 10
 
+# Each thread of a pool runs these after each call, to release thread-local resources.
+thread_cleanups: set[Callable[[], None]] = set()
+
 
 class Threads:
     """An unbounded thread pool, so that a hung call never delays others.
@@ -47,6 +50,8 @@ class Threads:
     def _work(self, call: Callable[[], None]) -> None:
         while True:
             call()
+            for clean_up in tuple(thread_cleanups):
+                clean_up()
             self._idle.release()
             try:
                 call = self._calls.get(timeout=IDLE_S)

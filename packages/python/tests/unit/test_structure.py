@@ -26,6 +26,7 @@ LAYERS = (
     "__main__",
     "testing",
     "chat",
+    "django",
     "frameworks",
 )
 
