@@ -14,16 +14,18 @@ from pydantic_ai.durable_exec import (
     ModelCountTokensId,
     ModelRequestId,
     ToolsetCallToolId,
+    ToolsetValidateToolArgumentsId,
     durable_unit_scope,
     record_durable_unit,
 )
 
 from agenthub._workers.current import current_job
 from agenthub.frameworks._shared import recorded_step
-from agenthub.frameworks.pydantic_ai._failures import is_hopeless
+from agenthub.frameworks.pydantic_ai._failures import is_final, is_hopeless
 from agenthub.frameworks.pydantic_ai._model_steps import model_step, report_cost
 from agenthub.frameworks.pydantic_ai._names import counted_name, name_of
 from agenthub.frameworks.pydantic_ai._run import Run, current_run
+from agenthub.frameworks.pydantic_ai._side_requests import current_phase, setting
 from agenthub.frameworks.pydantic_ai._tool_steps import tool_step
 
 Params = TypeVar("Params")
@@ -74,7 +76,7 @@ class StepOperation(BoundDurableOperation[Params, Wire, Result]):
         async def execute(params: Params) -> Result:
             nonlocal has_run
             has_run = True
-            with durable_unit_scope():
+            with durable_unit_scope(), setting(current_phase, None):
                 return await self._operation.handler(params)
 
         try:
@@ -99,9 +101,10 @@ class StepOperation(BoundDurableOperation[Params, Wire, Result]):
         name = name_of(kind, operation.invocation_label(params) if operation.invocation_label else "")
         call_id = tool_call_id_of(params)
         name, key = run.next_step(name, call_id) if run else (counted_name(name, self._agent), "")
-        return operation.result_codec.load(
-            await self._recorder(run, call_id)(name, body, key, is_permanent=is_hopeless)
-        )
+        record = partial(self._recorder(run, call_id), name, body, key, is_permanent=is_hopeless)
+        if run and isinstance(kind, ToolsetValidateToolArgumentsId):
+            record = partial(record, is_permanent=lambda each: is_hopeless(each) or is_final(run, each), is_guard=True)
+        return operation.result_codec.load(await record())
 
     def _recorder(self, run: Run | None, call_id: str) -> Callable[..., Any]:
         kind = self._operation.operation_id

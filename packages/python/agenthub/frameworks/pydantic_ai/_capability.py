@@ -47,9 +47,11 @@ from agenthub.frameworks._shared import (
     DEFAULT_STALL_TIMEOUT_S,
     AnswerersOption,
     CostFunction,
+    HookErrorsOption,
     Options,
     OutputMode,
     StateOption,
+    StreamOption,
     refuse,
 )
 from agenthub.frameworks.pydantic_ai import _waits
@@ -67,6 +69,7 @@ from agenthub.frameworks.pydantic_ai._failures import judge
 from agenthub.frameworks.pydantic_ai._names import UNNAMED
 from agenthub.frameworks.pydantic_ai._outputs import may_vary, output_functions, processed, validated
 from agenthub.frameworks.pydantic_ai._run import Run, consulting_run, stable_id
+from agenthub.frameworks.pydantic_ai._side_requests import RequestPhase, current_phase, note_phase, setting
 from agenthub.frameworks.pydantic_ai._streaming import WatchedModel
 from agenthub.frameworks.pydantic_ai._toolsets import DISPATCHER, RecordedToolset, Toolset
 from agenthub.frameworks.pydantic_ai._usage import warn_of_shared_usage
@@ -91,6 +94,10 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
     `output` says what the agent emits: "text", "parts" for a chat page, or "none", as with `stream=False`. The default
     is "parts" if the task asks for them, and otherwise "text".
 
+    `stream` says when `run` streams its requests: "always", or with "auto" only for a chat turn or an explicit `output`.
+    With `hook_errors="final"`, the error of a hook fails the task unless its class is transient. With "inferred", it
+    does so only if the hook's own module has raised it. The handler's `defaults` decide if these two are not set.
+
     `answerers` says who may approve: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
     """
 
@@ -111,8 +118,9 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         self,
         *,
         name: str | None = None,
-        stream: bool = True,
-        state: StateOption = False,
+        stream: StreamOption | bool = None,
+        hook_errors: HookErrorsOption = None,
+        state: StateOption = None,
         cost: CostFunction | None = None,
         stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S,
         answerers: AnswerersOption = None,
@@ -121,9 +129,12 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         event_stream_handler: EventStreamHandler[AgentDepsT] | None = None,
     ) -> None:
         super().__init__(name=name, models=models, event_stream_handler=event_stream_handler)
-        if not stream and output not in (None, "none"):
+        if stream is False and output not in (None, "none"):
             raise invalid("output", '"none" if `stream` is False', output)
-        self._options = Options(state, cost, stall_timeout_s, answerers, output if stream else "none")
+        if isinstance(stream, bool):
+            output = output if stream else "none"
+            stream = "always" if stream else None
+        self._options = Options(state, cost, stall_timeout_s, answerers, output, stream, hook_errors)
         self._verdicts: Verdicts | None = None
         self._given_models = dict(models or {})
         self._given_handler = event_stream_handler
@@ -244,7 +255,16 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
     async def wrap_model_request(
         self, ctx: RunContext[AgentDepsT], *, request_context: ModelRequestContext, handler: WrapModelRequestHandler
     ) -> ModelResponse:
-        return await super().wrap_model_request(ctx, request_context=self._registered(request_context), handler=handler)
+        request = self._registered(request_context)
+        with setting(current_phase, RequestPhase(ctx.run_id)):
+            return await super().wrap_model_request(ctx, request_context=request, handler=handler)
+
+    async def after_model_request(
+        self, ctx: RunContext[AgentDepsT], *, request_context: ModelRequestContext, response: ModelResponse
+    ) -> ModelResponse:
+        # This capability is the innermost, so the program's hooks follow.
+        note_phase(is_sending=False)
+        return await super().after_model_request(ctx, request_context=request_context, response=response)
 
     async def before_model_request(
         self, ctx: RunContext[AgentDepsT], request_context: ModelRequestContext
@@ -263,9 +283,11 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         return request
 
     def get_wrapper_model(self, model: Model) -> Model | None:
+        # Pydantic AI calls this after the last hook of a request, and again inside the step.
+        note_phase(is_sending=True)
         if not self._run or not self.in_durable_unit:
             return None
-        return WatchedModel(model, self._run.showing)
+        return WatchedModel(model, self._run.showing, self._run.options.stream)
 
     async def wrap_output_process(
         self,

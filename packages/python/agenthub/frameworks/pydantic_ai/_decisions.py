@@ -13,7 +13,7 @@ from agenthub.frameworks._shared import dump_value, is_recorded, load_value, res
 from agenthub.frameworks._shared.changes import is_catching_up
 from agenthub.frameworks._shared.error_forms import described, rebuilt
 from agenthub.frameworks._shared.errors import warn_of_attribute
-from agenthub.frameworks.pydantic_ai._failures import is_hopeless, is_verdict
+from agenthub.frameworks.pydantic_ai._failures import is_final, is_hopeless
 from agenthub.frameworks.pydantic_ai._run import Run
 from agenthub.frameworks.pydantic_ai._usage import SharedUsage, add_usage
 
@@ -82,7 +82,8 @@ async def decide(run: Run, step: tuple[str, str], function: Callable[[], object]
         name,
         body,
         key,
-        is_permanent=lambda error: is_hopeless(error) or is_verdict(error),
+        is_permanent=lambda error: is_hopeless(error) or is_final(run, error),
+        is_guard=True,
         functions=run.callbacks,
         hook=repeat if repeats else None,
     )
@@ -105,9 +106,11 @@ def keep(run: Run, step: tuple[str, str], outcome: Outcome) -> Awaitable[Any]:
     if outcome.error is None or isinstance(outcome.error, INSTRUCTIONS) or is_recorded(run.job, *step):
         return decide(run, step, outcome.get)
     # An earlier run has passed this hook. Its failure is no change of the agent, so it must not make a new step.
-    if is_catching_up(run.job) and not is_verdict(outcome.error):
+    if is_catching_up(run.job) and not is_final(run, outcome.error):
         raise outcome.error
-    failure: Awaitable[Any] = run.steps.step(step[0], outcome.get, step[1], retry=False, is_permanent=is_verdict)
+    failure: Awaitable[Any] = run.steps.step(
+        step[0], outcome.get, step[1], retry=False, is_permanent=partial(is_final, run), is_guard=True
+    )
     return failure
 
 

@@ -1,17 +1,16 @@
 """Decides what an error of Pydantic AI means for the task."""
 
-import dis
-import time
+import itertools
 
 from pydantic_ai import AgentRunError, UnexpectedModelBehavior, UserError
 from pydantic_ai.durable_exec import is_non_retryable
 from pydantic_ai.exceptions import ContentFilterError, RunCancelled
 
-from agenthub._steps.service_errors import diagnose
 from agenthub._tasks.failures import chain_of
 from agenthub._tasks.step_errors import failure_of
-from agenthub.frameworks._shared import is_signal, mark_permanent, refuse
+from agenthub.frameworks._shared import mark_permanent, refuse
 from agenthub.frameworks._shared.changes import REJECTED_RESPONSE, report_change
+from agenthub.frameworks._shared.hook_errors import is_from_program, is_refusal
 from agenthub.frameworks.pydantic_ai._approvals import has_earlier_question
 from agenthub.frameworks.pydantic_ai._run import Run
 
@@ -33,28 +32,18 @@ def is_hopeless(error: Exception) -> bool:
 
 def is_from_hook(error: Exception) -> bool:
     """Whether the program has raised the error outside all steps, so that a later run may not raise it."""
-    is_known = any(failure_of(each) or type(each).__module__.startswith("agenthub.") for each in chain_of(error))
-    return not (is_known or isinstance(error, AgentRunError | UserError) or is_signal(error))
+    return is_from_program(error) and not isinstance(error, AgentRunError | UserError)
 
 
-def is_transient(error: Exception) -> bool:
-    """An error that was raised in the `except` clause of a transient one is transient too."""
-    errors = filter(None, (error, error.__context__))
-    is_outage = any(diagnose(each, time.time()).kind == "outage" and not failure_of(each) for each in errors)
-    return is_outage or isinstance(error, OSError)
+def is_final(run: Run, error: Exception) -> bool:
+    """For the error of a hook or of another callback."""
+    return is_from_hook(error) and is_refusal(run.job, run.options.hook_errors, is_raised_by_hook, error)
 
 
-def is_verdict(error: Exception) -> bool:
-    """Whether a hook or a validator has raised the error itself, as a guardrail does, and not a client that it calls."""
-    modules, entry, is_raised = list[str](), error.__traceback__, False
-    while entry:
-        module = f"{entry.tb_frame.f_globals.get('__name__')}."
-        if not module.startswith(THREAD_HELPERS) and modules[-1:] != [module]:
-            modules.append(module)
-        is_raised = dis.opname[entry.tb_frame.f_code.co_code[entry.tb_lasti]] == "RAISE_VARARGS"
-        entry = entry.tb_next
-    is_failure = error.__cause__ is not None or is_transient(error) or not is_from_hook(error)
-    return is_raised and not is_failure and len(modules) > 1 and modules[-2].startswith(GUARDRAIL_CALLERS)
+def is_raised_by_hook(error: Exception, modules: list[str]) -> bool:
+    names = (f"{each}." for each in modules)
+    callers = [name for name, _ in itertools.groupby(each for each in names if not each.startswith(THREAD_HELPERS))]
+    return not isinstance(error, OSError) and len(callers) > 1 and callers[-2].startswith(GUARDRAIL_CALLERS)
 
 
 def has_continued_before(run: Run) -> bool:

@@ -14,7 +14,7 @@ from agenthub.frameworks.pydantic_ai._decisions import repeat_stop
 from agenthub.frameworks.pydantic_ai._events import Events, dump_events, expanded, streamed_events
 from agenthub.frameworks.pydantic_ai._failures import is_hopeless
 from agenthub.frameworks.pydantic_ai._run import EXTRAS, MODEL_CALL, Run
-from agenthub.frameworks.pydantic_ai._side_requests import is_side_request, making_side_request
+from agenthub.frameworks.pydantic_ai._side_requests import in_side_request, is_side_request, note_phase, setting
 from agenthub.frameworks.pydantic_ai._timeouts import step_with_recorded_timeout
 
 CHANGED_RESULTS = (
@@ -48,12 +48,8 @@ async def model_step(
 
     async def body() -> object:
         events: Events = []
-        token = streamed_events.set(events if is_streamed else None)
-        try:
-            with making_side_request(is_side):
-                result = await execute(params)
-        finally:
-            streamed_events.reset(token)
+        with setting(streamed_events, events if is_streamed else None), setting(in_side_request, is_side):
+            result = await execute(params)
         report_cost(run, result)
         payload: Any = operation.result_codec.dump(result)
         extras: dict[str, object] = {
@@ -69,7 +65,12 @@ async def model_step(
 
     name, key = run.next_step("model")
     step = partial(run.steps.model, name, key=key, is_permanent=is_hopeless)
-    payload = await step_with_recorded_timeout(step, body, params)
+    try:
+        payload = await step_with_recorded_timeout(step, body, params)
+    except Exception:
+        # Hooks follow, such as `compact_history`.
+        note_phase(is_sending=False)
+        raise
     extras = payload.pop(EXTRAS, {})
     if extras.get("results", results) != results:
         warn(run.job, "changed", CHANGED_RESULTS)
@@ -95,6 +96,9 @@ def report_cost(run: Run, result: Any) -> None:
     # The result of a streamed request may wrap its response.
     response: ModelResponse = getattr(result, "response", result)
     raw = response.usage
+    # A background job reports its usage with its last response.
+    if response.state == "suspended" and not raw.has_values():
+        return
     usage = ModelUsage(raw.input_tokens, raw.output_tokens, raw.cache_read_tokens, raw)
     run.steps.options.report_usage(response.model_name or "", usage)
 

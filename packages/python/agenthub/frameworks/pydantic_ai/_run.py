@@ -5,7 +5,7 @@ import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
@@ -15,7 +15,7 @@ from agenthub._steps.ids import idempotency_key
 from agenthub._workers.current import current_job
 from agenthub._workers.steps.branches import current_branch
 from agenthub.frameworks._keys import state_of
-from agenthub.frameworks._shared import DEFAULT_STALL_TIMEOUT_S, AgentRun, Options, is_recorded
+from agenthub.frameworks._shared import AgentRun, Options, is_recorded
 from agenthub.frameworks._shared.output import Output
 from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks.pydantic_ai._names import UNNAMED, counted_name
@@ -64,7 +64,7 @@ class Run:
         """Those of the last response."""
         self.has_acted = False
         """Whether a tool has accepted a call of the last response."""
-        self.options: Options = inherited(options, self.outer.options) if self.outer else options
+        self.options: Options = options.inheriting(self.outer.options) if self.outer else options
         self.showing: Showing = Showing(
             Output(self.job, options.output, self.outer.showing.output if self.outer else None)
         )
@@ -96,13 +96,13 @@ class Run:
         """The name and the key. Concurrent steps of one name need a `place`, such as the id of their tool call."""
         if place:
             return name, self.steps.call_key(self._qualified(place), name)
-        step = self._upcoming_step(name)
+        step = self.upcoming_step(name)
         del self._upcoming_keys[name]
         return step
 
     def has_record(self, name: str, place: str = "") -> bool:
         """Whether the step that `next_step` would name has a record."""
-        step = (name, self.steps.peek_call_key(self._qualified(place), name)) if place else self._upcoming_step(name)
+        step = (name, self.steps.peek_call_key(self._qualified(place), name)) if place else self.upcoming_step(name)
         return not self.is_legacy and is_recorded(self.job, *step)
 
     def next_call_key(self, call_id: str) -> str:
@@ -116,7 +116,7 @@ class Run:
         key = self.upcoming_call_key(call_id)
         return next((each for each in (name, *self.tool_names) if is_recorded(self.job, f"tool:{each}", key)), None)
 
-    def _upcoming_step(self, name: str) -> tuple[str, str]:
+    def upcoming_step(self, name: str) -> tuple[str, str]:
         if name not in self._upcoming_keys:
             self._upcoming_keys[name] = self.steps.counted_key(name)
         return counted_name(name, self.agent), self._upcoming_keys[name]
@@ -141,14 +141,6 @@ class Peers:
 current_run: ContextVar[Run | None] = ContextVar("agenthub.pydantic_ai.current_run", default=None)
 consulting_run: ContextVar[Run | None] = ContextVar("agenthub.pydantic_ai.consulting_run", default=None)
 """Set while a step gives the deferred calls of this run to the handlers of its agent."""
-
-
-def inherited(own: Options, outer: Options) -> Options:
-    """An inner agent must not add tokens to a budget in money."""
-    seconds = outer.stall_timeout_s if own.stall_timeout_s == DEFAULT_STALL_TIMEOUT_S else own.stall_timeout_s
-    return replace(
-        own, cost=own.cost or outer.cost, stall_timeout_s=seconds, answerers=own.answerers or outer.answerers
-    )
 
 
 def input_of(ctx: RunContext[Any]) -> list[object]:

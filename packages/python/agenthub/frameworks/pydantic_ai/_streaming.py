@@ -2,17 +2,18 @@
 
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from typing import Any, cast
 
 from pydantic_ai import ModelMessage, ModelResponse, ModelSettings, RunContext
 from pydantic_ai.exceptions import ModelConnectionError
-from pydantic_ai.messages import ModelResponseStreamEvent
+from pydantic_ai.messages import ModelResponseStreamEvent, PartDeltaEvent, TextPartDelta
 from pydantic_ai.models import Model, ModelRequestParameters, StreamedResponse
 from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.function import FunctionModel
 from pydantic_ai.models.wrapper import WrapperModel
 
-from agenthub.frameworks._shared import note_chunk, note_stream_end
+from agenthub.frameworks._shared import StreamOption, note_chunk, note_stream_end
 from agenthub.frameworks._shared.stream_ends import are_done, watch_next_streams
 from agenthub.frameworks.pydantic_ai._events import streamed_events
 from agenthub.frameworks.pydantic_ai._responses import ResponseWriter
@@ -20,8 +21,11 @@ from agenthub.frameworks.pydantic_ai._showing import Showing
 from agenthub.frameworks.pydantic_ai._side_requests import in_side_request
 
 # Pydantic AI accepts a stream of these APIs that ends before its finish reason.
-APIS_WITH_FINISH_REASON = tuple(f"pydantic_ai.models.{api}" for api in ("anthropic", "bedrock", "groq", "huggingface"))
+APIS_WITH_FINISH_REASON = tuple(
+    f"pydantic_ai.models.{api}" for api in ("anthropic", "bedrock", "cohere", "groq", "huggingface", "xai")
+)
 CHAT_COMPLETIONS_STREAM = "OpenAIStreamedResponse"
+GEMINI_STREAM = "GeminiStreamedResponse"
 REQUIRES_FINISH_REASON = "openai_chat_streaming_requires_finish_reason"
 CUT = (
     "the stream has ended before its last event: if the server never sends a finish reason, "
@@ -30,10 +34,11 @@ CUT = (
 
 
 class WatchedModel(WrapperModel):
-    """To emit text, it streams every request. If the wrapped model can't stream, it emits the finished response."""
+    """Streams a plain request if the option `stream` says so, and the model can. Otherwise emits the whole response."""
 
-    def __init__(self, wrapped: Model, showing: Showing) -> None:
+    def __init__(self, wrapped: Model, showing: Showing, stream: StreamOption) -> None:
         super().__init__(wrapped)
+        self._forces_stream = showing.output.forces_stream(stream)
         self._showing = showing if showing.output.has_text and not in_side_request.get() else None
 
     async def request(
@@ -44,11 +49,11 @@ class WatchedModel(WrapperModel):
     ) -> ModelResponse:
         if not self._showing:
             return await self.wrapped.request(messages, model_settings, model_request_parameters)
-        if can_stream(self.wrapped):
+        if self._forces_stream and can_stream(self.wrapped):
             async with self.request_stream(messages, model_settings, model_request_parameters) as stream:
                 async for _ in stream:
                     pass
-            return stream.get()
+            return cast(WatchedStream, stream).as_plain_response()
         response = await self.wrapped.request(messages, model_settings, model_request_parameters)
         if writer := self._showing.writer(self.wrapped.prepare_request(model_settings, model_request_parameters)[1]):
             await writer.write_whole(response)
@@ -65,10 +70,10 @@ class WatchedModel(WrapperModel):
         ends = watch_next_streams()
         async with super().request_stream(messages, model_settings, model_request_parameters, run_context) as stream:
             writer = self._showing.writer(stream.model_request_parameters) if self._showing else None
-            yield cast(StreamedResponse, WatchedStream(stream, writer))
-            if not are_done(ends) and is_cut(
-                stream, {**self.profile, **(self.settings or {}), **(model_settings or {})}
-            ):
+            watched = WatchedStream(stream, writer)
+            yield cast(StreamedResponse, watched)
+            settings = {**self.profile, **(self.settings or {}), **(model_settings or {})}
+            if not are_done(ends) and settings.get(REQUIRES_FINISH_REASON) is not False and watched.is_cut():
                 raise ModelConnectionError(self.model_name, CUT, phase="read")
             if writer:
                 await writer.end(stream.get().finish_reason)
@@ -80,6 +85,7 @@ class WatchedStream:
     def __init__(self, stream: StreamedResponse, writer: ResponseWriter | None) -> None:
         self._stream = stream
         self._writer = writer
+        self._first_tokens: int | None = None
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._stream, name)
@@ -90,31 +96,38 @@ class WatchedStream:
         async for event in self._stream:
             # A slow reader is no silence of the model.
             note_stream_end()
+            if self._first_tokens is None:
+                self._first_tokens = self._stream.usage.total_tokens
             if events is not None:
                 events.append(event)
             if self._writer:
                 await self._writer.write(event)
             yield event
-            note_chunk()
+            note_chunk(is_text=isinstance(event, PartDeltaEvent) and isinstance(event.delta, TextPartDelta))
         note_stream_end()
 
+    def is_cut(self) -> bool:
+        """Whether the stream has ended without an error, but before its last event. A proxy may end it in that way."""
+        stream, response = self._stream, self._stream.get()
+        if response.state in ("suspended", "interrupted") or "finish_reason" in (response.provider_details or {}):
+            return False
+        if self._has_class(CHAT_COMPLETIONS_STREAM):
+            # Some compatible servers send no finish reason. Their usage also marks the end, unless every chunk has one.
+            ends_with_usage = response.usage.output_tokens and not self._first_tokens
+            return not (ends_with_usage or response.finish_reason == "content_filter")
+        expects_more = stream.state == "incomplete" or type(stream).__module__.startswith(APIS_WITH_FINISH_REASON)
+        return expects_more and response.finish_reason is None
 
-def is_cut(stream: StreamedResponse, settings: dict[str, object]) -> bool:
-    """Whether a stream has ended without an error, but before its last event. A proxy may end it in that way."""
-    if settings.get(REQUIRES_FINISH_REASON) is False:
-        return False
-    response = stream.get()
-    if response.state in ("suspended", "interrupted") or "finish_reason" in (response.provider_details or {}):
-        return False
-    if any(kind.__name__ == CHAT_COMPLETIONS_STREAM for kind in type(stream).__mro__):
-        # Some compatible servers send no finish reason. Their usage also marks the end, unless every chunk has one.
-        repeats_usage = settings.get("openai_continuous_usage_stats") or settings.get(
-            "openai_chat_streaming_repeats_usage_totals"
-        )
-        has_ended = response.finish_reason == "content_filter" or (response.usage.output_tokens and not repeats_usage)
-        return not has_ended
-    expects_more = stream.state == "incomplete" or type(stream).__module__.startswith(APIS_WITH_FINISH_REASON)
-    return expects_more and response.finish_reason is None
+    def as_plain_response(self) -> ModelResponse:
+        """A plain response lacks the text before a block of Gemini, or before a refusal of OpenAI."""
+        response = self._stream.get()
+        details = response.provider_details or {}
+        withholds = self._has_class(GEMINI_STREAM) or ("refusal" in details and "finish_reason" not in details)
+        return replace(response, parts=[]) if withholds and response.finish_reason == "content_filter" else response
+
+    def _has_class(self, name: str) -> bool:
+        """By name, because the module of each provider needs its client."""
+        return any(kind.__name__ == name for kind in type(self._stream).__mro__)
 
 
 def can_stream(model: Model) -> bool:

@@ -54,9 +54,9 @@ class RecordedToolset(WrapperToolset[Any]):
     ) -> Any:
         if tool.tool_def.durable is False:
             return await self.wrapped.call_tool(name, tool_args, ctx, tool)
-        before = snapshot_of(self.wrapped)
+        before = None if self.run.options.state is False else snapshot_of(self.wrapped)
         result = await self._dispatch(self.dispatcher.call_tool(name, tool_args, ctx, tool))
-        if snapshot_of(self.wrapped).changed_since(before):
+        if before and snapshot_of(self.wrapped).changed_since(before):
             advice = "keep that data in `deps`, and declare it with `state`"
             warn(self.run.job, "unrecorded", f"a later run lacks what {name!r} has changed in its toolset: {advice}")
         return result

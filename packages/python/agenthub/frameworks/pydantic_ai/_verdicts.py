@@ -32,6 +32,7 @@ from pydantic_ai.exceptions import RetryModelRequest, SkipToolExecution
 from pydantic_ai.models import ModelRequestContext
 
 from agenthub.frameworks._shared import is_recorded, is_signal
+from agenthub.frameworks._shared.hook_errors import GuardStep
 from agenthub.frameworks.pydantic_ai._approvals import ask_about_all
 from agenthub.frameworks.pydantic_ai._decisions import (
     INSTRUCTIONS,
@@ -70,6 +71,7 @@ class Verdicts(AbstractCapability[Any]):
                 await keep(self._run, self._run.next_step(STOPPED), Outcome(error=error))
             raise
         await repeat_stop(self._run)
+        GuardStep(self._run.job, *self._run.upcoming_step(STOPPED)).passed()
         return await self._run.showing.end(result)
 
     @property
@@ -147,6 +149,8 @@ class Verdicts(AbstractCapability[Any]):
             raise error
         if call.was_blocked:
             return await keep(run, blocked, outcome)
+        if call.has_step:
+            GuardStep(run.job, *blocked).passed()
         is_instruction = isinstance(error, INSTRUCTIONS)
         if isinstance(error, ApprovalRequired | RetryModelRequest) or (
             error and not is_instruction and not is_from_hook(error)
@@ -156,7 +160,10 @@ class Verdicts(AbstractCapability[Any]):
             return await (recorded() or keep(run, blocked, outcome))
         # The step of a tool has its own instructions.
         is_rejected = error and (not is_instruction or (call_id is MODEL_CALL and isinstance(error, ModelRetry)))
-        return await keep(run, rejected, outcome) if is_rejected or is_recorded(run.job, *rejected) else outcome.get()
+        if is_rejected or is_recorded(run.job, *rejected):
+            return await keep(run, rejected, outcome)
+        GuardStep(run.job, *rejected).passed()
+        return outcome.get()
 
     async def handle_deferred_tool_calls(
         self, ctx: RunContext[Any], *, requests: DeferredToolRequests

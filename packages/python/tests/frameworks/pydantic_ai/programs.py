@@ -19,7 +19,7 @@ def model_of(world, name="mock", api=OpenAIChatModel, **options):
     return api(name, provider=OpenAIProvider(openai_client=client), **options)
 
 
-def agent_of(world, *capabilities, state=False, **options):
+def agent_of(world, *capabilities, state=None, **options):
     def decision(call):
         answer = world.answer(call.tool_name, call.args_as_dict())
         return ToolDenied(answer.reason) if answer.reason else answer.approved

@@ -84,7 +84,7 @@ def test_declared_deps_survive_an_approval(compare, state):
 
 
 def test_a_change_of_undeclared_deps_warns(compare):
-    compare(*shopping(False), warns="state")
+    compare(*shopping(None), warns="state")
 
 
 def test_a_rule_asks_once_for_each_call_and_a_refusal_has_a_reason(compare):

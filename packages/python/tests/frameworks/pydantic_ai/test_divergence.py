@@ -64,7 +64,8 @@ def test_an_error_hook_does_not_handle_retry_later(run):
 
 def test_the_error_of_a_hook_that_ends_the_attempt_does_not_hold(run):
     fail_once = failing(OSError("no database"))
-    assert run(answering(durable(Script(["Done."]), Hooks(before_run=lambda ctx: fail_once())))).output == "Done."
+    agent = durable(Script(["Done."]), Hooks(before_run=lambda ctx: fail_once()))
+    assert run(answering(agent), warns="hook_errors").output == "Done."
 
 
 def test_a_hook_that_changes_a_result_differently_warns(run):
@@ -141,20 +142,7 @@ def test_an_error_of_the_code_that_reads_a_stream_is_retried(run):
                 raise ValueError("busy")
             return await stream.get_output()
 
-    assert run(handler).output == "Done."
-
-
-def test_an_output_function_that_fills_a_closure_warns(run):
-    async def handler(task, job):
-        drafts = []
-
-        def save(text: str):
-            drafts.append(text)
-            return text
-
-        return await answering(durable(Script(["Done."]), output_type=TextOutput(save)), crash=True)(task, job)
-
-    assert run(handler, warns="drafts in save").output == "Done."
+    assert run(handler, warns="hook_errors").output == "Done."
 
 
 class Order(BaseModel):

@@ -229,6 +229,24 @@ def test_the_summary_of_a_hook_is_hidden(reader, with_agent):
     assert reader.check(asking(Summarizing()), lambda request: request.prompt) == said("Hello")
 
 
+@pytest.mark.parametrize("streams", [False, True])
+@pytest.mark.parametrize("place", ["before_model_request", "after_model_request"])
+def test_the_requests_in_the_asyncio_tasks_of_a_hook_are_hidden(reader, place, streams):
+    async def hook(ctx, request_context, response=None):
+        arguments = [ModelRequest.user_text_prompt("secret")], None, request_context.model_request_parameters
+        for _ in range(2):
+            await asyncio.create_task(request_context.model.request(*arguments))
+        return response or request_context
+
+    async def streaming(world):
+        async with agent_of(world, hooks).run_stream("Hello") as result:
+            await result.get_output()
+
+    hooks = Hooks(**{place: hook})
+    world = reader.run(streaming if streams else asking(hooks), lambda request: request.prompt)
+    assert (world.parts, len(world.requests)) == (said("Hello"), 3)
+
+
 def rewriting(ctx, *, request_context, response):
     return replace(response, parts=[TextPart("***")])
 

@@ -116,7 +116,8 @@ def test_a_transient_error_that_a_hook_raises_itself_is_retried(run, provider, p
     agent = Agent(model_of(provider), capabilities=[*hooks, AgentHubDurability()])
     agent.output_validator(moderate)
     provider.reset(lambda request: "Done.")
-    ended = run(answering(agent))
+    # Neither the class of the RuntimeError nor a cause shows that it is transient.
+    ended = run(answering(agent), warns="hook_errors" if kind is ConnectionError else "")
     assert (ended.output, ended.result.attempts, len(provider.requests)) == ("Done.", 2, 1)
 
 

@@ -1,0 +1,109 @@
+"""The options `stream` and `hook_errors`."""
+
+import json
+
+import pytest
+from mock_provider import Call, Reply, turns
+from programs import model_of
+from pydantic_ai import Agent, Tool
+from pydantic_ai.capabilities import Hooks
+from scripted import Script, answering, call, durable, failing
+
+from agenthub import Retry
+from agenthub.frameworks.pydantic_ai import AgentHubDurability
+
+NEW = {"defaults": "0.5"}
+
+
+@pytest.mark.parametrize(
+    ("options", "fields", "streams"),
+    [
+        ({}, {}, False),
+        ({}, {"id": f"chat-{'a' * 32}-{'b' * 32}"}, True),
+        ({}, {"headers": {"agenthub-output": "parts"}}, True),
+        ({"output": "text"}, {}, True),
+        ({"stream": "always"}, {}, True),
+        ({"stream": True}, {}, True),
+        ({"stream": "always", "output": "none"}, {}, False),
+    ],
+)
+def test_when_a_request_streams_with_the_new_defaults(run, provider, options, fields, streams):
+    agent = Agent(model_of(provider), capabilities=[AgentHubDurability(**options)])
+    assert run(answering(agent), defaults=NEW, **fields).output == "done"
+    assert [each.is_streamed for each in provider.requests] == [streams]
+
+
+@pytest.mark.parametrize("values", [("always", "auto"), ("auto", "always")])
+def test_a_journal_continues_with_the_other_value_of_stream(run, provider, values):
+    async def handler(task, job):
+        durability = AgentHubDurability(stream=values[job.attempt - 1])
+        await Agent(model_of(provider), tools=[fail], capabilities=[durability]).run("Hello")
+
+    fail = failing(ValueError())
+    provider.reset(turns(Reply("I try. ", [Call("fail")]), "All done."))
+    assert run(handler).text == "I try. All done."
+    assert [each.is_streamed for each in provider.requests] == [each == "always" for each in values]
+
+
+HOOKS = "before_run", "before_model_request", "after_model_request", "before_tool_execute", "after_run"
+
+
+def guarded(place, check, **options):
+    async def hook(ctx, value=None, *, response=None, args=None, result=None, **_):
+        await check()
+        return value or response or result or args
+
+    def note():
+        pass
+
+    hooks = [Hooks(**{place: hook})] if place in HOOKS else []
+    tool = Tool(note, args_validator=hook if place == "arguments" else None)
+    model = Script([call("note", "a")], ["Done."])
+    agent = Agent(model, tools=[tool], capabilities=[*hooks, AgentHubDurability(**options)])
+    if place == "validator":
+        agent.output_validator(hook)
+    return agent
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("place", [*HOOKS, "arguments", "validator"])
+def test_a_refusal_from_another_module_is_final_or_warns(run, place):
+    result = run(answering(guarded(place, failing(ValueError("refused")))), defaults=NEW).result
+    assert (result.outcome, result.attempts, "refused" in result.error) == ("failed", 1, True)
+    assert run(answering(guarded(place, failing(ValueError()))), warns="hook_errors").output == "Done."
+
+
+def test_a_refusal_that_its_step_retries_warns(run):
+    agent = guarded("validator", failing(ValueError()), hook_errors="inferred")
+    ended = run(answering(agent), defaults=NEW | {"step_retry": Retry(backoff_s=0)}, warns="hook_errors")
+    assert (ended.output, ended.result.attempts) == ("Done.", 1)
+
+
+@pytest.mark.parametrize(
+    ("error", "outcome"),
+    [
+        (TimeoutError(), "succeeded"),
+        (type("Busy", (Exception,), {"status_code": 503})(), "succeeded"),
+        (PermissionError(), "failed"),
+        (ValueError(json.dumps({"type": "server_error"})), "failed"),
+    ],
+    ids=repr,
+)
+def test_only_a_transient_class_is_retried(run, error, outcome):
+    agent = guarded("before_model_request", failing(error), hook_errors="final")
+    assert run(answering(agent)).result.outcome == outcome
+
+
+def test_the_error_of_a_tool_is_no_refusal(run):
+    agent = durable(Script([call("fail", "a")], ["Done."]), tools=[failing(ValueError())])
+    assert run(answering(agent), defaults=NEW).output == "Done."
+
+
+def test_an_agent_in_a_tool_inherits_hook_errors(run):
+    async def delegate():
+        await inner.run("Inner")
+
+    inner = guarded("before_model_request", failing(ValueError("refused")))
+    model = Script([call("delegate", "a")], ["Done."])
+    agent = Agent(model, tools=[delegate], capabilities=[AgentHubDurability(hook_errors="final")])
+    assert "refused" in run(answering(agent)).result.error
