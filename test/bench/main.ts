@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { drawLines } from '../../src/cli/bench/svg.ts';
 import { measureCpuSteal } from './cpu-steal.ts';
+import { adapters } from './measure/adapters.ts';
 import { capacity } from './measure/capacity.ts';
 import { failover } from './measure/failover.ts';
 import { latency } from './measure/latency.ts';
@@ -31,6 +32,7 @@ const MEASUREMENTS: Readonly<Record<string, Topic & { readonly run: (rig: Rig) =
   throughput: { title: 'Throughput', question: 'How many small tasks a second?', run: throughput },
   latency: { title: 'Latency', question: 'How long does a task take?', run: latency },
   steps: { title: 'Steps and sub-tasks', question: 'What do durable steps and sub-tasks cost?', run: steps },
+  adapters: { title: 'Adapters', question: 'What does an adapter add to my framework?', run: adapters },
   capacity: { title: 'Capacity', question: 'How much fits into one broker?', run: capacity },
   'scale-out': { title: 'Scale-out', question: 'Do more brokers do more?', run: scaleOut },
   failover: { title: 'Failover', question: 'How long is the pause after a failure?', run: failover },

@@ -41,7 +41,8 @@ export function goVersions(module: string, paths: readonly string[]): string[] {
   return [go, ...dependencies].filter((version) => version !== '');
 }
 
-function nodePackage(folder: string, name: string): string[] {
+/** The name and version of a package, if it is installed in this folder of the checkout. */
+export function nodePackage(folder: string, name: string): string[] {
   const file = join(ROOT, folder, 'node_modules', name, 'package.json');
   if (!existsSync(file)) return [];
   const { version } = JSON.parse(readFileSync(file, 'utf8')) as { version: string };
