@@ -18,5 +18,5 @@ export function hasFinalHooks({ job, options }: Agent): boolean {
 export function mayBeRefusal({ job }: Agent, error: unknown): boolean {
   if (job.signal.aborted || !isRecorded(error) || failureOf(error).kind !== 'attempt') return false;
   if (errorsIn(error).some((one) => one instanceof StepError || one instanceof HubError)) return false;
-  return diagnose(error, job.currentRun.deps.clock.now()).kind !== 'outage';
+  return diagnose(error, job.currentRun.deps.clock.now(), false).kind !== 'outage';
 }

@@ -41,13 +41,20 @@ const HOPELESS_CODE = new RegExp(`${CODE}(context_length_exceeded|invalid_prompt
 const RETRY_DELAY = /retryDelay\W+(\d+(?:\.\d+)?)s/;
 const NUMBER = /^\d+(\.\d+)?$/;
 
-/** The outermost HTTP status decides, or else the innermost known error. Never throws. */
-export function diagnose(error: unknown, nowMs: number): Diagnosis {
+/**
+ * The outermost HTTP status decides, or else the innermost known error. Never throws.
+ *
+ * @param searchesText false for an error whose message may quote a user
+ */
+export function diagnose(error: unknown, nowMs: number, searchesText = true): Diagnosis {
   let budget = MAX_ERRORS;
   const visit = (one: unknown): Diagnosis | undefined => {
     if (typeof one !== 'object' || one === null || budget-- <= 0) return undefined;
     const status = statusOf(one);
-    return (status === 0 ? combined(innerOf(one).map(visit)) : undefined) ?? ownDiagnosis(one, status, nowMs);
+    return (
+      (status === 0 ? combined(innerOf(one).map(visit)) : undefined) ??
+      ownDiagnosis(one, status, searchesText ? textOf(one) : '', nowMs)
+    );
   };
   try {
     return visit(error) ?? OTHER;
@@ -57,8 +64,8 @@ export function diagnose(error: unknown, nowMs: number): Diagnosis {
   }
 }
 
-function ownDiagnosis(error: object, status: number, nowMs: number): Diagnosis | undefined {
-  const [text, code] = [textOf(error), textAt(error, 'code')];
+function ownDiagnosis(error: object, status: number, text: string, nowMs: number): Diagnosis | undefined {
+  const code = textAt(error, 'code');
   if ([0, 429].includes(status) && SPENT_QUOTA.test(text)) return OTHER;
   if ([0, 429].includes(status) && text.includes(OVERSIZED)) return HOPELESS;
   const retryAfterMs = Math.round(Math.min(Math.max(requestedMs(error, text, nowMs), 0), MAX_RETRY_AFTER_MS));

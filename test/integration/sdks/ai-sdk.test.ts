@@ -572,8 +572,8 @@ describe.each([
   define.each(Object.keys(HOOKS))('fails the task with the recommended defaults: %s', async (hook) => {
     // Before its first turn, streamText replaces the error.
     const isHidden = name === 'streamText' && hook === 'prepareStep';
-    expect((await runWith(hook, new RangeError('blocked'))).text).toMatch(
-      isHidden ? /NoOutputGenerated/ : /^the step "[^"]+" has failed: RangeError: blocked$/,
+    expect((await runWith(hook, new RangeError('blocked type: api_error'))).text).toMatch(
+      isHidden ? /NoOutputGenerated/ : /^the step "[^"]+" has failed: RangeError: blocked type: api_error$/,
     );
   });
 
