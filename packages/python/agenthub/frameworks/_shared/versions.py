@@ -5,9 +5,9 @@ from importlib import metadata
 
 # As in pyproject.toml, whose ranges only apply if the SDK is installed with the extra.
 MINIMUMS = {
-    "deepagents": {"deepagents": "0.7.12", "langchain": "1.5", "langchain-core": "1.9.3", "langgraph": "1.2.23"},
-    "langchain": {"langchain": "1.5", "langchain-core": "1.9.3", "langgraph": "1.2.23"},
-    "openai-agents": {"openai-agents": "0.25"},
+    "deepagents": {"deepagents": "0.7.12", "langchain": "1.7", "langgraph": "1.3.2"},
+    "langchain": {"langchain": "1.7", "langgraph": "1.3.2"},
+    "openai-agents": {"openai-agents": "0.27"},
     "pydantic-ai": {"pydantic-ai-slim": "2.82"},
 }
 

@@ -14,6 +14,7 @@ from langgraph.runtime import get_runtime
 from agenthub._base.event_loops import running_loop
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared import AgentRun, Options, dispatch, refuse, resolved
+from agenthub.frameworks._shared.budgets import Budget
 from agenthub.frameworks._shared.fingerprints import subject_of
 from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks.langchain._effects import Effects
@@ -136,7 +137,8 @@ def identity_in(config: RunnableConfig) -> tuple[list[str], list[object]]:
     """Whom the program's `configurable` names, and all its values. A thread is often random, so it only breaks ties."""
     given = sorted(config.get("configurable", {}).items())
     own = {name: each for name, each in given if not name.startswith(("__", "checkpoint_"))}
-    return subject_of({name: each for name, each in own.items() if name != "thread_id"}, 1), list(own.values())
+    fields = {name: each for name, each in own.items() if name != "thread_id"}
+    return subject_of(fields, Budget(), 1), list(own.values())
 
 
 def prompt_of(state: Any) -> object:

@@ -129,7 +129,7 @@ def test_a_context_that_tools_and_prompts_change(compare, is_declared):
             return str(request.runtime.context.prompts)
 
         middleware = [count, mw.HumanInTheLoopMiddleware({"order": True})]
-        agent = agent_of(world, [add, order], middleware, context_schema=Cart, state=is_declared)
+        agent = agent_of(world, [add, order], middleware, context_schema=Cart, state=is_declared or None)
         return last_text(await talk(world, agent, context=(cart := Cart()))), cart
 
     seen = compare(program, turns(Call("add"), Call("order"), echo), warns="" if is_declared else "state=")

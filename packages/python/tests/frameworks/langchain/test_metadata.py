@@ -37,9 +37,9 @@ def test_the_metadata_of_anthropic(compare, monkeypatch):
     def answer(self):
         if json.loads(self.rfile.read(int(self.headers["content-length"]))).get("stream"):
             lines = (f"event: {each['type']}\ndata: {json.dumps(each)}\n\n" for each in events)
-            self._send(200, "text/event-stream", "".join(lines), {})
+            self._send(200, "text/event-stream", "".join(lines).encode(), {})
         else:
-            self._send(200, "application/json", json.dumps(head | end | {"content": [block]}), {})
+            self._send(200, "application/json", json.dumps(head | end | {"content": [block]}).encode(), {})
 
     def program(world):
         agent = agent_of(world, model=ChatAnthropic(model="main", base_url=world.url, api_key="unused"))

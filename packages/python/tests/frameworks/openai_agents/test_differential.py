@@ -111,7 +111,7 @@ def test_a_blocking_conversation_with_dynamic_instructions(compare):
     assert compare(program, lambda request: f"{request.system} {request.turn}").result == "Talk to Bob. 1"
 
 
-@pytest.mark.parametrize("state", [True, ["items"], False])
+@pytest.mark.parametrize("state", [True, ["items"], None])
 def test_the_context_survives_an_approval_if_it_is_declared(compare, state):
     async def program(world):
         await run(world, agent_of(world, tools=cart_tools(world)), context=(cart := Cart()), state=state)

@@ -30,7 +30,8 @@ class TestProviders(ProviderSuite):
             tools = [agents.function_tool(refund_of(world))]
             agent = agent_of(world, chat=api == "chat", tools=tools, **guardrail(*guard) if guard else {})
             if api in PREFIXES:
-                agent.model = AnyLLMModel(f"{PREFIXES[api]}/main", world.origin, "unused", api="chat_completions")
+                key = None if api == "bedrock" else "unused"
+                agent.model = AnyLLMModel(f"{PREFIXES[api]}/main", world.origin, key, api="chat_completions")
                 agent.model_settings = agents.ModelSettings(max_tokens=100)
             if api == "bedrock":
                 # The SDK passes an argument that boto3 refuses, also without the adapter.

@@ -18,7 +18,9 @@ MODEL = by_agent(a=turns(Call("b", {"input": "Go."}), report), b=turns("Done."))
         ("set_default_agent_runner", agents.run, "set_default_agent_runner", None),
         ("_last_agent", agents.RunResult, "last_agent", property(lambda self: self._last_agent_ref())),
         ("_agent_ref", agents.Handoff, "_agent_ref", property(lambda _: None, lambda *_: None)),
-        ("_agents_control", agents.Model, "with_turn_decision", lambda event, **_: event),
+        pytest.param(
+            "_agents_control", agents.Model, "with_turn_decision", lambda event, **_: event, marks=pytest.mark.recent
+        ),
         ("_agents_sdk_raw_usage", agents.usage, "_RAW_USAGE_ATTRIBUTE", "_renamed"),
         ("_fetch_response", Chat, "_fetch_response", None),
         ("_fetch_response", Chat, "stream_response", lambda self, **request: stream_response(self.wrapped, **request)),
