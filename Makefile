@@ -18,7 +18,7 @@ ONLY_UNIT_TESTS := $(if $(SELECTED),$(if $(filter-out $(UNIT_TESTS),$(SELECTED))
 # The unit tests of the console also need its packages.
 HAS_CONSOLE_TESTS := $(filter test/unit/console%,$(SELECTED))$(filter $(SELECTED:=%),test/unit/console)
 
-include tools/prerequisites.mk tools/install.mk tools/servers.mk tools/runtimes.mk tools/checks.mk
+include tools/prerequisites.mk tools/install.mk tools/servers.mk tools/runtimes.mk tools/frameworks.mk tools/checks.mk
 
 ##@ Run
 .PHONY: run demo ask chat serve cluster packages
@@ -54,12 +54,12 @@ test: prerequisites ## Run the checks and the tests that need only Node, Python 
 	@$(INSTALL_ALL) install $(if $(ONLY_UNIT_TESTS),$(if $(HAS_CONSOLE_TESTS),console-packages),test-tools) $(if $(TESTS),,check-tools)
 	@$(OWN) exec $(TEST_NODE) tools/test.ts test $(TESTS)
 
-test-extended: prerequisites ## Run the rest of CI, with Chrome, nginx, S3, an API server, the frameworks and old releases: TESTS=test/chart
+test-extended: prerequisites ## Run the rest of CI, with Chrome, nginx, S3, PostgreSQL, an API server, the frameworks and old releases: TESTS=test/chart
 	@$(INSTALL_ALL) extended-test-tools
 	@$(OWN) exec $(TEST_NODE) tools/test.ts test-extended $(TESTS)
 
 e2e: prerequisites ## Run the long suites that CI leaves out, or some of them: make e2e TESTS=test/e2e/install
-	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,e2e-types e2e-sim operator-test-oldest operator-test-newest)
+	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,e2e-types e2e-sim adapters-oldest adapters-newest operator-test-oldest operator-test-newest)
 	@echo 'All long suites pass.'
 
 e2e-suites: e2e-tools
@@ -80,6 +80,9 @@ chaos: install nats-server releases ## Kill real brokers and NATS servers under 
 	@$(OWN) MOMENTS=$${MOMENTS:-100} CLUSTER_MOMENTS=$${CLUSTER_MOMENTS:-15} \
 	  exec $(JEST) --testPathIgnorePatterns=/node_modules/ --runInBand -- test/chaos
 
+adapters-oldest: $(OLDEST_ADAPTERS) ## Test the Python adapters on the oldest supported releases of their frameworks
+adapters-newest: $(NEWEST_ADAPTERS) ## Test the Python adapters on the newest releases of their frameworks
+
 operator-test: install kube-apiserver ## Test the operator on a real API server, with faults
 	@$(OWN) FULL_FORMS=1 exec $(JEST) --testPathIgnorePatterns=/node_modules/ -- test/operator
 
@@ -91,7 +94,7 @@ operator-test-oldest operator-test-newest: operator-test-%: install .tools/bin/k
 obs-test: install nats-server prometheus ## Test alerts and dashboards with a real Prometheus, on a cluster with faults
 	@$(OWN) exec $(JEST) --testPathIgnorePatterns=/node_modules/ --runInBand -- test/obs
 
-bench: install nats-server ## Run the benchmarks, or some of them, and write docs/benchmarks: make bench ONLY=latency ARGS=--quick
+bench: install nats-server adapters ## Run the benchmarks, or some of them, and write docs/benchmarks: make bench ONLY=latency ARGS=--quick
 	@tools/compare/install.sh
 	@$(OWN) exec node test/bench/main.ts $${ONLY:+--only "$$ONLY"} $(ARGS)
 
