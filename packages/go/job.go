@@ -105,6 +105,7 @@ func (j *job) finish() *Error {
 	// The scope is still open only after a panic or runtime.Goexit.
 	j.handler.close(errHandlerReturned)
 	o := &j.output
+	o.endMatch()
 	o.ended = true
 	if j.waits.cancel != nil {
 		j.waits.cancel(errHandlerReturned)

@@ -117,7 +117,10 @@ func (j *journal) apply(message *pb.StreamEvent) error {
 	j.progress.add(message, j.count)
 	switch event := message.Event.(type) {
 	case *pb.StreamEvent_Output:
-		j.reader.add(event.Output)
+		j.reader.add(event.Output.Step, event.Output)
+	case *pb.StreamEvent_OmittedOutput:
+		j.count = int(event.OmittedOutput.LastNumber)
+		j.reader.addOmitted(event.OmittedOutput)
 	case *pb.StreamEvent_Attempt:
 		j.reader.beginAttempt()
 	case *pb.StreamEvent_Question:

@@ -18,13 +18,20 @@ type readerOutput struct {
 	own, ownTentative int
 }
 
-func (r *readerOutput) add(chunk *pb.Content) {
-	if chunk.Step == "" {
-		r.own, r.ownTentative = r.own+1, r.ownTentative+1
+func (r *readerOutput) add(step string, chunks ...*pb.Content) {
+	if step == "" {
+		r.own, r.ownTentative = r.own+len(chunks), r.ownTentative+len(chunks)
 	}
-	for id := chunk.Step; id != ""; id = outerStepID(id) {
-		put(&r.chunks, id, append(r.chunks[id], chunk))
-		put(&r.tentative, id, r.tentative[id]+1)
+	for id := step; id != ""; id = outerStepID(id) {
+		put(&r.chunks, id, append(r.chunks[id], chunks...))
+		put(&r.tentative, id, r.tentative[id]+len(chunks))
+	}
+}
+
+// addOmitted adds a chunk without a value for each omitted one.
+func (r *readerOutput) addOmitted(omitted *pb.OmittedOutput) {
+	for _, each := range omitted.Steps {
+		r.add(each.Step, slices.Repeat([]*pb.Content{{Step: each.Step}}, int(each.Count))...)
 	}
 }
 

@@ -78,6 +78,8 @@ type output struct {
 	writes []*write
 	// The header of a new journal, which goes with the next write.
 	header *pb.JournalEntry
+	// Set while readers have chunks that this run has not emitted yet.
+	match *outputMatch
 	// The size of writes.
 	bytes int
 	// The number of the last acknowledged write.
@@ -119,13 +121,44 @@ func (o *output) awaitStored(ctx context.Context, number uint32) error {
 	return o.await(ctx, func() bool { return o.acknowledged >= number })
 }
 
+// keep is called before any write. Readers keep their output, unless the run emits something else.
+func (o *output) keep(match *outputMatch) {
+	if !match.isComplete() {
+		o.match = match
+		o.addEntry(&pb.JournalEntry{Entry: &pb.JournalEntry_KeepOutput{KeepOutput: true}})
+	}
+}
+
+// endMatch replaces the output of readers, if they have more than this run has emitted.
+func (o *output) endMatch() {
+	match := o.match
+	if o.match = nil; match == nil {
+		return
+	}
+	o.addEntry(&pb.JournalEntry{Entry: &pb.JournalEntry_KeepOutput{KeepOutput: false}})
+	for _, chunk := range match.matched {
+		o.addChunk(chunk)
+	}
+}
+
 func (o *output) addChunk(chunk *pb.Content) {
+	if o.match != nil && o.match.take(chunk) {
+		if o.match.isComplete() {
+			o.match = nil
+		}
+		return
+	}
+	o.endMatch()
 	message := o.add(proto.Size(chunk)+fieldOverhead, true)
 	message.Chunks = append(message.Chunks, chunk)
 }
 
 // addStep queues the event of a step, and returns the number of the write.
 func (o *output) addStep(step *pb.Step) uint32 {
+	// The output of a step is what readers have of it at its record.
+	if o.match != nil && o.match.steps[step.Id] {
+		o.endMatch()
+	}
 	message := o.extend(proto.Size(step) + fieldOverhead)
 	message.Steps = append(message.Steps, step)
 	if step.State != pb.StepState_STEP_STATE_SUCCEEDED {

@@ -28,7 +28,7 @@ import { Subtasks } from './workers/subtasks.ts';
 import type { StepBody, StepContext, StepOptions } from './steps/context.ts';
 import type { Journal } from './steps/journal.ts';
 import { foldJournal } from './steps/journal.ts';
-import { readJournal } from './steps/lease-calls.ts';
+import { loadJournal } from './steps/journal-load.ts';
 import type { RunDependencies, RunHost, Thrown } from './steps/host.ts';
 import { OrderedRun } from './steps/ordered-run.ts';
 import type { ResponseLabel } from './steps/run.ts';
@@ -427,6 +427,7 @@ export class Job implements TaskContext {
 
   private async endRun(run: OrderedRun | SequentialRun, thrown: Thrown | undefined): Promise<void> {
     await run.end(thrown);
+    run.recorder.endMatch();
     await this.whenAnswered();
     run.checkNotFailed();
   }
@@ -449,18 +450,18 @@ export class Job implements TaskContext {
 
   private async loadJournal(start: JournalStart): Promise<void> {
     const { delivery, signal, deps } = this;
-    const events = await readJournal(
+    const { journal, match } = await loadJournal(
       start,
       { mailbox: deps.mailbox, taskId: this.task!.id, delivery, signal },
       deps,
     );
-    const journal = foldJournal(events, start.continuesAttempt, start.header !== undefined);
     signal.throwIfAborted();
     this.inputs = journal.inputs.map((input) => new Input(input));
     // Otherwise a run that only passes recorded steps would count the task's estimate again.
     if (journal.hasCost) this.addCost(0);
-    this.createRun(journal, start);
+    const { recorder } = this.createRun(journal, start);
     this.openWriter();
+    if (match) recorder.keepOutput(match);
   }
 
   private send(method: 'publish' | 'cleanup', prepare: () => PreparedSubtask): Promise<TaskHandle> {

@@ -12,7 +12,13 @@ import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Outcome } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { endedPage, EventPage, livePage, recordPage } from '../../wire/native/streams/event-page.ts';
+import {
+  endedPage,
+  EventPage,
+  livePage,
+  pageWithoutOutput,
+  recordPage,
+} from '../../wire/native/streams/event-page.ts';
 import type { RecordParts } from '../../wire/native/streams/task-record.ts';
 import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 import type { SealedStore } from '../owner/offload/sealed-store.ts';
@@ -70,10 +76,10 @@ export class EventReader {
   }
 
   /** Reads the page that follows the event `after`, with results, for the worker that holds the task. */
-  readHeld(claim: LeaseClaim, after: number, done: Done<EventPage>): void {
+  readHeld(claim: LeaseClaim, after: number, done: Done<EventPage>, omitOutput = false): void {
     this.heldRpc.call(
       claim,
-      { after, wait: false },
+      { after, wait: false, omitOutput },
       onValue(done, ({ page }) => done(undefined, page)),
     );
   }
@@ -225,11 +231,14 @@ export class EventReader {
 }
 
 function readHeldLocally(
-  { owner, slot, argument: { after } }: LeaseCall<Cursor>,
+  { owner, slot, argument: { after, omitOutput } }: LeaseCall<Cursor>,
   done: Done<EventsRead>,
 ): void {
   const respond = (stream: TaskStream | undefined): void =>
-    done(undefined, { page: livePage(stream, after, true), requester: undefined });
+    done(undefined, {
+      page: omitOutput ? pageWithoutOutput(stream, after) : livePage(stream, after, true),
+      requester: undefined,
+    });
   owner.offload.contents.loadEvents(slot, after, onValue(done, respond), true);
 }
 
@@ -256,14 +265,18 @@ function readRecord(record: RecordParts, { after, withResults }: Omit<Cursor, 'w
 }
 
 /**
- * Request: `u32 after | u8 mode` (1: wait, 2: with results), and `f64 progressAtMs` if the reader asks for progress; release 0.2.0 ignores that part.
+ * Request: `u32 after | u8 mode` (1: wait, 2: with results, 3: without output), and `f64 progressAtMs` if the reader asks for
+ * progress; release 0.2.0 ignores that part.
  * Response: `u32 first | u32 count | u8 last | u8 known | requester | page`.
  */
 const READ_EVENTS: RpcMethod<Cursor, EventsRead> = {
   name: 'ReadEvents',
   request: {
-    write({ after, wait, progressAtMs, withResults }) {
-      const bytes = Buffer.alloc(progressAtMs === undefined ? 5 : 13, wait ? 1 : withResults ? 2 : 0);
+    write({ after, wait, progressAtMs, withResults, omitOutput }) {
+      const bytes = Buffer.alloc(
+        progressAtMs === undefined ? 5 : 13,
+        wait ? 1 : withResults ? 2 : omitOutput ? 3 : 0,
+      );
       bytes.writeUInt32LE(after);
       if (progressAtMs !== undefined) bytes.writeDoubleLE(progressAtMs, 5);
       return bytes;
@@ -272,6 +285,7 @@ const READ_EVENTS: RpcMethod<Cursor, EventsRead> = {
       after: bytes.readUInt32LE(),
       wait: bytes[4] === 1,
       withResults: bytes[4] === 2,
+      omitOutput: bytes[4] === 3,
       progressAtMs: bytes.length < 13 ? undefined : bytes.readDoubleLE(5),
     }),
   },

@@ -32,6 +32,8 @@ export interface Cursor {
   readonly wait: boolean;
   /** Whether steps keep their results. Not possible with `wait`. */
   readonly withResults?: boolean;
+  /** Only for the holder of the task: whether the page has the number of the chunks instead of them. */
+  readonly omitOutput?: boolean;
   /** Whether this reader has got events of the task. A cursor that a client names may belong to an earlier task. */
   readonly hasEvents?: boolean;
   /** The place of the reader's last page, which saves finding the task again for each token. */

@@ -4,7 +4,7 @@ import type { Step, StepError, StreamEvent, Suspended } from '../../wire/gen/age
 import { StepState, WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Input } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { FoldedChunks, StepChunks } from './journal/chunks.ts';
-import { foldChunks } from './journal/chunks.ts';
+import { countOf, foldChunks } from './journal/chunks.ts';
 import { HandOvers } from './journal/hand-overs.ts';
 import type { Muting } from './journal/muting.ts';
 import { foldMuting } from './journal/muting.ts';
@@ -53,6 +53,8 @@ export class Journal implements Suspensions {
   /** The number of events at the delivery. */
   readonly eventCount: number;
   readonly steps = new Map<string, RecordedStep>();
+  /** The last error of each step, also if it was discarded. */
+  readonly lastErrors = new Map<string, StepError | undefined>();
   readonly inputs: readonly Input[];
   /** These three are for replay version 1. */
   readonly answers: ReadonlyMap<string, Input>;
@@ -63,8 +65,9 @@ export class Journal implements Suspensions {
   readonly waits = new RecordedWaits();
   readonly muting: ReadonlyMap<string, Muting>;
   readonly prematureSuspensions: Suspended[] = [];
-  /** The chunks of a step that readers have from earlier runs. */
-  readonly keptOutputOf: FoldedChunks['keptOf'] = NO_OUTPUT;
+  /** The chunks of a step that readers have from earlier runs. Await {@link loadKeptOutput} first, if that is set. */
+  keptOutputOf: FoldedChunks['keptOf'] = NO_OUTPUT;
+  loadKeptOutput: (() => Promise<void>) | undefined;
   /** Whether a step has had a cost. */
   hasCost = false;
   /** The id in the last event of a call. An earlier run has continued after all others. */
@@ -87,17 +90,16 @@ export class Journal implements Suspensions {
   /** See {@link foldJournal}. */
   constructor(events: readonly StreamEvent[], continuesAttempt: boolean, isOrdered: boolean) {
     this.isOrdered = isOrdered;
-    this.eventCount = events.length;
+    this.eventCount = events.reduce((count, event) => count + countOf(event), 0);
     ({ answers: this.answers, sleeps: this.sleeps, inputs: this.inputs } = foldSuspensions(events));
     this.mutedIds = isOrdered ? undefined : mutedIdsOf(events, continuesAttempt);
-    this.muting = foldMuting(events, continuesAttempt);
+    this.muting = foldMuting(events, this.eventCount, continuesAttempt);
     if (events.length > 0) {
       const { byRecord, keptOf } = foldChunks(events, continuesAttempt, isOrdered);
       this.keptOutputOf = keptOf;
       this.fold(events, byRecord);
     }
-    for (const [index, { event }] of events.entries()) {
-      if (PROGRESS.has(event.case)) this.progressNumber = index + 1;
+    for (const { event } of events) {
       if (event.case === 'question' && !isOrdered)
         this.answerers.set(event.value.step, event.value.answerers);
     }
@@ -211,7 +213,8 @@ export class Journal implements Suspensions {
     const parts = new Map<string, Uint8Array[]>();
     for (const stored of events) {
       const { event } = stored;
-      const number = this.nextNumber();
+      const number = (this.lastNumber += countOf(stored));
+      if (PROGRESS.has(event.case)) this.progressNumber = number;
       this.progress.add(stored, number);
       if (event.case === 'stepPart') {
         const { step, offset, result } = event.value;
@@ -259,6 +262,7 @@ export class Journal implements Suspensions {
   }
 
   private addFailure(step: Step): void {
+    this.lastErrors.set(step.id, step.error);
     const tries = this.triesOf(step.id);
     if (step.retryAfterMs !== undefined && step.error?.outageMs !== undefined)
       this.addPostponement(step.id, Number(step.atMs));

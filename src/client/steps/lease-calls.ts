@@ -4,7 +4,6 @@ import { backoff } from '../../std/backoff.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { unlessAborted } from '../../std/timeout.ts';
-import { decode } from '../../wire/codec/decode.ts';
 import type { HeldLease, ReadWaitEndsResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
   Broker,
@@ -14,8 +13,6 @@ import {
   ReserveCostRequestSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { StreamEventSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import type { JournalStart } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Delivery } from '../connection/delivery.ts';
 import type { StreamDependencies } from '../events/event-reader.ts';
 import { isTransient } from '../failures.ts';
@@ -36,25 +33,16 @@ export interface LeasedTask {
   readonly signal: AbortSignal;
 }
 
-/** Returns all events that the task had when it was delivered. @throws HubError `corrupt` if they are damaged. */
-export async function readJournal(
-  start: JournalStart,
+/** Returns at least one of the events that follow the number `after`. */
+export function readPage(
+  after: number,
   task: LeasedTask,
   deps: StreamDependencies,
+  omitOutput = false,
 ): Promise<StreamEvent[]> {
-  const events = start.events.map((event) => decode(StreamEventSchema, event));
-  while (events.length < start.eventCount) {
-    const page = await readPage(events.length, task, deps);
-    for (const event of page.slice(0, start.eventCount - events.length)) events.push(event);
-  }
-  return events;
-}
-
-/** Returns at least one of the events that follow the number `after`. */
-export function readPage(after: number, task: LeasedTask, deps: StreamDependencies): Promise<StreamEvent[]> {
   const { mailbox, taskId } = task;
   return callUntilAborted(task, deps, async (lease) => {
-    const request = create(ReadJournalRequestSchema, { mailbox, taskId, lease, after });
+    const request = create(ReadJournalRequestSchema, { mailbox, taskId, lease, after, omitOutput });
     const { events } = await deps.session.call(Broker.method.readJournal, request, CALL_MS);
     if (events.length === 0) throw new HubError('unavailable', 'the journal is incomplete');
     return events;

@@ -4,11 +4,13 @@ import { REPLAY_VERSION } from '../../wire/feature-level.ts';
 import { JournalEntrySchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Step } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepSchema, StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Content } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Chunk } from '../../wire/native/frames/client-batch.ts';
 import type { CallName } from './call-name.ts';
 import type { RunDependencies, RunHost } from './host.ts';
 import type { Journal } from './journal.ts';
 import type { HandOver } from './journal/hand-overs.ts';
+import type { OutputMatch } from './journal/output-match.ts';
 import { outerOf } from './step-ids.ts';
 import { recordOf } from './step-records.ts';
 import type { ReplayWarning } from './warnings.ts';
@@ -28,6 +30,8 @@ export class Recorder {
   private readonly journal: Journal;
   private readonly deps: RunDependencies;
   private needsHeader: boolean;
+  /** Set while readers have chunks that this run has not emitted yet. */
+  private match: OutputMatch | undefined;
   /** The writes of a handler that has only started sub-tasks. It needs no journal if no call depends on them. */
   private deferred: (() => unknown)[] | undefined;
   private readonly warnings = new Set<string>();
@@ -60,16 +64,52 @@ export class Recorder {
     if (this.deferred?.length || this.host.version > 0) this.begin();
   }
 
+  /** Call before any write. Readers keep their output, unless the run emits something else. */
+  keepOutput(match: OutputMatch): void {
+    if (match.isComplete) return;
+    this.match = match;
+    void this.host.writer().addEntry(serialized({ case: 'keepOutput', value: true }));
+  }
+
+  /** The chunk that would match next in the step, if any. */
+  expectedIn(step: string): Content | undefined {
+    return this.match?.expectedIn(step);
+  }
+
+  /** Takes the next chunk of the run, if readers have it. Otherwise the caller must write it. */
+  matches(chunk: Chunk): boolean {
+    const isMatch = this.match?.take(chunk) === true && !this.host.writer().hasStopped;
+    if (!isMatch || this.match!.isComplete) this.endMatch();
+    return isMatch;
+  }
+
+  /** If readers have more than this run has emitted, replaces their output. */
+  endMatch(): void {
+    const { match } = this;
+    this.match = undefined;
+    if (match === undefined || match.isComplete) return;
+    const writer = this.host.writer();
+    void writer.addEntry(serialized({ case: 'keepOutput', value: false }));
+    for (const chunk of match.matched) void writer.emitInStep(chunk);
+  }
+
   emit(chunk: Chunk): Promise<void> {
+    if (this.matches(chunk)) return Promise.resolve();
     if (this.needsHeader) void this.writeHeader();
     return this.host.writer().emitInStep(chunk);
   }
 
-  /** Records the end of a step, whose `result` may have any size. Resolves when the record is durable or deferred. */
-  step(fields: NewStep): Promise<void> | undefined {
+  /**
+   * Records the end of a step, whose `result` may have any size. Resolves when the record is durable or deferred.
+   *
+   * @param mayRepeatOutput whether a later run may repeat the chunks of this record
+   */
+  step(fields: NewStep, mayRepeatOutput = true): Promise<void> | undefined {
     if (this.deferred) return void this.deferred.push(() => this.precedeEffects(this.step(fields)!));
     if (this.needsHeader) void this.writeHeader();
     const step = create(StepSchema, fields);
+    // The output of a step is what readers have of it at its record.
+    if (this.match?.steps.has(step.id) && (mayRepeatOutput || step.chunkCount > 0)) this.endMatch();
     step.resultBytes = step.result.length;
     if (step.state !== StepState.SUCCEEDED || step.id.includes('/'))
       this.journal.addStep(step, this.journal.nextNumber(), [step.result]);

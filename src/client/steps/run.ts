@@ -123,9 +123,9 @@ export abstract class Run {
     const isMuted = label === undefined && this.isMuted(scope) && this.stopped === undefined;
     scope.addOutput(isMuted ? 0 : 1);
     if (isMuted) return Promise.resolve();
-    return scope === this.root && label === undefined
-      ? this.host.writer().emit(chunk)
-      : this.recorder.emit({ ...chunk.content, step: scope.id, ...label });
+    if (scope !== this.root || label !== undefined)
+      return this.recorder.emit({ ...chunk.content, step: scope.id, ...label });
+    return this.recorder.matches(chunk.content) ? Promise.resolve() : this.host.writer().emit(chunk);
   }
 
   /** Throws if the outcome of a call could not be stored any longer. */

@@ -304,16 +304,7 @@ export class StepTry {
     const { id, name, key } = this.step;
     const { call, durationMs } = this;
     const [concurrent, sleepsBefore] = [call?.isConcurrent ?? false, call?.sleepsBefore ?? 0];
-    return this.run.recorder.step({
-      id,
-      name,
-      key,
-      chunkCount,
-      cost,
-      durationMs,
-      concurrent,
-      sleepsBefore,
-      ...outcome,
-    });
+    const fields = { id, name, key, chunkCount, cost, durationMs, concurrent, sleepsBefore, ...outcome };
+    return this.run.recorder.step(fields, this.step.role !== 'model' || outcome.error === undefined);
   }
 }

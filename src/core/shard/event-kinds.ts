@@ -15,6 +15,7 @@ export const EventKind = {
   waitOpened: 13,
   waitEnded: 14,
   suspended: 15,
+  omittedOutput: 16,
 } as const;
 
 /** What follows from the kinds of a task's events. */

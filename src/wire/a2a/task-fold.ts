@@ -140,6 +140,7 @@ export class TaskFold {
       case 'waitOpened':
       case 'waitEnded':
       case 'suspended':
+      case 'omittedOutput':
       case undefined:
     }
     return this.#updates.splice(0);

@@ -52,7 +52,7 @@ export class Interrupter implements Interceptor {
       if (!traffic) continue;
       delivery.task!.headers['run'] = String(++traffic.runs);
       delivery.attempt += traffic.replays;
-      traffic.mutation.delivery?.(delivery, traffic.runs);
+      (traffic.mutation.delivery ?? varyJournal)(delivery, traffic.runs);
       this.leases.set(delivery.lease.join(), { traffic, isLost: false });
     }
     for (const ack of frame.writeAck) if (this.falselyAcknowledged.delete(ack.batch)) ack.refused = [];
@@ -90,6 +90,14 @@ export class Interrupter implements Interceptor {
     if (run?.isLost) message.lease = ofNoTask(lease);
     return run;
   }
+}
+
+/** Gives some runs the delivery of a long journal, or that of a postponed task. */
+function varyJournal({ task }: Delivery, run: number): void {
+  const journal = task?.continuation?.journal;
+  if (!journal?.header) return;
+  if (run % 3 > 0) journal.events = [];
+  journal.mayKeepOutput ||= run % 2 === 0 && !journal.continuesAttempt;
 }
 
 function endAttempt(lease: Uint8Array, link: Link): void {

@@ -28,6 +28,15 @@ function misread(change: (event: Event, all: readonly Event[]) => unknown): Muta
   };
 }
 
+/** The broker gets the opposite of this `keep_output`. */
+function invertKeepOutput(value: boolean): Mutation {
+  return {
+    write({ entries }) {
+      for (const { entry } of entries) if (entry.case === 'keepOutput') entry.value = !value;
+    },
+  };
+}
+
 /** A run does not know how far its scopes had come at a suspension. */
 export const FORGETS_POSITIONS = misread((event) => {
   if (event.case === 'suspended') event.value.scopes = [];
@@ -103,6 +112,16 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
   },
   'the output of a finished step is not repeated after a crash': {
     write: (write) => void (write.chunks = write.chunks.filter(({ repeated }) => !repeated)),
+    breaks: 'the reader ends with the right text',
+    hint: 1,
+  },
+  'readers discard the output that a run keeps': {
+    ...invertKeepOutput(true),
+    breaks: 'the reader ends with the right text',
+    hint: 1,
+  },
+  'readers keep the output that a run replaces': {
+    ...invertKeepOutput(false),
     breaks: 'the reader ends with the right text',
     hint: 1,
   },

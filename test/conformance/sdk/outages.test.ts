@@ -2,9 +2,11 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
+import { afterAll, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
+import { TaskSteps } from '../../../src/api/tasks/steps.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker, WaitCause } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import type { EventPage } from '../../../src/wire/native/streams/event-page.ts';
 import { Sandbox } from '../../release/sandbox.ts';
 import { RELEASES } from '../../release/versions.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
@@ -122,6 +124,24 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
         expect(calls).toEqual({ a: 1, b: 1, c: 7, d: 7 });
       });
 
+      test('stores no output again', async () => {
+        const long = step('long', ...Array<Step>(150).fill(output('.')));
+        const child: Step = { do: 'delegate', task: { mailbox, steps: [] } };
+        const branches = parallel([call('a'), call('b')], [call('c')]);
+        const inner = step('outer', output('-'), call('d'), failing('e', DOWN));
+        await expectText(
+          expect.stringMatching(/^-\.{150}[abc]{3}-def$/),
+          output('-'),
+          long,
+          child,
+          branches,
+          inner,
+          failing('f', [503]),
+        );
+        const { events, text } = await agent.events({ mailbox, id });
+        expect(events.filter((event) => event.kind === 'output')).toHaveLength(text.length);
+      });
+
       test('postpones from inside other steps', async () => {
         await expectText('abc', step('outer', tool(call('a'), failing('b', DOWN, true)), call('c')));
         expect(calls).toEqual({ a: 1, b: 7, c: 1 });
@@ -190,6 +210,28 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
       );
     },
   );
+
+  test('a run reads no chunks of earlier answers, after a wait or a postponement', async () => {
+    using read = jest.spyOn(TaskSteps.prototype, 'readJournal');
+    const bytesAfter = async (tokens: number): Promise<number> => {
+      [mailbox, calls] = [`${mailbox}-${tokens}`, {}];
+      await start();
+      read.mockClear();
+      const answer = step('answer', { do: 'output', chunks: Array(tokens).fill({ text: '.' }) });
+      const later = [output('-'), call('a'), waiting('b', [503], true)];
+      await expectText(
+        `${'.'.repeat(2 * tokens)}-ab`,
+        answer,
+        answer,
+        { do: 'ask', text: 'Sure?' },
+        ...later,
+      );
+      const pages = await Promise.all(read.mock.results.map(({ value }) => value as Promise<EventPage>));
+      return pages.reduce((sum, { bytes }) => sum + bytes.length, 0);
+    };
+    const few = await bytesAfter(110);
+    expect(await bytesAfter(1100)).toBeLessThan(2 * few);
+  });
 
   test('only other errors count as tries, and the handler sees no outage', async () => {
     await expectText('a', caught(waiting('a', [401, ...DOWN])), caught(waiting('b', [401, 503, 401])));
@@ -272,9 +314,9 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
   longTest(
     'the postponements of an hour fit the journal of a long answer',
     async () => {
-      // With the default delays, an hour has fewer postponements. Their repeated output exceeds an unsealed journal.
+      // With the default delays, an hour has fewer postponements. Each response is cut off, so the output is repeated.
       const text = 'x'.repeat(50_000);
-      await expectText(`${text}a`, step('long', output(text)), model('a', Array<Fault>(130).fill(503)));
+      await expectText(`${text}a`, step('long', output(text)), model('a', Array<Fault>(130).fill(503), true));
     },
     PREPARE_MS,
   );

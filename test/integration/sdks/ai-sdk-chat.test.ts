@@ -18,6 +18,7 @@ import {
 import { z } from 'zod';
 import { durable, toolStep, uiStreamHandler } from '../../../src/client/ai-sdk/index.ts';
 import { chatHandler, readTurn, withOnFinish } from '../../../src/client/chat/index.ts';
+import { OUTPUT_HEADER, PARTS } from '../../../src/client/chat/parts/output.ts';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect, HubError, PermanentError } from '../../../src/client/index.ts';
 import { Page } from '../../conformance/chat/page.ts';
@@ -598,5 +599,53 @@ describe('withOnFinish', () => {
     ).page();
     await page.sendMessage({ text: 'Hi' });
     expect([page.answer, texts]).toEqual([['Try 2'], ['Try 1', 'Try 2']]);
+  });
+});
+
+describe.each(['streamText', 'an agent', 'uiStreamHandler'])('the long output of %s', (form) => {
+  test('is stored again neither at each postponement, nor after a question', async () => {
+    const to = `type:${randomUUID()}`;
+    const text = 'word '.repeat(150);
+    const model = scripted(
+      [...say(text), ...use('look')],
+      [...say('Well. '), ...use('look', 'again')],
+      use('confirm'),
+      say('Done'),
+    );
+    const { doStream } = model;
+    let calls = 0;
+    model.doStream = (options) =>
+      [3, 4].includes(++calls)
+        ? Promise.reject(Object.assign(new Error('overloaded'), { status: 529 }))
+        : doStream(options);
+    const tools = {
+      look: { inputSchema, execute: () => 'seen' },
+      confirm: { inputSchema, execute: async () => void (await toolStep().context.ask('Go on?')) },
+    };
+    const settings = (context) => durable(context, { model, tools, stopWhen: isStepCount(9), onError() {} });
+    const streamed = (context) => streamText({ ...settings(context), prompt: 'Hi' });
+    const handlers = {
+      streamText: (_task, context) => streamed(context).text,
+      'an agent': async (_task, context) =>
+        (await new ToolLoopAgent(settings(context)).stream({ prompt: 'Hi' })).text,
+      uiStreamHandler: uiStreamHandler((_task, context) =>
+        createUIMessageStream({
+          execute: ({ writer }) => writer.merge(streamed(context).toUIMessageStream()),
+        }),
+      ),
+    };
+    await hub.work(to, handlers[form]);
+    const stream = hub.stream({ to, headers: { [OUTPUT_HEADER]: PARTS } });
+    let attempts = 0;
+    for await (const { kind } of stream) {
+      if (kind === 'attempt') attempts++;
+      if (kind === 'question') await hub.answer(stream, true);
+    }
+    // The output of `uiStreamHandler` has the error, which readers must discard when the outage is over.
+    expect([stream.text, calls, attempts]).toEqual([
+      `${text}Well. Done`,
+      6,
+      form === 'uiStreamHandler' ? 2 : 1,
+    ]);
   });
 });

@@ -9,7 +9,7 @@ import grpc
 from agenthub._base.errors import HubError
 from agenthub._steps.entries import Entries
 from agenthub._steps.ids import scope_of, with_outer_ids
-from agenthub._steps.muting import Mark, VisibleChunks
+from agenthub._steps.muting import Chunks, Mark, VisibleChunks, after, count_of
 from agenthub._steps.parts import ResultParts
 from agenthub._steps.progress import Progress
 from agenthub._steps.wait_records import WaitRecords
@@ -24,7 +24,7 @@ class RecordedStep:
     result: bytes
     """A serialized `Content`, or empty for no value."""
     error: stream_pb2.StepError | None
-    chunks: Sequence[task_pb2.Content]
+    chunks: Sequence[Chunks]
     """The output of the step, including that of the steps inside it."""
     is_concurrent: bool
     sleeps_before: int
@@ -126,7 +126,8 @@ class Journal:
                     self._emitted.add(event.output)
             case "omitted_output":
                 self.count = event.omitted_output.last_number
-                self.chunks.add_omitted(event.omitted_output)
+                for omitted in event.omitted_output.steps:
+                    self.chunks.add(omitted)
             case "step":
                 self._add_step(event.step)
             case "step_part":
@@ -180,7 +181,7 @@ class Journal:
     def missing_chunks(self, step_id: str) -> Sequence[task_pb2.Content]:
         """The chunks of a finished step that readers lack."""
         chunks = self.steps[step_id].chunks
-        return () if step_id in self.visible else chunks[len(self.chunks.of(step_id)) :]
+        return () if not chunks or step_id in self.visible else after(chunks, count_of(self.chunks.of(step_id)))
 
     def has_seen(self, call_id: str) -> bool:
         """Whether the call has ever had a record, even if that was discarded or withdrawn."""
@@ -237,9 +238,9 @@ class Journal:
         if (failed := self._last_errors.pop(scope_of(call.id), "")) in self.steps and not call.concurrent:
             self.followed_errors.add(failed)
 
-    def _chunks_of(self, step: stream_pb2.Step, step_id: str) -> Sequence[task_pb2.Content]:
+    def _chunks_of(self, step: stream_pb2.Step, step_id: str) -> Sequence[Chunks]:
         chunks, count = self._emitted.of(step_id), step.chunk_count
-        if len(chunks) < count:
+        if count and count_of(chunks) < count:
             raise data_loss(f"the journal lacks output of step {step.name!r}")
         return chunks[len(chunks) - count if self.version == 1 else 0 :]
 

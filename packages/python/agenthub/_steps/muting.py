@@ -1,10 +1,27 @@
 """Knows which output readers have, so that a later run neither repeats nor loses any. Pure."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from agenthub._steps.ids import with_outer_ids
-from agenthub.v1 import task_pb2
+from agenthub.v1 import stream_pb2, task_pb2
+
+Chunks = task_pb2.Content | stream_pb2.ChunkCount
+"""One chunk, or several that the broker has omitted."""
+
+
+def count_of(chunks: Iterable[Chunks]) -> int:
+    return sum(each.count if isinstance(each, stream_pb2.ChunkCount) else 1 for each in chunks)
+
+
+def after(chunks: Iterable[Chunks], count: int) -> list[task_pb2.Content]:
+    """All but so many first chunks. One without a value stands for omitted ones."""
+    rest = []
+    for each in chunks:
+        count -= each.count if isinstance(each, stream_pb2.ChunkCount) else 1
+        if count < 0:
+            rest.append(task_pb2.Content(step=each.step) if isinstance(each, stream_pb2.ChunkCount) else each)
+    return rest
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,16 +42,16 @@ class VisibleChunks:
     """The chunks that a reader has. Each is listed under its own step, and under each step around that."""
 
     def __init__(self) -> None:
-        self._chunks: dict[str, list[task_pb2.Content]] = {}
-        # For the steps with chunks since the last question: how many they had at that question.
+        self._chunks: dict[str, list[Chunks]] = {}
+        # For the steps with chunks since the last question: the length of their list at that question.
         self._committed: dict[str, int] = {}
         self._of_handler = self._committed_of_handler = 0
 
     def own_count(self, scope_id: str) -> int:
         """How many chunks a scope has emitted outside its steps."""
-        return sum(chunk.step == scope_id for chunk in self.of(scope_id)) if scope_id else self._of_handler
+        return count_of(each for each in self.of(scope_id) if each.step == scope_id) if scope_id else self._of_handler
 
-    def of(self, step_id: str) -> Sequence[task_pb2.Content]:
+    def of(self, step_id: str) -> Sequence[Chunks]:
         return self._chunks.get(step_id, ())
 
     def steps(self) -> set[str]:
@@ -43,8 +60,8 @@ class VisibleChunks:
     def has_uncommitted(self, step_id: str) -> bool:
         return step_id in self._committed
 
-    def add(self, chunk: task_pb2.Content) -> None:
-        self._of_handler += not chunk.step
+    def add(self, chunk: Chunks) -> None:
+        self._of_handler += 0 if chunk.step else count_of([chunk])
         for step_id in with_outer_ids(chunk.step):
             chunks = self._chunks.setdefault(step_id, [])
             self._committed.setdefault(step_id, len(chunks))

@@ -14,6 +14,7 @@ from agenthub._base.event_loops import running_loop
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._connection.send_queue import Item
 from agenthub._connection.session import Session
+from agenthub._steps.output_match import OutputMatch
 from agenthub._steps.parts import split_result
 from agenthub._workers.reported_cost import ReportedCost
 from agenthub.v1 import session_pb2, stream_pb2, task_pb2
@@ -78,6 +79,8 @@ class Output:
         # The number of the last write that must not wait for the pacer.
         self._last_urgent = 0
         self._ends_with_chunk = False
+        # Set while readers have chunks that this run has not emitted yet.
+        self._match: OutputMatch | None = None
         self.has_ended = False
         self.cost = ReportedCost(session, lease, aborted)
         # Why some output is not stored.
@@ -92,6 +95,13 @@ class Output:
     def is_writing(self) -> bool:
         return bool(self._pending)
 
+    def keep(self, match: OutputMatch) -> None:
+        """Called before any write. Readers keep their output, unless the run emits something else."""
+        if not match.is_complete:
+            with self._session.lock:
+                self.add_entries(session_pb2.JournalEntry(keep_output=True))
+                self._match = match
+
     def emit(self, chunk: task_pb2.Content) -> HubFuture[None]:
         """Adds a chunk. The future is done when there is room for more."""
         self._session.link.check_process()
@@ -101,12 +111,20 @@ class Output:
 
     def add_chunk(self, chunk: task_pb2.Content) -> HubFuture[None]:
         """Like `emit`, but never blocks. Called with the lock held."""
+        if self._match and self._match.take(chunk):
+            if self._match.is_complete:
+                self._match = None
+            return READY
+        self._end_match()
         self._add(session_pb2.Write(chunks=[chunk]), chunk.ByteSize(), is_chunk=True)
         is_full = len(self._pending) > MAX_PENDING_WRITES
         return self._pending[-1 - MAX_PENDING_WRITES].acknowledged if is_full else READY
 
     def add_step(self, step: stream_pb2.Step, result: bytes = b"") -> HubFuture[None]:
         """Adds a step and its result. The future is done when they are durable. Called with the lock held."""
+        # The output of a step is what readers have of it at its record.
+        if self._match and step.id in self._match.steps:
+            self._end_match()
         limits = self._session.link.limits
         part_bytes = min(limits.chunk_bytes, limits.frame_bytes // 2, limits.stream_bytes // 2, PART_BYTES)
         for part in split_result(step, result, part_bytes):
@@ -135,6 +153,7 @@ class Output:
     def end(self) -> HubFuture[None] | None:
         """Refuses further writes. Returns the future of the last one, if that is still pending."""
         with self._session.lock:
+            self._end_match()
             self.has_ended = True
             # A settlement needs no slot.
             self._withdraw_acquire()
@@ -148,6 +167,14 @@ class Output:
             last.result()
         if self._error:
             raise self._error
+
+    def _end_match(self) -> None:
+        """If readers have more than this run has emitted, replaces their output."""
+        if match := self._match:
+            self._match = None
+            self.add_entries(session_pb2.JournalEntry(keep_output=False))
+            for chunk in match.matched:
+                self.add_chunk(chunk)
 
     def _withdraw_acquire(self) -> None:
         """Turns each unacknowledged ACQUIRE into a RELEASE, which a full throttle does not refuse.
@@ -233,6 +260,7 @@ class Output:
 
     def _fail(self, error: Exception) -> None:
         self._error = self._error or error
+        self._match = None
         while self._pending:
             self._pending.popleft().acknowledged.set_exception(self._error)
 

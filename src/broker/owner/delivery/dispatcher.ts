@@ -557,7 +557,7 @@ export class Dispatcher {
       (stream &&
         withContinuation(
           withRaisedBudget(bytes.subarray(delivery.start, delivery.end), stream.ledger),
-          continuationOf(stream, this.options.events.continuesAttempt(slot)),
+          continuationOf(stream, this.options.events.earlierOutput(slot)),
         ));
     if (body) {
       delivery.bytes = body;

@@ -130,9 +130,9 @@ export class Prefetcher {
     const { state, contents, events } = this.options;
     if (state.tasks.kind[slot] === Kind.result) return contents.loadResult(slot, done);
     const stream = state.streams.get(slot);
-    const continuesAttempt = events.continuesAttempt(slot);
+    const output = events.earlierOutput(slot);
     if (!this.needsStream(slot)) {
-      const continuation = stream ? continuationOf(stream, continuesAttempt) : NO_BYTES;
+      const continuation = stream ? continuationOf(stream, output) : NO_BYTES;
       return contents.loadBody(
         slot,
         onValue(done, (body) => done(undefined, withContinuation(body, continuation))),
@@ -145,7 +145,7 @@ export class Prefetcher {
       contents.loadSealedInputs(
         whole,
         onValue(done, (inputs) =>
-          done(undefined, withContinuation(body, continuationOf(whole, continuesAttempt, inputs))),
+          done(undefined, withContinuation(body, continuationOf(whole, output, inputs))),
         ),
       );
     });

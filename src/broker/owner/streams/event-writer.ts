@@ -11,17 +11,20 @@ import type { Metrics } from '../../../obs/metrics.ts';
 import type { Logger } from '../../../std/logger.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import { HOLD_LEVEL, JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
+import type { JournalEntry } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import { SlotChange } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import type { SubtaskQuestion } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
 import { checkContent } from '../../../wire/native/frames/write-scan.ts';
+import type { EarlierOutput } from '../../../wire/native/streams/continuation.ts';
 import { checkedEntries } from '../../../wire/native/streams/journal-entries.ts';
 import { holdOf } from '../../../wire/records/journal-summary.ts';
 import { requireFeature } from '../../feature-gate.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import { runCountersOf } from '../mailbox-labels.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
+import type { Outages } from '../queues/outages.ts';
 import type { EarlyChecks } from './early-checks.ts';
 import { addEntry, addReplay } from './entry-events.ts';
 import { EventBatch } from './event-batch.ts';
@@ -64,6 +67,7 @@ export interface EventWriterOptions {
   readonly state: ShardState;
   readonly logWriter: LogWriter;
   readonly leaseTable: LeaseTable;
+  readonly outages: Outages;
   readonly quota: StreamQuota;
   readonly room: StreamRoom;
   readonly earlyChecks: EarlyChecks;
@@ -133,6 +137,17 @@ export class EventWriter {
     return hasWaited && writer?.attempt === this.options.leaseTable.attempts(slot) + 1;
   }
 
+  /** For the next delivery. A postponed or held task runs again and again, and usually emits the same each time. */
+  earlierOutput(slot: number): EarlierOutput {
+    const { leaseTable, outages, level } = this.options;
+    const { writer, journal } = this.tailOf(slot);
+    const continuesAttempt = this.continuesAttempt(slot);
+    const repeatsRun =
+      (journal.hold ?? outages.of(slot)) !== undefined && writer?.attempt === leaseTable.attempts(slot) + 1;
+    const isSupported = journal.header !== undefined && level() >= HOLD_LEVEL;
+    return { continuesAttempt, mayKeepOutput: repeatsRun && isSupported && !continuesAttempt };
+  }
+
   /**
    * Appends the entries, the chunks and the steps of the holder's next write, and saves its state.
    *
@@ -142,10 +157,12 @@ export class EventWriter {
     const { quota, leaseTable } = this.options;
     const { chunkBytes } = quota.limits;
     const { number, state, slot: change, hasContent } = scan;
-    const begun = this.beginAs(slot, holder, number, now);
+    const entries = scan.entries.count > 0 ? checkedEntries(scan, bytes, chunkBytes) : undefined;
+    const keepsOutput = entries?.some(({ entry }) => entry.case === 'keepOutput' && entry.value);
+    const begun = this.beginAs(slot, holder, number, now, keepsOutput);
     const writer =
       change === SlotChange.UNSPECIFIED ? begun : { ...begun, isWaiting: change === SlotChange.RELEASE };
-    if (scan.entries.count > 0) this.addEntries(slot, scan, bytes, now);
+    if (entries) this.addEntries(slot, entries, now);
     this.batch.addChunks(scan, bytes, chunkBytes);
     this.batch.addSteps(scan, bytes, chunkBytes, leaseTable.attempts(slot), now);
     if (this.batch.journal.hold && this.batch.kinds.some((kind) => PROGRESS.has(kind))) this.batch.endHold();
@@ -275,10 +292,16 @@ export class EventWriter {
   }
 
   /**
-   * Begins the events of a holder. Its first ones start with an attempt event, unless it {@link continuesAttempt}. The
-   * lease itself can't cause that event, because it reaches the log late or never.
+   * Begins the events of a holder. Its first ones start with an attempt event, unless it {@link continuesAttempt} or
+   * keeps the output. The lease itself can't cause that event, because it reaches the log late or never.
    */
-  private beginAs(slot: number, holder: Holder, writes: number, now: number): StreamWriter {
+  private beginAs(
+    slot: number,
+    holder: Holder,
+    writes: number,
+    now: number,
+    keepsOutput = false,
+  ): StreamWriter {
     const { leaseTable } = this.options;
     const { writer } = this.tailOf(slot);
     const batch = this.begin(slot);
@@ -288,21 +311,25 @@ export class EventWriter {
     // Readers have nothing to discard then, and an event for each trial run would let a held task grow.
     const repeatsTrial =
       batch.journal.hold && batch.lastKind === EventKind.attempt && writer?.attempt === attempt;
-    if (!repeatsTrial && !this.continuesAttempt(slot)) {
-      const executor = bareName(leaseTable.executor(slot));
-      batch.add({ case: 'attempt', value: { attempt, executor, atMs: milliseconds(now) } });
-    }
+    if (!keepsOutput && !repeatsTrial && !this.continuesAttempt(slot)) this.addAttempt(slot, now);
     const { session, lease } = holder;
     return { session, delivery: lease.delivery, epoch: lease.epoch, attempt, writes };
   }
 
-  private addEntries(slot: number, scan: WriteScan, bytes: Uint8Array, now: number): void {
+  private addAttempt(slot: number, now: number): void {
+    const { leaseTable } = this.options;
+    const [attempt, executor] = [leaseTable.attempts(slot) + 1, bareName(leaseTable.executor(slot))];
+    this.batch.add({ case: 'attempt', value: { attempt, executor, atMs: milliseconds(now) } });
+  }
+
+  private addEntries(slot: number, entries: readonly JournalEntry[], now: number): void {
     const { batch } = this;
     const { quota, leaseTable, state } = this.options;
     const { count, readNumber = 0 } = this.tailOf(slot);
     const context = { attempts: leaseTable.attempts(slot), readNumber, now };
+    if (entries.some(({ entry }) => entry.case === 'keepOutput' && !entry.value)) this.addAttempt(slot, now);
     const before = batch.events.length;
-    for (const entry of checkedEntries(scan, bytes, quota.limits.chunkBytes)) addEntry(batch, entry, context);
+    for (const entry of entries) addEntry(batch, entry, context);
     // Like steps, entries don't count as output.
     if (batch.events.length > before)
       batch.update({ stepBytes: batch.journal.stepBytes + batch.events.length - before });

@@ -42,7 +42,7 @@ export class StreamGroup implements Lifecycle {
     state: ShardState,
     { idKey, logWriter, outbox, uncommitted }: LogGroup,
     { contents, sealer }: OffloadGroup,
-    { leaseTable }: QueueGroup,
+    { leaseTable, outages }: QueueGroup,
     { ledgerBytes }: Pick<EventWriterOptions, 'ledgerBytes'>,
   ) {
     const quota = (this.quota = new StreamQuota({ ...options, state, logWriter }));
@@ -54,6 +54,7 @@ export class StreamGroup implements Lifecycle {
       state,
       logWriter,
       leaseTable,
+      outages,
       quota,
       room,
       ledgerBytes,

@@ -95,7 +95,7 @@ export class Holds {
     const untried = subscriptions
       .workers(mailbox.id)
       .filter((one) => !tried.has(one) && acceptsType(one, type));
-    // Each further trial run would store its output again.
+    // If the output differs between trial runs, each of them stores it again.
     if (untried.length === 0 && known && events.endsWithOutput(slot)) return YEAR_MS;
     return Math.floor((DELAY_SHARE * (now - Math.max(since, mailbox.attachedAt))) / (1 + untried.length));
   }

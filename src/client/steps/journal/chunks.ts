@@ -1,8 +1,10 @@
 /** Finds the chunks of finished steps that readers have discarded. Pure. */
+import { create } from '@bufbuild/protobuf';
 import { HubError } from '../../../std/errors.ts';
-import type { Step, StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { OmittedOutput, Step, StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { ContentSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { outerOf } from '../step-ids.ts';
 
 /** The chunks of a finished step, including those of its inner steps. */
@@ -22,13 +24,18 @@ class Reader {
     return this.byStep.get(step) ?? [];
   }
 
-  add(chunk: Content): void {
+  add(chunk: Content, count = 1): void {
     for (let id = chunk.step; id !== ''; id = outerOf(id)) {
       const chunks = this.chunksOf(id);
       if (chunks.length === 0) this.byStep.set(id, chunks);
       if (!this.kept.has(chunks)) this.kept.set(chunks, chunks.length);
-      chunks.push(chunk);
+      for (let added = 0; added < count; added++) chunks.push(chunk);
     }
+  }
+
+  /** A chunk without a value stands for each omitted one. */
+  addOmitted({ steps }: OmittedOutput): void {
+    for (const { step, count } of steps) this.add(create(ContentSchema, { step }), count);
   }
 
   keep(): void {
@@ -39,6 +46,11 @@ class Reader {
     for (const [chunks, length] of this.kept) chunks.length = length;
     this.kept.clear();
   }
+}
+
+/** How many event numbers the event has. */
+export function countOf({ event }: StreamEvent): number {
+  return event.case === 'omittedOutput' ? event.value.lastNumber - event.value.firstNumber + 1 : 1;
 }
 
 /** The output in a journal. */
@@ -59,6 +71,7 @@ export function foldChunks(
   const recorded = new Map<Step, Content[]>();
   for (const { event } of events) {
     if (event.case === 'output') reader.add(event.value);
+    else if (event.case === 'omittedOutput') reader.addOmitted(event.value);
     else if (event.case === 'question') reader.keep();
     else if (event.case === 'attempt') reader.discard();
     else if (event.case === 'step' && keepsOutput(event.value)) {

@@ -1,20 +1,27 @@
 /** Decides which chunks readers have from an earlier run, in replay version 2. Pure. */
 import type { StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { countOf } from './chunks.ts';
 import type { SuspendedAt } from './progress.ts';
 
 /** Readers have the output of a scope up to this suspension. */
 export type Muting = SuspendedAt;
 
 /** The muting of each scope that was running at the last suspension whose output readers keep. */
-export function foldMuting(events: readonly StreamEvent[], continuesAttempt: boolean): Map<string, Muting> {
+export function foldMuting(
+  events: readonly StreamEvent[],
+  eventCount: number,
+  continuesAttempt: boolean,
+): Map<string, Muting> {
   let isKept = continuesAttempt;
-  for (let number = events.length; number > 0; number--) {
-    const { event } = events[number - 1]!;
+  let number = eventCount;
+  for (const stored of events.toReversed()) {
+    const { event } = stored;
     // A handler that has used `suspend` knows from its inputs what it has emitted.
     if (event.case === 'question' && event.value.step === '') break;
     isKept ||= event.case === 'question';
     if (event.case === 'suspended' && isKept)
       return new Map(event.value.scopes.map(({ scope, position }) => [scope, { position, number }]));
+    number -= countOf(stored);
   }
   return new Map();
 }

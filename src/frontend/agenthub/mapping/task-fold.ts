@@ -82,6 +82,7 @@ export function foldTask(
       case 'waitOpened':
       case 'waitEnded':
       case 'suspended':
+      case 'omittedOutput':
       case undefined:
     }
   }

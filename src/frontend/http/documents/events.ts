@@ -129,6 +129,7 @@ export function eventDocument({ event }: StreamEvent): EventDocument<keyof typeo
       return waitEndedDocument(event.value);
     case 'handOver':
     case 'suspended':
+    case 'omittedOutput':
       return {};
     case undefined:
       return undefined;

@@ -5,14 +5,23 @@ import { ByteWriter } from '../../codec/bytes.ts';
 import { Scanner } from '../../codec/scanner.ts';
 import { JournalHeaderSchema } from '../../gen/agenthub/v1/task_pb.ts';
 import { TaskField } from '../tasks/task-scan.ts';
+import { upToChunks } from './omitted-output.ts';
 import { writeField, writeNumber } from './stream-events.ts';
 
 /** Field numbers of `agenthub.v1.Continuation` and `agenthub.v1.JournalStart`. */
 const ContinuationField = { state: 1, inputs: 2, journal: 3, firstAcceptedAt: 4 } as const;
-const JournalField = { eventCount: 2, continuesAttempt: 3, header: 4 } as const;
+const JournalField = { eventCount: 2, continuesAttempt: 3, header: 4, mayKeepOutput: 5 } as const;
 
 /** How many bytes of a journal a delivery carries, unless its first event is larger. */
 const FIRST_PAGE_BYTES = 256 * 1024;
+/** The worker reads the rest without its chunks. Decoding more of them would cost more than that call. */
+const FIRST_PAGE_CHUNKS = 100;
+
+/** What becomes of the output that readers have. See `agenthub.v1.JournalStart`. */
+export interface EarlierOutput {
+  readonly continuesAttempt: boolean;
+  readonly mayKeepOutput: boolean;
+}
 
 const scanner = new Scanner();
 
@@ -24,12 +33,12 @@ const scanner = new Scanner();
  */
 export function continuationOf(
   stream: TaskStream,
-  continuesAttempt: boolean,
+  output: EarlierOutput,
   sealedInputs?: TaskStream,
 ): Uint8Array {
   const writer = new ByteWriter(256);
   if (stream.state) writeField(writer, ContinuationField.state, stream.state);
-  if (stream.journal.hasSteps) writeJournal(writer, stream, continuesAttempt);
+  if (stream.journal.hasSteps) writeJournal(writer, stream, output);
   else {
     if (sealedInputs) writeInputs(writer, sealedInputs);
     writeInputs(writer, stream);
@@ -47,12 +56,14 @@ export function withContinuation(task: Uint8Array, continuation: Uint8Array): Ui
   return writer.written();
 }
 
-function writeJournal(writer: ByteWriter, stream: TaskStream, continuesAttempt: boolean): void {
+function writeJournal(writer: ByteWriter, stream: TaskStream, output: EarlierOutput): void {
   writer.u8((ContinuationField.journal << 3) | 2);
   const lengthAt = writer.reserveLength();
-  if (stream.hasAllEvents) writer.bytes(stream.slice(0, stream.pageEnd(0, FIRST_PAGE_BYTES)));
+  if (stream.hasAllEvents)
+    writer.bytes(upToChunks(stream.slice(0, stream.pageEnd(0, FIRST_PAGE_BYTES)), FIRST_PAGE_CHUNKS));
   writeNumber(writer, JournalField.eventCount, stream.count);
-  writeNumber(writer, JournalField.continuesAttempt, continuesAttempt ? 1 : 0);
+  writeNumber(writer, JournalField.continuesAttempt, output.continuesAttempt ? 1 : 0);
+  writeNumber(writer, JournalField.mayKeepOutput, output.mayKeepOutput ? 1 : 0);
   const { header } = stream.journal;
   if (header)
     writeField(

@@ -8,12 +8,13 @@ import type { StreamEvent } from '../../gen/agenthub/v1/stream_pb.ts';
 import type { Progress, ProgressSchema } from '../../gen/agenthub/v1/task_pb.ts';
 import type { EventsResponse } from './events-response.ts';
 import { readEventsResponse } from './events-response.ts';
+import { writeWithoutOutput } from './omitted-output.ts';
 import { writeWithoutResults } from './step-events.ts';
 import { appendEvents, writeEvent, writeField } from './stream-events.ts';
 import type { RecordParts } from './task-record.ts';
 
 /** The size limit of a page with more than one event, without the end, in bytes. */
-const PAGE_BYTES = 1024 * 1024;
+export const PAGE_BYTES = 1024 * 1024;
 
 /** Field numbers of `agenthub.v1.ReadEventsResponse` and `agenthub.v1.Ended`. */
 const FIRST_NUMBER = 2;
@@ -73,6 +74,21 @@ type PageEncoder = (page: EventPage) => Buffer;
 /** The page of a live task that follows the event `after`. Only `ReadJournal` asks for the results of steps. */
 export function livePage(stream: TaskStream | undefined, after: number, withResults = false): EventPage {
   return finishPage(after + 1, writeEvents(stream, after, withResults), false);
+}
+
+/** Like {@link livePage} with results. The page has only the number of the chunks, which its `count` includes. */
+export function pageWithoutOutput(stream: TaskStream | undefined, after: number): EventPage {
+  if (!stream || after >= stream.count) return livePage(undefined, after);
+  const last = stream.pageEnd(after, PAGE_BYTES);
+  writeWithoutOutput(writer, stream.slice(after, last), after);
+  return finishPage(after + 1, last - after, false);
+}
+
+/** One page for consecutive pages of a live task. Of their fields `first_number`, the added one counts, as the last. */
+export function joinPages(pages: readonly EventPage[]): EventPage {
+  for (const { bytes } of pages) writer.bytes(bytes);
+  const total = pages.reduce((sum, { count }) => sum + count, 0);
+  return finishPage(pages[0]!.firstNumber, total, false);
 }
 
 /**

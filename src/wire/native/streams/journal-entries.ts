@@ -51,6 +51,8 @@ function checkEntry({ entry }: JournalEntry, chunkBytes: number): void {
       return checkWarning(entry.value);
     case 'replayPlan':
       return checkPlan(entry.value);
+    case 'keepOutput':
+      return;
     case undefined:
       throw invalid('write.entries', 'has an entry of an unknown kind');
   }

@@ -30,12 +30,15 @@ export function joinResults(events: Uint8Array, results: Uint8Array): Uint8Array
   const writer = new ByteWriter(events.length + results.length);
   list.open(events, 0, events.length);
   resultList.open(results, 0, results.length);
+  let copied = 0;
   for (let at = 0; list.next(); at = list.at) {
     const resultAt = resultList.at;
-    if (isStepKind(events[list.start]! >>> 3) && resultList.next())
-      writer.bytes(results, resultAt, resultList.at);
-    else writer.bytes(events, at, list.at);
+    if (!isStepKind(events[list.start]! >>> 3) || !resultList.next()) continue;
+    writer.bytes(events, copied, at);
+    writer.bytes(results, resultAt, resultList.at);
+    copied = list.at;
   }
+  writer.bytes(events, copied, events.length);
   list.close();
   resultList.close();
   return writer.written();

@@ -74,6 +74,7 @@ export function checkEvents(events: Uint8Array): StreamEvent[] {
     kinds.length === 0 ||
     kinds.length !== stream.count ||
     kinds.includes('end') ||
+    kinds.includes('omittedOutput') ||
     kinds.includes(undefined)
   )
     throw new RangeError('the events are not those of an unfinished task');

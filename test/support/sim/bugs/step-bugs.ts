@@ -7,10 +7,13 @@ import { WaitWriter } from '../../../../src/broker/owner/streams/wait-writer.ts'
 import { Migrator } from '../../../../src/broker/owner/tasks/migrator.ts';
 import { Waits } from '../../../../src/broker/owner/tasks/waits.ts';
 import { QuestionWriter } from '../../../../src/broker/owner/trees/question-writer.ts';
+import { EventReader } from '../../../../src/broker/tasks/events.ts';
 import type { JournalSummary } from '../../../../src/core/shard/journal-summary.ts';
 import { TreeLedger } from '../../../../src/core/shard/tree-ledger.ts';
+import type { Done } from '../../../../src/std/done.ts';
 import type { SendInputRequest } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { WriteScan } from '../../../../src/wire/native/frames/write-scan.ts';
+import type { EventPage } from '../../../../src/wire/native/streams/event-page.ts';
 import { decodeEvents } from '../../../../src/wire/native/streams/stream-events.ts';
 import { decodeExtensions, encodeExtensions } from '../../../../src/wire/records/task-snapshot.ts';
 import type { PlantedBug } from './planted-bug.ts';
@@ -76,6 +79,25 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'steps',
     hint: 1,
     symptom: /readers keep/,
+  },
+  'omitted chunks count for the step of the first one': {
+    plant: () =>
+      replace<EventReader, Parameters<EventReader['readHeld']>>(
+        EventReader,
+        'readHeld',
+        (_, original, [claim, after, done, omitOutput]) => {
+          const miscount: Done<EventPage> = (...outcome) => {
+            for (const { event } of outcome[1]?.events ?? [])
+              if (event.case === 'omittedOutput')
+                for (const one of event.value.steps) one.step = event.value.steps[0]!.step;
+            done(...outcome);
+          };
+          original(claim, after, miscount, omitOutput);
+        },
+      ),
+    simulation: 'steps',
+    hint: 1,
+    symptom: /are miscounted/,
   },
   'a sleep ends at once': {
     plant: () =>

@@ -51,7 +51,7 @@ SendInputRequest.task_id SendInputRequest.input_id SearchTasksRequest.type Searc
 SearchTasksRequest.headers SearchTasksRequest.id_prefix SearchTasksRequest.text SearchTasksRequest.page_token
 SearchTasksResponse.next_page_token
 ListTasksRequest.context_id Card.a2a_card
-Task.serial_key Task.fairness_key Task.affinity_key TaskView.serial_key TaskView.fairness_key TaskWait.blocked_by
+Task.serial_key Task.fairness_key Task.affinity_key TaskView.serial_key TaskView.fairness_key TaskWait.blocked_by ListTasksRequest.serial_key
 Card.description Card.examples Card.tags Card.input_schema Card.output_schema ListCardsRequest.prefix
 ListCardsRequest.page_token ListCardsResponse.next_page_token ListCardsResponse.missing_pools
 LimitUsage.limit ListMailboxesRequest.contains ListTasksRequest.dead_letter_group PurgeMailboxRequest.group
@@ -69,7 +69,7 @@ WakeTaskRequest.task_id SendInputRequest.name Throttle.warnings Placement.warnin
 EraseTasksRequest.context_id TaskSelector.id HeaderSelector.name HeaderSelector.value GetErasureRequest.id Erasure.id
 BackupItem.cluster_id UnfinishedErasure.id UnfinishedErasure.namespace RestoreBackupResponse.warnings Erasure.out_of_reach
 Erasure.requested_by Erasure.warnings StoreLoss.id StoreLoss.kind StoreLoss.message
-JournalHeader.key_namespace Idle.waits Idle.subtasks ScopePosition.scope StepError.fields JournalEntry.withdraw_wait HandOver.id
+JournalHeader.key_namespace Idle.waits Idle.subtasks ScopePosition.scope ChunkCount.step StepError.fields JournalEntry.withdraw_wait HandOver.id
 WaitOpened.id WaitOpened.schema WaitOpened.input_name WaitEnded.id ReplayWarning.kind ReplayWarning.message ReplayPlan.discard
 ReplayPlan.confirmation ReplayDeadLettersResponse.unconfirmed_reason ReplayDeadLettersResponse.unraised_reason
 ReplayDeadLettersResponse.warning

@@ -44,15 +44,18 @@ class LeaseCalls:
         yield from map(stream_pb2.StreamEvent.FromString, start.events)
         after = len(start.events)
         while after < start.event_count:
-            events = self.events_after(after)[: start.event_count - after]
-            after += len(events)
-            yield from events
+            for event in self.events_after(after, omit_output=start.HasField("header")):
+                if after < start.event_count:
+                    yield event
+                after = event.omitted_output.last_number or after + 1
 
     def events_after(
-        self, after: int, is_cancelled: Callable[[], bool] = lambda: False
+        self, after: int, is_cancelled: Callable[[], bool] = lambda: False, *, omit_output: bool = False
     ) -> Sequence[stream_pb2.StreamEvent]:
         """The next page of events, of which at least one must exist."""
-        request = broker_pb2.ReadJournalRequest(mailbox=self._mailbox, task_id=self._delivery.task.id, after=after)
+        request = broker_pb2.ReadJournalRequest(
+            mailbox=self._mailbox, task_id=self._delivery.task.id, after=after, omit_output=omit_output
+        )
         # An empty page comes from a broker that does not have the rest of the journal yet.
         page = self._call(lambda: self._link.broker.ReadJournal, request, is_cancelled, lambda page: bool(page.events))
         return list(page.events)

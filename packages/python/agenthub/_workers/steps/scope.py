@@ -182,7 +182,8 @@ class Scope:
 
     def passes_at_once(self, step_id: str, step: RecordedStep, sleeps_before: int) -> bool:
         """A shortcut from `enter` to `resume` for the plain results of which a long replay consists."""
-        is_plain = not (step.is_concurrent or step.error or step.chunks) and step.sleeps_before == sleeps_before
+        repeats = step.chunks and self.shared.recorder.journal.missing_chunks(step_id)
+        is_plain = not (step.is_concurrent or step.error or repeats) and step.sleeps_before == sleeps_before
         if not is_plain or self.failures.all or self._unrecorded or not self.turns.passes_at_once(step_id):
             return False
         self.turns.skipped_ms += step.duration_ms

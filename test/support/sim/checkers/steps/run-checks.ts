@@ -70,6 +70,17 @@ export function checkEventsRead(
   }
 }
 
+/** The events that a read one stands for. Checks the counts of omitted chunks. */
+export function withOmittedChunks(task: StepTask, read: StreamEvent): StreamEvent[] {
+  if (read.event.case !== 'omittedOutput') return [read];
+  const { firstNumber, lastNumber, steps } = read.event.value;
+  const events = task.events.slice(firstNumber - 1, lastNumber);
+  const stored = events.map(({ event }) => (event.case === 'output' ? event.value.step : 'no chunk'));
+  const counted = steps.flatMap(({ step, count }) => Array<string>(count).fill(step));
+  task.check(stored.sort().join() === counted.sort().join(), `the chunks from ${firstNumber} are miscounted`);
+  return events;
+}
+
 function checkFirstSuccess(task: StepTask, id: string): void {
   const succeeded = task.events.findIndex(
     ({ event }) =>

@@ -17,7 +17,7 @@ import type { Suspension } from '../../../../../src/wire/native/frames/client-ba
 import type { EventPage } from '../../../../../src/wire/native/streams/event-page.ts';
 import type { SeededRandom } from '../../../random.ts';
 import { checkEndsRead } from '../../checkers/steps/open-wait-checks.ts';
-import { checkEventsRead } from '../../checkers/steps/run-checks.ts';
+import { checkEventsRead, withOmittedChunks } from '../../checkers/steps/run-checks.ts';
 import type { ClientBehavior, ClientEnvironment, GeneratedTask } from '../client.ts';
 import type { SimSettlement, SimWrite } from '../frames.ts';
 import { leaseOf } from '../frames.ts';
@@ -204,14 +204,14 @@ export class StepWorker implements Worker {
 
   private *readJournal(after: number): Work<readonly StreamEvent[]> {
     const page = yield* this.callAsHolder<EventPage>(({ events }, claim, done) =>
-      events.readHeld(claim, after, done),
+      events.readHeld(claim, after, done, after % 2 === 0),
     );
     if (!page) return [];
     this.task.check(
       page.count > 0 && page.firstNumber === after + 1,
       `its journal ends after event ${after}`,
     );
-    return page.events;
+    return page.events.flatMap((event) => withOmittedChunks(this.task, event));
   }
 
   private *callAsHolder<T>(

@@ -67,6 +67,22 @@ describe('a held task', () => {
     expect(run.kinds).toBe('attempt output attempt output');
   });
 
+  test('keeps the output of a trial run, until a later one replaces it, also at a new owner', () => {
+    const run = new HeldRun();
+    const mayKeepOutput = () => run.next().task.continuation.journal.mayKeepOutput;
+    run.write({ chunks: [textContent('first')] });
+    run.hold(1);
+    expect(mayKeepOutput()).toBe(true);
+    run.write(entry('keepOutput', true));
+    run.hold(1).failOver();
+    expect(mayKeepOutput()).toBe(true);
+    run.write(entry('keepOutput', true));
+    expect(run.kinds).toBe('attempt output');
+    run.write({ ...entry('keepOutput', false), chunks: [textContent('second')] });
+    run.fail();
+    expect([run.kinds, mayKeepOutput()]).toEqual(['attempt output attempt output', false]);
+  });
+
   test.each([
     ['a step', (run) => run.write({ steps: [stepOf('a')] })],
     ['a wait', (run) => run.write(SLEEP)],
