@@ -15,6 +15,14 @@ from waiting import until
 
 BIN = ROOT / ".tools/postgresql/bin"
 EXAMPLES = ROOT / "examples/databases"
+# PostgreSQL refuses to run as root, but must read its programs in the checkout, which may be below /root.
+AS_NOBODY = [
+    "setpriv",
+    "--reuid=nobody",
+    "--securebits=+no_setuid_fixup",
+    "--inh-caps=+dac_override",
+    "--ambient-caps=+dac_override",
+]
 require(BIN.exists(), "PostgreSQL", "make .tools/postgresql/installed")
 
 # The developer's own variables describe another server.
@@ -28,16 +36,15 @@ django.setup()
 @pytest.fixture(scope="session", autouse=True)
 def admin():
     """A connection to a new server, which listens only on a socket in its folder."""
-    # PostgreSQL refuses to run as root.
-    user = "nobody" if os.getuid() == 0 else None
+    wrapper = AS_NOBODY if os.getuid() == 0 else []
     with tempfile.TemporaryDirectory() as folder:
-        if user:
-            shutil.chown(folder, user)
+        if wrapper:
+            shutil.chown(folder, "nobody")
         os.environ.update(PGHOST=folder, PGDATA=folder)
         flags = ["--username=postgres", "--auth=trust", "--encoding=UTF8", "--no-locale", "--no-sync"]
-        subprocess.run([BIN / "initdb", *flags], user=user, cwd="/", check=True)
+        subprocess.run([*wrapper, BIN / "initdb", *flags], check=True)
         flags = ["--fsync=off", "--listen_addresses=", f"--unix_socket_directories={folder}"]
-        with subprocess.Popen([BIN / "postgres", *flags], user=user, cwd="/") as server:
+        with subprocess.Popen([*wrapper, BIN / "postgres", *flags]) as server:
             try:
                 until(lambda: subprocess.call([BIN / "pg_isready", "--quiet"]) == 0)
                 with psycopg.connect(autocommit=True) as connection:
