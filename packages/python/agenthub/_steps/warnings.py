@@ -20,11 +20,6 @@ EQUAL_WAITS = ReplayWarning(
     "equal calls of `ask` or `receive` may get each other's answers in a later run: put the item into the question, or "
     "into the name of the input",
 )
-LATE_AS_COMPLETED = ReplayWarning(
-    "unrecorded",
-    "`as_completed` gives calls that have already ended in another order in each run: read their results in the order "
-    "of the calls, or make no other call before `as_completed`",
-)
 LATE = ReplayWarning(
     "late", "the handler was still working when its task was suspended: put the work beside a wait into a step"
 )

@@ -104,6 +104,7 @@ class AgentRun(Identity):
         """A callback that may decide differently next time. `released` says that release 0.3.0 had this step.
 
         A later run calls the `hook` if it lacks the step's changes in undeclared deps or in the closures of `functions`.
+        With `is_guard`, the step warns if it passes after a possible refusal.
         """
         if self.is_legacy and not released:
             return dispatch(resolved(function()))

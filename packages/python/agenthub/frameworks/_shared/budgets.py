@@ -9,6 +9,7 @@ from agenthub.frameworks._shared import shapes
 
 BYTES_PER_VALUE = 40
 SAMPLE_LENGTH = 32
+VALUES_PER_SAMPLE = 3
 TEXTS = str, bytes, bytearray
 
 
@@ -32,9 +33,11 @@ class Budget:
         return self.take(len(items) + sum(len(each) for each in list(items) if type(each) is str) // BYTES_PER_VALUE)
 
     def shortened(self, value: Any) -> Any:
-        """The value itself, or a sample of a text that is too long."""
+        """The value itself, or a sample or the length of a text that is too long."""
         is_long = issubclass(type(value), TEXTS) and len(value) > 3 * SAMPLE_LENGTH
-        return sample_of(value) if is_long and not self.take(len(value) // BYTES_PER_VALUE) else value
+        if not is_long or self.take(len(value) // BYTES_PER_VALUE):
+            return value
+        return sample_of(value) if self.take(VALUES_PER_SAMPLE) else len(value)
 
     def checksum_of(self, value: Any) -> int:
         """What can be seen of a large container, an array, a buffer or a queue without I/O."""

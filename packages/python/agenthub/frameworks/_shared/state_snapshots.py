@@ -37,8 +37,8 @@ class StateSnapshot(Snapshot):
         self._declaration = declaration
         self.storable: dict[str, Marked] = {}
         """The plain objects inside each named field that consist only of data."""
-        self._entered = {id(root)}
-        self._skipped: dict[int, tuple[str, object]] = {}
+        self.entered = {id(root)}
+        self.skipped: dict[int, tuple[str, object]] = {}
         super().__init__(root, declaration.covers, max_parts)
         self._skipped_marks = self._read_skipped()
 
@@ -48,17 +48,17 @@ class StateSnapshot(Snapshot):
     def accepts(self, value: Any, path: str) -> bool:
         kind: Any = type(value)
         if shapes.is_data(kind) or (shapes.is_plain(kind) and self._accepts_plain(value, path)):
-            self._entered.add(id(value))
+            self.entered.add(id(value))
             return True
         if shapes.is_plain(kind):
-            self._skipped[id(value)] = self._field, value
+            self.skipped[id(value)] = self._field, value
         return False
 
     def skipped_changes(self, now: "StateSnapshot") -> Iterator[tuple[str, type]]:
         """The field and the class of each object that has changed since this snapshot, and that is not stored."""
         marks = self._read_skipped()
-        for key, (name, value) in now._skipped.items():
-            if key not in now._entered and (key in self._entered or marks.get(key) != self._skipped_marks.get(key)):
+        for key, (name, value) in now.skipped.items():
+            if key not in now.entered and (key in self.entered or marks.get(key) != self._skipped_marks.get(key)):
                 yield name, type(value)
 
     def _accepts_plain(self, value: object, path: str) -> bool:
@@ -83,9 +83,9 @@ class StateSnapshot(Snapshot):
     def _read_skipped(self) -> dict[int, list[object]]:
         """Clients change by themselves. So in an undeclared field, only objects that consist of data count."""
         marks, undeclared = {}, itertools.count()
-        for key, (name, value) in self._skipped.items():
+        for key, (name, value) in self.skipped.items():
             if (is_declared := self._declaration.covers(name)) or next(undeclared) < MAX_UNDECLARED_OBJECTS:
-                parts = list(parts_in(value, self._entered, budget := Budget(VALUES_PER_OBJECT)))
+                parts = list(parts_in(value, self.entered, budget := Budget(VALUES_PER_OBJECT)))
                 if is_declared or all(map(is_readable, parts)):
                     marks[key] = marks_of(parts, budget)
         return marks
