@@ -92,7 +92,8 @@ type EventDocument<Name extends keyof typeof EVENT_SCHEMAS> = z.infer<(typeof EV
 
 /** The name of a server-sent event. The records that only handlers need are sent too, so that the ids have no gaps. */
 export function eventName({ event }: StreamEvent): keyof typeof EVENT_SCHEMAS | undefined {
-  if (event.case === 'handOver' || event.case === 'suspended') return 'journal';
+  if (event.case === 'handOver' || event.case === 'suspended' || event.case === 'omittedOutput')
+    return 'journal';
   return event.case === 'step' && event.value.subtask ? 'journal' : event.case;
 }
 
