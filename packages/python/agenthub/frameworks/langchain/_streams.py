@@ -52,7 +52,7 @@ class Stream:
 
     def _reject_partial_calls(self, message: AIMessage) -> None:
         """LangChain completes a stream's JSON. So a token limit could turn `{"euros": 400}` into `{"euros": 4}`."""
-        merged = AIMessageChunk("") + [each for each in self.chunks if each.tool_call_chunks]
+        merged = AIMessageChunk(content="") + [each for each in self.chunks if each.tool_call_chunks]
         for piece in merged.tool_call_chunks:
             raw = {"id": piece["id"], "function": {"name": piece["name"], "arguments": piece["args"]}}
             try:

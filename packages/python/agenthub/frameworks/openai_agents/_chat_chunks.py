@@ -9,6 +9,8 @@ from agenthub.frameworks._shared import note_chunk
 from agenthub.frameworks._shared.stream_ends import StreamEnd, are_done
 from agenthub.frameworks.openai_agents._proxies import Proxy
 
+LITELLM_GOOGLE = "gemini", "vertex_ai_beta"
+
 
 class CheckedChunks(Proxy):
     _has_ended: bool
@@ -23,6 +25,9 @@ class CheckedChunks(Proxy):
             is_usage = not chunk.choices and getattr(chunk, "usage", None) is not None
             if reason := next(filter(None, (choice.finish_reason for choice in chunk.choices or ())), None):
                 self._on_reason(reason)
+            # A plain request to Google returns nothing of a blocked answer, which the SDK reports as this refusal.
+            if reason == "content_filter" and getattr(self.wrapped, "custom_llm_provider", None) in LITELLM_GOOGLE:
+                chunk.choices[0].delta.refusal = "Response withheld by the provider's content filter."
             self._has_ended |= is_usage or bool(reason)
             yield chunk
         if not ((self._has_ended and not is_invented(self.wrapped)) or are_done(self._ends)):

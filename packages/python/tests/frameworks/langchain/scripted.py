@@ -83,7 +83,7 @@ class Outcome:
         return self.result.json() if self.result.content_type == "application/json" else self.result.text()
 
 
-def run(hub, handler, answer=lambda question: True, mailbox=None, defaults=None, **fields):
+def run(hub, handler, answer=lambda question: True, mailbox=None, defaults=None, warns="", **fields):
     """Runs one task with the handler. `answer` gets each question, and cancels the task by returning `...`."""
     mailbox = mailbox or f"type:{uuid.uuid4().hex}"
 
@@ -99,7 +99,8 @@ def run(hub, handler, answer=lambda question: True, mailbox=None, defaults=None,
                 (hub.cancel(mailbox, id) if given is ... else hub.answer(mailbox, id, given)).result(TIMEOUT_S)
         steps = [each for each in hub.steps(mailbox, id).result(TIMEOUT_S) if each.kind == "step"]
         cost = hub.task_tree(mailbox, id).result(TIMEOUT_S).tasks[0].total_cost
-        assert hub.get_task(mailbox, id, include_history=True).result(TIMEOUT_S).replay_warnings == ()
+        warnings = hub.get_task(mailbox, id, include_history=True).result(TIMEOUT_S).replay_warnings
+        assert [warns in each.message for each in warnings] == ([True] if warns else []), warnings
         return Outcome(id, stream.result, stream.text(), chunks, questions, steps, cost)
 
     async def main():

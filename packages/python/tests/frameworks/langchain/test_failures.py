@@ -148,7 +148,8 @@ def test_a_guardrail_is_asked_again_after_a_failure_but_not_after_a_verdict(hub,
             raise errors.pop()()
 
     errors, (kind, middleware) = [error], ("run_turn", durable([guard])) if is_turn else ("invoke", [guard])
-    assert run(hub, handler_of(kind, chat(provider), middleware=middleware), defaults=RETRY).result.outcome == outcome
+    handler, warns = handler_of(kind, chat(provider), middleware=middleware), "hook_errors" if error is OSError else ""
+    assert run(hub, handler, defaults=RETRY, warns=warns).result.outcome == outcome
 
 
 def test_a_hook_is_retried_after_an_error_of_native_code(hub, provider, tmp_path):
@@ -157,7 +158,7 @@ def test_a_hook_is_retried_after_an_error_of_native_code(hub, provider, tmp_path
         sqlite3.connect(paths.pop()).close()
 
     paths = [":memory:", tmp_path / "missing" / "database"]
-    assert run(hub, handler_of("invoke", chat(provider), middleware=[load])).value == "done"
+    assert run(hub, handler_of("invoke", chat(provider), middleware=[load]), warns="hook_errors").value == "done"
 
 
 def test_an_invalid_response_is_requested_again(hub, provider):
