@@ -7,7 +7,7 @@ import { senderOf } from '../steps/senders.ts';
 import { checkedAnswerers } from '../steps/waits/answerers.ts';
 import type { ApprovalRequest } from './approvers.ts';
 import { answerersOf, noteDecision } from './approvers.ts';
-import { decide } from './decisions.ts';
+import { decide } from './hook-steps.ts';
 import { outputOf, relays } from './output/mode.ts';
 import type { RecordedQuestion } from './recorded-questions.ts';
 import { questionOf, recordedQuestion } from './recorded-questions.ts';

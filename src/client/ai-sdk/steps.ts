@@ -94,12 +94,12 @@ export async function runStep<Notes extends object>(
       // A model may throw the same object again.
       if (call.callsModel) standsFor.delete(error as Error);
       original = { error };
-      const isOfHook = call.isOfHook?.(error) === true && mayBeRefusal(agent, error);
+      const isOfHook = call.isOfHook?.(error) === true && mayBeRefusal(job, error);
       const carrier = carrierOf(agent, name, error, {
         ...call.notes?.(original),
         ...(isOfHook && { isOfHook }),
       });
-      isFinal = isOfHook && hasFinalHooks(agent);
+      isFinal = isOfHook && hasFinalHooks(job, agent.options);
       if (isFinal) makeFinal(name, carrier);
       throw carrier;
     }

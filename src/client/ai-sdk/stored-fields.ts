@@ -8,7 +8,6 @@ import type { Run } from '../steps/run.ts';
 import type { Scope } from '../steps/scope.ts';
 import type { Patch } from './json-patches.ts';
 import { patched, patchOf } from './json-patches.ts';
-import { HASH_DIGITS } from './run-inputs.ts';
 import type { Origins } from './state-values.ts';
 import { fingerprintOf } from './state-values.ts';
 import { notesOf, refuse } from './steps.ts';
@@ -40,6 +39,7 @@ interface Version extends Place {
 const OWNER_SUFFIX = ' in the format of release 0.5.0';
 /** Smaller fields stay readable for that release. */
 const MAX_WHOLE_CHARS = 1_024;
+const HASH_DIGITS = 16;
 
 const versionsByScope = shared('fieldVersionsByScope', () => new WeakMap<Scope, Map<string, Version>>());
 /** The JSON of each step's stored fields. The journal lacks the handler's steps that this run has finished. */

@@ -3,7 +3,7 @@ import { types } from 'node:util';
 import type { Schema, Tool } from 'ai';
 import * as ai from 'ai';
 import { shared } from '../brand.ts';
-import { decide } from './decisions.ts';
+import { decide } from './hook-steps.ts';
 import { fingerprintOf, hasClass, pathsIn } from './state-values.ts';
 import { recordOf } from './steps.ts';
 import { isObject } from './stored-values.ts';

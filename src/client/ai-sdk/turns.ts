@@ -1,7 +1,7 @@
 /** Follows the loops of one agent, any number of which may share its settings. */
 import type { LanguageModel, ModelMessage, PrepareStepFunction, PrepareStepResult, ToolSet } from 'ai';
 import * as ai from 'ai';
-import { guarded } from './decisions.ts';
+import { guarded } from './hook-steps.ts';
 import type { ErrorSettings } from './middleware.ts';
 import { recordingMiddleware } from './middleware.ts';
 import type { ModelNotes, Turn } from './model-step.ts';
