@@ -176,7 +176,7 @@ def test_subject_of_deps(request, value):
 
 @cases(FUNCTIONS)
 def test_tool(request, value):
-    hashes = {"bindings": Bindings().hash_of(value), "subject": subject_hash(["name=Ann"], [value])}
+    hashes = {"bindings": Bindings().hash_of(value), "subject": subject_hash(["name=Ann"], [value], Budget())}
     assert_golden(request, hashes | closures.hashes_of([value]))
 
 

@@ -48,8 +48,10 @@ class AgentRun(Identity):
         functions, deps = list(functions), deps_budget(job).shortened(deps)
         bindings: Bindings = vars(run_of(job)).setdefault("agent_bindings", Bindings())
         fingerprint = digest(state.fingerprint if state else "", *map(bindings.hash_of, functions))[:8]
-        fingerprint = f"{subject_hash(state.subject if state else [], functions)}.{fingerprint}"
-        given = input_of([prompt if input is None else input, state.subject if state else deps], functions)
+        fingerprint = f"{subject_hash(state.subject if state else [], functions, deps_budget(job))}.{fingerprint}"
+        given = input_of(
+            [prompt if input is None else input, state.subject if state else deps], functions, deps_budget(job)
+        )
         prompt = [prompt, None if state else deps]
         super().__init__(job, agent, prompt, fingerprint, given, key, numbered_in_v1=numbered_in_v1)
         self._scope = run_of(job).call_scope()

@@ -90,14 +90,14 @@ def amounts_of(value: Any, budget: Budget, path: str = "", depth: int = 3) -> li
     )
 
 
-def subject_hash(of_deps: list[str], functions: Iterable[object]) -> str:
+def subject_hash(of_deps: list[str], functions: Iterable[object], budget: Budget) -> str:
     enclosed = {name.partition(" in ")[0]: value for each in functions for name, value in variables_of(each, 1)}
-    return prompt_hash([of_deps, subject_of(enclosed, Budget(), 0)]).partition(".")[0]
+    return prompt_hash([of_deps, subject_of(enclosed, budget, 0)]).partition(".")[0]
 
 
-def input_of(given: object, functions: Iterable[object]) -> Input:
+def input_of(given: object, functions: Iterable[object], budget: Budget) -> Input:
     variables = ({name.partition(" in ")[0]: value} for each in functions for name, value in variables_of(each, 1))
-    bound = {prompt_hash(text)[:8] for each in variables for text in subject_of(each, Budget(), 0)}
+    bound = {prompt_hash(text)[:8] for each in variables for text in subject_of(each, budget, 0)}
     return Input(prompt_hash(given)[:8], sorted(bound))
 
 
