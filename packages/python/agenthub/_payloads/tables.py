@@ -81,6 +81,19 @@ def restore_rows(value: T) -> T:
     return value
 
 
+def are_saved(value: object) -> bool:
+    """Whether the value has rows, and each is in its database and unchanged."""
+    states = [sys.modules["sqlalchemy"].inspect(row) for row in rows_in(value)]
+    return bool(states) and all(each.has_identity and not (each.modified or each.was_deleted) for each in states)
+
+
+def detach_rows(value: T) -> T:
+    """SQLAlchemy would otherwise take a restored row for a new one, whose relationships are empty."""
+    for row in rows_in(value):
+        sys.modules["sqlalchemy.orm"].make_transient_to_detached(row)
+    return value
+
+
 def typed_columns(row: Any) -> dict[str, Any] | None:
     if row.__pydantic_decorators__.field_serializers:
         return None

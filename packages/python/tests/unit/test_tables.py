@@ -7,6 +7,7 @@ from decimal import Decimal
 
 import pytest
 from pydantic import field_serializer, field_validator
+from sqlalchemy.orm.exc import DetachedInstanceError
 from sqlmodel import Field, Relationship, Session, SQLModel, create_engine
 
 from agenthub import PermanentError
@@ -100,6 +101,28 @@ def test_an_expired_row_is_loaded_or_refused(session):
     session.close()
     with pytest.raises(ValueError, match="is not loaded: refresh the row"):
         stored(list[Bill], [bill])
+
+
+@pytest.mark.parametrize(
+    "restore", [lambda row: stored(Bill, row), lambda row: stored(Page, Page(bills=[row])).bills[0]]
+)
+def test_a_saved_row_is_restored_as_a_detached_one(session, restore):
+    session.add(saved := Bill(**COLUMNS, fees=[Fee(id=1, euros=Decimal(4))]))
+    session.commit()
+    bill = restore(saved)
+    session.close()
+    with pytest.raises(DetachedInstanceError):
+        len(bill.fees)
+    bill.note = "sent"
+    session.add(bill)
+    session.commit()
+    assert (bill.id, bill.note, len(bill.fees)) == (1, "sent", 1)
+
+
+def test_a_new_row_with_a_key_is_still_inserted(session):
+    session.add(stored(Memo, Memo(id=7)))
+    session.commit()
+    assert session.get(Memo, 7).id == 7
 
 
 def test_a_lost_relationship_is_reported():
