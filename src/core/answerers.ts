@@ -15,6 +15,8 @@ export interface Sender {
 export const TASK_TOKEN_PREFIX = 'task-token:';
 
 const GROUP_PREFIX = 'group:';
+const LOCAL_ADVICE =
+  'send a token, or give local callers a group for development: --auth-local-groups, or --local-groups with --dev';
 const MAX_PATTERNS = 32;
 const MAX_PATTERN_BYTES = 512;
 const PATTERN = /^!?(\*|loopback|anonymous|(group|token|jwt|serviceaccount|cert|task-token):\P{Cc}+)$/u;
@@ -53,9 +55,10 @@ export function mayAnswer(answerers: readonly string[] | undefined, sender: Send
 export function requireAnswerer(answerers: readonly string[] | undefined, sender: Sender | undefined): void {
   if (!answerers || mayAnswer(answerers, sender)) return;
   const who = sender?.name ?? 'an unknown sender';
+  const advice = who === 'loopback' ? `; ${LOCAL_ADVICE}` : '';
   throw new HubError(
     'permission',
-    `${who} may not answer this question; its answerers are ${answerers.join(', ')}`,
+    `${who} may not answer this question; its answerers are ${answerers.join(', ')}${advice}`,
     {
       field: 'answerers',
     },
