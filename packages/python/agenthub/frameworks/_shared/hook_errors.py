@@ -48,16 +48,13 @@ def is_verdict(error: Exception, is_own: IsOwn) -> bool:
     # A client that is written in C, such as sqlite3, adds no frame.
     if not last or dis.opname[last.tb_frame.f_code.co_code[last.tb_lasti]] != "RAISE_VARARGS":
         return False
-    if error.__cause__ is not None or is_signal(error) or is_failure(error) or is_failure(error.__context__):
+    if error.__cause__ is not None or is_signal(error) or is_outage(error) or is_outage(error.__context__):
         return False
     return is_own(error, [frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_tb(error.__traceback__)])
 
 
-def is_failure(error: BaseException | None) -> bool:
-    if error is None or failure_of(error):
-        return False
-    is_of_system = isinstance(error, OSError) and not isinstance(error, PermissionError)
-    return is_of_system or diagnose(error, time.time()).kind == "outage"
+def is_outage(error: BaseException | None) -> bool:
+    return error is not None and not failure_of(error) and diagnose(error, time.time()).kind == "outage"
 
 
 class GuardStep:

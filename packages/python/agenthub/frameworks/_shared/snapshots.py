@@ -3,7 +3,7 @@
 import itertools
 import json
 import math
-from collections.abc import Callable, Collection, MutableMapping
+from collections.abc import Callable, Collection, Iterator, MutableMapping
 from typing import Any
 
 from agenthub._base.digests import digest
@@ -17,10 +17,13 @@ WHOLE = ""
 OPAQUE = "opaque"
 # How many parts of each undeclared field are compared. The field may be a whole database.
 UNDECLARED_PARTS = 5000
-# The budget of a field also counts attributes, texts and buffers.
+# A field has one budget for items and attributes, and one for texts and buffers, so that texts can't hide objects.
 VALUES_PER_PART = 5
 # All undeclared fields together have the budget of so many.
 LARGE_FIELDS = 3
+# The first fields have a minimum budget, so that large ones can't hide a small one.
+SMALL_FIELDS = 64
+MIN_VALUES = 250
 
 
 def fields_of(root: Any, limit: int | None = None, names: Collection[str] = ()) -> dict[str, Any]:
@@ -37,6 +40,15 @@ def fields_of(root: Any, limit: int | None = None, names: Collection[str] = ()) 
     return fields
 
 
+def field_budgets(max_parts: int) -> Iterator[Budget]:
+    """The budget of each next field, which depends on what the earlier ones have used."""
+    left: float = LARGE_FIELDS * VALUES_PER_PART * max_parts
+    for position in itertools.count():
+        share = max(min(left, VALUES_PER_PART * max_parts), MIN_VALUES if position < SMALL_FIELDS else 0)
+        yield (budget := Budget(share))
+        left -= share - budget.values
+
+
 class Snapshot(Dumper):
     """The fields of an object at one moment. A part that is no data, such as a client, counts by its identity."""
 
@@ -49,20 +61,20 @@ class Snapshot(Dumper):
         """The objects in each field, by their paths."""
         self._opaque: dict[str, dict[str, int]] = {}
         self.max_parts = max_parts
-        left: float = LARGE_FIELDS * VALUES_PER_PART * max_parts
+        item_budgets, text_budgets = field_budgets(max_parts), field_budgets(max_parts)
         for name, value in self.fields_of(root).items():
             self._field, self._room = name, math.inf if is_declared(name) else max_parts
-            budget = Budget(share := min(left, VALUES_PER_PART * max_parts))
-            self._budget = budget if self.has_budget and not is_declared(name) else Budget()
+            is_bounded = self.has_budget and not is_declared(name)
+            self._item_budget = next(item_budgets) if is_bounded else Budget()
+            self._text_budget = next(text_budgets) if is_bounded else Budget()
             self.parts[name], self._opaque[name] = {}, {}
             self.texts[name] = json.dumps(self.dump(value, repr(name)))
-            left -= share - budget.values
 
     def fields_of(self, root: object) -> dict[str, Any]:
         return fields_of(root, self.max_parts if self.has_budget else None)
 
     def dump(self, value: Any, path: str = "") -> Any:
-        return super().dump(self._budget.shortened(value), path)
+        return super().dump(self._text_budget.shortened(value), path)
 
     def enters(self, value: Any, path: str) -> bool:
         self.parts[self._field][path] = value
@@ -72,8 +84,8 @@ class Snapshot(Dumper):
         if self._room < 0 or not self.accepts(value, path):
             return False
         if issubclass(kind, dict):
-            return self._budget.take_items(value)
-        return self._budget.take(size + (len(vars(value)) if kind.__dictoffset__ else 0))
+            return self._item_budget.take_items(value)
+        return self._item_budget.take(size + (len(vars(value)) if kind.__dictoffset__ else 0))
 
     def accepts(self, value: Any, path: str) -> bool:
         return super().enters(value, path)
@@ -81,7 +93,7 @@ class Snapshot(Dumper):
     def opaque(self, value: Any, path: str) -> Any:
         self.parts[self._field][path] = value
         self._opaque[self._field][path] = id(value)
-        return {TAG: OPAQUE, "check": 0 if id(value) in self._enclosing else self._budget.checksum_of(value)}
+        return {TAG: OPAQUE, "check": 0 if id(value) in self._enclosing else self._text_budget.checksum_of(value)}
 
     def changed_since(self, before: "Snapshot") -> list[str]:
         return [name for name in self.texts | before.texts if self.content_of(name) != before.content_of(name)]

@@ -30,8 +30,10 @@ def is_final(error: BaseException) -> bool:
     return any(each.__name__ in FINAL_ERRORS for each in type(error).__mro__)
 
 
-def is_from_hook(_error: Exception, modules: list[str]) -> bool:
+def is_from_hook(error: Exception, modules: list[str]) -> bool:
     """For `hook_errors="inferred"`: whether a hook's own module has raised the error, and not a client that it calls."""
+    if any(isinstance(each, OSError) and not isinstance(each, PermissionError) for each in (error, error.__context__)):
+        return False
     return next((each for each in modules if each.partition(".")[0] not in FRAMEWORKS), None) == modules[-1]
 
 

@@ -107,3 +107,14 @@ def test_an_agent_in_a_tool_inherits_hook_errors(run):
     model = Script([call("delegate", "a")], ["Done."])
     agent = Agent(model, tools=[delegate], capabilities=[AgentHubDurability(hook_errors="final")])
     assert "refused" in run(answering(agent)).result.error
+
+
+def test_a_hooks_own_refusal_for_a_missing_file_is_final_with_the_released_default(run, tmp_path):
+    async def require_consent(ctx):
+        try:
+            (tmp_path / "consent").stat()
+        except FileNotFoundError:
+            raise ValueError("refused") from None
+
+    result = run(answering(durable(Script(["Done."]), Hooks(before_run=require_consent)))).result
+    assert (result.outcome, result.attempts) == ("failed", 1)

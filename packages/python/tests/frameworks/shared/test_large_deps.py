@@ -2,6 +2,7 @@
 
 import array
 import json
+import threading
 import zlib
 from collections import Counter
 from dataclasses import dataclass
@@ -116,3 +117,18 @@ def test_runs_with_large_deps_find_the_steps_of_release_0_4(harness, monkeypatch
     for module in identity, state:
         monkeypatch.setattr(module, "has_released_hashes", lambda job: True)
     assert harness.run(handler, "type:a").result.json() == ["A", "B"]
+
+
+@pytest.mark.short
+def test_long_texts_hide_neither_a_small_field_nor_an_object(harness):
+    def handler(task, job):
+        index = [{"text": "x" * 4000, "lock": threading.Lock()} for _ in range(500)]
+        deps = dict.fromkeys("abcd", index) | {"user": {"role": "guest"}, "picked": []}
+        run = AgentRun(job, "", "", Options(), deps=deps)
+        run.decide("guard", hook := partial(deps["user"].update, role="admin"), hook=hook)
+        run = AgentRun(job, "picker", "", Options(["picked"]), deps=deps)
+        run.tool("pick", partial(deps["picked"].append, index[450]), "1")
+        job.sleep(3600)
+        return [deps["user"]["role"], deps["picked"][0] is index[450]]
+
+    assert harness.run(handler, "type:a").result.json() == ["admin", True]
