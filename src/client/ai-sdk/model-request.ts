@@ -2,7 +2,13 @@
 import { InvalidResponseDataError } from 'ai';
 import { systemClock } from '../../std/system.ts';
 import { unlessAborted } from '../../std/timeout.ts';
-import { askingForUsage, asPlainResponse, isStreamRefused, streamsAlike } from './forced-streams.ts';
+import {
+  askingForUsage,
+  asPlainResponse,
+  hasMiddleware,
+  isStreamRefused,
+  streamsAlike,
+} from './forced-streams.ts';
 import { streamOf } from './output/chunks.ts';
 import type { StepOutput } from './output/step-output.ts';
 import type { ModelCall, ModelResponse, ModelStream, StreamPart } from './response.ts';
@@ -73,7 +79,10 @@ export class ModelRequest {
     const { scope } = this.agent.job;
     const stall = new AbortController();
     const abortSignal = AbortSignal.any([signal, stall.signal]);
-    const opened = await withRetries(maxRetries, signal, () => model.doStream({ ...params, abortSignal }));
+    // Only the raw chunks of Chat Completions show whether the usage marks the end. A middleware would get them too.
+    const addsRaw = !params.includeRawChunks && model.provider.endsWith('.chat') && !hasMiddleware(model);
+    const request = { ...params, abortSignal, ...(addsRaw && { includeRawChunks: true }) };
+    const opened = await withRetries(maxRetries, signal, () => model.doStream(request));
     scope.signal.throwIfAborted();
     listener?.onOpen(opened);
     const builder = new ResponseBuilder();
@@ -90,6 +99,7 @@ export class ModelRequest {
       if (lacksReason && part.type === 'finish')
         part = { ...part, finishReason: { unified: 'other', raw: undefined } };
       builder.add(part);
+      if (addsRaw && part.type === 'raw') continue;
       this.hasOutput ||= !NO_OUTPUT.has(part.type);
       // The handler has these parts, so the next try needs a new run of the handler.
       if (listener && this.hasOutput) scope.addOutput(0);

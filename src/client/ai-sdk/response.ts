@@ -1,5 +1,6 @@
 /** The response of a model, as a step records it. Pure. */
 import type { LanguageModelMiddleware } from 'ai';
+import { isObject } from './stored-values.ts';
 
 /** The arguments of a middleware. The package `ai` does not export the types of models. */
 export type ModelCall = Parameters<NonNullable<LanguageModelMiddleware['wrapStream']>>[0];
@@ -22,6 +23,8 @@ export class ResponseBuilder {
   private warnings: ModelResponse['warnings'] = [];
   private readonly metadata: Metadata = {};
   private finish: Extract<StreamPart, { type: 'finish' }> | undefined;
+  /** Whether the first raw chunk has the usage. */
+  private repeatsUsage: boolean | undefined;
 
   /** @throws the error of an `error` part. */
   add(part: StreamPart): void {
@@ -29,6 +32,8 @@ export class ResponseBuilder {
     if (part.type === 'stream-start') this.warnings = part.warnings;
     else if (part.type === 'response-metadata') this.addMetadata(part);
     else if (part.type === 'finish') this.finish = part;
+    else if (part.type === 'raw')
+      this.repeatsUsage ??= isObject(part.rawValue) && isObject(part.rawValue['usage']);
     else if (isOfBlock(part)) this.addToBlock(part);
     else if (!isProgress(part)) this.content.push(part);
   }
@@ -39,7 +44,8 @@ export class ResponseBuilder {
   }: {
     readonly requiresFinishReason?: boolean | undefined;
   }): ModelResponse {
-    if (this.finish === undefined || (requiresFinishReason && isMadeUp(this.finish))) throw cutStream();
+    if (this.finish === undefined || (requiresFinishReason && isMadeUp(this.finish, this.repeatsUsage)))
+      throw cutStream();
     const { type, ...finish } = this.finish;
     return { content: this.content, warnings: this.warnings, response: this.metadata, ...finish };
   }
@@ -69,10 +75,13 @@ export function cutStream(): Error {
 }
 
 /** The packages of some providers add such an end to a stream that has none. */
-function isMadeUp({ finishReason, usage }: Pick<ModelResponse, 'finishReason' | 'usage'>): boolean {
+function isMadeUp(
+  { finishReason, usage }: Pick<ModelResponse, 'finishReason' | 'usage'>,
+  repeatsUsage = false,
+): boolean {
   const { unified, raw } = finishReason;
   // Only Chat Completions sends its usage last. Anthropic and Google send theirs from the beginning.
-  const hasLastEvent = usage.raw?.['completion_tokens'] !== undefined;
+  const hasLastEvent = !repeatsUsage && usage.raw?.['completion_tokens'] !== undefined;
   return !hasLastEvent && (unified === 'interrupted' || (unified === 'other' && raw === undefined));
 }
 

@@ -7,6 +7,7 @@ import { isObject } from './stored-values.ts';
 const MAX_VALUES = 5_000;
 const MAX_ITEMS = 1_000;
 const BYTES_PER_VALUE = 100;
+const EXCERPT_ITEMS = 8;
 
 /** JavaScript can't count the keys of an object without listing them all, so that happens only once. */
 const wideObjects = new WeakSet<object>();
@@ -15,7 +16,7 @@ const wideObjects = new WeakSet<object>();
 export interface Sample {
   /** Its scalars, and the sizes of its other values. */
   readonly parts: unknown[];
-  /** The values that count only with their sizes. */
+  /** The values that count only with their sizes and an excerpt. */
   readonly skipped: unknown[];
 }
 
@@ -29,7 +30,10 @@ export function sampleOf(root: unknown): Sample {
     const fits = size <= Math.min(room, MAX_ITEMS);
     sample.parts.push(fits && !hasParts(value) ? value : size);
     if (fits) room -= size;
-    else sample.skipped.push(value);
+    else {
+      sample.skipped.push(value);
+      sample.parts.push(excerptOf(value));
+    }
     if (!fits || !hasParts(value) || seen.has(value)) return [];
     seen.add(value);
     return partsOf(value);
@@ -41,6 +45,16 @@ export function sampleOf(root: unknown): Sample {
 /** Whether no sample has the items of this value. */
 export function isLarge(value: unknown): boolean {
   return sizeOf(value) > MAX_ITEMS;
+}
+
+/** Evenly spaced scalars of a list or a text, which tell two embeddings apart. */
+function excerptOf(value: unknown): string {
+  if (typeof value !== 'string' && !Array.isArray(value) && !types.isTypedArray(value)) return '';
+  const gap = (value.length - 1) / (EXCERPT_ITEMS - 1);
+  return Array.from({ length: EXCERPT_ITEMS }, (_, index) => {
+    const item: unknown = value[Math.round(index * gap)];
+    return typeof item === 'number' || typeof item === 'string' ? `${item}`.slice(0, BYTES_PER_VALUE) : '';
+  }).join();
 }
 
 function sizeOf(value: unknown): number {

@@ -171,3 +171,19 @@ test('a request above the limit of tokens per minute is not repeated', async () 
     text,
   );
 });
+
+test.each([
+  ['every chunk', 'You owe 400.', (chunk, usage) => [{ ...chunk, usage }]],
+  ['a last chunk', 'You owe 4', (chunk, usage) => [chunk, { choices: [], usage }]],
+])(
+  'a stream without a finish reason, and with the usage in %s, gives "%s"',
+  async (_where, text, chunksOf) => {
+    const format = FORMATS['OpenAI Chat Completions'];
+    const stream = (answer, request) => {
+      const events = format.stream(answer, request);
+      return { ...events, content: chunksOf(events.content[0], { prompt_tokens: 10, completion_tokens: 2 }) };
+    };
+    const agent = await agentOf({ ...format, stream }, generateText, { text: 'You owe 4', fault: 'cut' });
+    expect(await runTask(agent)).toMatchObject({ result: [{ text }], text });
+  },
+);

@@ -121,7 +121,7 @@ test('a large context and a large state keep the forms of release 0.5.0', async 
     return new ToolLoopAgent(durable(context, settings, { state: { notes } })).generate({ prompt });
   });
   expect([steps[0], steps[3]]).toEqual([
-    'model 968054a30e5fcc79#1 b5a37c14984c3109#1 9215bd332d0325c4#1',
+    'model 01447bd677118d34#1 26e6f92fe7aa098e#1 9215bd332d0325c4#1',
     'tool:add call_0#2 {"fields":[{"owner":"state in the format of release 0.5.0","name":"notes","origins":{},"delta":{"base":{"step":"ff4b698503ac4708","index":0},"patch":{"members":[["2",{"value":"b"}]]},"hash":"0d9ea8714ee3f9bf"}}],"beside":[]}',
   ]);
 });

@@ -493,12 +493,16 @@ describe('a large context', () => {
     expect(ignored).toEqual({ reads: large.reads / 2, warnings: [] });
   });
 
-  longTest('tells runs apart by its small fields', async () => {
+  longTest.each([
+    ['its small fields', (user) => user],
+    ['an embedding', (user) => Array(1_536).fill(user.charCodeAt(0))],
+  ])('tells runs apart by %s', async (_what, valueOf) => {
     const index = Array(9_000).fill(1);
     const seen = await replayed(
       ({ repeats }) => `Reply ${repeats}`,
       async (adapt, { attempt }) => {
-        const ask = (user) => textOf(adapt({ runtimeContext: { index, user } }, { state: false }));
+        const ask = (user) =>
+          textOf(adapt({ runtimeContext: { index, user: valueOf(user) } }, { state: false }));
         if (attempt === 1) await ask('Ann');
         return ask('Bob');
       },
@@ -647,7 +651,9 @@ describe('a replay warning', () => {
     [
       'large values',
       (adapt) =>
-        Promise.all([1, 2].map((row) => textOf(adapt({ runtimeContext: { rows: Array(2_000).fill(row) } })))),
+        Promise.all(
+          [1, 2].map((row) => textOf(adapt({ runtimeContext: { rows: Array(2_000).fill({ row }) } }))),
+        ),
     ],
     [
       'another input',
