@@ -2,14 +2,21 @@
 
 import dataclasses
 import functools
+import json
 import sys
 from collections import deque
 from collections.abc import Iterator
 from typing import Any, TypeVar
+from urllib.parse import quote, unquote
 
 from agenthub._payloads.models import fields_of, input_key
 
 T = TypeVar("T")
+
+# The media type of a stored result whose rows are all saved and unchanged.
+SAVED_ROWS = "application/json; rows=saved"
+# Followed by percent-encoded JSON, which has the `unsaved_columns` of each row: {"bill.1":[["note"]],"bill.None":[null]}.
+ROW_STATES = "application/json; row-states="
 
 
 def is_row(value: Any) -> bool:
@@ -81,17 +88,54 @@ def restore_rows(value: T) -> T:
     return value
 
 
-def are_saved(value: object) -> bool:
-    """Whether the value has rows, and each is in its database and unchanged."""
-    states = [sys.modules["sqlalchemy"].inspect(row) for row in rows_in(value)]
-    return bool(states) and all(each.has_identity and not (each.modified or each.was_deleted) for each in states)
+def media_type_of(value: object) -> str:
+    """The media type that tells `detach_rows` which rows are in their database, or '' if none is."""
+    rows = [(row, unsaved_columns(row)) for row in rows_in(value)]
+    if all(columns is None for _, columns in rows):
+        return ""
+    if all(columns == [] for _, columns in rows):
+        return SAVED_ROWS
+    # By key and not by position, because a deployment may reorder the fields of the result's type.
+    states: dict[str, list[list[str] | None]] = {}
+    for row, columns in rows:
+        states.setdefault(key_of(row), []).append(columns)
+    return ROW_STATES + quote(json.dumps(states, separators=(",", ":")), safe="")
 
 
-def detach_rows(value: T) -> T:
+def unsaved_columns(row: Any) -> list[str] | None:
+    """The changed columns of a row, or None if the row was not saved under its current key."""
+    state = sys.modules["sqlalchemy"].inspect(row)
+    if not state.has_identity or state.was_deleted:
+        return None
+    names = state.mapper.column_attrs.keys() if state.modified else []
+    changed = [name for name in names if state.attrs[name].history.has_changes()]
+    if any(state.mapper.columns[name].primary_key for name in changed):
+        return None
+    return [name for name, field in fields_of(row).items() if name in changed and not field.exclude]
+
+
+def key_of(row: Any) -> str:
+    return ".".join(map(str, [row.__tablename__, *row.__mapper__.primary_key_from_instance(row)]))
+
+
+def detach_rows(value: T, media_type: str) -> T:
     """SQLAlchemy would otherwise take a restored row for a new one, whose relationships are empty."""
-    for row in rows_in(value):
-        sys.modules["sqlalchemy.orm"].make_transient_to_detached(row)
+    if media_type == SAVED_ROWS:
+        for row in rows_in(value):
+            detach(row, [])
+    elif media_type.startswith(ROW_STATES):
+        states = {key: iter(each) for key, each in json.loads(unquote(media_type.removeprefix(ROW_STATES))).items()}
+        for row in rows_in(value):
+            if (key := key_of(row)) in states and (changed := next(states[key], None)) is not None:
+                detach(row, changed)
     return value
+
+
+def detach(row: object, changed: list[str]) -> None:
+    orm = sys.modules["sqlalchemy.orm"]
+    orm.make_transient_to_detached(row)
+    for name in vars(row).keys() & changed:
+        orm.attributes.flag_modified(row, name)
 
 
 def typed_columns(row: Any) -> dict[str, Any] | None:

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any, Literal, get_args, get_origin
 
 from agenthub._payloads.schemas import Schema, describe_problems, is_type, model_of, schema_text
-from agenthub._payloads.tables import are_saved, detach_rows, is_row, load_rows, restore_rows, validate_rows
+from agenthub._payloads.tables import detach_rows, is_row, load_rows, media_type_of, restore_rows, validate_rows
 from agenthub._payloads.values import encode, well_formed
 from agenthub._steps.schema_errors import schema_errors
 from agenthub._tasks.content import encode_content
@@ -26,8 +26,6 @@ JSON_TYPES: dict[object, str] = {
 }
 # Pydantic accepts more than these keywords say, such as a date for a `datetime`, or equal items for a `set`.
 INEXACT_KEYWORD = re.compile(r'"(pattern|patternProperties|format|minLength|maxLength|uniqueItems|oneOf)":')
-# The media type of a stored result whose rows are all in their database.
-SAVED_ROWS = "application/json; rows=saved"
 
 
 class Codec:
@@ -151,8 +149,8 @@ class ModelCodec(TypedCodec):
         if not (is_row(value) and isinstance(value, self._model)):
             value = validated(self._model.model_validate, value)
         content = super().encode(load_rows(value))
-        if content and are_saved(value):
-            content.content_type = SAVED_ROWS
+        if content and (media_type := media_type_of(value)):
+            content.content_type = media_type
         return content
 
     def decode(self, content: task_pb2.Content | None) -> Any:
@@ -160,7 +158,7 @@ class ModelCodec(TypedCodec):
 
     def decode_result(self, content: task_pb2.Content | None) -> Any:
         value = validated(restore_rows, super().decode(content))
-        return detach_rows(value) if content and content.content_type == SAVED_ROWS else value
+        return detach_rows(value, content.content_type) if content else value
 
     def _from_json(self, text: str) -> Any:
         if "\\ud" in text:

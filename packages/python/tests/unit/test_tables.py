@@ -119,6 +119,23 @@ def test_a_saved_row_is_restored_as_a_detached_one(session, restore):
     assert (bill.id, bill.note, len(bill.fees)) == (1, "sent", 1)
 
 
+def test_new_saved_and_changed_rows_in_one_result_keep_their_states(session):
+    session.add_all(Bill(**COLUMNS | {"id": key}, fees=[Fee(id=key, euros=Decimal(4))]) for key in (1, 2))
+    session.commit()
+    saved, changed = session.get(Bill, 1), session.get(Bill, 2)
+    changed.note = "sent"
+    twin, *bills = stored(list[Bill], [Bill(**COLUMNS | {"id": 1}), saved, changed, Bill(**COLUMNS)])
+    session.close()
+    assert twin.fees == []
+    for bill in bills[:2]:
+        with pytest.raises(DetachedInstanceError):
+            len(bill.fees)
+    session.add_all(bills)
+    assert list(session.dirty) == [bills[1]]
+    session.commit()
+    assert [(bill.id, bill.note, len(bill.fees)) for bill in bills] == [(1, "a", 1), (2, "sent", 1), (3, "a", 0)]
+
+
 def test_a_new_row_with_a_key_is_still_inserted(session):
     session.add(stored(Memo, Memo(id=7)))
     session.commit()
