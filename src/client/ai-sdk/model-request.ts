@@ -2,6 +2,7 @@
 import { InvalidResponseDataError } from 'ai';
 import { systemClock } from '../../std/system.ts';
 import { unlessAborted } from '../../std/timeout.ts';
+import { defaultsOf } from '../steps/handler-options.ts';
 import {
   askingForUsage,
   asPlainResponse,
@@ -76,11 +77,12 @@ export class ModelRequest {
   private async stream(model: ModelCall['model']): Promise<ModelResponse> {
     const { params } = this.call;
     const { maxRetries, signal, listener, output } = this.options;
-    const { scope } = this.agent.job;
+    const { scope, currentRun, isOrdered } = this.agent.job;
+    const { requiresFinishReason = defaultsOf(currentRun.deps, isOrdered).requiresFinishReason } =
+      this.agent.options;
     const stall = new AbortController();
     const abortSignal = AbortSignal.any([signal, stall.signal]);
-    // Only the raw chunks of Chat Completions show whether the usage marks the end. A middleware would get them too.
-    const addsRaw = !params.includeRawChunks && model.provider.endsWith('.chat') && !hasMiddleware(model);
+    const addsRaw = requiresFinishReason === undefined && !params.includeRawChunks && mayAddRawChunks(model);
     const request = { ...params, abortSignal, ...(addsRaw && { includeRawChunks: true }) };
     const opened = await withRetries(maxRetries, signal, () => model.doStream(request));
     scope.signal.throwIfAborted();
@@ -90,8 +92,7 @@ export class ModelRequest {
     for await (let part of this.partsOf(opened, stall, abortSignal)) {
       scope.signal.throwIfAborted();
       if (part.type === 'error' && isMissingEnd(part.error)) {
-        lacksReason =
-          this.agent.options.requiresFinishReason === false && part.error.message.includes('finish reason');
+        lacksReason = requiresFinishReason === false && part.error.message.includes('finish reason');
         if (lacksReason) continue;
         Object.assign(part.error, { cause: cutStream(), message: `${part.error.message} ${FINISH_ADVICE}` });
       }
@@ -106,7 +107,7 @@ export class ModelRequest {
       listener?.onPart(part);
       if (output && this.hasOutput) await output.add(part);
     }
-    const built = builder.build(this.agent.options);
+    const built = builder.build({ requiresFinishReason });
     return { ...built, request: opened.request ?? {}, response: { ...built.response, ...opened.response } };
   }
 
@@ -139,6 +140,14 @@ export class ModelRequest {
       reader.cancel().catch(() => {});
     }
   }
+}
+
+/**
+ * Only raw chunks show whether the usage marks the end of a Chat Completions stream. They would change the request to the
+ * AI Gateway, and a middleware that falls back before the first part would count them as output.
+ */
+function mayAddRawChunks(model: ModelCall['model']): boolean {
+  return model.provider.endsWith('.chat') && !hasMiddleware(model);
 }
 
 function isMissingEnd(error: unknown): error is Error {

@@ -36,7 +36,10 @@ export interface DurableOptions {
    * times as long. Each failure of a call doubles these limits, at most three times. Default: 120 s. May be `Infinity`.
    */
   readonly stallTimeoutMs?: number | undefined;
-  /** Set it to false for a server whose complete streams have no finish reason. Default: true. */
+  /**
+   * Whether a stream without a finish reason counts as cut. Default: true with `defaults: '0.5'`. Without those defaults,
+   * the usage at the end of a Chat Completions stream is enough too.
+   */
   readonly requiresFinishReason?: boolean | undefined;
   /**
    * What the agent emits. Default: `text`, or `parts` for a chat route with that option; `none` inside a tool.

@@ -39,15 +39,16 @@ export class ResponseBuilder {
   }
 
   /** @throws Error if the stream was cut off. */
-  build({
-    requiresFinishReason = true,
-  }: {
-    readonly requiresFinishReason?: boolean | undefined;
-  }): ModelResponse {
-    if (this.finish === undefined || (requiresFinishReason && isMadeUp(this.finish, this.repeatsUsage)))
+  build({ requiresFinishReason }: { readonly requiresFinishReason?: boolean | undefined }): ModelResponse {
+    if (this.finish === undefined || (isMadeUp(this.finish) && (requiresFinishReason ?? !this.endsWithUsage)))
       throw cutStream();
     const { type, ...finish } = this.finish;
     return { content: this.content, warnings: this.warnings, response: this.metadata, ...finish };
+  }
+
+  /** Only Chat Completions sends its usage last. Anthropic and Google send theirs from the beginning. */
+  private get endsWithUsage(): boolean {
+    return !this.repeatsUsage && this.finish?.usage.raw?.['completion_tokens'] !== undefined;
   }
 
   private addMetadata({ id, timestamp, modelId }: Metadata): void {
@@ -75,14 +76,9 @@ export function cutStream(): Error {
 }
 
 /** The packages of some providers add such an end to a stream that has none. */
-function isMadeUp(
-  { finishReason, usage }: Pick<ModelResponse, 'finishReason' | 'usage'>,
-  repeatsUsage = false,
-): boolean {
+function isMadeUp({ finishReason }: Pick<ModelResponse, 'finishReason'>): boolean {
   const { unified, raw } = finishReason;
-  // Only Chat Completions sends its usage last. Anthropic and Google send theirs from the beginning.
-  const hasLastEvent = !repeatsUsage && usage.raw?.['completion_tokens'] !== undefined;
-  return !hasLastEvent && (unified === 'interrupted' || (unified === 'other' && raw === undefined));
+  return unified === 'interrupted' || (unified === 'other' && raw === undefined);
 }
 
 /** A part of a stream, or consecutive deltas of one block. */

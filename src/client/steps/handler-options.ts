@@ -11,7 +11,7 @@ export type OnChange = 'continue' | 'hold';
 export interface HandlerOptions {
   /**
    * Selects the recommended values of that release for the options that are not set. `'0.5'`: `retry` for the handler's own
-   * steps, `onChange: 'hold'`, and `stream: 'auto'` and `hookErrors: 'final'` for adapters.
+   * steps, `onChange: 'hold'`, and `stream: 'auto'`, `hookErrors: 'final'` and `requiresFinishReason` for adapters.
    */
   readonly defaults?: '0.5' | undefined;
   /** Defaults for the options of all steps. */
@@ -34,11 +34,12 @@ interface Defaults {
   readonly onChange: OnChange;
   readonly stream: 'always' | 'auto';
   readonly hookErrors: 'inferred' | 'final';
+  readonly requiresFinishReason?: true;
 }
 
 const RELEASED: Defaults = { retry: false, onChange: 'continue', stream: 'always', hookErrors: 'inferred' };
 const RECOMMENDED = {
-  '0.5': { retry: true, onChange: 'hold', stream: 'auto', hookErrors: 'final' },
+  '0.5': { retry: true, onChange: 'hold', stream: 'auto', hookErrors: 'final', requiresFinishReason: true },
 } satisfies Record<string, Defaults>;
 
 /** The names in {@link HandlerOptions}. */

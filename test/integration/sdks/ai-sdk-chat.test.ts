@@ -602,6 +602,33 @@ describe('withOnFinish', () => {
   });
 });
 
+test.each([
+  ['withOnFinish', () => randomUUID()],
+  ['onFinish', (task) => task.id],
+])("after a postponement, %s gets the id of the page's message", async (callback, idOf) => {
+  const model = scripted([...say('Well. '), ...use('look')], say('Done'));
+  const { doStream } = model;
+  let calls = 0;
+  model.doStream = (options) =>
+    ++calls === 2
+      ? Promise.reject(Object.assign(new Error('overloaded'), { status: 529 }))
+      : doStream(options);
+  const tools = { look: { inputSchema, execute: () => 'seen' } };
+  const settings = { model, tools, prompt: 'Hi', stopWhen: isStepCount(2), onError() {} };
+  const ids = {};
+  const handler = uiStreamHandler((task, context) =>
+    streamText(durable(context, settings)).toUIMessageStream({
+      generateMessageId: () => idOf(task),
+      onFinish: ({ responseMessage }) => void (ids.onFinish = responseMessage.id),
+    }),
+  );
+  const page = (
+    await serve(withOnFinish(hub, handler, ({ message }) => (ids.withOnFinish = message.id)))
+  ).page();
+  await page.sendMessage({ text: 'Hi' });
+  expect([calls, ids[callback]]).toEqual([3, page.messages[1].id]);
+});
+
 describe.each(['streamText', 'an agent', 'uiStreamHandler'])('the long output of %s', (form) => {
   test('is stored again neither at each postponement, nor after a question', async () => {
     const to = `type:${randomUUID()}`;

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { json } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { generateText, isStepCount, streamText } from 'ai';
+import { generateText, isStepCount, streamText, wrapLanguageModel } from 'ai';
 import { durable } from '../../../src/client/ai-sdk/index.ts';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
@@ -185,5 +185,25 @@ test.each([
     };
     const agent = await agentOf({ ...format, stream }, generateText, { text: 'You owe 4', fault: 'cut' });
     expect(await runTask(agent)).toMatchObject({ result: [{ text }], text });
+  },
+);
+
+test.each([
+  ['0.5', {}, WHOLE.text],
+  [undefined, { requiresFinishReason: true }, WHOLE.text],
+  ['0.5', { requiresFinishReason: false }, 'You owe 4'],
+])(
+  'behind a middleware, with the defaults %s and %j, usage without a finish reason gives "%s"',
+  async (defaults, options, text) => {
+    const format = FORMATS['OpenAI Chat Completions'];
+    const usage = { prompt_tokens: 10, completion_tokens: 2 };
+    const model = (settings) =>
+      wrapLanguageModel({ model: format.model(settings), middleware: {}, providerId: 'mine' });
+    const encode = (event) => format.encode(event.choices ? { ...event, usage } : event);
+    const agent = await agentOf({ ...format, model, encode }, streamText, {
+      text: 'You owe 4',
+      fault: 'cut',
+    });
+    expect(await runTask(agent, options, {}, defaults)).toMatchObject({ result: [{ text }], text });
   },
 );
