@@ -13,10 +13,10 @@ export function fingerprintOf(root: unknown, normalize = (text: string) => text)
   const seen = new Set<object>();
   const visit = (value: unknown, depth: number): void => {
     if (typeof value === 'function' || depth > MAX_DEPTH) return;
+    if (!isObject(value)) return void hash.update(`${typeof value} ${normalize(String(value))}\0`);
     if (types.isUint8Array(value)) hash.update(value);
     else if (types.isAnyArrayBuffer(value)) hash.update(new Uint8Array(value));
     else if (types.isDate(value) || value instanceof URL) hash.update(normalize(JSON.stringify(value)));
-    else if (!isObject(value)) hash.update(`${typeof value} ${normalize(String(value))}`);
     else if (!seen.has(value)) {
       seen.add(value);
       for (const part of partsOf(value)) visit(part, depth + 1);

@@ -43,6 +43,8 @@ export function toStored(value: unknown, { isLegacy = false, onInstance }: Conve
   if (typeof value === 'string') return isLegacy ? value.toWellFormed() : value;
   const json = JSON.stringify(value, function (this: Record<string, unknown>, key, converted: unknown) {
     const own = this[key];
+    if (own === undefined || typeof own === 'string' || Number.isFinite(own)) return converted;
+    if (own === converted && (Array.isArray(own) || isPlainObject(own)) && !hasTag(own)) return own;
     const known = (isLegacy ? undefined : taggedSinceVersion2(own)) ?? tagged(own, converted);
     if (known !== undefined || isLegacy || !isInstance(own)) return known ?? converted;
     onInstance?.();
@@ -54,10 +56,11 @@ export function toStored(value: unknown, { isLegacy = false, onInstance }: Conve
 
 /** The inverse of {@link toStored}. */
 export function fromStored(stored: unknown): unknown {
-  if (typeof stored !== 'object') return stored;
-  return JSON.parse(JSON.stringify(stored), (_key, value: unknown) =>
-    hasTag(value) ? DECODERS[value[TAG]](value.value as never) : value,
-  );
+  if (!isObject(stored)) return stored;
+  if (Array.isArray(stored)) return stored.map(fromStored);
+  const copy = { ...stored };
+  for (const name of Object.keys(copy)) copy[name] = fromStored(copy[name]);
+  return hasTag(copy) ? DECODERS[copy[TAG]](copy.value as never) : copy;
 }
 
 /** Adds what the adapter itself must remember to a stored value. No other stored value has this tag. */
