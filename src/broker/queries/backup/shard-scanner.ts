@@ -9,6 +9,7 @@ import { waitFor } from '../../../std/wait-for.ts';
 import type { BackupItem, ImportedTask } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { storableRecord } from '../../../wire/native/streams/storable-record.ts';
 import type { Broker } from '../../broker.ts';
+import { truncateTranscript } from '../../owner/streams/transcripts.ts';
 import type { OwnerView } from '../../owner/view.ts';
 import { firstPage, itemOf, PAGE_BYTES } from './page.ts';
 import type { ShardPosition } from './position.ts';
@@ -120,7 +121,7 @@ export class ShardScanner {
   async #record({ offload }: OwnerView, { mailbox, id, bytes }: EndedRecord): Promise<BackupItem> {
     try {
       const whole = await promised<Uint8Array>((done) => offload.contents.loadRecord(bytes, done));
-      const value = storableRecord(this.#broker.history, mailbox, whole);
+      const value = truncateTranscript(storableRecord(this.#broker.history, mailbox, whole));
       return itemOf({ case: 'record', value });
     } catch (cause) {
       const error = toHubError(cause);
