@@ -15,7 +15,8 @@ import (
 var (
 	rawMessageType = reflect.TypeFor[json.RawMessage]()
 	hasOneof       = typeSearch(jsonUnmarshalerType, func(kind reflect.Type) bool {
-		return slices.ContainsFunc(jsonFieldsOf(kind), func(field jsonField) bool { return oneofName(kind, field) != "" })
+		return kind.Kind() == reflect.Struct &&
+			slices.ContainsFunc(jsonFieldsOf(kind), func(field jsonField) bool { return oneofName(kind, field) != "" })
 	})
 )
 

@@ -15,12 +15,15 @@ type apiResponse interface {
 	RawJSON() string
 }
 
-var hasResponse = typeSearch(jsonMarshalerType, isResponse)
+var (
+	hasResponse     = typeSearch(jsonMarshalerType, isResponse)
+	mayHaveResponse = typeSearch(jsonMarshalerType, func(kind reflect.Type) bool { return kind.Kind() == reflect.Interface || isResponse(kind) })
+)
 
 func isResponse(kind reflect.Type) bool {
 	// The methods of an embedded pointer can't be called on a new value.
 	isEmbeddedPointer := func(field reflect.StructField) bool { return field.Anonymous && field.Type.Kind() != reflect.Struct }
-	return (reflect.PointerTo(kind).Implements(reflect.TypeFor[apiResponse]()) || isInlineUnion(kind)) &&
+	return kind.Kind() == reflect.Struct && (reflect.PointerTo(kind).Implements(reflect.TypeFor[apiResponse]()) || isInlineUnion(kind)) &&
 		!slices.ContainsFunc(reflect.VisibleFields(kind), isEmbeddedPointer)
 }
 
@@ -35,14 +38,66 @@ func isInline(owner reflect.Type, field jsonField) bool {
 	return strings.Contains(owner.FieldByIndex(field.index).Tag.Get("json"), ",inline")
 }
 
+// containsResponse reports whether one of the outermost responses in a JSON-serializable value matches. Nil matches all.
+func containsResponse(value reflect.Value, matches func(reflect.Value) bool) bool {
+	if !value.IsValid() || !value.CanInterface() || !mayHaveResponse(value.Type()) {
+		return false
+	}
+	if _, isText := methodsOf(value, textMarshalerType); isText {
+		return false
+	}
+	switch kind := value.Type(); kind.Kind() {
+	case reflect.Pointer, reflect.Interface:
+		return containsResponse(value.Elem(), matches)
+	case reflect.Struct:
+		if hasResponse(kind) && isResponse(kind) {
+			return matches == nil || matches(value)
+		}
+		return slices.ContainsFunc(jsonFieldsOf(kind), func(field jsonField) bool {
+			member, err := value.FieldByIndexErr(field.index)
+			return err == nil && field.dropped == nil && !field.omits(member) && containsResponse(member, matches)
+		})
+	}
+	for _, element := range value.Seq2() {
+		if containsResponse(element, matches) {
+			return true
+		}
+	}
+	return false
+}
+
+// isMisread reports whether a response gets other fields when it is decoded from what json.Marshal writes.
+func isMisread(response reflect.Value) bool {
+	for i := range response.NumField() {
+		// A promoted UnmarshalJSON never reads the outer fields.
+		if field := response.Type().Field(i); field.Anonymous && field.IsExported() && isResponse(field.Type) {
+			return isMisread(response.Field(i))
+		}
+	}
+	decoded := reflect.New(response.Type())
+	before, _ := json.Marshal(response.Interface())
+	err := json.Unmarshal(before, decoded.Interface())
+	after, _ := json.Marshal(decoded.Elem().Interface())
+	return err != nil || !bytes.Equal(before, after)
+}
+
+// jsonForID returns the uncorrected JSON of a value that has a response, and nil for other values. Stored IDs of sub-tasks
+// and questions are derived from that form.
+func jsonForID(value any) (encoded []byte) {
+	if inner, ok := value.(sanitized); ok && containsResponse(reflect.ValueOf(inner.value), nil) {
+		encoded, _ = json.Marshal(inner.value)
+	}
+	return encoded
+}
+
 // withRawResponses corrects the responses in encoded, which json.Marshal has made of value. raw is the part of an
 // enclosing response from which value was decoded, or nil.
 func withRawResponses(value reflect.Value, encoded, raw json.RawMessage) json.RawMessage {
-	if !value.IsValid() || !value.CanInterface() || !hasResponse(value.Type()) {
+	if !containsResponse(value, nil) {
 		return encoded
 	}
 	switch value.Kind() {
-	case reflect.Pointer:
+	case reflect.Pointer, reflect.Interface:
 		return withRawResponses(value.Elem(), encoded, raw)
 	case reflect.Struct:
 		var members map[string]json.RawMessage

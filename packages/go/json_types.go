@@ -17,6 +17,8 @@ func typeSearch(opaque reflect.Type, matches func(reflect.Type) bool) func(refle
 		switch seen[kind] = true; kind.Kind() {
 		case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 			return search(kind.Elem(), seen)
+		case reflect.Interface:
+			return matches(kind)
 		case reflect.Struct:
 			return matches(kind) || slices.ContainsFunc(jsonFieldsOf(kind), func(field jsonField) bool {
 				return field.dropped == nil && search(kind.FieldByIndex(field.index).Type, seen)

@@ -35,12 +35,20 @@ func encode(root string, content any) ([]byte, string, error) {
 	if err != nil {
 		return nil, "", fmt.Errorf("agenthub: %s is not JSON-serializable: %w", root, err)
 	}
+	// Receivers may rely on the zero fields that json.Marshal adds to a response, so that form stays if it is readable.
+	if value := reflect.ValueOf(content); inner.keepsRawJSON || containsResponse(value, isMisread) {
+		payload = withRawResponses(value, payload, nil)
+	}
 	return payload, jsonText, nil
 }
 
 // sanitized is a JSON-serializable value in whose strings invalid UTF-8 becomes U+FFFD. What a handler produces is paid for, so a
 // text that was cut inside a character must not fail its task.
-type sanitized struct{ value any }
+type sanitized struct {
+	value any
+	// Every [apiResponse] is encoded as its raw JSON, even if it would not be misread.
+	keepsRawJSON bool
+}
 
 // sanitizedPayload wraps a value that is sent as JSON.
 func sanitizedPayload(value any) any {
@@ -48,7 +56,7 @@ func sanitizedPayload(value any) any {
 	case nil, []byte, string, *UploadSource, *Result, Result, *Task, embedsContent:
 		return value
 	}
-	return sanitized{value}
+	return sanitized{value: value}
 }
 
 // sanitizedContent also sanitizes a text, because that of a chunk or a question is a protobuf string.

@@ -39,12 +39,13 @@ func serializeResult(value any) ([]byte, error) {
 			value = Content{[]byte(result), rawStringType}
 		}
 	}
-	content, err := encodeContent("result", sanitizedContent(value))
+	result := sanitizedContent(value)
+	if hasResponse(reflect.TypeOf(value)) {
+		result = sanitized{value: value, keepsRawJSON: true}
+	}
+	content, err := encodeContent("result", result)
 	if err != nil {
 		return nil, err
-	}
-	if encoded, ok := content.Value.(*pb.Content_Json); ok && hasResponse(reflect.TypeOf(value)) {
-		encoded.Json = string(withRawResponses(reflect.ValueOf(value), json.RawMessage(encoded.Json), nil))
 	}
 	return proto.Marshal(content)
 }

@@ -200,11 +200,14 @@ func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOpt
 			return nil, err
 		}
 	}
-	scope := j.scopeOf(ctx)
+	scope, identity := j.scopeOf(ctx), child
+	if payload := jsonForID(input.Payload); payload != nil {
+		identity = &pb.Task{To: child.To, Type: child.Type, Payload: payload}
+	}
 	if cleanupOn == nil {
-		child.Id = scope.childIDs.next(j.delivery, child, options.Key)
+		child.Id = scope.childIDs.next(j.delivery, identity, options.Key)
 	} else {
-		child.Id = scope.cleanupIDs.nextCleanup(j.delivery, child, options.Key)
+		child.Id = scope.cleanupIDs.nextCleanup(j.delivery, identity, options.Key)
 	}
 	if options.Key != "" && scope.childIDs.conflicts(child) {
 		j.log().Warn("two different sub-tasks have the same key, so the second gets the result of the first: give each its own key",

@@ -73,11 +73,16 @@ func Ask[T any](ctx context.Context, task *Task, question any, options *AskOptio
 
 // AskWithSender is like [Ask], and also returns who has answered, and when.
 func AskWithSender[T any](ctx context.Context, task *Task, question any, options *AskOptions) (Answered[T], error) {
-	content, err := encodeContent("question", sanitizedContent(question))
+	question = sanitizedContent(question)
+	content, err := encodeContent("question", question)
 	if err != nil {
 		return Answered[T]{}, misuse(err)
 	}
-	return awaitAnswer[T](ctx, task, nameOfAsk(content), &pb.WaitOpened{Kind: pb.WaitKind_WAIT_KIND_ASK, Question: content}, options)
+	name := nameOfAsk(content)
+	if encoded := jsonForID(question); encoded != nil {
+		name = nameOfAsk(&pb.Content{Value: &pb.Content_Json{Json: string(encoded)}})
+	}
+	return awaitAnswer[T](ctx, task, name, &pb.WaitOpened{Kind: pb.WaitKind_WAIT_KIND_ASK, Question: content}, options)
 }
 
 // Receive is like [Ask], but waits for an input with this name; see [AnswerOptions]. That input may arrive before the
