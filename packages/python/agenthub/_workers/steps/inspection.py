@@ -23,9 +23,9 @@ def coroutines_of(branch: Branch | None) -> Iterator[Any]:
         coroutine = coroutine_in(coroutine.cr_await)
 
 
-def held_by(branch: Branch | None) -> Iterator[tuple[CodeType, Any]]:
-    """The variables, the context managers and the iterators of each coroutine in which a task is suspended."""
-    for coroutine in coroutines_of(branch):
+def held_by(coroutines: Iterator[Any]) -> Iterator[tuple[CodeType, Any]]:
+    """The variables, the context managers and the iterators of each coroutine."""
+    for coroutine in coroutines:
         for each in gc.get_referents(coroutine):
             for held in gc.get_referents(each) if isinstance(each, CellType) else [each]:
                 yield coroutine.cr_code, held.__self__ if inspect.ismethod(held) else held
@@ -45,7 +45,7 @@ def is_timer(code: CodeType, held: object) -> bool:
 def timeouts_of(branch: Branch | None) -> Iterator[float]:
     """The seconds until each `asyncio.timeout`, `wait_for`, `wait` or `sleep` ends in which a task is waiting."""
     if isinstance(branch, asyncio.Task):
-        for code, held in held_by(branch):
+        for code, held in held_by(coroutines_of(branch)):
             is_timeout = type(held) is asyncio.Timeout and "[active]" in repr(held)
             if (is_timeout or is_timer(code, held)) and (when := held.when()):
                 yield when - branch.get_loop().time()
@@ -53,12 +53,13 @@ def timeouts_of(branch: Branch | None) -> Iterator[float]:
 
 def timer_of_wait(branch: Branch | None) -> asyncio.TimerHandle | None:
     """The timeout of `asyncio.wait`, which cancels nothing."""
-    return next((held for code, held in held_by(branch) if code.co_name == "_wait" and is_timer(code, held)), None)
+    waits = (each for each in coroutines_of(branch) if each.cr_code.co_name == "_wait")
+    return next((held for code, held in held_by(waits) if is_timer(code, held)), None)
 
 
 def loops_over_set(branch: Branch) -> bool:
     """Whether a suspended task is in a loop whose order depends on addresses or on the hash seed."""
-    sets = (each for _, held in held_by(branch) if type(held) is SET_ITERATOR for each in gc.get_referents(held))
+    sets = gc.get_referents(*(held for _, held in held_by(coroutines_of(branch)) if type(held) is SET_ITERATOR))
     return any(len(each) > 1 and not isinstance(next(iter(each)), int) for each in sets)
 
 

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import marshal
 import math
 from collections.abc import Callable, Collection, Iterator, MutableMapping
 from typing import Any
@@ -24,6 +25,8 @@ LARGE_FIELDS = 3
 # The first fields have a minimum budget, so that large ones can't hide a small one.
 SMALL_FIELDS = 64
 MIN_VALUES = 250
+# Later versions of `marshal` depend on the identity of objects.
+MARSHAL_VERSION = 2
 
 
 def fields_of(root: Any, limit: int | None = None, names: Collection[str] = ()) -> dict[str, Any]:
@@ -56,7 +59,8 @@ class Snapshot(Dumper):
 
     def __init__(self, root: object, is_declared: Callable[[str], bool], max_parts: int = UNDECLARED_PARTS) -> None:
         super().__init__()
-        self.texts: dict[str, str] = {}
+        self.values: dict[str, Any] = {}
+        """The JSON value of each field."""
         self.parts: dict[str, dict[str, Any]] = {}
         """The objects in each field, by their paths."""
         self._opaque: dict[str, dict[str, int]] = {}
@@ -68,7 +72,11 @@ class Snapshot(Dumper):
             self._item_budget = next(item_budgets) if is_bounded else Budget()
             self._text_budget = next(text_budgets) if is_bounded else Budget()
             self.parts[name], self._opaque[name] = {}, {}
-            self.texts[name] = json.dumps(self.dump(value, repr(name)))
+            self.values[name] = self.dump(value, repr(name))
+
+    @property
+    def texts(self) -> dict[str, str]:
+        return {name: json.dumps(value) for name, value in self.values.items()}
 
     def fields_of(self, root: object) -> dict[str, Any]:
         return fields_of(root, self.max_parts if self.has_budget else None)
@@ -96,16 +104,17 @@ class Snapshot(Dumper):
         return {TAG: OPAQUE, "check": 0 if id(value) in self._enclosing else self._text_budget.checksum_of(value)}
 
     def changed_since(self, before: "Snapshot") -> list[str]:
-        return [name for name in self.texts | before.texts if self.content_of(name) != before.content_of(name)]
+        return [name for name in self.values | before.values if self.content_of(name) != before.content_of(name)]
 
     def is_opaque(self, name: str) -> bool:
         return repr(name) in self._opaque.get(name, ())
 
     def hash_of(self, name: str) -> str:
-        return digest(self.texts.get(name, ""))[:8]
+        return digest(json.dumps(self.values[name]) if name in self.values else "")[:8]
 
     def content_of(self, name: str) -> object:
-        return self.texts.get(name), self._opaque.get(name)
+        """Unlike `==`, `marshal` tells 1 from True, and sees the order of members. It is much faster than `json`."""
+        return marshal.dumps(self.values.get(name), MARSHAL_VERSION), self._opaque.get(name)
 
     def changes(self, names: Collection[str], before: "Snapshot") -> dict[str, Any]:
         """The new values of these fields. Raises TypeError if one has a new part that is no data.
@@ -124,7 +133,7 @@ class Snapshot(Dumper):
                     path in known and self._is_pair_of_same_dict(name, path, known)
                 ):
                     origins[path] = paths.setdefault(id(part), f"+{len(origins)}")
-        values = {name: json.loads(self.texts[name]) for name in names if name in self.texts}
+        values = {name: self.values[name] for name in names if name in self.values}
         return {"values": values, "removed": [name for name in names if name not in values], "origins": origins}
 
     def _is_pair_of_same_dict(self, name: str, path: str, known: dict[str, Any]) -> bool:
@@ -170,7 +179,7 @@ def apply_changes(root: Any, now: Snapshot, changes: dict[str, Any], names: Coll
     """Applies the changes of these fields. Raises LookupError if this run lacks a class or an object."""
     restorer, is_mapping = Restorer(now, changes["origins"]), isinstance(root, MutableMapping)
     for name in changes["removed"]:
-        if name in names and name in now.texts:
+        if name in names and name in now.values:
             if not is_mapping:
                 object.__delattr__(root, name)
             elif name == WHOLE:

@@ -141,8 +141,7 @@ class State:
             writer.version, writer.values = version, changes["values"]
             if run_of(self._job).recorder.is_ordered and run_of(self._job).link.has_hold_level:
                 changes["values"] = {
-                    name: self._stored.compact(step_id, name, value, now.texts[name])
-                    for name, value in writer.values.items()
+                    name: self._stored.compact(step_id, name, value) for name, value in writer.values.items()
                 }
             beside = {each.id: each.name for each in writer.beside if each.may_have_changed and not each.delegations}
             return {"state": changes | {"beside": beside}, "version": version}

@@ -38,11 +38,11 @@ class StoredFields:
     def forget(self, scope_id: str) -> None:
         self._values.pop(scope_id, None)
 
-    def compact(self, step_id: str, name: str, value: Any, text: str) -> Any:
-        """What the step stores for a value with this JSON text."""
+    def compact(self, step_id: str, name: str, value: Any) -> Any:
+        """What the step stores for a value."""
         scopes = *with_outer_ids(scope_of(step_id)), ""
         recent = next(filter(None, (self._recent(each, name) for each in scopes)), None)
-        if not recent or len(text) < MIN_SAVED_BYTES:
+        if not recent or len(text := json.dumps(value)) < MIN_SAVED_BYTES:
             return value
         base_id, base = next(reversed(recent.items()))
         stored = {TAG: PATCH, "base": base_id, "patch": patch_of(base, value), "hash": digest(text)[:8]}

@@ -21,7 +21,7 @@ def hashes_of(callback: object, agent: object, context: object) -> dict[str, str
         snapshot = Snapshot(context, lambda _: False)
         fields = {name: text for name, text in snapshot.texts.items() if not snapshot.is_opaque(name)}
         hashes |= {f"the context's {name or 'content'}": digest(text)[:8] for name, text in fields.items()}
-        hashes["the context's fields"] = digest(*snapshot.texts)[:8]
+        hashes["the context's fields"] = digest(*snapshot.values)[:8]
     return hashes
 
 

@@ -35,6 +35,8 @@ from agenthub.frameworks.openai_agents._usage import USAGE
 
 USAGE_FIELDS = "input_tokens", "input_tokens_details", "output_tokens", "output_tokens_details", "total_tokens"
 OPENING_EVENTS = "response.created", "response.in_progress", OUTCOMES
+# They emit nothing, and building them is slow.
+SILENT_EVENTS = "response.created", "response.output_item.added"
 TERMINAL_EVENTS = "response.completed", "response.incomplete", "response.failed", "response.error", "error"
 
 
@@ -177,7 +179,8 @@ class ModelCall:
             "output": list(map(json_of, whole.output)),
             "usage": {name: usage[name] for name in USAGE_FIELDS},
         }
-        for event in stored_events(derived_events(response)):
+        events = [each for each in derived_events(response) if self._on_event or each["type"] not in SILENT_EVENTS]
+        for event in stored_events(events):
             await self._pass_on(event)
         return response, {name: getattr(whole, name) for name in (*RESPONSE_DETAILS, *TURN_DETAILS)} | {"usage": usage}
 

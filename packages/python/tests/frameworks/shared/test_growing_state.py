@@ -123,7 +123,7 @@ def test_patches_need_level_6_and_survive_the_removal_of_their_base_from_the_han
 def test_a_patch_is_refused_without_its_base():
     fields, value = StoredFields(), [page("a"), "b"]
     fields.add("first", {"notes": value[:1]})
-    stored = fields.compact("second", "notes", value, json.dumps(value))
+    stored = fields.compact("second", "notes", value)
     assert stored["patch"] == {"items": [[0, 1], {"value": "b"}]}
     fields.add("first", {"notes": [page("other")]})
     for reader in fields, StoredFields():
