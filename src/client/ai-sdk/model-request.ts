@@ -78,8 +78,10 @@ export class ModelRequest {
     const { params } = this.call;
     const { maxRetries, signal, listener, output } = this.options;
     const { scope, currentRun, isOrdered } = this.agent.job;
-    const { requiresFinishReason = defaultsOf(currentRun.deps, isOrdered).requiresFinishReason } =
-      this.agent.options;
+    // An explicit `true` equals the default, as in release 0.4.0.
+    const requiresFinishReason =
+      this.agent.options.requiresFinishReason !== false &&
+      defaultsOf(currentRun.deps, isOrdered).requiresFinishReason;
     const stall = new AbortController();
     const abortSignal = AbortSignal.any([signal, stall.signal]);
     const addsRaw = requiresFinishReason === undefined && !params.includeRawChunks && mayAddRawChunks(model);

@@ -37,7 +37,7 @@ export interface DurableOptions {
    */
   readonly stallTimeoutMs?: number | undefined;
   /**
-   * Whether a stream without a finish reason counts as cut. Default: true with `defaults: '0.5'`. Without those defaults,
+   * Whether a stream without a finish reason counts as cut. Default: true. Without `defaults: '0.5'`,
    * the usage at the end of a Chat Completions stream is enough too.
    */
   readonly requiresFinishReason?: boolean | undefined;

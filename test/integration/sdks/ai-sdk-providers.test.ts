@@ -190,7 +190,7 @@ test.each([
 
 test.each([
   ['0.5', {}, WHOLE.text],
-  [undefined, { requiresFinishReason: true }, WHOLE.text],
+  ['0.5', { requiresFinishReason: true }, WHOLE.text],
   ['0.5', { requiresFinishReason: false }, 'You owe 4'],
 ])(
   'behind a middleware, with the defaults %s and %j, usage without a finish reason gives "%s"',
