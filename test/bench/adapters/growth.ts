@@ -31,6 +31,10 @@ streamed 50 tokens, or none. The handler repeats all its steps, so the differenc
 A _postponement_ lasts from one failed model call to the next. It also repeats all steps, and compares their output with the stored output.
 The _resumed chat_ is a running turn that \`ChatRoute\` sends to a reloaded page. Each of its steps has 20 tokens and a tool output of 4 KB.
 
+**What limits long tasks.** Stored bytes grow only with what a task adds. Three CPU costs still grow with the task's size. A run must repeat
+all finished steps. A postponement must compare the repeated output before readers can keep theirs. A tool can change any item of a
+declared field in place, so its step must read the whole field.
+
 The _chat message_ is a whole turn through the TypeScript route with \`parts\`. Its mailbox holds delayed tasks with other serial keys.`,
     tables: [
       tableOf('Python CPU in long tasks', runs, columnsOf(SIZES, 'steps')),

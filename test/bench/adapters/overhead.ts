@@ -59,7 +59,11 @@ export async function overhead(rig: Rig): Promise<Part> {
 **Adapters.** An agent calls a tool ${TOOL_CALLS} times, and then answers with ${WORDS} words. Its framework's client for Chat Completions calls a mock in another
 process. _Alone_ is the framework without AgentHub. The other variants are tasks with \`defaults="0.5"\`, so no request is streamed. They
 include the CPU time for requesting the task. The _large deps_ are 50 MB of vectors in one array, and 2,500 texts of 20 KB. The option \`state\` is not set.
-The variants alternate in one process, one run at a time, for ${ROUNDS} rounds after a warm-up. Versions: ${[...new Set(versions)].join(', ')}.`,
+The variants alternate in one process, one run at a time, for ${ROUNDS} rounds after a warm-up. Versions: ${[...new Set(versions)].join(', ')}.
+
+**What limits the adapters.** A run has ${2 * TOOL_CALLS + 1} steps, and each waits for its own durable write. In a profile of the Python adapters, gRPC's threads and the
+wake-ups of the event loop take a third to a half of the added time. The rest is spread over the framework's hooks, the encoding of results
+and the SDK. Large deps add a fixed time, mostly for hashing a bounded sample of them once per run.`,
     tables: [
       tableOf('Worker CPU per run of an agent', runs, {
         'alone, ms': ({ alone }) => alone,
