@@ -25,11 +25,12 @@ interface ApiMessage {
 }
 
 interface CompletionRequest {
+  readonly stream?: boolean;
   readonly tools?: readonly unknown[];
   readonly messages: readonly ApiMessage[];
 }
 
-/** Answers every request with a stream. */
+/** Answers every request as `/chat/completions`. */
 export function scriptedModel(request: IncomingMessage, response: ServerResponse): void {
   json(request)
     .then((body) => complete(body as CompletionRequest, response))
@@ -39,8 +40,22 @@ export function scriptedModel(request: IncomingMessage, response: ServerResponse
 async function complete(request: CompletionRequest, response: ServerResponse): Promise<void> {
   const { reasoning, text, calls = {} } = replyTo(request);
   const header = { id: randomUUID(), object: 'chat.completion.chunk', created: 1, model: 'scripted' };
-  const send = (delta: object, finish_reason?: string, usage?: object): void => {
-    const chunk = { ...header, choices: [{ index: 0, delta, finish_reason }], usage };
+  const toolCalls = Object.entries(calls).map(([name, input], index) => {
+    const id = `${name}-${randomUUID().slice(0, 8)}`;
+    return { index, id, type: 'function', function: { name, arguments: JSON.stringify(input) } };
+  });
+  const [input, output] = [tokensOf(JSON.stringify(request.messages)), tokensOf(text)];
+  const usage = { prompt_tokens: input, completion_tokens: output, total_tokens: input + output };
+  const finishReason = toolCalls.length > 0 ? 'tool_calls' : 'stop';
+  if (!request.stream) {
+    const message = { role: 'assistant', content: text, tool_calls: toolCalls };
+    const choices = [{ index: 0, message, finish_reason: finishReason }];
+    response.setHeader('content-type', 'application/json');
+    response.end(JSON.stringify({ ...header, object: 'chat.completion', choices, usage }));
+    return;
+  }
+  const send = (delta: object, finish_reason?: string): void => {
+    const chunk = { ...header, choices: [{ index: 0, delta, finish_reason }], usage: finish_reason && usage };
     response.write(`data: ${JSON.stringify(chunk)}\n\n`);
   };
   response.setHeader('content-type', 'text/event-stream');
@@ -53,13 +68,7 @@ async function complete(request: CompletionRequest, response: ServerResponse): P
     if (response.destroyed) return;
     send(delta);
   }
-  const toolCalls = Object.entries(calls).map(([name, input], index) => {
-    const id = `${name}-${randomUUID().slice(0, 8)}`;
-    return { index, id, type: 'function', function: { name, arguments: JSON.stringify(input) } };
-  });
-  const [input, output] = [tokensOf(JSON.stringify(request.messages)), tokensOf(text)];
-  const usage = { prompt_tokens: input, completion_tokens: output, total_tokens: input + output };
-  send({ tool_calls: toolCalls }, toolCalls.length > 0 ? 'tool_calls' : 'stop', usage);
+  send({ tool_calls: toolCalls }, finishReason);
   response.end('data: [DONE]\n\n');
 }
 
