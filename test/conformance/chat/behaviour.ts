@@ -119,7 +119,7 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
     async (asker) => {
       await hub.work(mailbox, (task, { ask, request }) =>
         task.text() === 'task'
-          ? ask(approval(), { answerers: ['group:clerks'] })
+          ? ask(approval(), { answerers: ['group:managers'] })
           : request({ to: mailbox, payload: 'task' }),
       );
       const page = new Page(fetchAs());

@@ -289,7 +289,7 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
   test("the page can't decide for a clerk, and learns that the turn waits", async () => {
     await hub.work(mailbox, async (_task, context) => {
       await emitAll(context, STEP, call('r', 'refund'), link);
-      await context.ask(approval, { answerers: ['group:clerks'], timeoutMs: 600 }).catch(() => {});
+      await context.ask(approval, { answerers: ['group:managers'], timeoutMs: 600 }).catch(() => {});
     });
     const states = [];
     const page = await ask({ onData: ({ data }) => states.push(data.state) });
