@@ -28,8 +28,8 @@ const (
 	kindPermanent
 )
 
-// verdict is the classification of a handler's error.
-type verdict struct {
+// classification says what a handler's error means for its task.
+type classification struct {
 	kind errorKind
 	// The delay of kindRetryLater.
 	after time.Duration
@@ -47,21 +47,21 @@ var (
 // classify decides what a handler's error means. In a chain of wrappers, the outermost error with a kind of its own
 // decides. A group is permanent if any member is, and is retried later or suspended only if no
 // member is an ordinary failure. Of several suspensions, the first counts.
-func classify(err error) verdict {
+func classify(err error) classification {
 	budget := maxClassifiedErrors
-	var visit func(error) verdict
-	visit = func(err error) verdict {
-		if own, ok := ownVerdict(err); ok {
+	var visit func(error) classification
+	visit = func(err error) classification {
+		if own, ok := ownClassification(err); ok {
 			return own
 		}
 		causes := causesOf(err)
 		if budget--; budget < 0 || len(causes) == 0 {
-			return verdict{kind: kindOrdinary}
+			return classification{kind: kindOrdinary}
 		}
-		combined, hasOrdinary := verdict{}, false
+		combined, hasOrdinary := classification{}, false
 		for _, cause := range causes {
 			member := visit(cause)
-			combined = verdict{
+			combined = classification{
 				kind:        max(combined.kind, member.kind),
 				after:       max(combined.after, member.after),
 				holdMailbox: combined.holdMailbox || member.holdMailbox,
@@ -70,45 +70,45 @@ func classify(err error) verdict {
 			hasOrdinary = hasOrdinary || member.kind == kindOrdinary
 		}
 		if combined.kind != kindRetryLater && combined.kind != kindSuspend {
-			return verdict{kind: combined.kind}
+			return classification{kind: combined.kind}
 		}
 		// fmt.Errorf("%w: %w", ErrModel, err) labels one failure. It is not a group of independent failures.
 		if hasOrdinary && reflect.TypeOf(err) != multiWrapperType {
-			return verdict{kind: kindOrdinary}
+			return classification{kind: kindOrdinary}
 		}
 		return combined
 	}
 	return visit(err)
 }
 
-// ownVerdict classifies an error without looking at its causes.
-func ownVerdict(err error) (verdict, bool) {
+// ownClassification classifies an error without looking at its causes.
+func ownClassification(err error) (classification, bool) {
 	if isNilPointer(err) {
-		return verdict{kind: kindOrdinary}, true
+		return classification{kind: kindOrdinary}, true
 	}
 	if _, ok := matches[permanentError](err); ok {
-		return verdict{kind: kindPermanent}, true
+		return classification{kind: kindPermanent}, true
 	}
 	if refusal, ok := err.(*Error); err == ErrLargePayload || err == ErrAnswerTimeout || (ok && refusal.final()) {
-		return verdict{kind: kindPermanent}, true
+		return classification{kind: kindPermanent}, true
 	}
 	if step, ok := err.(*StepError); ok && step.Permanent {
-		return verdict{kind: kindPermanent}, true
+		return classification{kind: kindPermanent}, true
 	}
 	if later, ok := matches[laterError](err); ok {
-		return verdict{kind: kindRetryLater, after: later.after, holdMailbox: later.holdMailbox}, true
+		return classification{kind: kindRetryLater, after: later.after, holdMailbox: later.holdMailbox}, true
 	}
 	if suspension, ok := matches[*suspendError](err); ok {
-		return verdict{kind: kindSuspend, suspension: suspension}, true
+		return classification{kind: kindSuspend, suspension: suspension}, true
 	}
 	if failed, ok := matches[*TaskFailedError](err); ok {
 		if failed.Result.Outcome == OutcomeExpired && !failed.Result.fromEarlierAttempt {
-			return verdict{kind: kindOrdinary}, true
+			return classification{kind: kindOrdinary}, true
 		}
 		// The sub-task has used up its attempts, which would multiply with those of its parent.
-		return verdict{kind: kindPermanent}, true
+		return classification{kind: kindPermanent}, true
 	}
-	return verdict{kind: kindCancellation}, isCancellation(err)
+	return classification{kind: kindCancellation}, isCancellation(err)
 }
 
 // matches is [errors.As] without unwrapping.

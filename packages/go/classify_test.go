@@ -44,30 +44,30 @@ func TestWrappedAndGroupedErrorsAreClassified(t *testing.T) {
 	for range 1000 {
 		deep = errors.Join(deep, plain)
 	}
-	ordinary, permanent := verdict{kind: kindOrdinary}, verdict{kind: kindPermanent}
+	ordinary, permanent := classification{kind: kindOrdinary}, classification{kind: kindPermanent}
 	ask := &suspendError{question: "Which city?"}
-	suspended := verdict{kind: kindSuspend, suspension: ask}
+	suspended := classification{kind: kindSuspend, suspension: ask}
 	for name, each := range map[string]struct {
 		err  error
-		want verdict
+		want classification
 	}{
 		"plain":                             {plain, ordinary},
 		"wrapped permanent":                 {fmt.Errorf("a: %w", Permanent(plain)), permanent},
-		"wrapped retry":                     {&quotaError{"a", soon}, verdict{kind: kindRetryLater, after: time.Second}},
+		"wrapped retry":                     {&quotaError{"a", soon}, classification{kind: kindRetryLater, after: time.Second}},
 		"permanent around retry":            {Permanent(soon), permanent},
-		"retry around permanent":            {RetryLater(time.Hour, Permanent(plain)), verdict{kind: kindRetryLater, after: time.Hour}},
-		"retry without a cause":             {RetryLater(0, nil), verdict{kind: kindRetryLater, after: time.Second}},
+		"retry around permanent":            {RetryLater(time.Hour, Permanent(plain)), classification{kind: kindRetryLater, after: time.Hour}},
+		"retry without a cause":             {RetryLater(0, nil), classification{kind: kindRetryLater, after: time.Second}},
 		"failed sub-task":                   {fmt.Errorf("a: %w", failed), permanent},
 		"expired sub-task":                  {expired, ordinary},
 		"permanent around expired sub-task": {Permanent(expired), permanent},
 		"group with a permanent member":     {errors.Join(soon, plain, Permanent(plain)), permanent},
 		"group of expired and failed":       {errors.Join(expired, failed), permanent},
-		"group of retries":                  {errors.Join(soon, late, soon), verdict{kind: kindRetryLater, after: time.Minute}},
+		"group of retries":                  {errors.Join(soon, late, soon), classification{kind: kindRetryLater, after: time.Minute}},
 		"group of retry and plain":          {errors.Join(soon, plain), ordinary},
 		"group of retry and timeout":        {errors.Join(soon, context.DeadlineExceeded), ordinary},
-		"group with a cancelled sibling":    {errors.Join(fmt.Errorf("a: %w", context.Canceled), late), verdict{kind: kindRetryLater, after: time.Minute}},
-		"group with a cancelled gRPC call":  {errors.Join(status.Error(codes.Canceled, ""), late), verdict{kind: kindRetryLater, after: time.Minute}},
-		"retry labelled with a sentinel":    {fmt.Errorf("%w: %w", plain, soon), verdict{kind: kindRetryLater, after: time.Second}},
+		"group with a cancelled sibling":    {errors.Join(fmt.Errorf("a: %w", context.Canceled), late), classification{kind: kindRetryLater, after: time.Minute}},
+		"group with a cancelled gRPC call":  {errors.Join(status.Error(codes.Canceled, ""), late), classification{kind: kindRetryLater, after: time.Minute}},
+		"retry labelled with a sentinel":    {fmt.Errorf("%w: %w", plain, soon), classification{kind: kindRetryLater, after: time.Second}},
 		"permanent behind an As method":     {opaqueError{Permanent(plain)}, permanent},
 		"permanent in deeply nested groups": {deep, permanent},
 		"wrapped suspension":                {fmt.Errorf("a: %w", ask), suspended},

@@ -12,11 +12,11 @@ import (
 const (
 	minQuiet = 10 * time.Millisecond
 	// Only goroutines of the handler wait, so the handler itself may be working.
-	quietBesideBranches = 100 * time.Millisecond
+	asideQuiet = 100 * time.Millisecond
 	// The waits may have lost a race.
-	quietAfterOutcome = 500 * time.Millisecond
+	loserQuiet = 500 * time.Millisecond
 	// An input that has arrived is on its way.
-	quietBeforeInput = time.Second
+	inputQuiet = time.Second
 	// The next run must request each pending sub-task again.
 	quietPerRequest, minRequestQuiet, maxRequestQuiet = 100 * time.Millisecond, time.Second, time.Minute
 	// Readers see a question only after the suspension.
@@ -153,9 +153,9 @@ func (d *idleness) neededQuiet(j *job) time.Duration {
 			isBlocked = isBlocked || c.branch == mainBranch
 		}
 		if !hasNewWait {
-			quiet = max(quiet, quietAfterOutcome, learned)
+			quiet = max(quiet, loserQuiet, learned)
 		} else if !isBlocked {
-			quiet = max(quiet, quietBesideBranches)
+			quiet = max(quiet, asideQuiet)
 		}
 	}
 	if d.earlierMistakes(j) > 0 {
@@ -163,7 +163,7 @@ func (d *idleness) neededQuiet(j *job) time.Duration {
 	}
 	for _, c := range d.waits {
 		if name := j.journal.opened[c.waitID].InputName; name != "" && len(j.journal.received.untaken[name]) > 0 {
-			quiet = max(quiet, quietBeforeInput)
+			quiet = max(quiet, inputQuiet)
 		}
 	}
 	switch count := time.Duration(len(d.requests)); {

@@ -13,7 +13,7 @@ const (
 	defaultStepBackoff    = time.Second
 	defaultMaxStepBackoff = time.Minute
 	// A longer delay between two tries frees the worker.
-	maxDelayInProcess = 5 * time.Second
+	maxLocalDelay = 5 * time.Second
 )
 
 // RetryPolicy makes a [Step] try its body again after an error. The handler gets only the last error, which is final; see

@@ -18,7 +18,7 @@ const (
 	// The pause after an answer that does not confirm a suspicion, and between the checks of the readers' brokers.
 	pauseTicks = 4
 	// How long a question about a broker stays open.
-	verdictTimeout = 2 * time.Second
+	livenessTimeout = 2 * time.Second
 	// The response header in which a call for events names its broker.
 	brokerHeader = "agenthub-broker"
 )
@@ -102,7 +102,7 @@ func (w *silenceWatch) checkReaders(ctx context.Context) {
 
 // askAbout asks a server whether its cluster counts a broker as dead.
 func askAbout(ctx context.Context, conn *grpc.ClientConn, broker string) (isDead, answered bool) {
-	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
+	ctx, cancel := context.WithTimeout(ctx, livenessTimeout)
 	defer cancel()
 	response, err := health.NewHealthClient(conn).Check(ctx, &health.HealthCheckRequest{Service: "agenthub.broker/" + broker})
 	code := status.Code(err)

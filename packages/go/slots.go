@@ -7,7 +7,7 @@ import (
 )
 
 // How long all slots of a worker may be blocked by [Client.Request] before that is logged.
-var stallWarningDelay = 5 * time.Second
+var blockedWarningDelay = 5 * time.Second
 
 // slotPool limits the running handlers of a worker. Its lock may be taken while that of the session is held.
 type slotPool struct {
@@ -19,10 +19,10 @@ type slotPool struct {
 	resuming, starting []*slot
 	// The number of taken slots whose handlers wait in [Client.Request].
 	blocked int
-	// Calls onStall when all slots have been blocked for stallDelay.
-	stallTimer *time.Timer
-	stallDelay time.Duration
-	onStall    func()
+	// Calls onBlocked when all slots have been blocked for blockedDelay.
+	blockedTimer *time.Timer
+	blockedDelay time.Duration
+	onBlocked    func()
 }
 
 // slotKey is the context key of a handler's slot.
@@ -97,11 +97,11 @@ func (s *slot) update(held bool, requests int) {
 	switch {
 	case after && !before:
 		if p.blocked++; p.blocked == p.size {
-			p.stallTimer = time.AfterFunc(p.stallDelay, p.onStall)
+			p.blockedTimer = time.AfterFunc(p.blockedDelay, p.onBlocked)
 		}
 	case before && !after:
 		if p.blocked == p.size {
-			p.stallTimer.Stop()
+			p.blockedTimer.Stop()
 		}
 		p.blocked--
 	}

@@ -104,7 +104,7 @@ func (r *stepRun) awaitDelay(failed *pb.Step) bool {
 	if failed.AtMs != 0 {
 		remaining = min(delay, time.Until(time.UnixMilli(failed.AtMs).Add(delay)))
 	}
-	if delay <= maxDelayInProcess || j.isVersion1() {
+	if delay <= maxLocalDelay || j.isVersion1() {
 		timer, cancel := context.WithTimeout(r.ctx, remaining)
 		defer cancel()
 		r.await(timer, func() bool { return false })

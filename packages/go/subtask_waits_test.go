@@ -236,9 +236,9 @@ func TestOldBrokerGetsNoSubtasksOrBudgets(t *testing.T) {
 }
 
 func TestWorkerWhoseSlotsAllWaitInClientRequestWarns(t *testing.T) {
-	before := stallWarningDelay
-	stallWarningDelay = time.Millisecond
-	t.Cleanup(func() { stallWarningDelay = before })
+	before := blockedWarningDelay
+	blockedWarningDelay = time.Millisecond
+	t.Cleanup(func() { blockedWarningDelay = before })
 	m := newKeyedMailbox(t)
 	client, logged := connectWithLog(t, address, "stalled")
 	m.publish(TaskInput{To: m.name}, TaskInput{To: m.name})
@@ -251,18 +251,18 @@ func TestWorkerWhoseSlotsAllWaitInClientRequestWarns(t *testing.T) {
 }
 
 func TestStallTimerRunsOnlyWhileEverySlotIsBlocked(t *testing.T) {
-	pool := &slotPool{size: 2, stallDelay: time.Hour, onStall: func() {}}
+	pool := &slotPool{size: 2, blockedDelay: time.Hour, onBlocked: func() {}}
 	first, second := &slot{pool: pool}, &slot{pool: pool}
 	first.take(&pool.starting)
 	second.take(&pool.starting)
 	first.countRequests(1)
 	first.countRequests(1)
-	if pool.stallTimer != nil {
+	if pool.blockedTimer != nil {
 		t.Fatal("one handler has started the timer")
 	}
 	second.countRequests(1)
 	second.countRequests(-1)
-	if pool.stallTimer.Stop() {
+	if pool.blockedTimer.Stop() {
 		t.Error("the timer runs after a request has ended")
 	}
 }

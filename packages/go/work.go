@@ -108,8 +108,8 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 		defer closeUnsent(answer)
 		done, err := j.endSteps(err)
 		if err != nil {
-			if verdict := classify(err); verdict.kind == kindSuspend {
-				done, err = c.session.suspended(verdict.suspension)
+			if class := classify(err); class.kind == kindSuspend {
+				done, err = c.session.suspended(class.suspension)
 			}
 		} else if done == nil {
 			done, err = c.completed(ctx, mailbox, delivery.Task, answer)
@@ -121,13 +121,13 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 			return done, nil
 		}
 		fail(span, err)
-		verdict := classify(err)
-		if verdict.kind == kindRetryLater {
-			released := release(verdict.after)
-			released.GetReleased().HoldMailbox = verdict.holdMailbox
+		class := classify(err)
+		if class.kind == kindRetryLater {
+			released := release(class.after)
+			released.GetReleased().HoldMailbox = class.holdMailbox
 			return released, nil
 		}
-		failed := failure(describe(err), verdict.kind != kindPermanent)
+		failed := failure(describe(err), class.kind != kindPermanent)
 		if step, ok := find[*StepError](err); ok {
 			failed.GetFailed().Stack = panicStack(step.stack)
 		}
@@ -147,10 +147,10 @@ func (c *Client) Results(ctx context.Context, requester string, handler func(con
 		if err == nil {
 			return &pb.Settlement{}, nil
 		}
-		verdict := classify(err)
-		failed := failure(describe(err), verdict.kind != kindPermanent)
-		if verdict.kind == kindRetryLater {
-			failed.GetFailed().RetryAfterMs = milliseconds(verdict.after)
+		class := classify(err)
+		failed := failure(describe(err), class.kind != kindPermanent)
+		if class.kind == kindRetryLater {
+			failed.GetFailed().RetryAfterMs = milliseconds(class.after)
 		}
 		return failed, err
 	})
@@ -185,7 +185,7 @@ func (c *Client) work(ctx context.Context, mailbox string, options *WorkOptions,
 		client:     c,
 		ctx:        context.WithoutCancel(ctx),
 		handle:     handle,
-		slots:      &slotPool{size: concurrency, stallDelay: stallWarningDelay, onStall: sync.OnceFunc(warn)},
+		slots:      &slotPool{size: concurrency, blockedDelay: blockedWarningDelay, onBlocked: sync.OnceFunc(warn)},
 		abortGrace: abortGrace,
 	}
 	s := c.session

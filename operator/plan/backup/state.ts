@@ -22,9 +22,9 @@ export interface RestoreState {
   readonly isClosed?: boolean;
 }
 
-type Verdict = Omit<ConditionResult, 'type'>;
+type ConditionState = Omit<ConditionResult, 'type'>;
 
-const SUSPENDED_BY_LOSS: Verdict = {
+const SUSPENDED_BY_LOSS: ConditionState = {
   status: 'True',
   reason: 'DataLost',
   message:
@@ -67,10 +67,10 @@ export function backupState(
   if (cluster.spec.backup === undefined) return undefined;
   // Kubernetes deletes old Jobs, so the previous status counts too.
   const status = jobs.reduce(withJob, cluster.status.backup);
-  const verdict =
+  const conditionState =
     obstacle(kinds.cronJob, cluster.spec.backup.s3 !== undefined, jobs, brokers) ??
     (isSuspendedByLoss(cluster) ? SUSPENDED_BY_LOSS : lastOutcome(status));
-  return { status, condition: { type: 'BackupFailed', ...verdict } };
+  return { status, condition: { type: 'BackupFailed', ...conditionState } };
 }
 
 function withJob(
@@ -90,7 +90,7 @@ function obstacle(
   usesBucket: boolean,
   jobs: readonly JobView[],
   brokers: readonly PodView[],
-): Verdict | undefined {
+): ConditionState | undefined {
   if (!hasCronJobs) {
     const message = "the operator can't list CronJobs and Jobs; apply the roles of the current chart";
     return { status: 'True', reason: 'CronJobUnavailable', message };
@@ -113,7 +113,11 @@ function obstacle(
   );
 }
 
-function lastOutcome({ lastSuccessTime, lastFailureTime, lastFailure = '' }: BackupStatus = {}): Verdict {
+function lastOutcome({
+  lastSuccessTime,
+  lastFailureTime,
+  lastFailure = '',
+}: BackupStatus = {}): ConditionState {
   if ((parseTime(lastFailureTime) ?? 0) > (parseTime(lastSuccessTime) ?? 0))
     return { status: 'True', reason: 'JobFailed', message: lastFailure };
   if (lastSuccessTime === undefined)

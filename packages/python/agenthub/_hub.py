@@ -46,10 +46,10 @@ from agenthub._tasks.content import encode_content
 from agenthub._tasks.fields import TaskFields, build_task, single_task
 from agenthub._tasks.messages import Result, Task
 from agenthub._tasks.tracers import create_traces
+from agenthub._workers.blocked_workers import BlockedWorkers
 from agenthub._workers.emitting import is_async
 from agenthub._workers.handling import PreparedHandler, typed
 from agenthub._workers.job import Job
-from agenthub._workers.stalls import StallDetector
 from agenthub._workers.sync_job import SyncJob
 from agenthub._workers.worker import Worker
 from agenthub._workers.workers import Workers
@@ -127,7 +127,7 @@ class Hub(ABC):
         self._sender = Sender(self._session, traces, self._agent, self._read_replies)
         self._threads = self._sender.threads
         self._workers = Workers(self._sender, traces)
-        self._stalls = StallDetector(self._session, self._workers)
+        self._blocked_workers = BlockedWorkers(self._session, self._workers)
         # Reads the results of requests, even while the session is closing.
         self._replies: Worker | None = None
         self._session.open(
@@ -329,7 +329,7 @@ class Hub(ABC):
         """
         request = self._sender.request(single_task(mailbox, payload, fields), payload, on_progress, on_question)
         if handler := current_abort.get():
-            self._stalls.watch(request, handler)
+            self._blocked_workers.watch(request, handler)
         return request
 
     def stream(self, mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> Stream:

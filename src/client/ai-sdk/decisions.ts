@@ -53,11 +53,11 @@ function recordingStop(turns: Turns, conditions: readonly Condition[]): Conditio
       Promise.all(conditions.map(async (condition) => condition(options)));
     const run = turns.runWithSteps(options.steps);
     if (run === undefined) return (await ask()).some(Boolean);
-    const verdicts = await guarded(run, 'stopWhen', options.steps.length, ask);
+    const results = await guarded(run, 'stopWhen', options.steps.length, ask);
     const key = run.keyOf(String(options.steps.length));
     const stops =
       recordOf(job, 'stop', key) !== undefined ||
-      (verdicts.some(Boolean) && !recordOf(job, ...run.nextModelStep));
+      (results.some(Boolean) && !recordOf(job, ...run.nextModelStep));
     return stops && decide(run, 'stop', key, () => true);
   };
 }

@@ -11,7 +11,7 @@ import type { TlsOptions } from './dial.ts';
 import { callOnce, dial } from './dial.ts';
 import { DialHedger } from './dial-hedger.ts';
 import { askAbout, checkHealth, closing } from './health-check.ts';
-import type { Verdict } from './silence-watch.ts';
+import type { Liveness } from './silence-watch.ts';
 import { EventChannels } from '../events/event-channels.ts';
 import type { EventCall, Link, LinkEvents, Transport, UnaryMethod } from './link.ts';
 
@@ -72,7 +72,7 @@ export class GrpcTransport implements Transport {
     }
   }
 
-  askAbout(broker: string, address: string, done: (verdict: Verdict) => void): Timer {
+  askAbout(broker: string, address: string, done: (liveness: Liveness) => void): Timer {
     const { clock } = this.options;
     try {
       const client = this.dial(address);
@@ -154,8 +154,8 @@ class GrpcLink implements Link {
   /** The session watches its own broker, and that broker knows about the others. */
   private ifDead(broker: string, then: () => void): void {
     if (broker === this.broker) return;
-    askAbout(broker, this.client, this.clock, (verdict) => {
-      if (verdict === 'dead') then();
+    askAbout(broker, this.client, this.clock, (liveness) => {
+      if (liveness === 'dead') then();
     });
   }
 

@@ -3,14 +3,14 @@ import type { Client } from '@grpc/grpc-js';
 import { status } from '@grpc/grpc-js';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { BROKER_HEALTH_PREFIX } from '../../wire/native/broker-liveness.ts';
-import type { Verdict } from './silence-watch.ts';
+import type { Liveness } from './silence-watch.ts';
 
 const HEALTH_CHECK = '/grpc.health.v1.Health/Check';
 const NO_RESPONSE: readonly unknown[] = [status.UNAVAILABLE, status.DEADLINE_EXCEEDED];
 /** A serialized `HealthCheckResponse`. */
 const NOT_SERVING = Buffer.of(8, 2);
 /** How long a question about a broker stays open, in milliseconds. */
-const VERDICT_MS = 2000;
+const LIVENESS_MS = 2000;
 
 /**
  * Finds out whether a server responds before `deadline`, in Unix milliseconds, and then closes the client. A refusal is a
@@ -20,20 +20,20 @@ export function checkHealth(client: Client, deadline: number, done: (hasResponde
   return closing(
     client,
     (ended) => check(client, '', deadline, ended),
-    (verdict) => done(verdict !== 'no answer'),
+    (liveness) => done(liveness !== 'no answer'),
   );
 }
 
 /** Asks the server of `client` whether its cluster counts a broker as dead. */
-export function askAbout(broker: string, client: Client, clock: Clock, done: OnVerdict): Timer {
-  return check(client, BROKER_HEALTH_PREFIX + broker, clock.now() + VERDICT_MS, done);
+export function askAbout(broker: string, client: Client, clock: Clock, done: OnLiveness): Timer {
+  return check(client, BROKER_HEALTH_PREFIX + broker, clock.now() + LIVENESS_MS, done);
 }
 
 /** Closes the client when a check has ended or is cancelled. */
-export function closing(client: Client, start: (ended: OnVerdict) => Timer, done: OnVerdict): Timer {
-  const call = start((verdict) => {
+export function closing(client: Client, start: (ended: OnLiveness) => Timer, done: OnLiveness): Timer {
+  const call = start((liveness) => {
     client.close();
-    done(verdict);
+    done(liveness);
   });
   return {
     cancel() {
@@ -43,9 +43,9 @@ export function closing(client: Client, start: (ended: OnVerdict) => Timer, done
   };
 }
 
-type OnVerdict = (verdict: Verdict) => void;
+type OnLiveness = (liveness: Liveness) => void;
 
-function check(client: Client, service: string, deadline: number, done: OnVerdict): Timer {
+function check(client: Client, service: string, deadline: number, done: OnLiveness): Timer {
   const unchanged = (bytes: Buffer): Buffer => bytes;
   let isCancelled = false;
   const call = client.makeUnaryRequest(

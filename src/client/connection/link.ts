@@ -2,7 +2,7 @@ import type { DescMessage, DescMethod, MessageShape } from '@bufbuild/protobuf';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { UploadPayloadRequest, UploadPayloadResponse } from '../../wire/gen/agenthub/v1/payload_pb.ts';
-import type { Verdict } from './silence-watch.ts';
+import type { Liveness } from './silence-watch.ts';
 
 /** A unary method, as protobuf-es describes it. */
 export type UnaryMethod<I extends DescMessage, O extends DescMessage> = DescMethod & {
@@ -101,5 +101,5 @@ export interface Transport {
   /** Checks that a server at the address responds in time. `done` is not called after `cancel`. */
   probe(address: string, timeoutMs: number, done: (isReachable: boolean) => void): Timer;
   /** Asks the server at the address whether a broker is dead. Undefined if the transport has only one broker. */
-  askAbout?(broker: string, address: string, done: (verdict: Verdict) => void): Timer;
+  askAbout?(broker: string, address: string, done: (liveness: Liveness) => void): Timer;
 }

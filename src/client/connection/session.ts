@@ -84,7 +84,7 @@ const RECONNECT = { initialMs: 100, maxMs: 2_000 };
 /** Heartbeats without a frame from the broker after which the connection counts as lost. */
 const MAX_MISSED_HEARTBEATS = 3;
 /** How long a redirect address is avoided after it could not be reached. */
-const UNREACHABLE_MS = 600_000;
+const AVOID_MS = 600_000;
 /** After failures, the timeout of a connection attempt grows up to this multiple of `dialMs`. */
 const MAX_DIAL_TIMEOUT_FACTOR = 4;
 /**
@@ -399,7 +399,7 @@ export class Session implements ServerFrameVisitor {
   }
 
   private avoid(address: string): void {
-    this.avoidedUntil.set(address, this.options.clock.now() + UNREACHABLE_MS);
+    this.avoidedUntil.set(address, this.options.clock.now() + AVOID_MS);
   }
 
   private reconnectIfDrained(): void {

@@ -5,7 +5,7 @@ const TICK_MS = 500;
 const PAUSE_TICKS = 4;
 
 /** What a server says about a broker. `not dead` includes servers that don't know. */
-export type Verdict = 'dead' | 'not dead' | 'no answer';
+export type Liveness = 'dead' | 'not dead' | 'no answer';
 
 /** Options of {@link SilenceWatch}. */
 export interface SilenceWatchOptions {
@@ -14,7 +14,7 @@ export interface SilenceWatchOptions {
   /** The addresses to ask in turn. */
   readonly witnesses: readonly string[];
   /** Asks over a new connection whether the session's broker is dead. */
-  readonly ask: (address: string, done: (verdict: Verdict) => void) => Timer;
+  readonly ask: (address: string, done: (liveness: Liveness) => void) => Timer;
   readonly onDead: (witness: string) => void;
 }
 
@@ -45,10 +45,10 @@ export class SilenceWatch {
   suspect(): void {
     const { witnesses, ask, onDead } = this.options;
     const witness = witnesses[this.asked++ % witnesses.length]!;
-    const question = ask(witness, (verdict) => {
+    const question = ask(witness, (liveness) => {
       this.questions.delete(question);
-      if (verdict === 'dead') onDead(witness);
-      else if (verdict === 'not dead') this.pausedTicks = PAUSE_TICKS;
+      if (liveness === 'dead') onDead(witness);
+      else if (liveness === 'not dead') this.pausedTicks = PAUSE_TICKS;
     });
     this.questions.add(question);
   }

@@ -22,7 +22,7 @@ export interface ChunkSource {
 }
 
 /** So much of a stream is kept for a retry, because a refusal arrives only after the first chunks have been sent. */
-const REPLAY_BYTES = 8 * 1024 * 1024;
+const RESTART_BYTES = 8 * 1024 * 1024;
 
 /** Adapts the argument of `upload`. @throws HubError `invalid`. */
 export function chunkSourceOf(source: UploadSource): ChunkSource {
@@ -105,7 +105,7 @@ class StreamSource implements ChunkSource {
   }
 
   private readAndKeep(): Promise<Uint8Array | undefined> {
-    this.canRestart = this.bytesRead <= REPLAY_BYTES;
+    this.canRestart = this.bytesRead <= RESTART_BYTES;
     const chunk = this.readChunk();
     if (this.canRestart) this.replay.push(chunk);
     else this.replay = [];

@@ -15,7 +15,7 @@ export interface SummaryMessage {
 }
 
 /** What a message adds to the index. */
-export interface Verdict {
+export interface Advance {
   /** False for a message that was read before. */
   readonly isNew: boolean;
   readonly gaps: readonly Period[];
@@ -80,7 +80,7 @@ export class GapTracker {
   }
 
   /** Moves past a message. */
-  advance({ sequence, storedAtMs, envelope, isReplacement = false }: SummaryMessage): Verdict {
+  advance({ sequence, storedAtMs, envelope, isReplacement = false }: SummaryMessage): Advance {
     // A known sequence with a later time belongs to a stream that was recreated, or that lost its end.
     if (sequence <= this.sequence && storedAtMs <= this.storedAtMs) return { isNew: false, gaps: [] };
     const gaps: Period[] = [];

@@ -238,9 +238,9 @@ export class Indexer {
     const batches: Uint8Array[] = [];
     const gaps: Period[] = [];
     for (const message of messages) {
-      const verdict = tracker.advance(message);
-      if (verdict.isNew && message.batch.length > 0) batches.push(message.batch);
-      gaps.push(...verdict.gaps);
+      const advance = tracker.advance(message);
+      if (advance.isNew && message.batch.length > 0) batches.push(message.batch);
+      gaps.push(...advance.gaps);
     }
     await this.options.database.append({ batches, gaps, position: tracker.save() });
     this.markIndexed(tracker);

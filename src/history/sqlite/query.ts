@@ -1,4 +1,4 @@
-import type { Verdict } from '../../wire/native/search/text-matcher.ts';
+import type { MatchResult } from '../../wire/native/search/text-matcher.ts';
 import { TextMatcher } from '../../wire/native/search/text-matcher.ts';
 import type { SummaryKey } from '../history.ts';
 import type { Summary } from './summary.ts';
@@ -30,7 +30,7 @@ export interface Query {
 export const EXACT_FIELDS = ['id', 'contextId', 'requester', 'executor', 'mailbox', 'type'] as const;
 
 /** Returns a test of summaries against the text of the query. */
-export function textTestOf(query: Query): (summary: Summary) => Verdict {
+export function textTestOf(query: Query): (summary: Summary) => MatchResult {
   const text = query.text === undefined ? undefined : new TextMatcher(query.text, query.ignoreCase ?? false);
   return (summary) => {
     if (!text || summary.texts.some((bytes) => text.matches(bytes))) return 'match';

@@ -31,9 +31,9 @@ export async function collectPage(scan: Iterable<ScanStep>, query: Query, clock:
   let slices = 0;
   let sliceEnd = clock.elapsed() + SLICE_MS;
   for (const { summary, endedMs, serial } of scan) {
-    const verdict = summary && test(summary);
-    if (verdict === 'unknown') partlySearched++;
-    if (summary && verdict === 'match') {
+    const result = summary && test(summary);
+    if (result === 'unknown') partlySearched++;
+    if (summary && result === 'match') {
       if (untilLastMatch && (summaries.length === query.limit || bytes >= MAX_PAGE_BYTES))
         return untilLastMatch;
       summaries.push(summary.bytes);

@@ -1,6 +1,10 @@
 import { expect, test } from '@jest/globals';
 import { z } from 'zod';
-import { readingFor, uncheckedKeywords, verdictOn } from '../../../src/broker/owner/streams/answer-check.ts';
+import {
+  readingFor,
+  uncheckedKeywords,
+  validationOf,
+} from '../../../src/broker/owner/streams/answer-check.ts';
 import { withinCpuLimit } from '../../../src/broker/owner/streams/cpu-limit.ts';
 import { answerSchemaText } from '../../../src/client/values/answer-schema.ts';
 import { schemaMismatch } from '../../../src/core/answers/check.ts';
@@ -164,14 +168,14 @@ test.each([
   const content = { value: { case: 'json', value: JSON.stringify(value) } };
   expect(type.safeParse(value).success).toBe(true);
   expect(uncheckedKeywords(answerSchemaText(type), false)).toEqual([]);
-  expect(verdictOn(content, answerSchemaText(type), false)).toEqual({ isJson: false });
+  expect(validationOf(content, answerSchemaText(type), false)).toEqual({ isJson: false });
   const released = JSON.stringify(z.toJSONSchema(type, { io: 'input' }));
-  expect(verdictOn(content, released, true)).toMatchObject({ isJson: false });
+  expect(validationOf(content, released, true)).toMatchObject({ isJson: false });
 });
 
 test.each([z.email(), { pattern: '^yes$' }])('an exact schema is not left to the worker: %#', (type) => {
   const content = { value: { case: 'text', value: 'YES' } };
-  expect(verdictOn(content, answerSchemaText(type), false)).toEqual(refused('must'));
+  expect(validationOf(content, answerSchemaText(type), false)).toEqual(refused('must'));
 });
 
 test.each([{ $ref: 'https://example.com/schema' }, { maximum: null }, z.string().meta({ patterns: [] })])(

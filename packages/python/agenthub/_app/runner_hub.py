@@ -6,7 +6,7 @@ from agenthub._base.logs import log
 from agenthub._hub import Hub
 
 # How long the first connection may take without a warning, in seconds.
-PATIENCE_S = 2
+CONNECT_WARNING_S = 2
 POLL_S = 1
 
 
@@ -17,7 +17,7 @@ class RunnerHub(Hub):
         """Logs each connection, until the session has ended. The session itself logs why a connection has ended."""
         link, reported = self._link, 0
         with link.lock:
-            is_answered = link.lock.wait_for(lambda: link.welcomed or link.terminated.is_set(), PATIENCE_S)
+            is_answered = link.lock.wait_for(lambda: link.welcomed or link.terminated.is_set(), CONNECT_WARNING_S)
         if not is_answered:
             log.warning(
                 "waiting for a broker at %s; set another address with --broker, or start a broker with --dev",

@@ -14,7 +14,7 @@ PROBE_S = 10
 # The pause between the health checks of a broker that the session has left, in seconds.
 PROBE_PAUSE_S = 1
 # How long a question about a broker stays open, in seconds.
-VERDICT_S = 2
+LIVENESS_S = 2
 # A serialized `HealthCheckResponse`.
 NOT_SERVING = b"\x08\x02"
 
@@ -41,7 +41,7 @@ class Channel:
 
     def reports_dead(self, broker: str) -> bool | None:
         """Whether the cluster of the server counts a broker as dead. None if no server answers."""
-        response = self._check_health(f"agenthub.broker/{broker}", VERDICT_S)
+        response = self._check_health(f"agenthub.broker/{broker}", LIVENESS_S)
         return None if response is None else response == NOT_SERVING
 
     def _check_health(self, service: str, timeout_s: float) -> bytes | None:

@@ -41,7 +41,7 @@ STREAMS_LEVEL = 3
 # The feature level from which a cluster has steps, waits and named inputs.
 JOURNAL_LEVEL = 4
 # The feature level with replay version 2, replay warnings and cleanups.
-ORDERED_REPLAY_LEVEL = 5
+REPLAY_LEVEL = 5
 # The feature level with held tasks and versions of handlers.
 HOLD_LEVEL = 6
 
@@ -157,8 +157,8 @@ class Link:
         return self.cluster_level >= JOURNAL_LEVEL
 
     @property
-    def has_ordered_replay(self) -> bool:
-        return self.cluster_level >= ORDERED_REPLAY_LEVEL
+    def has_replay_level(self) -> bool:
+        return self.cluster_level >= REPLAY_LEVEL
 
     @property
     def has_hold_level(self) -> bool:

@@ -49,7 +49,7 @@ def send_input(link: Link, request: broker_pb2.SendInputRequest) -> InputAck:
     if request.on_behalf_of:
         link.wait_for_journals("on_behalf_of")
         # An older broker would drop the name.
-        if not link.has_ordered_replay:
+        if not link.has_replay_level:
             message = "on_behalf_of needs feature level 5: upgrade all brokers, and see cluster.featureLevel"
             raise HubError(message, grpc.StatusCode.FAILED_PRECONDITION)
     response = link.call(lambda: link.broker.SendInput, request, feature="questions")

@@ -103,13 +103,13 @@ class ScopeFailures:
 
     def decide(self, error: BaseException, *, can_plan: bool) -> tuple[Decisions, EscapedOutage | None]:
         """`error` has ended the scope. Also returns the outage that has led to it, if any."""
-        verdict = classify(error)
-        end = ScopeEnd(verdict.permanent, can_plan, verdict.permanent and any(map(names_budget, chain_of(error))))
+        classified = classify(error)
+        end = ScopeEnd(classified.permanent, can_plan, classified.permanent and any(map(names_budget, chain_of(error))))
         facts = self._facts(error, end)
         self._add_outage_series(facts, end)
         self._add_compensations(facts, end, error)
         self._add_caused_cancellations(facts, end)
-        outage = None if verdict.retry_later_ms else self._add_escaped_outage(facts, end)
+        outage = None if classified.retry_later_ms else self._add_escaped_outage(facts, end)
         return dict(zip(facts, decide_failures(list(facts.values()), end), strict=True)), outage
 
     def _facts(self, error: BaseException, end: ScopeEnd) -> Facts:

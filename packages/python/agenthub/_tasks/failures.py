@@ -26,7 +26,7 @@ Ancestors = tuple[BaseException, ...]
 
 
 @dataclass(frozen=True)
-class Verdict:
+class Classification:
     """What becomes of a task whose handler has raised. By default, the attempt has failed and the task is retried."""
 
     permanent: bool = False
@@ -40,31 +40,33 @@ def mark_permanent(error: BaseException) -> None:
     vars(error)[PERMANENT] = True
 
 
-def classify(error: BaseException, unreadable: Sequence[BaseException] = (), ancestors: Ancestors = ()) -> Verdict:
-    """The outermost exception with a verdict decides. `unreadable` has the errors from parsing what was delivered."""
+def classify(
+    error: BaseException, unreadable: Sequence[BaseException] = (), ancestors: Ancestors = ()
+) -> Classification:
+    """The outermost exception of a known kind decides. `unreadable` has the errors from parsing what was delivered."""
     if PERMANENT in vars(error):
-        return Verdict(permanent=True)
+        return Classification(permanent=True)
     error = failure_of(error) or error
     if isinstance(error, (PermanentError, AnswerTimeout)) or any(error is each for each in unreadable):
-        return Verdict(permanent=True)
+        return Classification(permanent=True)
     if isinstance(error, HubError) and is_final(error):
-        return Verdict(permanent=True)
+        return Classification(permanent=True)
     if isinstance(error, RetryLater):
-        return Verdict(retry_later_ms=error.ms, hold_mailbox=error.hold_mailbox)
+        return Classification(retry_later_ms=error.ms, hold_mailbox=error.hold_mailbox)
     if isinstance(error, StepError):
         # Not by its cause, which only the first run has.
-        return Verdict(permanent=error.permanent)
+        return Classification(permanent=error.permanent)
     if isinstance(error, TaskFailedError):
         # The sub-task has used up its attempts, which would multiply with those of this task.
-        return Verdict(permanent=error.result.outcome != "expired" or error.is_from_earlier_attempt)
+        return Classification(permanent=error.result.outcome != "expired" or error.is_from_earlier_attempt)
     inner = [each for each in inner_errors(error, ancestors) if not isinstance(each, Suspended)]
-    verdicts = [classify(each, unreadable, (*ancestors, error)) for each in inner]
-    if any(each.permanent for each in verdicts):
-        return Verdict(permanent=True)
-    delays = [each.retry_later_ms for each in verdicts]
+    classified = [classify(each, unreadable, (*ancestors, error)) for each in inner]
+    if any(each.permanent for each in classified):
+        return Classification(permanent=True)
+    delays = [each.retry_later_ms for each in classified]
     if not delays or not all(delays):
-        return Verdict()
-    return Verdict(retry_later_ms=max(delays), hold_mailbox=any(each.hold_mailbox for each in verdicts))
+        return Classification()
+    return Classification(retry_later_ms=max(delays), hold_mailbox=any(each.hold_mailbox for each in classified))
 
 
 def unreadable_of(delivered: Iterable[Payload | None]) -> list[ValueError]:

@@ -161,7 +161,7 @@ class Job(StepMethods):
         future is done. It is identified like a sub-task, so a later run does not register it again.
         """
         child = cleanup_task(mailbox, payload, on, key, fields)
-        if not self._session.link.has_ordered_replay:
+        if not self._session.link.has_replay_level:
             raise StepMisuse(
                 "cleanups need feature level 5: upgrade all brokers of the cluster, "
                 "and raise cluster.featureLevel if it is set"

@@ -133,14 +133,14 @@ def failure_settlement(
     session: Session, delivery: session_pb2.Delivery, job: RunningJob, error: BaseException
 ) -> session_pb2.Settlement:
     settlement = session_pb2.Settlement(lease=delivery.lease)
-    verdict = classify(error, unreadable_of((job.task, job.state, *job.inputs)))
-    if not verdict.retry_later_ms:
+    classified = classify(error, unreadable_of((job.task, job.state, *job.inputs)))
+    if not classified.retry_later_ms:
         settlement.failed.error, settlement.failed.stack = describe(error), stack_of(error)
-        settlement.failed.retryable = not verdict.permanent
+        settlement.failed.retryable = not classified.permanent
         if outage := job.outage:
             if outage.is_final:
                 settlement.failed.retryable, settlement.failed.error = False, f"{COMPENSATED}: {describe(error)}"
-            elif not verdict.permanent:
+            elif not classified.permanent:
                 settlement.failed.outage, settlement.failed.retry_after_ms = True, outage.retry_after_ms
         if settlement.failed.outage:
             log.warning("task %s for %s has met an outage: %s", job.signal.task_id, job.task.to, describe(error))
@@ -153,10 +153,10 @@ def failure_settlement(
                 exc_info=error,
             )
     elif delivery.HasField("task"):
-        settlement.released.after_ms = verdict.retry_later_ms
-        settlement.released.hold_mailbox = verdict.hold_mailbox
+        settlement.released.after_ms = classified.retry_later_ms
+        settlement.released.hold_mailbox = classified.hold_mailbox
     else:  # A result is failed instead of released, because its backoff grows with the attempts.
-        settlement.failed.retryable, settlement.failed.retry_after_ms = True, verdict.retry_later_ms
+        settlement.failed.retryable, settlement.failed.retry_after_ms = True, classified.retry_later_ms
     return settlement
 
 

@@ -3,10 +3,10 @@ import asyncio
 import pytest
 
 from agenthub import Message, PermanentError, RetryLater, TaskFailedError
-from agenthub._tasks.failures import ERROR_CHARS, STACK_CHARS, Verdict, classify, describe, stack_of
+from agenthub._tasks.failures import ERROR_CHARS, STACK_CHARS, Classification, classify, describe, stack_of
 from agenthub.v1.task_pb2 import Result
 
-ORDINARY, PERMANENT = Verdict(), Verdict(permanent=True)
+ORDINARY, PERMANENT = Classification(), Classification(permanent=True)
 
 
 class PromptTooLong(PermanentError):
@@ -37,30 +37,30 @@ def cycle():
 
 
 @pytest.mark.parametrize(
-    ("error", "verdict"),
+    ("error", "expected"),
     [
         (ValueError(), ORDINARY),
         (PromptTooLong(), PERMANENT),
         (sub_task("OUTCOME_FAILED"), PERMANENT),
         (sub_task("OUTCOME_EXPIRED"), ORDINARY),
         (caused(ValueError(), PermanentError()), PERMANENT),
-        (caused(ValueError(), caused(KeyError(), RetryLater(2))), Verdict(retry_later_ms=2000)),
-        (caused(RetryLater(2), PermanentError()), Verdict(retry_later_ms=2000)),
+        (caused(ValueError(), caused(KeyError(), RetryLater(2))), Classification(retry_later_ms=2000)),
+        (caused(RetryLater(2), PermanentError()), Classification(retry_later_ms=2000)),
         (caused(PermanentError(), RetryLater(2)), PERMANENT),
         (caused(sub_task("OUTCOME_EXPIRED"), PermanentError()), ORDINARY),
         (during(ValueError(), PermanentError()), ORDINARY),
         (group(ValueError(), group(PermanentError())), PERMANENT),
         (group(RetryLater(1), sub_task("OUTCOME_FAILED")), PERMANENT),
-        (group(RetryLater(1), RetryLater(3)), Verdict(retry_later_ms=3000)),
-        (group(RetryLater(1), group(asyncio.CancelledError())), Verdict(retry_later_ms=1000)),
+        (group(RetryLater(1), RetryLater(3)), Classification(retry_later_ms=3000)),
+        (group(RetryLater(1), group(asyncio.CancelledError())), Classification(retry_later_ms=1000)),
         (group(RetryLater(1), ValueError()), ORDINARY),
         (group(asyncio.CancelledError()), ORDINARY),
         (cycle(), ORDINARY),
     ],
     ids=repr,
 )
-def test_an_error_is_classified_by_its_causes_and_members(error, verdict):
-    assert classify(error) == verdict
+def test_an_error_is_classified_by_its_causes_and_members(error, expected):
+    assert classify(error) == expected
 
 
 def test_an_unreadable_payload_is_permanent_inside_a_group():

@@ -18,7 +18,7 @@ const TOO_SLOW = {
 };
 
 /** What a wait does with an input. `isJson` says that its text is read as JSON. */
-export type Verdict =
+export type Validation =
   | { readonly isJson: boolean; readonly warning?: string }
   | { readonly refusal: string; readonly isUndecided?: boolean };
 
@@ -37,7 +37,7 @@ export function readingFor(content: Content | undefined, schema: string, isRelax
  * Leaves the inexact rules of a type's schema to the worker. In replay version 1, the worker may be one of release 0.3.0,
  * which does not mark such a schema. So each schema counts as a type's there, and a mismatch is a warning.
  */
-export function verdictOn(content: Content | undefined, schema: string, isVersion1: boolean): Verdict {
+export function validationOf(content: Content | undefined, schema: string, isVersion1: boolean): Validation {
   const strict = readingFor(content, schema);
   if (typeof strict === 'string') return { isJson: strict !== content?.value.case };
   const isMarked = memberOf(parseExactly(schema), CHECKED_BY_WORKER) === true;
@@ -54,10 +54,10 @@ export function conforming(
   schema: string,
   isVersion1: boolean,
 ): { content: Content; warning: string | undefined } {
-  const verdict = verdictOn(content, schema, isVersion1);
-  if ('refusal' in verdict)
-    throw invalid('content', `does not match the question's schema: ${verdict.refusal}`);
-  return { content: verdict.isJson ? textAsJson(content) : content, warning: verdict.warning };
+  const validation = validationOf(content, schema, isVersion1);
+  if ('refusal' in validation)
+    throw invalid('content', `does not match the question's schema: ${validation.refusal}`);
+  return { content: validation.isJson ? textAsJson(content) : content, warning: validation.warning };
 }
 
 /** Call with validated content. @throws HubError `invalid` if the SDKs would not all read what the sender has written. */

@@ -7,8 +7,8 @@ import type { Input } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { decodeEvents } from '../../../wire/native/streams/stream-events.ts';
 import { StorageWait } from '../offload/storage-wait.ts';
 import type { TaskContents } from '../offload/task-contents.ts';
-import type { Verdict } from './answer-check.ts';
-import { verdictOn } from './answer-check.ts';
+import type { Validation } from './answer-check.ts';
+import { validationOf } from './answer-check.ts';
 
 const RETRY_MS = 1000;
 /** After checks of this duration, a write lets other work of the broker run. */
@@ -21,7 +21,7 @@ interface Findings {
   /** By event number. `undefined` during the read. */
   readonly events: Map<number, Event | HubError | undefined>;
   /** By schema and event number. */
-  readonly verdicts: Map<string, Map<number, Verdict>>;
+  readonly validations: Map<string, Map<number, Validation>>;
   busyMs: number;
 }
 
@@ -42,21 +42,21 @@ export class EarlyChecks {
   }
 
   /** Checks the input with this event number. */
-  verdict(slot: number, number: number, schema: string, isVersion1: boolean): Verdict {
+  validate(slot: number, number: number, schema: string, isVersion1: boolean): Validation {
     const findings = this.findingsOf(slot);
-    const verdicts = findings.verdicts.get(schema) ?? new Map<number, Verdict>();
-    if (verdicts.has(number)) return verdicts.get(number)!;
+    const validations = findings.validations.get(schema) ?? new Map<number, Validation>();
+    if (validations.has(number)) return validations.get(number)!;
     if (findings.busyMs > SLICE_MS) {
       findings.busyMs = 0;
       throw new StorageWait('the inputs of the task are being checked');
     }
     const start = this.clock.elapsed();
     const { content } = this.input(slot, number);
-    const verdict = verdictOn(content, schema, isVersion1);
+    const validation = validationOf(content, schema, isVersion1);
     findings.busyMs += this.clock.elapsed() - start;
-    findings.verdicts.set(schema, verdicts.set(number, verdict));
+    findings.validations.set(schema, validations.set(number, validation));
     findings.events.delete(number);
-    return verdict;
+    return validation;
   }
 
   /** The input with this event number. */
@@ -99,7 +99,8 @@ export class EarlyChecks {
   }
 
   private findingsOf(slot: number): Findings {
-    if (!this.bySlot.has(slot)) this.bySlot.set(slot, { events: new Map(), verdicts: new Map(), busyMs: 0 });
+    if (!this.bySlot.has(slot))
+      this.bySlot.set(slot, { events: new Map(), validations: new Map(), busyMs: 0 });
     return this.bySlot.get(slot)!;
   }
 }

@@ -2,7 +2,7 @@
 import { withoutTaken } from '../../../core/shard/early-inputs.ts';
 import type { EarlyInput } from '../../../core/shard/task-waits.ts';
 import { textAsJson } from '../../../wire/native/streams/taken-content.ts';
-import type { Verdict } from './answer-check.ts';
+import type { Validation } from './answer-check.ts';
 import { uncheckedKeywords } from './answer-check.ts';
 import type { EventBatch } from './event-batch.ts';
 
@@ -28,19 +28,19 @@ export function takeMatching(
     if (taken.length === count) break;
     const isCopy = withoutTaken([input], taken).length === 0;
     if (isCopy) continue;
-    const verdict: Verdict =
+    const validation: Validation =
       schema === ''
         ? { isJson: false }
-        : batch.checks.verdict(batch.slot, input.number, schema, !batch.journal.header);
-    if (!('refusal' in verdict)) {
-      taken.push({ ...input, isJson: verdict.isJson });
-      if (verdict.warning) batch.notify({ kind: 'input', message: verdict.warning });
-    } else if (verdict.isUndecided) {
-      const message = `the early input ${JSON.stringify(input.name)} (event ${input.number}) is kept for a later wait: ${verdict.refusal}`;
+        : batch.checks.validate(batch.slot, input.number, schema, !batch.journal.header);
+    if (!('refusal' in validation)) {
+      taken.push({ ...input, isJson: validation.isJson });
+      if (validation.warning) batch.notify({ kind: 'input', message: validation.warning });
+    } else if (validation.isUndecided) {
+      const message = `the early input ${JSON.stringify(input.name)} (event ${input.number}) is kept for a later wait: ${validation.refusal}`;
       batch.notify({ kind: 'input', message });
     } else {
       dropped.push(input.number);
-      reason ??= verdict.refusal;
+      reason ??= validation.refusal;
     }
   }
   const earlyInputs = withoutTaken(batch.journal.earlyInputs, taken).filter(

@@ -4,7 +4,7 @@ import { withoutPartition } from '../../../core/placement/rules.ts';
 import { Kind, State } from '../../../core/shard/task-table.ts';
 import { INDEXED_PAYLOAD_BYTES } from '../../../history/history.ts';
 import { TaskMatcher } from '../../../wire/native/search/task-matcher.ts';
-import type { Verdict } from '../../../wire/native/search/text-matcher.ts';
+import type { MatchResult } from '../../../wire/native/search/text-matcher.ts';
 import { entryBodyStart } from '../../../wire/records/entry.ts';
 import type { OwnerView } from '../../owner/view.ts';
 import { stateOf } from '../../tasks/views.ts';
@@ -41,26 +41,26 @@ export class TaskFilter {
   }
 
   /** Tests the task in this slot, and reads its payload if it is offloaded. A payload that can't be read is `unknown`. */
-  examine(slot: number, done: (verdict: Verdict) => void): void {
+  examine(slot: number, done: (result: MatchResult) => void): void {
     const { state, offload } = this.owner;
-    const verdict = this.test(slot);
-    if (verdict !== 'unknown' || state.offloaded.lengthOf(slot) === 0) return done(verdict);
+    const result = this.test(slot);
+    if (result !== 'unknown' || state.offloaded.lengthOf(slot) === 0) return done(result);
     offload.contents.loadBody(slot, (error, task) =>
       done(error ? 'unknown' : this.matcher.test(task, 0, task.length)),
     );
   }
 
   /** The cheapest tests come first. */
-  private test(slot: number): Verdict {
+  private test(slot: number): MatchResult {
     if (!this.hasSelectedKind(slot)) return 'mismatch';
     const mailbox = this.owner.state.tasks.mailbox[slot]!;
     const inclusion = this.inclusions[mailbox];
     if (inclusion === Inclusion.excluded || !this.hasSelectedColumns(slot)) return 'mismatch';
     if (this.matcher.isEmpty) return this.isInMailbox(mailbox) ? 'match' : 'mismatch';
     if (inclusion !== Inclusion.included && !this.isInMailbox(mailbox)) return 'mismatch';
-    const verdict = this.testEnvelope(slot);
+    const result = this.testEnvelope(slot);
     // During a scan, the id of a mailbox may pass to a mailbox in another namespace.
-    return verdict !== 'mismatch' && this.isInMailbox(mailbox) ? verdict : 'mismatch';
+    return result !== 'mismatch' && this.isInMailbox(mailbox) ? result : 'mismatch';
   }
 
   private hasSelectedKind(slot: number): boolean {
@@ -100,7 +100,7 @@ export class TaskFilter {
     return isMatch;
   }
 
-  private testEnvelope(slot: number): Verdict {
+  private testEnvelope(slot: number): MatchResult {
     const { tasks, batches, offloaded } = this.owner.state;
     const bytes = batches.bytes(tasks.batch[slot]!);
     const offset = tasks.offset[slot]!;

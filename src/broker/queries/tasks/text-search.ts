@@ -1,5 +1,5 @@
 import type { Clock } from '../../../std/clock.ts';
-import type { Verdict } from '../../../wire/native/search/text-matcher.ts';
+import type { MatchResult } from '../../../wire/native/search/text-matcher.ts';
 import type { Match } from './first-tasks.ts';
 
 /** How many tasks that may contain the text one page examines. More than the largest page has. */
@@ -30,9 +30,9 @@ export async function searchText(
   let examined = 0;
   while (examined < candidates.length && matches.length <= size) {
     const group = candidates.slice(examined, examined + CONCURRENT_READS);
-    const verdicts = await Promise.all(group.map(examine));
-    matches.push(...group.filter((_, at) => verdicts[at] === 'match'));
-    partlySearched.push(...group.filter((_, at) => verdicts[at] === 'unknown'));
+    const results = await Promise.all(group.map(examine));
+    matches.push(...group.filter((_, at) => results[at] === 'match'));
+    partlySearched.push(...group.filter((_, at) => results[at] === 'unknown'));
     examined += group.length;
     if (clock.elapsed() >= deadline) break;
     await new Promise<void>((resolve) => clock.soon(resolve));
@@ -41,7 +41,7 @@ export async function searchText(
   return { matches, partlySearched, until: isComplete ? undefined : candidates[examined - 1] };
 }
 
-function examine({ owner, slot, order, filter }: Match): Promise<Verdict> {
+function examine({ owner, slot, order, filter }: Match): Promise<MatchResult> {
   if (!owner.state.tasks.holds(slot, order)) return Promise.resolve('mismatch');
   return new Promise((resolve) => filter.examine(slot, resolve));
 }

@@ -5,9 +5,9 @@ import type { Scope } from '../scope.ts';
 
 const QUIET_MS = 10;
 /** If the awaited waits may be the abandoned losers of a race, while the handler does its own I/O. */
-const UNSURE_MS = 500;
+const LOSER_QUIET_MS = 500;
 /** If the broker is about to report an end. */
-const IMMINENT_MS = 2_000;
+const INPUT_QUIET_MS = 2_000;
 /** Each run requests all pending sub-tasks again, so a suspension must be worth that. */
 const REQUESTS_MS = { each: 100, min: 1_000, max: 60_000, withQuestion: 250 };
 
@@ -45,8 +45,8 @@ export function idleOf({ tree }: Scope, journal: Journal, hasAsked: boolean): Id
       kind === WaitKind.RECEIVE && (durationMs === 0n || journal.waits.hasEarlyInput(inputName)),
   );
   const quietMs = Math.max(
-    isSure ? QUIET_MS : Math.max(UNSURE_MS, journal.quietMs),
-    isImminent ? IMMINENT_MS : 0,
+    isSure ? QUIET_MS : Math.max(LOSER_QUIET_MS, journal.quietMs),
+    isImminent ? INPUT_QUIET_MS : 0,
     quietForRequests(subtasks.length, hasAsked),
   );
   const isSleeping = quietMs === QUIET_MS && opened.length === 1 && opened[0]!.question === undefined;

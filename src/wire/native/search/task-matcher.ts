@@ -1,7 +1,7 @@
 import { Scanner } from '../../codec/scanner.ts';
 import { PAYLOAD_REF_FIELD } from '../tasks/payload-ref.ts';
 import { TaskField } from '../tasks/task-scan.ts';
-import type { Verdict } from './text-matcher.ts';
+import type { MatchResult } from './text-matcher.ts';
 import { TextMatcher } from './text-matcher.ts';
 
 /** Conditions on the fields of a task. Those that are empty always hold. */
@@ -51,7 +51,7 @@ export class TaskMatcher {
    *
    * @param hasPayload false if the payload was removed from these bytes
    */
-  test(bytes: Uint8Array, start: number, end: number, hasPayload = true): Verdict {
+  test(bytes: Uint8Array, start: number, end: number, hasPayload = true): MatchResult {
     const { scanner, idPrefix, requester, contextId, text, headers } = this;
     let hasId = idPrefix.length === 0;
     let hasRequester = requester.length === 0;

@@ -1,5 +1,5 @@
 /** The outcome of testing a task. `unknown`: only the text was not found, and a part of the task was not searched. */
-export type Verdict = 'match' | 'mismatch' | 'unknown';
+export type MatchResult = 'match' | 'mismatch' | 'unknown';
 
 const BACKSLASH = Buffer.from('\\');
 const ESCAPES = /(?:\\u[0-9a-fA-F]{4}|\\["\\/bfnrt])+/g;

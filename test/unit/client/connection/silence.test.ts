@@ -1,16 +1,16 @@
 import { expect, test } from '@jest/globals';
-import type { Verdict } from '../../../../src/client/connection/silence-watch.ts';
+import type { Liveness } from '../../../../src/client/connection/silence-watch.ts';
 import { FakeBroker } from '../../../support/brokers/fake-broker.ts';
 
-/** Only the addresses in `verdicts` answer questions. */
+/** Only the addresses in `answers` answer questions. */
 class Cluster extends FakeBroker {
-  verdicts: Record<string, Verdict> = {};
+  answers: Record<string, Liveness> = {};
   readonly asked: string[] = [];
 
-  askAbout(_broker: string, address: string, done: (verdict: Verdict) => void) {
-    const verdict = this.verdicts[address];
+  askAbout(_broker: string, address: string, done: (liveness: Liveness) => void) {
+    const liveness = this.answers[address];
     this.asked.push(address);
-    return this.clock.after(verdict ? 1 : 2000, () => done(verdict ?? 'no answer'));
+    return this.clock.after(liveness ? 1 : 2000, () => done(liveness ?? 'no answer'));
   }
 
   get dialed(): string[] {
@@ -18,10 +18,10 @@ class Cluster extends FakeBroker {
   }
 }
 
-async function connected(verdicts: Cluster['verdicts'], heartbeat: boolean): Promise<Cluster> {
+async function connected(answers: Cluster['answers'], heartbeat: boolean): Promise<Cluster> {
   const cluster = new Cluster();
   await cluster.connected({ address: 'a:1,b:1,c:1' });
-  cluster.verdicts = verdicts;
+  cluster.answers = answers;
   cluster.autoReplies.heartbeat = heartbeat;
   return cluster;
 }
@@ -58,8 +58,8 @@ test('a slow connection to a live broker gets the whole timeout, and then the ne
 test.each([
   ['dead', ['a:1', 'b:1']],
   ['not dead', ['a:1']],
-] as const)('if an isolated broker is %s for the others, the session dials %j', async (verdict, dialed) => {
-  const cluster = await connected({ 'b:1': verdict }, true);
+] as const)('if an isolated broker is %s for the others, the session dials %j', async (liveness, dialed) => {
+  const cluster = await connected({ 'b:1': liveness }, true);
   cluster.link.send({ cutOff: true });
   await cluster.pass(1000);
   expect(cluster.dialed).toEqual(dialed);

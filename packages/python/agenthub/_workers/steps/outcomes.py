@@ -34,8 +34,8 @@ def recorded_error(run: Run, scope: Scope, error: BaseException) -> stream_pb2.S
         not is_ordered or is_cancelling(current_branch()) or scope.ancestors[0].is_abandoned
     ):
         return None
-    verdict, chain = classify(error, unreadable_of(run.delivered)), list(chain_of(error))
-    if verdict.retry_later_ms or any(isinstance(each, StepMisuse) or each in run.calls.refusals for each in chain):
+    classified, chain = classify(error, unreadable_of(run.delivered)), list(chain_of(error))
+    if classified.retry_later_ms or any(isinstance(each, StepMisuse) or each in run.calls.refusals for each in chain):
         return None
     error = failure_of(error) or error
     if isinstance(error, StepError):
@@ -46,7 +46,7 @@ def recorded_error(run: Run, scope: Scope, error: BaseException) -> stream_pb2.S
     return stream_pb2.StepError(
         type=shortened(kind, TYPE_BYTES),
         message=shortened(message, ERROR_BYTES - len(shortened(kind, TYPE_BYTES).encode())),
-        permanent=verdict.permanent or is_final,
+        permanent=classified.permanent or is_final,
         fields=fields_of(error) if is_ordered else "",
         final=is_final,
     )

@@ -25,7 +25,7 @@ HELD_TASK = "agenthub_held_task"
 def header_of(session: Session, delivery: session_pb2.Delivery, version: int) -> task_pb2.JournalHeader:
     """The header that the journal has, or will get. It is empty for replay version 1."""
     continuation = delivery.task.continuation
-    if continuation.HasField("journal") or not session.link.has_ordered_replay:
+    if continuation.HasField("journal") or not session.link.has_replay_level:
         return continuation.journal.header
     # A step that was cut off has no record, and an older worker may have run it with a key without the namespace.
     is_first = (
@@ -130,7 +130,7 @@ class Recorder:
         log.warning(
             "replay warning (%s) for task %s of %s: %s", warning.kind, task.id, task.to, warning.message, extra=extra
         )
-        if not self._session.link.has_ordered_replay:
+        if not self._session.link.has_replay_level:
             return
         entry = session_pb2.JournalEntry(warning=stream_pb2.ReplayWarning(kind=warning.kind, message=warning.message))
         if self._output.has_ended:

@@ -25,8 +25,8 @@ MAX_PREMATURE = 2
 # The time in which a thread reacts to the suspension of another one.
 REACTION_S = 0.25
 # When the task is settled without a handler that does not react, and how soon after the end of a wait.
-ABANDON_S = 30
-ABANDON_AFTER_END_S = 1
+UNWINDING_S = 30
+UNWINDING_AFTER_END_S = 1
 
 
 def suspension_of(idle: Idle) -> session_pb2.Suspension:
@@ -62,7 +62,7 @@ class Unwinding:
             if call.interrupt:
                 call.interrupt(Suspended())
         if self._idle.is_aside:
-            self._abandon_unless_reacting(ABANDON_S)
+            self._abandon_unless_reacting(UNWINDING_S)
 
     def note_signal(self) -> None:
         """Called in a branch that gets `Suspended`."""
@@ -95,7 +95,7 @@ class Unwinding:
             event.quiet_ms = min(round(2000 * worked_s) + 1000, MAX_UINT32)
 
     def note_wait_end(self) -> None:
-        self._abandon_unless_reacting(ABANDON_AFTER_END_S)
+        self._abandon_unless_reacting(UNWINDING_AFTER_END_S)
 
     def end(self) -> None:
         for timer in self._timers:
@@ -107,7 +107,7 @@ class Unwinding:
         def check() -> None:
             with self._shared.lock:
                 if self._root.owner not in self._reacted and not self._root.has_ended:
-                    if seconds == ABANDON_S:
+                    if seconds == UNWINDING_S:
                         self.note_progress(None)
                     self._give_up()
 

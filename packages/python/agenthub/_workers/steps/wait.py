@@ -152,7 +152,7 @@ class Wait:
             recorded = run.journal.answerers.get(self._id, ())
             if self._id != run.journal.last_id or not have_changed(recorded, self._opened.answerers):
                 return [answer]
-        if self._opened.answerers and not run.link.has_ordered_replay:
+        if self._opened.answerers and not run.link.has_replay_level:
             raise StepMisuse("answerers need feature level 5: upgrade all brokers, and see cluster.featureLevel")
         # Such a journal does not record the answerers of a wait that takes an early input.
         if self._opened.answerers and self._opened.input_name:

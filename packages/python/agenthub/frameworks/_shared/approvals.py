@@ -57,9 +57,9 @@ async def ask_about(
     recorded = answerers_of_refusal(job, question) if call.tool else None
     allowed = answerers_for(job, answerers, call) if recorded is None else recorded or None
     answer = await resolved(job.ask(question, answer=schema, answerers=allowed, with_sender=True))
-    verdict, sender = approval_of(answer.value), (answer.answered_by, answer.on_behalf_of, answer.at_ms)
+    approval, sender = approval_of(answer.value), (answer.answered_by, answer.on_behalf_of, answer.at_ms)
     note_decision(
-        job, ToolDecision(call.tool, call.tool_call_id, call.arguments, verdict.approved, verdict.reason, *sender)
+        job, ToolDecision(call.tool, call.tool_call_id, call.arguments, approval.approved, approval.reason, *sender)
     )
     return answer.value
 

@@ -26,7 +26,7 @@ def is_refusal(job: Job, option: HookErrorsOption, is_own: IsOwn, error: Excepti
     """Whether the error of a hook is final."""
     if (option or run_of(job).defaults.hook_errors) == "final":
         return may_be_refusal(error)
-    return is_verdict(error, is_own)
+    return is_inferred_refusal(error, is_own)
 
 
 def may_be_refusal(error: Exception) -> bool:
@@ -40,7 +40,7 @@ def is_from_program(error: Exception) -> bool:
     return not (is_known or is_signal(error))
 
 
-def is_verdict(error: Exception, is_own: IsOwn) -> bool:
+def is_inferred_refusal(error: Exception, is_own: IsOwn) -> bool:
     """The rule of "inferred", which only remains because it is the released default."""
     last = error.__traceback__
     while last and last.tb_next:

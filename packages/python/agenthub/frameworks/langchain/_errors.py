@@ -10,7 +10,7 @@ from agenthub._tasks.failures import chain_of
 from agenthub.frameworks._shared import is_signal
 from agenthub.frameworks._shared.refusals import lacks_budget
 
-# By name, because some belong to optional packages. Each attempt would get a whole limit, or a new verdict.
+# By name, because some belong to optional packages. Each attempt would get a whole limit, or a new decision.
 FINAL_ERRORS = {
     "GraphRecursionError",
     "ModelCallLimitExceededError",

@@ -131,17 +131,17 @@ def recorded_guardrails(recording: Recording, guardrails: list[Any] | None) -> l
 def recorded_guardrail(recording: Recording, guardrail: Any) -> Proxy:
     step = partial(decide, recording, f"guardrail:{guardrail.get_name()}", callback=guardrail.guardrail_function)
 
-    async def verdict(context: object, agent: object, checked: dict[str, object]) -> Any:
+    async def run_guardrail(context: object, agent: object, checked: dict[str, object]) -> Any:
         return (await guardrail.run(context=context, agent=agent, **checked)).output
 
     async def check_input(agent: Any, input: object, context: object) -> agents.InputGuardrailResult:
-        output = await step(verdict, context, agent, {"input": input})
+        output = await step(run_guardrail, context, agent, {"input": input})
         if not output.tripwire_triggered:
             await recording.output.note_passed_guardrail()
         return agents.InputGuardrailResult(guardrail=guardrail, output=output)
 
     async def check_output(context: object, agent: Any, agent_output: object) -> agents.OutputGuardrailResult:
-        output = await step(verdict, context, agent, {"agent_output": agent_output})
+        output = await step(run_guardrail, context, agent, {"agent_output": agent_output})
         return agents.OutputGuardrailResult(guardrail=guardrail, agent=agent, agent_output=agent_output, output=output)
 
     async def check_tool(data: agents.ToolInputGuardrailData) -> Any:

@@ -66,6 +66,7 @@ from agenthub.frameworks.pydantic_ai._binding import (
     is_wrapped,
 )
 from agenthub.frameworks.pydantic_ai._failures import judge
+from agenthub.frameworks.pydantic_ai._hook_decisions import HookDecisions
 from agenthub.frameworks.pydantic_ai._names import UNNAMED
 from agenthub.frameworks.pydantic_ai._outputs import may_vary, output_functions, processed, validated
 from agenthub.frameworks.pydantic_ai._run import Run, consulting_run, stable_id
@@ -73,7 +74,6 @@ from agenthub.frameworks.pydantic_ai._side_requests import RequestPhase, current
 from agenthub.frameworks.pydantic_ai._streaming import WatchedModel
 from agenthub.frameworks.pydantic_ai._toolsets import DISPATCHER, RecordedToolset, Toolset
 from agenthub.frameworks.pydantic_ai._usage import warn_of_shared_usage
-from agenthub.frameworks.pydantic_ai._verdicts import Verdicts
 
 
 def unstorable(error: Exception) -> Exception:
@@ -135,7 +135,7 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
             output = output if stream else "none"
             stream = "always" if stream else None
         self._options = Options(state, cost, stall_timeout_s, answerers, output, stream, hook_errors)
-        self._verdicts: Verdicts | None = None
+        self._decisions: HookDecisions | None = None
         self._given_models = dict(models or {})
         self._given_handler = event_stream_handler
         # Each run in a handler has its own copy of the capability.
@@ -176,7 +176,7 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         if not self.in_durable_context or self.agent is None or not isinstance(ctx.model, Model):
             return self
         own = copy.copy(self)._begin(ctx, ctx.model)  # noqa: SLF001
-        return own if is_wrapped(self, self.agent) else own._with_verdicts()  # noqa: SLF001
+        return own if is_wrapped(self, self.agent) else own._with_decisions()  # noqa: SLF001
 
     def _begin(self, ctx: RunContext[AgentDepsT], model: Model) -> Self:
         assert self.agent
@@ -197,11 +197,11 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         # The agent already has the capabilities that `for_agent` may add before this one.
         return cast(Self, bound.capabilities[-1] if isinstance(bound, CombinedCapability) else bound)
 
-    def _with_verdicts(self) -> AbstractCapability[AgentDepsT]:
+    def _with_decisions(self) -> AbstractCapability[AgentDepsT]:
         if not self._run or self._run.is_legacy:
             return self
-        self._verdicts = Verdicts(self._run, self._dispatcher(), self._record_leaf)
-        return CombinedCapability([self._verdicts, self])
+        self._decisions = HookDecisions(self._run, self._dispatcher(), self._record_leaf)
+        return CombinedCapability([self._decisions, self])
 
     def _dispatcher(self) -> Toolset:
         return super().get_wrapper_toolset(DISPATCHER) or DISPATCHER
@@ -235,21 +235,21 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
             return await handler()
         if run.outer and run.outer.usage is run.usage and run.outer.calls.keys() - {None} and self.in_durable_unit:
             warn_of_shared_usage(run)
-        run.showing.note_processors(capabilities_in(ctx.root_capability), self._verdicts)
+        run.showing.note_processors(capabilities_in(ctx.root_capability), self._decisions)
         with run.running(), replay_scope():
             try:
                 result = await super().wrap_run(ctx, handler=handler)
             except Exception as error:
                 await judge(run, error)
                 raise
-        return result if self._verdicts else await run.showing.end(result)
+        return result if self._decisions else await run.showing.end(result)
 
     async def wrap_run_event_stream(
         self, ctx: RunContext[AgentDepsT], *, stream: AsyncIterable[AgentStreamEvent]
     ) -> AsyncIterable[AgentStreamEvent]:
         inner = cast(AsyncGenerator[AgentStreamEvent], super().wrap_run_event_stream(ctx, stream=stream))
         async with contextlib.aclosing(inner):
-            async for event in self._run.showing.showing(ctx, inner) if self._run and not self._verdicts else inner:
+            async for event in self._run.showing.showing(ctx, inner) if self._run and not self._decisions else inner:
                 yield event
 
     async def wrap_model_request(

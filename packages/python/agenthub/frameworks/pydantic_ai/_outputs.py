@@ -16,7 +16,7 @@ CONSTANT_FACTORIES = None, dict, list, set, str, tuple
 
 
 async def validated(run: Run, ctx: RunContext[Any], output: OutputContext, validate: Callable[[], object]) -> Any:
-    """Validates in every run, because Pydantic AI then notes the member of a union. The first verdict holds."""
+    """Validates in every run, because Pydantic AI then notes the member of a union. The first decision holds."""
     outcome, place = await outcome_of(validate, INSTRUCTIONS), place_of(ctx, output)
     rejected = run.next_step("rejected:output", place)
     if outcome.error and run.has_record("output", place):

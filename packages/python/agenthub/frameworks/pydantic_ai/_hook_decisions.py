@@ -49,7 +49,7 @@ from agenthub.frameworks.pydantic_ai._run import MODEL_CALL, GuardedCall, Run, c
 from agenthub.frameworks.pydantic_ai._toolsets import Toolset
 
 
-class Verdicts(AbstractCapability[Any]):
+class HookDecisions(AbstractCapability[Any]):
     """Encloses the other capabilities of one run."""
 
     def __init__(self, run: Run, dispatcher: Toolset, record_leaf: Callable[[Toolset], Toolset]) -> None:

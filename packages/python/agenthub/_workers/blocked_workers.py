@@ -10,10 +10,10 @@ from agenthub._requests.request import Request
 from agenthub._workers.workers import Workers
 
 # How long the handlers must have waited, in seconds.
-STALL_S = 5.0
+BLOCKED_S = 5.0
 
 
-class StallDetector:
+class BlockedWorkers:
     """Checks the workers periodically while any handler has a request. The lock of the session guards its state."""
 
     def __init__(self, session: Session, workers: Workers) -> None:
@@ -37,12 +37,12 @@ class StallDetector:
             del self._requests[request]
 
     def _schedule(self) -> None:
-        self._session.later(int(STALL_S * 1000 / 5), self._check)
+        self._session.later(int(BLOCKED_S * 1000 / 5), self._check)
         self._is_scheduled = True
 
     def _check(self) -> None:
         self._is_scheduled = False
-        before = time.monotonic() - STALL_S
+        before = time.monotonic() - BLOCKED_S
         waiting = {handler for handler, since in self._requests.values() if since <= before}
         for number, worker in self._workers.by_attachment.items():
             # A handler of results has no `job.request`.
