@@ -770,6 +770,7 @@ type ReplayDeadLettersRequest struct {
 	UntilMs int64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	// Also replays the tasks whose work a cleanup or a compensation may have undone. Without it, such dead letters stay, the
 	// others are replayed, and the call fails with FAILED_PRECONDITION for the field `confirm`, with the counts and a reason.
+	// A dead letter with a `TaskView.rerun_id` needs both this and its id in `task_ids`.
 	Confirm bool `protobuf:"varint,5,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	// The new `Task.budget` of each replayed task, which includes what the task has spent. 0 keeps the budgets. Needs
 	// feature level 5, and a `manage` rule or the `admin` grant. A dead letter stays unless it has a lower budget, and has
@@ -866,8 +867,10 @@ type ReplayDeadLettersResponse struct {
 	// replaying a task, first make the call for an unused id.
 	Budget uint64 `protobuf:"varint,7,opt,name=budget,proto3" json:"budget,omitempty"`
 	// Set if a replayed task may have had an effect, and began over 24 hours ago: a service may have forgotten the
-	// idempotency key of a step that runs again. It is about the first such task.
-	Warning       string `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`
+	// idempotency key of a step that runs again. It is about the first such task. It also mentions `skipped_reruns`.
+	Warning string `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`
+	// Dead letters that stay, because they have a `TaskView.rerun_id` and the request has no `task_ids`.
+	SkippedReruns uint64 `protobuf:"varint,9,opt,name=skipped_reruns,json=skippedReruns,proto3" json:"skipped_reruns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -958,6 +961,391 @@ func (x *ReplayDeadLettersResponse) GetWarning() string {
 	return ""
 }
 
+func (x *ReplayDeadLettersResponse) GetSkippedReruns() uint64 {
+	if x != nil {
+		return x.SkippedReruns
+	}
+	return 0
+}
+
+type ReplayFromStepRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// These five are as in `ReplayDeadLettersRequest`. Without `task_ids`, a task is skipped if a later step has succeeded,
+	// if it has started a sub-task, or if it has `cautions`.
+	Mailbox string   `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	TaskIds []string `protobuf:"bytes,2,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
+	Group   string   `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	UntilMs int64    `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	Budget  uint64   `protobuf:"varint,5,opt,name=budget,proto3" json:"budget,omitempty"`
+	// Required: the id of a step, its name, or `<name>:<key>`. It must match exactly one step of a task.
+	Step string `protobuf:"bytes,6,opt,name=step,proto3" json:"step,omitempty"`
+	// One `StepReplay.confirmation` for each of `task_ids`. A task that has changed since then is skipped.
+	Confirmations []string `protobuf:"bytes,7,rep,name=confirmations,proto3" json:"confirmations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayFromStepRequest) Reset() {
+	*x = ReplayFromStepRequest{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayFromStepRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayFromStepRequest) ProtoMessage() {}
+
+func (x *ReplayFromStepRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayFromStepRequest.ProtoReflect.Descriptor instead.
+func (*ReplayFromStepRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ReplayFromStepRequest) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *ReplayFromStepRequest) GetTaskIds() []string {
+	if x != nil {
+		return x.TaskIds
+	}
+	return nil
+}
+
+func (x *ReplayFromStepRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ReplayFromStepRequest) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+func (x *ReplayFromStepRequest) GetBudget() uint64 {
+	if x != nil {
+		return x.Budget
+	}
+	return 0
+}
+
+func (x *ReplayFromStepRequest) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *ReplayFromStepRequest) GetConfirmations() []string {
+	if x != nil {
+		return x.Confirmations
+	}
+	return nil
+}
+
+type ReplayFromStepResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The tasks that were replayed or, without `confirmations`, that would be.
+	Tasks []*StepReplay `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	// The tasks that stay. Without `task_ids`, only the first 100 of each partition.
+	Skipped      []*SkippedReplay `protobuf:"bytes,2,rep,name=skipped,proto3" json:"skipped,omitempty"`
+	SkippedCount uint64           `protobuf:"varint,3,opt,name=skipped_count,json=skippedCount,proto3" json:"skipped_count,omitempty"`
+	// Selected dead letters that were not examined, because the response is full. Replay `tasks`, and call again.
+	Remaining     uint64 `protobuf:"varint,4,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayFromStepResponse) Reset() {
+	*x = ReplayFromStepResponse{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayFromStepResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayFromStepResponse) ProtoMessage() {}
+
+func (x *ReplayFromStepResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayFromStepResponse.ProtoReflect.Descriptor instead.
+func (*ReplayFromStepResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ReplayFromStepResponse) GetTasks() []*StepReplay {
+	if x != nil {
+		return x.Tasks
+	}
+	return nil
+}
+
+func (x *ReplayFromStepResponse) GetSkipped() []*SkippedReplay {
+	if x != nil {
+		return x.Skipped
+	}
+	return nil
+}
+
+func (x *ReplayFromStepResponse) GetSkippedCount() uint64 {
+	if x != nil {
+		return x.SkippedCount
+	}
+	return 0
+}
+
+func (x *ReplayFromStepResponse) GetRemaining() uint64 {
+	if x != nil {
+		return x.Remaining
+	}
+	return 0
+}
+
+// What a replay from a step does to one task.
+type StepReplay struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// The first 100 of the `call_count` calls that run again. The chosen step is the first.
+	Calls     []*RepeatedCall `protobuf:"bytes,2,rep,name=calls,proto3" json:"calls,omitempty"`
+	CallCount uint32          `protobuf:"varint,3,opt,name=call_count,json=callCount,proto3" json:"call_count,omitempty"`
+	// Further risks that the confirmation accepts, such as a cleanup that has run.
+	Cautions []string `protobuf:"bytes,4,rep,name=cautions,proto3" json:"cautions,omitempty"`
+	// Valid only for this step, and for the dead letter as it is now.
+	Confirmation  string `protobuf:"bytes,5,opt,name=confirmation,proto3" json:"confirmation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepReplay) Reset() {
+	*x = StepReplay{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepReplay) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepReplay) ProtoMessage() {}
+
+func (x *StepReplay) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepReplay.ProtoReflect.Descriptor instead.
+func (*StepReplay) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *StepReplay) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *StepReplay) GetCalls() []*RepeatedCall {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+func (x *StepReplay) GetCallCount() uint32 {
+	if x != nil {
+		return x.CallCount
+	}
+	return 0
+}
+
+func (x *StepReplay) GetCautions() []string {
+	if x != nil {
+		return x.Cautions
+	}
+	return nil
+}
+
+func (x *StepReplay) GetConfirmation() string {
+	if x != nil {
+		return x.Confirmation
+	}
+	return ""
+}
+
+// A step that runs again, or a question that is asked again.
+type RepeatedCall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Of a step. Set only if the caller may read the task's events.
+	Name       string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Key        string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	IsQuestion bool   `protobuf:"varint,4,opt,name=is_question,json=isQuestion,proto3" json:"is_question,omitempty"`
+	// The step had succeeded, or the question had an answer.
+	Succeeded     bool `protobuf:"varint,5,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RepeatedCall) Reset() {
+	*x = RepeatedCall{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RepeatedCall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RepeatedCall) ProtoMessage() {}
+
+func (x *RepeatedCall) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RepeatedCall.ProtoReflect.Descriptor instead.
+func (*RepeatedCall) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RepeatedCall) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RepeatedCall) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RepeatedCall) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *RepeatedCall) GetIsQuestion() bool {
+	if x != nil {
+		return x.IsQuestion
+	}
+	return false
+}
+
+func (x *RepeatedCall) GetSucceeded() bool {
+	if x != nil {
+		return x.Succeeded
+	}
+	return false
+}
+
+type SkippedReplay struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SkippedReplay) Reset() {
+	*x = SkippedReplay{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SkippedReplay) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SkippedReplay) ProtoMessage() {}
+
+func (x *SkippedReplay) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SkippedReplay.ProtoReflect.Descriptor instead.
+func (*SkippedReplay) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *SkippedReplay) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *SkippedReplay) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type PurgeMailboxRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Mailbox string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
@@ -972,7 +1360,7 @@ type PurgeMailboxRequest struct {
 
 func (x *PurgeMailboxRequest) Reset() {
 	*x = PurgeMailboxRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[9]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -984,7 +1372,7 @@ func (x *PurgeMailboxRequest) String() string {
 func (*PurgeMailboxRequest) ProtoMessage() {}
 
 func (x *PurgeMailboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[9]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -997,7 +1385,7 @@ func (x *PurgeMailboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeMailboxRequest.ProtoReflect.Descriptor instead.
 func (*PurgeMailboxRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PurgeMailboxRequest) GetMailbox() string {
@@ -1037,7 +1425,7 @@ type PurgeMailboxResponse struct {
 
 func (x *PurgeMailboxResponse) Reset() {
 	*x = PurgeMailboxResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[10]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1049,7 +1437,7 @@ func (x *PurgeMailboxResponse) String() string {
 func (*PurgeMailboxResponse) ProtoMessage() {}
 
 func (x *PurgeMailboxResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[10]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1062,7 +1450,7 @@ func (x *PurgeMailboxResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeMailboxResponse.ProtoReflect.Descriptor instead.
 func (*PurgeMailboxResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PurgeMailboxResponse) GetPurged() uint64 {
@@ -1090,7 +1478,7 @@ type EraseTasksRequest struct {
 
 func (x *EraseTasksRequest) Reset() {
 	*x = EraseTasksRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[11]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1490,7 @@ func (x *EraseTasksRequest) String() string {
 func (*EraseTasksRequest) ProtoMessage() {}
 
 func (x *EraseTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[11]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1503,7 @@ func (x *EraseTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseTasksRequest.ProtoReflect.Descriptor instead.
 func (*EraseTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *EraseTasksRequest) GetSelector() isEraseTasksRequest_Selector {
@@ -1194,7 +1582,7 @@ type TaskSelector struct {
 
 func (x *TaskSelector) Reset() {
 	*x = TaskSelector{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[12]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1206,7 +1594,7 @@ func (x *TaskSelector) String() string {
 func (*TaskSelector) ProtoMessage() {}
 
 func (x *TaskSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[12]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1219,7 +1607,7 @@ func (x *TaskSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSelector.ProtoReflect.Descriptor instead.
 func (*TaskSelector) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TaskSelector) GetMailbox() string {
@@ -1247,7 +1635,7 @@ type HeaderSelector struct {
 
 func (x *HeaderSelector) Reset() {
 	*x = HeaderSelector{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[13]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1259,7 +1647,7 @@ func (x *HeaderSelector) String() string {
 func (*HeaderSelector) ProtoMessage() {}
 
 func (x *HeaderSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[13]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1272,7 +1660,7 @@ func (x *HeaderSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeaderSelector.ProtoReflect.Descriptor instead.
 func (*HeaderSelector) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HeaderSelector) GetName() string {
@@ -1298,7 +1686,7 @@ type EraseTasksResponse struct {
 
 func (x *EraseTasksResponse) Reset() {
 	*x = EraseTasksResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[14]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1310,7 +1698,7 @@ func (x *EraseTasksResponse) String() string {
 func (*EraseTasksResponse) ProtoMessage() {}
 
 func (x *EraseTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[14]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1323,7 +1711,7 @@ func (x *EraseTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseTasksResponse.ProtoReflect.Descriptor instead.
 func (*EraseTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *EraseTasksResponse) GetErasure() *Erasure {
@@ -1364,7 +1752,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[15]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1376,7 +1764,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[15]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1389,7 +1777,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Erasure) GetId() string {
@@ -1499,7 +1887,7 @@ type GetErasureRequest struct {
 
 func (x *GetErasureRequest) Reset() {
 	*x = GetErasureRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1511,7 +1899,7 @@ func (x *GetErasureRequest) String() string {
 func (*GetErasureRequest) ProtoMessage() {}
 
 func (x *GetErasureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1524,7 +1912,7 @@ func (x *GetErasureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetErasureRequest.ProtoReflect.Descriptor instead.
 func (*GetErasureRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GetErasureRequest) GetId() string {
@@ -1543,7 +1931,7 @@ type GetErasureResponse struct {
 
 func (x *GetErasureResponse) Reset() {
 	*x = GetErasureResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1555,7 +1943,7 @@ func (x *GetErasureResponse) String() string {
 func (*GetErasureResponse) ProtoMessage() {}
 
 func (x *GetErasureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1568,7 +1956,7 @@ func (x *GetErasureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetErasureResponse.ProtoReflect.Descriptor instead.
 func (*GetErasureResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GetErasureResponse) GetErasure() *Erasure {
@@ -1586,7 +1974,7 @@ type ListErasuresRequest struct {
 
 func (x *ListErasuresRequest) Reset() {
 	*x = ListErasuresRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1598,7 +1986,7 @@ func (x *ListErasuresRequest) String() string {
 func (*ListErasuresRequest) ProtoMessage() {}
 
 func (x *ListErasuresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1611,7 +1999,7 @@ func (x *ListErasuresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListErasuresRequest.ProtoReflect.Descriptor instead.
 func (*ListErasuresRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 type ListErasuresResponse struct {
@@ -1624,7 +2012,7 @@ type ListErasuresResponse struct {
 
 func (x *ListErasuresResponse) Reset() {
 	*x = ListErasuresResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +2024,7 @@ func (x *ListErasuresResponse) String() string {
 func (*ListErasuresResponse) ProtoMessage() {}
 
 func (x *ListErasuresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +2037,7 @@ func (x *ListErasuresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListErasuresResponse.ProtoReflect.Descriptor instead.
 func (*ListErasuresResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListErasuresResponse) GetErasures() []*Erasure {
@@ -1669,7 +2057,7 @@ type PauseMailboxRequest struct {
 
 func (x *PauseMailboxRequest) Reset() {
 	*x = PauseMailboxRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1681,7 +2069,7 @@ func (x *PauseMailboxRequest) String() string {
 func (*PauseMailboxRequest) ProtoMessage() {}
 
 func (x *PauseMailboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1694,7 +2082,7 @@ func (x *PauseMailboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseMailboxRequest.ProtoReflect.Descriptor instead.
 func (*PauseMailboxRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PauseMailboxRequest) GetMailbox() string {
@@ -1714,7 +2102,7 @@ type PauseMailboxResponse struct {
 
 func (x *PauseMailboxResponse) Reset() {
 	*x = PauseMailboxResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1726,7 +2114,7 @@ func (x *PauseMailboxResponse) String() string {
 func (*PauseMailboxResponse) ProtoMessage() {}
 
 func (x *PauseMailboxResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1739,7 +2127,7 @@ func (x *PauseMailboxResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseMailboxResponse.ProtoReflect.Descriptor instead.
 func (*PauseMailboxResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PauseMailboxResponse) GetChanged() bool {
@@ -1758,7 +2146,7 @@ type ResumeMailboxRequest struct {
 
 func (x *ResumeMailboxRequest) Reset() {
 	*x = ResumeMailboxRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1770,7 +2158,7 @@ func (x *ResumeMailboxRequest) String() string {
 func (*ResumeMailboxRequest) ProtoMessage() {}
 
 func (x *ResumeMailboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1783,7 +2171,7 @@ func (x *ResumeMailboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeMailboxRequest.ProtoReflect.Descriptor instead.
 func (*ResumeMailboxRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ResumeMailboxRequest) GetMailbox() string {
@@ -1803,7 +2191,7 @@ type ResumeMailboxResponse struct {
 
 func (x *ResumeMailboxResponse) Reset() {
 	*x = ResumeMailboxResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1815,7 +2203,7 @@ func (x *ResumeMailboxResponse) String() string {
 func (*ResumeMailboxResponse) ProtoMessage() {}
 
 func (x *ResumeMailboxResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1828,7 +2216,7 @@ func (x *ResumeMailboxResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeMailboxResponse.ProtoReflect.Descriptor instead.
 func (*ResumeMailboxResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ResumeMailboxResponse) GetChanged() bool {
@@ -1853,7 +2241,7 @@ type Throttle struct {
 
 func (x *Throttle) Reset() {
 	*x = Throttle{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1865,7 +2253,7 @@ func (x *Throttle) String() string {
 func (*Throttle) ProtoMessage() {}
 
 func (x *Throttle) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1878,7 +2266,7 @@ func (x *Throttle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Throttle.ProtoReflect.Descriptor instead.
 func (*Throttle) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Throttle) GetMailboxes() string {
@@ -1914,7 +2302,7 @@ type SetThrottleRequest struct {
 
 func (x *SetThrottleRequest) Reset() {
 	*x = SetThrottleRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1926,7 +2314,7 @@ func (x *SetThrottleRequest) String() string {
 func (*SetThrottleRequest) ProtoMessage() {}
 
 func (x *SetThrottleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1939,7 +2327,7 @@ func (x *SetThrottleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetThrottleRequest.ProtoReflect.Descriptor instead.
 func (*SetThrottleRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetThrottleRequest) GetMailboxes() string {
@@ -1966,7 +2354,7 @@ type SetThrottleResponse struct {
 
 func (x *SetThrottleResponse) Reset() {
 	*x = SetThrottleResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1978,7 +2366,7 @@ func (x *SetThrottleResponse) String() string {
 func (*SetThrottleResponse) ProtoMessage() {}
 
 func (x *SetThrottleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1991,7 +2379,7 @@ func (x *SetThrottleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetThrottleResponse.ProtoReflect.Descriptor instead.
 func (*SetThrottleResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetThrottleResponse) GetThrottle() *Throttle {
@@ -2011,7 +2399,7 @@ type RemoveThrottleRequest struct {
 
 func (x *RemoveThrottleRequest) Reset() {
 	*x = RemoveThrottleRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2023,7 +2411,7 @@ func (x *RemoveThrottleRequest) String() string {
 func (*RemoveThrottleRequest) ProtoMessage() {}
 
 func (x *RemoveThrottleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2036,7 +2424,7 @@ func (x *RemoveThrottleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveThrottleRequest.ProtoReflect.Descriptor instead.
 func (*RemoveThrottleRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RemoveThrottleRequest) GetMailboxes() string {
@@ -2056,7 +2444,7 @@ type RemoveThrottleResponse struct {
 
 func (x *RemoveThrottleResponse) Reset() {
 	*x = RemoveThrottleResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2068,7 +2456,7 @@ func (x *RemoveThrottleResponse) String() string {
 func (*RemoveThrottleResponse) ProtoMessage() {}
 
 func (x *RemoveThrottleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2081,7 +2469,7 @@ func (x *RemoveThrottleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveThrottleResponse.ProtoReflect.Descriptor instead.
 func (*RemoveThrottleResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RemoveThrottleResponse) GetRemoved() bool {
@@ -2099,7 +2487,7 @@ type ListThrottlesRequest struct {
 
 func (x *ListThrottlesRequest) Reset() {
 	*x = ListThrottlesRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2111,7 +2499,7 @@ func (x *ListThrottlesRequest) String() string {
 func (*ListThrottlesRequest) ProtoMessage() {}
 
 func (x *ListThrottlesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2124,7 +2512,7 @@ func (x *ListThrottlesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListThrottlesRequest.ProtoReflect.Descriptor instead.
 func (*ListThrottlesRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 type ListThrottlesResponse struct {
@@ -2137,7 +2525,7 @@ type ListThrottlesResponse struct {
 
 func (x *ListThrottlesResponse) Reset() {
 	*x = ListThrottlesResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2149,7 +2537,7 @@ func (x *ListThrottlesResponse) String() string {
 func (*ListThrottlesResponse) ProtoMessage() {}
 
 func (x *ListThrottlesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2162,7 +2550,7 @@ func (x *ListThrottlesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListThrottlesResponse.ProtoReflect.Descriptor instead.
 func (*ListThrottlesResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListThrottlesResponse) GetThrottles() []*Throttle {
@@ -2213,7 +2601,7 @@ type ImportedTask struct {
 
 func (x *ImportedTask) Reset() {
 	*x = ImportedTask{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2225,7 +2613,7 @@ func (x *ImportedTask) String() string {
 func (*ImportedTask) ProtoMessage() {}
 
 func (x *ImportedTask) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2238,7 +2626,7 @@ func (x *ImportedTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedTask.ProtoReflect.Descriptor instead.
 func (*ImportedTask) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ImportedTask) GetContent() isImportedTask_Content {
@@ -2389,7 +2777,7 @@ type ImportTasksRequest struct {
 
 func (x *ImportTasksRequest) Reset() {
 	*x = ImportTasksRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2789,7 @@ func (x *ImportTasksRequest) String() string {
 func (*ImportTasksRequest) ProtoMessage() {}
 
 func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2802,7 @@ func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksRequest.ProtoReflect.Descriptor instead.
 func (*ImportTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ImportTasksRequest) GetTasks() []*ImportedTask {
@@ -2434,7 +2822,7 @@ type ImportTasksResponse struct {
 
 func (x *ImportTasksResponse) Reset() {
 	*x = ImportTasksResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[33]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2446,7 +2834,7 @@ func (x *ImportTasksResponse) String() string {
 func (*ImportTasksResponse) ProtoMessage() {}
 
 func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[33]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2459,7 +2847,7 @@ func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksResponse.ProtoReflect.Descriptor instead.
 func (*ImportTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ImportTasksResponse) GetRefused() []*Refusal {
@@ -2494,7 +2882,7 @@ type BackupItem struct {
 
 func (x *BackupItem) Reset() {
 	*x = BackupItem{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[34]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2506,7 +2894,7 @@ func (x *BackupItem) String() string {
 func (*BackupItem) ProtoMessage() {}
 
 func (x *BackupItem) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[34]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2519,7 +2907,7 @@ func (x *BackupItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupItem.ProtoReflect.Descriptor instead.
 func (*BackupItem) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BackupItem) GetItem() isBackupItem_Item {
@@ -2700,7 +3088,7 @@ type UnfinishedErasure struct {
 
 func (x *UnfinishedErasure) Reset() {
 	*x = UnfinishedErasure{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +3100,7 @@ func (x *UnfinishedErasure) String() string {
 func (*UnfinishedErasure) ProtoMessage() {}
 
 func (x *UnfinishedErasure) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +3113,7 @@ func (x *UnfinishedErasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfinishedErasure.ProtoReflect.Descriptor instead.
 func (*UnfinishedErasure) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *UnfinishedErasure) GetId() string {
@@ -2756,7 +3144,7 @@ type PayloadPart struct {
 
 func (x *PayloadPart) Reset() {
 	*x = PayloadPart{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2768,7 +3156,7 @@ func (x *PayloadPart) String() string {
 func (*PayloadPart) ProtoMessage() {}
 
 func (x *PayloadPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2781,7 +3169,7 @@ func (x *PayloadPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadPart.ProtoReflect.Descriptor instead.
 func (*PayloadPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PayloadPart) GetRef() *PayloadRef {
@@ -2822,7 +3210,7 @@ type ExportBackupRequest struct {
 
 func (x *ExportBackupRequest) Reset() {
 	*x = ExportBackupRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2834,7 +3222,7 @@ func (x *ExportBackupRequest) String() string {
 func (*ExportBackupRequest) ProtoMessage() {}
 
 func (x *ExportBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2847,7 +3235,7 @@ func (x *ExportBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportBackupRequest.ProtoReflect.Descriptor instead.
 func (*ExportBackupRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ExportBackupRequest) GetPageToken() string {
@@ -2875,7 +3263,7 @@ type ExportBackupResponse struct {
 
 func (x *ExportBackupResponse) Reset() {
 	*x = ExportBackupResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2887,7 +3275,7 @@ func (x *ExportBackupResponse) String() string {
 func (*ExportBackupResponse) ProtoMessage() {}
 
 func (x *ExportBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2900,7 +3288,7 @@ func (x *ExportBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportBackupResponse.ProtoReflect.Descriptor instead.
 func (*ExportBackupResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ExportBackupResponse) GetItems() []*BackupItem {
@@ -2950,7 +3338,7 @@ type RestoreBackupRequest struct {
 
 func (x *RestoreBackupRequest) Reset() {
 	*x = RestoreBackupRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2962,7 +3350,7 @@ func (x *RestoreBackupRequest) String() string {
 func (*RestoreBackupRequest) ProtoMessage() {}
 
 func (x *RestoreBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2975,7 +3363,7 @@ func (x *RestoreBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackupRequest.ProtoReflect.Descriptor instead.
 func (*RestoreBackupRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RestoreBackupRequest) GetItems() []*BackupItem {
@@ -3007,7 +3395,7 @@ type RestoreBackupResponse struct {
 
 func (x *RestoreBackupResponse) Reset() {
 	*x = RestoreBackupResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3019,7 +3407,7 @@ func (x *RestoreBackupResponse) String() string {
 func (*RestoreBackupResponse) ProtoMessage() {}
 
 func (x *RestoreBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3032,7 +3420,7 @@ func (x *RestoreBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackupResponse.ProtoReflect.Descriptor instead.
 func (*RestoreBackupResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RestoreBackupResponse) GetRefused() []*Refusal {
@@ -3068,7 +3456,7 @@ type InitialRestore struct {
 
 func (x *InitialRestore) Reset() {
 	*x = InitialRestore{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3080,7 +3468,7 @@ func (x *InitialRestore) String() string {
 func (*InitialRestore) ProtoMessage() {}
 
 func (x *InitialRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3093,7 +3481,7 @@ func (x *InitialRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitialRestore.ProtoReflect.Descriptor instead.
 func (*InitialRestore) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *InitialRestore) GetSource() string {
@@ -3121,7 +3509,7 @@ type ExportPayloadRequest struct {
 
 func (x *ExportPayloadRequest) Reset() {
 	*x = ExportPayloadRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3133,7 +3521,7 @@ func (x *ExportPayloadRequest) String() string {
 func (*ExportPayloadRequest) ProtoMessage() {}
 
 func (x *ExportPayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3146,7 +3534,7 @@ func (x *ExportPayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPayloadRequest.ProtoReflect.Descriptor instead.
 func (*ExportPayloadRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ExportPayloadRequest) GetRef() *PayloadRef {
@@ -3172,7 +3560,7 @@ type ExportPayloadResponse struct {
 
 func (x *ExportPayloadResponse) Reset() {
 	*x = ExportPayloadResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3184,7 +3572,7 @@ func (x *ExportPayloadResponse) String() string {
 func (*ExportPayloadResponse) ProtoMessage() {}
 
 func (x *ExportPayloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3197,7 +3585,7 @@ func (x *ExportPayloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPayloadResponse.ProtoReflect.Descriptor instead.
 func (*ExportPayloadResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ExportPayloadResponse) GetPart() *PayloadPart {
@@ -3216,7 +3604,7 @@ type ImportPayloadRequest struct {
 
 func (x *ImportPayloadRequest) Reset() {
 	*x = ImportPayloadRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[44]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3228,7 +3616,7 @@ func (x *ImportPayloadRequest) String() string {
 func (*ImportPayloadRequest) ProtoMessage() {}
 
 func (x *ImportPayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[44]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3241,7 +3629,7 @@ func (x *ImportPayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPayloadRequest.ProtoReflect.Descriptor instead.
 func (*ImportPayloadRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ImportPayloadRequest) GetPart() *PayloadPart {
@@ -3259,7 +3647,7 @@ type ImportPayloadResponse struct {
 
 func (x *ImportPayloadResponse) Reset() {
 	*x = ImportPayloadResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[45]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3271,7 +3659,7 @@ func (x *ImportPayloadResponse) String() string {
 func (*ImportPayloadResponse) ProtoMessage() {}
 
 func (x *ImportPayloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[45]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3284,7 +3672,7 @@ func (x *ImportPayloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPayloadResponse.ProtoReflect.Descriptor instead.
 func (*ImportPayloadResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 type ShardView struct {
@@ -3321,7 +3709,7 @@ type ShardView struct {
 
 func (x *ShardView) Reset() {
 	*x = ShardView{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[46]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3333,7 +3721,7 @@ func (x *ShardView) String() string {
 func (*ShardView) ProtoMessage() {}
 
 func (x *ShardView) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[46]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3346,7 +3734,7 @@ func (x *ShardView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardView.ProtoReflect.Descriptor instead.
 func (*ShardView) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ShardView) GetShard() uint32 {
@@ -3469,7 +3857,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[47]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3481,7 +3869,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[47]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3494,7 +3882,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 type ListShardsResponse struct {
@@ -3506,7 +3894,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[48]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3518,7 +3906,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[48]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3531,7 +3919,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardView {
@@ -3552,7 +3940,7 @@ type MoveShardRequest struct {
 
 func (x *MoveShardRequest) Reset() {
 	*x = MoveShardRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[49]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3564,7 +3952,7 @@ func (x *MoveShardRequest) String() string {
 func (*MoveShardRequest) ProtoMessage() {}
 
 func (x *MoveShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[49]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3577,7 +3965,7 @@ func (x *MoveShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveShardRequest.ProtoReflect.Descriptor instead.
 func (*MoveShardRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *MoveShardRequest) GetShard() uint32 {
@@ -3604,7 +3992,7 @@ type MoveShardResponse struct {
 
 func (x *MoveShardResponse) Reset() {
 	*x = MoveShardResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[50]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3616,7 +4004,7 @@ func (x *MoveShardResponse) String() string {
 func (*MoveShardResponse) ProtoMessage() {}
 
 func (x *MoveShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[50]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3629,7 +4017,7 @@ func (x *MoveShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveShardResponse.ProtoReflect.Descriptor instead.
 func (*MoveShardResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *MoveShardResponse) GetBroker() string {
@@ -3648,7 +4036,7 @@ type UnpinShardRequest struct {
 
 func (x *UnpinShardRequest) Reset() {
 	*x = UnpinShardRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[51]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3660,7 +4048,7 @@ func (x *UnpinShardRequest) String() string {
 func (*UnpinShardRequest) ProtoMessage() {}
 
 func (x *UnpinShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[51]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3673,7 +4061,7 @@ func (x *UnpinShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinShardRequest.ProtoReflect.Descriptor instead.
 func (*UnpinShardRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *UnpinShardRequest) GetShard() uint32 {
@@ -3693,7 +4081,7 @@ type UnpinShardResponse struct {
 
 func (x *UnpinShardResponse) Reset() {
 	*x = UnpinShardResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[52]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3705,7 +4093,7 @@ func (x *UnpinShardResponse) String() string {
 func (*UnpinShardResponse) ProtoMessage() {}
 
 func (x *UnpinShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[52]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3718,7 +4106,7 @@ func (x *UnpinShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinShardResponse.ProtoReflect.Descriptor instead.
 func (*UnpinShardResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *UnpinShardResponse) GetBroker() string {
@@ -3741,7 +4129,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[53]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3753,7 +4141,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[53]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3766,7 +4154,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Pool) GetName() string {
@@ -3809,7 +4197,7 @@ type AgentRange struct {
 
 func (x *AgentRange) Reset() {
 	*x = AgentRange{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[54]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3821,7 +4209,7 @@ func (x *AgentRange) String() string {
 func (*AgentRange) ProtoMessage() {}
 
 func (x *AgentRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[54]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3834,7 +4222,7 @@ func (x *AgentRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentRange.ProtoReflect.Descriptor instead.
 func (*AgentRange) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AgentRange) GetPrefix() string {
@@ -3880,7 +4268,7 @@ type PlacementRule struct {
 
 func (x *PlacementRule) Reset() {
 	*x = PlacementRule{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[55]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3892,7 +4280,7 @@ func (x *PlacementRule) String() string {
 func (*PlacementRule) ProtoMessage() {}
 
 func (x *PlacementRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[55]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3905,7 +4293,7 @@ func (x *PlacementRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementRule.ProtoReflect.Descriptor instead.
 func (*PlacementRule) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PlacementRule) GetPool() string {
@@ -4020,7 +4408,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[56]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4032,7 +4420,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[56]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4045,7 +4433,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Placement) GetPools() []*Pool {
@@ -4091,7 +4479,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[57]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4103,7 +4491,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[57]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4116,7 +4504,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 type GetPlacementResponse struct {
@@ -4128,7 +4516,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[58]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4140,7 +4528,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[58]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4153,7 +4541,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetPlacementResponse) GetPlacement() *Placement {
@@ -4176,7 +4564,7 @@ type SetPlacementRequest struct {
 
 func (x *SetPlacementRequest) Reset() {
 	*x = SetPlacementRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[59]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4188,7 +4576,7 @@ func (x *SetPlacementRequest) String() string {
 func (*SetPlacementRequest) ProtoMessage() {}
 
 func (x *SetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[59]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4201,7 +4589,7 @@ func (x *SetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*SetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SetPlacementRequest) GetVersion() uint64 {
@@ -4235,7 +4623,7 @@ type SetPlacementResponse struct {
 
 func (x *SetPlacementResponse) Reset() {
 	*x = SetPlacementResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[60]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4247,7 +4635,7 @@ func (x *SetPlacementResponse) String() string {
 func (*SetPlacementResponse) ProtoMessage() {}
 
 func (x *SetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[60]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4260,7 +4648,7 @@ func (x *SetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*SetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SetPlacementResponse) GetPlacement() *Placement {
@@ -4282,7 +4670,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[61]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4294,7 +4682,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[61]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4307,7 +4695,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DrainRequest) GetCancel() bool {
@@ -4340,7 +4728,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[62]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4352,7 +4740,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[62]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4365,7 +4753,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DrainResponse) GetDraining() bool {
@@ -4420,7 +4808,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[63]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4432,7 +4820,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[63]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4445,7 +4833,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *StatsRequest) GetCluster() bool {
@@ -4499,7 +4887,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[64]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4511,7 +4899,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[64]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4524,7 +4912,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *StatsResponse) GetBroker() string {
@@ -4750,7 +5138,7 @@ type Latency struct {
 
 func (x *Latency) Reset() {
 	*x = Latency{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[65]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4762,7 +5150,7 @@ func (x *Latency) String() string {
 func (*Latency) ProtoMessage() {}
 
 func (x *Latency) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[65]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4775,7 +5163,7 @@ func (x *Latency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Latency.ProtoReflect.Descriptor instead.
 func (*Latency) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Latency) GetP50() float64 {
@@ -4884,7 +5272,7 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x12\x19\n" +
 	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\x12\x18\n" +
 	"\aconfirm\x18\x05 \x01(\bR\aconfirm\x12\x16\n" +
-	"\x06budget\x18\x06 \x01(\x04R\x06budget\"\x99\x02\n" +
+	"\x06budget\x18\x06 \x01(\x04R\x06budget\"\xc0\x02\n" +
 	"\x19ReplayDeadLettersResponse\x12\x1a\n" +
 	"\breplayed\x18\x01 \x01(\x04R\breplayed\x12\x18\n" +
 	"\askipped\x18\x02 \x01(\x04R\askipped\x12 \n" +
@@ -4893,7 +5281,39 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\bunraised\x18\x05 \x01(\x04R\bunraised\x12'\n" +
 	"\x0funraised_reason\x18\x06 \x01(\tR\x0eunraisedReason\x12\x16\n" +
 	"\x06budget\x18\a \x01(\x04R\x06budget\x12\x18\n" +
-	"\awarning\x18\b \x01(\tR\awarning\"{\n" +
+	"\awarning\x18\b \x01(\tR\awarning\x12%\n" +
+	"\x0eskipped_reruns\x18\t \x01(\x04R\rskippedReruns\"\xcf\x01\n" +
+	"\x15ReplayFromStepRequest\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x19\n" +
+	"\btask_ids\x18\x02 \x03(\tR\ataskIds\x12\x14\n" +
+	"\x05group\x18\x03 \x01(\tR\x05group\x12\x19\n" +
+	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\x12\x16\n" +
+	"\x06budget\x18\x05 \x01(\x04R\x06budget\x12\x12\n" +
+	"\x04step\x18\x06 \x01(\tR\x04step\x12$\n" +
+	"\rconfirmations\x18\a \x03(\tR\rconfirmations\"\xc0\x01\n" +
+	"\x16ReplayFromStepResponse\x12-\n" +
+	"\x05tasks\x18\x01 \x03(\v2\x17.agenthub.v1.StepReplayR\x05tasks\x124\n" +
+	"\askipped\x18\x02 \x03(\v2\x1a.agenthub.v1.SkippedReplayR\askipped\x12#\n" +
+	"\rskipped_count\x18\x03 \x01(\x04R\fskippedCount\x12\x1c\n" +
+	"\tremaining\x18\x04 \x01(\x04R\tremaining\"\xb5\x01\n" +
+	"\n" +
+	"StepReplay\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12/\n" +
+	"\x05calls\x18\x02 \x03(\v2\x19.agenthub.v1.RepeatedCallR\x05calls\x12\x1d\n" +
+	"\n" +
+	"call_count\x18\x03 \x01(\rR\tcallCount\x12\x1a\n" +
+	"\bcautions\x18\x04 \x03(\tR\bcautions\x12\"\n" +
+	"\fconfirmation\x18\x05 \x01(\tR\fconfirmation\"\x83\x01\n" +
+	"\fRepeatedCall\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12\x1f\n" +
+	"\vis_question\x18\x04 \x01(\bR\n" +
+	"isQuestion\x12\x1c\n" +
+	"\tsucceeded\x18\x05 \x01(\bR\tsucceeded\"@\n" +
+	"\rSkippedReplay\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"{\n" +
 	"\x13PurgeMailboxRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x19\n" +
 	"\btask_ids\x18\x02 \x03(\tR\ataskIds\x12\x14\n" +
@@ -5187,12 +5607,13 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x19ERASURE_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16ERASURE_STATE_DELETING\x10\x01\x12\x1b\n" +
 	"\x17ERASURE_STATE_SCRUBBING\x10\x02\x12\x16\n" +
-	"\x12ERASURE_STATE_DONE\x10\x032\xd1\x0f\n" +
+	"\x12ERASURE_STATE_DONE\x10\x032\xac\x10\n" +
 	"\x05Admin\x12V\n" +
 	"\rListMailboxes\x12!.agenthub.v1.ListMailboxesRequest\x1a\".agenthub.v1.ListMailboxesResponse\x12M\n" +
 	"\n" +
 	"ListAgents\x12\x1e.agenthub.v1.ListAgentsRequest\x1a\x1f.agenthub.v1.ListAgentsResponse\x12b\n" +
-	"\x11ReplayDeadLetters\x12%.agenthub.v1.ReplayDeadLettersRequest\x1a&.agenthub.v1.ReplayDeadLettersResponse\x12S\n" +
+	"\x11ReplayDeadLetters\x12%.agenthub.v1.ReplayDeadLettersRequest\x1a&.agenthub.v1.ReplayDeadLettersResponse\x12Y\n" +
+	"\x0eReplayFromStep\x12\".agenthub.v1.ReplayFromStepRequest\x1a#.agenthub.v1.ReplayFromStepResponse\x12S\n" +
 	"\fPurgeMailbox\x12 .agenthub.v1.PurgeMailboxRequest\x1a!.agenthub.v1.PurgeMailboxResponse\x12M\n" +
 	"\n" +
 	"EraseTasks\x12\x1e.agenthub.v1.EraseTasksRequest\x1a\x1f.agenthub.v1.EraseTasksResponse\x12M\n" +
@@ -5234,7 +5655,7 @@ func file_agenthub_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agenthub_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
+var file_agenthub_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_agenthub_v1_admin_proto_goTypes = []any{
 	(SelectorKind)(0),                 // 0: agenthub.v1.SelectorKind
 	(ErasureState)(0),                 // 1: agenthub.v1.ErasureState
@@ -5247,162 +5668,172 @@ var file_agenthub_v1_admin_proto_goTypes = []any{
 	(*ListAgentsResponse)(nil),        // 8: agenthub.v1.ListAgentsResponse
 	(*ReplayDeadLettersRequest)(nil),  // 9: agenthub.v1.ReplayDeadLettersRequest
 	(*ReplayDeadLettersResponse)(nil), // 10: agenthub.v1.ReplayDeadLettersResponse
-	(*PurgeMailboxRequest)(nil),       // 11: agenthub.v1.PurgeMailboxRequest
-	(*PurgeMailboxResponse)(nil),      // 12: agenthub.v1.PurgeMailboxResponse
-	(*EraseTasksRequest)(nil),         // 13: agenthub.v1.EraseTasksRequest
-	(*TaskSelector)(nil),              // 14: agenthub.v1.TaskSelector
-	(*HeaderSelector)(nil),            // 15: agenthub.v1.HeaderSelector
-	(*EraseTasksResponse)(nil),        // 16: agenthub.v1.EraseTasksResponse
-	(*Erasure)(nil),                   // 17: agenthub.v1.Erasure
-	(*GetErasureRequest)(nil),         // 18: agenthub.v1.GetErasureRequest
-	(*GetErasureResponse)(nil),        // 19: agenthub.v1.GetErasureResponse
-	(*ListErasuresRequest)(nil),       // 20: agenthub.v1.ListErasuresRequest
-	(*ListErasuresResponse)(nil),      // 21: agenthub.v1.ListErasuresResponse
-	(*PauseMailboxRequest)(nil),       // 22: agenthub.v1.PauseMailboxRequest
-	(*PauseMailboxResponse)(nil),      // 23: agenthub.v1.PauseMailboxResponse
-	(*ResumeMailboxRequest)(nil),      // 24: agenthub.v1.ResumeMailboxRequest
-	(*ResumeMailboxResponse)(nil),     // 25: agenthub.v1.ResumeMailboxResponse
-	(*Throttle)(nil),                  // 26: agenthub.v1.Throttle
-	(*SetThrottleRequest)(nil),        // 27: agenthub.v1.SetThrottleRequest
-	(*SetThrottleResponse)(nil),       // 28: agenthub.v1.SetThrottleResponse
-	(*RemoveThrottleRequest)(nil),     // 29: agenthub.v1.RemoveThrottleRequest
-	(*RemoveThrottleResponse)(nil),    // 30: agenthub.v1.RemoveThrottleResponse
-	(*ListThrottlesRequest)(nil),      // 31: agenthub.v1.ListThrottlesRequest
-	(*ListThrottlesResponse)(nil),     // 32: agenthub.v1.ListThrottlesResponse
-	(*ImportedTask)(nil),              // 33: agenthub.v1.ImportedTask
-	(*ImportTasksRequest)(nil),        // 34: agenthub.v1.ImportTasksRequest
-	(*ImportTasksResponse)(nil),       // 35: agenthub.v1.ImportTasksResponse
-	(*BackupItem)(nil),                // 36: agenthub.v1.BackupItem
-	(*UnfinishedErasure)(nil),         // 37: agenthub.v1.UnfinishedErasure
-	(*PayloadPart)(nil),               // 38: agenthub.v1.PayloadPart
-	(*ExportBackupRequest)(nil),       // 39: agenthub.v1.ExportBackupRequest
-	(*ExportBackupResponse)(nil),      // 40: agenthub.v1.ExportBackupResponse
-	(*RestoreBackupRequest)(nil),      // 41: agenthub.v1.RestoreBackupRequest
-	(*RestoreBackupResponse)(nil),     // 42: agenthub.v1.RestoreBackupResponse
-	(*InitialRestore)(nil),            // 43: agenthub.v1.InitialRestore
-	(*ExportPayloadRequest)(nil),      // 44: agenthub.v1.ExportPayloadRequest
-	(*ExportPayloadResponse)(nil),     // 45: agenthub.v1.ExportPayloadResponse
-	(*ImportPayloadRequest)(nil),      // 46: agenthub.v1.ImportPayloadRequest
-	(*ImportPayloadResponse)(nil),     // 47: agenthub.v1.ImportPayloadResponse
-	(*ShardView)(nil),                 // 48: agenthub.v1.ShardView
-	(*ListShardsRequest)(nil),         // 49: agenthub.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),        // 50: agenthub.v1.ListShardsResponse
-	(*MoveShardRequest)(nil),          // 51: agenthub.v1.MoveShardRequest
-	(*MoveShardResponse)(nil),         // 52: agenthub.v1.MoveShardResponse
-	(*UnpinShardRequest)(nil),         // 53: agenthub.v1.UnpinShardRequest
-	(*UnpinShardResponse)(nil),        // 54: agenthub.v1.UnpinShardResponse
-	(*Pool)(nil),                      // 55: agenthub.v1.Pool
-	(*AgentRange)(nil),                // 56: agenthub.v1.AgentRange
-	(*PlacementRule)(nil),             // 57: agenthub.v1.PlacementRule
-	(*Placement)(nil),                 // 58: agenthub.v1.Placement
-	(*GetPlacementRequest)(nil),       // 59: agenthub.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),      // 60: agenthub.v1.GetPlacementResponse
-	(*SetPlacementRequest)(nil),       // 61: agenthub.v1.SetPlacementRequest
-	(*SetPlacementResponse)(nil),      // 62: agenthub.v1.SetPlacementResponse
-	(*DrainRequest)(nil),              // 63: agenthub.v1.DrainRequest
-	(*DrainResponse)(nil),             // 64: agenthub.v1.DrainResponse
-	(*StatsRequest)(nil),              // 65: agenthub.v1.StatsRequest
-	(*StatsResponse)(nil),             // 66: agenthub.v1.StatsResponse
-	(*Latency)(nil),                   // 67: agenthub.v1.Latency
-	(*Refusal)(nil),                   // 68: agenthub.v1.Refusal
-	(*PayloadRef)(nil),                // 69: agenthub.v1.PayloadRef
-	(*StoreLoss)(nil),                 // 70: agenthub.v1.StoreLoss
-	(Durability)(0),                   // 71: agenthub.v1.Durability
+	(*ReplayFromStepRequest)(nil),     // 11: agenthub.v1.ReplayFromStepRequest
+	(*ReplayFromStepResponse)(nil),    // 12: agenthub.v1.ReplayFromStepResponse
+	(*StepReplay)(nil),                // 13: agenthub.v1.StepReplay
+	(*RepeatedCall)(nil),              // 14: agenthub.v1.RepeatedCall
+	(*SkippedReplay)(nil),             // 15: agenthub.v1.SkippedReplay
+	(*PurgeMailboxRequest)(nil),       // 16: agenthub.v1.PurgeMailboxRequest
+	(*PurgeMailboxResponse)(nil),      // 17: agenthub.v1.PurgeMailboxResponse
+	(*EraseTasksRequest)(nil),         // 18: agenthub.v1.EraseTasksRequest
+	(*TaskSelector)(nil),              // 19: agenthub.v1.TaskSelector
+	(*HeaderSelector)(nil),            // 20: agenthub.v1.HeaderSelector
+	(*EraseTasksResponse)(nil),        // 21: agenthub.v1.EraseTasksResponse
+	(*Erasure)(nil),                   // 22: agenthub.v1.Erasure
+	(*GetErasureRequest)(nil),         // 23: agenthub.v1.GetErasureRequest
+	(*GetErasureResponse)(nil),        // 24: agenthub.v1.GetErasureResponse
+	(*ListErasuresRequest)(nil),       // 25: agenthub.v1.ListErasuresRequest
+	(*ListErasuresResponse)(nil),      // 26: agenthub.v1.ListErasuresResponse
+	(*PauseMailboxRequest)(nil),       // 27: agenthub.v1.PauseMailboxRequest
+	(*PauseMailboxResponse)(nil),      // 28: agenthub.v1.PauseMailboxResponse
+	(*ResumeMailboxRequest)(nil),      // 29: agenthub.v1.ResumeMailboxRequest
+	(*ResumeMailboxResponse)(nil),     // 30: agenthub.v1.ResumeMailboxResponse
+	(*Throttle)(nil),                  // 31: agenthub.v1.Throttle
+	(*SetThrottleRequest)(nil),        // 32: agenthub.v1.SetThrottleRequest
+	(*SetThrottleResponse)(nil),       // 33: agenthub.v1.SetThrottleResponse
+	(*RemoveThrottleRequest)(nil),     // 34: agenthub.v1.RemoveThrottleRequest
+	(*RemoveThrottleResponse)(nil),    // 35: agenthub.v1.RemoveThrottleResponse
+	(*ListThrottlesRequest)(nil),      // 36: agenthub.v1.ListThrottlesRequest
+	(*ListThrottlesResponse)(nil),     // 37: agenthub.v1.ListThrottlesResponse
+	(*ImportedTask)(nil),              // 38: agenthub.v1.ImportedTask
+	(*ImportTasksRequest)(nil),        // 39: agenthub.v1.ImportTasksRequest
+	(*ImportTasksResponse)(nil),       // 40: agenthub.v1.ImportTasksResponse
+	(*BackupItem)(nil),                // 41: agenthub.v1.BackupItem
+	(*UnfinishedErasure)(nil),         // 42: agenthub.v1.UnfinishedErasure
+	(*PayloadPart)(nil),               // 43: agenthub.v1.PayloadPart
+	(*ExportBackupRequest)(nil),       // 44: agenthub.v1.ExportBackupRequest
+	(*ExportBackupResponse)(nil),      // 45: agenthub.v1.ExportBackupResponse
+	(*RestoreBackupRequest)(nil),      // 46: agenthub.v1.RestoreBackupRequest
+	(*RestoreBackupResponse)(nil),     // 47: agenthub.v1.RestoreBackupResponse
+	(*InitialRestore)(nil),            // 48: agenthub.v1.InitialRestore
+	(*ExportPayloadRequest)(nil),      // 49: agenthub.v1.ExportPayloadRequest
+	(*ExportPayloadResponse)(nil),     // 50: agenthub.v1.ExportPayloadResponse
+	(*ImportPayloadRequest)(nil),      // 51: agenthub.v1.ImportPayloadRequest
+	(*ImportPayloadResponse)(nil),     // 52: agenthub.v1.ImportPayloadResponse
+	(*ShardView)(nil),                 // 53: agenthub.v1.ShardView
+	(*ListShardsRequest)(nil),         // 54: agenthub.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),        // 55: agenthub.v1.ListShardsResponse
+	(*MoveShardRequest)(nil),          // 56: agenthub.v1.MoveShardRequest
+	(*MoveShardResponse)(nil),         // 57: agenthub.v1.MoveShardResponse
+	(*UnpinShardRequest)(nil),         // 58: agenthub.v1.UnpinShardRequest
+	(*UnpinShardResponse)(nil),        // 59: agenthub.v1.UnpinShardResponse
+	(*Pool)(nil),                      // 60: agenthub.v1.Pool
+	(*AgentRange)(nil),                // 61: agenthub.v1.AgentRange
+	(*PlacementRule)(nil),             // 62: agenthub.v1.PlacementRule
+	(*Placement)(nil),                 // 63: agenthub.v1.Placement
+	(*GetPlacementRequest)(nil),       // 64: agenthub.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),      // 65: agenthub.v1.GetPlacementResponse
+	(*SetPlacementRequest)(nil),       // 66: agenthub.v1.SetPlacementRequest
+	(*SetPlacementResponse)(nil),      // 67: agenthub.v1.SetPlacementResponse
+	(*DrainRequest)(nil),              // 68: agenthub.v1.DrainRequest
+	(*DrainResponse)(nil),             // 69: agenthub.v1.DrainResponse
+	(*StatsRequest)(nil),              // 70: agenthub.v1.StatsRequest
+	(*StatsResponse)(nil),             // 71: agenthub.v1.StatsResponse
+	(*Latency)(nil),                   // 72: agenthub.v1.Latency
+	(*Refusal)(nil),                   // 73: agenthub.v1.Refusal
+	(*PayloadRef)(nil),                // 74: agenthub.v1.PayloadRef
+	(*StoreLoss)(nil),                 // 75: agenthub.v1.StoreLoss
+	(Durability)(0),                   // 76: agenthub.v1.Durability
 }
 var file_agenthub_v1_admin_proto_depIdxs = []int32{
 	3,  // 0: agenthub.v1.MailboxView.usage:type_name -> agenthub.v1.LimitUsage
 	2,  // 1: agenthub.v1.ListMailboxesResponse.mailboxes:type_name -> agenthub.v1.MailboxView
 	6,  // 2: agenthub.v1.ListAgentsResponse.agents:type_name -> agenthub.v1.AgentView
-	14, // 3: agenthub.v1.EraseTasksRequest.task:type_name -> agenthub.v1.TaskSelector
-	15, // 4: agenthub.v1.EraseTasksRequest.header:type_name -> agenthub.v1.HeaderSelector
-	17, // 5: agenthub.v1.EraseTasksResponse.erasure:type_name -> agenthub.v1.Erasure
-	0,  // 6: agenthub.v1.Erasure.selects:type_name -> agenthub.v1.SelectorKind
-	1,  // 7: agenthub.v1.Erasure.state:type_name -> agenthub.v1.ErasureState
-	17, // 8: agenthub.v1.GetErasureResponse.erasure:type_name -> agenthub.v1.Erasure
-	17, // 9: agenthub.v1.ListErasuresResponse.erasures:type_name -> agenthub.v1.Erasure
-	26, // 10: agenthub.v1.SetThrottleResponse.throttle:type_name -> agenthub.v1.Throttle
-	26, // 11: agenthub.v1.ListThrottlesResponse.throttles:type_name -> agenthub.v1.Throttle
-	33, // 12: agenthub.v1.ImportTasksRequest.tasks:type_name -> agenthub.v1.ImportedTask
-	68, // 13: agenthub.v1.ImportTasksResponse.refused:type_name -> agenthub.v1.Refusal
-	33, // 14: agenthub.v1.BackupItem.task:type_name -> agenthub.v1.ImportedTask
-	38, // 15: agenthub.v1.BackupItem.payload:type_name -> agenthub.v1.PayloadPart
-	37, // 16: agenthub.v1.BackupItem.unfinished_erasures:type_name -> agenthub.v1.UnfinishedErasure
-	69, // 17: agenthub.v1.PayloadPart.ref:type_name -> agenthub.v1.PayloadRef
-	36, // 18: agenthub.v1.ExportBackupResponse.items:type_name -> agenthub.v1.BackupItem
-	70, // 19: agenthub.v1.ExportBackupResponse.loss:type_name -> agenthub.v1.StoreLoss
-	36, // 20: agenthub.v1.RestoreBackupRequest.items:type_name -> agenthub.v1.BackupItem
-	43, // 21: agenthub.v1.RestoreBackupRequest.initial:type_name -> agenthub.v1.InitialRestore
-	68, // 22: agenthub.v1.RestoreBackupResponse.refused:type_name -> agenthub.v1.Refusal
-	43, // 23: agenthub.v1.RestoreBackupResponse.initial:type_name -> agenthub.v1.InitialRestore
-	69, // 24: agenthub.v1.ExportPayloadRequest.ref:type_name -> agenthub.v1.PayloadRef
-	38, // 25: agenthub.v1.ExportPayloadResponse.part:type_name -> agenthub.v1.PayloadPart
-	38, // 26: agenthub.v1.ImportPayloadRequest.part:type_name -> agenthub.v1.PayloadPart
-	48, // 27: agenthub.v1.ListShardsResponse.shards:type_name -> agenthub.v1.ShardView
-	56, // 28: agenthub.v1.PlacementRule.range:type_name -> agenthub.v1.AgentRange
-	55, // 29: agenthub.v1.Placement.pools:type_name -> agenthub.v1.Pool
-	57, // 30: agenthub.v1.Placement.rules:type_name -> agenthub.v1.PlacementRule
-	58, // 31: agenthub.v1.GetPlacementResponse.placement:type_name -> agenthub.v1.Placement
-	57, // 32: agenthub.v1.SetPlacementRequest.rules:type_name -> agenthub.v1.PlacementRule
-	58, // 33: agenthub.v1.SetPlacementResponse.placement:type_name -> agenthub.v1.Placement
-	67, // 34: agenthub.v1.StatsResponse.routing:type_name -> agenthub.v1.Latency
-	67, // 35: agenthub.v1.StatsResponse.processing:type_name -> agenthub.v1.Latency
-	67, // 36: agenthub.v1.StatsResponse.end_to_end:type_name -> agenthub.v1.Latency
-	67, // 37: agenthub.v1.StatsResponse.append:type_name -> agenthub.v1.Latency
-	71, // 38: agenthub.v1.StatsResponse.durability:type_name -> agenthub.v1.Durability
-	48, // 39: agenthub.v1.StatsResponse.shards:type_name -> agenthub.v1.ShardView
-	4,  // 40: agenthub.v1.Admin.ListMailboxes:input_type -> agenthub.v1.ListMailboxesRequest
-	7,  // 41: agenthub.v1.Admin.ListAgents:input_type -> agenthub.v1.ListAgentsRequest
-	9,  // 42: agenthub.v1.Admin.ReplayDeadLetters:input_type -> agenthub.v1.ReplayDeadLettersRequest
-	11, // 43: agenthub.v1.Admin.PurgeMailbox:input_type -> agenthub.v1.PurgeMailboxRequest
-	13, // 44: agenthub.v1.Admin.EraseTasks:input_type -> agenthub.v1.EraseTasksRequest
-	18, // 45: agenthub.v1.Admin.GetErasure:input_type -> agenthub.v1.GetErasureRequest
-	20, // 46: agenthub.v1.Admin.ListErasures:input_type -> agenthub.v1.ListErasuresRequest
-	22, // 47: agenthub.v1.Admin.PauseMailbox:input_type -> agenthub.v1.PauseMailboxRequest
-	24, // 48: agenthub.v1.Admin.ResumeMailbox:input_type -> agenthub.v1.ResumeMailboxRequest
-	27, // 49: agenthub.v1.Admin.SetThrottle:input_type -> agenthub.v1.SetThrottleRequest
-	29, // 50: agenthub.v1.Admin.RemoveThrottle:input_type -> agenthub.v1.RemoveThrottleRequest
-	31, // 51: agenthub.v1.Admin.ListThrottles:input_type -> agenthub.v1.ListThrottlesRequest
-	34, // 52: agenthub.v1.Admin.ImportTasks:input_type -> agenthub.v1.ImportTasksRequest
-	39, // 53: agenthub.v1.Admin.ExportBackup:input_type -> agenthub.v1.ExportBackupRequest
-	41, // 54: agenthub.v1.Admin.RestoreBackup:input_type -> agenthub.v1.RestoreBackupRequest
-	44, // 55: agenthub.v1.Admin.ExportPayload:input_type -> agenthub.v1.ExportPayloadRequest
-	46, // 56: agenthub.v1.Admin.ImportPayload:input_type -> agenthub.v1.ImportPayloadRequest
-	49, // 57: agenthub.v1.Admin.ListShards:input_type -> agenthub.v1.ListShardsRequest
-	51, // 58: agenthub.v1.Admin.MoveShard:input_type -> agenthub.v1.MoveShardRequest
-	53, // 59: agenthub.v1.Admin.UnpinShard:input_type -> agenthub.v1.UnpinShardRequest
-	59, // 60: agenthub.v1.Admin.GetPlacement:input_type -> agenthub.v1.GetPlacementRequest
-	61, // 61: agenthub.v1.Admin.SetPlacement:input_type -> agenthub.v1.SetPlacementRequest
-	63, // 62: agenthub.v1.Admin.Drain:input_type -> agenthub.v1.DrainRequest
-	65, // 63: agenthub.v1.Admin.Stats:input_type -> agenthub.v1.StatsRequest
-	5,  // 64: agenthub.v1.Admin.ListMailboxes:output_type -> agenthub.v1.ListMailboxesResponse
-	8,  // 65: agenthub.v1.Admin.ListAgents:output_type -> agenthub.v1.ListAgentsResponse
-	10, // 66: agenthub.v1.Admin.ReplayDeadLetters:output_type -> agenthub.v1.ReplayDeadLettersResponse
-	12, // 67: agenthub.v1.Admin.PurgeMailbox:output_type -> agenthub.v1.PurgeMailboxResponse
-	16, // 68: agenthub.v1.Admin.EraseTasks:output_type -> agenthub.v1.EraseTasksResponse
-	19, // 69: agenthub.v1.Admin.GetErasure:output_type -> agenthub.v1.GetErasureResponse
-	21, // 70: agenthub.v1.Admin.ListErasures:output_type -> agenthub.v1.ListErasuresResponse
-	23, // 71: agenthub.v1.Admin.PauseMailbox:output_type -> agenthub.v1.PauseMailboxResponse
-	25, // 72: agenthub.v1.Admin.ResumeMailbox:output_type -> agenthub.v1.ResumeMailboxResponse
-	28, // 73: agenthub.v1.Admin.SetThrottle:output_type -> agenthub.v1.SetThrottleResponse
-	30, // 74: agenthub.v1.Admin.RemoveThrottle:output_type -> agenthub.v1.RemoveThrottleResponse
-	32, // 75: agenthub.v1.Admin.ListThrottles:output_type -> agenthub.v1.ListThrottlesResponse
-	35, // 76: agenthub.v1.Admin.ImportTasks:output_type -> agenthub.v1.ImportTasksResponse
-	40, // 77: agenthub.v1.Admin.ExportBackup:output_type -> agenthub.v1.ExportBackupResponse
-	42, // 78: agenthub.v1.Admin.RestoreBackup:output_type -> agenthub.v1.RestoreBackupResponse
-	45, // 79: agenthub.v1.Admin.ExportPayload:output_type -> agenthub.v1.ExportPayloadResponse
-	47, // 80: agenthub.v1.Admin.ImportPayload:output_type -> agenthub.v1.ImportPayloadResponse
-	50, // 81: agenthub.v1.Admin.ListShards:output_type -> agenthub.v1.ListShardsResponse
-	52, // 82: agenthub.v1.Admin.MoveShard:output_type -> agenthub.v1.MoveShardResponse
-	54, // 83: agenthub.v1.Admin.UnpinShard:output_type -> agenthub.v1.UnpinShardResponse
-	60, // 84: agenthub.v1.Admin.GetPlacement:output_type -> agenthub.v1.GetPlacementResponse
-	62, // 85: agenthub.v1.Admin.SetPlacement:output_type -> agenthub.v1.SetPlacementResponse
-	64, // 86: agenthub.v1.Admin.Drain:output_type -> agenthub.v1.DrainResponse
-	66, // 87: agenthub.v1.Admin.Stats:output_type -> agenthub.v1.StatsResponse
-	64, // [64:88] is the sub-list for method output_type
-	40, // [40:64] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	13, // 3: agenthub.v1.ReplayFromStepResponse.tasks:type_name -> agenthub.v1.StepReplay
+	15, // 4: agenthub.v1.ReplayFromStepResponse.skipped:type_name -> agenthub.v1.SkippedReplay
+	14, // 5: agenthub.v1.StepReplay.calls:type_name -> agenthub.v1.RepeatedCall
+	19, // 6: agenthub.v1.EraseTasksRequest.task:type_name -> agenthub.v1.TaskSelector
+	20, // 7: agenthub.v1.EraseTasksRequest.header:type_name -> agenthub.v1.HeaderSelector
+	22, // 8: agenthub.v1.EraseTasksResponse.erasure:type_name -> agenthub.v1.Erasure
+	0,  // 9: agenthub.v1.Erasure.selects:type_name -> agenthub.v1.SelectorKind
+	1,  // 10: agenthub.v1.Erasure.state:type_name -> agenthub.v1.ErasureState
+	22, // 11: agenthub.v1.GetErasureResponse.erasure:type_name -> agenthub.v1.Erasure
+	22, // 12: agenthub.v1.ListErasuresResponse.erasures:type_name -> agenthub.v1.Erasure
+	31, // 13: agenthub.v1.SetThrottleResponse.throttle:type_name -> agenthub.v1.Throttle
+	31, // 14: agenthub.v1.ListThrottlesResponse.throttles:type_name -> agenthub.v1.Throttle
+	38, // 15: agenthub.v1.ImportTasksRequest.tasks:type_name -> agenthub.v1.ImportedTask
+	73, // 16: agenthub.v1.ImportTasksResponse.refused:type_name -> agenthub.v1.Refusal
+	38, // 17: agenthub.v1.BackupItem.task:type_name -> agenthub.v1.ImportedTask
+	43, // 18: agenthub.v1.BackupItem.payload:type_name -> agenthub.v1.PayloadPart
+	42, // 19: agenthub.v1.BackupItem.unfinished_erasures:type_name -> agenthub.v1.UnfinishedErasure
+	74, // 20: agenthub.v1.PayloadPart.ref:type_name -> agenthub.v1.PayloadRef
+	41, // 21: agenthub.v1.ExportBackupResponse.items:type_name -> agenthub.v1.BackupItem
+	75, // 22: agenthub.v1.ExportBackupResponse.loss:type_name -> agenthub.v1.StoreLoss
+	41, // 23: agenthub.v1.RestoreBackupRequest.items:type_name -> agenthub.v1.BackupItem
+	48, // 24: agenthub.v1.RestoreBackupRequest.initial:type_name -> agenthub.v1.InitialRestore
+	73, // 25: agenthub.v1.RestoreBackupResponse.refused:type_name -> agenthub.v1.Refusal
+	48, // 26: agenthub.v1.RestoreBackupResponse.initial:type_name -> agenthub.v1.InitialRestore
+	74, // 27: agenthub.v1.ExportPayloadRequest.ref:type_name -> agenthub.v1.PayloadRef
+	43, // 28: agenthub.v1.ExportPayloadResponse.part:type_name -> agenthub.v1.PayloadPart
+	43, // 29: agenthub.v1.ImportPayloadRequest.part:type_name -> agenthub.v1.PayloadPart
+	53, // 30: agenthub.v1.ListShardsResponse.shards:type_name -> agenthub.v1.ShardView
+	61, // 31: agenthub.v1.PlacementRule.range:type_name -> agenthub.v1.AgentRange
+	60, // 32: agenthub.v1.Placement.pools:type_name -> agenthub.v1.Pool
+	62, // 33: agenthub.v1.Placement.rules:type_name -> agenthub.v1.PlacementRule
+	63, // 34: agenthub.v1.GetPlacementResponse.placement:type_name -> agenthub.v1.Placement
+	62, // 35: agenthub.v1.SetPlacementRequest.rules:type_name -> agenthub.v1.PlacementRule
+	63, // 36: agenthub.v1.SetPlacementResponse.placement:type_name -> agenthub.v1.Placement
+	72, // 37: agenthub.v1.StatsResponse.routing:type_name -> agenthub.v1.Latency
+	72, // 38: agenthub.v1.StatsResponse.processing:type_name -> agenthub.v1.Latency
+	72, // 39: agenthub.v1.StatsResponse.end_to_end:type_name -> agenthub.v1.Latency
+	72, // 40: agenthub.v1.StatsResponse.append:type_name -> agenthub.v1.Latency
+	76, // 41: agenthub.v1.StatsResponse.durability:type_name -> agenthub.v1.Durability
+	53, // 42: agenthub.v1.StatsResponse.shards:type_name -> agenthub.v1.ShardView
+	4,  // 43: agenthub.v1.Admin.ListMailboxes:input_type -> agenthub.v1.ListMailboxesRequest
+	7,  // 44: agenthub.v1.Admin.ListAgents:input_type -> agenthub.v1.ListAgentsRequest
+	9,  // 45: agenthub.v1.Admin.ReplayDeadLetters:input_type -> agenthub.v1.ReplayDeadLettersRequest
+	11, // 46: agenthub.v1.Admin.ReplayFromStep:input_type -> agenthub.v1.ReplayFromStepRequest
+	16, // 47: agenthub.v1.Admin.PurgeMailbox:input_type -> agenthub.v1.PurgeMailboxRequest
+	18, // 48: agenthub.v1.Admin.EraseTasks:input_type -> agenthub.v1.EraseTasksRequest
+	23, // 49: agenthub.v1.Admin.GetErasure:input_type -> agenthub.v1.GetErasureRequest
+	25, // 50: agenthub.v1.Admin.ListErasures:input_type -> agenthub.v1.ListErasuresRequest
+	27, // 51: agenthub.v1.Admin.PauseMailbox:input_type -> agenthub.v1.PauseMailboxRequest
+	29, // 52: agenthub.v1.Admin.ResumeMailbox:input_type -> agenthub.v1.ResumeMailboxRequest
+	32, // 53: agenthub.v1.Admin.SetThrottle:input_type -> agenthub.v1.SetThrottleRequest
+	34, // 54: agenthub.v1.Admin.RemoveThrottle:input_type -> agenthub.v1.RemoveThrottleRequest
+	36, // 55: agenthub.v1.Admin.ListThrottles:input_type -> agenthub.v1.ListThrottlesRequest
+	39, // 56: agenthub.v1.Admin.ImportTasks:input_type -> agenthub.v1.ImportTasksRequest
+	44, // 57: agenthub.v1.Admin.ExportBackup:input_type -> agenthub.v1.ExportBackupRequest
+	46, // 58: agenthub.v1.Admin.RestoreBackup:input_type -> agenthub.v1.RestoreBackupRequest
+	49, // 59: agenthub.v1.Admin.ExportPayload:input_type -> agenthub.v1.ExportPayloadRequest
+	51, // 60: agenthub.v1.Admin.ImportPayload:input_type -> agenthub.v1.ImportPayloadRequest
+	54, // 61: agenthub.v1.Admin.ListShards:input_type -> agenthub.v1.ListShardsRequest
+	56, // 62: agenthub.v1.Admin.MoveShard:input_type -> agenthub.v1.MoveShardRequest
+	58, // 63: agenthub.v1.Admin.UnpinShard:input_type -> agenthub.v1.UnpinShardRequest
+	64, // 64: agenthub.v1.Admin.GetPlacement:input_type -> agenthub.v1.GetPlacementRequest
+	66, // 65: agenthub.v1.Admin.SetPlacement:input_type -> agenthub.v1.SetPlacementRequest
+	68, // 66: agenthub.v1.Admin.Drain:input_type -> agenthub.v1.DrainRequest
+	70, // 67: agenthub.v1.Admin.Stats:input_type -> agenthub.v1.StatsRequest
+	5,  // 68: agenthub.v1.Admin.ListMailboxes:output_type -> agenthub.v1.ListMailboxesResponse
+	8,  // 69: agenthub.v1.Admin.ListAgents:output_type -> agenthub.v1.ListAgentsResponse
+	10, // 70: agenthub.v1.Admin.ReplayDeadLetters:output_type -> agenthub.v1.ReplayDeadLettersResponse
+	12, // 71: agenthub.v1.Admin.ReplayFromStep:output_type -> agenthub.v1.ReplayFromStepResponse
+	17, // 72: agenthub.v1.Admin.PurgeMailbox:output_type -> agenthub.v1.PurgeMailboxResponse
+	21, // 73: agenthub.v1.Admin.EraseTasks:output_type -> agenthub.v1.EraseTasksResponse
+	24, // 74: agenthub.v1.Admin.GetErasure:output_type -> agenthub.v1.GetErasureResponse
+	26, // 75: agenthub.v1.Admin.ListErasures:output_type -> agenthub.v1.ListErasuresResponse
+	28, // 76: agenthub.v1.Admin.PauseMailbox:output_type -> agenthub.v1.PauseMailboxResponse
+	30, // 77: agenthub.v1.Admin.ResumeMailbox:output_type -> agenthub.v1.ResumeMailboxResponse
+	33, // 78: agenthub.v1.Admin.SetThrottle:output_type -> agenthub.v1.SetThrottleResponse
+	35, // 79: agenthub.v1.Admin.RemoveThrottle:output_type -> agenthub.v1.RemoveThrottleResponse
+	37, // 80: agenthub.v1.Admin.ListThrottles:output_type -> agenthub.v1.ListThrottlesResponse
+	40, // 81: agenthub.v1.Admin.ImportTasks:output_type -> agenthub.v1.ImportTasksResponse
+	45, // 82: agenthub.v1.Admin.ExportBackup:output_type -> agenthub.v1.ExportBackupResponse
+	47, // 83: agenthub.v1.Admin.RestoreBackup:output_type -> agenthub.v1.RestoreBackupResponse
+	50, // 84: agenthub.v1.Admin.ExportPayload:output_type -> agenthub.v1.ExportPayloadResponse
+	52, // 85: agenthub.v1.Admin.ImportPayload:output_type -> agenthub.v1.ImportPayloadResponse
+	55, // 86: agenthub.v1.Admin.ListShards:output_type -> agenthub.v1.ListShardsResponse
+	57, // 87: agenthub.v1.Admin.MoveShard:output_type -> agenthub.v1.MoveShardResponse
+	59, // 88: agenthub.v1.Admin.UnpinShard:output_type -> agenthub.v1.UnpinShardResponse
+	65, // 89: agenthub.v1.Admin.GetPlacement:output_type -> agenthub.v1.GetPlacementResponse
+	67, // 90: agenthub.v1.Admin.SetPlacement:output_type -> agenthub.v1.SetPlacementResponse
+	69, // 91: agenthub.v1.Admin.Drain:output_type -> agenthub.v1.DrainResponse
+	71, // 92: agenthub.v1.Admin.Stats:output_type -> agenthub.v1.StatsResponse
+	68, // [68:93] is the sub-list for method output_type
+	43, // [43:68] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_admin_proto_init() }
@@ -5412,16 +5843,16 @@ func file_agenthub_v1_admin_proto_init() {
 	}
 	file_agenthub_v1_session_proto_init()
 	file_agenthub_v1_task_proto_init()
-	file_agenthub_v1_admin_proto_msgTypes[11].OneofWrappers = []any{
+	file_agenthub_v1_admin_proto_msgTypes[16].OneofWrappers = []any{
 		(*EraseTasksRequest_Task)(nil),
 		(*EraseTasksRequest_ContextId)(nil),
 		(*EraseTasksRequest_Header)(nil),
 	}
-	file_agenthub_v1_admin_proto_msgTypes[31].OneofWrappers = []any{
+	file_agenthub_v1_admin_proto_msgTypes[36].OneofWrappers = []any{
 		(*ImportedTask_Task)(nil),
 		(*ImportedTask_Result)(nil),
 	}
-	file_agenthub_v1_admin_proto_msgTypes[34].OneofWrappers = []any{
+	file_agenthub_v1_admin_proto_msgTypes[39].OneofWrappers = []any{
 		(*BackupItem_StartedAtMs)(nil),
 		(*BackupItem_TaskTokenKeys)(nil),
 		(*BackupItem_WebhookKeys)(nil),
@@ -5432,7 +5863,7 @@ func file_agenthub_v1_admin_proto_init() {
 		(*BackupItem_Payload)(nil),
 		(*BackupItem_Damage)(nil),
 	}
-	file_agenthub_v1_admin_proto_msgTypes[55].OneofWrappers = []any{
+	file_agenthub_v1_admin_proto_msgTypes[60].OneofWrappers = []any{
 		(*PlacementRule_Range)(nil),
 		(*PlacementRule_Agents)(nil),
 		(*PlacementRule_Region)(nil),
@@ -5444,7 +5875,7 @@ func file_agenthub_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_admin_proto_rawDesc), len(file_agenthub_v1_admin_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   66,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,7 @@ const (
 	Admin_ListMailboxes_FullMethodName     = "/agenthub.v1.Admin/ListMailboxes"
 	Admin_ListAgents_FullMethodName        = "/agenthub.v1.Admin/ListAgents"
 	Admin_ReplayDeadLetters_FullMethodName = "/agenthub.v1.Admin/ReplayDeadLetters"
+	Admin_ReplayFromStep_FullMethodName    = "/agenthub.v1.Admin/ReplayFromStep"
 	Admin_PurgeMailbox_FullMethodName      = "/agenthub.v1.Admin/PurgeMailbox"
 	Admin_EraseTasks_FullMethodName        = "/agenthub.v1.Admin/EraseTasks"
 	Admin_GetErasure_FullMethodName        = "/agenthub.v1.Admin/GetErasure"
@@ -58,6 +59,9 @@ type AdminClient interface {
 	ListAgents(ctx context.Context, in *ListAgentsRequest, opts ...grpc.CallOption) (*ListAgentsResponse, error)
 	// Puts dead letters back into the mailbox they came from, in their original order and with their attempts reset.
 	ReplayDeadLetters(ctx context.Context, in *ReplayDeadLettersRequest, opts ...grpc.CallOption) (*ReplayDeadLettersResponse, error)
+	// Replays dead letters from a step: that step, its inner steps, and all later steps and questions run again. A call without
+	// `confirmations` changes nothing, and returns what would run again. Needs feature level 6, and the right to replay.
+	ReplayFromStep(ctx context.Context, in *ReplayFromStepRequest, opts ...grpc.CallOption) (*ReplayFromStepResponse, error)
 	// Deletes tasks from a mailbox: dead letters (`dead:<mailbox>`), unclaimed results, or queued work.
 	PurgeMailbox(ctx context.Context, in *PurgeMailboxRequest, opts ...grpc.CallOption) (*PurgeMailboxResponse, error)
 	// Starts to erase tasks with their descendants from all stores, and returns when the erasure is durable. Any broker
@@ -144,6 +148,16 @@ func (c *adminClient) ReplayDeadLetters(ctx context.Context, in *ReplayDeadLette
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReplayDeadLettersResponse)
 	err := c.cc.Invoke(ctx, Admin_ReplayDeadLetters_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ReplayFromStep(ctx context.Context, in *ReplayFromStepRequest, opts ...grpc.CallOption) (*ReplayFromStepResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReplayFromStepResponse)
+	err := c.cc.Invoke(ctx, Admin_ReplayFromStep_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -373,6 +387,9 @@ type AdminServer interface {
 	ListAgents(context.Context, *ListAgentsRequest) (*ListAgentsResponse, error)
 	// Puts dead letters back into the mailbox they came from, in their original order and with their attempts reset.
 	ReplayDeadLetters(context.Context, *ReplayDeadLettersRequest) (*ReplayDeadLettersResponse, error)
+	// Replays dead letters from a step: that step, its inner steps, and all later steps and questions run again. A call without
+	// `confirmations` changes nothing, and returns what would run again. Needs feature level 6, and the right to replay.
+	ReplayFromStep(context.Context, *ReplayFromStepRequest) (*ReplayFromStepResponse, error)
 	// Deletes tasks from a mailbox: dead letters (`dead:<mailbox>`), unclaimed results, or queued work.
 	PurgeMailbox(context.Context, *PurgeMailboxRequest) (*PurgeMailboxResponse, error)
 	// Starts to erase tasks with their descendants from all stores, and returns when the erasure is durable. Any broker
@@ -443,6 +460,9 @@ func (UnimplementedAdminServer) ListAgents(context.Context, *ListAgentsRequest) 
 }
 func (UnimplementedAdminServer) ReplayDeadLetters(context.Context, *ReplayDeadLettersRequest) (*ReplayDeadLettersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReplayDeadLetters not implemented")
+}
+func (UnimplementedAdminServer) ReplayFromStep(context.Context, *ReplayFromStepRequest) (*ReplayFromStepResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReplayFromStep not implemented")
 }
 func (UnimplementedAdminServer) PurgeMailbox(context.Context, *PurgeMailboxRequest) (*PurgeMailboxResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PurgeMailbox not implemented")
@@ -578,6 +598,24 @@ func _Admin_ReplayDeadLetters_Handler(srv interface{}, ctx context.Context, dec 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).ReplayDeadLetters(ctx, req.(*ReplayDeadLettersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ReplayFromStep_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReplayFromStepRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ReplayFromStep(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ReplayFromStep_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ReplayFromStep(ctx, req.(*ReplayFromStepRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -967,6 +1005,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReplayDeadLetters",
 			Handler:    _Admin_ReplayDeadLetters_Handler,
+		},
+		{
+			MethodName: "ReplayFromStep",
+			Handler:    _Admin_ReplayFromStep_Handler,
 		},
 		{
 			MethodName: "PurgeMailbox",

@@ -399,7 +399,9 @@ type TaskView struct {
 	// task's events.
 	ReplayWarnings []*ReplayWarning `protobuf:"bytes,32,rep,name=replay_warnings,json=replayWarnings,proto3" json:"replay_warnings,omitempty"`
 	// Set while the task is held, also during a trial run. The reason is set only if the caller may read the task's events.
-	Hold          *TaskHold `protobuf:"bytes,33,opt,name=hold,proto3" json:"hold,omitempty"`
+	Hold *TaskHold `protobuf:"bytes,33,opt,name=hold,proto3" json:"hold,omitempty"`
+	// For a dead letter that was run again: the id of the latest copy, which has the same mailbox. Needs feature level 6.
+	RerunId       string `protobuf:"bytes,34,opt,name=rerun_id,json=rerunId,proto3" json:"rerun_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -663,6 +665,13 @@ func (x *TaskView) GetHold() *TaskHold {
 		return x.Hold
 	}
 	return nil
+}
+
+func (x *TaskView) GetRerunId() string {
+	if x != nil {
+		return x.RerunId
+	}
+	return ""
 }
 
 // A `SubtaskQuestion` event of a root, with its number.
@@ -3041,6 +3050,120 @@ func (*WakeTaskResponse) Descriptor() ([]byte, []int) {
 	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{34}
 }
 
+type RerunTaskRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Mailbox string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	TaskId  string                 `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// The id of the copy, which makes the call idempotent. If it is empty, the broker generates one.
+	NewId         string `protobuf:"bytes,3,opt,name=new_id,json=newId,proto3" json:"new_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RerunTaskRequest) Reset() {
+	*x = RerunTaskRequest{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RerunTaskRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RerunTaskRequest) ProtoMessage() {}
+
+func (x *RerunTaskRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RerunTaskRequest.ProtoReflect.Descriptor instead.
+func (*RerunTaskRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *RerunTaskRequest) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *RerunTaskRequest) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *RerunTaskRequest) GetNewId() string {
+	if x != nil {
+		return x.NewId
+	}
+	return ""
+}
+
+// Names the copy.
+type RerunTaskResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Mailbox       string                 `protobuf:"bytes,2,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RerunTaskResponse) Reset() {
+	*x = RerunTaskResponse{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RerunTaskResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RerunTaskResponse) ProtoMessage() {}
+
+func (x *RerunTaskResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RerunTaskResponse.ProtoReflect.Descriptor instead.
+func (*RerunTaskResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *RerunTaskResponse) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RerunTaskResponse) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
 // A task must match all filters that are set.
 type SearchTasksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3075,7 +3198,7 @@ type SearchTasksRequest struct {
 
 func (x *SearchTasksRequest) Reset() {
 	*x = SearchTasksRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[35]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3087,7 +3210,7 @@ func (x *SearchTasksRequest) String() string {
 func (*SearchTasksRequest) ProtoMessage() {}
 
 func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[35]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3100,7 +3223,7 @@ func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchTasksRequest.ProtoReflect.Descriptor instead.
 func (*SearchTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{35}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SearchTasksRequest) GetMailbox() string {
@@ -3225,7 +3348,7 @@ type SearchTasksResponse struct {
 
 func (x *SearchTasksResponse) Reset() {
 	*x = SearchTasksResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[36]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3237,7 +3360,7 @@ func (x *SearchTasksResponse) String() string {
 func (*SearchTasksResponse) ProtoMessage() {}
 
 func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[36]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3250,7 +3373,7 @@ func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchTasksResponse.ProtoReflect.Descriptor instead.
 func (*SearchTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{36}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SearchTasksResponse) GetRecords() []*TaskRecord {
@@ -3292,7 +3415,7 @@ type HistoryGap struct {
 
 func (x *HistoryGap) Reset() {
 	*x = HistoryGap{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[37]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3304,7 +3427,7 @@ func (x *HistoryGap) String() string {
 func (*HistoryGap) ProtoMessage() {}
 
 func (x *HistoryGap) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[37]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3317,7 +3440,7 @@ func (x *HistoryGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryGap.ProtoReflect.Descriptor instead.
 func (*HistoryGap) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{37}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *HistoryGap) GetSinceMs() int64 {
@@ -3343,7 +3466,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[38]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3355,7 +3478,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[38]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3368,7 +3491,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{38}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LocateRequest) GetMailbox() string {
@@ -3393,7 +3516,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[39]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3405,7 +3528,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[39]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3418,7 +3541,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{39}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LocateResponse) GetPool() string {
@@ -3468,7 +3591,7 @@ type MailboxPart struct {
 
 func (x *MailboxPart) Reset() {
 	*x = MailboxPart{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[40]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3480,7 +3603,7 @@ func (x *MailboxPart) String() string {
 func (*MailboxPart) ProtoMessage() {}
 
 func (x *MailboxPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[40]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3493,7 +3616,7 @@ func (x *MailboxPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MailboxPart.ProtoReflect.Descriptor instead.
 func (*MailboxPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{40}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MailboxPart) GetMailbox() string {
@@ -3532,7 +3655,7 @@ type DescribeClusterRequest struct {
 
 func (x *DescribeClusterRequest) Reset() {
 	*x = DescribeClusterRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[41]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3544,7 +3667,7 @@ func (x *DescribeClusterRequest) String() string {
 func (*DescribeClusterRequest) ProtoMessage() {}
 
 func (x *DescribeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[41]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3557,7 +3680,7 @@ func (x *DescribeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterRequest.ProtoReflect.Descriptor instead.
 func (*DescribeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{41}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{43}
 }
 
 type DescribeClusterResponse struct {
@@ -3581,7 +3704,7 @@ type DescribeClusterResponse struct {
 
 func (x *DescribeClusterResponse) Reset() {
 	*x = DescribeClusterResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[42]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3593,7 +3716,7 @@ func (x *DescribeClusterResponse) String() string {
 func (*DescribeClusterResponse) ProtoMessage() {}
 
 func (x *DescribeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[42]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3606,7 +3729,7 @@ func (x *DescribeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterResponse.ProtoReflect.Descriptor instead.
 func (*DescribeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{42}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DescribeClusterResponse) GetLog() string {
@@ -3694,7 +3817,7 @@ type BrokerView struct {
 
 func (x *BrokerView) Reset() {
 	*x = BrokerView{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[43]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3706,7 +3829,7 @@ func (x *BrokerView) String() string {
 func (*BrokerView) ProtoMessage() {}
 
 func (x *BrokerView) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[43]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3719,7 +3842,7 @@ func (x *BrokerView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerView.ProtoReflect.Descriptor instead.
 func (*BrokerView) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{43}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *BrokerView) GetId() string {
@@ -3832,7 +3955,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"durability\x12)\n" +
 	"\x10check_duplicates\x18\x03 \x03(\rR\x0fcheckDuplicates\"<\n" +
 	"\x0fPublishResponse\x12)\n" +
-	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xf2\t\n" +
+	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\x8d\n" +
+	"\n" +
 	"\bTaskView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12,\n" +
@@ -3874,7 +3998,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x11subtask_questions\x18\x1e \x03(\v2 .agenthub.v1.OpenSubtaskQuestionR\x10subtaskQuestions\x122\n" +
 	"\x15has_subtask_questions\x18\x1f \x01(\bR\x13hasSubtaskQuestions\x12C\n" +
 	"\x0freplay_warnings\x18  \x03(\v2\x1a.agenthub.v1.ReplayWarningR\x0ereplayWarnings\x12)\n" +
-	"\x04hold\x18! \x01(\v2\x15.agenthub.v1.TaskHoldR\x04hold\"g\n" +
+	"\x04hold\x18! \x01(\v2\x15.agenthub.v1.TaskHoldR\x04hold\x12\x19\n" +
+	"\brerun_id\x18\" \x01(\tR\arerunId\"g\n" +
 	"\x13OpenSubtaskQuestion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x128\n" +
 	"\bquestion\x18\x02 \x01(\v2\x1c.agenthub.v1.SubtaskQuestionR\bquestion\"\x99\x02\n" +
@@ -4059,7 +4184,14 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x0fWakeTaskRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\"\x12\n" +
-	"\x10WakeTaskResponse\"\xa7\x04\n" +
+	"\x10WakeTaskResponse\"\\\n" +
+	"\x10RerunTaskRequest\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
+	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x15\n" +
+	"\x06new_id\x18\x03 \x01(\tR\x05newId\"=\n" +
+	"\x11RerunTaskResponse\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
+	"\amailbox\x18\x02 \x01(\tR\amailbox\"\xa7\x04\n" +
 	"\x12SearchTasksRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12.\n" +
@@ -4173,8 +4305,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x16WAIT_CAUSE_OLD_WORKERS\x10\x12\x12\x18\n" +
 	"\x14WAIT_CAUSE_STEP_COST\x10\x13\x12\x15\n" +
 	"\x11WAIT_CAUSE_OUTAGE\x10\x14\x12\x13\n" +
-	"\x0fWAIT_CAUSE_HELD\x10\x152\xca\n" +
-	"\n" +
+	"\x0fWAIT_CAUSE_HELD\x10\x152\x96\v\n" +
 	"\x06Broker\x12A\n" +
 	"\aConnect\x12\x18.agenthub.v1.ClientFrame\x1a\x18.agenthub.v1.ServerFrame(\x010\x01\x12D\n" +
 	"\aPublish\x12\x1b.agenthub.v1.PublishRequest\x1a\x1c.agenthub.v1.PublishResponse\x12D\n" +
@@ -4192,6 +4323,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\vReserveCost\x12\x1f.agenthub.v1.ReserveCostRequest\x1a .agenthub.v1.ReserveCostResponse\x12S\n" +
 	"\fReadWaitEnds\x12 .agenthub.v1.ReadWaitEndsRequest\x1a!.agenthub.v1.ReadWaitEndsResponse\x12G\n" +
 	"\bWakeTask\x12\x1c.agenthub.v1.WakeTaskRequest\x1a\x1d.agenthub.v1.WakeTaskResponse\x12J\n" +
+	"\tRerunTask\x12\x1d.agenthub.v1.RerunTaskRequest\x1a\x1e.agenthub.v1.RerunTaskResponse\x12J\n" +
 	"\tSendInput\x12\x1d.agenthub.v1.SendInputRequest\x1a\x1e.agenthub.v1.SendInputResponse\x12P\n" +
 	"\vSearchTasks\x12\x1f.agenthub.v1.SearchTasksRequest\x1a .agenthub.v1.SearchTasksResponse\x12A\n" +
 	"\x06Locate\x12\x1a.agenthub.v1.LocateRequest\x1a\x1b.agenthub.v1.LocateResponse\x12\\\n" +
@@ -4211,7 +4343,7 @@ func file_agenthub_v1_broker_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_broker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agenthub_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_agenthub_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_agenthub_v1_broker_proto_goTypes = []any{
 	(TaskState)(0),                   // 0: agenthub.v1.TaskState
 	(WaitCause)(0),                   // 1: agenthub.v1.WaitCause
@@ -4250,93 +4382,95 @@ var file_agenthub_v1_broker_proto_goTypes = []any{
 	(*ReadWaitEndsResponse)(nil),     // 34: agenthub.v1.ReadWaitEndsResponse
 	(*WakeTaskRequest)(nil),          // 35: agenthub.v1.WakeTaskRequest
 	(*WakeTaskResponse)(nil),         // 36: agenthub.v1.WakeTaskResponse
-	(*SearchTasksRequest)(nil),       // 37: agenthub.v1.SearchTasksRequest
-	(*SearchTasksResponse)(nil),      // 38: agenthub.v1.SearchTasksResponse
-	(*HistoryGap)(nil),               // 39: agenthub.v1.HistoryGap
-	(*LocateRequest)(nil),            // 40: agenthub.v1.LocateRequest
-	(*LocateResponse)(nil),           // 41: agenthub.v1.LocateResponse
-	(*MailboxPart)(nil),              // 42: agenthub.v1.MailboxPart
-	(*DescribeClusterRequest)(nil),   // 43: agenthub.v1.DescribeClusterRequest
-	(*DescribeClusterResponse)(nil),  // 44: agenthub.v1.DescribeClusterResponse
-	(*BrokerView)(nil),               // 45: agenthub.v1.BrokerView
-	nil,                              // 46: agenthub.v1.SearchTasksRequest.HeadersEntry
-	(*Task)(nil),                     // 47: agenthub.v1.Task
-	(Durability)(0),                  // 48: agenthub.v1.Durability
-	(*PublishAck)(nil),               // 49: agenthub.v1.PublishAck
-	(Priority)(0),                    // 50: agenthub.v1.Priority
-	(*Progress)(nil),                 // 51: agenthub.v1.Progress
-	(*Repeat)(nil),                   // 52: agenthub.v1.Repeat
-	(*Question)(nil),                 // 53: agenthub.v1.Question
-	(*ReplayWarning)(nil),            // 54: agenthub.v1.ReplayWarning
-	(*TaskHold)(nil),                 // 55: agenthub.v1.TaskHold
-	(*SubtaskQuestion)(nil),          // 56: agenthub.v1.SubtaskQuestion
-	(*Result)(nil),                   // 57: agenthub.v1.Result
-	(*TaskRecord)(nil),               // 58: agenthub.v1.TaskRecord
-	(*AttemptFailure)(nil),           // 59: agenthub.v1.AttemptFailure
-	(CancelOutcome)(0),               // 60: agenthub.v1.CancelOutcome
-	(*StreamEvent)(nil),              // 61: agenthub.v1.StreamEvent
-	(*Refusal)(nil),                  // 62: agenthub.v1.Refusal
-	(*Content)(nil),                  // 63: agenthub.v1.Content
-	(*InputSender)(nil),              // 64: agenthub.v1.InputSender
-	(*WaitEnded)(nil),                // 65: agenthub.v1.WaitEnded
-	(*StoreLoss)(nil),                // 66: agenthub.v1.StoreLoss
-	(*ClientFrame)(nil),              // 67: agenthub.v1.ClientFrame
-	(*ServerFrame)(nil),              // 68: agenthub.v1.ServerFrame
+	(*RerunTaskRequest)(nil),         // 37: agenthub.v1.RerunTaskRequest
+	(*RerunTaskResponse)(nil),        // 38: agenthub.v1.RerunTaskResponse
+	(*SearchTasksRequest)(nil),       // 39: agenthub.v1.SearchTasksRequest
+	(*SearchTasksResponse)(nil),      // 40: agenthub.v1.SearchTasksResponse
+	(*HistoryGap)(nil),               // 41: agenthub.v1.HistoryGap
+	(*LocateRequest)(nil),            // 42: agenthub.v1.LocateRequest
+	(*LocateResponse)(nil),           // 43: agenthub.v1.LocateResponse
+	(*MailboxPart)(nil),              // 44: agenthub.v1.MailboxPart
+	(*DescribeClusterRequest)(nil),   // 45: agenthub.v1.DescribeClusterRequest
+	(*DescribeClusterResponse)(nil),  // 46: agenthub.v1.DescribeClusterResponse
+	(*BrokerView)(nil),               // 47: agenthub.v1.BrokerView
+	nil,                              // 48: agenthub.v1.SearchTasksRequest.HeadersEntry
+	(*Task)(nil),                     // 49: agenthub.v1.Task
+	(Durability)(0),                  // 50: agenthub.v1.Durability
+	(*PublishAck)(nil),               // 51: agenthub.v1.PublishAck
+	(Priority)(0),                    // 52: agenthub.v1.Priority
+	(*Progress)(nil),                 // 53: agenthub.v1.Progress
+	(*Repeat)(nil),                   // 54: agenthub.v1.Repeat
+	(*Question)(nil),                 // 55: agenthub.v1.Question
+	(*ReplayWarning)(nil),            // 56: agenthub.v1.ReplayWarning
+	(*TaskHold)(nil),                 // 57: agenthub.v1.TaskHold
+	(*SubtaskQuestion)(nil),          // 58: agenthub.v1.SubtaskQuestion
+	(*Result)(nil),                   // 59: agenthub.v1.Result
+	(*TaskRecord)(nil),               // 60: agenthub.v1.TaskRecord
+	(*AttemptFailure)(nil),           // 61: agenthub.v1.AttemptFailure
+	(CancelOutcome)(0),               // 62: agenthub.v1.CancelOutcome
+	(*StreamEvent)(nil),              // 63: agenthub.v1.StreamEvent
+	(*Refusal)(nil),                  // 64: agenthub.v1.Refusal
+	(*Content)(nil),                  // 65: agenthub.v1.Content
+	(*InputSender)(nil),              // 66: agenthub.v1.InputSender
+	(*WaitEnded)(nil),                // 67: agenthub.v1.WaitEnded
+	(*StoreLoss)(nil),                // 68: agenthub.v1.StoreLoss
+	(*ClientFrame)(nil),              // 69: agenthub.v1.ClientFrame
+	(*ServerFrame)(nil),              // 70: agenthub.v1.ServerFrame
 }
 var file_agenthub_v1_broker_proto_depIdxs = []int32{
-	47, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
-	48, // 1: agenthub.v1.PublishRequest.durability:type_name -> agenthub.v1.Durability
-	49, // 2: agenthub.v1.PublishResponse.ack:type_name -> agenthub.v1.PublishAck
+	49, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
+	50, // 1: agenthub.v1.PublishRequest.durability:type_name -> agenthub.v1.Durability
+	51, // 2: agenthub.v1.PublishResponse.ack:type_name -> agenthub.v1.PublishAck
 	0,  // 3: agenthub.v1.TaskView.state:type_name -> agenthub.v1.TaskState
-	50, // 4: agenthub.v1.TaskView.priority:type_name -> agenthub.v1.Priority
-	51, // 5: agenthub.v1.TaskView.progress:type_name -> agenthub.v1.Progress
-	47, // 6: agenthub.v1.TaskView.task:type_name -> agenthub.v1.Task
+	52, // 4: agenthub.v1.TaskView.priority:type_name -> agenthub.v1.Priority
+	53, // 5: agenthub.v1.TaskView.progress:type_name -> agenthub.v1.Progress
+	49, // 6: agenthub.v1.TaskView.task:type_name -> agenthub.v1.Task
 	1,  // 7: agenthub.v1.TaskView.waits_for:type_name -> agenthub.v1.WaitCause
-	52, // 8: agenthub.v1.TaskView.repeat:type_name -> agenthub.v1.Repeat
-	53, // 9: agenthub.v1.TaskView.question:type_name -> agenthub.v1.Question
+	54, // 8: agenthub.v1.TaskView.repeat:type_name -> agenthub.v1.Repeat
+	55, // 9: agenthub.v1.TaskView.question:type_name -> agenthub.v1.Question
 	5,  // 10: agenthub.v1.TaskView.subtask_questions:type_name -> agenthub.v1.OpenSubtaskQuestion
-	54, // 11: agenthub.v1.TaskView.replay_warnings:type_name -> agenthub.v1.ReplayWarning
-	55, // 12: agenthub.v1.TaskView.hold:type_name -> agenthub.v1.TaskHold
-	56, // 13: agenthub.v1.OpenSubtaskQuestion.question:type_name -> agenthub.v1.SubtaskQuestion
+	56, // 11: agenthub.v1.TaskView.replay_warnings:type_name -> agenthub.v1.ReplayWarning
+	57, // 12: agenthub.v1.TaskView.hold:type_name -> agenthub.v1.TaskHold
+	58, // 13: agenthub.v1.OpenSubtaskQuestion.question:type_name -> agenthub.v1.SubtaskQuestion
 	4,  // 14: agenthub.v1.GetTaskResponse.task:type_name -> agenthub.v1.TaskView
 	11, // 15: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
-	57, // 16: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
-	58, // 17: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
-	59, // 18: agenthub.v1.GetTaskResponse.failures:type_name -> agenthub.v1.AttemptFailure
+	59, // 16: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
+	60, // 17: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
+	61, // 18: agenthub.v1.GetTaskResponse.failures:type_name -> agenthub.v1.AttemptFailure
 	10, // 19: agenthub.v1.GetTaskTreeResponse.tasks:type_name -> agenthub.v1.TreeTask
 	0,  // 20: agenthub.v1.TreeTask.state:type_name -> agenthub.v1.TaskState
 	1,  // 21: agenthub.v1.TreeTask.waits_for:type_name -> agenthub.v1.WaitCause
 	1,  // 22: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
 	12, // 23: agenthub.v1.TaskWait.chain:type_name -> agenthub.v1.WaitStep
 	1,  // 24: agenthub.v1.WaitStep.cause:type_name -> agenthub.v1.WaitCause
-	60, // 25: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
+	62, // 25: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
 	0,  // 26: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
 	4,  // 27: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
 	19, // 28: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
 	0,  // 29: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
-	47, // 30: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
-	61, // 31: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
-	51, // 32: agenthub.v1.ReadEventsResponse.progress:type_name -> agenthub.v1.Progress
+	49, // 30: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
+	63, // 31: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
+	53, // 32: agenthub.v1.ReadEventsResponse.progress:type_name -> agenthub.v1.Progress
 	20, // 33: agenthub.v1.ReadEventStreamsRequest.start:type_name -> agenthub.v1.ReadEventsRequest
 	24, // 34: agenthub.v1.ReadEventStreamsResponse.pages:type_name -> agenthub.v1.ReaderPage
 	25, // 35: agenthub.v1.ReadEventStreamsResponse.ends:type_name -> agenthub.v1.ReaderEnd
-	62, // 36: agenthub.v1.ReaderEnd.refusal:type_name -> agenthub.v1.Refusal
-	63, // 37: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
-	64, // 38: agenthub.v1.SendInputRequest.sender:type_name -> agenthub.v1.InputSender
+	64, // 36: agenthub.v1.ReaderEnd.refusal:type_name -> agenthub.v1.Refusal
+	65, // 37: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
+	66, // 38: agenthub.v1.SendInputRequest.sender:type_name -> agenthub.v1.InputSender
 	28, // 39: agenthub.v1.ReadJournalRequest.lease:type_name -> agenthub.v1.HeldLease
-	61, // 40: agenthub.v1.ReadJournalResponse.events:type_name -> agenthub.v1.StreamEvent
+	63, // 40: agenthub.v1.ReadJournalResponse.events:type_name -> agenthub.v1.StreamEvent
 	28, // 41: agenthub.v1.ReserveCostRequest.lease:type_name -> agenthub.v1.HeldLease
 	28, // 42: agenthub.v1.ReadWaitEndsRequest.lease:type_name -> agenthub.v1.HeldLease
-	65, // 43: agenthub.v1.ReadWaitEndsResponse.ends:type_name -> agenthub.v1.WaitEnded
+	67, // 43: agenthub.v1.ReadWaitEndsResponse.ends:type_name -> agenthub.v1.WaitEnded
 	0,  // 44: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
-	46, // 45: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
-	58, // 46: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
-	39, // 47: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
-	42, // 48: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
-	48, // 49: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
-	45, // 50: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
-	66, // 51: agenthub.v1.DescribeClusterResponse.loss:type_name -> agenthub.v1.StoreLoss
-	67, // 52: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
+	48, // 45: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
+	60, // 46: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
+	41, // 47: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
+	44, // 48: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
+	50, // 49: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
+	47, // 50: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
+	68, // 51: agenthub.v1.DescribeClusterResponse.loss:type_name -> agenthub.v1.StoreLoss
+	69, // 52: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
 	2,  // 53: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
 	6,  // 54: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
 	8,  // 55: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
@@ -4349,29 +4483,31 @@ var file_agenthub_v1_broker_proto_depIdxs = []int32{
 	31, // 62: agenthub.v1.Broker.ReserveCost:input_type -> agenthub.v1.ReserveCostRequest
 	33, // 63: agenthub.v1.Broker.ReadWaitEnds:input_type -> agenthub.v1.ReadWaitEndsRequest
 	35, // 64: agenthub.v1.Broker.WakeTask:input_type -> agenthub.v1.WakeTaskRequest
-	26, // 65: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
-	37, // 66: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
-	40, // 67: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
-	43, // 68: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
-	68, // 69: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
-	3,  // 70: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
-	7,  // 71: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
-	9,  // 72: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
-	14, // 73: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
-	16, // 74: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
-	18, // 75: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
-	21, // 76: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
-	23, // 77: agenthub.v1.Broker.ReadEventStreams:output_type -> agenthub.v1.ReadEventStreamsResponse
-	30, // 78: agenthub.v1.Broker.ReadJournal:output_type -> agenthub.v1.ReadJournalResponse
-	32, // 79: agenthub.v1.Broker.ReserveCost:output_type -> agenthub.v1.ReserveCostResponse
-	34, // 80: agenthub.v1.Broker.ReadWaitEnds:output_type -> agenthub.v1.ReadWaitEndsResponse
-	36, // 81: agenthub.v1.Broker.WakeTask:output_type -> agenthub.v1.WakeTaskResponse
-	27, // 82: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
-	38, // 83: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
-	41, // 84: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
-	44, // 85: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
-	69, // [69:86] is the sub-list for method output_type
-	52, // [52:69] is the sub-list for method input_type
+	37, // 65: agenthub.v1.Broker.RerunTask:input_type -> agenthub.v1.RerunTaskRequest
+	26, // 66: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
+	39, // 67: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
+	42, // 68: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
+	45, // 69: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
+	70, // 70: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
+	3,  // 71: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
+	7,  // 72: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
+	9,  // 73: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
+	14, // 74: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
+	16, // 75: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
+	18, // 76: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
+	21, // 77: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
+	23, // 78: agenthub.v1.Broker.ReadEventStreams:output_type -> agenthub.v1.ReadEventStreamsResponse
+	30, // 79: agenthub.v1.Broker.ReadJournal:output_type -> agenthub.v1.ReadJournalResponse
+	32, // 80: agenthub.v1.Broker.ReserveCost:output_type -> agenthub.v1.ReserveCostResponse
+	34, // 81: agenthub.v1.Broker.ReadWaitEnds:output_type -> agenthub.v1.ReadWaitEndsResponse
+	36, // 82: agenthub.v1.Broker.WakeTask:output_type -> agenthub.v1.WakeTaskResponse
+	38, // 83: agenthub.v1.Broker.RerunTask:output_type -> agenthub.v1.RerunTaskResponse
+	27, // 84: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
+	40, // 85: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
+	43, // 86: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
+	46, // 87: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
+	70, // [70:88] is the sub-list for method output_type
+	52, // [52:70] is the sub-list for method input_type
 	52, // [52:52] is the sub-list for extension type_name
 	52, // [52:52] is the sub-list for extension extendee
 	0,  // [0:52] is the sub-list for field type_name
@@ -4390,14 +4526,14 @@ func file_agenthub_v1_broker_proto_init() {
 		(*ReadEventStreamsRequest_Credit)(nil),
 		(*ReadEventStreamsRequest_Stop)(nil),
 	}
-	file_agenthub_v1_broker_proto_msgTypes[36].OneofWrappers = []any{}
+	file_agenthub_v1_broker_proto_msgTypes[38].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_broker_proto_rawDesc), len(file_agenthub_v1_broker_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   45,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -34,6 +34,7 @@ const (
 	Broker_ReserveCost_FullMethodName      = "/agenthub.v1.Broker/ReserveCost"
 	Broker_ReadWaitEnds_FullMethodName     = "/agenthub.v1.Broker/ReadWaitEnds"
 	Broker_WakeTask_FullMethodName         = "/agenthub.v1.Broker/WakeTask"
+	Broker_RerunTask_FullMethodName        = "/agenthub.v1.Broker/RerunTask"
 	Broker_SendInput_FullMethodName        = "/agenthub.v1.Broker/SendInput"
 	Broker_SearchTasks_FullMethodName      = "/agenthub.v1.Broker/SearchTasks"
 	Broker_Locate_FullMethodName           = "/agenthub.v1.Broker/Locate"
@@ -80,6 +81,9 @@ type BrokerClient interface {
 	ReadWaitEnds(ctx context.Context, in *ReadWaitEndsRequest, opts ...grpc.CallOption) (*ReadWaitEndsResponse, error)
 	// Ends the sleep of a task, or tries a held task now. FAILED_PRECONDITION for other tasks.
 	WakeTask(ctx context.Context, in *WakeTaskRequest, opts ...grpc.CallOption) (*WakeTaskResponse, error)
+	// Publishes a copy of an ended task, with an empty journal. FAILED_PRECONDITION if the task is unfinished, has `no_replay`,
+	// or is not stored whole.
+	RerunTask(ctx context.Context, in *RerunTaskRequest, opts ...grpc.CallOption) (*RerunTaskResponse, error)
 	// Answers the question of a suspended task, which is then delivered again, or that of a descendant. FAILED_PRECONDITION
 	// if there is no such question, and the input has no name.
 	SendInput(ctx context.Context, in *SendInputRequest, opts ...grpc.CallOption) (*SendInputResponse, error)
@@ -244,6 +248,16 @@ func (c *brokerClient) WakeTask(ctx context.Context, in *WakeTaskRequest, opts .
 	return out, nil
 }
 
+func (c *brokerClient) RerunTask(ctx context.Context, in *RerunTaskRequest, opts ...grpc.CallOption) (*RerunTaskResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RerunTaskResponse)
+	err := c.cc.Invoke(ctx, Broker_RerunTask_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *brokerClient) SendInput(ctx context.Context, in *SendInputRequest, opts ...grpc.CallOption) (*SendInputResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SendInputResponse)
@@ -324,6 +338,9 @@ type BrokerServer interface {
 	ReadWaitEnds(context.Context, *ReadWaitEndsRequest) (*ReadWaitEndsResponse, error)
 	// Ends the sleep of a task, or tries a held task now. FAILED_PRECONDITION for other tasks.
 	WakeTask(context.Context, *WakeTaskRequest) (*WakeTaskResponse, error)
+	// Publishes a copy of an ended task, with an empty journal. FAILED_PRECONDITION if the task is unfinished, has `no_replay`,
+	// or is not stored whole.
+	RerunTask(context.Context, *RerunTaskRequest) (*RerunTaskResponse, error)
 	// Answers the question of a suspended task, which is then delivered again, or that of a descendant. FAILED_PRECONDITION
 	// if there is no such question, and the input has no name.
 	SendInput(context.Context, *SendInputRequest) (*SendInputResponse, error)
@@ -381,6 +398,9 @@ func (UnimplementedBrokerServer) ReadWaitEnds(context.Context, *ReadWaitEndsRequ
 }
 func (UnimplementedBrokerServer) WakeTask(context.Context, *WakeTaskRequest) (*WakeTaskResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method WakeTask not implemented")
+}
+func (UnimplementedBrokerServer) RerunTask(context.Context, *RerunTaskRequest) (*RerunTaskResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RerunTask not implemented")
 }
 func (UnimplementedBrokerServer) SendInput(context.Context, *SendInputRequest) (*SendInputResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SendInput not implemented")
@@ -620,6 +640,24 @@ func _Broker_WakeTask_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Broker_RerunTask_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RerunTaskRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BrokerServer).RerunTask(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Broker_RerunTask_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BrokerServer).RerunTask(ctx, req.(*RerunTaskRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Broker_SendInput_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SendInputRequest)
 	if err := dec(in); err != nil {
@@ -738,6 +776,10 @@ var Broker_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "WakeTask",
 			Handler:    _Broker_WakeTask_Handler,
+		},
+		{
+			MethodName: "RerunTask",
+			Handler:    _Broker_RerunTask_Handler,
 		},
 		{
 			MethodName: "SendInput",

@@ -2642,7 +2642,9 @@ type JournalSummary struct {
 	// In replay version 1: a question has had answerers.
 	HasAnswerers bool `protobuf:"varint,14,opt,name=has_answerers,json=hasAnswerers,proto3" json:"has_answerers,omitempty"`
 	// Needs feature level 6.
-	Hold          *TaskHold `protobuf:"bytes,15,opt,name=hold,proto3" json:"hold,omitempty"`
+	Hold *TaskHold `protobuf:"bytes,15,opt,name=hold,proto3" json:"hold,omitempty"`
+	// See `TaskView.rerun_id`.
+	RerunId       string `protobuf:"bytes,16,opt,name=rerun_id,json=rerunId,proto3" json:"rerun_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2780,6 +2782,13 @@ func (x *JournalSummary) GetHold() *TaskHold {
 		return x.Hold
 	}
 	return nil
+}
+
+func (x *JournalSummary) GetRerunId() string {
+	if x != nil {
+		return x.RerunId
+	}
+	return ""
 }
 
 // Says that a worker's code can't continue the journal of a task. See `Released.held`.
@@ -3806,7 +3815,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\vRoutedInput\x12\x17\n" +
 	"\aid_hash\x18\x01 \x01(\x06R\x06idHash\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\rR\x04node\x12\x14\n" +
-	"\x05event\x18\x03 \x01(\rR\x05event\"\xa0\x05\n" +
+	"\x05event\x18\x03 \x01(\rR\x05event\"\xbb\x05\n" +
 	"\x0eJournalSummary\x12\x1b\n" +
 	"\thas_steps\x18\x01 \x01(\bR\bhasSteps\x120\n" +
 	"\x14attempts_at_progress\x18\x02 \x01(\rR\x12attemptsAtProgress\x12\x1d\n" +
@@ -3827,7 +3836,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\vearly_bytes\x18\r \x01(\x04R\n" +
 	"earlyBytes\x12#\n" +
 	"\rhas_answerers\x18\x0e \x01(\bR\fhasAnswerers\x12)\n" +
-	"\x04hold\x18\x0f \x01(\v2\x15.agenthub.v1.TaskHoldR\x04hold\"=\n" +
+	"\x04hold\x18\x0f \x01(\v2\x15.agenthub.v1.TaskHoldR\x04hold\x12\x19\n" +
+	"\brerun_id\x18\x10 \x01(\tR\arerunId\"=\n" +
 	"\bTaskHold\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x19\n" +
 	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"\x99\x03\n" +

@@ -51,6 +51,9 @@ export function brokerService(api: Api, clock: Clock): Service {
     readWaitEnds: unary(api, (client, request) => client.readWaitEnds(request)),
     reserveCost: unary(api, (client, request) => client.reserveCost(request)),
     wakeTask: unary(api, (client, request) => client.wakeTask(request)),
+    rerunTask: unary(api, async (client, request) =>
+      create(RerunTaskResponseSchema, await client.rerunTask(request)),
+    ),
     sendInput: unary(api, (client, request) => client.sendInput(request)),
     searchTasks: unary(api, (client, request) => client.searchTasks(request)),
     locate: unary(api, (client, request) => client.locate(request)),

@@ -24,6 +24,7 @@ export const MAPPED_FIELDS: Readonly<Record<string, Readonly<Record<string, 'nam
   'agenthub.v1.MailboxView': { mailbox: 'name' },
   'agenthub.v1.AgentView': { agent: 'name', mailbox: 'name' },
   'agenthub.v1.ReplayDeadLettersRequest': { mailbox: 'name' },
+  'agenthub.v1.ReplayFromStepRequest': { mailbox: 'name' },
   'agenthub.v1.PurgeMailboxRequest': { mailbox: 'name' },
   'agenthub.v1.TaskSelector': { mailbox: 'name' },
   'agenthub.v1.Erasure': { waiting_for: 'words' },
@@ -43,6 +44,8 @@ export const MAPPED_FIELDS: Readonly<Record<string, Readonly<Record<string, 'nam
   'agenthub.v1.ReserveCostRequest': { mailbox: 'name' },
   'agenthub.v1.ReadWaitEndsRequest': { mailbox: 'name' },
   'agenthub.v1.WakeTaskRequest': { mailbox: 'name' },
+  'agenthub.v1.RerunTaskRequest': { mailbox: 'name' },
+  'agenthub.v1.RerunTaskResponse': { mailbox: 'name' },
   'agenthub.v1.SendInputRequest': { mailbox: 'name' },
   'agenthub.v1.SearchTasksRequest': { mailbox: 'name', requester: 'name', executor: 'name' },
   'agenthub.v1.LocateRequest': { mailbox: 'name' },
@@ -90,6 +93,7 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   EarlyInput HeldLease ReadJournalResponse ReserveCostResponse WakeTaskResponse
   JournalHeader JournalEntry HandOver WaitOpened WaitEnded WaitSummary Idle Suspended ScopePosition ReplayWarning ReplayPlan
   StoreLoss ReadWaitEndsResponse TaskHold OmittedOutput ChunkCount
+  ReplayFromStepResponse StepReplay RepeatedCall SkippedReplay
   SealedEvents SealedPart SealedInputId InputSender
   EraseTasksRequest EraseTasksResponse HeaderSelector GetErasureRequest GetErasureResponse ListErasuresRequest
   ListErasuresResponse

@@ -20,7 +20,7 @@ const EXEMPT = {
       'SubtaskQuestion.mailbox',
       'SubtaskQuestion.task_id',
     ],
-    ...['AttemptStarted.executor', 'AttemptFailure.executor'],
+    ...['AttemptStarted.executor', 'AttemptFailure.executor', 'JournalSummary.rerun_id'],
   ],
   'is a hash or a random id': [
     ...['PayloadRef.id', 'PayloadRef.sha256', 'Step.id', 'StepPart.step', 'StepEstimate.id', 'Content.step'],

@@ -17,7 +17,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/admin.proto.
  */
 export const file_agenthub_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("ChdhZ2VudGh1Yi92MS9hZG1pbi5wcm90bxILYWdlbnRodWIudjEipwIKC01haWxib3hWaWV3Eg8KB21haWxib3gYASABKAkSDQoFc2hhcmQYAiABKA0SDgoGcXVldWVkGAMgASgEEg8KB2RlbGF5ZWQYBCABKAQSDwoHcnVubmluZxgFIAEoBBINCgVieXRlcxgGIAEoBBIPCgd3b3JrZXJzGAcgASgNEhEKCWxpc3RlbmVycxgIIAEoDRIOCgZjcmVkaXQYCSABKA0SEQoJb2xkZXN0X21zGAogASgEEhEKCXN1c3BlbmRlZBgLIAEoBBIOCgZwYXVzZWQYDCABKAgSDgoGbGltaXRzGA0gAygJEiYKBXVzYWdlGA4gAygLMhcuYWdlbnRodWIudjEuTGltaXRVc2FnZRIVCg1oZWxkX3VudGlsX21zGA8gASgDIjYKCkxpbWl0VXNhZ2USDQoFbGltaXQYASABKAkSDAoEdXNlZBgCIAEoBBILCgNtYXgYAyABKAQiigEKFExpc3RNYWlsYm94ZXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCRIVCg1mdWxsZXN0X2ZpcnN0GAQgASgIEhIKCnRhc2tzX29ubHkYBSABKAgSEAoIY29udGFpbnMYBiABKAkidAoVTGlzdE1haWxib3hlc1Jlc3BvbnNlEisKCW1haWxib3hlcxgBIAMoCzIYLmFnZW50aHViLnYxLk1haWxib3hWaWV3EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIVCg1taXNzaW5nX3Bvb2xzGAMgAygJIuABCglBZ2VudFZpZXcSDQoFYWdlbnQYASABKAkSEgoKc2Vzc2lvbl9pZBgCIAEoCRIOCgZjbGllbnQYAyABKAkSDwoHbWFpbGJveBgEIAEoCRIQCghsaXN0ZW5lchgFIAEoCBIOCgZ3aW5kb3cYBiABKA0SEQoJaW5fZmxpZ2h0GAcgASgNEg0KBXR5cGVzGAggAygJEgwKBHBlZXIYCSABKAkSEQoJY29ubmVjdGVkGAogASgIEhYKDmF0dGFjaGVkX2F0X21zGAsgASgDEhIKCmF0dGFjaG1lbnQYDCABKA0iSgoRTGlzdEFnZW50c1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJIlUKEkxpc3RBZ2VudHNSZXNwb25zZRImCgZhZ2VudHMYASADKAsyFi5hZ2VudGh1Yi52MS5BZ2VudFZpZXcSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIn8KGFJlcGxheURlYWRMZXR0ZXJzUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEhAKCHRhc2tfaWRzGAIgAygJEg0KBWdyb3VwGAMgASgJEhAKCHVudGlsX21zGAQgASgDEg8KB2NvbmZpcm0YBSABKAgSDgoGYnVkZ2V0GAYgASgEIrsBChlSZXBsYXlEZWFkTGV0dGVyc1Jlc3BvbnNlEhAKCHJlcGxheWVkGAEgASgEEg8KB3NraXBwZWQYAiABKAQSEwoLdW5jb25maXJtZWQYAyABKAQSGgoSdW5jb25maXJtZWRfcmVhc29uGAQgASgJEhAKCHVucmFpc2VkGAUgASgEEhcKD3VucmFpc2VkX3JlYXNvbhgGIAEoCRIOCgZidWRnZXQYByABKAQSDwoHd2FybmluZxgIIAEoCSJZChNQdXJnZU1haWxib3hSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSEAoIdGFza19pZHMYAiADKAkSDQoFZ3JvdXAYAyABKAkSEAoIdW50aWxfbXMYBCABKAMiJgoUUHVyZ2VNYWlsYm94UmVzcG9uc2USDgoGcHVyZ2VkGAEgASgEIqABChFFcmFzZVRhc2tzUmVxdWVzdBIpCgR0YXNrGAEgASgLMhkuYWdlbnRodWIudjEuVGFza1NlbGVjdG9ySAASFAoKY29udGV4dF9pZBgCIAEoCUgAEi0KBmhlYWRlchgDIAEoCzIbLmFnZW50aHViLnYxLkhlYWRlclNlbGVjdG9ySAASDwoHZHJ5X3J1bhgEIAEoCEIKCghzZWxlY3RvciIrCgxUYXNrU2VsZWN0b3ISDwoHbWFpbGJveBgBIAEoCRIKCgJpZBgCIAEoCSItCg5IZWFkZXJTZWxlY3RvchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIjsKEkVyYXNlVGFza3NSZXNwb25zZRIlCgdlcmFzdXJlGAEgASgLMhQuYWdlbnRodWIudjEuRXJhc3VyZSLHAgoHRXJhc3VyZRIKCgJpZBgBIAEoCRIUCgxyZXF1ZXN0ZWRfYnkYAiABKAkSKgoHc2VsZWN0cxgDIAEoDjIZLmFnZW50aHViLnYxLlNlbGVjdG9yS2luZBIPCgdkcnlfcnVuGAQgASgIEigKBXN0YXRlGAUgASgOMhkuYWdlbnRodWIudjEuRXJhc3VyZVN0YXRlEg0KBXRhc2tzGAYgASgEEhIKCnVuZmluaXNoZWQYByABKAQSFQoNY3JlYXRlZF9hdF9tcxgIIAEoAxIRCglkdWVfYXRfbXMYCSABKAMSFQoNZGVsZXRlZF9hdF9tcxgKIAEoAxISCgpkb25lX2F0X21zGAsgASgDEhMKC3dhaXRpbmdfZm9yGAwgASgJEhAKCHdhcm5pbmdzGA0gAygJEhQKDG91dF9vZl9yZWFjaBgOIAMoCSIfChFHZXRFcmFzdXJlUmVxdWVzdBIKCgJpZBgBIAEoCSI7ChJHZXRFcmFzdXJlUmVzcG9uc2USJQoHZXJhc3VyZRgBIAEoCzIULmFnZW50aHViLnYxLkVyYXN1cmUiFQoTTGlzdEVyYXN1cmVzUmVxdWVzdCI+ChRMaXN0RXJhc3VyZXNSZXNwb25zZRImCghlcmFzdXJlcxgBIAMoCzIULmFnZW50aHViLnYxLkVyYXN1cmUiJgoTUGF1c2VNYWlsYm94UmVxdWVzdBIPCgdtYWlsYm94GAEgASgJIicKFFBhdXNlTWFpbGJveFJlc3BvbnNlEg8KB2NoYW5nZWQYASABKAgiJwoUUmVzdW1lTWFpbGJveFJlcXVlc3QSDwoHbWFpbGJveBgBIAEoCSIoChVSZXN1bWVNYWlsYm94UmVzcG9uc2USDwoHY2hhbmdlZBgBIAEoCCI/CghUaHJvdHRsZRIRCgltYWlsYm94ZXMYASABKAkSDgoGbGltaXRzGAIgAygJEhAKCHdhcm5pbmdzGAMgAygJIjcKElNldFRocm90dGxlUmVxdWVzdBIRCgltYWlsYm94ZXMYASABKAkSDgoGbGltaXRzGAIgAygJIj4KE1NldFRocm90dGxlUmVzcG9uc2USJwoIdGhyb3R0bGUYASABKAsyFS5hZ2VudGh1Yi52MS5UaHJvdHRsZSIqChVSZW1vdmVUaHJvdHRsZVJlcXVlc3QSEQoJbWFpbGJveGVzGAEgASgJIikKFlJlbW92ZVRocm90dGxlUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoCCIWChRMaXN0VGhyb3R0bGVzUmVxdWVzdCJBChVMaXN0VGhyb3R0bGVzUmVzcG9uc2USKAoJdGhyb3R0bGVzGAEgAygLMhUuYWdlbnRodWIudjEuVGhyb3R0bGUi1gIKDEltcG9ydGVkVGFzaxIOCgR0YXNrGAEgASgMSAASEAoGcmVzdWx0GAIgASgMSAASDwoHbWFpbGJveBgDIAEoCRIRCglyZXN1bHRfaWQYBCABKAkSEgoKc2Vzc2lvbl9pZBgFIAEoCRIQCghhdHRlbXB0cxgGIAEoDRIWCg5hY2NlcHRlZF9hdF9tcxgHIAEoAxIVCg1ub3RfYmVmb3JlX21zGAggASgDEhMKC2RlYWRsaW5lX21zGAkgASgDEhMKC2RlYWRfcmVhc29uGAogASgJEhIKCmRlYWRfZXJyb3IYCyABKAkSEgoKZGVhZF9hdF9tcxgMIAEoAxIVCg1kZWFkX2V4ZWN1dG9yGA0gASgJEhIKCmRlYWRfc3RhY2sYDiABKAkSEgoKZXh0ZW5zaW9ucxgPIAEoDBIPCgdzdGFydGVkGBAgASgIQgkKB2NvbnRlbnQiPgoSSW1wb3J0VGFza3NSZXF1ZXN0EigKBXRhc2tzGAEgAygLMhkuYWdlbnRodWIudjEuSW1wb3J0ZWRUYXNrIjwKE0ltcG9ydFRhc2tzUmVzcG9uc2USJQoHcmVmdXNlZBgBIAMoCzIULmFnZW50aHViLnYxLlJlZnVzYWwi0QIKCkJhY2t1cEl0ZW0SFwoNc3RhcnRlZF9hdF9tcxgBIAEoA0gAEhkKD3Rhc2tfdG9rZW5fa2V5cxgCIAEoCUgAEhYKDHdlYmhvb2tfa2V5cxgDIAEoCUgAEhIKCGNvbnRyb2xzGAQgASgJSAASDgoEY2FyZBgFIAEoCUgAEikKBHRhc2sYBiABKAsyGS5hZ2VudGh1Yi52MS5JbXBvcnRlZFRhc2tIABIQCgZyZWNvcmQYByABKAxIABIrCgdwYXlsb2FkGAggASgLMhguYWdlbnRodWIudjEuUGF5bG9hZFBhcnRIABIQCgZkYW1hZ2UYCSABKAlIABISCgpjbHVzdGVyX2lkGAogASgJEjsKE3VuZmluaXNoZWRfZXJhc3VyZXMYCyADKAsyHi5hZ2VudGh1Yi52MS5VbmZpbmlzaGVkRXJhc3VyZUIGCgRpdGVtIjIKEVVuZmluaXNoZWRFcmFzdXJlEgoKAmlkGAEgASgJEhEKCW5hbWVzcGFjZRgCIAEoCSJiCgtQYXlsb2FkUGFydBIkCgNyZWYYASABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEg4KBm9mZnNldBgCIAEoBBIMCgRkYXRhGAMgASgMEg8KB21haWxib3gYBCABKAkiKQoTRXhwb3J0QmFja3VwUmVxdWVzdBISCgpwYWdlX3Rva2VuGAEgASgJIqYBChRFeHBvcnRCYWNrdXBSZXNwb25zZRImCgVpdGVtcxgBIAMoCzIXLmFnZW50aHViLnYxLkJhY2t1cEl0ZW0SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhMKC3RvdGFsX3Rhc2tzGAMgASgEEhIKCmNsdXN0ZXJfaWQYBCABKAkSJAoEbG9zcxgFIAEoCzIWLmFnZW50aHViLnYxLlN0b3JlTG9zcyJsChRSZXN0b3JlQmFja3VwUmVxdWVzdBImCgVpdGVtcxgBIAMoCzIXLmFnZW50aHViLnYxLkJhY2t1cEl0ZW0SLAoHaW5pdGlhbBgCIAEoCzIbLmFnZW50aHViLnYxLkluaXRpYWxSZXN0b3JlIn4KFVJlc3RvcmVCYWNrdXBSZXNwb25zZRIlCgdyZWZ1c2VkGAEgAygLMhQuYWdlbnRodWIudjEuUmVmdXNhbBIsCgdpbml0aWFsGAIgASgLMhsuYWdlbnRodWIudjEuSW5pdGlhbFJlc3RvcmUSEAoId2FybmluZ3MYAyADKAkiMgoOSW5pdGlhbFJlc3RvcmUSDgoGc291cmNlGAEgASgJEhAKCGNvbXBsZXRlGAIgASgIIkwKFEV4cG9ydFBheWxvYWRSZXF1ZXN0EiQKA3JlZhgBIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSDgoGb2Zmc2V0GAIgASgEIj8KFUV4cG9ydFBheWxvYWRSZXNwb25zZRImCgRwYXJ0GAEgASgLMhguYWdlbnRodWIudjEuUGF5bG9hZFBhcnQiPgoUSW1wb3J0UGF5bG9hZFJlcXVlc3QSJgoEcGFydBgBIAEoCzIYLmFnZW50aHViLnYxLlBheWxvYWRQYXJ0IhcKFUltcG9ydFBheWxvYWRSZXNwb25zZSKoAgoJU2hhcmRWaWV3Eg0KBXNoYXJkGAEgASgNEg0KBW93bmVyGAIgASgJEg0KBWVwb2NoGAMgASgEEhYKDmZpcnN0X3NlcXVlbmNlGAQgASgEEhUKDWxhc3Rfc2VxdWVuY2UYBSABKAQSCwoDbGFnGAYgASgEEg0KBWJ5dGVzGAcgASgEEg0KBXRhc2tzGAggASgEEhEKCW1haWxib3hlcxgJIAEoBBIYChB0YXNrc19wZXJfc2Vjb25kGAogASgBEg4KBm91dGJveBgLIAEoBBIQCghhc3NpZ25lZBgMIAEoCRIMCgRwb29sGA0gASgJEg4KBnBpbm5lZBgOIAEoCRIPCgdzdGFsbGVkGA8gASgIEhYKDm93bmVkX3NpbmNlX21zGBAgASgDIhMKEUxpc3RTaGFyZHNSZXF1ZXN0IjwKEkxpc3RTaGFyZHNSZXNwb25zZRImCgZzaGFyZHMYASADKAsyFi5hZ2VudGh1Yi52MS5TaGFyZFZpZXciMQoQTW92ZVNoYXJkUmVxdWVzdBINCgVzaGFyZBgBIAEoDRIOCgZicm9rZXIYAiABKAkiIwoRTW92ZVNoYXJkUmVzcG9uc2USDgoGYnJva2VyGAEgASgJIiIKEVVucGluU2hhcmRSZXF1ZXN0Eg0KBXNoYXJkGAEgASgNIiQKElVucGluU2hhcmRSZXNwb25zZRIOCgZicm9rZXIYASABKAkiSgoEUG9vbBIMCgRuYW1lGAEgASgJEhMKC2ZpcnN0X3NoYXJkGAIgASgNEg4KBnNoYXJkcxgDIAEoDRIPCgdicm9rZXJzGAQgASgNIjkKCkFnZW50UmFuZ2USDgoGcHJlZml4GAEgASgJEg0KBWZpcnN0GAIgASgEEgwKBGxhc3QYAyABKAQirwEKDVBsYWNlbWVudFJ1bGUSDAoEcG9vbBgBIAEoCRIoCgVyYW5nZRgCIAEoCzIXLmFnZW50aHViLnYxLkFnZW50UmFuZ2VIABIQCgZhZ2VudHMYAyABKAlIABIQCgZyZWdpb24YBCABKAlIABIUCgp0YXNrX3R5cGVzGAUgASgJSAASDgoGc3ByZWFkGAYgASgNEhMKC2F1dG9fc3ByZWFkGAcgASgIQgcKBW1hdGNoIpEBCglQbGFjZW1lbnQSIAoFcG9vbHMYASADKAsyES5hZ2VudGh1Yi52MS5Qb29sEg8KB3ZlcnNpb24YAiABKAQSFAoMZGVmYXVsdF9wb29sGAMgASgJEikKBXJ1bGVzGAQgAygLMhouYWdlbnRodWIudjEuUGxhY2VtZW50UnVsZRIQCgh3YXJuaW5ncxgFIAMoCSIVChNHZXRQbGFjZW1lbnRSZXF1ZXN0IkEKFEdldFBsYWNlbWVudFJlc3BvbnNlEikKCXBsYWNlbWVudBgBIAEoCzIWLmFnZW50aHViLnYxLlBsYWNlbWVudCJnChNTZXRQbGFjZW1lbnRSZXF1ZXN0Eg8KB3ZlcnNpb24YASABKAQSFAoMZGVmYXVsdF9wb29sGAIgASgJEikKBXJ1bGVzGAMgAygLMhouYWdlbnRodWIudjEuUGxhY2VtZW50UnVsZSJBChRTZXRQbGFjZW1lbnRSZXNwb25zZRIpCglwbGFjZW1lbnQYASABKAsyFi5hZ2VudGh1Yi52MS5QbGFjZW1lbnQiLgoMRHJhaW5SZXF1ZXN0Eg4KBmNhbmNlbBgBIAEoCBIOCgZzdGF0dXMYAiABKAgiiAEKDURyYWluUmVzcG9uc2USEAoIZHJhaW5pbmcYASABKAgSEAoIZmluaXNoZWQYAiABKAgSEwoLc2hhcmRzX2xlZnQYAyABKA0SFQoNc2Vzc2lvbnNfbGVmdBgEIAEoDRITCgtsZWFzZXNfbGVmdBgFIAEoDRISCgp0YXNrc19sZWZ0GAYgASgEIh8KDFN0YXRzUmVxdWVzdBIPCgdjbHVzdGVyGAEgASgIIuEFCg1TdGF0c1Jlc3BvbnNlEg4KBmJyb2tlchgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEhYKDnVwdGltZV9zZWNvbmRzGAMgASgBEhgKEHRhc2tzX3Blcl9zZWNvbmQYBCABKAESGgoScmVzdWx0c19wZXJfc2Vjb25kGAUgASgBEhsKE3Byb2dyZXNzX3Blcl9zZWNvbmQYBiABKAESGwoTbWVzc2FnZXNfcGVyX3NlY29uZBgHIAEoARIQCghhY2NlcHRlZBgIIAEoBBIRCgljb21wbGV0ZWQYCSABKAQSDgoGZmFpbGVkGAogASgEEgwKBGRlYWQYCyABKAQSEwoLcmVkZWxpdmVyZWQYDCABKAQSDwoHcmVmdXNlZBgNIAEoBBIlCgdyb3V0aW5nGA4gASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIoCgpwcm9jZXNzaW5nGA8gASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIoCgplbmRfdG9fZW5kGBAgASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIkCgZhcHBlbmQYESABKAsyFC5hZ2VudGh1Yi52MS5MYXRlbmN5EhAKCHNlc3Npb25zGBIgASgNEg4KBmFnZW50cxgTIAEoDRIOCgZxdWV1ZWQYFCABKAQSDwoHcnVubmluZxgVIAEoBBIUCgxtZW1vcnlfYnl0ZXMYFiABKAQSCwoDY3B1GBcgASgBEh4KFmV2ZW50X2xvb3BfdXRpbGl6YXRpb24YGCABKAESEQoJbG9nX2J5dGVzGBkgASgEEgwKBGxvYWQYGiABKAESKwoKZHVyYWJpbGl0eRgbIAEoDjIXLmFnZW50aHViLnYxLkR1cmFiaWxpdHkSEAoIZHJhaW5pbmcYHCABKAgSJgoGc2hhcmRzGB0gAygLMhYuYWdlbnRodWIudjEuU2hhcmRWaWV3Eg8KB2Jyb2tlcnMYHiABKA0iTAoHTGF0ZW5jeRILCgNwNTAYASABKAESCwoDcDkwGAIgASgBEgsKA3A5ORgDIAEoARILCgNtYXgYBCABKAESDQoFY291bnQYBSABKAQqfwoMU2VsZWN0b3JLaW5kEh0KGVNFTEVDVE9SX0tJTkRfVU5TUEVDSUZJRUQQABIWChJTRUxFQ1RPUl9LSU5EX1RBU0sQARIeChpTRUxFQ1RPUl9LSU5EX0NPTlZFUlNBVElPThACEhgKFFNFTEVDVE9SX0tJTkRfSEVBREVSEAMqfgoMRXJhc3VyZVN0YXRlEh0KGUVSQVNVUkVfU1RBVEVfVU5TUEVDSUZJRUQQABIaChZFUkFTVVJFX1NUQVRFX0RFTEVUSU5HEAESGwoXRVJBU1VSRV9TVEFURV9TQ1JVQkJJTkcQAhIWChJFUkFTVVJFX1NUQVRFX0RPTkUQAzLRDwoFQWRtaW4SVgoNTGlzdE1haWxib3hlcxIhLmFnZW50aHViLnYxLkxpc3RNYWlsYm94ZXNSZXF1ZXN0GiIuYWdlbnRodWIudjEuTGlzdE1haWxib3hlc1Jlc3BvbnNlEk0KCkxpc3RBZ2VudHMSHi5hZ2VudGh1Yi52MS5MaXN0QWdlbnRzUmVxdWVzdBofLmFnZW50aHViLnYxLkxpc3RBZ2VudHNSZXNwb25zZRJiChFSZXBsYXlEZWFkTGV0dGVycxIlLmFnZW50aHViLnYxLlJlcGxheURlYWRMZXR0ZXJzUmVxdWVzdBomLmFnZW50aHViLnYxLlJlcGxheURlYWRMZXR0ZXJzUmVzcG9uc2USUwoMUHVyZ2VNYWlsYm94EiAuYWdlbnRodWIudjEuUHVyZ2VNYWlsYm94UmVxdWVzdBohLmFnZW50aHViLnYxLlB1cmdlTWFpbGJveFJlc3BvbnNlEk0KCkVyYXNlVGFza3MSHi5hZ2VudGh1Yi52MS5FcmFzZVRhc2tzUmVxdWVzdBofLmFnZW50aHViLnYxLkVyYXNlVGFza3NSZXNwb25zZRJNCgpHZXRFcmFzdXJlEh4uYWdlbnRodWIudjEuR2V0RXJhc3VyZVJlcXVlc3QaHy5hZ2VudGh1Yi52MS5HZXRFcmFzdXJlUmVzcG9uc2USUwoMTGlzdEVyYXN1cmVzEiAuYWdlbnRodWIudjEuTGlzdEVyYXN1cmVzUmVxdWVzdBohLmFnZW50aHViLnYxLkxpc3RFcmFzdXJlc1Jlc3BvbnNlElMKDFBhdXNlTWFpbGJveBIgLmFnZW50aHViLnYxLlBhdXNlTWFpbGJveFJlcXVlc3QaIS5hZ2VudGh1Yi52MS5QYXVzZU1haWxib3hSZXNwb25zZRJWCg1SZXN1bWVNYWlsYm94EiEuYWdlbnRodWIudjEuUmVzdW1lTWFpbGJveFJlcXVlc3QaIi5hZ2VudGh1Yi52MS5SZXN1bWVNYWlsYm94UmVzcG9uc2USUAoLU2V0VGhyb3R0bGUSHy5hZ2VudGh1Yi52MS5TZXRUaHJvdHRsZVJlcXVlc3QaIC5hZ2VudGh1Yi52MS5TZXRUaHJvdHRsZVJlc3BvbnNlElkKDlJlbW92ZVRocm90dGxlEiIuYWdlbnRodWIudjEuUmVtb3ZlVGhyb3R0bGVSZXF1ZXN0GiMuYWdlbnRodWIudjEuUmVtb3ZlVGhyb3R0bGVSZXNwb25zZRJWCg1MaXN0VGhyb3R0bGVzEiEuYWdlbnRodWIudjEuTGlzdFRocm90dGxlc1JlcXVlc3QaIi5hZ2VudGh1Yi52MS5MaXN0VGhyb3R0bGVzUmVzcG9uc2USUAoLSW1wb3J0VGFza3MSHy5hZ2VudGh1Yi52MS5JbXBvcnRUYXNrc1JlcXVlc3QaIC5hZ2VudGh1Yi52MS5JbXBvcnRUYXNrc1Jlc3BvbnNlElMKDEV4cG9ydEJhY2t1cBIgLmFnZW50aHViLnYxLkV4cG9ydEJhY2t1cFJlcXVlc3QaIS5hZ2VudGh1Yi52MS5FeHBvcnRCYWNrdXBSZXNwb25zZRJWCg1SZXN0b3JlQmFja3VwEiEuYWdlbnRodWIudjEuUmVzdG9yZUJhY2t1cFJlcXVlc3QaIi5hZ2VudGh1Yi52MS5SZXN0b3JlQmFja3VwUmVzcG9uc2USVgoNRXhwb3J0UGF5bG9hZBIhLmFnZW50aHViLnYxLkV4cG9ydFBheWxvYWRSZXF1ZXN0GiIuYWdlbnRodWIudjEuRXhwb3J0UGF5bG9hZFJlc3BvbnNlElgKDUltcG9ydFBheWxvYWQSIS5hZ2VudGh1Yi52MS5JbXBvcnRQYXlsb2FkUmVxdWVzdBoiLmFnZW50aHViLnYxLkltcG9ydFBheWxvYWRSZXNwb25zZSgBEk0KCkxpc3RTaGFyZHMSHi5hZ2VudGh1Yi52MS5MaXN0U2hhcmRzUmVxdWVzdBofLmFnZW50aHViLnYxLkxpc3RTaGFyZHNSZXNwb25zZRJKCglNb3ZlU2hhcmQSHS5hZ2VudGh1Yi52MS5Nb3ZlU2hhcmRSZXF1ZXN0Gh4uYWdlbnRodWIudjEuTW92ZVNoYXJkUmVzcG9uc2USTQoKVW5waW5TaGFyZBIeLmFnZW50aHViLnYxLlVucGluU2hhcmRSZXF1ZXN0Gh8uYWdlbnRodWIudjEuVW5waW5TaGFyZFJlc3BvbnNlElMKDEdldFBsYWNlbWVudBIgLmFnZW50aHViLnYxLkdldFBsYWNlbWVudFJlcXVlc3QaIS5hZ2VudGh1Yi52MS5HZXRQbGFjZW1lbnRSZXNwb25zZRJTCgxTZXRQbGFjZW1lbnQSIC5hZ2VudGh1Yi52MS5TZXRQbGFjZW1lbnRSZXF1ZXN0GiEuYWdlbnRodWIudjEuU2V0UGxhY2VtZW50UmVzcG9uc2USPgoFRHJhaW4SGS5hZ2VudGh1Yi52MS5EcmFpblJlcXVlc3QaGi5hZ2VudGh1Yi52MS5EcmFpblJlc3BvbnNlEj4KBVN0YXRzEhkuYWdlbnRodWIudjEuU3RhdHNSZXF1ZXN0GhouYWdlbnRodWIudjEuU3RhdHNSZXNwb25zZWIGcHJvdG8z", [file_agenthub_v1_session, file_agenthub_v1_task]);
+  fileDesc("ChdhZ2VudGh1Yi92MS9hZG1pbi5wcm90bxILYWdlbnRodWIudjEipwIKC01haWxib3hWaWV3Eg8KB21haWxib3gYASABKAkSDQoFc2hhcmQYAiABKA0SDgoGcXVldWVkGAMgASgEEg8KB2RlbGF5ZWQYBCABKAQSDwoHcnVubmluZxgFIAEoBBINCgVieXRlcxgGIAEoBBIPCgd3b3JrZXJzGAcgASgNEhEKCWxpc3RlbmVycxgIIAEoDRIOCgZjcmVkaXQYCSABKA0SEQoJb2xkZXN0X21zGAogASgEEhEKCXN1c3BlbmRlZBgLIAEoBBIOCgZwYXVzZWQYDCABKAgSDgoGbGltaXRzGA0gAygJEiYKBXVzYWdlGA4gAygLMhcuYWdlbnRodWIudjEuTGltaXRVc2FnZRIVCg1oZWxkX3VudGlsX21zGA8gASgDIjYKCkxpbWl0VXNhZ2USDQoFbGltaXQYASABKAkSDAoEdXNlZBgCIAEoBBILCgNtYXgYAyABKAQiigEKFExpc3RNYWlsYm94ZXNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCRIVCg1mdWxsZXN0X2ZpcnN0GAQgASgIEhIKCnRhc2tzX29ubHkYBSABKAgSEAoIY29udGFpbnMYBiABKAkidAoVTGlzdE1haWxib3hlc1Jlc3BvbnNlEisKCW1haWxib3hlcxgBIAMoCzIYLmFnZW50aHViLnYxLk1haWxib3hWaWV3EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIVCg1taXNzaW5nX3Bvb2xzGAMgAygJIuABCglBZ2VudFZpZXcSDQoFYWdlbnQYASABKAkSEgoKc2Vzc2lvbl9pZBgCIAEoCRIOCgZjbGllbnQYAyABKAkSDwoHbWFpbGJveBgEIAEoCRIQCghsaXN0ZW5lchgFIAEoCBIOCgZ3aW5kb3cYBiABKA0SEQoJaW5fZmxpZ2h0GAcgASgNEg0KBXR5cGVzGAggAygJEgwKBHBlZXIYCSABKAkSEQoJY29ubmVjdGVkGAogASgIEhYKDmF0dGFjaGVkX2F0X21zGAsgASgDEhIKCmF0dGFjaG1lbnQYDCABKA0iSgoRTGlzdEFnZW50c1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJIlUKEkxpc3RBZ2VudHNSZXNwb25zZRImCgZhZ2VudHMYASADKAsyFi5hZ2VudGh1Yi52MS5BZ2VudFZpZXcSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIn8KGFJlcGxheURlYWRMZXR0ZXJzUmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEhAKCHRhc2tfaWRzGAIgAygJEg0KBWdyb3VwGAMgASgJEhAKCHVudGlsX21zGAQgASgDEg8KB2NvbmZpcm0YBSABKAgSDgoGYnVkZ2V0GAYgASgEItMBChlSZXBsYXlEZWFkTGV0dGVyc1Jlc3BvbnNlEhAKCHJlcGxheWVkGAEgASgEEg8KB3NraXBwZWQYAiABKAQSEwoLdW5jb25maXJtZWQYAyABKAQSGgoSdW5jb25maXJtZWRfcmVhc29uGAQgASgJEhAKCHVucmFpc2VkGAUgASgEEhcKD3VucmFpc2VkX3JlYXNvbhgGIAEoCRIOCgZidWRnZXQYByABKAQSDwoHd2FybmluZxgIIAEoCRIWCg5za2lwcGVkX3JlcnVucxgJIAEoBCKQAQoVUmVwbGF5RnJvbVN0ZXBSZXF1ZXN0Eg8KB21haWxib3gYASABKAkSEAoIdGFza19pZHMYAiADKAkSDQoFZ3JvdXAYAyABKAkSEAoIdW50aWxfbXMYBCABKAMSDgoGYnVkZ2V0GAUgASgEEgwKBHN0ZXAYBiABKAkSFQoNY29uZmlybWF0aW9ucxgHIAMoCSKXAQoWUmVwbGF5RnJvbVN0ZXBSZXNwb25zZRImCgV0YXNrcxgBIAMoCzIXLmFnZW50aHViLnYxLlN0ZXBSZXBsYXkSKwoHc2tpcHBlZBgCIAMoCzIaLmFnZW50aHViLnYxLlNraXBwZWRSZXBsYXkSFQoNc2tpcHBlZF9jb3VudBgDIAEoBBIRCglyZW1haW5pbmcYBCABKAQigwEKClN0ZXBSZXBsYXkSDwoHdGFza19pZBgBIAEoCRIoCgVjYWxscxgCIAMoCzIZLmFnZW50aHViLnYxLlJlcGVhdGVkQ2FsbBISCgpjYWxsX2NvdW50GAMgASgNEhAKCGNhdXRpb25zGAQgAygJEhQKDGNvbmZpcm1hdGlvbhgFIAEoCSJdCgxSZXBlYXRlZENhbGwSCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRILCgNrZXkYAyABKAkSEwoLaXNfcXVlc3Rpb24YBCABKAgSEQoJc3VjY2VlZGVkGAUgASgIIjAKDVNraXBwZWRSZXBsYXkSDwoHdGFza19pZBgBIAEoCRIOCgZyZWFzb24YAiABKAkiWQoTUHVyZ2VNYWlsYm94UmVxdWVzdBIPCgdtYWlsYm94GAEgASgJEhAKCHRhc2tfaWRzGAIgAygJEg0KBWdyb3VwGAMgASgJEhAKCHVudGlsX21zGAQgASgDIiYKFFB1cmdlTWFpbGJveFJlc3BvbnNlEg4KBnB1cmdlZBgBIAEoBCKgAQoRRXJhc2VUYXNrc1JlcXVlc3QSKQoEdGFzaxgBIAEoCzIZLmFnZW50aHViLnYxLlRhc2tTZWxlY3RvckgAEhQKCmNvbnRleHRfaWQYAiABKAlIABItCgZoZWFkZXIYAyABKAsyGy5hZ2VudGh1Yi52MS5IZWFkZXJTZWxlY3RvckgAEg8KB2RyeV9ydW4YBCABKAhCCgoIc2VsZWN0b3IiKwoMVGFza1NlbGVjdG9yEg8KB21haWxib3gYASABKAkSCgoCaWQYAiABKAkiLQoOSGVhZGVyU2VsZWN0b3ISDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSI7ChJFcmFzZVRhc2tzUmVzcG9uc2USJQoHZXJhc3VyZRgBIAEoCzIULmFnZW50aHViLnYxLkVyYXN1cmUixwIKB0VyYXN1cmUSCgoCaWQYASABKAkSFAoMcmVxdWVzdGVkX2J5GAIgASgJEioKB3NlbGVjdHMYAyABKA4yGS5hZ2VudGh1Yi52MS5TZWxlY3RvcktpbmQSDwoHZHJ5X3J1bhgEIAEoCBIoCgVzdGF0ZRgFIAEoDjIZLmFnZW50aHViLnYxLkVyYXN1cmVTdGF0ZRINCgV0YXNrcxgGIAEoBBISCgp1bmZpbmlzaGVkGAcgASgEEhUKDWNyZWF0ZWRfYXRfbXMYCCABKAMSEQoJZHVlX2F0X21zGAkgASgDEhUKDWRlbGV0ZWRfYXRfbXMYCiABKAMSEgoKZG9uZV9hdF9tcxgLIAEoAxITCgt3YWl0aW5nX2ZvchgMIAEoCRIQCgh3YXJuaW5ncxgNIAMoCRIUCgxvdXRfb2ZfcmVhY2gYDiADKAkiHwoRR2V0RXJhc3VyZVJlcXVlc3QSCgoCaWQYASABKAkiOwoSR2V0RXJhc3VyZVJlc3BvbnNlEiUKB2VyYXN1cmUYASABKAsyFC5hZ2VudGh1Yi52MS5FcmFzdXJlIhUKE0xpc3RFcmFzdXJlc1JlcXVlc3QiPgoUTGlzdEVyYXN1cmVzUmVzcG9uc2USJgoIZXJhc3VyZXMYASADKAsyFC5hZ2VudGh1Yi52MS5FcmFzdXJlIiYKE1BhdXNlTWFpbGJveFJlcXVlc3QSDwoHbWFpbGJveBgBIAEoCSInChRQYXVzZU1haWxib3hSZXNwb25zZRIPCgdjaGFuZ2VkGAEgASgIIicKFFJlc3VtZU1haWxib3hSZXF1ZXN0Eg8KB21haWxib3gYASABKAkiKAoVUmVzdW1lTWFpbGJveFJlc3BvbnNlEg8KB2NoYW5nZWQYASABKAgiPwoIVGhyb3R0bGUSEQoJbWFpbGJveGVzGAEgASgJEg4KBmxpbWl0cxgCIAMoCRIQCgh3YXJuaW5ncxgDIAMoCSI3ChJTZXRUaHJvdHRsZVJlcXVlc3QSEQoJbWFpbGJveGVzGAEgASgJEg4KBmxpbWl0cxgCIAMoCSI+ChNTZXRUaHJvdHRsZVJlc3BvbnNlEicKCHRocm90dGxlGAEgASgLMhUuYWdlbnRodWIudjEuVGhyb3R0bGUiKgoVUmVtb3ZlVGhyb3R0bGVSZXF1ZXN0EhEKCW1haWxib3hlcxgBIAEoCSIpChZSZW1vdmVUaHJvdHRsZVJlc3BvbnNlEg8KB3JlbW92ZWQYASABKAgiFgoUTGlzdFRocm90dGxlc1JlcXVlc3QiQQoVTGlzdFRocm90dGxlc1Jlc3BvbnNlEigKCXRocm90dGxlcxgBIAMoCzIVLmFnZW50aHViLnYxLlRocm90dGxlItYCCgxJbXBvcnRlZFRhc2sSDgoEdGFzaxgBIAEoDEgAEhAKBnJlc3VsdBgCIAEoDEgAEg8KB21haWxib3gYAyABKAkSEQoJcmVzdWx0X2lkGAQgASgJEhIKCnNlc3Npb25faWQYBSABKAkSEAoIYXR0ZW1wdHMYBiABKA0SFgoOYWNjZXB0ZWRfYXRfbXMYByABKAMSFQoNbm90X2JlZm9yZV9tcxgIIAEoAxITCgtkZWFkbGluZV9tcxgJIAEoAxITCgtkZWFkX3JlYXNvbhgKIAEoCRISCgpkZWFkX2Vycm9yGAsgASgJEhIKCmRlYWRfYXRfbXMYDCABKAMSFQoNZGVhZF9leGVjdXRvchgNIAEoCRISCgpkZWFkX3N0YWNrGA4gASgJEhIKCmV4dGVuc2lvbnMYDyABKAwSDwoHc3RhcnRlZBgQIAEoCEIJCgdjb250ZW50Ij4KEkltcG9ydFRhc2tzUmVxdWVzdBIoCgV0YXNrcxgBIAMoCzIZLmFnZW50aHViLnYxLkltcG9ydGVkVGFzayI8ChNJbXBvcnRUYXNrc1Jlc3BvbnNlEiUKB3JlZnVzZWQYASADKAsyFC5hZ2VudGh1Yi52MS5SZWZ1c2FsItECCgpCYWNrdXBJdGVtEhcKDXN0YXJ0ZWRfYXRfbXMYASABKANIABIZCg90YXNrX3Rva2VuX2tleXMYAiABKAlIABIWCgx3ZWJob29rX2tleXMYAyABKAlIABISCghjb250cm9scxgEIAEoCUgAEg4KBGNhcmQYBSABKAlIABIpCgR0YXNrGAYgASgLMhkuYWdlbnRodWIudjEuSW1wb3J0ZWRUYXNrSAASEAoGcmVjb3JkGAcgASgMSAASKwoHcGF5bG9hZBgIIAEoCzIYLmFnZW50aHViLnYxLlBheWxvYWRQYXJ0SAASEAoGZGFtYWdlGAkgASgJSAASEgoKY2x1c3Rlcl9pZBgKIAEoCRI7ChN1bmZpbmlzaGVkX2VyYXN1cmVzGAsgAygLMh4uYWdlbnRodWIudjEuVW5maW5pc2hlZEVyYXN1cmVCBgoEaXRlbSIyChFVbmZpbmlzaGVkRXJhc3VyZRIKCgJpZBgBIAEoCRIRCgluYW1lc3BhY2UYAiABKAkiYgoLUGF5bG9hZFBhcnQSJAoDcmVmGAEgASgLMhcuYWdlbnRodWIudjEuUGF5bG9hZFJlZhIOCgZvZmZzZXQYAiABKAQSDAoEZGF0YRgDIAEoDBIPCgdtYWlsYm94GAQgASgJIikKE0V4cG9ydEJhY2t1cFJlcXVlc3QSEgoKcGFnZV90b2tlbhgBIAEoCSKmAQoURXhwb3J0QmFja3VwUmVzcG9uc2USJgoFaXRlbXMYASADKAsyFy5hZ2VudGh1Yi52MS5CYWNrdXBJdGVtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRITCgt0b3RhbF90YXNrcxgDIAEoBBISCgpjbHVzdGVyX2lkGAQgASgJEiQKBGxvc3MYBSABKAsyFi5hZ2VudGh1Yi52MS5TdG9yZUxvc3MibAoUUmVzdG9yZUJhY2t1cFJlcXVlc3QSJgoFaXRlbXMYASADKAsyFy5hZ2VudGh1Yi52MS5CYWNrdXBJdGVtEiwKB2luaXRpYWwYAiABKAsyGy5hZ2VudGh1Yi52MS5Jbml0aWFsUmVzdG9yZSJ+ChVSZXN0b3JlQmFja3VwUmVzcG9uc2USJQoHcmVmdXNlZBgBIAMoCzIULmFnZW50aHViLnYxLlJlZnVzYWwSLAoHaW5pdGlhbBgCIAEoCzIbLmFnZW50aHViLnYxLkluaXRpYWxSZXN0b3JlEhAKCHdhcm5pbmdzGAMgAygJIjIKDkluaXRpYWxSZXN0b3JlEg4KBnNvdXJjZRgBIAEoCRIQCghjb21wbGV0ZRgCIAEoCCJMChRFeHBvcnRQYXlsb2FkUmVxdWVzdBIkCgNyZWYYASABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEg4KBm9mZnNldBgCIAEoBCI/ChVFeHBvcnRQYXlsb2FkUmVzcG9uc2USJgoEcGFydBgBIAEoCzIYLmFnZW50aHViLnYxLlBheWxvYWRQYXJ0Ij4KFEltcG9ydFBheWxvYWRSZXF1ZXN0EiYKBHBhcnQYASABKAsyGC5hZ2VudGh1Yi52MS5QYXlsb2FkUGFydCIXChVJbXBvcnRQYXlsb2FkUmVzcG9uc2UiqAIKCVNoYXJkVmlldxINCgVzaGFyZBgBIAEoDRINCgVvd25lchgCIAEoCRINCgVlcG9jaBgDIAEoBBIWCg5maXJzdF9zZXF1ZW5jZRgEIAEoBBIVCg1sYXN0X3NlcXVlbmNlGAUgASgEEgsKA2xhZxgGIAEoBBINCgVieXRlcxgHIAEoBBINCgV0YXNrcxgIIAEoBBIRCgltYWlsYm94ZXMYCSABKAQSGAoQdGFza3NfcGVyX3NlY29uZBgKIAEoARIOCgZvdXRib3gYCyABKAQSEAoIYXNzaWduZWQYDCABKAkSDAoEcG9vbBgNIAEoCRIOCgZwaW5uZWQYDiABKAkSDwoHc3RhbGxlZBgPIAEoCBIWCg5vd25lZF9zaW5jZV9tcxgQIAEoAyITChFMaXN0U2hhcmRzUmVxdWVzdCI8ChJMaXN0U2hhcmRzUmVzcG9uc2USJgoGc2hhcmRzGAEgAygLMhYuYWdlbnRodWIudjEuU2hhcmRWaWV3IjEKEE1vdmVTaGFyZFJlcXVlc3QSDQoFc2hhcmQYASABKA0SDgoGYnJva2VyGAIgASgJIiMKEU1vdmVTaGFyZFJlc3BvbnNlEg4KBmJyb2tlchgBIAEoCSIiChFVbnBpblNoYXJkUmVxdWVzdBINCgVzaGFyZBgBIAEoDSIkChJVbnBpblNoYXJkUmVzcG9uc2USDgoGYnJva2VyGAEgASgJIkoKBFBvb2wSDAoEbmFtZRgBIAEoCRITCgtmaXJzdF9zaGFyZBgCIAEoDRIOCgZzaGFyZHMYAyABKA0SDwoHYnJva2VycxgEIAEoDSI5CgpBZ2VudFJhbmdlEg4KBnByZWZpeBgBIAEoCRINCgVmaXJzdBgCIAEoBBIMCgRsYXN0GAMgASgEIq8BCg1QbGFjZW1lbnRSdWxlEgwKBHBvb2wYASABKAkSKAoFcmFuZ2UYAiABKAsyFy5hZ2VudGh1Yi52MS5BZ2VudFJhbmdlSAASEAoGYWdlbnRzGAMgASgJSAASEAoGcmVnaW9uGAQgASgJSAASFAoKdGFza190eXBlcxgFIAEoCUgAEg4KBnNwcmVhZBgGIAEoDRITCgthdXRvX3NwcmVhZBgHIAEoCEIHCgVtYXRjaCKRAQoJUGxhY2VtZW50EiAKBXBvb2xzGAEgAygLMhEuYWdlbnRodWIudjEuUG9vbBIPCgd2ZXJzaW9uGAIgASgEEhQKDGRlZmF1bHRfcG9vbBgDIAEoCRIpCgVydWxlcxgEIAMoCzIaLmFnZW50aHViLnYxLlBsYWNlbWVudFJ1bGUSEAoId2FybmluZ3MYBSADKAkiFQoTR2V0UGxhY2VtZW50UmVxdWVzdCJBChRHZXRQbGFjZW1lbnRSZXNwb25zZRIpCglwbGFjZW1lbnQYASABKAsyFi5hZ2VudGh1Yi52MS5QbGFjZW1lbnQiZwoTU2V0UGxhY2VtZW50UmVxdWVzdBIPCgd2ZXJzaW9uGAEgASgEEhQKDGRlZmF1bHRfcG9vbBgCIAEoCRIpCgVydWxlcxgDIAMoCzIaLmFnZW50aHViLnYxLlBsYWNlbWVudFJ1bGUiQQoUU2V0UGxhY2VtZW50UmVzcG9uc2USKQoJcGxhY2VtZW50GAEgASgLMhYuYWdlbnRodWIudjEuUGxhY2VtZW50Ii4KDERyYWluUmVxdWVzdBIOCgZjYW5jZWwYASABKAgSDgoGc3RhdHVzGAIgASgIIogBCg1EcmFpblJlc3BvbnNlEhAKCGRyYWluaW5nGAEgASgIEhAKCGZpbmlzaGVkGAIgASgIEhMKC3NoYXJkc19sZWZ0GAMgASgNEhUKDXNlc3Npb25zX2xlZnQYBCABKA0SEwoLbGVhc2VzX2xlZnQYBSABKA0SEgoKdGFza3NfbGVmdBgGIAEoBCIfCgxTdGF0c1JlcXVlc3QSDwoHY2x1c3RlchgBIAEoCCLhBQoNU3RhdHNSZXNwb25zZRIOCgZicm9rZXIYASABKAkSDwoHdmVyc2lvbhgCIAEoCRIWCg51cHRpbWVfc2Vjb25kcxgDIAEoARIYChB0YXNrc19wZXJfc2Vjb25kGAQgASgBEhoKEnJlc3VsdHNfcGVyX3NlY29uZBgFIAEoARIbChNwcm9ncmVzc19wZXJfc2Vjb25kGAYgASgBEhsKE21lc3NhZ2VzX3Blcl9zZWNvbmQYByABKAESEAoIYWNjZXB0ZWQYCCABKAQSEQoJY29tcGxldGVkGAkgASgEEg4KBmZhaWxlZBgKIAEoBBIMCgRkZWFkGAsgASgEEhMKC3JlZGVsaXZlcmVkGAwgASgEEg8KB3JlZnVzZWQYDSABKAQSJQoHcm91dGluZxgOIAEoCzIULmFnZW50aHViLnYxLkxhdGVuY3kSKAoKcHJvY2Vzc2luZxgPIAEoCzIULmFnZW50aHViLnYxLkxhdGVuY3kSKAoKZW5kX3RvX2VuZBgQIAEoCzIULmFnZW50aHViLnYxLkxhdGVuY3kSJAoGYXBwZW5kGBEgASgLMhQuYWdlbnRodWIudjEuTGF0ZW5jeRIQCghzZXNzaW9ucxgSIAEoDRIOCgZhZ2VudHMYEyABKA0SDgoGcXVldWVkGBQgASgEEg8KB3J1bm5pbmcYFSABKAQSFAoMbWVtb3J5X2J5dGVzGBYgASgEEgsKA2NwdRgXIAEoARIeChZldmVudF9sb29wX3V0aWxpemF0aW9uGBggASgBEhEKCWxvZ19ieXRlcxgZIAEoBBIMCgRsb2FkGBogASgBEisKCmR1cmFiaWxpdHkYGyABKA4yFy5hZ2VudGh1Yi52MS5EdXJhYmlsaXR5EhAKCGRyYWluaW5nGBwgASgIEiYKBnNoYXJkcxgdIAMoCzIWLmFnZW50aHViLnYxLlNoYXJkVmlldxIPCgdicm9rZXJzGB4gASgNIkwKB0xhdGVuY3kSCwoDcDUwGAEgASgBEgsKA3A5MBgCIAEoARILCgNwOTkYAyABKAESCwoDbWF4GAQgASgBEg0KBWNvdW50GAUgASgEKn8KDFNlbGVjdG9yS2luZBIdChlTRUxFQ1RPUl9LSU5EX1VOU1BFQ0lGSUVEEAASFgoSU0VMRUNUT1JfS0lORF9UQVNLEAESHgoaU0VMRUNUT1JfS0lORF9DT05WRVJTQVRJT04QAhIYChRTRUxFQ1RPUl9LSU5EX0hFQURFUhADKn4KDEVyYXN1cmVTdGF0ZRIdChlFUkFTVVJFX1NUQVRFX1VOU1BFQ0lGSUVEEAASGgoWRVJBU1VSRV9TVEFURV9ERUxFVElORxABEhsKF0VSQVNVUkVfU1RBVEVfU0NSVUJCSU5HEAISFgoSRVJBU1VSRV9TVEFURV9ET05FEAMyrBAKBUFkbWluElYKDUxpc3RNYWlsYm94ZXMSIS5hZ2VudGh1Yi52MS5MaXN0TWFpbGJveGVzUmVxdWVzdBoiLmFnZW50aHViLnYxLkxpc3RNYWlsYm94ZXNSZXNwb25zZRJNCgpMaXN0QWdlbnRzEh4uYWdlbnRodWIudjEuTGlzdEFnZW50c1JlcXVlc3QaHy5hZ2VudGh1Yi52MS5MaXN0QWdlbnRzUmVzcG9uc2USYgoRUmVwbGF5RGVhZExldHRlcnMSJS5hZ2VudGh1Yi52MS5SZXBsYXlEZWFkTGV0dGVyc1JlcXVlc3QaJi5hZ2VudGh1Yi52MS5SZXBsYXlEZWFkTGV0dGVyc1Jlc3BvbnNlElkKDlJlcGxheUZyb21TdGVwEiIuYWdlbnRodWIudjEuUmVwbGF5RnJvbVN0ZXBSZXF1ZXN0GiMuYWdlbnRodWIudjEuUmVwbGF5RnJvbVN0ZXBSZXNwb25zZRJTCgxQdXJnZU1haWxib3gSIC5hZ2VudGh1Yi52MS5QdXJnZU1haWxib3hSZXF1ZXN0GiEuYWdlbnRodWIudjEuUHVyZ2VNYWlsYm94UmVzcG9uc2USTQoKRXJhc2VUYXNrcxIeLmFnZW50aHViLnYxLkVyYXNlVGFza3NSZXF1ZXN0Gh8uYWdlbnRodWIudjEuRXJhc2VUYXNrc1Jlc3BvbnNlEk0KCkdldEVyYXN1cmUSHi5hZ2VudGh1Yi52MS5HZXRFcmFzdXJlUmVxdWVzdBofLmFnZW50aHViLnYxLkdldEVyYXN1cmVSZXNwb25zZRJTCgxMaXN0RXJhc3VyZXMSIC5hZ2VudGh1Yi52MS5MaXN0RXJhc3VyZXNSZXF1ZXN0GiEuYWdlbnRodWIudjEuTGlzdEVyYXN1cmVzUmVzcG9uc2USUwoMUGF1c2VNYWlsYm94EiAuYWdlbnRodWIudjEuUGF1c2VNYWlsYm94UmVxdWVzdBohLmFnZW50aHViLnYxLlBhdXNlTWFpbGJveFJlc3BvbnNlElYKDVJlc3VtZU1haWxib3gSIS5hZ2VudGh1Yi52MS5SZXN1bWVNYWlsYm94UmVxdWVzdBoiLmFnZW50aHViLnYxLlJlc3VtZU1haWxib3hSZXNwb25zZRJQCgtTZXRUaHJvdHRsZRIfLmFnZW50aHViLnYxLlNldFRocm90dGxlUmVxdWVzdBogLmFnZW50aHViLnYxLlNldFRocm90dGxlUmVzcG9uc2USWQoOUmVtb3ZlVGhyb3R0bGUSIi5hZ2VudGh1Yi52MS5SZW1vdmVUaHJvdHRsZVJlcXVlc3QaIy5hZ2VudGh1Yi52MS5SZW1vdmVUaHJvdHRsZVJlc3BvbnNlElYKDUxpc3RUaHJvdHRsZXMSIS5hZ2VudGh1Yi52MS5MaXN0VGhyb3R0bGVzUmVxdWVzdBoiLmFnZW50aHViLnYxLkxpc3RUaHJvdHRsZXNSZXNwb25zZRJQCgtJbXBvcnRUYXNrcxIfLmFnZW50aHViLnYxLkltcG9ydFRhc2tzUmVxdWVzdBogLmFnZW50aHViLnYxLkltcG9ydFRhc2tzUmVzcG9uc2USUwoMRXhwb3J0QmFja3VwEiAuYWdlbnRodWIudjEuRXhwb3J0QmFja3VwUmVxdWVzdBohLmFnZW50aHViLnYxLkV4cG9ydEJhY2t1cFJlc3BvbnNlElYKDVJlc3RvcmVCYWNrdXASIS5hZ2VudGh1Yi52MS5SZXN0b3JlQmFja3VwUmVxdWVzdBoiLmFnZW50aHViLnYxLlJlc3RvcmVCYWNrdXBSZXNwb25zZRJWCg1FeHBvcnRQYXlsb2FkEiEuYWdlbnRodWIudjEuRXhwb3J0UGF5bG9hZFJlcXVlc3QaIi5hZ2VudGh1Yi52MS5FeHBvcnRQYXlsb2FkUmVzcG9uc2USWAoNSW1wb3J0UGF5bG9hZBIhLmFnZW50aHViLnYxLkltcG9ydFBheWxvYWRSZXF1ZXN0GiIuYWdlbnRodWIudjEuSW1wb3J0UGF5bG9hZFJlc3BvbnNlKAESTQoKTGlzdFNoYXJkcxIeLmFnZW50aHViLnYxLkxpc3RTaGFyZHNSZXF1ZXN0Gh8uYWdlbnRodWIudjEuTGlzdFNoYXJkc1Jlc3BvbnNlEkoKCU1vdmVTaGFyZBIdLmFnZW50aHViLnYxLk1vdmVTaGFyZFJlcXVlc3QaHi5hZ2VudGh1Yi52MS5Nb3ZlU2hhcmRSZXNwb25zZRJNCgpVbnBpblNoYXJkEh4uYWdlbnRodWIudjEuVW5waW5TaGFyZFJlcXVlc3QaHy5hZ2VudGh1Yi52MS5VbnBpblNoYXJkUmVzcG9uc2USUwoMR2V0UGxhY2VtZW50EiAuYWdlbnRodWIudjEuR2V0UGxhY2VtZW50UmVxdWVzdBohLmFnZW50aHViLnYxLkdldFBsYWNlbWVudFJlc3BvbnNlElMKDFNldFBsYWNlbWVudBIgLmFnZW50aHViLnYxLlNldFBsYWNlbWVudFJlcXVlc3QaIS5hZ2VudGh1Yi52MS5TZXRQbGFjZW1lbnRSZXNwb25zZRI+CgVEcmFpbhIZLmFnZW50aHViLnYxLkRyYWluUmVxdWVzdBoaLmFnZW50aHViLnYxLkRyYWluUmVzcG9uc2USPgoFU3RhdHMSGS5hZ2VudGh1Yi52MS5TdGF0c1JlcXVlc3QaGi5hZ2VudGh1Yi52MS5TdGF0c1Jlc3BvbnNlYgZwcm90bzM", [file_agenthub_v1_session, file_agenthub_v1_task]);
 
 /**
  * @generated from message agenthub.v1.MailboxView
@@ -403,6 +403,7 @@ export type ReplayDeadLettersRequest = Message<"agenthub.v1.ReplayDeadLettersReq
   /**
    * Also replays the tasks whose work a cleanup or a compensation may have undone. Without it, such dead letters stay, the
    * others are replayed, and the call fails with FAILED_PRECONDITION for the field `confirm`, with the counts and a reason.
+   * A dead letter with a `TaskView.rerun_id` needs both this and its id in `task_ids`.
    *
    * @generated from field: bool confirm = 5;
    */
@@ -475,11 +476,18 @@ export type ReplayDeadLettersResponse = Message<"agenthub.v1.ReplayDeadLettersRe
 
   /**
    * Set if a replayed task may have had an effect, and began over 24 hours ago: a service may have forgotten the
-   * idempotency key of a step that runs again. It is about the first such task.
+   * idempotency key of a step that runs again. It is about the first such task. It also mentions `skipped_reruns`.
    *
    * @generated from field: string warning = 8;
    */
   warning: string;
+
+  /**
+   * Dead letters that stay, because they have a `TaskView.rerun_id` and the request has no `task_ids`.
+   *
+   * @generated from field: uint64 skipped_reruns = 9;
+   */
+  skippedReruns: bigint;
 };
 
 /**
@@ -488,6 +496,208 @@ export type ReplayDeadLettersResponse = Message<"agenthub.v1.ReplayDeadLettersRe
  */
 export const ReplayDeadLettersResponseSchema: GenMessage<ReplayDeadLettersResponse> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_admin, 8);
+
+/**
+ * @generated from message agenthub.v1.ReplayFromStepRequest
+ */
+export type ReplayFromStepRequest = Message<"agenthub.v1.ReplayFromStepRequest"> & {
+  /**
+   * These five are as in `ReplayDeadLettersRequest`. Without `task_ids`, a task is skipped if a later step has succeeded,
+   * if it has started a sub-task, or if it has `cautions`.
+   *
+   * @generated from field: string mailbox = 1;
+   */
+  mailbox: string;
+
+  /**
+   * @generated from field: repeated string task_ids = 2;
+   */
+  taskIds: string[];
+
+  /**
+   * @generated from field: string group = 3;
+   */
+  group: string;
+
+  /**
+   * @generated from field: int64 until_ms = 4;
+   */
+  untilMs: bigint;
+
+  /**
+   * @generated from field: uint64 budget = 5;
+   */
+  budget: bigint;
+
+  /**
+   * Required: the id of a step, its name, or `<name>:<key>`. It must match exactly one step of a task.
+   *
+   * @generated from field: string step = 6;
+   */
+  step: string;
+
+  /**
+   * One `StepReplay.confirmation` for each of `task_ids`. A task that has changed since then is skipped.
+   *
+   * @generated from field: repeated string confirmations = 7;
+   */
+  confirmations: string[];
+};
+
+/**
+ * Describes the message agenthub.v1.ReplayFromStepRequest.
+ * Use `create(ReplayFromStepRequestSchema)` to create a new message.
+ */
+export const ReplayFromStepRequestSchema: GenMessage<ReplayFromStepRequest> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 9);
+
+/**
+ * @generated from message agenthub.v1.ReplayFromStepResponse
+ */
+export type ReplayFromStepResponse = Message<"agenthub.v1.ReplayFromStepResponse"> & {
+  /**
+   * The tasks that were replayed or, without `confirmations`, that would be.
+   *
+   * @generated from field: repeated agenthub.v1.StepReplay tasks = 1;
+   */
+  tasks: StepReplay[];
+
+  /**
+   * The tasks that stay. Without `task_ids`, only the first 100 of each partition.
+   *
+   * @generated from field: repeated agenthub.v1.SkippedReplay skipped = 2;
+   */
+  skipped: SkippedReplay[];
+
+  /**
+   * @generated from field: uint64 skipped_count = 3;
+   */
+  skippedCount: bigint;
+
+  /**
+   * Selected dead letters that were not examined, because the response is full. Replay `tasks`, and call again.
+   *
+   * @generated from field: uint64 remaining = 4;
+   */
+  remaining: bigint;
+};
+
+/**
+ * Describes the message agenthub.v1.ReplayFromStepResponse.
+ * Use `create(ReplayFromStepResponseSchema)` to create a new message.
+ */
+export const ReplayFromStepResponseSchema: GenMessage<ReplayFromStepResponse> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 10);
+
+/**
+ * What a replay from a step does to one task.
+ *
+ * @generated from message agenthub.v1.StepReplay
+ */
+export type StepReplay = Message<"agenthub.v1.StepReplay"> & {
+  /**
+   * @generated from field: string task_id = 1;
+   */
+  taskId: string;
+
+  /**
+   * The first 100 of the `call_count` calls that run again. The chosen step is the first.
+   *
+   * @generated from field: repeated agenthub.v1.RepeatedCall calls = 2;
+   */
+  calls: RepeatedCall[];
+
+  /**
+   * @generated from field: uint32 call_count = 3;
+   */
+  callCount: number;
+
+  /**
+   * Further risks that the confirmation accepts, such as a cleanup that has run.
+   *
+   * @generated from field: repeated string cautions = 4;
+   */
+  cautions: string[];
+
+  /**
+   * Valid only for this step, and for the dead letter as it is now.
+   *
+   * @generated from field: string confirmation = 5;
+   */
+  confirmation: string;
+};
+
+/**
+ * Describes the message agenthub.v1.StepReplay.
+ * Use `create(StepReplaySchema)` to create a new message.
+ */
+export const StepReplaySchema: GenMessage<StepReplay> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 11);
+
+/**
+ * A step that runs again, or a question that is asked again.
+ *
+ * @generated from message agenthub.v1.RepeatedCall
+ */
+export type RepeatedCall = Message<"agenthub.v1.RepeatedCall"> & {
+  /**
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * Of a step. Set only if the caller may read the task's events.
+   *
+   * @generated from field: string name = 2;
+   */
+  name: string;
+
+  /**
+   * @generated from field: string key = 3;
+   */
+  key: string;
+
+  /**
+   * @generated from field: bool is_question = 4;
+   */
+  isQuestion: boolean;
+
+  /**
+   * The step had succeeded, or the question had an answer.
+   *
+   * @generated from field: bool succeeded = 5;
+   */
+  succeeded: boolean;
+};
+
+/**
+ * Describes the message agenthub.v1.RepeatedCall.
+ * Use `create(RepeatedCallSchema)` to create a new message.
+ */
+export const RepeatedCallSchema: GenMessage<RepeatedCall> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 12);
+
+/**
+ * @generated from message agenthub.v1.SkippedReplay
+ */
+export type SkippedReplay = Message<"agenthub.v1.SkippedReplay"> & {
+  /**
+   * @generated from field: string task_id = 1;
+   */
+  taskId: string;
+
+  /**
+   * @generated from field: string reason = 2;
+   */
+  reason: string;
+};
+
+/**
+ * Describes the message agenthub.v1.SkippedReplay.
+ * Use `create(SkippedReplaySchema)` to create a new message.
+ */
+export const SkippedReplaySchema: GenMessage<SkippedReplay> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_admin, 13);
 
 /**
  * @generated from message agenthub.v1.PurgeMailboxRequest
@@ -523,7 +733,7 @@ export type PurgeMailboxRequest = Message<"agenthub.v1.PurgeMailboxRequest"> & {
  * Use `create(PurgeMailboxRequestSchema)` to create a new message.
  */
 export const PurgeMailboxRequestSchema: GenMessage<PurgeMailboxRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 9);
+  messageDesc(file_agenthub_v1_admin, 14);
 
 /**
  * @generated from message agenthub.v1.PurgeMailboxResponse
@@ -540,7 +750,7 @@ export type PurgeMailboxResponse = Message<"agenthub.v1.PurgeMailboxResponse"> &
  * Use `create(PurgeMailboxResponseSchema)` to create a new message.
  */
 export const PurgeMailboxResponseSchema: GenMessage<PurgeMailboxResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 10);
+  messageDesc(file_agenthub_v1_admin, 15);
 
 /**
  * @generated from message agenthub.v1.EraseTasksRequest
@@ -586,7 +796,7 @@ export type EraseTasksRequest = Message<"agenthub.v1.EraseTasksRequest"> & {
  * Use `create(EraseTasksRequestSchema)` to create a new message.
  */
 export const EraseTasksRequestSchema: GenMessage<EraseTasksRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 11);
+  messageDesc(file_agenthub_v1_admin, 16);
 
 /**
  * Selects the task with this mailbox and id.
@@ -612,7 +822,7 @@ export type TaskSelector = Message<"agenthub.v1.TaskSelector"> & {
  * Use `create(TaskSelectorSchema)` to create a new message.
  */
 export const TaskSelectorSchema: GenMessage<TaskSelector> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 12);
+  messageDesc(file_agenthub_v1_admin, 17);
 
 /**
  * Selects all tasks that have this header with exactly this value.
@@ -636,7 +846,7 @@ export type HeaderSelector = Message<"agenthub.v1.HeaderSelector"> & {
  * Use `create(HeaderSelectorSchema)` to create a new message.
  */
 export const HeaderSelectorSchema: GenMessage<HeaderSelector> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 13);
+  messageDesc(file_agenthub_v1_admin, 18);
 
 /**
  * @generated from message agenthub.v1.EraseTasksResponse
@@ -653,7 +863,7 @@ export type EraseTasksResponse = Message<"agenthub.v1.EraseTasksResponse"> & {
  * Use `create(EraseTasksResponseSchema)` to create a new message.
  */
 export const EraseTasksResponseSchema: GenMessage<EraseTasksResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 14);
+  messageDesc(file_agenthub_v1_admin, 19);
 
 /**
  * The status of an erasure. It has nothing of the erased data, nor the values that selected the data.
@@ -753,7 +963,7 @@ export type Erasure = Message<"agenthub.v1.Erasure"> & {
  * Use `create(ErasureSchema)` to create a new message.
  */
 export const ErasureSchema: GenMessage<Erasure> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 15);
+  messageDesc(file_agenthub_v1_admin, 20);
 
 /**
  * @generated from message agenthub.v1.GetErasureRequest
@@ -770,7 +980,7 @@ export type GetErasureRequest = Message<"agenthub.v1.GetErasureRequest"> & {
  * Use `create(GetErasureRequestSchema)` to create a new message.
  */
 export const GetErasureRequestSchema: GenMessage<GetErasureRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 16);
+  messageDesc(file_agenthub_v1_admin, 21);
 
 /**
  * @generated from message agenthub.v1.GetErasureResponse
@@ -787,7 +997,7 @@ export type GetErasureResponse = Message<"agenthub.v1.GetErasureResponse"> & {
  * Use `create(GetErasureResponseSchema)` to create a new message.
  */
 export const GetErasureResponseSchema: GenMessage<GetErasureResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 17);
+  messageDesc(file_agenthub_v1_admin, 22);
 
 /**
  * @generated from message agenthub.v1.ListErasuresRequest
@@ -800,7 +1010,7 @@ export type ListErasuresRequest = Message<"agenthub.v1.ListErasuresRequest"> & {
  * Use `create(ListErasuresRequestSchema)` to create a new message.
  */
 export const ListErasuresRequestSchema: GenMessage<ListErasuresRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 18);
+  messageDesc(file_agenthub_v1_admin, 23);
 
 /**
  * @generated from message agenthub.v1.ListErasuresResponse
@@ -819,7 +1029,7 @@ export type ListErasuresResponse = Message<"agenthub.v1.ListErasuresResponse"> &
  * Use `create(ListErasuresResponseSchema)` to create a new message.
  */
 export const ListErasuresResponseSchema: GenMessage<ListErasuresResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 19);
+  messageDesc(file_agenthub_v1_admin, 24);
 
 /**
  * @generated from message agenthub.v1.PauseMailboxRequest
@@ -838,7 +1048,7 @@ export type PauseMailboxRequest = Message<"agenthub.v1.PauseMailboxRequest"> & {
  * Use `create(PauseMailboxRequestSchema)` to create a new message.
  */
 export const PauseMailboxRequestSchema: GenMessage<PauseMailboxRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 20);
+  messageDesc(file_agenthub_v1_admin, 25);
 
 /**
  * @generated from message agenthub.v1.PauseMailboxResponse
@@ -857,7 +1067,7 @@ export type PauseMailboxResponse = Message<"agenthub.v1.PauseMailboxResponse"> &
  * Use `create(PauseMailboxResponseSchema)` to create a new message.
  */
 export const PauseMailboxResponseSchema: GenMessage<PauseMailboxResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 21);
+  messageDesc(file_agenthub_v1_admin, 26);
 
 /**
  * @generated from message agenthub.v1.ResumeMailboxRequest
@@ -874,7 +1084,7 @@ export type ResumeMailboxRequest = Message<"agenthub.v1.ResumeMailboxRequest"> &
  * Use `create(ResumeMailboxRequestSchema)` to create a new message.
  */
 export const ResumeMailboxRequestSchema: GenMessage<ResumeMailboxRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 22);
+  messageDesc(file_agenthub_v1_admin, 27);
 
 /**
  * @generated from message agenthub.v1.ResumeMailboxResponse
@@ -893,7 +1103,7 @@ export type ResumeMailboxResponse = Message<"agenthub.v1.ResumeMailboxResponse">
  * Use `create(ResumeMailboxResponseSchema)` to create a new message.
  */
 export const ResumeMailboxResponseSchema: GenMessage<ResumeMailboxResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 23);
+  messageDesc(file_agenthub_v1_admin, 28);
 
 /**
  * @generated from message agenthub.v1.Throttle
@@ -927,7 +1137,7 @@ export type Throttle = Message<"agenthub.v1.Throttle"> & {
  * Use `create(ThrottleSchema)` to create a new message.
  */
 export const ThrottleSchema: GenMessage<Throttle> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 24);
+  messageDesc(file_agenthub_v1_admin, 29);
 
 /**
  * @generated from message agenthub.v1.SetThrottleRequest
@@ -953,7 +1163,7 @@ export type SetThrottleRequest = Message<"agenthub.v1.SetThrottleRequest"> & {
  * Use `create(SetThrottleRequestSchema)` to create a new message.
  */
 export const SetThrottleRequestSchema: GenMessage<SetThrottleRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 25);
+  messageDesc(file_agenthub_v1_admin, 30);
 
 /**
  * @generated from message agenthub.v1.SetThrottleResponse
@@ -972,7 +1182,7 @@ export type SetThrottleResponse = Message<"agenthub.v1.SetThrottleResponse"> & {
  * Use `create(SetThrottleResponseSchema)` to create a new message.
  */
 export const SetThrottleResponseSchema: GenMessage<SetThrottleResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 26);
+  messageDesc(file_agenthub_v1_admin, 31);
 
 /**
  * @generated from message agenthub.v1.RemoveThrottleRequest
@@ -991,7 +1201,7 @@ export type RemoveThrottleRequest = Message<"agenthub.v1.RemoveThrottleRequest">
  * Use `create(RemoveThrottleRequestSchema)` to create a new message.
  */
 export const RemoveThrottleRequestSchema: GenMessage<RemoveThrottleRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 27);
+  messageDesc(file_agenthub_v1_admin, 32);
 
 /**
  * @generated from message agenthub.v1.RemoveThrottleResponse
@@ -1010,7 +1220,7 @@ export type RemoveThrottleResponse = Message<"agenthub.v1.RemoveThrottleResponse
  * Use `create(RemoveThrottleResponseSchema)` to create a new message.
  */
 export const RemoveThrottleResponseSchema: GenMessage<RemoveThrottleResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 28);
+  messageDesc(file_agenthub_v1_admin, 33);
 
 /**
  * @generated from message agenthub.v1.ListThrottlesRequest
@@ -1023,7 +1233,7 @@ export type ListThrottlesRequest = Message<"agenthub.v1.ListThrottlesRequest"> &
  * Use `create(ListThrottlesRequestSchema)` to create a new message.
  */
 export const ListThrottlesRequestSchema: GenMessage<ListThrottlesRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 29);
+  messageDesc(file_agenthub_v1_admin, 34);
 
 /**
  * @generated from message agenthub.v1.ListThrottlesResponse
@@ -1042,7 +1252,7 @@ export type ListThrottlesResponse = Message<"agenthub.v1.ListThrottlesResponse">
  * Use `create(ListThrottlesResponseSchema)` to create a new message.
  */
 export const ListThrottlesResponseSchema: GenMessage<ListThrottlesResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 30);
+  messageDesc(file_agenthub_v1_admin, 35);
 
 /**
  * A task, a dead letter or a result of another broker. All names are in the form used inside the cluster, which
@@ -1164,7 +1374,7 @@ export type ImportedTask = Message<"agenthub.v1.ImportedTask"> & {
  * Use `create(ImportedTaskSchema)` to create a new message.
  */
 export const ImportedTaskSchema: GenMessage<ImportedTask> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 31);
+  messageDesc(file_agenthub_v1_admin, 36);
 
 /**
  * @generated from message agenthub.v1.ImportTasksRequest
@@ -1181,7 +1391,7 @@ export type ImportTasksRequest = Message<"agenthub.v1.ImportTasksRequest"> & {
  * Use `create(ImportTasksRequestSchema)` to create a new message.
  */
 export const ImportTasksRequestSchema: GenMessage<ImportTasksRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 32);
+  messageDesc(file_agenthub_v1_admin, 37);
 
 /**
  * @generated from message agenthub.v1.ImportTasksResponse
@@ -1200,7 +1410,7 @@ export type ImportTasksResponse = Message<"agenthub.v1.ImportTasksResponse"> & {
  * Use `create(ImportTasksResponseSchema)` to create a new message.
  */
 export const ImportTasksResponseSchema: GenMessage<ImportTasksResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 33);
+  messageDesc(file_agenthub_v1_admin, 38);
 
 /**
  * The unit of a backup. As in `ImportedTask`, names include their namespace.
@@ -1301,7 +1511,7 @@ export type BackupItem = Message<"agenthub.v1.BackupItem"> & {
  * Use `create(BackupItemSchema)` to create a new message.
  */
 export const BackupItemSchema: GenMessage<BackupItem> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 34);
+  messageDesc(file_agenthub_v1_admin, 39);
 
 /**
  * @generated from message agenthub.v1.UnfinishedErasure
@@ -1325,7 +1535,7 @@ export type UnfinishedErasure = Message<"agenthub.v1.UnfinishedErasure"> & {
  * Use `create(UnfinishedErasureSchema)` to create a new message.
  */
 export const UnfinishedErasureSchema: GenMessage<UnfinishedErasure> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 35);
+  messageDesc(file_agenthub_v1_admin, 40);
 
 /**
  * A part of a large payload.
@@ -1361,7 +1571,7 @@ export type PayloadPart = Message<"agenthub.v1.PayloadPart"> & {
  * Use `create(PayloadPartSchema)` to create a new message.
  */
 export const PayloadPartSchema: GenMessage<PayloadPart> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 36);
+  messageDesc(file_agenthub_v1_admin, 41);
 
 /**
  * @generated from message agenthub.v1.ExportBackupRequest
@@ -1380,7 +1590,7 @@ export type ExportBackupRequest = Message<"agenthub.v1.ExportBackupRequest"> & {
  * Use `create(ExportBackupRequestSchema)` to create a new message.
  */
 export const ExportBackupRequestSchema: GenMessage<ExportBackupRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 37);
+  messageDesc(file_agenthub_v1_admin, 42);
 
 /**
  * @generated from message agenthub.v1.ExportBackupResponse
@@ -1427,7 +1637,7 @@ export type ExportBackupResponse = Message<"agenthub.v1.ExportBackupResponse"> &
  * Use `create(ExportBackupResponseSchema)` to create a new message.
  */
 export const ExportBackupResponseSchema: GenMessage<ExportBackupResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 38);
+  messageDesc(file_agenthub_v1_admin, 43);
 
 /**
  * @generated from message agenthub.v1.RestoreBackupRequest
@@ -1452,7 +1662,7 @@ export type RestoreBackupRequest = Message<"agenthub.v1.RestoreBackupRequest"> &
  * Use `create(RestoreBackupRequestSchema)` to create a new message.
  */
 export const RestoreBackupRequestSchema: GenMessage<RestoreBackupRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 39);
+  messageDesc(file_agenthub_v1_admin, 44);
 
 /**
  * @generated from message agenthub.v1.RestoreBackupResponse
@@ -1486,7 +1696,7 @@ export type RestoreBackupResponse = Message<"agenthub.v1.RestoreBackupResponse">
  * Use `create(RestoreBackupResponseSchema)` to create a new message.
  */
 export const RestoreBackupResponseSchema: GenMessage<RestoreBackupResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 40);
+  messageDesc(file_agenthub_v1_admin, 45);
 
 /**
  * The restore that gives a new cluster its data. The cluster stores this state with that data.
@@ -1512,7 +1722,7 @@ export type InitialRestore = Message<"agenthub.v1.InitialRestore"> & {
  * Use `create(InitialRestoreSchema)` to create a new message.
  */
 export const InitialRestoreSchema: GenMessage<InitialRestore> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 41);
+  messageDesc(file_agenthub_v1_admin, 46);
 
 /**
  * @generated from message agenthub.v1.ExportPayloadRequest
@@ -1536,7 +1746,7 @@ export type ExportPayloadRequest = Message<"agenthub.v1.ExportPayloadRequest"> &
  * Use `create(ExportPayloadRequestSchema)` to create a new message.
  */
 export const ExportPayloadRequestSchema: GenMessage<ExportPayloadRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 42);
+  messageDesc(file_agenthub_v1_admin, 47);
 
 /**
  * @generated from message agenthub.v1.ExportPayloadResponse
@@ -1553,7 +1763,7 @@ export type ExportPayloadResponse = Message<"agenthub.v1.ExportPayloadResponse">
  * Use `create(ExportPayloadResponseSchema)` to create a new message.
  */
 export const ExportPayloadResponseSchema: GenMessage<ExportPayloadResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 43);
+  messageDesc(file_agenthub_v1_admin, 48);
 
 /**
  * @generated from message agenthub.v1.ImportPayloadRequest
@@ -1570,7 +1780,7 @@ export type ImportPayloadRequest = Message<"agenthub.v1.ImportPayloadRequest"> &
  * Use `create(ImportPayloadRequestSchema)` to create a new message.
  */
 export const ImportPayloadRequestSchema: GenMessage<ImportPayloadRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 44);
+  messageDesc(file_agenthub_v1_admin, 49);
 
 /**
  * @generated from message agenthub.v1.ImportPayloadResponse
@@ -1583,7 +1793,7 @@ export type ImportPayloadResponse = Message<"agenthub.v1.ImportPayloadResponse">
  * Use `create(ImportPayloadResponseSchema)` to create a new message.
  */
 export const ImportPayloadResponseSchema: GenMessage<ImportPayloadResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 45);
+  messageDesc(file_agenthub_v1_admin, 50);
 
 /**
  * @generated from message agenthub.v1.ShardView
@@ -1694,7 +1904,7 @@ export type ShardView = Message<"agenthub.v1.ShardView"> & {
  * Use `create(ShardViewSchema)` to create a new message.
  */
 export const ShardViewSchema: GenMessage<ShardView> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 46);
+  messageDesc(file_agenthub_v1_admin, 51);
 
 /**
  * @generated from message agenthub.v1.ListShardsRequest
@@ -1707,7 +1917,7 @@ export type ListShardsRequest = Message<"agenthub.v1.ListShardsRequest"> & {
  * Use `create(ListShardsRequestSchema)` to create a new message.
  */
 export const ListShardsRequestSchema: GenMessage<ListShardsRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 47);
+  messageDesc(file_agenthub_v1_admin, 52);
 
 /**
  * @generated from message agenthub.v1.ListShardsResponse
@@ -1724,7 +1934,7 @@ export type ListShardsResponse = Message<"agenthub.v1.ListShardsResponse"> & {
  * Use `create(ListShardsResponseSchema)` to create a new message.
  */
 export const ListShardsResponseSchema: GenMessage<ListShardsResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 48);
+  messageDesc(file_agenthub_v1_admin, 53);
 
 /**
  * @generated from message agenthub.v1.MoveShardRequest
@@ -1748,7 +1958,7 @@ export type MoveShardRequest = Message<"agenthub.v1.MoveShardRequest"> & {
  * Use `create(MoveShardRequestSchema)` to create a new message.
  */
 export const MoveShardRequestSchema: GenMessage<MoveShardRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 49);
+  messageDesc(file_agenthub_v1_admin, 54);
 
 /**
  * @generated from message agenthub.v1.MoveShardResponse
@@ -1767,7 +1977,7 @@ export type MoveShardResponse = Message<"agenthub.v1.MoveShardResponse"> & {
  * Use `create(MoveShardResponseSchema)` to create a new message.
  */
 export const MoveShardResponseSchema: GenMessage<MoveShardResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 50);
+  messageDesc(file_agenthub_v1_admin, 55);
 
 /**
  * @generated from message agenthub.v1.UnpinShardRequest
@@ -1784,7 +1994,7 @@ export type UnpinShardRequest = Message<"agenthub.v1.UnpinShardRequest"> & {
  * Use `create(UnpinShardRequestSchema)` to create a new message.
  */
 export const UnpinShardRequestSchema: GenMessage<UnpinShardRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 51);
+  messageDesc(file_agenthub_v1_admin, 56);
 
 /**
  * @generated from message agenthub.v1.UnpinShardResponse
@@ -1803,7 +2013,7 @@ export type UnpinShardResponse = Message<"agenthub.v1.UnpinShardResponse"> & {
  * Use `create(UnpinShardResponseSchema)` to create a new message.
  */
 export const UnpinShardResponseSchema: GenMessage<UnpinShardResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 52);
+  messageDesc(file_agenthub_v1_admin, 57);
 
 /**
  * @generated from message agenthub.v1.Pool
@@ -1837,7 +2047,7 @@ export type Pool = Message<"agenthub.v1.Pool"> & {
  * Use `create(PoolSchema)` to create a new message.
  */
 export const PoolSchema: GenMessage<Pool> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 53);
+  messageDesc(file_agenthub_v1_admin, 58);
 
 /**
  * Agents named `<prefix><number>`, with a number from `first` to `last` without leading zeros.
@@ -1866,7 +2076,7 @@ export type AgentRange = Message<"agenthub.v1.AgentRange"> & {
  * Use `create(AgentRangeSchema)` to create a new message.
  */
 export const AgentRangeSchema: GenMessage<AgentRange> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 54);
+  messageDesc(file_agenthub_v1_admin, 59);
 
 /**
  * @generated from message agenthub.v1.PlacementRule
@@ -1934,7 +2144,7 @@ export type PlacementRule = Message<"agenthub.v1.PlacementRule"> & {
  * Use `create(PlacementRuleSchema)` to create a new message.
  */
 export const PlacementRuleSchema: GenMessage<PlacementRule> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 55);
+  messageDesc(file_agenthub_v1_admin, 60);
 
 /**
  * @generated from message agenthub.v1.Placement
@@ -1979,7 +2189,7 @@ export type Placement = Message<"agenthub.v1.Placement"> & {
  * Use `create(PlacementSchema)` to create a new message.
  */
 export const PlacementSchema: GenMessage<Placement> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 56);
+  messageDesc(file_agenthub_v1_admin, 61);
 
 /**
  * @generated from message agenthub.v1.GetPlacementRequest
@@ -1992,7 +2202,7 @@ export type GetPlacementRequest = Message<"agenthub.v1.GetPlacementRequest"> & {
  * Use `create(GetPlacementRequestSchema)` to create a new message.
  */
 export const GetPlacementRequestSchema: GenMessage<GetPlacementRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 57);
+  messageDesc(file_agenthub_v1_admin, 62);
 
 /**
  * @generated from message agenthub.v1.GetPlacementResponse
@@ -2009,7 +2219,7 @@ export type GetPlacementResponse = Message<"agenthub.v1.GetPlacementResponse"> &
  * Use `create(GetPlacementResponseSchema)` to create a new message.
  */
 export const GetPlacementResponseSchema: GenMessage<GetPlacementResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 58);
+  messageDesc(file_agenthub_v1_admin, 63);
 
 /**
  * @generated from message agenthub.v1.SetPlacementRequest
@@ -2040,7 +2250,7 @@ export type SetPlacementRequest = Message<"agenthub.v1.SetPlacementRequest"> & {
  * Use `create(SetPlacementRequestSchema)` to create a new message.
  */
 export const SetPlacementRequestSchema: GenMessage<SetPlacementRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 59);
+  messageDesc(file_agenthub_v1_admin, 64);
 
 /**
  * @generated from message agenthub.v1.SetPlacementResponse
@@ -2059,7 +2269,7 @@ export type SetPlacementResponse = Message<"agenthub.v1.SetPlacementResponse"> &
  * Use `create(SetPlacementResponseSchema)` to create a new message.
  */
 export const SetPlacementResponseSchema: GenMessage<SetPlacementResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 60);
+  messageDesc(file_agenthub_v1_admin, 65);
 
 /**
  * @generated from message agenthub.v1.DrainRequest
@@ -2085,7 +2295,7 @@ export type DrainRequest = Message<"agenthub.v1.DrainRequest"> & {
  * Use `create(DrainRequestSchema)` to create a new message.
  */
 export const DrainRequestSchema: GenMessage<DrainRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 61);
+  messageDesc(file_agenthub_v1_admin, 66);
 
 /**
  * @generated from message agenthub.v1.DrainResponse
@@ -2130,7 +2340,7 @@ export type DrainResponse = Message<"agenthub.v1.DrainResponse"> & {
  * Use `create(DrainResponseSchema)` to create a new message.
  */
 export const DrainResponseSchema: GenMessage<DrainResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 62);
+  messageDesc(file_agenthub_v1_admin, 67);
 
 /**
  * @generated from message agenthub.v1.StatsRequest
@@ -2149,7 +2359,7 @@ export type StatsRequest = Message<"agenthub.v1.StatsRequest"> & {
  * Use `create(StatsRequestSchema)` to create a new message.
  */
 export const StatsRequestSchema: GenMessage<StatsRequest> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 63);
+  messageDesc(file_agenthub_v1_admin, 68);
 
 /**
  * Rates are per second over the last 10 s, latencies in milliseconds over the last minute.
@@ -2320,7 +2530,7 @@ export type StatsResponse = Message<"agenthub.v1.StatsResponse"> & {
  * Use `create(StatsResponseSchema)` to create a new message.
  */
 export const StatsResponseSchema: GenMessage<StatsResponse> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 64);
+  messageDesc(file_agenthub_v1_admin, 69);
 
 /**
  * @generated from message agenthub.v1.Latency
@@ -2357,7 +2567,7 @@ export type Latency = Message<"agenthub.v1.Latency"> & {
  * Use `create(LatencySchema)` to create a new message.
  */
 export const LatencySchema: GenMessage<Latency> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_admin, 65);
+  messageDesc(file_agenthub_v1_admin, 70);
 
 /**
  * @generated from enum agenthub.v1.SelectorKind
@@ -2468,6 +2678,17 @@ export const Admin: GenService<{
     methodKind: "unary";
     input: typeof ReplayDeadLettersRequestSchema;
     output: typeof ReplayDeadLettersResponseSchema;
+  },
+  /**
+   * Replays dead letters from a step: that step, its inner steps, and all later steps and questions run again. A call without
+   * `confirmations` changes nothing, and returns what would run again. Needs feature level 6, and the right to replay.
+   *
+   * @generated from rpc agenthub.v1.Admin.ReplayFromStep
+   */
+  replayFromStep: {
+    methodKind: "unary";
+    input: typeof ReplayFromStepRequestSchema;
+    output: typeof ReplayFromStepResponseSchema;
   },
   /**
    * Deletes tasks from a mailbox: dead letters (`dead:<mailbox>`), unclaimed results, or queued work.
