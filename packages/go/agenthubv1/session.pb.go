@@ -1922,7 +1922,10 @@ type SettleAck struct {
 	Batch uint64                 `protobuf:"varint,1,opt,name=batch,proto3" json:"batch,omitempty"`
 	// The settlements that were refused. Usually they came too late: the task was already completed (perhaps by an
 	// earlier copy of the same settlement), cancelled or dead.
-	Refused       []*Refusal `protobuf:"bytes,2,rep,name=refused,proto3" json:"refused,omitempty"`
+	Refused []*Refusal `protobuf:"bytes,2,rep,name=refused,proto3" json:"refused,omitempty"`
+	// The indexes of the retryable failures that have used the last attempt of their task, which is now a dead letter. May be
+	// incomplete below feature level 6.
+	Exhausted     []uint32 `protobuf:"varint,3,rep,packed,name=exhausted,proto3" json:"exhausted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1967,6 +1970,13 @@ func (x *SettleAck) GetBatch() uint64 {
 func (x *SettleAck) GetRefused() []*Refusal {
 	if x != nil {
 		return x.Refused
+	}
+	return nil
+}
+
+func (x *SettleAck) GetExhausted() []uint32 {
+	if x != nil {
+		return x.Exhausted
 	}
 	return nil
 }
@@ -3418,10 +3428,11 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\arefused\x18\x02 \x03(\v2\x14.agenthub.v1.RefusalR\arefused\"Y\n" +
 	"\x06Settle\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x129\n" +
-	"\vsettlements\x18\x02 \x03(\v2\x17.agenthub.v1.SettlementR\vsettlements\"Q\n" +
+	"\vsettlements\x18\x02 \x03(\v2\x17.agenthub.v1.SettlementR\vsettlements\"o\n" +
 	"\tSettleAck\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12.\n" +
-	"\arefused\x18\x02 \x03(\v2\x14.agenthub.v1.RefusalR\arefused\"5\n" +
+	"\arefused\x18\x02 \x03(\v2\x14.agenthub.v1.RefusalR\arefused\x12\x1c\n" +
+	"\texhausted\x18\x03 \x03(\rR\texhausted\"5\n" +
 	"\x06Extend\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\fR\x05lease\x12\x15\n" +
 	"\x06run_ms\x18\x02 \x01(\rR\x05runMs\"\x97\x01\n" +
