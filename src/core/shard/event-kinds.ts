@@ -18,6 +18,13 @@ export const EventKind = {
   omittedOutput: 16,
 } as const;
 
+/** The events that others add while a task waits. */
+export const FROM_OUTSIDE: ReadonlySet<number> = new Set([
+  EventKind.earlyInput,
+  EventKind.subtaskQuestion,
+  EventKind.subtaskQuestionClosed,
+]);
+
 /** What follows from the kinds of a task's events. */
 export interface StreamPosition {
   count: number;
@@ -30,10 +37,27 @@ export interface StreamPosition {
 /** Moves the position past one more event. */
 export function advance(position: StreamPosition, kind: number): void {
   position.count++;
-  if (kind === EventKind.waitEnded && position.lastKind === EventKind.wait) position.waitNumber = 0;
-  if (kind > EventKind.wait) return;
-  if (kind !== EventKind.step && kind !== EventKind.stepPart) position.lastKind = kind;
-  if (kind === EventKind.question || kind === EventKind.wait) position.waitNumber = position.count;
-  // The attempt event of a replayed dead letter does not end a sleep.
-  else if (kind !== EventKind.attempt) position.waitNumber = 0;
+  switch (kind) {
+    case EventKind.output:
+    case EventKind.input:
+    case EventKind.end:
+      position.lastKind = kind;
+      position.waitNumber = 0;
+      break;
+    case EventKind.question:
+    case EventKind.wait:
+      position.lastKind = kind;
+      position.waitNumber = position.count;
+      break;
+    // The attempt event of a replayed dead letter does not end a sleep.
+    case EventKind.attempt:
+      position.lastKind = kind;
+      break;
+    case EventKind.step:
+    case EventKind.stepPart:
+      position.waitNumber = 0;
+      break;
+    case EventKind.waitEnded:
+      if (position.lastKind === EventKind.wait) position.waitNumber = 0;
+  }
 }

@@ -46,6 +46,7 @@ export class EventBatch implements StreamPosition {
   kinds: number[] = [];
   /** What the metrics of steps count for this batch. */
   runEvents: RunEvent[] | undefined;
+  tries: Step[] | undefined;
   journal: JournalSummary = NO_JOURNAL;
   count = 0;
   lastKind = 0;
@@ -77,7 +78,7 @@ export class EventBatch implements StreamPosition {
     this.waitNumber = position.waitNumber;
     this.events.clear();
     this.kinds = [];
-    this.runEvents = undefined;
+    this.runEvents = this.tries = undefined;
     this.journal = journal;
   }
 
@@ -156,7 +157,9 @@ export class EventBatch implements StreamPosition {
       const step = checkedStep(bytes.subarray(steps.start(index), steps.end(index)), chunkBytes);
       step.atMs = milliseconds(now);
       this.copy(EventKind.step, toBinary(StepSchema, step));
-      (this.runEvents ??= []).push(...runEventsOf(step));
+      const runEvents = runEventsOf(step);
+      (this.runEvents ??= []).push(...runEvents);
+      if (runEvents[0] === 'succeeded' || runEvents[0] === 'failed') (this.tries ??= []).push(step);
       if (step.state === StepState.SUCCEEDED) attemptsAtProgress = attempts;
     }
     const stepBytes = this.journal.stepBytes + this.events.length - before;
@@ -171,7 +174,8 @@ export class EventBatch implements StreamPosition {
   private added(kind: number): void {
     this.kinds.push(kind);
     advance(this, kind);
-    if (this.journal.keepsOutput && kind <= EventKind.attempt) this.update({ keepsOutput: false });
+    if (this.journal.keepsOutput && (kind === EventKind.output || kind === EventKind.attempt))
+      this.update({ keepsOutput: false });
   }
 }
 

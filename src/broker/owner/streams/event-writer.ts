@@ -1,6 +1,6 @@
 import { bareName } from '../../../core/namespace.ts';
 import type { StreamPosition } from '../../../core/shard/event-kinds.ts';
-import { EventKind } from '../../../core/shard/event-kinds.ts';
+import { EventKind, FROM_OUTSIDE } from '../../../core/shard/event-kinds.ts';
 import type { JournalSummary } from '../../../core/shard/journal-summary.ts';
 import { needsHoldLevel, NO_JOURNAL } from '../../../core/shard/journal-summary.ts';
 import { NO_TOTALS } from '../../../core/shard/sealed-parts.ts';
@@ -22,7 +22,7 @@ import { checkedEntries } from '../../../wire/native/streams/journal-entries.ts'
 import { holdOf } from '../../../wire/records/journal-summary.ts';
 import { requireFeature } from '../../feature-gate.ts';
 import type { LogWriter } from '../log/log-writer.ts';
-import { runCountersOf } from '../mailbox-labels.ts';
+import { stepCounter } from '../mailbox-labels.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { Outages } from '../queues/outages.ts';
 import type { EarlyChecks } from './early-checks.ts';
@@ -353,7 +353,7 @@ export class EventWriter {
     if (state || kinds[0] === EventKind.input) return 'continuation';
     const staysOpen =
       this.batch.waitNumber > 0 && !kinds.includes(EventKind.wait) && !kinds.includes(EventKind.waitEnded);
-    return staysOpen && kinds[0]! > EventKind.wait && kinds[0]! < EventKind.handOver ? 'duringWait' : 'other';
+    return staysOpen && FROM_OUTSIDE.has(kinds[0]!) ? 'duringWait' : 'other';
   }
 
   private sizeOf(slot: number, added?: EventBatch, state?: Uint8Array): StreamSize {
@@ -410,11 +410,10 @@ export class EventWriter {
 
   /** Counts after the commit, because a worker repeats an uncommitted write at the next owner. */
   private countSteps(slot: number): void {
-    const { runEvents } = this.batch;
+    const { runEvents, tries } = this.batch;
     if (!runEvents) return;
     const { logWriter, metrics, state } = this.options;
-    const counters = runCountersOf(metrics, state, slot);
-    logWriter.onCommit(() => runEvents.forEach((event) => counters?.[event].add()));
+    logWriter.onCommit(stepCounter(metrics, state, slot, runEvents, tries));
   }
 
   private tailOf(slot: number): Tail {
