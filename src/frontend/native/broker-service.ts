@@ -18,6 +18,7 @@ import {
   PublishResponseSchema,
   ReadEventsRequestSchema,
   ReadJournalRequestSchema,
+  RerunTaskResponseSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { addIndexes, Ranges } from '../../wire/native/frames/client-frame.ts';
 import { BROKER_HEADER } from '../../wire/native/broker-liveness.ts';
