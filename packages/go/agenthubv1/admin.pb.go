@@ -971,7 +971,7 @@ func (x *ReplayDeadLettersResponse) GetSkippedReruns() uint64 {
 type ReplayFromStepRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// These five are as in `ReplayDeadLettersRequest`. Without `task_ids`, a task is skipped if a later step has succeeded,
-	// if it has started a sub-task, or if it has `cautions`.
+	// if it has started a sub-task, or if `ReplayDeadLetters` would need `confirm`.
 	Mailbox string   `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	TaskIds []string `protobuf:"bytes,2,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
 	Group   string   `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
@@ -1068,10 +1068,10 @@ type ReplayFromStepResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The tasks that were replayed or, without `confirmations`, that would be.
 	Tasks []*StepReplay `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
-	// The tasks that stay. Without `task_ids`, only the first 100 of each partition.
+	// The tasks that stay. Without `task_ids`, only the first 100.
 	Skipped      []*SkippedReplay `protobuf:"bytes,2,rep,name=skipped,proto3" json:"skipped,omitempty"`
 	SkippedCount uint64           `protobuf:"varint,3,opt,name=skipped_count,json=skippedCount,proto3" json:"skipped_count,omitempty"`
-	// Selected dead letters that were not examined, because the response is full. Replay `tasks`, and call again.
+	// Selected dead letters that are not listed, because `tasks` has its maximum of 1,000. Replay `tasks`, and call again.
 	Remaining     uint64 `protobuf:"varint,4,opt,name=remaining,proto3" json:"remaining,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1139,7 +1139,7 @@ func (x *ReplayFromStepResponse) GetRemaining() uint64 {
 type StepReplay struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	// The first 100 of the `call_count` calls that run again. The chosen step is the first.
+	// Up to 100 of the `call_count` calls that run again, and fewer in a large response. The chosen step is the first.
 	Calls     []*RepeatedCall `protobuf:"bytes,2,rep,name=calls,proto3" json:"calls,omitempty"`
 	CallCount uint32          `protobuf:"varint,3,opt,name=call_count,json=callCount,proto3" json:"call_count,omitempty"`
 	// Further risks that the confirmation accepts, such as a cleanup that has run.
@@ -1219,7 +1219,7 @@ func (x *StepReplay) GetConfirmation() string {
 type RepeatedCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Of a step. Set only if the caller may read the task's events.
+	// Of a step. The key is set only if the caller may manage the mailbox.
 	Name       string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Key        string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	IsQuestion bool   `protobuf:"varint,4,opt,name=is_question,json=isQuestion,proto3" json:"is_question,omitempty"`

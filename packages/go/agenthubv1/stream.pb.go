@@ -32,7 +32,8 @@ const (
 	// Later runs of the handler get its error.
 	StepState_STEP_STATE_FAILED StepState = 2
 	// The error of the step has ended an attempt, so the step runs again. With the `id` of a question: its timeout has
-	// failed the task, so a replay asks again. Only `id` is required.
+	// failed the task, so a replay asks again. Only `id` is required. `ReplayFromStep` also discards answers and, with
+	// `name`, results.
 	StepState_STEP_STATE_DISCARDED StepState = 3
 )
 
@@ -836,7 +837,11 @@ type Step struct {
 	// The call is no step, but the request of a sub-task that has failed or timed out. Lists of steps omit it.
 	Subtask bool `protobuf:"varint,14,opt,name=subtask,proto3" json:"subtask,omitempty"`
 	// The result, or its end if `StepPart`s have the rest. At most `Limits.chunk_bytes`. `ReadEvents` omits it.
-	Result        []byte `protobuf:"bytes,15,opt,name=result,proto3" json:"result,omitempty"`
+	Result []byte `protobuf:"bytes,15,opt,name=result,proto3" json:"result,omitempty"`
+	// With `DISCARDED`, from `ReplayFromStep`: the body may emit something else now, so earlier suspensions don't mute it.
+	RestartsOutput bool `protobuf:"varint,16,opt,name=restarts_output,json=restartsOutput,proto3" json:"restarts_output,omitempty"`
+	// The step has advanced a state outside the journal, such as a checkpoint. `ReplayFromStep` can't discard its result.
+	SavesState    bool `protobuf:"varint,17,opt,name=saves_state,json=savesState,proto3" json:"saves_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -974,6 +979,20 @@ func (x *Step) GetResult() []byte {
 		return x.Result
 	}
 	return nil
+}
+
+func (x *Step) GetRestartsOutput() bool {
+	if x != nil {
+		return x.RestartsOutput
+	}
+	return false
+}
+
+func (x *Step) GetSavesState() bool {
+	if x != nil {
+		return x.SavesState
+	}
+	return false
 }
 
 // The error of a step. Both texts together have at most 8 KiB.
@@ -3649,7 +3668,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\rtimeout_at_ms\x18\x06 \x01(\x03R\vtimeoutAtMs\x12#\n" +
 	"\ropened_number\x18\a \x01(\rR\fopenedNumber\x12\x1a\n" +
 	"\brepeated\x18\b \x01(\bR\brepeated\x12\x1c\n" +
-	"\tanswerers\x18\t \x03(\tR\tanswerers\"\xe9\x03\n" +
+	"\tanswerers\x18\t \x03(\tR\tanswerers\"\xb3\x04\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -3670,7 +3689,10 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x0eretry_after_ms\x18\f \x01(\rH\x01R\fretryAfterMs\x88\x01\x01\x12#\n" +
 	"\rsleeps_before\x18\r \x01(\rR\fsleepsBefore\x12\x18\n" +
 	"\asubtask\x18\x0e \x01(\bR\asubtask\x12\x16\n" +
-	"\x06result\x18\x0f \x01(\fR\x06resultB\a\n" +
+	"\x06result\x18\x0f \x01(\fR\x06result\x12'\n" +
+	"\x0frestarts_output\x18\x10 \x01(\bR\x0erestartsOutput\x12\x1f\n" +
+	"\vsaves_state\x18\x11 \x01(\bR\n" +
+	"savesStateB\a\n" +
 	"\x05_costB\x11\n" +
 	"\x0f_retry_after_ms\"\xe4\x01\n" +
 	"\tStepError\x12\x12\n" +

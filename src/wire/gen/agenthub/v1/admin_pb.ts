@@ -503,7 +503,7 @@ export const ReplayDeadLettersResponseSchema: GenMessage<ReplayDeadLettersRespon
 export type ReplayFromStepRequest = Message<"agenthub.v1.ReplayFromStepRequest"> & {
   /**
    * These five are as in `ReplayDeadLettersRequest`. Without `task_ids`, a task is skipped if a later step has succeeded,
-   * if it has started a sub-task, or if it has `cautions`.
+   * if it has started a sub-task, or if `ReplayDeadLetters` would need `confirm`.
    *
    * @generated from field: string mailbox = 1;
    */
@@ -563,7 +563,7 @@ export type ReplayFromStepResponse = Message<"agenthub.v1.ReplayFromStepResponse
   tasks: StepReplay[];
 
   /**
-   * The tasks that stay. Without `task_ids`, only the first 100 of each partition.
+   * The tasks that stay. Without `task_ids`, only the first 100.
    *
    * @generated from field: repeated agenthub.v1.SkippedReplay skipped = 2;
    */
@@ -575,7 +575,7 @@ export type ReplayFromStepResponse = Message<"agenthub.v1.ReplayFromStepResponse
   skippedCount: bigint;
 
   /**
-   * Selected dead letters that were not examined, because the response is full. Replay `tasks`, and call again.
+   * Selected dead letters that are not listed, because `tasks` has its maximum of 1,000. Replay `tasks`, and call again.
    *
    * @generated from field: uint64 remaining = 4;
    */
@@ -601,7 +601,7 @@ export type StepReplay = Message<"agenthub.v1.StepReplay"> & {
   taskId: string;
 
   /**
-   * The first 100 of the `call_count` calls that run again. The chosen step is the first.
+   * Up to 100 of the `call_count` calls that run again, and fewer in a large response. The chosen step is the first.
    *
    * @generated from field: repeated agenthub.v1.RepeatedCall calls = 2;
    */
@@ -646,7 +646,7 @@ export type RepeatedCall = Message<"agenthub.v1.RepeatedCall"> & {
   id: string;
 
   /**
-   * Of a step. Set only if the caller may read the task's events.
+   * Of a step. The key is set only if the caller may manage the mailbox.
    *
    * @generated from field: string name = 2;
    */
