@@ -1,5 +1,5 @@
-/** Installs the packages with npm, which takes their dependencies from the registry. */
-import { existsSync, writeFileSync } from 'node:fs';
+/** Installs the packages with npm and pnpm, which take their dependencies from the registry. */
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import {
@@ -39,6 +39,16 @@ test("agenthub-client from its tarball runs the README's program without the bro
   await installLocally(sandbox, await pack(sandbox, 'packages/client'));
   expect(existsSync(join(sandbox.dir, 'node_modules/agenthub'))).toBe(false);
   await expectSdkToWork(sandbox, 'agenthub-client', (await sandbox.serve(CURRENT.cli)).grpc);
+});
+
+test('pnpm installs the tarball with the settings of the install page', async () => {
+  await using sandbox = new Sandbox();
+  const [settings] = /# pnpm-workspace.yaml[^`]+/.exec(readFileSync('docs/start/install.md', 'utf8'))!;
+  writeFileSync(join(sandbox.dir, 'pnpm-workspace.yaml'), settings);
+  writeFileSync(join(sandbox.dir, 'package.json'), '{}');
+  await sandbox.run('npx', '--yes', 'pnpm@12.31.0', 'add', await pack(sandbox, '.'));
+  const address = await expectCommandsToWork(sandbox, join(sandbox.dir, 'node_modules/.bin/agenthub'));
+  await expectSdkToWork(sandbox, 'agenthub/client', address);
 });
 
 async function installLocally(sandbox: Sandbox, specifier: string): Promise<void> {
