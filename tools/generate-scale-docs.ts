@@ -223,11 +223,11 @@ ${loadTable()}
 
 The table is computed by \`assign\`, the function that assigns shards in every cluster. **Minimum** is the shards whose broker has left or is
 draining, plus those that must move to keep the brokers' shard counts within one of each other. **Imbalance** is the largest such difference.
-**Max at once** is how many logs are replayed at the same time, and **max per broker** how many by one broker.
+**Max at once** is how many logs are read for recovery at the same time, and **max per broker** how many by one broker.
 
 ${churnTable(SIMULATED_SHARDS)}
 
-No shard moves unnecessarily. When a zone fails, its shards are spread over all remaining brokers, so each replays only a few
+No shard moves unnecessarily. When a zone fails, its shards are spread over all remaining brokers, so each recovers from only a few
 logs. When the zone returns, shards move back in planned handovers, each with a [short pause](../benchmarks/failover.md) for one
 shard. In a rolling update a shard moves about twice: away from the draining broker, and to a new one, because \`assign\` prefers
 newer versions.

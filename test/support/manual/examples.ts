@@ -6,7 +6,7 @@ export type Language = 'ts' | 'python' | 'go';
 /**
  * A code block of the manual:
  *
- * - `program`: is followed by its output in a `text` block, which it shares with adjacent blocks in other languages.
+ * - `program`: has its output in an adjacent `text` block, which it shares with the blocks in other languages.
  * - `fragment`: likewise, but has no connection of its own, and runs inside the frame.
  * - `frame`: the program on an SDK's page into which readers paste a fragment.
  * - `worker`: runs until SIGTERM, and serves another example.
@@ -32,7 +32,8 @@ export const EXCERPT_PAGES = ['docs/frameworks/*.md', 'docs/guides/chat.md', 'do
 /** The first line of a block that is a file of the tutorial. */
 export const FILE_NAME = /^# ([\w.]+)\n/;
 const BLOCK = /^```(\w+)\n(.*?)^```$/gms;
-const ADJACENT_BLOCKS = /(?:^```\w+\n.*?^```\n+)+/gms;
+/** Only blank lines and the tags that fold a language may separate the blocks of one example. */
+const ADJACENT_BLOCKS = /(?:^```\w+\n.*?^```\n+(?:^<\/?(?:details|summary)>[^\n]*\n+)*)+/gms;
 
 /** The examples in one language of the manual below `root`. Throws for a block that could not be checked. */
 export function readExamples(root: string, language: Language): Example[] {
