@@ -148,7 +148,7 @@ type decidedCall struct {
 // decide applies the failure table to a scope that has ended with err.
 func (e *scopeFailures) decide(err error, canPlan bool) (calls []decidedCall) {
 	end := scopeEnd{isPermanent: classify(err).kind == kindPermanent, canPlan: canPlan}
-	end.isOverBudget = end.isPermanent && namesBudget(err)
+	end.isOverBudget = end.isPermanent && lacksBudget(err)
 	hasDiscard := map[runsAgain]bool{}
 	for i, decision := range decideFailures(e.factsOf(err, end), end) {
 		f := e.recorded[i]
@@ -164,7 +164,7 @@ func (e *scopeFailures) factsOf(err error, end scopeEnd) (all []failureFacts) {
 	for _, f := range e.recorded {
 		facts := failureFacts{
 			kind:             f.failureKind(),
-			isThrown:         thrown[f.scopeCall] || (end.isOverBudget && namesBudget(f.failure)),
+			isThrown:         thrown[f.scopeCall] || (end.isOverBudget && lacksBudget(f.failure)),
 			isHandled:        f.wasHandled || f.calls < e.calls,
 			hasLaterWait:     f.calls < e.lastWait,
 			mayBeCompensated: e.hasLaterSteps(f),
@@ -184,5 +184,11 @@ func (e *scopeFailures) factsOf(err error, end scopeEnd) (all []failureFacts) {
 	return all
 }
 
-// namesBudget reads the text, because only the text of a sub-task's error reaches its parent.
-func namesBudget(err error) bool { return strings.Contains(fmt.Sprint(err), "(task.budget)") }
+// lacksBudget reports whether a budget has refused the call, or a call inside the failed step or sub-task.
+func lacksBudget(err error) bool {
+	if refusal, _ := err.(*Error); refusal != nil && refusal.Limit != "" {
+		return refusal.Limit == "task.budget"
+	}
+	// A result has the limit of a refusal only in its text.
+	return strings.Contains(fmt.Sprint(err), "(task.budget)")
+}

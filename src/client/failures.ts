@@ -151,6 +151,17 @@ export function isFinalTreeRefusal(error: unknown): error is HubError {
   return error instanceof HubError && error.code === 'exhausted' && error.field === 'task.parent';
 }
 
+/** Whether a budget has refused the call, or a call inside the failed step or sub-task. */
+export function lacksBudget(error: unknown): boolean {
+  if (error instanceof HubError && error.limit) return error.limit === 'task.budget';
+  return (error instanceof HubError || error instanceof StepError) && namesBudget(error.message);
+}
+
+/** The fallback for stored errors: a result or a dead letter has the limit of a refusal only in its text. */
+export function namesBudget(text: string): boolean {
+  return text.includes('(task.budget)');
+}
+
 /** The failures of sub-tasks that an earlier attempt has created. Every later attempt would get them again. */
 export const storedFailures = shared('storedFailures', () => new WeakSet<TaskFailedError>());
 

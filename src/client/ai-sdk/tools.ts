@@ -3,7 +3,7 @@ import { types } from 'node:util';
 import type { JSONValue, Tool, ToolExecutionOptions, ToolSet } from 'ai';
 import { shared } from '../brand.ts';
 import type { StepError } from '../failures.ts';
-import { standsFor } from '../failures.ts';
+import { lacksBudget, standsFor } from '../failures.ts';
 import type { RunningStep } from '../steps/context.ts';
 import { failureOf, typeOf } from '../workers/handler-error.ts';
 import { hasTimedOut, repeatAbort } from './aborts.ts';
@@ -222,7 +222,7 @@ class ToolCall {
 function isForModel(error: StepError, { isOfAgent = false }: ToolNotes): boolean {
   if (error.outageMs !== undefined) return false;
   if (!error.permanent) return true;
-  return (isOfAgent || error.type === 'TaskFailedError') && !error.message.includes('(task.budget)');
+  return (isOfAgent || error.type === 'TaskFailedError') && !lacksBudget(error);
 }
 
 function defaultModelOutput(output: unknown): ModelOutput {

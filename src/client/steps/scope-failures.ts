@@ -1,6 +1,5 @@
 /** Collects the facts for the failure table while a scope runs. Pure. */
-import { HubError } from '../../std/errors.ts';
-import { AnswerTimeout, StepError } from '../failures.ts';
+import { AnswerTimeout, lacksBudget, StepError } from '../failures.ts';
 import { errorsIn, failureOf } from '../workers/handler-error.ts';
 import type { CallName, Method } from './call-name.ts';
 import { kindOf } from './call-name.ts';
@@ -100,10 +99,10 @@ export class ScopeFailures {
     const { kind } = failureOf(error);
     const errors = new Set(errorsIn(error));
     const isPermanent = kind === 'permanent';
-    const end = { isPermanent, isOverBudget: isPermanent && errors.values().some(namesBudget), canPlan };
+    const end = { isPermanent, isOverBudget: isPermanent && errors.values().some(lacksBudget), canPlan };
     // Sub-tasks that have failed for the same budget must continue once it is raised, even if their errors were caught.
     const thrown = new Set(
-      this.failures.filter((one) => errors.has(one.error) || (end.isOverBudget && namesBudget(one.error))),
+      this.failures.filter((one) => errors.has(one.error) || (end.isOverBudget && lacksBudget(one.error))),
     );
     const causes = this.failures.filter((one) => isOutage(one) && isCause(this.factsOf(one, thrown), end));
     const outages = causes.length > 0 ? this.failures.filter((one) => isOutage(one) && !isFinal(one)) : [];
@@ -166,11 +165,6 @@ export class ScopeFailures {
   private hasLaterWork({ at }: Tracked): boolean {
     return Math.max(this.last.step, this.last.subtask) > at;
   }
-}
-
-/** Only the text of a sub-task's error reaches its parent. */
-function namesBudget(error: unknown): boolean {
-  return (error instanceof HubError || error instanceof StepError) && error.message.includes('(task.budget)');
 }
 
 function failureKindOf(failure: Failure): FailureFacts['kind'] {

@@ -7,7 +7,8 @@ from agenthub._steps.failure_table import FailureDecision, FailureFacts, ScopeEn
 from agenthub._steps.order import Kind
 from agenthub._steps.outages import EscapedOutage
 from agenthub._steps.warnings import describe_call
-from agenthub._tasks.failures import chain_of, classify, is_cancellation
+from agenthub._tasks.failures import chain_of, classify, is_cancellation, lacks_budget
+from agenthub._tasks.messages import TaskFailedError
 from agenthub.v1 import stream_pb2
 
 
@@ -175,5 +176,5 @@ class ScopeFailures:
 
 
 def names_budget(error: BaseException) -> bool:
-    """Only the text of a sub-task's error reaches its parent. The `__str__` of a handler's own error may raise."""
-    return any(isinstance(each, str) and "(task.budget)" in each for each in error.args)
+    """Unlike in the other SDKs, a failed sub-task counts only through a step around its request."""
+    return not isinstance(error, TaskFailedError) and lacks_budget(error)

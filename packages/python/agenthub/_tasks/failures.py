@@ -82,6 +82,15 @@ def is_final(error: HubError) -> bool:
     return error.code in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.DATA_LOSS)
 
 
+def lacks_budget(error: BaseException) -> bool:
+    """Whether a budget has refused the call, or a call inside the failed step or sub-task."""
+    if isinstance(error, HubError) and error.limit:
+        return error.limit == "task.budget"
+    # A result has the limit of a refusal only in its text. The `__str__` of a handler's own error may raise.
+    texts = (error.result.error,) if isinstance(error, TaskFailedError) else error.args
+    return any(isinstance(each, str) and "(task.budget)" in each for each in texts)
+
+
 def is_suspension(error: BaseException, ancestors: Ancestors = ()) -> bool:
     """Whether the exception is a suspension, or only wraps or groups suspensions and cancellations."""
     if isinstance(error, Suspended):

@@ -1,7 +1,7 @@
 """How an adapter says that a later run may behave differently."""
 
 from agenthub._base.errors import HubError, StepMisuse
-from agenthub._tasks.failures import chain_of, classify, is_suspension
+from agenthub._tasks.failures import chain_of, classify, is_suspension, lacks_budget
 from agenthub._tasks.messages import TaskFailedError
 from agenthub._tasks.step_errors import ReplayWarning, StepError
 from agenthub._workers.current import running_job
@@ -25,13 +25,13 @@ def warn(job: Job, kind: str, message: str) -> None:
         run.recorder.warn(ReplayWarning(kind, message))
 
 
-def lacks_budget(error: BaseException) -> bool:
+def needs_higher_budget(error: BaseException) -> bool:
     """A replay with a higher budget continues a sub-task only if the agent has not gone on without it."""
-    return isinstance(error, HubError | StepError | TaskFailedError) and "(task.budget)" in str(error)
+    return isinstance(error, HubError | StepError | TaskFailedError) and lacks_budget(error)
 
 
 def is_signal(error: BaseException) -> bool:
     """Whether the exception is meant for the worker, so that it must not become a text for the model."""
     refusals = run_of(job).calls.refusals if (job := running_job()) else ()
-    is_refusal = any(isinstance(each, StepMisuse) or each in refusals or lacks_budget(each) for each in chain_of(error))
+    is_refusal = any(isinstance(each, StepMisuse) or each in refusals or needs_higher_budget(each) for each in chain_of(error))
     return is_refusal or is_suspension(error) or classify(error).retry_later_ms > 0

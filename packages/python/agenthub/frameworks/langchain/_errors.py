@@ -8,7 +8,7 @@ from langgraph.errors import GraphBubbleUp
 
 from agenthub._tasks.failures import chain_of
 from agenthub.frameworks._shared import is_signal
-from agenthub.frameworks._shared.refusals import lacks_budget
+from agenthub.frameworks._shared.refusals import needs_higher_budget
 
 # By name, because some belong to optional packages. Each attempt would get a whole limit, or a new decision.
 FINAL_ERRORS = {
@@ -57,6 +57,6 @@ def recording_subtasks() -> Iterator[None]:
     try:
         yield
     except Signal as signal:
-        if any(map(lacks_budget, chain_of(error := signal.args[0]))):
+        if any(map(needs_higher_budget, chain_of(error := signal.args[0]))):
             raise error from error.__cause__
         raise
