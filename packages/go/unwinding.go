@@ -142,9 +142,9 @@ func (s *scope) noteAction(ctx context.Context, actor branch) {
 	}
 	u.informed[actor] = true
 	isPrompt := u.lastReturn.IsZero() || time.Since(u.lastReturn) < reactionTime
-	// Work may end at any time, so a prompt action is doubted once. That costs a run, but a mistake would stop the task.
-	isDoubted := len(j.journal.premature) == 0 && actor == mainBranch && !j.output.ended
-	if !isPrompt || isDoubted {
+	// Work may end at any time, so a prompt action counts as work once. That costs a run, but a mistake would stop the task.
+	mayBeWorking := len(j.journal.premature) == 0 && actor == mainBranch && !j.output.ended
+	if !isPrompt || mayBeWorking {
 		j.notePremature()
 	}
 }

@@ -38,13 +38,13 @@ export function rejectedRoutes(children: readonly KubeObject[]): readonly Blocke
     const { parents = [] } = (status ?? {}) as RouteStatus;
     // With a listener for each host, a route is accepted by only one of a Gateway's listeners.
     return [...Map.groupBy(parents, ({ parentRef }) => parentRef.name)].flatMap(([gateway, listeners]) => {
-      const verdicts = listeners
+      const acceptances = listeners
         .flatMap(({ conditions = [] }) => conditions)
         .filter(
           ({ type, observedGeneration }) => type === 'Accepted' && observedGeneration === metadata.generation,
         );
-      const [first] = verdicts;
-      if (first === undefined || verdicts.some((verdict) => verdict.status !== 'False')) return [];
+      const [first] = acceptances;
+      if (first === undefined || acceptances.some((one) => one.status !== 'False')) return [];
       const message = `Gateway ${gateway} rejects ${kind} ${metadata.name} (${first.reason}); see kubectl describe ${kind.toLowerCase()} ${metadata.name}`;
       return [{ reason: 'RouteNotAccepted', message }];
     });
