@@ -5,11 +5,13 @@ import { EVENT_METRICS } from '../src/obs/definitions/events.ts';
 import { PROCESS_METRICS } from '../src/obs/definitions/process.ts';
 import type { MetricSpec } from '../src/obs/definitions/spec.ts';
 import { STATE_METRICS } from '../src/obs/definitions/state.ts';
-import { LATENCY_BOUNDS, TASK_STATUS } from '../src/obs/metric-definitions.ts';
+import { LATENCY_BOUNDS, STEP_BOUNDS, TASK_STATUS } from '../src/obs/metric-definitions.ts';
 import { INDEXER_METRICS } from '../src/obs/definitions/indexer.ts';
 
 /** The counters by status, and the duration histogram with its `+Inf` bucket, sum and count. */
 const SERIES_PER_TYPE = TASK_STATUS.length + LATENCY_BOUNDS.length + 3;
+/** Likewise, with the counters of failures and cost. */
+const SERIES_PER_STEP = 2 + STEP_BOUNDS.length + 3;
 
 const PAGE = `# Metrics
 
@@ -22,6 +24,7 @@ Cardinality does not depend on the number of agents. The first 200 task types (\
 series, and later ones share \`task_type="other"\`. Likewise, the 200 capabilities with the highest demand
 (\`metrics.mailboxes\`, \`metrics.maxMailboxes\`) have two series each, and the first 200 that report cost have one.
 As many have seven series about steps and runs, and eight about waits while they are held or have such tasks.
+Up to 300 [step names](../operating/observability.md#steps-by-name) (\`metrics.stepNames\`) have ${SERIES_PER_STEP} series each.
 No other label has values that clients choose. A broker
 has a few hundred series, plus ${SERIES_PER_TYPE} for each of those task types.
 

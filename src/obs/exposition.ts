@@ -73,6 +73,7 @@ export class Exposition {
       this.#addTaskTypes(metrics);
       this.#addNamespaces(metrics);
       this.#addRuns(metrics);
+      this.#addSteps(metrics);
     }
     if (process !== undefined) this.#addProcess(process);
   }
@@ -151,6 +152,18 @@ export class Exposition {
             events.map((event) => [namespace, mailbox, event, counters[event].value] as const),
           ),
       );
+  }
+
+  #addSteps({ steps }: Metrics): void {
+    registerAggregated(this.#registry, METRICS.stepDuration, () =>
+      steps.current().flatMap(({ labels, duration }) => histogramSamples(duration, labels)),
+    );
+    registerCollected(this.#registry, METRICS.stepFailures, () =>
+      steps.current().map(({ labels, failures }) => ({ labels, value: failures.value })),
+    );
+    registerCollected(this.#registry, METRICS.stepCost, () =>
+      steps.current().map(({ labels, cost }) => ({ labels, value: cost.value })),
+    );
   }
 
   #addProcess(process: ProcessProbe): void {

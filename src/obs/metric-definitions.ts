@@ -14,6 +14,9 @@ export const LATENCY_BOUNDS = [
   180, 600, 1800, 7200, 21_600, 86_400,
 ] as const;
 
+/** Upper bounds of the histogram of steps, in seconds. They are few, because each step name has its own. */
+export const STEP_BOUNDS = [0.01, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 180, 600, 3600] as const;
+
 /** Upper bounds of the histogram of garbage collection pauses, in seconds. */
 export const PAUSE_BOUNDS = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1] as const;
 

@@ -6,6 +6,7 @@ import { MailboxCounters } from './mailbox-counters.ts';
 import { BATCH_BOUNDS, LATENCY_BOUNDS } from './metric-definitions.ts';
 import type { RunCounters } from './run-counters.ts';
 import { runCounters } from './run-counters.ts';
+import { StepMetrics } from './step-metrics.ts';
 
 /** The maximum number of values of labels that come from our own code; a guard against bugs. */
 const MAX_LABEL_VALUES = 100;
@@ -23,6 +24,8 @@ export interface MetricsOptions {
   /** Globs of the mailboxes that get metrics of their own, and how many of them do. Default: none. */
   readonly mailboxes?: readonly string[];
   readonly maxMailboxes?: number;
+  /** How many step names of those mailboxes get metrics of their own. Default: none. */
+  readonly stepNames?: number;
 }
 
 /** Metrics of one task type. Keep this object instead of looking it up again. */
@@ -163,6 +166,9 @@ export class Metrics {
   /** Steps, and interrupted runs of handlers. */
   readonly runs: MailboxCounters<RunCounters>;
 
+  /** The tries of steps, by name. */
+  readonly steps: StepMetrics;
+
   readonly #tasksPerSecond: Rate;
   readonly #resultsPerSecond: Rate;
   readonly #progressPerSecond: Rate;
@@ -173,9 +179,11 @@ export class Metrics {
     namespaces = DEFAULT_MAX_NAMESPACES,
     mailboxes = [],
     maxMailboxes = 0,
+    stepNames = 0,
   }: MetricsOptions) {
     this.cost = new MailboxCounters(mailboxes, maxMailboxes, () => new Counter());
     this.runs = new MailboxCounters(mailboxes, maxMailboxes, runCounters);
+    this.steps = new StepMetrics(mailboxes, stepNames, clock);
     this.taskTypes = new Labelled(taskTypes, () => new TaskTypeMetrics());
     this.namespaces = new Labelled(namespaces, () => new NamespaceMetrics());
     this.#tasksPerSecond = new Rate(clock, () => this.accepted);

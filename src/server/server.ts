@@ -131,8 +131,7 @@ export async function startBroker(
   // Resources are closed in reverse order: at once if the start fails, otherwise on stop.
   await using open = new AsyncDisposableStack();
   open.defer(logInternalErrors(clock, logger));
-  const { taskTypes, namespaces: maxNamespaces, mailboxes, maxMailboxes } = config.metrics;
-  const metrics = new Metrics({ clock, taskTypes, namespaces: maxNamespaces, mailboxes, maxMailboxes });
+  const metrics = new Metrics({ clock, ...config.metrics });
   const throttles = openThrottles(config.delivery, { clock, logger, metrics });
   open.defer(() => throttles.close());
   const auth = createAuth(config, { clock, logger, metrics });
@@ -265,7 +264,7 @@ export async function startBroker(
       status,
       clock,
       quotas: namespaceQuotas,
-      maxNamespaces,
+      maxNamespaces: config.metrics.namespaces,
       mailboxes: config.metrics.mailboxes,
       maxMailboxes: config.metrics.maxMailboxes,
       connections: () => grpc.connections,

@@ -1,7 +1,7 @@
 import { dashboard } from './dashboard.ts';
 import type { Dashboard } from './dashboard.ts';
 import { stat, timeSeries } from './panels.ts';
-import { CLUSTER, scope, sumBy, top, withOwnNamespace } from './queries.ts';
+import { BROKER_METRIC, CLUSTER, scope, sumBy, top, withOwnNamespace } from './queries.ts';
 import type { Query } from './queries.ts';
 import { clusterVariables } from './variables.ts';
 
@@ -20,7 +20,8 @@ const HELD = [
 export const agents: Dashboard = dashboard({
   uid: 'agenthub-agents',
   title: 'AgentHub: agents',
-  description: 'Cost, failed and repeated steps, replay warnings, outages, sleeps, questions and erasures.',
+  description:
+    'Cost, slow, failed and repeated steps, replay warnings, outages, sleeps, questions and erasures.',
   variables: clusterVariables(),
   rows: [
     {
@@ -107,6 +108,37 @@ export const agents: Dashboard = dashboard({
       ],
     },
     {
+      title: 'Steps by name',
+      panels: [
+        timeSeries(
+          'Mean duration by step',
+          's',
+          'Of one try, including the steps inside it.',
+          topSteps(
+            `${stepRate('agenthub_step_duration_seconds_sum')} / ${stepRate('agenthub_step_duration_seconds_count')}`,
+          ),
+        ),
+        timeSeries(
+          '95th percentile by step',
+          's',
+          'Of the duration of one try. It is estimated from buckets, which end at one hour.',
+          topSteps(`histogram_quantile(0.95, ${stepRate('agenthub_step_duration_seconds_bucket', 'le')})`),
+        ),
+        timeSeries(
+          'Failed tries per minute by step',
+          'short',
+          'The step "other" stands for the names without their own series.',
+          topSteps(`60 * ${stepRate('agenthub_step_failures_total')}`),
+        ),
+        timeSeries(
+          'Cost per minute by step',
+          'short',
+          'A step includes the steps inside it, so the lines do not add up to the cost of a mailbox.',
+          topSteps(`60 * ${stepRate('agenthub_step_cost_total')}`),
+        ),
+      ],
+    },
+    {
       title: 'Outages and waits',
       panels: [
         timeSeries(
@@ -175,6 +207,24 @@ export const agents: Dashboard = dashboard({
 /** The ten highest values above 0, by AgentHub namespace, mailbox and further labels. */
 function byMailbox(expr: string, ...labels: string[]): Query {
   return orZero(top(10, sumBy(['namespace', 'mailbox', ...labels], withOwnNamespace(`${expr} > 0`))));
+}
+
+/** The ten steps with the highest values above 0. */
+function topSteps(expr: string): Query {
+  return orZero(top(10, { expr: `${expr} > 0`, legend: '{{namespace}} {{mailbox}} {{step}}' }));
+}
+
+/**
+ * The rate by step and further labels. `rate` misses the first value of a series, which may be all that a rare step has.
+ * So a series counts from 0 if its process was scraped without it at the start of the interval.
+ */
+function stepRate(metric: string, ...labels: string[]): string {
+  const earlier = (name: string): string => `${series(name)} offset $__rate_interval`;
+  const process = '(job, instance, worker)';
+  const seconds = `time() - max by ${process} (timestamp(${earlier(BROKER_METRIC)}))`;
+  const ofNew = `(${series(metric)} unless ${earlier(metric)}) / on ${process} group_left () (${seconds})`;
+  return sumBy(['namespace', 'mailbox', 'step', ...labels], withOwnNamespace(`${ofNew} or ${rate(metric)}`))
+    .expr;
 }
 
 function perMinute(metric: string, matchers?: string): string {

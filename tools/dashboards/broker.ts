@@ -125,7 +125,7 @@ export const broker: Dashboard = dashboard({
         timeSeries(
           'Replay time',
           's',
-          'Time to replay the log of a shard before a takeover.',
+          'Time to recover a shard from its log before a takeover.',
           ...percentiles('agenthub_replay_seconds'),
         ),
         timeSeries('Bytes replayed', 'Bps', 'Above 0 while a takeover makes progress.', {

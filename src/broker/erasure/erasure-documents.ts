@@ -13,13 +13,13 @@ const PREFIX = 'erasure.';
 export class ErasureDocuments {
   readonly #store: Store;
   readonly #logger: Logger;
-  readonly #changed: () => void;
+  readonly #changed: (advanced?: ErasureDocument) => void;
   readonly #watch: BusSubscription;
   readonly #copies = new Map<string, { readonly erasure: ErasureDocument; readonly revision: number }>();
   readonly #creating = new Set<ErasureDocument>();
 
-  /** @param changed is called after each change of the copy */
-  constructor(store: Store, logger: Logger, changed: () => void) {
+  /** @param changed is called after each change of the copy, with the erasure if it has a new state */
+  constructor(store: Store, logger: Logger, changed: (advanced?: ErasureDocument) => void) {
     this.#store = store;
     this.#logger = logger;
     this.#changed = changed;
@@ -94,12 +94,14 @@ export class ErasureDocuments {
 
   #apply(id: string, stored: StoredDocument | undefined): void {
     if (stored && stored.revision <= (this.#copies.get(id)?.revision ?? 0)) return;
+    const before = this.#copies.get(id)?.erasure;
     try {
       if (stored) this.#copies.set(id, { erasure: readErasure(stored.value), revision: stored.revision });
       else if (!this.#copies.delete(id)) return;
     } catch (error) {
       this.#logger.error({ erasure: id, error: messageOf(error) }, 'ignored an unreadable erasure');
     }
-    this.#changed();
+    const after = this.#copies.get(id)?.erasure;
+    this.#changed(after?.state === before?.state ? undefined : after);
   }
 }

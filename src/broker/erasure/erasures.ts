@@ -1,6 +1,7 @@
 import type { Store } from '../../cluster/store.ts';
 import type { Selector } from '../../core/erasure/selector.ts';
 import { hashSelector } from '../../core/erasure/selector.ts';
+import { nameOfNamespace } from '../../core/namespace.ts';
 import type { Clock, Random, Timer } from '../../std/clock.ts';
 import { whenSettled } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
@@ -75,7 +76,11 @@ export class Erasures {
       scrub: (id) => broker.history.eraser.scrub(id),
     };
     this.#options = options;
-    this.#documents = new ErasureDocuments(store, logger, () => this.#check());
+    this.#documents = new ErasureDocuments(store, logger, (advanced) => {
+      if (advanced && advanced.state !== 'deleting' && !advanced.isDryRun)
+        broker.metrics.steps.forget(nameOfNamespace(advanced.namespace));
+      this.#check();
+    });
     this.#runnerOptions = {
       shards,
       history,

@@ -17,12 +17,17 @@ export function metricsSection() {
     mailboxes: key(
       texts,
       'type:*',
-      'Globs of the mailboxes that have metrics of their demand, backlog and cost, in any namespace. Everyone who may read the metrics sees their names.',
+      'Globs of the mailboxes that have metrics of their demand, backlog, cost and steps, in any namespace. Everyone who may read the metrics sees their names.',
     ),
     maxMailboxes: key(
       count(1, 10_000),
       '200',
       'Maximum number of mailboxes with their own label value. Those with the lowest demand count as `other`; for cost, those that report it last.',
+    ),
+    stepNames: key(
+      count(0, 10_000),
+      '300',
+      'Maximum number of step names with their own label value, in all mailboxes together. Further steps count as `other`. With 0, the metrics have no step names.',
     ),
     public: key(flag, 'false', 'Whether `/metrics` and `/capacity` are served without a token.'),
   });

@@ -27,6 +27,31 @@ export const RUN_METRICS = {
   },
 } as const satisfies Record<string, MetricSpec>;
 
+/** The part of `EVENT_METRICS` with the names of steps. */
+export const STEP_METRICS = {
+  stepDuration: {
+    name: 'agenthub_step_duration_seconds',
+    type: 'histogram',
+    labels: [...MAILBOX, 'step'],
+    unit: 'seconds',
+    help: 'Duration of each succeeded or failed try of a step, including the steps inside it.',
+  },
+  stepFailures: {
+    name: 'agenthub_step_failures_total',
+    type: 'counter',
+    labels: [...MAILBOX, 'step'],
+    unit: 'tries',
+    help: 'Failed tries of a step.',
+  },
+  stepCost: {
+    name: 'agenthub_step_cost_total',
+    type: 'counter',
+    labels: [...MAILBOX, 'step'],
+    unit: 'cost',
+    help: 'Cost of the succeeded and failed tries of a step, including the steps inside it. For totals, use agenthub_mailbox_cost_total.',
+  },
+} as const satisfies Record<string, MetricSpec>;
+
 /** The part of `STATE_METRICS` about what the tasks of each mailbox wait for. */
 export const WAIT_METRICS = {
   sleepingTasks: {

@@ -1,4 +1,4 @@
-import { RUN_METRICS } from './agents.ts';
+import { RUN_METRICS, STEP_METRICS } from './agents.ts';
 import type { MetricSpec } from './spec.ts';
 
 /** Metrics that are recorded as events happen, in the instruments of `Metrics`. */
@@ -32,6 +32,7 @@ export const EVENT_METRICS = {
     help: 'Cost that handlers and their steps have reported, in the unit that they use. A sub-task counts only in its own mailbox. Mailboxes outside metrics.mailboxes, and those after the first metrics.maxMailboxes, count as other.',
   },
   ...RUN_METRICS,
+  ...STEP_METRICS,
   streamEvents: {
     name: 'agenthub_stream_events_total',
     type: 'counter',
@@ -247,14 +248,14 @@ export const EVENT_METRICS = {
     type: 'histogram',
     labels: [],
     unit: 'seconds',
-    help: 'Time to replay the log of a shard before taking it over.',
+    help: 'Time to recover a shard from its log before taking it over.',
   },
   replayBytes: {
     name: 'agenthub_replay_bytes_total',
     type: 'counter',
     labels: [],
     unit: 'bytes',
-    help: 'Bytes of logs replayed before taking over their shards.',
+    help: 'Bytes of logs read before taking over their shards.',
   },
   packBytes: {
     name: 'agenthub_offload_bytes_total',
@@ -289,7 +290,7 @@ export const EVENT_METRICS = {
     type: 'counter',
     labels: [],
     unit: 'records',
-    help: 'Log records that could not be decoded, and were skipped. Each replay counts them again.',
+    help: 'Log records that could not be decoded, and were skipped. Each recovery counts them again.',
   },
   handover: {
     name: 'agenthub_handover_pause_seconds',

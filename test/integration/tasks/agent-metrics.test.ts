@@ -6,6 +6,7 @@ import { ErasureRunner } from '../../../src/broker/erasure/runner.ts';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect, OUTAGE_RETRY, PermanentError, RetryLater } from '../../../src/client/index.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
+import { StepState } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import type { TestBroker } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { clusters } from '../../support/brokers/cluster.ts';
@@ -17,6 +18,7 @@ const { start } = brokers();
 const HOUR_MS = 3_600_000;
 const DURABLE = { shards: 2, data: { log: 'file', sync: 'none' } };
 const RUNS = /steps_total|runs_total/;
+const BY_NAME = /^step_.*(count|total)$/;
 const WAITS = /sleeping|postponed|backoff|open_questions|mailbox_held/;
 
 function hubOf({ embedded }: TestBroker, namespace?: string): Promise<Hub> {
@@ -66,7 +68,10 @@ test('each try of a step counts once, across retries, suspensions, sub-tasks and
   });
   await hub.work('type:turn', async (_task, { step, request, ask, attempt }) => {
     await request({ to: 'tool' }).catch(() => {});
-    await step('retried', (one) => one.attempt === 3 || fail(), { retry: { maxAttempts: 3, backoffMs: 1 } });
+    await step('retried', (one) => one.attempt === 3 || fail(), {
+      retry: { maxAttempts: 3, backoffMs: 1 },
+      cost: 5,
+    });
     await ask('Go on?');
     await step('discarded', () => attempt === 2 || fail());
   });
@@ -78,9 +83,49 @@ test('each try of a step counts once, across retries, suspensions, sub-tasks and
     'repeated_steps_total acme type:turn retry': 2,
     'repeated_steps_total acme type:turn discarded': 1,
   });
+  expect(await read(BY_NAME, broker)).toEqual({
+    'step_duration_seconds_count acme type:turn retried': 3,
+    'step_duration_seconds_count acme type:turn discarded': 2,
+    'step_duration_seconds_count other other other': 1,
+    'step_failures_total acme type:turn retried': 2,
+    'step_failures_total acme type:turn discarded': 1,
+    'step_cost_total acme type:turn retried': 15,
+  });
   await hub.close();
   await broker.restart();
   expect(await read(RUNS, broker)).toEqual({});
+  expect(await read(BY_NAME, broker)).toEqual({});
+});
+
+test('a step counts once if its write is sent again, and not at all if its write is refused', async () => {
+  const broker = await start();
+  const agent = await Agent.connect(broker);
+  await agent.attach(1, 'type:turn');
+  await agent.publish([{ to: 'type:turn' }]);
+  const { lease } = await agent.delivery();
+  const step = { id: 'a', name: 'two\nlines', state: StepState.SUCCEEDED, durationMs: 1500, cost: 7 };
+  const write = { lease, number: 1, steps: [step] };
+  await Promise.all([agent.write(write), agent.write(write)]);
+  await agent.write(write);
+  await agent.write({ lease, number: 2, steps: [step, { ...step, id: '' }] });
+  expect(await read(/^step_.*(sum|total)$/, broker)).toEqual({
+    'step_duration_seconds_sum default type:turn two\\nlines': 1.5,
+    'step_cost_total default type:turn two\\nlines': 7,
+  });
+});
+
+test('an erasure removes the step names of its namespace, unlike a dry run', async () => {
+  const broker = await start();
+  await using hub = await hubOf(broker);
+  await using tenant = await hubOf(broker, 'acme');
+  for (const one of [hub, tenant]) {
+    await one.work('type:mail', (_task, { step }) => step('ann', () => {}));
+    await one.request({ to: 'type:mail', headers: { user: 'ann' } });
+  }
+  const selector = { header: { name: 'user', value: 'ann' } };
+  await tenant.erase(selector, { dryRun: true });
+  await hub.erase(selector);
+  expect(await read(BY_NAME, broker)).toEqual({ 'step_duration_seconds_count acme type:mail ann': 1 });
 });
 
 test('the replay of a dead letter counts the step that it repeats', async () => {
@@ -206,12 +251,14 @@ describe('in a cluster', () => {
   });
   afterAll(() => server.remove());
 
-  test('sleeping tasks and questions move with their shards', async () => {
+  test('sleeping tasks and questions move with their shards, and their steps do not count again', async () => {
     const cluster = await startCluster(server, 1, { shards: 2 });
     const first = cluster.brokers[0]!;
     await using hub = await hubOf(first);
     await hub.work('type:nap', (_task, { sleep }) => sleep(HOUR_MS), { concurrency: 3 });
-    await hub.work('type:ask', (_task, { ask }) => ask('ok?'), { concurrency: 2 });
+    await hub.work('type:ask', (_task, { ask, step }) => step('plan', () => {}).then(() => ask('ok?')), {
+      concurrency: 2,
+    });
     await publish(hub, 'type:nap', 3);
     await publish(hub, 'type:ask', 2);
     const expected = { 'sleeping_tasks default type:nap': 3, 'open_questions default type:ask': 2 };
@@ -220,7 +267,11 @@ describe('in a cluster', () => {
     const second = await cluster.add();
     await until(() => cluster.served.join() === '1,1');
     await expectSeries(WAITS, [first, second], expected);
+    expect(await read(BY_NAME, first, second)).toEqual({
+      'step_duration_seconds_count default type:ask plan': 2,
+    });
     await first.stop();
     await expectSeries(WAITS, [second], expected);
+    expect(await read(BY_NAME, second)).toEqual({});
   });
 });
