@@ -33,5 +33,7 @@ def needs_higher_budget(error: BaseException) -> bool:
 def is_signal(error: BaseException) -> bool:
     """Whether the exception is meant for the worker, so that it must not become a text for the model."""
     refusals = run_of(job).calls.refusals if (job := running_job()) else ()
-    is_refusal = any(isinstance(each, StepMisuse) or each in refusals or needs_higher_budget(each) for each in chain_of(error))
+    is_refusal = any(
+        isinstance(each, StepMisuse) or each in refusals or needs_higher_budget(each) for each in chain_of(error)
+    )
     return is_refusal or is_suspension(error) or classify(error).retry_later_ms > 0
