@@ -88,14 +88,35 @@ export class AdminClient {
     const caller = this.#caller;
     return caller.names.call(request, (qualified) => {
       const { mailbox, confirm, budget } = qualified;
-      // Acting as the agent of the mailbox is not sufficient, or an agent could lift the limit that its requester has set.
-      const needsGrant = budget > 0n && !caller.currentPermissions().hasManageRule(mailbox);
-      this.#require('replayDeadLetters', needsGrant ? undefined : mailbox);
+      this.#requireReplay(mailbox, budget);
       const notes = (confirm ? ' (confirmed)' : '') + (budget > 0n ? ` (budget ${budget})` : '');
       return caller.audited('replayDeadLetters', caller.names.unqualify(mailbox) + notes, () =>
         this.#services.bulk.replay(qualified),
       );
     });
+  }
+
+  replayFromStep(request: pb.ReplayFromStepRequest): Promise<pb.ReplayFromStepResponse> {
+    const caller = this.#caller;
+    return caller.names.call(request, async (qualified) => {
+      const { mailbox, confirmations, budget } = qualified;
+      this.#requireReplay(mailbox, budget);
+      const mayReadKeys = caller.currentPermissions().may({ verb: 'manage', resource: mailbox });
+      const run = (): Promise<pb.ReplayFromStepResponse> => this.#services.bulk.replayFromStep(qualified);
+      // The key of a step may be personal data, and the audit log can't be erased.
+      const target = `${caller.names.unqualify(mailbox)} (from a step)${budget > 0n ? ` (budget ${budget})` : ''}`;
+      const response = await (confirmations.length > 0
+        ? caller.audited('replayDeadLetters', target, run)
+        : run());
+      if (!mayReadKeys) for (const call of response.tasks.flatMap(({ calls }) => calls)) call.key = '';
+      return response;
+    });
+  }
+
+  #requireReplay(mailbox: string, budget: bigint): void {
+    // Acting as the agent of the mailbox is not sufficient, or an agent could lift the limit that its requester has set.
+    const needsGrant = budget > 0n && !this.#caller.currentPermissions().hasManageRule(mailbox);
+    this.#require('replayDeadLetters', needsGrant ? undefined : mailbox);
   }
 
   purgeMailbox(request: pb.PurgeMailboxRequest): Promise<pb.PurgeMailboxResponse> {

@@ -52,6 +52,7 @@ import { ForeignIds } from './tasks/foreign-ids.ts';
 import { TaskHistory } from './tasks/history.ts';
 import { TaskLookup } from './tasks/lookup.ts';
 import { Publisher } from './tasks/publisher.ts';
+import { RerunMarks } from '../broker/repair/rerun-marks.ts';
 import { SettleById } from './tasks/settle-by-id.ts';
 import { TaskSteps } from './tasks/steps.ts';
 import { TaskTrees } from './trees/task-trees.ts';
@@ -196,6 +197,8 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
     backpressure: new Backpressure(broker, clock),
     localHubs: { clock, random, logger },
     events,
+    random,
+    rerunMarks: new RerunMarks(broker.router, broker),
     steps: new TaskSteps(broker, events, lookup),
     history,
     trees: new TaskTrees({ broker, history, clock }),

@@ -54,7 +54,7 @@ import type { TaskPage, TaskQuery } from './tasks/query/find-tasks.ts';
 import { findTasks } from './tasks/query/find-tasks.ts';
 import type { TaskListServices } from './tasks/query/task-lists.ts';
 import { TaskLists } from './tasks/query/task-lists.ts';
-import type { KnownTask, RerunRequest } from './tasks/rerun.ts';
+import type { KnownTask, RerunRequest, RerunServices } from './tasks/rerun.ts';
 import { rerunTask } from './tasks/rerun.ts';
 import type { SettleById } from './tasks/settle-by-id.ts';
 import type { TaskSteps } from './tasks/steps.ts';
@@ -196,6 +196,11 @@ export class Client {
   /** Returns a task and its descendants. Authorized like {@link getTask}. */
   getTaskTree(request: pb.GetTaskTreeRequest): Promise<pb.GetTaskTreeResponse> {
     return this.#caller.names.call(request, (qualified) => this.#services.trees.get(qualified, this.#caller));
+  }
+
+  /** See {@link TaskLists.listsQuestions}. */
+  get listsQuestions(): boolean {
+    return this.#taskLists.listsQuestions;
   }
 
   /** Returns one page of unfinished and ended tasks. Authorized like {@link listTasks} and {@link searchTasks}. */
@@ -391,7 +396,7 @@ export type TaskClient = Pick<
 >;
 
 /** What all clients of a broker share. */
-export interface ClientServices {
+export interface ClientServices extends RerunServices {
   readonly clock: Clock;
   readonly publisher: Publisher;
   readonly payloads: Payloads;

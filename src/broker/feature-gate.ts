@@ -10,7 +10,7 @@ const LACKING: Readonly<Record<number, string>> = {
     'without output streams, suspension, retained tasks, cards, keys, pauses, large payloads and sub-tasks',
   [JOURNAL_LEVEL]: 'without steps, waits and named inputs',
   [REPLAY_LEVEL]: 'without concurrent waits, replay warnings, cleanups and raised budgets',
-  [HOLD_LEVEL]: 'without held tasks and versions of handlers',
+  [HOLD_LEVEL]: 'without held tasks, versions of handlers and replays from a step',
 };
 
 /**

@@ -1,11 +1,15 @@
 import { clearField, create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
-import { taskNotFound } from '../../broker/tasks/views.ts';
+import type { RerunMarks } from '../../broker/repair/rerun-marks.ts';
+import { checkTaskId, taskNotFound } from '../../broker/tasks/views.ts';
 import { BROADCAST } from '../../core/mailbox-name.ts';
-import type { Clock } from '../../std/clock.ts';
-import { HubError, invalid } from '../../std/errors.ts';
+import type { TaskName } from '../../core/task-name.ts';
+import type { Clock, Random } from '../../std/clock.ts';
+import { promised } from '../../std/done.ts';
+import type { ErrorCode } from '../../std/errors.ts';
+import { HubError, invalid, toHubError } from '../../std/errors.ts';
 import type { TaskView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { GetTaskRequestSchema, TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
@@ -22,6 +26,16 @@ import { mayChangeTask } from './task-access.ts';
 
 /** The headers that belong to one publish, and not to the work. */
 const OMITTED_HEADERS: ReadonlySet<string> = new Set([TRACEPARENT, TRACESTATE, SUBSCRIPTION_HEADER]);
+
+/** After any other error of a publish, the copy may exist. */
+const REFUSALS: readonly ErrorCode[] = [
+  'invalid',
+  'not_found',
+  'conflict',
+  'precondition',
+  'permission',
+  'exhausted',
+];
 
 /** What a caller has read about a task, with unqualified names: its view, its record in the history, or both. */
 export interface KnownTask {
@@ -41,7 +55,9 @@ export interface RerunRequest {
 export interface RerunServices {
   readonly history: TaskHistory;
   readonly publisher: Publisher;
+  readonly rerunMarks: RerunMarks;
   readonly clock: Clock;
+  readonly random: Random;
 }
 
 /**
@@ -50,23 +66,45 @@ export interface RerunServices {
  * @throws HubError `not_found`, `permission`, `precondition`, or the refusal of the publish.
  */
 export async function rerunTask(
-  { history, publisher, clock }: RerunServices,
+  { history, publisher, rerunMarks, clock, random }: RerunServices,
   request: RerunRequest,
   caller: Caller,
 ): Promise<{ id: string; mailbox: string }> {
   if (request.newId === request.taskId)
     throw invalid('idempotency-key', 'must differ from the id of the task that has ended');
-  const task = rerunnableTask(await readTask(history, request, caller));
+  if (request.newId !== '') checkTaskId(request.newId);
+  const known = await readTask(history, request, caller);
+  const task = rerunnableTask(known);
   if (task instanceof HubError) throw task;
   const refusal = rerunRefusal(caller, task);
   if (refusal) caller.refuse(refusal);
-  const copy = copyOf(task, request.newId, clock.now());
-  const { id } = await publishTask(
-    (batch, done) => publisher.publishAuthorized(caller, batch, done),
-    copy,
-    {},
-  );
+  const id = request.newId || random.token(12);
+  const copy = copyOf(task, id, clock.now());
+  const publish = (): Promise<unknown> =>
+    publishTask((batch, done) => publisher.publishAuthorized(caller, batch, done), copy, {});
+  const original = { mailbox: caller.names.qualify(task.to, 'mailbox'), id: request.taskId };
+  const needsMark = known.task?.state === TaskState.DEAD && rerunMarks.isSupported;
+  await (needsMark ? publishMarked(rerunMarks, original, id, publish) : publish());
   return { id, mailbox: task.to };
+}
+
+/** Marks the dead letter first, so that neither a crash nor a concurrent replay can leave a copy without a mark. */
+async function publishMarked(
+  marks: RerunMarks,
+  original: TaskName,
+  rerunId: string,
+  publish: () => Promise<unknown>,
+): Promise<void> {
+  const earlier = await promised<string | undefined>((done) => marks.set(original, { rerunId }, done));
+  if (earlier === undefined) throw impossible('it has just been replayed or deleted');
+  try {
+    await publish();
+  } catch (error) {
+    // If this fails too, the mark stays, and a replay only needs a confirmation.
+    if (REFUSALS.includes(toHubError(error).code))
+      await new Promise((resolve) => marks.set(original, { rerunId: earlier, replaces: rerunId }, resolve));
+    throw error;
+  }
 }
 
 /** Why the caller may not rerun a task that it has read, or `undefined` if it may. */

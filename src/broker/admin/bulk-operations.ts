@@ -6,7 +6,7 @@ import type { Clock } from '../../std/clock.ts';
 import { promised } from '../../std/done.ts';
 import { HubError, invalid, toHubError } from '../../std/errors.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
-import { REPLAY_LEVEL, RETURN_LEVEL } from '../../wire/feature-level.ts';
+import { HOLD_LEVEL, REPLAY_LEVEL, RETURN_LEVEL } from '../../wire/feature-level.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import {
   Admin,
@@ -19,6 +19,8 @@ import type { Broker } from '../broker.ts';
 import { requireFeature } from '../feature-gate.ts';
 import { BatchAck } from '../ingress/batch-ack.ts';
 import { TaskImporter } from '../ingress/task-importer.ts';
+import { checkStepReplay, merged } from '../repair/step-replay-messages.ts';
+import { StepReplayCall } from '../repair/step-replay.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
 import type { PartialResponses, ShardRpc } from '../rpc/router.ts';
 import type { BulkOperation } from '../tasks/bulk.ts';
@@ -33,6 +35,7 @@ type BulkBroker = Pick<
 export class BulkOperations {
   private readonly broker: BulkBroker;
   private readonly replayRpc: ShardRpc<pb.ReplayDeadLettersRequest, pb.ReplayDeadLettersResponse>;
+  private readonly stepReplayRpc: ShardRpc<pb.ReplayFromStepRequest, pb.ReplayFromStepResponse>;
   private readonly purgeRpc: ShardRpc<pb.PurgeMailboxRequest, pb.PurgeMailboxResponse>;
   private readonly purgeHeldBackRpc: ShardRpc<pb.PurgeMailboxRequest, pb.PurgeMailboxResponse>;
 
@@ -43,22 +46,32 @@ export class BulkOperations {
       rpcMethodOf(Admin.method.replayDeadLetters),
       false,
       (request, _owners, done) =>
-        replay(broker, clock, request, (replayed, skipped, { unconfirmed, unraised, warning }, error) =>
-          error
-            ? done(error, undefined)
-            : done(
-                undefined,
-                create(ReplayDeadLettersResponseSchema, {
-                  replayed: BigInt(replayed),
-                  skipped: BigInt(skipped),
-                  unconfirmed: BigInt(unconfirmed.count),
-                  unconfirmedReason: unconfirmed.reason,
-                  unraised: BigInt(unraised.count),
-                  unraisedReason: unraised.reason,
-                  warning,
-                }),
-              ),
+        replay(
+          broker,
+          clock,
+          request,
+          (replayed, skipped, { unconfirmed, unraised, warning, reruns }, error) =>
+            error
+              ? done(error, undefined)
+              : done(
+                  undefined,
+                  create(ReplayDeadLettersResponseSchema, {
+                    replayed: BigInt(replayed),
+                    skipped: BigInt(skipped),
+                    skippedReruns: BigInt(reruns),
+                    unconfirmed: BigInt(unconfirmed.count),
+                    unconfirmedReason: unconfirmed.reason,
+                    unraised: BigInt(unraised.count),
+                    unraisedReason: unraised.reason,
+                    warning,
+                  }),
+                ),
         ),
+    );
+    this.stepReplayRpc = router.defineShardRpc(
+      rpcMethodOf(Admin.method.replayFromStep),
+      false,
+      (request, _owners, done) => new StepReplayCall(broker, clock, request).run(done),
     );
     this.purgeRpc = router.defineShardRpc(
       rpcMethodOf(Admin.method.purgeMailbox),
@@ -82,21 +95,31 @@ export class BulkOperations {
   async replay(request: pb.ReplayDeadLettersRequest): Promise<pb.ReplayDeadLettersResponse> {
     this.checkFilters(request);
     const { budget } = request;
-    if (budget > Number.MAX_SAFE_INTEGER)
-      throw invalid('budget', `must be at most ${Number.MAX_SAFE_INTEGER}`);
-    if (budget > 0n) requireFeature(this.broker.cluster.level, REPLAY_LEVEL, 'budget');
+    this.checkBudget(budget);
     const responses = await this.callPartitions(this.replayRpc, request);
     const replayed = responses.reduce((sum, response) => sum + response.replayed, 0n);
     const skipped = responses.reduce((sum, response) => sum + response.skipped, 0n);
     const [first = '', ...more] = responses.flatMap((response) => response.warning || []);
-    const warning = more.length > 0 ? `${first}. Other partitions have such tasks too` : first;
-    const others = replayed > 0n ? `replayed ${replayed}${warning && ` (${warning})`}, but ` : '';
+    const late = more.length > 0 ? `${first}. Other partitions have such tasks too` : first;
+    const skippedReruns = responses.reduce((sum, response) => sum + response.skippedReruns, 0n);
+    const warning = [rerunWarning(skippedReruns), late].filter(Boolean).join('; ');
+    const others =
+      replayed + skippedReruns > 0n ? `replayed ${replayed}${warning && ` (${warning})`}, but ` : '';
     const unconfirmed = responses.filter((response) => response.unconfirmed > 0n);
     // A client of an earlier release would ignore a count in the response, and report success.
     if (unconfirmed.length > 0) throw confirmationNeeded(others, unconfirmed);
     const unraised = responses.filter((response) => response.unraised > 0n);
     if (unraised.length > 0) throw budgetRefused(others, unraised);
-    return create(ReplayDeadLettersResponseSchema, { replayed, skipped, budget, warning });
+    return create(ReplayDeadLettersResponseSchema, { replayed, skipped, skippedReruns, budget, warning });
+  }
+
+  /** See `Admin.ReplayFromStep`. */
+  async replayFromStep(request: pb.ReplayFromStepRequest): Promise<pb.ReplayFromStepResponse> {
+    checkStepReplay(request);
+    requireFeature(this.broker.cluster.level, HOLD_LEVEL, 'step');
+    this.checkFilters(request);
+    this.checkBudget(request.budget);
+    return merged(await this.callPartitions(this.stepReplayRpc, request), request);
   }
 
   /** Removes tasks from a mailbox. */
@@ -144,6 +167,12 @@ export class BulkOperations {
     return responses;
   }
 
+  private checkBudget(budget: bigint): void {
+    if (budget > Number.MAX_SAFE_INTEGER)
+      throw invalid('budget', `must be at most ${Number.MAX_SAFE_INTEGER}`);
+    if (budget > 0n) requireFeature(this.broker.cluster.level, REPLAY_LEVEL, 'budget');
+  }
+
   private checkFilters(operation: BulkOperation): void {
     if (operation.group !== '') checkGroupKey(operation.group);
     // An older broker would ignore the filters, and change all dead letters.
@@ -161,6 +190,11 @@ export class BulkOperations {
       promised((done) => rpc.call(broker.shardMap.shardOf(mailbox), { ...request, mailbox }, done));
     return Promise.all(broker.shardMap.partitions(request.mailbox).map(call));
   }
+}
+
+function rerunWarning(count: bigint): string {
+  const subject = count === 1n ? '1 dead letter that was' : `${count} dead letters that were`;
+  return count === 0n ? '' : `skipped ${subject} run again; to replay such a task, name its id and confirm`;
 }
 
 function confirmationNeeded(others: string, responses: readonly pb.ReplayDeadLettersResponse[]): HubError {

@@ -4,13 +4,14 @@ import { Kind, MAX_DELIVERIES, State } from '../../core/shard/task-table.ts';
 import { raiseRefusal } from '../../core/shard/tree-budget.ts';
 import { TreeLedger } from '../../core/shard/tree-ledger.ts';
 import type { Clock } from '../../std/clock.ts';
-import { HubError } from '../../std/errors.ts';
+import type { HubError } from '../../std/errors.ts';
+import { invalid } from '../../std/errors.ts';
 import { runSliced } from '../../std/slices.ts';
 import type { Broker } from '../broker.ts';
 import type { Owner } from '../owner/owner.ts';
 import { addresseeOf, fieldsOf, parentOf } from '../owner/tasks/task-fields.ts';
 import { scanTasks } from '../queries/scan.ts';
-import type { Verdicts } from '../trees/replay-survey.ts';
+import type { SubtaskReasons } from '../trees/replay-survey.ts';
 import { findTaskIn } from './views.ts';
 
 /** Number of tasks that one step changes before it yields. */
@@ -88,34 +89,37 @@ export function replay(
   broker: Pick<Broker, 'servedHere' | 'replaySurvey'>,
   clock: Clock,
   operation: BulkOperation & { readonly confirm?: boolean; readonly budget?: bigint },
-  done: (count: number, skipped: number, notes: Refused & { warning: string }, error?: HubError) => void,
+  done: (
+    count: number,
+    skipped: number,
+    notes: Refused & { warning: string; reruns: number },
+    error?: HubError,
+  ) => void,
 ): void {
   const { mailbox } = operation;
-  if (mailbox.startsWith(deadMailbox(''))) {
-    throw new HubError('invalid', 'mailbox: name the original mailbox, without "dead:"', {
-      field: 'mailbox',
-    });
-  }
-  checkQualified(mailbox, 'mailbox');
-  let skipped = 0;
+  checkSourceMailbox(mailbox);
+  let [skipped, reruns] = [0, 0];
   const late = { count: 0, first: '' };
   const budget = Number(operation.budget ?? 0n) || undefined;
   const refused = { unconfirmed: { count: 0, reason: '' }, unraised: { count: 0, reason: '' } };
-  let verdicts: Verdicts | undefined;
+  let surveyed: SubtaskReasons | undefined;
   let failure: HubError | undefined;
   const survey: Prepare = (owner, slots, next) =>
     broker.replaySurvey.run(owner, slots, operation.confirm === true, (error, found) => {
       failure ??= error;
-      verdicts = found;
+      surveyed = found;
       next();
     });
   const redrive = (owner: Owner, slot: number): boolean => {
     const { state, streams, tasks } = owner;
-    const ofSubtask = verdicts?.get(state.deadLetters.get(slot));
+    const ofSubtask = surveyed?.get(state.deadLetters.get(slot));
     if (ofSubtask === undefined) return false;
-    const { kind, deliveries } = state.tasks;
-    const isFinal =
-      kind[slot] !== Kind.result && (fieldsOf(state, slot).noReplay || deliveries[slot]! >= MAX_DELIVERIES);
+    // A confirmation for many tasks may be meant for their cleanups.
+    if (operation.taskIds.length === 0 && streams.events.journalOf(slot).rerunId) {
+      reruns++;
+      return false;
+    }
+    const isFinal = isFinalDeadLetter(owner, slot);
     const refuses = (cause: keyof Refused, reason: string): boolean => {
       if (reason !== '' && refused[cause].count++ === 0)
         refused[cause].reason = `task ${fieldsOf(state, slot).id}: ${reason}`;
@@ -141,13 +145,28 @@ export function replay(
     clock,
     deadLetters,
     redrive,
-    (count) => done(count, skipped, { ...refused, warning: summary() }, failure),
+    (count) => done(count, skipped, { ...refused, warning: summary(), reruns }, failure),
     survey,
   );
 }
 
+/** @throws HubError `invalid` unless dead letters may come from this mailbox. */
+export function checkSourceMailbox(mailbox: string): void {
+  if (mailbox.startsWith(deadMailbox('')))
+    throw invalid('mailbox', 'name the original mailbox, without "dead:"');
+  checkQualified(mailbox, 'mailbox');
+}
+
+/** Whether the dead letter in this slot can never be replayed. */
+export function isFinalDeadLetter({ state }: Owner, slot: number): boolean {
+  const { kind, deliveries } = state.tasks;
+  return (
+    kind[slot] !== Kind.result && (fieldsOf(state, slot).noReplay || deliveries[slot]! >= MAX_DELIVERIES)
+  );
+}
+
 /** Why the dead letter in this slot can't get the budget, or ''. */
-function budgetRefusal({ state, trees }: Owner, slot: number, budget: number): string {
+export function budgetRefusal({ state, trees }: Owner, slot: number, budget: number): string {
   const parent = parentOf(state, slot);
   if (parent && !parent.detached)
     return `a sub-task uses the budget of its root; replay ${parent.rootId} in ${bareName(parent.rootMailbox)}`;
@@ -158,15 +177,16 @@ function budgetRefusal({ state, trees }: Owner, slot: number, budget: number): s
 /** Runs before each batch of tasks is changed. */
 type Prepare = (owner: Owner, slots: readonly number[], next: () => void) => void;
 
-function applyToMatching(
+/** Calls `action` for the selected tasks, oldest first. `done` gets the number of changes once they are committed. */
+export function applyToMatching(
   broker: Pick<Broker, 'servedHere'>,
   clock: Clock,
-  operation: BulkOperation,
+  operation: BulkOperation & { readonly batchSize?: number },
   action: (owner: Owner, slot: number) => boolean,
   done: (count: number) => void,
   prepare: Prepare = (_owner, _slots, next) => next(),
 ): void {
-  const { mailbox, taskIds } = operation;
+  const { mailbox, taskIds, batchSize = BATCH_SIZE } = operation;
   const owner = broker.servedHere(mailbox);
   const { state } = owner;
   const { logWriter } = owner.log;
@@ -185,14 +205,14 @@ function applyToMatching(
     // A task that has ended since the scan leaves its order to its dead letter or kept result.
     const batchAt = (from: number): number[] =>
       found
-        .slice(from, from + BATCH_SIZE)
+        .slice(from, from + batchSize)
         .filter(({ slot, order, tag }) => state.find(order, tag, slot) === slot)
         .map(({ slot }) => slot)
         .filter((slot) => isHere(slot) && isSelected(owner, slot, operation));
     const step = (from: number): void => prepare(owner, batchAt(from), () => change(from));
     const change = (from: number): void => {
       for (const slot of batchAt(from)) if (action(owner, slot)) count++;
-      if (from + BATCH_SIZE < found.length) clock.soon(() => step(from + BATCH_SIZE));
+      if (from + batchSize < found.length) clock.soon(() => step(from + batchSize));
       else if (count === 0) done(0);
       else logWriter.after(() => done(count));
     };

@@ -216,7 +216,7 @@ export function viewSlot(
   const waits = taskState === TaskState.QUEUED || taskState === TaskState.DELAYED;
   const open = openQuestion(state, slot) ?? questionOfRun(state, slot, now);
   const { serialKey, fairnessKey } = keysOf(state, slot);
-  const { warnings = [], hold } = state.streams.get(slot)?.journal ?? {};
+  const { warnings = [], hold, rerunId = '' } = state.streams.get(slot)?.journal ?? {};
   return {
     id: fields.id,
     mailbox: isKept ? sourceMailbox(name) : name,
@@ -242,7 +242,7 @@ export function viewSlot(
     heldSinceMs: milliseconds(owner.queues.leaseTable.since(slot)),
     payloadBytes: body.length + state.entryBytes(slot) - tasks.length[slot]!,
     shard: owner.shard,
-    ...(deadLetter ? viewDeadLetter(deadLetter) : {}),
+    ...(deadLetter ? { ...viewDeadLetter(deadLetter), rerunId } : {}),
     ...(progress ? { progress } : {}),
     ...(tasks.kind[slot] === Kind.schedule ? { repeat: fields.repeat } : {}),
     ...(withContent && tasks.kind[slot] !== Kind.result

@@ -30,7 +30,7 @@ const MAX_ROOTS = 100;
 const SLICE = 100;
 
 /** For each dead letter: why a descendant needs a confirmation, or ''. */
-export type Verdicts = ReadonlyMap<DeadLetterInfo | undefined, string | undefined>;
+export type SubtaskReasons = ReadonlyMap<DeadLetterInfo | undefined, string | undefined>;
 
 const JOURNAL_LOST = 'its journal was deleted, so its finished steps would run again';
 
@@ -72,18 +72,18 @@ export class ReplaySurvey {
     this.rpc = new TaskRpc(router, broker, SURVEY_SUBTASK, (call, done) => this.inspectLocally(call, done));
   }
 
-  /** Completes the ledgers of the dead roots in these slots. A dead letter that changes meanwhile gets no verdict. */
-  run(owner: Owner, slots: readonly number[], isConfirmed: boolean, done: Done<Verdicts>): void {
+  /** Completes the ledgers of the dead roots in these slots. A dead letter that changes meanwhile gets no entry. */
+  run(owner: Owner, slots: readonly number[], isConfirmed: boolean, done: Done<SubtaskReasons>): void {
     const { deadLetters } = owner.state;
     const roots = slots.map((slot) => ({ slot, deadLetter: deadLetters.get(slot) }));
-    const verdicts = new Map<DeadLetterInfo | undefined, string | undefined>();
+    const surveyed = new Map<DeadLetterInfo | undefined, string | undefined>();
     const ask = (from: number): void => {
-      if (from >= roots.length) return done(undefined, verdicts);
+      if (from >= roots.length) return done(undefined, surveyed);
       const some = roots
         .slice(from, from + MAX_ROOTS)
         .filter((root) => deadLetters.get(root.slot) === root.deadLetter);
       const next = (reasons: readonly (string | undefined)[]): void => {
-        for (const [index, { deadLetter }] of some.entries()) verdicts.set(deadLetter, reasons[index]);
+        for (const [index, { deadLetter }] of some.entries()) surveyed.set(deadLetter, reasons[index]);
         ask(from + MAX_ROOTS);
       };
       allOf(

@@ -45,6 +45,8 @@ export interface JournalSummary {
   readonly replayPlan?: ReplayPlan | undefined;
   /** Only an unfinished task has a hold. Needs feature level 6. */
   readonly hold?: TaskHold | undefined;
+  /** The latest copy of a dead letter that was run again. A replay keeps it. Needs feature level 6. */
+  readonly rerunId?: string | undefined;
 }
 
 /** The summary of a task that has only the events of feature level 3. Such a task stores no summary. */
@@ -83,8 +85,8 @@ export function replayVersionOf({ header, hasSteps }: JournalSummary = NO_JOURNA
 }
 
 /** Whether the summary needs feature level 6. */
-export function needsHoldLevel({ header, hold }: JournalSummary): boolean {
-  return header?.handlerVersion !== undefined || hold !== undefined;
+export function needsHoldLevel({ header, hold, rerunId }: JournalSummary): boolean {
+  return header?.handlerVersion !== undefined || hold !== undefined || rerunId !== undefined;
 }
 
 /** The inputs that the handler may not have got. */

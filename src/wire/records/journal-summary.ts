@@ -30,6 +30,7 @@ export function encodeSummary(summary: JournalSummary): Uint8Array {
     earlyBytes: BigInt(summary.early?.bytes ?? 0),
     keepsOutput,
     hasAnswerers: summary.hasAnswerers ?? false,
+    rerunId: summary.rerunId ?? '',
     warnings: [...warnings],
     replayPlan: replayPlan && { ...replayPlan, discard: [...replayPlan.discard] },
     hold: hold && { ...hold, sinceMs: BigInt(hold.sinceMs) },
@@ -57,6 +58,7 @@ export function decodeSummary(bytes: Uint8Array): JournalSummary {
     warnings: warnings.length > 0 ? warnings.map(warningOf) : undefined,
     replayPlan: replayPlan && planOf(replayPlan),
     ...(hold && { hold: holdOf(hold.reason, Number(hold.sinceMs)) }),
+    ...(summary.rerunId !== '' && { rerunId: summary.rerunId }),
   };
 }
 

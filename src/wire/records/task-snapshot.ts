@@ -79,7 +79,7 @@ const Tag = {
   cleanups: 13,
   /** Instead of `journal` for replay version 2 or answerers, so that release 0.3.0 refuses the task. */
   versionedJournal: 15,
-  /** Instead of `journal` with a handler's version or a hold, so that release 0.4.0 refuses the task. */
+  /** Instead of `journal` with a handler's version, a hold or a rerun, so that release 0.4.0 refuses the task. */
   holdLevelJournal: 16,
 } as const;
 

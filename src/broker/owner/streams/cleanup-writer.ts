@@ -116,9 +116,12 @@ export class CleanupWriter {
     const cleanup = this.of(slot).find(
       ({ isPublished, outcomes }) => isPublished || outcomes.includes(outcome),
     );
-    if (cleanup)
-      return `its cleanup ${cleanup.id} was published to ${cleanup.mailbox}, and may have undone its work`;
-    return this.options.events.journalOf(slot).replayPlan?.confirmation ?? '';
+    const { replayPlan, rerunId } = this.options.events.journalOf(slot);
+    const repeated = rerunId && `it was run again as task ${rerunId}, so a replay may do its work twice`;
+    const undone = cleanup
+      ? `its cleanup ${cleanup.id} was published to ${cleanup.mailbox}, and may have undone its work`
+      : replayPlan?.confirmation;
+    return [repeated, undone].filter(Boolean).join('; ');
   }
 
   /** Call when a change of the task's cleanups has been applied from the log. */

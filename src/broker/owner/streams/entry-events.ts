@@ -4,13 +4,16 @@ import { isQuestion, openWaits, withoutPassed } from '../../../core/shard/task-w
 import { HubError } from '../../../std/errors.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import type { JournalEntry } from '../../../wire/gen/agenthub/v1/session_pb.ts';
-import type { HandOver } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { HandOver, Step } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { headerOf, planOf, warningOf } from '../../../wire/records/journal-summary.ts';
 import type { EventBatch } from './event-batch.ts';
 import { endWait, openWait, withdrawWait } from './wait-changes.ts';
 
 const MAX_WARNINGS = 8;
+
+/** A call that a replay from a step repeats. */
+export type Discard = Pick<Step, 'id' | 'name' | 'restartsOutput'>;
 
 /** The circumstances of a write. */
 export interface EntryContext {
@@ -46,14 +49,18 @@ export function addWarning(batch: EventBatch, warning: ReplayWarning): void {
 }
 
 /** Call after the attempt event of a replayed dead letter. Its failed steps run again, and its questions are asked anew. */
-export function addReplay(batch: EventBatch, now: number): void {
+export function addReplay(batch: EventBatch, now: number, discards: readonly Discard[] = []): void {
   const { replayPlan } = batch.journal;
   // The attempt event has closed the question for readers.
   for (const wait of openWaits(batch.journal).filter(isQuestion))
     endWait(batch, { ...wait, isShown: false }, 'withdrawn', now);
-  for (const id of replayPlan?.discard ?? [])
-    batch.add({ case: 'step', value: { id, state: StepState.DISCARDED, atMs: milliseconds(now) } });
-  batch.runEvents = replayPlan?.discard.map(() => 'replay');
+  const chosen = new Set(discards.map(({ id }) => id));
+  const failed = (replayPlan?.discard ?? []).filter((id) => !chosen.has(id)).map((id) => ({ id }));
+  const before = batch.events.length;
+  for (const call of [...failed, ...discards])
+    batch.add({ case: 'step', value: { ...call, state: StepState.DISCARDED, atMs: milliseconds(now) } });
+  batch.update({ stepBytes: batch.journal.stepBytes + batch.events.length - before });
+  batch.runEvents = [...failed, ...discards.filter(({ name }) => name !== '')].map(() => 'replay');
   if (replayPlan?.warning) addWarning(batch, replayPlan.warning);
   batch.update({ attemptsAtProgress: 0, replayPlan: undefined });
 }

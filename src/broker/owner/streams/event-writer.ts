@@ -26,6 +26,7 @@ import { stepCounter } from '../mailbox-labels.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { Outages } from '../queues/outages.ts';
 import type { EarlyChecks } from './early-checks.ts';
+import type { Discard } from './entry-events.ts';
 import { addEntry, addReplay } from './entry-events.ts';
 import { EventBatch } from './event-batch.ts';
 import type { StreamQuota } from './stream-quota.ts';
@@ -103,6 +104,11 @@ export class EventWriter {
   /** Whether the task has events that a snapshot would lack. */
   hasPending(slot: number): boolean {
     return this.count(slot) > (this.options.state.streams.get(slot)?.count ?? 0);
+  }
+
+  /** Whether a snapshot would lack a change of the task's `rerunId`, which adds no event. */
+  hasPendingRerun(slot: number): boolean {
+    return this.journalOf(slot).rerunId !== this.options.state.streams.get(slot)?.journal.rerunId;
   }
 
   /** The summary of the task's events, including uncommitted ones. */
@@ -266,12 +272,12 @@ export class EventWriter {
    * Call when a dead letter is replayed. An attempt event takes the number that its end had, so that a reader who
    * resumes after that number misses nothing.
    */
-  restart(slot: number, now: number): void {
+  restart(slot: number, now: number, discards?: readonly Discard[]): void {
     const { count, journal } = this.tailOf(slot);
     if (count === 0) return;
     this.begin(slot).add({ case: 'attempt', value: { attempt: 1, atMs: milliseconds(now) } });
     if (!journal.hasSteps) return this.append(slot);
-    addReplay(this.batch, now);
+    addReplay(this.batch, now, discards);
     // Readers have discarded output, so even a lease that follows the rest of a sleep must begin an attempt. A lease of a
     // former owner that never reached the log would continue its attempt, so this writer supersedes it.
     const { leaseTable } = this.options;

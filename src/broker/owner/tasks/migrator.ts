@@ -279,6 +279,7 @@ export class Migrator {
       !this.isFree(slot) ||
       this.hasPendingRecord(slot) ||
       events.hasPending(slot) ||
+      events.hasPendingRerun(slot) ||
       cleanups.hasPending(slot) ||
       trees.hasPendingChanges(slot) ||
       keyScheduler.isBehindAnother(slot);

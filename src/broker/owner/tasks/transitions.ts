@@ -30,6 +30,7 @@ import type { OutboxWriter } from '../log/outbox-writer.ts';
 import type { WatchBuffer } from '../streams/watch-buffer.ts';
 import type { Suspect, PoisonDetector } from '../delivery/poison-detector.ts';
 import type { EndedTasks } from './ended-tasks.ts';
+import type { Discard } from '../streams/entry-events.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { FailureWriter } from './failure-writer.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
@@ -259,7 +260,7 @@ export class Transitions {
    * Returns a dead letter to its mailbox. Returns false if the slot holds no dead letter, or the task has run out of
    * delivery numbers. `budget` replaces the task's budget, and needs `REPLAY_LEVEL`.
    */
-  redrive(slot: number, now: number, budget?: number): boolean {
+  redrive(slot: number, now: number, budget?: number, discards?: readonly Discard[]): boolean {
     const { state, uncommitted, logWriter, events, trees } = this.options;
     const { tasks } = state;
     if (tasks.state[slot] !== State.dead || uncommitted.transition[slot] !== PendingTransition.none)
@@ -267,7 +268,7 @@ export class Transitions {
     if (state.isKept(slot) || state.isCutOff(slot) || this.isReserved(slot, now)) return false;
     if (tasks.deliveries[slot]! >= MAX_DELIVERIES) return false;
     uncommitted.transition[slot] = PendingTransition.requeuing;
-    events.restart(slot, now);
+    events.restart(slot, now, discards);
     trees.warnIfLate(slot, now);
     this.dropRecordOf(slot);
     // The redrive itself marks only a task with a serial key of its own.

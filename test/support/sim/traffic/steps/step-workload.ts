@@ -251,8 +251,8 @@ export class StepWorkload {
   private replay(plan: StepPlan, owner: Owner, slot: number): void {
     const { brokers, clock, ledger } = this.parts.world;
     const { replaySurvey } = brokers.find(({ owners }) => owners.includes(owner))!;
-    replaySurvey.run(owner, [slot], true, (_error, verdicts) => {
-      const isSurveyed = verdicts?.get(owner.state.deadLetters.get(slot)) !== undefined;
+    replaySurvey.run(owner, [slot], true, (_error, surveyed) => {
+      const isSurveyed = surveyed?.get(owner.state.deadLetters.get(slot)) !== undefined;
       if (
         !isSurveyed ||
         this.parts.world.faultsStopped ||

@@ -1,0 +1,175 @@
+/** Decides what a replay from a step discards. Pure. */
+import type { Step, StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { StepState, WaitEnd, WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Discard } from '../owner/streams/entry-events.ts';
+
+/** The discards share one log record with the replay. Each takes about `EVENT_BYTES` besides its texts. */
+const MAX_DISCARD_BYTES = 128 * 1024;
+const EVENT_BYTES = 20;
+const MAX_CANDIDATES = 10;
+
+/** Why a task that uses `save` or `suspend` is refused. */
+export const HAS_STATE = "it has saved state, which a replay can't take back; run it again instead";
+
+/** The last record of a call. */
+export interface RecordedCall {
+  readonly id: string;
+  /** `other` is a sub-task, a cancelled call, or a step that was cut off. */
+  readonly kind: 'step' | 'question' | 'input' | 'timer' | 'other';
+  readonly number: number;
+  readonly name: string;
+  readonly key: string;
+  readonly savesState?: boolean;
+  succeeded: boolean;
+  /** A failed step that every replay runs again. */
+  isDiscarded?: boolean;
+}
+
+/** The effect of a replay from a step. */
+export interface StepReplayPlan {
+  /** The steps and the questions that run again. The chosen step is the first. */
+  readonly repeated: readonly RecordedCall[];
+  readonly discards: readonly Discard[];
+  /** A step outside the chosen one that has succeeded, and runs again. */
+  readonly laterSuccess: RecordedCall | undefined;
+  /** A later wait that keeps its named input. */
+  readonly keptInput: RecordedCall | undefined;
+}
+
+const WAIT_KINDS: Partial<Record<WaitKind, RecordedCall['kind']>> = {
+  [WaitKind.ASK]: 'question',
+  [WaitKind.RECEIVE]: 'input',
+  [WaitKind.TAKE]: 'input',
+};
+
+/** The calls in the journal of a task. */
+export class RecordedCalls {
+  /** The number of the events so far. */
+  count = 0;
+  /** In the order of their last records. */
+  private readonly calls = new Map<string, RecordedCall>();
+  private readonly isOrdered: boolean;
+  private usesSuspend = false;
+  private lastQuestion = '';
+
+  /** @param isOrdered whether the journal has replay version 2 */
+  constructor(isOrdered: boolean) {
+    this.isOrdered = isOrdered;
+  }
+
+  /** Adds the next event. */
+  add(stored: StreamEvent): void {
+    const { event } = stored;
+    this.count++;
+    if (event.case === 'step') this.addStep(event.value);
+    else if (event.case === 'question' && event.value.step === '') this.usesSuspend = true;
+    else if (this.isOrdered) this.addOrdered(stored);
+    else this.addSequential(stored);
+  }
+
+  /**
+   * Returns the plan, or why there is none.
+   *
+   * @param step see `ReplayFromStepRequest.step`
+   * @param failed the ids that an ordinary replay discards
+   */
+  planFrom(step: string, failed: ReadonlySet<string>): StepReplayPlan | string {
+    const chosen = this.usesSuspend ? HAS_STATE : this.find(step);
+    if (typeof chosen === 'string') return chosen;
+    const all = [...this.calls.values()];
+    const later = all.filter(
+      (call) => call.number >= chosen.number || isInside(call, chosen) || isInside(chosen, call),
+    );
+    const dropped = new Set(later.filter(({ kind }) => kind !== 'input' && kind !== 'timer'));
+    const saver = later.find(({ savesState, succeeded }) => savesState && succeeded);
+    if (saver) return `in the step ${JSON.stringify(saver.name)}, ${HAS_STATE}`;
+    const discards = [...dropped].map((call) => ({
+      id: call.id,
+      // Without a name, the Python SDK keeps the result.
+      name: call.name,
+      restartsOutput: call.kind !== 'question' && !isInside(chosen, call),
+    }));
+    const bytes = discards.reduce((sum, { id, name }) => sum + EVENT_BYTES + Buffer.byteLength(id + name), 0);
+    if (bytes > MAX_DISCARD_BYTES)
+      return `${discards.length} calls are too many for one replay; choose a later step, or run it again`;
+    const others = all
+      .filter((call) => call !== chosen && (call.kind === 'step' || call.kind === 'question'))
+      .filter((call) => dropped.has(call) || failed.has(call.id) || call.isDiscarded);
+    return {
+      repeated: [chosen, ...others],
+      discards,
+      laterSuccess: others.find((call) => call.kind === 'step' && call.succeeded && !isInside(call, chosen)),
+      keptInput: later.find(({ kind, succeeded }) => kind === 'input' && succeeded),
+    };
+  }
+
+  private find(step: string): RecordedCall | string {
+    const steps = [...this.calls.values()].filter(({ kind }) => kind === 'step');
+    const matches = steps.filter(({ id, name, key }) => [id, name, key && `${name}:${key}`].includes(step));
+    if (matches.length === 1) return matches[0]!;
+    if (steps.length === 0) return 'it has no recorded steps';
+    const given = JSON.stringify(step);
+    return matches.length === 0
+      ? `it has no step ${given}; its steps are ${listOf(steps.map(({ name }) => JSON.stringify(name)))}`
+      : `${given} matches ${matches.length} steps; give <name>:<key>, or one of their ids, oldest first: ${listOf(matches.map(({ id }) => id))}`;
+  }
+
+  private addStep({ id, name, key, state, subtask, savesState }: Step): void {
+    const call = this.calls.get(id);
+    if (state !== StepState.DISCARDED) {
+      if (subtask) this.record(id, 'other');
+      else this.record(id, 'step', { name, key, savesState, succeeded: state === StepState.SUCCEEDED });
+    } else if (call?.kind !== 'step' || call.isDiscarded) this.calls.delete(id);
+    else if (!call.succeeded) call.isDiscarded = true;
+    else if (name !== '') this.calls.delete(id);
+  }
+
+  private addOrdered({ event }: StreamEvent): void {
+    if (event.case === 'waitOpened') {
+      const { id, kind, inputName: name } = event.value;
+      this.record(id, WAIT_KINDS[kind] ?? 'timer', { name });
+    } else if (event.case === 'waitEnded') {
+      if (event.value.end === WaitEnd.WITHDRAWN) this.record(event.value.id, 'other');
+      else if (event.value.inputNumbers.length > 0) this.answered(event.value.id);
+    } else if (event.case === 'suspended') {
+      for (const { scope } of event.value.scopes) if (scope !== '') this.mentioned(scope);
+    } else if (event.case === 'handOver' && event.value.id.includes('/')) {
+      // A discard frees the later order of its own scope. The body of a later step may have no other call to discard.
+      this.mentioned(event.value.id);
+    }
+  }
+
+  private addSequential({ event }: StreamEvent): void {
+    if (event.case === 'question') {
+      const { step, inputName: name } = event.value;
+      this.record(step, name === '' ? 'question' : 'input', { name });
+      this.lastQuestion = step;
+    } else if (event.case === 'input' && !event.value.timedOut) this.answered(this.lastQuestion);
+    else if (event.case === 'wait' && event.value.inputNumber > 0)
+      this.record(event.value.step, 'input', { name: event.value.inputName, succeeded: true });
+  }
+
+  private answered(id: string): void {
+    const call = this.calls.get(id);
+    if (call) call.succeeded = true;
+  }
+
+  private mentioned(id: string): void {
+    if (!this.calls.has(id)) this.record(id, 'other');
+  }
+
+  private record(id: string, kind: RecordedCall['kind'], fields: Partial<RecordedCall> = {}): void {
+    this.calls.delete(id);
+    this.calls.set(id, { id, kind, number: this.count, name: '', key: '', succeeded: false, ...fields });
+  }
+}
+
+function isInside(inner: RecordedCall, outer: RecordedCall): boolean {
+  return inner.id.startsWith(`${outer.id}/`);
+}
+
+function listOf(texts: readonly string[]): string {
+  const distinct = [...new Set(texts)];
+  const more = distinct.length - MAX_CANDIDATES;
+  return distinct.slice(0, MAX_CANDIDATES).join(', ') + (more > 0 ? ` and ${more} more` : '');
+}

@@ -1,0 +1,237 @@
+/** The replay of a dead letter from a step, and dead letters that were run again. */
+import { describe, expect, test } from '@jest/globals';
+import { Admin, connect, PermanentError } from '../../../src/client/index.ts';
+import { HOLD_LEVEL } from '../../../src/wire/feature-level.ts';
+import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { brokers } from '../../support/brokers/broker.ts';
+import { clusters } from '../../support/brokers/cluster.ts';
+import { backUpToPipe, restoreFromPipe } from '../../support/clients/backup.ts';
+import { replayFromStep } from '../../support/clients/step-replay.ts';
+import { longTest } from '../../support/full-form.ts';
+import { until } from '../../support/inbox.ts';
+import { NatsFixtures } from '../../support/nats/fixtures.ts';
+import { Scene, success } from '../client/replay/fixture.ts';
+
+const { start } = brokers();
+const { start: startCluster } = clusters();
+const nats = new NatsFixtures();
+
+const MAILBOX = 'type:invoice';
+const addressOf = (broker) => `127.0.0.1:${broker.embedded.grpcPort}`;
+const hubOf = (broker, more = {}) => connect({ address: addressOf(broker), env: {}, logger: false, ...more });
+const reject = () => Promise.reject(new PermanentError('no JSON'));
+const namesOf = ({ calls }) => calls.map(({ name, isQuestion }) => (isQuestion ? '?' : name));
+const reasonsOf = ({ skipped }) => skipped.map(({ taskId, reason }) => `${taskId}: ${reason}`);
+const list = (hub, more = {}) =>
+  hub.call(Admin.method.replayFromStep, { mailbox: MAILBOX, step: 'model', ...more });
+const replay = (hub, more = {}) => hub.call(Admin.method.replayDeadLetters, { mailbox: MAILBOX, ...more });
+const rerun = (hub, taskId, newId = '') =>
+  hub.call(Broker.method.rerunTask, { mailbox: MAILBOX, taskId, newId });
+
+/** Makes dead letters. The id of a task says what it does after its model's step. */
+async function failAll(hub, ids, scan = '') {
+  const worker = await hub.work(MAILBOX, async ({ id }, context) => {
+    await context.step('scan', () => scan);
+    await context.step('model', () => 'prose');
+    if (id === 'paid') await context.step('pay', () => 1);
+    if (id === 'parent') await context.publish({ to: 'nobody' });
+    if (id === 'cleaned') await context.cleanup({ to: 'nobody' });
+    if (id === 'twice') await context.step('model', () => 1, { key: 'second' });
+    if (id === 'saved') await context.save('state');
+    await context.step('parse', reject);
+  });
+  for (const id of ids) await expect(hub.request({ to: MAILBOX, id })).rejects.toThrow('no JSON');
+  await worker.close();
+}
+
+async function expectRepaired(hub, id) {
+  const worker = await hub.work(MAILBOX, async (_task, context) => {
+    await context.step('scan', reject);
+    return context.step('model', () => 'JSON');
+  });
+  const events = await Array.fromAsync(hub.events({ mailbox: MAILBOX, id }));
+  expect(events.at(-1).result.text()).toBe('JSON');
+  await worker.close();
+}
+
+describe('a replay from a step', () => {
+  const scene = new Scene();
+
+  test('asks again, keeps inputs, sleeps and keys, and does not hold the corrected handler', async () => {
+    const [calls, keys] = [[], new Set()];
+    let euros = 40;
+    const handler = async (context) => {
+      await context.step('scan', () => calls.push('scan'));
+      const amount = await context.step('model', ({ idempotencyKey }) => {
+        keys.add(idempotencyKey);
+        return context.step('inner', () => euros);
+      });
+      if (euros > 40) await context.step('added', () => calls.push('added'));
+      const account = await context.receive('account');
+      await context.sleep(euros > 40 ? 3_600_000 : 1, { key: 'pause' });
+      const answer = await context.ask('Pay?');
+      return euros > 40 ? [amount, account, answer] : context.step('pay', reject);
+    };
+    await scene.publish();
+    await scene.send('account', 'DE1');
+    await scene.work(handler, { onChange: 'hold' });
+    await scene.answer('yes');
+    await scene.untilState('dead');
+    euros = 400;
+    const listed = await replayFromStep(scene.hub, scene.task, 'model');
+    expect(namesOf(listed)).toEqual(['model', 'inner', '?', 'pay']);
+    expect(listed.cautions).toEqual([expect.stringContaining('keeps the input "account"')]);
+    await scene.answer('no');
+    expect(await scene.ending()).toMatchObject(success([400, 'DE1', 'no']));
+    expect([calls, keys.size]).toEqual([['scan', 'added'], 1]);
+  });
+
+  test('inside a step keeps the earlier calls and equal sub-tasks, replaces the output, and raises the budget', async () => {
+    const children = [];
+    let text = 'bad';
+    await scene.hub.work(scene.child, (task) => (children.push(task.text()), task.text()));
+    await scene.publish({ budget: 100 });
+    await scene.work(async (context) => {
+      const say = (name) => context.step(name, () => context.emit(`${text} `).then(() => text), { cost: 40 });
+      const said = await context.step('agent', async () => [await say('plan'), await say('model')]);
+      for (const payload of ['equal', said[1]]) await context.request({ to: scene.child, payload });
+      return text === 'bad' ? reject() : said;
+    });
+    await scene.untilState('dead');
+    text = 'good';
+    expect(namesOf(await replayFromStep(scene.hub, scene.task, 'model', 200n))).toEqual(['model', 'agent']);
+    expect(await scene.ending()).toMatchObject({ ...success(['bad', 'good']), text: 'bad good ' });
+    expect(children).toEqual(['equal', 'bad', 'good']);
+  });
+
+  test('says why it skips a task, in a group and by id', async () => {
+    await using hub = await hubOf(await start());
+    await failAll(hub, ['plain', 'paid', 'parent', 'cleaned', 'twice', 'saved', 'copied']);
+    await rerun(hub, 'copied', 'copy');
+    const group = await list(hub);
+    expect(group.tasks.map(namesOf)).toEqual([['model', 'parse']]);
+    expect(reasonsOf(group)).toEqual(
+      [
+        /^paid: the later step "pay"/,
+        /^parent: .* sub-task/,
+        /^cleaned: its cleanup/,
+        /^twice: "model" matches 2/,
+        /^saved: .* saved state/,
+        /^copied: .* run again as task copy/,
+      ].map((reason) => expect.stringMatching(reason)),
+    );
+    expect((await list(hub, { taskIds: ['paid', 'parent', 'cleaned', 'copied'] })).tasks).toHaveLength(4);
+    expect(reasonsOf(await list(hub, { taskIds: ['plain', 'twice', 'copy'], step: 'model:second' }))).toEqual(
+      [
+        'plain: it has no step "model:second"; its steps are "scan", "model", "parse"',
+        'copy: there is no such dead letter',
+      ],
+    );
+    await expect(list(hub, { step: '' })).rejects.toThrow('step: must be');
+    await expect(list(hub, { confirmations: ['a'] })).rejects.toThrow('one entry for each');
+  });
+
+  test('refuses the confirmation of another step, of an earlier failure, or from before a copy', async () => {
+    await using hub = await hubOf(await start());
+    const taskIds = ['a', 'b', 'c'];
+    await failAll(hub, taskIds);
+    const confirmations = (await list(hub)).tasks.map(({ confirmation }) => confirmation);
+    expect((await list(hub, { taskIds, confirmations, step: 'scan' })).tasks).toEqual([]);
+    await replay(hub, { taskIds: ['a'] });
+    await failAll(hub, ['a']);
+    await rerun(hub, 'b');
+    const both = await Promise.all([1, 2].map(() => list(hub, { taskIds, confirmations })));
+    expect(both.flatMap(({ tasks }) => tasks)).toMatchObject([{ taskId: 'c' }]);
+    expect(both.flatMap(reasonsOf)).toContainEqual(expect.stringMatching(/^a: it has changed/));
+  });
+
+  test('needs feature level 6, unlike "run again"', async () => {
+    await using hub = await hubOf(await start({ cluster: { featureLevel: 5 } }));
+    await failAll(hub, ['a']);
+    await expect(list(hub)).rejects.toThrow('feature level 6');
+    expect(await rerun(hub, 'a', 'copy')).toMatchObject({ id: 'copy' });
+  });
+});
+
+describe('a dead letter that was run again', () => {
+  test('is replayed only by its id and with a confirmation, in its own namespace', async () => {
+    const broker = await start();
+    await using hub = await hubOf(broker, { namespace: 'acme' });
+    await using other = await hubOf(broker);
+    for (const each of [hub, other]) await failAll(each, ['a', 'b', 'c']);
+    const { id, mailbox } = await rerun(hub, 'a');
+    expect((await hub.call(Broker.method.getTask, { mailbox, taskId: 'a' })).task.rerunId).toBe(id);
+    await replayFromStep(hub, { mailbox, id: 'c' }, 'model');
+    expect(await replay(hub, { confirm: true })).toMatchObject({
+      replayed: 1n,
+      skippedReruns: 1n,
+      warning: expect.stringContaining('run again'),
+    });
+    await expect(replay(hub, { taskIds: ['a'] })).rejects.toThrow(`run again as task ${id}`);
+    expect(await replay(hub, { taskIds: ['a'], confirm: true })).toMatchObject({ replayed: 1n });
+    expect(await replay(other)).toMatchObject({ replayed: 3n });
+  });
+
+  test('is never also replayed by a concurrent call', async () => {
+    await using hub = await hubOf(await start({ data: { log: 'file', sync: 'none' } }));
+    await failAll(hub, [...'abcdef']);
+    for (const [index, id] of [...'abcdef'].entries()) {
+      const calls = [() => rerun(hub, id), () => replay(hub, { taskIds: [id] })];
+      const ended = await Promise.allSettled((index % 2 ? calls : calls.reverse()).map((call) => call()));
+      expect(ended.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected']);
+    }
+  });
+
+  test('loses its mark if the copy is refused', async () => {
+    const broker = await start({ limits: { mailboxDepth: 2 } });
+    await using hub = await hubOf(broker);
+    await failAll(hub, ['a']);
+    await until(
+      async () =>
+        (await broker.call(Broker.method.publish, { tasks: [{ to: MAILBOX }] })).ack.refused.length > 0,
+    );
+    await expect(rerun(broker, 'a')).rejects.toThrow('RESOURCE_EXHAUSTED');
+    expect(await replay(hub)).toMatchObject({ replayed: 1n });
+  });
+});
+
+describe('marks, and replays of long journals, survive', () => {
+  async function prepare(broker) {
+    await using hub = await hubOf(broker);
+    await failAll(hub, ['long'], 'x'.repeat(3_000_000));
+    await failAll(hub, ['copied', 'early']);
+    await hub.cancel(await rerun(hub, 'copied').then(({ id, mailbox }) => ({ id, mailbox })));
+    await replayFromStep(hub, { mailbox: MAILBOX, id: 'early' }, 'model');
+  }
+
+  async function verify(broker) {
+    await using hub = await hubOf(broker);
+    await replayFromStep(hub, { mailbox: MAILBOX, id: 'long' }, 'model');
+    for (const id of ['early', 'long']) await expectRepaired(hub, id);
+    expect(await replay(hub)).toMatchObject({ replayed: 0n, skippedReruns: 1n });
+  }
+
+  test('a restart and a restore', async () => {
+    const [source, target] = [
+      await start({ data: { log: 'file', sync: 'none' } }),
+      await start({ shards: 3 }),
+    ];
+    await prepare(source);
+    await source.restart();
+    const { bytes } = await backUpToPipe(['--broker', addressOf(source)]);
+    expect(await restoreFromPipe(bytes, ['--broker', addressOf(target)])).toMatchObject({ code: 0 });
+    await verify(target);
+  });
+
+  longTest('a migration to partitions on two brokers', async () => {
+    const all = (await startCluster(await nats.server(), 2, { shards: 4 })).brokers;
+    await until(() =>
+      all.every(({ broker }) => broker.cluster.level >= HOLD_LEVEL && broker.owners.length === 2),
+    );
+    const gateway = all.find(({ broker }) => !broker.ownerOf(MAILBOX));
+    await prepare(gateway);
+    const rules = [{ pool: 'default', match: { case: 'taskTypes', value: '*' }, spread: 4 }];
+    await gateway.call(Admin.method.setPlacement, { rules });
+    await verify(gateway);
+  });
+});
