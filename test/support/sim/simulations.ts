@@ -176,6 +176,14 @@ export const SIMULATIONS = {
     seeds: { short: 1, long: 40 },
     load: async () => (await import('./worlds/tree-worlds.ts')).runPartitionedTrees,
   },
+  'step-replays': {
+    title: 'a cluster with faults, whose roots are replayed from a step',
+    seeds: { short: 2, long: 100 },
+    load: async () => {
+      const { ContinuedTreeWorld } = await import('./worlds/continued-tree-world.ts');
+      return (seed, trace) => new ContinuedTreeWorld(seed, trace, true).run();
+    },
+  },
   'continued-trees': {
     title: 'a cluster with faults, whose idle parents await sub-tasks, and whose roots are replayed',
     seeds: { short: 3, long: 150 },

@@ -9,6 +9,7 @@ import { Waits } from '../../../../src/broker/owner/tasks/waits.ts';
 import { QuestionWriter } from '../../../../src/broker/owner/trees/question-writer.ts';
 import { EventReader } from '../../../../src/broker/tasks/events.ts';
 import type { JournalSummary } from '../../../../src/core/shard/journal-summary.ts';
+import { StepReplayCall } from '../../../../src/broker/repair/step-replay.ts';
 import { TreeLedger } from '../../../../src/core/shard/tree-ledger.ts';
 import type { Done } from '../../../../src/std/done.ts';
 import type { SendInputRequest } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
@@ -163,6 +164,23 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'steps',
     hint: 3,
     symptom: /has not closed/,
+  },
+  'a replay from a step keeps the later steps': {
+    plant: () =>
+      replace<EventWriter, Parameters<EventWriter['restart']>>(
+        EventWriter,
+        'restart',
+        (_, original, [slot, now, discards]) => original(slot, now, discards?.slice(0, 1)),
+      ),
+    simulation: 'step-replays',
+    hint: 1,
+    symptom: /is replayed with the discards/,
+  },
+  'a confirmation applies to a changed journal': {
+    plant: () => replace(StepReplayCall, 'isConfirmed', () => true),
+    simulation: 'step-replays',
+    hint: 1,
+    symptom: /twice with one confirmation/,
   },
   'retention deletes a result that a parent needs': {
     plant: () => replace(TreeLedger, 'needsResultOf', () => false),

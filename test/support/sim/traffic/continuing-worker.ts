@@ -16,6 +16,8 @@ export interface ContinuedTask {
   readonly children: readonly ContinuedTask[];
   /** How it waits beside its children. A task without a wait has no steps, and stays in its worker. */
   readonly wait: WaitKind | undefined;
+  /** The steps that each of its runs records after the payment. */
+  readonly laterSteps: readonly string[];
   /** How often it has yet to fail after its step. */
   failures: number;
   /** Whether a broker has acknowledged its step. */
@@ -73,7 +75,9 @@ export class ContinuingWorker extends SimClient {
         entry: { case: 'openWait', value: { id: 'w', kind: task.wait!, ...details } },
       }),
     ];
-    const steps = pays ? [create(StepSchema, { id: 'pay', name: 'pay', state: StepState.SUCCEEDED })] : [];
+    const steps = [...(pays ? ['pay'] : []), ...task.laterSteps].map((id) =>
+      create(StepSchema, { id, name: id, state: StepState.SUCCEEDED }),
+    );
     const journal = { chunks: [], parts: [], steps, entries };
     this.write({ lease, number: 1, chunks: [], state: undefined, journal }, (refusal) => {
       if (refusal) return this.aborted(lease);

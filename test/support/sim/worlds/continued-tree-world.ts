@@ -14,6 +14,7 @@ import { SimRecordStore } from '../fakes/record-store.ts';
 import { SimClient } from '../traffic/client.ts';
 import type { ContinuedTask } from '../traffic/continuing-worker.ts';
 import { ContinuingWorker } from '../traffic/continuing-worker.ts';
+import { checkDiscards, REPEATED_STEPS, Repairer } from '../traffic/repairer.ts';
 import { drawStreaming, MANY_IDS } from './cluster-plan.ts';
 import { ClusterWorld } from './cluster-world.ts';
 import type { Workload } from './world.ts';
@@ -32,8 +33,11 @@ export class ContinuedTreeWorld {
   private readonly tasks = new Map<string, ContinuedTask>();
   private readonly roots: ContinuedTask[];
   private readonly states: ShardState[] = [];
+  private readonly repairer: Repairer | undefined;
 
-  constructor(seed: number, trace?: (line: string) => void) {
+  /** @param fromStep whether the roots are replayed from a step */
+  constructor(seed: number, trace?: (line: string) => void, fromStep = false) {
+    this.repairer = fromStep ? new Repairer() : undefined;
     this.random = new SeededRandom(~seed);
     this.roots = ['r0', 'r1', 'r2'].map((id) => this.drawTask(id, 0));
     const workload: Workload = {
@@ -89,7 +93,8 @@ export class ContinuedTreeWorld {
     clock.after(this.random.float() * REPLAY_MS, () => this.replayRoots());
     for (const { fields } of this.roots.filter(({ end }) => end === 'dead')) {
       ledger.redriving(ledger.history(fields.id));
-      for (const broker of brokers) {
+      this.repairer?.repair(this.world, fields);
+      for (const broker of this.repairer ? [] : brokers) {
         const mailbox = broker.mailboxOf(fields.to, fields.id);
         const operation = { mailbox, taskIds: [fields.id], group: '', untilMs: 0n };
         if (broker.ownerOf(mailbox)?.serving) replay(broker, clock, operation, () => {});
@@ -106,6 +111,8 @@ export class ContinuedTreeWorld {
         void (this.world.ledger.violation ??= new InvariantViolation(`${task.fields.id} ${what}`));
       if (task.end === 'succeeded') fail('runs again after its success');
       if (task.acceptedAt !== acceptedAt && hasPaid(task)) fail('continues with other keys');
+      const isReplayed = task.end === 'dead' && state.tasks.state[slot] !== State.dead;
+      if (isReplayed && task.laterSteps.length > 0) checkDiscards(state.streams.get(slot)!, fail);
       task.acceptedAt = acceptedAt;
       task.end = state.tasks.state[slot] === State.dead ? 'dead' : undefined;
     };
@@ -130,12 +137,14 @@ export class ContinuedTreeWorld {
       rootId: '',
       depth: 0,
     };
-    const wait = [undefined, WaitKind.ASK, WaitKind.SLEEP][random.below(3)];
+    const isRepaired = depth === 0 && this.repairer !== undefined;
+    const wait = [isRepaired ? WaitKind.SLEEP : undefined, WaitKind.ASK, WaitKind.SLEEP][random.below(3)];
     const fields = taskFields({ id, to, payload: id, maxAttempts: 100, ...(parent && { parent }) });
     const task = {
       fields,
       children,
       wait,
+      laterSteps: isRepaired ? REPEATED_STEPS : [],
       failures: wait && random.chance(0.5) ? 1 + random.below(2) : 0,
       hasPaid: false,
     };
