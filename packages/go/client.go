@@ -3,7 +3,6 @@ package agenthub
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
@@ -108,7 +107,7 @@ func Connect(ctx context.Context, address string, options *Options) (*Client, er
 	c := &Client{agent: options.Agent, durability: pb.Durability(options.Durability), log: options.Logger, warned: &sync.Map{}}
 	c.handlerOptions = handlerOptions{options.Defaults, options.Steps, options.OnChange, options.Version}
 	if c.agent == "" {
-		c.agent = "client-" + rand.Text()
+		c.agent = generatedName()
 	}
 	if c.log == nil {
 		c.log = slog.Default()
@@ -180,6 +179,7 @@ func (c *Client) Close() error {
 		c.abort()
 		<-s.terminated
 	}
+	s.logging.Wait()
 	return nil
 }
 

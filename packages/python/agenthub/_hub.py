@@ -23,6 +23,7 @@ from agenthub._base.arguments import (
 from agenthub._base.enums import CancelOutcome
 from agenthub._base.event_loops import running_loop
 from agenthub._base.futures import HubFuture
+from agenthub._connection.generated_name import generated_name
 from agenthub._connection.session import Hooks, Session
 from agenthub._connection.settings import Tls, Token, resolve_settings
 from agenthub._connection.shutdown import cancel_close_at_exit, close_at_exit
@@ -119,7 +120,7 @@ class Hub(ABC):
         version: int | None = None,
     ) -> None:
         self._handler_options = NO_OPTIONS.overridden(defaults, on_change, version, step_retry, step_timeout_s)
-        self._agent = checked_text(agent, "agent") or f"client-{uuid.uuid4().hex}"
+        self._agent = checked_text(agent, "agent") or generated_name()
         settings = resolve_settings(dict(os.environ), address, token, tls, namespace)
         self._session = Session(settings, durability, self._agent, has_generated_name=not agent)
         self._link = self._session.link

@@ -11,7 +11,8 @@ export type OnChange = 'continue' | 'hold';
 export interface HandlerOptions {
   /**
    * Selects the recommended values of that release for the options that are not set. `'0.5'`: `retry` for the handler's own
-   * steps, `onChange: 'hold'`, and `stream: 'auto'`, `hookErrors: 'final'` and `requiresFinishReason` for adapters.
+   * steps, `onChange: 'hold'`, and `stream: 'auto'`, `hookErrors: 'final'` and `requiresFinishReason` for adapters. A worker without
+   * `agent` is named after its host.
    */
   readonly defaults?: '0.5' | undefined;
   /** Defaults for the options of all steps. */
@@ -35,11 +36,19 @@ interface Defaults {
   readonly stream: 'always' | 'auto';
   readonly hookErrors: 'inferred' | 'final';
   readonly requiresFinishReason?: true;
+  readonly namesWorkers?: true;
 }
 
 const RELEASED: Defaults = { retry: false, onChange: 'continue', stream: 'always', hookErrors: 'inferred' };
 const RECOMMENDED = {
-  '0.5': { retry: true, onChange: 'hold', stream: 'auto', hookErrors: 'final', requiresFinishReason: true },
+  '0.5': {
+    retry: true,
+    onChange: 'hold',
+    stream: 'auto',
+    hookErrors: 'final',
+    requiresFinishReason: true,
+    namesWorkers: true,
+  },
 } satisfies Record<string, Defaults>;
 
 /** The names in {@link HandlerOptions}. */

@@ -1,3 +1,4 @@
+import { hostname } from 'node:os';
 import { HubError } from '../../std/errors.ts';
 import { checkHandler, checkOptionNames, name, optionNames } from '../checks.ts';
 import type { TaskEvent } from '../events/watcher.ts';
@@ -5,9 +6,10 @@ import { Watcher } from '../events/watcher.ts';
 import type { Mailbox } from '../mailboxes.ts';
 import { nameOf, taskMailboxName, typesOf } from '../mailboxes.ts';
 import type { ReceivedTask } from '../messages.ts';
+import { GENERATED_NAME_PREFIX } from '../publishing/request.ts';
 import { cardOf } from '../queries/card.ts';
 import type { RegistryClient } from '../queries/registry.ts';
-import { handlerOptionsOf } from '../steps/handler-options.ts';
+import { defaultsOf, handlerOptionsOf } from '../steps/handler-options.ts';
 import type { Schema } from '../values/schema.ts';
 import type { BatchHandler } from './batch-worker.ts';
 import { BatchWorker } from './batch-worker.ts';
@@ -53,14 +55,24 @@ export class Workers {
     const { concurrency, window, prefetch } = sizesOf(options);
     const [types, agent, card] = [typesOf(options), this.agentFor(options), cardOf(options)];
     const validating = withValidation(handler as Handler, options);
+    const handlerOptions = handlerOptionsOf(options, this.deps);
     const worker = new TaskWorker(taskMailboxName(mailbox), validating, {
       ...this.deps,
-      ...handlerOptionsOf(options, this.deps),
+      ...handlerOptions,
       concurrency,
       prefetch,
     });
     if (card !== undefined) await this.deps.registry.register(worker.mailbox, card);
-    await this.start(worker, () => worker.attach(window, types, agent));
+    const isGenerated = agent === '' && options.agent !== '' && defaultsOf(handlerOptions, true).namesWorkers;
+    try {
+      await this.start(worker, () =>
+        worker.attach(window, types, isGenerated ? this.generatedName() : agent),
+      );
+    } catch (error) {
+      // A name needs the permission `be`, which a policy need not give to a worker.
+      if (!isGenerated || !(error instanceof HubError) || error.code !== 'permission') throw error;
+      return this.work(mailbox, handler, { ...options, agent: '' });
+    }
     return worker;
   }
 
@@ -132,6 +144,12 @@ export class Workers {
   private track(worker: Worker | BatchWorker | Watcher): void {
     this.open.add(worker);
     worker.closed.catch(() => {}).finally(() => this.open.delete(worker));
+  }
+
+  /** It has the host, so that results and the console show where a task has run. */
+  private generatedName(): string {
+    const host = hostname().replace(/\..*|[^\w-]/g, '');
+    return `${GENERATED_NAME_PREFIX}${host.slice(0, 63)}-${this.deps.session.taskIds.token}`;
   }
 
   private agentFor({ agent }: Pick<WorkOptions, 'agent'>): string {

@@ -1,3 +1,4 @@
+import re
 import threading
 
 import pytest
@@ -9,7 +10,7 @@ from agenthub.testing import LocalBroker
 POLICY = """
 rules:
   - { who: ['group:staff'], be: ['#caller'], publish: ['type:whoami'] }
-  - { who: ['token:worker'], be: ['*'], publish: ['type:whoami'], work: ['type:whoami'] }
+  - { who: ['token:worker'], be: ['*'], publish: ['type:*'], work: ['type:*'] }
 """
 USER_TOKEN, WORKER_TOKEN = "the-token-of-a-user", "the-token-of-a-worker"
 
@@ -28,6 +29,16 @@ def whoami_address(tmp_path_factory):
 def test_a_hub_without_an_agent_name_requests_as_its_user(whoami_address):
     with Hub(whoami_address, token=USER_TOKEN, connect_timeout_s=60) as hub:
         assert hub.request("type:whoami").result(60).payload == b"token:ann"
+
+
+@pytest.mark.parametrize(
+    ("host", "shown"), [("web-1.example.com", "web-1"), ("a#\udcff b", "ab"), ("x" * 255, "x" * 63)]
+)
+def test_a_worker_without_a_name_is_named_after_its_host(whoami_address, monkeypatch, host, shown):
+    monkeypatch.setattr("socket.gethostname", lambda: host)
+    with Hub(whoami_address, token=WORKER_TOKEN) as hub:
+        hub.work("type:host", lambda task, job: None)
+        assert re.fullmatch(f"client-{shown}-[0-9a-f]{{16}}", hub.request("type:host").result(60).executor)
 
 
 @pytest.mark.parametrize(("token", "requester"), [(USER_TOKEN, b"token:ann"), (WORKER_TOKEN, b"client-")])
