@@ -1,5 +1,9 @@
 import { expect, test } from '@jest/globals';
+import { isStepCount, streamText } from 'ai';
 import axe from 'axe-core';
+import { durable } from '../../src/client/ai-sdk/index.ts';
+import { toolOf } from '../support/frameworks/ai-sdk/helpers.ts';
+import { call as toolCall, scriptedModel } from '../support/frameworks/scripted-model.ts';
 import { defectsOf } from './support/defects.ts';
 import type { ConsoleFixture } from './support/fixture.ts';
 import { ask, stepwise } from './support/handlers.ts';
@@ -147,6 +151,48 @@ export function testTask(fixture: ConsoleFixture): void {
     );
   });
 
+  test("an agent's steps show text, tool calls, tokens and errors before their JSON, and idle time is shortened", async () => {
+    const { own } = fixture;
+    const model = scriptedModel(
+      ['Let me ', 'look.\u202e', toolCall('find', { order: 7 })],
+      [toolCall('pay')],
+      ['Sorry.'],
+    );
+    const tools = {
+      find: toolOf(() => ({ euros: 40 })),
+      pay: toolOf(() => Promise.reject(new TypeError('card declined'))),
+    };
+    await own.work('agent', async (_task, context) => {
+      await streamText(
+        durable(context, { model, tools, prompt: 'Refund', stopWhen: isStepCount(3) }),
+      ).consumeStream();
+      await context.sleep(3_600_000);
+    });
+    const page = await fixture.open('task', await own.publish('agent', 'order'));
+    const timeline = named(page, 'region', 'Timeline');
+    await expectTexts(timeline.locator('.step-preview'), [
+      'Let me look.<U+202E> → find({"order":7})',
+      '{"euros":40}',
+      '→ pay({})',
+      'TypeError: card declined',
+      'Sorry.',
+    ]);
+    await named(timeline, 'button', 'model').first().click();
+    await timeline.getByRole('button', { name: 'tool:pay' }).click();
+    await expectTexts(timeline.locator('.entry'), [
+      'TextLet me look.<U+202E>',
+      'Tool callfind{\n  "order": 7\n}',
+      'TypeErrorcard declined',
+    ]);
+    await expectText(timeline, '10 input tokens · 2 output tokens', 'Hatched time is shortened');
+    expect(await timeline.innerText()).not.toContain('$');
+    await timeline.getByText('Stored JSON').first().click();
+    expect(await timeline.innerText()).toContain('"$type": "noted"');
+    await page.setViewportSize({ width: 390, height: 844 });
+    await page.evaluate(axe.source);
+    expect(await defectsOf(page)).toEqual([]);
+  });
+
   test('output as parts reads as a transcript, keeps hostile text as text, and passes axe', async () => {
     const { own } = fixture;
     const hostile = '<img src=x onerror=alert(1)>\u202e';
@@ -193,6 +239,7 @@ export function testTask(fixture: ConsoleFixture): void {
     const output = named(page, 'region', 'Output');
     await expectText(output, 'Toolnotifypending', 'Toolrefundpending');
     await output.getByText('Reasoning').click();
+    await expectText(named(page, 'region', 'Timeline'), 'Ask: approve refund?');
     await press(output, 'No');
 
     await expectTexts(output.locator('.entry'), [

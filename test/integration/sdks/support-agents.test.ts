@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
+import { readStep } from '../../../console/src/screens/task/adapters/read-step.ts';
 import type { Hub, TaskInput, TaskStream } from '../../../src/client/index.ts';
 import { Admin, connect } from '../../../src/client/index.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
@@ -11,7 +12,7 @@ import type { Site } from '../../support/browser/browser.ts';
 import { startSite } from '../../support/browser/browser.ts';
 import { NO_TELEMETRY, pythonOf } from '../../support/frameworks/environments.ts';
 import type { Call } from '../../support/frameworks/support-services.ts';
-import { SupportServices } from '../../support/frameworks/support-services.ts';
+import { ORDER_READING, PLAN_READING, SupportServices } from '../../support/frameworks/support-services.ts';
 import { IS_FULL_FORM, longTest } from '../../support/full-form.ts';
 import { until } from '../../support/inbox.ts';
 
@@ -148,6 +149,23 @@ describe.each(AGENTS)('%s', (file, environment) => {
       cost: services.tokens,
     });
     expect(services.calls.toSorted()).toEqual(UNDISTURBED.toSorted());
+  });
+
+  test('stores steps that the console can read', async () => {
+    const stream = send();
+    await converse(stream);
+    const readings = (await hub.steps(stream)).flatMap(
+      ({ name, result }) =>
+        (result &&
+          readStep(name, result.kind === 'json' ? { json: result.json() } : { text: result.text() })) ??
+        [],
+    );
+    // The messages of a graph are in its checkpoints.
+    const isGraph = file === 'with_langgraph.py';
+    expect(readings).toHaveLength(isGraph ? 0 : 6);
+    expect(readings).toEqual(
+      expect.arrayContaining(isGraph ? [] : [expect.objectContaining(PLAN_READING), ORDER_READING]),
+    );
   });
 
   test('tells the model about a refusal, and does not call the tool', async () => {

@@ -13,6 +13,18 @@ export interface Refund {
   readonly key: string;
 }
 
+/** What the console reads from the steps of the calls `plan` and `orders`. */
+export const PLAN_READING = {
+  blocks: [
+    { kind: 'text', content: { text: 'Let me look at your order. ' } },
+    { kind: 'call', tool: 'look_up_order', content: { json: { order_id: 'A-17' } } },
+    { kind: 'call', tool: 'ask_policy', content: { json: { question: 'Is a broken teapot refunded?' } } },
+  ],
+  inputTokens: 200,
+  outputTokens: 7,
+};
+export const ORDER_READING = { blocks: [{ kind: 'output', content: { text: 'One teapot.' } }] };
+
 export class SupportServices {
   /** Every call that has begun, also one that hangs or is refused. */
   readonly calls: Call[] = [];

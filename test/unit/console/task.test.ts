@@ -112,6 +112,14 @@ test.each([
   expect([sleep.state, sleep.endedAt]).toEqual([state, endedAt]);
 });
 
+test('a discarded result is marked, and a discarded error stays a failure', () => {
+  const { steps } = transcriptOf(
+    ...[step('a', 1, 2), step('b', 2, 3, 'failed')],
+    ...[step('a', 4, 4, 'discarded'), step('b', 4, 4, 'discarded'), step('a', 5, 6)],
+  );
+  expect(steps.map(({ isDiscarded }) => isDiscarded)).toEqual([true, undefined, undefined]);
+});
+
 test('inner steps follow the step around them, also if steps overlap, run again or have not ended', () => {
   const { steps } = transcriptOf(
     ...[step('b/1', 2, 3), step('a/1', 1, 4), step('b', 2, 5), step('a', 1, 6, 'failed')],
@@ -149,16 +157,12 @@ const TREE = [
   { id: 'detached', depth: 1, state: 'queued', detached: true },
 ];
 
-test('the spans of a tree are shares of its time, in which an unfinished task lasts until now', () => {
-  expect(spansOf(TREE.slice(0, 3), 10_000)).toEqual({
-    firstMs: 0,
-    totalMs: 10_000,
-    spans: [
-      { accepted: 0, started: 0.1, ended: 1, durationMs: 10_000 },
-      { accepted: 0.2, started: 0.3, ended: 0.5, durationMs: 3000 },
-      { accepted: 0.5, started: 1, ended: 1, durationMs: 5000 },
-    ],
-  });
+test('in the spans of a tree, an unfinished task lasts until now', () => {
+  expect(spansOf(TREE.slice(0, 3), 10_000)).toEqual([
+    { accepted: 0, started: 1000, ended: 10_000 },
+    { accepted: 2000, started: 3000, ended: 5000 },
+    { accepted: 5000, started: 10_000, ended: 10_000 },
+  ]);
 });
 
 test('a cancellation affects the unfinished descendants that are not detached', () => {

@@ -1,31 +1,33 @@
-import type { ReactNode } from 'react';
+import type { CSSProperties, ReactNode } from 'react';
 import { useMemo, useState } from 'react';
-import { usePolled } from '../../api/polling.ts';
 import type { Step, Task } from '../../api/types.ts';
 import type { Tone } from '../../components/badge.tsx';
 import { Badge } from '../../components/badge.tsx';
 import { ContentView, previewOf } from '../../components/content.tsx';
-import { Loaded } from '../../components/loaded.tsx';
 import { dateTime, duration, number } from '../../format.ts';
 import type { NestedStep, TaskStep } from './steps.ts';
-import { nested, stepAt } from './steps.ts';
-import type { Scale } from './tree.ts';
-import { Answerers, Sender } from './people.tsx';
+import { intervalOf, nested, stepAt } from './steps.ts';
+import { fieldsOf } from './adapters/reading.ts';
+import type { Axis } from './axis.ts';
+import { placeOn } from './axis.ts';
+import { StepError, StepPreview, StepResult } from './step-result.tsx';
+import { Sender } from './people.tsx';
 import { UserText } from '../../components/user-text.tsx';
 
 const PAGE_ROWS = 50;
 
-const STATES: Readonly<Record<Step['state'], { label: string; tone: Tone }>> = {
+const STATES: Readonly<Record<Step['state'] | 'discarded', { label: string; tone: Tone }>> = {
   succeeded: { label: 'succeeded', tone: 'success' },
   failed: { label: 'failed', tone: 'danger' },
   waiting: { label: 'waiting', tone: 'question' },
   timedOut: { label: 'timed out', tone: 'warning' },
   abandoned: { label: 'abandoned', tone: 'neutral' },
+  discarded: { label: 'discarded', tone: 'neutral' },
 };
 
 interface RowProps {
   readonly task: Task;
-  readonly scale: Scale;
+  readonly axis: Axis;
   readonly now: number;
 }
 
@@ -54,19 +56,14 @@ export function StepRows({ steps, ...props }: RowProps & { readonly steps: reado
   );
 }
 
-function StepRow({ task, scale, now, step, level }: RowProps & NestedStep): ReactNode {
+function StepRow({ task, axis, now, step, level }: RowProps & NestedStep): ReactNode {
   const [isOpen, setOpen] = useState(false);
-  const { label, tone } = STATES[step.state];
-  const [from, to] = [Date.parse(step.startedAt), step.endedAt ? Date.parse(step.endedAt) : now];
-  const share = (ms: number): number => Math.min(1, Math.max(0, (ms - scale.firstMs) / scale.totalMs));
+  const { label, tone } = STATES[step.isDiscarded ? 'discarded' : step.state];
+  const [from, to] = intervalOf(step, now);
+  const indent = { '--indent': `${Math.min(level + 1, 8) * 14}px` } as CSSProperties;
   return (
-    <li aria-level={level + 2} data-tone={tone}>
-      <button
-        className="step one-line"
-        aria-expanded={isOpen}
-        onClick={() => setOpen(!isOpen)}
-        style={{ marginLeft: Math.min(level + 1, 8) * 14 }}
-      >
+    <li aria-level={level + 2} data-tone={tone} style={indent}>
+      <button className="step one-line" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
         {/* The step around this one has not ended. */}
         {level === 0 && step.id.includes('/') && '… › '}
         <UserText text={titleOf(step)} />
@@ -75,20 +72,19 @@ function StepRow({ task, scale, now, step, level }: RowProps & NestedStep): Reac
         <Badge tone={tone}>{label}</Badge>
       </span>
       <span className="bar" aria-hidden>
-        <span
-          className={step.kind === 'step' ? 'running' : 'waiting'}
-          style={{ left: `${share(from) * 100}%`, width: `${(share(to) - share(from)) * 100}%` }}
-        />
+        <span className={step.kind === 'step' ? 'running' : 'waiting'} style={placeOn(axis, from, to)} />
       </span>
       <span className="figure">{duration(to - from)}</span>
       <span className="figure muted">{step.cost !== undefined && `cost ${number(step.cost)}`}</span>
-      {isOpen && <StepDetails task={task} step={step} />}
+      {isOpen ? <StepDetails task={task} step={step} /> : <StepPreview task={task} step={step} />}
     </li>
   );
 }
 
 function titleOf({ kind, name = '', key, question }: TaskStep): string {
   if (kind === 'step') return key === undefined ? name : `${name} (${key})`;
+  const { type, tool } = fieldsOf(question?.json);
+  if (type === 'tool-approval' && typeof tool === 'string') return `Ask: approve ${tool}?`;
   return kind === 'sleep' ? 'Sleep' : kind === 'ask' ? `Ask: ${previewOf(question)}` : `Receive: ${name}`;
 }
 
@@ -103,15 +99,7 @@ function StepDetails({ task, step }: { readonly task: Task; readonly step: TaskS
         {retryAfterMs !== undefined && ` · next try after ${duration(retryAfterMs)}`}
         {kind === 'step' && !hasResult && !error && ' · returned no value'}
       </small>
-      {error && (
-        <div className="entry" data-kind="error">
-          <small>
-            <UserText text={error.type || 'Error'} />
-          </small>
-          <ContentView content={{ text: error.message }} />
-          {error.fields !== undefined && <ContentView content={{ json: error.fields }} />}
-        </div>
-      )}
+      {error && <StepError {...error} />}
       {step.input && <ContentView content={step.input} />}
       {step.input && <Sender {...step.input} />}
       {hasResult &&
@@ -122,26 +110,5 @@ function StepDetails({ task, step }: { readonly task: Task; readonly step: TaskS
           <p className="muted">The result is not stored, or you may not read it.</p>
         ))}
     </div>
-  );
-}
-
-function StepResult({ task, step }: { readonly task: Task; readonly step: TaskStep }): ReactNode {
-  const path = { mailbox: task.mailbox, id: task.id, number: step.number };
-  const query = usePolled('/v1/mailboxes/{mailbox}/tasks/{id}/steps/{number}', { path }, { frozen: true });
-  return (
-    <Loaded query={query}>
-      {({ result, answerers, answeredBy, onBehalfOf, answeredAt }) =>
-        result ? (
-          <div className="entry" data-kind="result">
-            <small>{step.kind === 'step' ? 'Result' : 'Answer'}</small>
-            <ContentView content={result} />
-            <Answerers patterns={answerers} />
-            <Sender answeredBy={answeredBy} onBehalfOf={onBehalfOf} at={answeredAt} />
-          </div>
-        ) : (
-          <p className="muted">The broker no longer stores this result.</p>
-        )
-      }
-    </Loaded>
   );
 }

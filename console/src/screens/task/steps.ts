@@ -6,6 +6,8 @@ export interface TaskStep extends Omit<Step, 'depth'> {
   readonly opened?: DataOf<'waitOpened'>['kind'];
   /** One of the inputs that the handler has taken together. Their rows have the same number. */
   readonly input?: EventContent;
+  /** Whether a replay from a step has discarded the result or the answer. */
+  readonly isDiscarded?: boolean;
 }
 
 type EarlyInputs = readonly Extract<TaskEvent, { name: 'earlyInput' }>[];
@@ -21,12 +23,18 @@ export function applyToSteps(steps: TaskStep[], event: TaskEvent, earlyInputs: E
   const { name, number, data } = event;
   if (name === 'waitOpened') return openWait(steps, number, data);
   if (name === 'waitEnded') return closeWait(steps, data, earlyInputs);
+  if (name === 'step' && data.state === 'discarded') return discard(steps, data.id);
   if (name === 'end')
     for (const [index, step] of steps.entries())
       if (step.opened && step.state === 'waiting')
         steps[index] = { ...step, state: 'abandoned', endedAt: data.finishedAt ?? step.startedAt };
   const showsWait = name === 'question' || name === 'wait';
   if (!showsWait || !steps.findLast(({ id }) => id === data.step)?.opened) applyInSequence(steps, event);
+}
+
+function discard(steps: TaskStep[], id: string): void {
+  const index = steps.findLastIndex((step) => step.id === id);
+  if (steps[index]?.state === 'succeeded') steps[index] = { ...steps[index], isDiscarded: true };
 }
 
 function openWait(steps: TaskStep[], number: number, wait: DataOf<'waitOpened'>): void {
@@ -82,6 +90,12 @@ function applyInSequence(steps: TaskStep[], { name, number, data }: TaskEvent): 
 export function stepAt(step: TaskStep, now: number): TaskStep {
   const hasSlept = step.kind === 'sleep' && step.state === 'waiting' && Date.parse(step.until!) <= now;
   return hasSlept ? { ...step, state: 'succeeded', endedAt: step.until! } : step;
+}
+
+/** The start and the end of a step in Unix milliseconds. An open wait lasts until `now`. */
+export function intervalOf(step: TaskStep, now: number): [from: number, to: number] {
+  const { startedAt, endedAt } = stepAt(step, now);
+  return [Date.parse(startedAt), endedAt ? Date.parse(endedAt) : now];
 }
 
 /** Moves each step before the steps inside it. Otherwise the steps keep the order of their events. */

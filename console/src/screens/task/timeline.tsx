@@ -1,4 +1,4 @@
-import type { ReactNode } from 'react';
+import type { CSSProperties, ReactNode } from 'react';
 import { Fragment, useState } from 'react';
 import { useLatestError, usePolled } from '../../api/polling.ts';
 import { statusOf } from '../../api/request.ts';
@@ -9,6 +9,8 @@ import { Panel } from '../../components/page.tsx';
 import { useNow } from '../../components/time.tsx';
 import { duration, number, plural } from '../../format.ts';
 import { taskHref } from '../../route.ts';
+import type { Axis } from './axis.ts';
+import { axisOf, lengthOf, placeOn } from './axis.ts';
 import { StepRows } from './step-rows.tsx';
 import type { TaskStep } from './steps.ts';
 import type { Span, TreeTask } from './tree.ts';
@@ -16,6 +18,8 @@ import { isUnfinished, keyOf, spansOf } from './tree.ts';
 import { UserText } from '../../components/user-text.tsx';
 
 const PAGE_ROWS = 100;
+/** More gaps are too narrow for their durations. */
+const LABELLED_GAPS = 4;
 
 interface TimelineProps {
   readonly task: Task;
@@ -55,24 +59,24 @@ export function Timeline({ task, steps }: TimelineProps): ReactNode {
 function Rows({ tree: { tasks }, task, steps }: TimelineProps & { readonly tree: TaskTree }): ReactNode {
   const [visible, setVisible] = useState(PAGE_ROWS);
   const now = useNow();
-  const { spans, ...scale } = spansOf(tasks, now);
+  const spans = spansOf(tasks, now);
+  const axis = axisOf(spans, steps, now);
   return (
     <>
-      <div className="timeline">
-        <div className="scale" aria-hidden>
-          <span>0</span>
-          <span>{duration(scale.totalMs / 2)}</span>
-          <span>{duration(scale.totalMs)}</span>
-        </div>
+      <div className="timeline" style={{ '--gaps': maskOf(axis) } as CSSProperties}>
+        <Scale axis={axis} />
         <ol>
           {tasks.slice(0, visible).map((each, index) => (
             <Fragment key={keyOf(each)}>
-              <Row task={each} span={spans[index]!} />
-              {index === 0 && <StepRows task={task} steps={steps} scale={scale} now={now} />}
+              <Row task={each} span={spans[index]!} axis={axis} />
+              {index === 0 && <StepRows task={task} steps={steps} axis={axis} now={now} />}
             </Fragment>
           ))}
         </ol>
       </div>
+      {axis.gaps.length > 0 && (
+        <small>Hatched time is shortened: {duration(lengthOf(axis.gaps))} without recorded work.</small>
+      )}
       {tasks.length > visible && (
         <button onClick={() => setVisible(visible + PAGE_ROWS)}>
           Show more of the {plural(tasks.length, 'task')}
@@ -82,9 +86,43 @@ function Rows({ tree: { tasks }, task, steps }: TimelineProps & { readonly tree:
   );
 }
 
-function Row({ task, span }: { readonly task: TreeTask; readonly span: Span }): ReactNode {
+function Scale({ axis }: { readonly axis: Axis }): ReactNode {
+  const { gaps, totalMs } = axis;
+  return (
+    <div className="scale" aria-hidden>
+      {gaps.length === 0 && (
+        <>
+          <span>0</span>
+          <span>{duration(totalMs / 2)}</span>
+          <span>{duration(totalMs)}</span>
+        </>
+      )}
+      {gaps.length <= LABELLED_GAPS &&
+        gaps.map(([from, to]) => (
+          <span key={from} className="gap" style={placeOn(axis, from, to)}>
+            {duration(to - from)}
+          </span>
+        ))}
+    </div>
+  );
+}
+
+/** An image that is opaque in the gaps. All rows share it, because a task may have hundreds of gaps. */
+function maskOf({ gaps, share }: Axis): string {
+  const stops = gaps.map(([from, to]) => `#0000 0 ${share(from) * 100}%, #000 0 ${share(to) * 100}%, `);
+  return `linear-gradient(to right, ${stops.join('')}#0000 0 100%)`;
+}
+
+function Row({
+  task,
+  span,
+  axis,
+}: {
+  readonly task: TreeTask;
+  readonly span: Span;
+  readonly axis: Axis;
+}): ReactNode {
   const { depth, mailbox, id, state, cost, costReported, detached } = task;
-  const part = (from: number, to: number) => ({ left: `${from * 100}%`, width: `${(to - from) * 100}%` });
   return (
     <li aria-level={depth + 1} data-tone={STATE_TONES[state]}>
       <a
@@ -100,12 +138,16 @@ function Row({ task, span }: { readonly task: TreeTask; readonly span: Span }): 
         <StateBadge state={state} />
       </span>
       <span className="bar" aria-hidden>
-        <span className="waiting" title="Waiting" style={part(span.accepted, span.started)} />
+        <span
+          className="waiting"
+          title="Before the latest run"
+          style={placeOn(axis, span.accepted, span.started)}
+        />
         {task.startedAt && (
-          <span className="running" title="Running" style={part(span.started, span.ended)} />
+          <span className="running" title="Latest run" style={placeOn(axis, span.started, span.ended)} />
         )}
       </span>
-      <span className="figure">{duration(span.durationMs)}</span>
+      <span className="figure">{duration(span.ended - span.accepted)}</span>
       <span className="figure muted" title={costReported ? 'Reported cost' : 'Estimated cost'}>
         {cost > 0 && `cost ${costReported ? '' : '≈'}${number(cost)}`}
       </span>
