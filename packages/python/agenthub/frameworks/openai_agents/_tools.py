@@ -108,7 +108,7 @@ class Invoker(Proxy):
         try:
             output = await invoke_function_tool(function_tool=self._raising, context=context, arguments=arguments)
             # The SDK returns the text about a timeout like a result.
-            if recording.output.target.has_parts and isinstance(output, str) and time.monotonic() >= deadline:
+            if isinstance(output, str) and time.monotonic() >= deadline:
                 stored["is_error"] = True
             return output
         except (Exception, asyncio.CancelledError) as error:
@@ -119,8 +119,7 @@ class Invoker(Proxy):
             if (text := await error_text(function_tool=tool, context=context, error=error)) is None:
                 raise
             log.warning("the tool %r has raised %s, so the model gets an error text", tool.name, type(error).__name__)
-            if recording.output.target.has_parts:
-                stored["is_error"] = True
+            stored["is_error"] = True
             return text
         finally:
             current_agent_tool.reset(token)

@@ -13,7 +13,7 @@ from programs import agent_of, by_agent, output_of, report, tool_of
 from pydantic import BaseModel
 from scripts import amounts, refund_tool
 
-from agenthub import Retry, current_job
+from agenthub import Hub, Retry, current_job
 from agenthub.frameworks import run_key
 from agenthub.frameworks.openai_agents import Runner
 
@@ -46,6 +46,18 @@ def test_an_outage_uses_no_attempt_and_leaves_no_text(run, provider, handler_of,
     handler = handler_of(agent_of(provider, chat=chat, tools=[refund]), stall_timeout_s=0.3)
     stream = run(handler, max_attempts=2, defaults=DEFAULTS)
     assert (stream.output, stream.text(), amounts(refunds)) == ("Two.", "One. Two.", [500])
+
+
+def test_the_text_for_an_error_of_a_tool_is_stored_as_an_error(run, provider, address, mailbox):
+    @function_tool
+    def pay():
+        raise ValueError("declined")
+
+    provider.reset(turns(Call("pay"), "Sorry."))
+    stream = run(task_of(provider, lambda provider: agent_of(provider, tools=[pay])))
+    with Hub(address) as hub:
+        steps = hub.steps(mailbox, stream.id).result()
+    assert [each.result.json()["is_error"] for each in steps if each.name == "tool:pay"] == [True]
 
 
 def test_a_server_may_be_declared_to_send_no_finish_reason(run, provider):
