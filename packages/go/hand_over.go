@@ -183,6 +183,7 @@ func (s *scope) handOver(c *scopeCall) {
 		s.mute.pass(s.order.handed, j.journal.numbers[c.id])
 		s.callsAtOutcome = s.order.calls
 	}
+	c.handed = s.order.handed
 	s.catchUp.handed(c, j.journal)
 	if c.isConcurrent {
 		s.beginTurn(c)

@@ -15,6 +15,8 @@ import (
 type journal struct {
 	// The number of folded events.
 	count int
+	// See JournalStart.
+	continuesAttempt bool
 	// The steps that have succeeded or failed, by ID.
 	steps map[string]*recordedStep
 	// The failed tries of each step, by ID.
@@ -77,6 +79,8 @@ type recordedWait struct {
 	// Nil while the wait is open.
 	end       *pb.WaitEnded
 	endNumber int
+	// Keeps the next try of the step around it from repeating its span.
+	isTraced bool
 }
 
 type recordedScope struct {
@@ -93,7 +97,7 @@ type recordedScope struct {
 
 // foldJournal reads all events of a task.
 func foldJournal(events []*pb.StreamEvent, start *pb.JournalStart) (*journal, error) {
-	j := &journal{reader: readerOutput{isVersion1: start.Header == nil}}
+	j := &journal{reader: readerOutput{isVersion1: start.Header == nil}, continuesAttempt: start.ContinuesAttempt}
 	for _, event := range events {
 		if err := j.apply(event); err != nil {
 			return nil, err
@@ -182,6 +186,9 @@ func (j *journal) readStep(step *pb.Step) error {
 	j.hasCost = j.hasCost || step.Cost != nil
 	if step.State == pb.StepState_STEP_STATE_DISCARDED {
 		j.discard(step.Id)
+		if step.RestartsOutput {
+			j.muting.restart(step.Id)
+		}
 		return nil
 	}
 	if step.State != pb.StepState_STEP_STATE_SUCCEEDED && (step.State != pb.StepState_STEP_STATE_FAILED || step.Error == nil) {

@@ -29,6 +29,8 @@ type scopeCall struct {
 	sleepsBefore int
 	// No cancellation replaces the recorded outcome: an earlier run may have acted on it, or only the replay is late.
 	isFixed bool
+	// How many outcomes the scope had got with this one.
+	handed int
 
 	// The recorded error that the call returns, or nil.
 	failure error
@@ -111,6 +113,8 @@ func (c *scopeCall) admit() (err error) {
 	}
 	if c.isRecorded = j.journal.has(c.id); c.isRecorded {
 		c.number = j.journal.numbers[c.id]
+	} else if !c.isSubtask() && j.journal.opened[c.id] == nil {
+		j.isReplaying.Store(false)
 	}
 	if j.isVersion1() && !c.isSubtask() {
 		if err := c.admitInVersion1(); err != nil {
@@ -305,6 +309,9 @@ func (c *scopeCall) cancel() error {
 // complete ends the call with its outcome.
 func (c *scopeCall) complete() {
 	c.hasEnded = true
+	if j := c.scope.job; j.isReplaying.Load() {
+		j.isReplaying.Store(c.scope.hasContinuedAfter(c))
+	}
 	c.scope.noteOutcome(c)
 	c.signal()
 }
@@ -313,6 +320,7 @@ func (c *scopeCall) complete() {
 func (c *scopeCall) interrupt(err error) error {
 	if !c.hasEnded {
 		c.hasEnded, c.interruption = true, err
+		c.scope.job.isReplaying.Store(false)
 		c.scope.order.remove(&c.orderedCall)
 		c.signal()
 	}

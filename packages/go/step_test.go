@@ -395,6 +395,45 @@ func TestStepsThatRunAreSpans(t *testing.T) {
 	}
 }
 
+func TestAWaitHasOneSpanDespiteLaterTriesRunsAndAttempts(t *testing.T) {
+	spans := tracetest.NewSpanRecorder()
+	otel.SetTracerProvider(trace.NewTracerProvider(trace.WithSpanProcessor(spans)))
+	t.Cleanup(func() { otel.SetTracerProvider(noop.NewTracerProvider()) })
+	var tries, passes, ends atomic.Int32
+	newKeyedMailbox(t).runTask(func(ctx context.Context, task *Task) (any, error) {
+		if _, err := Ask[string](ctx, task, "Go on?", nil); err != nil {
+			return nil, err
+		}
+		Step(ctx, task, "plan", func(context.Context) (int, error) { return 1, nil }, nil)
+		if passes.Add(1) == 1 {
+			return nil, RetryLater(time.Millisecond, errors.New("busy"))
+		}
+		_, err := Step(ctx, task, "print", func(ctx context.Context) (any, error) {
+			if _, err := Receive[int](ctx, task, "paid", &AskOptions{Timeout: -1}); !errors.Is(err, ErrAnswerTimeout) {
+				return nil, err
+			}
+			if tries.Add(1) == 1 {
+				return nil, errors.New("no ink")
+			}
+			return nil, nil
+		}, &StepOptions{Retry: &RetryPolicy{Backoff: time.Millisecond}})
+		if err = errors.Join(err, task.Sleep(ctx, 0, nil)); err == nil && ends.Add(1) == 1 {
+			err = errors.New("no paper")
+		}
+		return nil, err
+	}, "yes")
+	var got []string
+	for _, span := range spans.Ended() {
+		attributes := attribute.NewSet(span.Attributes()...)
+		if end, isWait := attributes.Value("agenthub.wait.end"); isWait && span.Parent().IsValid() {
+			got = append(got, span.Name()+" "+end.AsString())
+		}
+	}
+	if strings.Join(got, ", ") != "wait ask input, wait receive elapsed, wait sleep elapsed" || ends.Load() != 2 {
+		t.Error(got, ends.Load())
+	}
+}
+
 func TestStepsAreRefusedBeforeTheirBodyUntilTheClusterSupportsThem(t *testing.T) {
 	runs := 0
 	step := func(h runningHandler) error {

@@ -228,6 +228,7 @@ func (j *job) await(ctx context.Context, name stepName, wait *pb.WaitOpened, acc
 		if err := checkKeywords(wait.Schema); err != nil {
 			return misuse(err)
 		}
+		defer c.traceWait()
 		return c.wait(wait, accept)
 	})
 }

@@ -43,6 +43,7 @@ function registered({ trace, ProxyTracerProvider }: OpenTelemetry): Tracer | und
  * - `process task:{type}`, its child on whichever worker gets the task, and also linked to it
  * - `request task:{type}`, around a publish and the wait for the result, linked to the `process` span
  * - `step {name}`, a child of the `process` span or of the outer step, for each step whose body runs
+ * - `wait {method}`, beside the steps, for each wait that has ended
  */
 export class ClientTraces {
   private readonly api: OpenTelemetry;
@@ -182,6 +183,18 @@ export class Processing {
     return new Processing(this.api, this.tracer, span);
   }
 
+  /** Records the span of a wait, as a child of this one. */
+  wait({ id, method, name, end, startMs, endMs }: EndedWait): void {
+    const attributes = {
+      'agenthub.wait.id': id,
+      'agenthub.wait.end': end,
+      ...(name === '' ? {} : { 'agenthub.wait.name': name }),
+    };
+    this.tracer
+      .startSpan(`wait ${method}`, { attributes, startTime: new Date(startMs) }, this.context)
+      .end(new Date(endMs));
+  }
+
   /** Adds the span context to the headers of a handler's output. */
   withTraceHeaders(output: TaskOutput | undefined): TaskOutput {
     const { payload, payloadRef, contentType, headers } = output ?? {
@@ -206,6 +219,17 @@ export class Processing {
     if (stepCost !== undefined) this.span.setAttribute('agenthub.step.cost', stepCost);
     this.span.end();
   }
+}
+
+/** What a span says about a wait. */
+interface EndedWait {
+  readonly id: string;
+  readonly method: string;
+  /** The name of the input, or ''. */
+  readonly name: string;
+  readonly end: string;
+  readonly startMs: number;
+  readonly endMs: number;
 }
 
 const EMPTY = new Uint8Array(0);

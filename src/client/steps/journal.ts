@@ -63,6 +63,8 @@ export class Journal implements Suspensions {
   /** These four are for replay version 2. */
   readonly progress = new Progress();
   readonly waits = new RecordedWaits();
+  /** See `JournalStart.continues_attempt`. */
+  readonly continuesAttempt: boolean;
   readonly muting: ReadonlyMap<string, Muting>;
   readonly prematureSuspensions: Suspended[] = [];
   /** The chunks of a step that readers have from earlier runs. Await {@link loadKeptOutput} first, if that is set. */
@@ -90,6 +92,7 @@ export class Journal implements Suspensions {
   /** See {@link foldJournal}. */
   constructor(events: readonly StreamEvent[], continuesAttempt: boolean, isOrdered: boolean) {
     this.isOrdered = isOrdered;
+    this.continuesAttempt = continuesAttempt;
     this.eventCount = events.reduce((count, event) => count + countOf(event), 0);
     ({ answers: this.answers, sleeps: this.sleeps, inputs: this.inputs } = foldSuspensions(events));
     this.mutedIds = isOrdered ? undefined : mutedIdsOf(events, continuesAttempt);

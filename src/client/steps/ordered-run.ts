@@ -23,6 +23,7 @@ import { OpenWaits } from './waits/open-waits.ts';
 import { Suspender } from './waits/suspender.ts';
 import { ignoreIfUnhandled } from './waits/unhandled.ts';
 import { Unwinding } from './waits/unwinding.ts';
+import { traceWait } from './waits/wait-span.ts';
 import type { ReplayWarning } from './warnings.ts';
 import { describeCall, WARNINGS } from './warnings.ts';
 
@@ -39,6 +40,8 @@ export class OrderedRun extends Run {
   readonly waits: OpenWaits;
   readonly suspender: Suspender;
   readonly changes = new ChangeGuard(this);
+  /** True until the handler makes a new call, or gets an outcome after which no earlier run has continued. */
+  isReplaying = this.journal.progressNumber > 0 && !this.host.resumesByItself;
   private unwinding: Unwinding | undefined;
   /** Set while a held run waits for its running bodies. */
   private holding: Promise<void> | undefined;
@@ -200,6 +203,7 @@ export class OrderedRun extends Run {
     const [step, wait] =
       call.kind === 'wait' ? [undefined, this.journal.waits.get(call.id)] : [this.journal.steps.get(call.id)];
     const record = step ?? wait?.opened;
+    if (record === undefined && call.kind !== 'subtask') this.isReplaying = false;
     call.isAside = aside !== undefined;
     call.recordedAt = (step ?? wait)?.number;
     call.isConcurrent = record?.concurrent ?? false;
@@ -243,7 +247,9 @@ export class OrderedRun extends Run {
 
   private handed(scope: Scope, call: Call): void {
     const { id, outcome, recordedAt, isConcurrent } = call;
+    if (scope.span && call.kind === 'wait') traceWait(this.journal, scope, call, this.deps.clock.now());
     scope.catchUp?.handed(call, scope.scheduler!.order.handed);
+    this.isReplaying &&= this.hasContinuedAfter(call);
     if (scope.muting && endsMuting(scope.muting, scope.scheduler!.order.handed, recordedAt))
       scope.muting = undefined;
     if (outcome?.kind !== 'failure' && outcome?.kind !== 'cancelled') return scope.failures.handed();
@@ -256,6 +262,15 @@ export class OrderedRun extends Run {
     const isIntended = outcome.kind === 'cancelled' && !outcome.timedOut;
     const wasHandled = this.journal.wasPassed(id, recordedAt ?? call.entry?.number ?? Infinity);
     scope.failures.handed({ call, error: outcome.error, isConcurrent, wasHandled, isIntended });
+  }
+
+  /** Whether the journal shows that an earlier run has got this outcome, and has continued. */
+  private hasContinuedAfter({ id, entry, isConcurrent, recordedAt = Infinity }: Call): boolean {
+    const { journal } = this;
+    const { catchUp } = this.root;
+    if (catchUp && !catchUp.isDone && !catchUp.hasNewOutcome) return true;
+    if (entry) return entry.number < journal.progressNumber;
+    return !isConcurrent && recordedAt < journal.progressNumber && journal.wasPassed(id);
   }
 
   /** Lets the running steps of a closed scope finish. Steps that only wait are cut off. */

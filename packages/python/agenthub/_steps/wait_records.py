@@ -18,6 +18,9 @@ class RecordedWait:
     """0 while the wait is open."""
     input_numbers: Sequence[int] = ()
     json_input_numbers: Sequence[int] = ()
+    ended: stream_pb2.WaitEnded | None = None
+    is_traced: bool = False
+    """Keeps the next try of the step around it from repeating its span."""
 
     @property
     def is_timer(self) -> bool:
@@ -69,7 +72,7 @@ class WaitRecords:
             self.untaken[name].update(wait.input_numbers if name else ())
             self.forget(ended.id)
         elif not wait.end_number:
-            wait.end_number = number
+            wait.ended, wait.end_number = ended, number
             wait.input_numbers = ended.input_numbers if ended.end == stream_pb2.WAIT_END_INPUT else ()
             wait.json_input_numbers = ended.json_input_numbers
             self._taken.update(wait.input_numbers)

@@ -10,7 +10,7 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 
 from agenthub._tasks.failures import describe
 from agenthub._tasks.messages import Result
-from agenthub._tasks.tracing import Span, Traces
+from agenthub._tasks.tracing import EndedWait, Span, Traces
 from agenthub.v1 import task_pb2
 
 # Tools aggregate spans by name, so all further task types are called `other`.
@@ -56,6 +56,12 @@ class OtelTraces(Traces):
         if key:
             attributes["agenthub.step.key"] = key
         return OtelSpan(self._tracer.start_span(f"step {name}", attributes=attributes))
+
+    def wait(self, wait: EndedWait) -> None:
+        attributes = {"agenthub.wait.id": wait.id, "agenthub.wait.end": wait.end}
+        if wait.name:
+            attributes["agenthub.wait.name"] = wait.name
+        self._tracer.start_span(f"wait {wait.method}", attributes=attributes, start_time=wait.start_ns).end(wait.end_ns)
 
     def _start(self, verb: str, task_type: str, kind: SpanKind, attributes: Attributes) -> Span:
         return OtelSpan(self._tracer.start_span(self._name(verb, task_type), kind=kind, attributes=attributes))

@@ -2,9 +2,23 @@
 
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass
 
 from agenthub._tasks.messages import Result
 from agenthub.v1 import task_pb2
+
+
+@dataclass(frozen=True, slots=True)
+class EndedWait:
+    """What a span says about a wait."""
+
+    id: str
+    method: str
+    name: str
+    """The name of the input, or empty."""
+    end: str
+    start_ns: int
+    end_ns: int
 
 
 class Span:
@@ -53,3 +67,6 @@ class Traces:
     def step(self, step_id: str, name: str, key: str) -> Span:
         """Starts `step {name}`, a child of the current span."""
         return Span()
+
+    def wait(self, wait: EndedWait) -> None:
+        """Records `wait {method}`, a child of the current span."""

@@ -3,6 +3,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 from opentelemetry import trace
@@ -12,7 +13,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from opentelemetry.trace import SpanKind, StatusCode
 from waiting import TIMEOUT_S
 
-from agenthub import Hub, task
+from agenthub import AnswerTimeout, Hub, Retry, RetryLater, task
 
 
 @pytest.fixture
@@ -147,3 +148,41 @@ def test_a_step_that_runs_is_a_span_and_a_recorded_one_is_not(address, mailbox, 
     ]
     assert (inner.attributes["agenthub.step.key"], outer.attributes["agenthub.step.cost"]) == ("k", 3)
     assert sum(span.name.startswith("step") for span in exporter.get_finished_spans()) == 2
+
+
+def test_a_wait_has_one_span_despite_later_tries_runs_and_attempts(address, mailbox, tracer, exporter):
+    errors = {"run": RetryLater(0.001), "try": OSError(), "attempt": OSError()}
+
+    def fail_once(what):
+        if what in errors:
+            raise errors.pop(what)
+
+    async def handler(task, job):
+        async def body():
+            with suppress(AnswerTimeout):
+                await job.receive("paid", timeout_s=0.001)
+            fail_once("try")
+
+        await job.ask("Go on?")
+        await job.step("plan", lambda: 1)
+        fail_once("run")
+        await job.step("print", body, retry=Retry(backoff_s=0.001))
+        await asyncio.gather(job.sleep(0, key="a"), job.sleep(0.01, key="b"))
+        await job.sleep(0.02)
+        fail_once("attempt")
+
+    async def main():
+        async with Hub(address, tracer=tracer) as hub:
+            hub.work(mailbox, handler)
+            await hub.request(mailbox, backoff_ms=1, on_question=lambda question: "yes")
+
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
+    names = {span.context.span_id: span.name.split()[0] for span in exporter.get_finished_spans()}
+    waits = [span for span in exporter.get_finished_spans() if span.name.startswith("wait")]
+    assert [(names[span.parent.span_id], span.name, span.attributes["agenthub.wait.end"]) for span in waits] == [
+        ("process", "wait ask", "input"),
+        ("step", "wait receive", "elapsed"),
+        *[("process", "wait sleep", "elapsed")] * 3,
+    ]
+    assert waits[1].attributes["agenthub.wait.name"] == "paid"
+    assert waits[0].end_time < waits[-1].start_time < waits[-1].end_time

@@ -10,6 +10,8 @@ export interface RecordedWait {
   ended?: WaitEnded;
   /** The event number of its end. */
   number?: number;
+  /** Keeps the next try of the step around it from repeating its span. */
+  isTraced?: boolean;
 }
 
 /** The waits of a task. */

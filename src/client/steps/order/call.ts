@@ -53,6 +53,8 @@ export class Call implements CallName {
   entry: Entry | undefined;
   /** Whether it has overlapped another call of its scope, in this run or according to its record. */
   isConcurrent = false;
+  /** When it has opened its wait, in Unix milliseconds. Undefined if an earlier run has opened the wait. */
+  openedAtMs: number | undefined;
   /** Whether a callback of a request has made it. Later runs may not call that callback, so the call has no position. */
   isAside = false;
   signal: AbortSignal | undefined;

@@ -28,12 +28,12 @@ const BRANCHES_MS = 3_000;
 const MINUTE_MS = 60_000;
 
 /** Withdraws a recorded wait that has other answerers, unless an earlier run has acted on its outcome. */
-export function withdrawIfOutdated({ journal, waits }: OrderedRun, { id, answerers }: GivenWait): void {
+export function withdrawIfOutdated({ journal, waits, deps }: OrderedRun, { id, answerers }: GivenWait): void {
   const recorded = journal.waits.get(id);
   if (recorded === undefined || recorded.ended?.inputNumbers.length === 0) return;
   if (
     (recorded.number ?? Infinity) > journal.progressNumber &&
-    haveChanged(recorded.opened.answerers, answerers)
+    haveChanged(recorded.opened.answerers, answerers, deps.observer)
   )
     waits.withdraw(id);
 }
@@ -93,6 +93,7 @@ async function awaitEnd(site: CallSite, wait: GivenWait, mustOpen: boolean): Pro
   if (mustOpen && wait.method === 'ask' && scope.unasked?.size) await checkSameQuestions(site);
   if (!scheduler.isOpen(call)) return never();
   if (run.journal.waits.get(wait.id) === undefined) scope.muting = undefined;
+  if (mustOpen) call.openedAtMs = run.deps.clock.now();
   const opening =
     mustOpen &&
     run.waits.open({

@@ -28,6 +28,8 @@ class Call(OrderedCall):
     """Ends a request with an error."""
     record_number = 0
     """The number of the event with its outcome, or 0."""
+    handed: int | None = None
+    """For a wait whose outcome the scope has got: how many outcomes the scope had got with this one."""
     burst = 0
     """Calls have the same number if the handler has made them together. 0 if that is unknown."""
     is_own = True

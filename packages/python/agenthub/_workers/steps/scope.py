@@ -45,6 +45,8 @@ class Scope:
     """Whether nobody waits for the function anymore. In a thread, it may still run."""
     has_timed_out = False
     omits_calls = False
+    is_replaying = False
+    """True until the handler makes a new call, or gets an outcome after which no earlier run has continued."""
     catch_up: CatchUp | None = None
     """Set by `prepare`, if the scope was running at the last suspension."""
     outage: EscapedOutage | None = None
@@ -54,6 +56,8 @@ class Scope:
     """Whether the end of an outer function has ended a wait of this one, which then has no outcome to record."""
     resumed_at = 0.0
     """When the function has last got the outcome of a concurrent call."""
+    saves_state = False
+    """See `Step.saves_state`."""
     chunk_count = 0
     cost: int | None = None
     """Like `chunk_count`, it includes the steps inside this one."""
@@ -103,7 +107,7 @@ class Scope:
         """Called before the first call of a function that has saved its position, and so may omit earlier calls."""
         journal = self.shared.recorder.journal
         journal.entries[self.id].loose_until = journal.count
-        self.omits_calls, self.catch_up = True, None
+        self.omits_calls, self.catch_up, self.is_replaying = True, None, False
 
     def for_callbacks(self, request: Call) -> "Scope":
         """A scope with the same ids, but without an order, because later runs don't repeat the callbacks of a request."""
@@ -159,6 +163,8 @@ class Scope:
             call.is_concurrent, call.was_alone = record.is_concurrent, not record.is_concurrent
         elif self.catch_up and not self.catch_up.is_done and not self._expects(call):
             call.unexpected = self.catch_up.is_behind()
+        if not record and not call.is_subtask:
+            self.is_replaying = False
         self.turns.enter(call, self.owner)
         if self.catch_up:
             self.catch_up.called(call.id)
@@ -189,6 +195,7 @@ class Scope:
         self.turns.skipped_ms += step.duration_ms
         if self.catch_up:
             self.catch_up.handed(step_id, self.turns.order.handed, step.number)
+        self.is_replaying = self.is_replaying and self._has_continued_after(step_id, step.number)
         if self.is_muted:
             self.is_muted = self.shared.recorder.journal.mark.covers(self.id, self.turns.order.handed, step.number)
         return True
@@ -205,6 +212,9 @@ class Scope:
         if self.catch_up:
             number = call.record_number or (call.entry.number if call.entry else 0)
             self.catch_up.handed(call.id, turns.order.handed, number, is_subtask=call.is_subtask)
+        if self.is_replaying:
+            number = 0 if call.is_concurrent else call.record_number
+            self.is_replaying = self._has_continued_after(call.id, number, call.entry.number if call.entry else 0)
         if call.is_concurrent and call.rank != CANCELLED:
             self.resumed_at = time.monotonic()
         if self.is_muted:
@@ -214,6 +224,7 @@ class Scope:
             recorder.withdraw(call.id)
         elif call.kind == "wait":
             recorder.journal.wait_records.note_delivery(call.id)
+            call.handed = turns.order.handed
         if (failure := call.failure) and (failure.kind != "cancellation" or failure.hides_error or not turns.is_closed):
             failure.label = call.label
             self.failures.add(failure, call.branch if call.is_concurrent and not self._is_last(call) else None)
@@ -223,6 +234,7 @@ class Scope:
 
     def drop(self, call: Call, error: BaseException) -> None:
         """Ends a call with an error that is not recorded."""
+        self.is_replaying = False
         if isinstance(error, Exception) and not isinstance(error, CancelledError):
             self._unrecorded = type(error).__name__, call.branch if call.is_concurrent else None
             if self.catch_up:
@@ -232,7 +244,7 @@ class Scope:
 
     def close(self) -> None:
         """Called when the function has ended. Steps inside it may finish, but waits end."""
-        self.has_ended = True
+        self.has_ended, self.is_replaying = True, False
         if self.has_calls:
             self.turns.close()
             for scope in self.with_inner():
@@ -306,6 +318,15 @@ class Scope:
         """Raises StepMisuse if the scope has returned without running one of its calls."""
         for call in list(self.unawaited.values()):
             raise StepMisuse(f"{call} was never awaited, so it has not run: in a coroutine, put `await` before it")
+
+    def _has_continued_after(self, call_id: str, record_number: int, entry_number: int = 0) -> bool:
+        """Whether the journal shows that an earlier run has got this outcome, and has continued."""
+        journal = self.shared.recorder.journal
+        if self.catch_up and not self.catch_up.is_done and not self.catch_up.has_new_outcome:
+            return True
+        if entry_number:
+            return entry_number < journal.progress_number
+        return 0 < record_number < journal.progress_number and call_id != journal.last_id
 
     def _expects(self, call: Call) -> bool:
         """A cancelled step, such as the loser of a race, may clean up before it has caught up."""

@@ -19,6 +19,7 @@ from agenthub._workers.steps.handing import in_turn
 from agenthub._workers.steps.run import Run
 from agenthub._workers.steps.runners import Runner
 from agenthub._workers.steps.scope import Scope
+from agenthub._workers.steps.wait_span import trace_wait
 from agenthub.v1 import session_pb2, stream_pb2, task_pb2
 
 INVALID_INPUT = RecursionError, TypeError, ValueError
@@ -71,12 +72,17 @@ class Wait:
         except Suspended:
             run.note_signal()
             raise
+        finally:
+            if run.traces.records_spans and self._opened.kind != stream_pb2.WAIT_KIND_TAKE:
+                trace_wait(run, scope, call)
 
     def _withdraw_if_outdated(self) -> None:
         """Withdraws a recorded wait that has other answerers, unless an earlier run has acted on its outcome."""
         journal = self._run.journal
         recorded = journal.wait_records.by_id.get(self._id)
         if not recorded or not have_changed(recorded.opened.answerers, self._opened.answerers):
+            return
+        if frozenset(recorded.opened.answerers) == self._run.scripted_answerers:
             return
         if not recorded.end_number or (recorded.input_numbers and recorded.end_number > journal.progress_number):
             self._run.ends.withdraw(self._id)
