@@ -147,6 +147,7 @@ const config = section(
         'webhooks',
         'metrics',
         'tracing',
+        'console',
       ] as const
     ).map((name) => [name, passThrough(`Keys of the section \`${name}\`.`).optional()] as const),
   ),

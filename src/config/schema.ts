@@ -5,6 +5,7 @@ import { a2aSection } from './sections/a2a.ts';
 import { authSection } from './sections/auth.ts';
 import { clientSection } from './sections/client.ts';
 import { clusterSection } from './sections/cluster.ts';
+import { consoleSection } from './sections/console.ts';
 import { dataSection } from './sections/data.ts';
 import { deliverySection } from './sections/delivery.ts';
 import { grpcSection } from './sections/grpc.ts';
@@ -77,6 +78,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
       stop: stopSection(),
       metrics: metricsSection(),
       tracing: tracingSection(),
+      console: consoleSection(),
       client: clientSection(),
     })
     .superRefine(({ grpc }, check) => {

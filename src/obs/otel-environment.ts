@@ -10,14 +10,16 @@ export interface Sampling {
 
 /** The sampling and export settings of a broker. */
 export interface TracingSettings extends Sampling {
-  /** Host and port, or a URL. The default path is `/v1/traces`. */
-  readonly endpoint: string;
+  /** Host and port, or a URL. The default path is `/v1/traces`. Without it, spans get ids but are not exported. */
+  readonly endpoint: string | undefined;
 }
 
-/** The section `tracing` of the configuration. */
+/** What the configuration says about tracing. */
 export interface ConfiguredTracing {
   readonly endpoint?: string | undefined;
   readonly ratio?: number | undefined;
+  /** Whether tasks need a trace context even if the broker exports nothing. */
+  readonly needsIds?: boolean;
 }
 
 type Warn = (message: string) => void;
@@ -46,9 +48,9 @@ export function tracingSettings(
   const exporters = valueOf(env, 'OTEL_TRACES_EXPORTER')
     .split(',')
     .map((name) => choice('OTEL_TRACES_EXPORTER', ['otlp', 'none'], name.trim()));
-  if (exporters.includes('none')) return undefined;
-  const endpoint = configured.endpoint ?? (exporters.includes('otlp') ? DEFAULT_ENDPOINT : undefined);
-  if (endpoint === undefined) return undefined;
+  const collector = configured.endpoint ?? (exporters.includes('otlp') ? DEFAULT_ENDPOINT : undefined);
+  const endpoint = exporters.includes('none') ? undefined : collector;
+  if (endpoint === undefined && !configured.needsIds) return undefined;
   if (configured.ratio !== undefined) return { endpoint, ratio: configured.ratio, parentBased: true };
   const sampler = choice('OTEL_TRACES_SAMPLER', SAMPLERS) ?? DEFAULT_SAMPLER;
   const ratio = sampler.endsWith('traceidratio') ? ratioOf(env, warn) : Number(sampler.endsWith('always_on'));

@@ -58,29 +58,10 @@ export class OtlpSpans implements Spans {
     this.clock = clock;
     this.sampling = { ratio, parentBased };
     this.random = random;
-    const url = urlOf(endpoint);
-    if (url.port === GRPC_PORT) {
-      url.port = HTTP_PORT;
-      logger.info(
-        { endpoint: redactUrl(endpoint), instead: redactUrl(url.href) },
-        'tracing.endpoint has the OTLP/gRPC port; exporting over OTLP/HTTP to port 4318 instead',
-      );
-    }
-    const exporter = new LoggingExporter(
-      new OTLPTraceExporter({ url: url.href }),
-      redactUrl(url.href),
-      clock,
-      logger,
-    );
     this.provider = new BasicTracerProvider({
       resource: resourceFromAttributes({ ...resource, ...attributesFromEnv() }),
       sampler: samplerOf(this.sampling),
-      spanProcessors: [
-        new BatchSpanProcessor(exporter, {
-          maxQueueSize: MAX_QUEUED_SPANS,
-          scheduledDelayMillis: EXPORT_INTERVAL_MS,
-        }),
-      ],
+      spanProcessors: endpoint === undefined ? [] : [processorFor(endpoint, clock, logger)],
     });
     this.tracer = this.provider.getTracer('agenthub');
   }
@@ -107,6 +88,27 @@ export class OtlpSpans implements Spans {
     const flushed = this.provider.shutdown().catch(() => {});
     return withTimeout(this.clock, CLOSE_TIMEOUT_MS, flushed);
   }
+}
+
+function processorFor(endpoint: string, clock: Clock, logger: Logger): BatchSpanProcessor {
+  const url = urlOf(endpoint);
+  if (url.port === GRPC_PORT) {
+    url.port = HTTP_PORT;
+    logger.info(
+      { endpoint: redactUrl(endpoint), instead: redactUrl(url.href) },
+      'tracing.endpoint has the OTLP/gRPC port; exporting over OTLP/HTTP to port 4318 instead',
+    );
+  }
+  const exporter = new LoggingExporter(
+    new OTLPTraceExporter({ url: url.href }),
+    redactUrl(url.href),
+    clock,
+    logger,
+  );
+  return new BatchSpanProcessor(exporter, {
+    maxQueueSize: MAX_QUEUED_SPANS,
+    scheduledDelayMillis: EXPORT_INTERVAL_MS,
+  });
 }
 
 /** Logs failed exports, with a rate limit. */

@@ -133,7 +133,7 @@ export function apiHandler(config: Config, api: Api, logger: Logger, processes =
   };
   const rest = loadedOnDemand(async () => {
     const { httpApi } = await import('../frontend/http/app.ts');
-    return httpApi(shared);
+    return httpApi({ ...shared, links: config.console });
   });
   const mcp = loadedOnDemand(async () => {
     const { mcpEndpoint } = await import('../frontend/mcp/http/endpoint.ts');

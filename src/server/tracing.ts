@@ -6,15 +6,18 @@ import { systemClock as clock, systemRandom as random } from '../std/system.ts';
 
 /** Creates the span exporter if tracing is on; otherwise OpenTelemetry is not loaded. */
 export async function openSpans(
-  { tracing, service }: Config,
+  { tracing, service, console: { traceUrl } }: Config,
   id: string,
   version: string,
   logger: Logger,
 ): Promise<OtlpSpans | undefined> {
+  const needsIds = traceUrl !== undefined;
   // The OpenTelemetry library reads the other OTEL_* variables itself.
-  const settings = tracingSettings(tracing, process.env, (message) => logger.warn({}, message));
+  const settings = tracingSettings({ ...tracing, needsIds }, process.env, (message) =>
+    logger.warn({}, message),
+  );
   if (settings === undefined) {
-    if (tracing.endpoint !== undefined)
+    if (tracing.endpoint !== undefined || needsIds)
       logger.info({}, 'tracing is turned off by OTEL_SDK_DISABLED or OTEL_TRACES_EXPORTER');
     return undefined;
   }

@@ -41,6 +41,19 @@ export function testHosting(fixture: ConsoleFixture): void {
     }
   });
 
+  test("a task's page links to its trace and its logs", async () => {
+    const links = {
+      traceUrl: 'https://traces.test/{traceId}',
+      logsUrl: 'https://logs.test/{namespace}?q={mailbox}',
+    };
+    const http = new HttpClient((await start({ console: links })).embedded.httpPort);
+    const { mailbox, id, headers } = (await http.get(`${await http.publish('r&d')}?payload=true`)).json;
+    const page = await fixture.load(`http://127.0.0.1:${http.port}/${fragmentOf('task', { mailbox, id })}`);
+    const target = (label: string) => named(page, 'link', label).getAttribute('href');
+    expect(await target('Trace')).toBe(`https://traces.test/${headers.traceparent.split('-')[1]}`);
+    expect(await target('Logs')).toBe('https://logs.test/default?q=r%26d');
+  });
+
   test('a broker without tokens takes a task from its console, but not from another site', async () => {
     const { httpPort } = (await start()).embedded;
     const home = `http://127.0.0.1:${httpPort}/`;

@@ -1962,6 +1962,10 @@ spec:
                       type: object
                       description: Keys of the section `tracing`.
                       x-kubernetes-preserve-unknown-fields: true
+                    console:
+                      type: object
+                      description: Keys of the section `console`.
+                      x-kubernetes-preserve-unknown-fields: true
                 inheritedMetadata:
                   description: Labels and annotations of all objects of the cluster, including pods, Jobs, generated Secrets and claims. A change restarts no broker or NATS server.
                   type: object

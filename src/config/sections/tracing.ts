@@ -6,7 +6,7 @@ export function tracingSection() {
   return section('Traces of tasks, for OpenTelemetry.', {
     endpoint: optional(
       httpAddress,
-      'OTLP collector over HTTP: `host:port` or a URL; the default path is `/v1/traces`. Port 4317, which is for gRPC, is taken as 4318. Without it nothing is traced, unless `OTEL_TRACES_EXPORTER` is `otlp`.',
+      'OTLP collector over HTTP: `host:port` or a URL; the default path is `/v1/traces`. Port 4317, which is for gRPC, is taken as 4318. Without it the broker exports no spans, unless `OTEL_TRACES_EXPORTER` is `otlp`.',
     ),
     ratio: optional(
       share,

@@ -8,7 +8,7 @@ import type { Logger } from '../../std/logger.ts';
 import type { BufferBudget } from '../../transport/http/api/buffer-budget.ts';
 import type { ExchangeHandler } from '../../transport/http/api/exchange.ts';
 import { sendProblem } from '../../transport/http/api/problem.ts';
-import type { App } from './context.ts';
+import type { App, Bindings } from './context.ts';
 import { parameterError } from './parameters.ts';
 import { addAdminRoutes } from './routes/admin.ts';
 import { addCallerRoutes } from './routes/caller.ts';
@@ -22,6 +22,7 @@ import { addOpenApiRoute } from './routes/openapi.ts';
 import { addOverviewRoutes } from './routes/overview.ts';
 import { addPayloadRoutes } from './routes/payloads.ts';
 import { addPublishRoute } from './routes/publish.ts';
+import { addReplayFromStepRoutes } from './routes/replay-from-step.ts';
 import { addRerunRoute } from './routes/rerun.ts';
 import { addSearchRoute } from './routes/search.ts';
 import { addStepRoutes } from './routes/steps.ts';
@@ -53,6 +54,7 @@ export interface HttpApiOptions {
   /** The largest request body that is buffered, and the largest one that is streamed into a task. */
   readonly taskBytes: number;
   readonly payloadBytes: number;
+  readonly links: Bindings['links'];
   /** The memory for all request bodies and unread responses. */
   readonly budget: BufferBudget;
 }
@@ -78,6 +80,7 @@ function createApp(logger: Logger): App {
   addClusterRoutes(app);
   addOverviewRoutes(app);
   addDeadLetterRoutes(app);
+  addReplayFromStepRoutes(app);
   addControlRoutes(app);
   addErasureRoutes(app);
   addOpenApiRoute(app);

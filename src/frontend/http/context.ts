@@ -19,6 +19,8 @@ export interface Bindings extends Exchange {
   /** The largest request body that is buffered, and the largest one that is streamed into a task. */
   readonly taskBytes: number;
   readonly payloadBytes: number;
+  /** The URL templates of the console. */
+  readonly links: { readonly traceUrl?: string | undefined; readonly logsUrl?: string | undefined };
   /** The memory of the request's body, and then that of the unread response. */
   readonly buffer: Account;
 }

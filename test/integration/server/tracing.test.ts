@@ -4,11 +4,12 @@ import { OTLPTraceExporter } from '@opentelemetry/exporter-trace-otlp-proto';
 import { resourceFromAttributes } from '@opentelemetry/resources';
 import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace-base';
 import type { Hub, ReceivedTask } from '../../../src/client/index.ts';
-import { Broker, connect } from '../../../src/client/index.ts';
+import { Broker, connect, RetryLater } from '../../../src/client/index.ts';
 import { EventBus } from '../../../src/wire/gen/eventbus/eventbus_pb.ts';
 import type { TestBroker } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { clusters } from '../../support/brokers/cluster.ts';
+import { HttpClient } from '../../support/clients/http-api.ts';
 import { until } from '../../support/inbox.ts';
 import { NatsServer } from '../../support/nats/server.ts';
 import type { SentSpan } from '../../support/obs/otlp.ts';
@@ -46,6 +47,7 @@ async function hubOf({ embedded }: TestBroker, traced?: string): Promise<Hub> {
   const hub = await connect({
     address: `127.0.0.1:${embedded.grpcPort}`,
     agent: traced ?? 'nobody',
+    logger: false,
     ...tracer,
   });
   hubs.push(hub);
@@ -233,5 +235,86 @@ describe('a client', () => {
     await hub.publish({ to: 'clerk', type: 'print', maxAttempts: 1 });
     const spans = await receiver.whenSent(2);
     expect(one(spans, 'process task:print').status).toBe(2);
+  });
+});
+
+describe('a broker with only a trace URL', () => {
+  async function setUp() {
+    const broker = await start({ console: { traceUrl: 'https://traces.test/{traceId}' } });
+    const http = new HttpClient(broker.embedded.httpPort);
+    const traceOf = async (path: string) => {
+      const header = async () => (await http.get(`${path}?payload=true`)).json.headers?.traceparent;
+      await until(async () => (await header()) !== undefined);
+      return (await header()).split('-')[1];
+    };
+    return { hub: await hubOf(broker, 'clerk'), http, traceOf };
+  }
+
+  async function spansAfter(hub: Hub): Promise<SentSpan[]> {
+    await hub.close();
+    await providers[0]!.shutdown();
+    return receiver.spans;
+  }
+
+  test('keeps all runs and sub-tasks of an untraced request in one trace, with one span for each wait', async () => {
+    const { hub, http, traceOf } = await setUp();
+    let [tries, passes, ends, child] = [0, 0, 0, ''];
+    await hub.work('helper', ({ id }) => void (child = id));
+    await hub.work('clerk', async (_task, job) => {
+      await job.ask('Go on?');
+      await job.step('plan', () => 1);
+      if (++passes === 1) throw new RetryLater(1);
+      await job.request({ to: 'helper' });
+      const body = async () => {
+        await job.receive('paid', { timeoutMs: 1 }).catch((error: Error) => {
+          if (error.name !== 'AnswerTimeout') throw error;
+        });
+        if (++tries === 1) throw new Error('no ink');
+      };
+      await job.step('print', body, { retry: { backoffMs: 1 } });
+      await Promise.all([job.sleep(0), job.sleep(20)]);
+      await job.sleep(0);
+      if (++ends === 1) throw new Error('no paper');
+    });
+    const path = await http.publish('clerk', '', 'maxAttempts=1');
+    const reaches = (state: string) => until(async () => (await http.get(path)).json.state === state);
+    await reaches('suspended');
+    const traceId = await traceOf(path);
+    await http.post(`${path}/input`, 'yes');
+    await reaches('failed');
+    expect(await traceOf(path)).toBe(traceId);
+    expect((await http.post('/v1/mailboxes/clerk/dead-letters/replay')).text).toContain(':1');
+    await reaches('succeeded');
+    expect([await traceOf(path), await traceOf(`/v1/mailboxes/helper/tasks/${child}`)]).toEqual([
+      traceId,
+      traceId,
+    ]);
+
+    const spans = await spansAfter(hub);
+    expect(new Set(spans.map((span) => span.traceId))).toEqual(new Set([traceId]));
+    const waits = spans.filter(({ name }) => name.startsWith('wait'));
+    expect(waits.map(({ name, attributes }) => `${name} ${attributes['agenthub.wait.end']}`).sort()).toEqual([
+      'wait ask input',
+      'wait receive elapsed',
+      ...Array(3).fill('wait sleep elapsed'),
+    ]);
+    expect(spans.find(({ spanId }) => spanId === one(spans, 'wait receive').parent)!.name).toBe('step print');
+    expect(await traceOf((await http.post(`${path}/rerun`)).headers.location!)).not.toBe(traceId);
+  });
+
+  test('gives each task of a schedule its own trace', async () => {
+    const { hub, traceOf } = await setUp();
+    const got: ReceivedTask[] = [];
+    await hub.work('clerk', (task) => void got.push(task));
+    await hub.publish({ to: 'clerk', id: 'tick', repeat: { cron: '* * * * * *' }, headers: { tenant: 'a' } });
+    await until(() => got.length >= 2);
+    const spans = await spansAfter(hub);
+    expect(new Set(spans.map(({ traceId }) => traceId)).size).toBe(got.length + 1);
+    const { id, headers } = got[0]!;
+    const span = spans.find(({ attributes }) => attributes['messaging.message.id'] === id)!;
+    expect([await traceOf(`/v1/mailboxes/clerk/tasks/${id}`), headers['tenant']]).toEqual([
+      span.traceId,
+      'a',
+    ]);
   });
 });

@@ -167,6 +167,7 @@ export const CHANGES: readonly Changes[] = [
         history: { maxAgeMs: '3d' },
         metrics: { taskTypes: 9 },
         tracing: { endpoint: ADDRESS },
+        console: { traceUrl: 'https://traces.test/{traceId}' },
       }),
     },
   },

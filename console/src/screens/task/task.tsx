@@ -9,6 +9,7 @@ import { dateTime, duration, number } from '../../format.ts';
 import { href, taskHref, useRoute } from '../../route.ts';
 import { TaskActions } from './actions.tsx';
 import { Attempts } from './attempts.tsx';
+import { TaskLinks } from './links.tsx';
 import { Output } from './output.tsx';
 import { Status } from './status.tsx';
 import { Timeline } from './timeline.tsx';
@@ -33,7 +34,14 @@ export function TaskScreen(): ReactNode {
           </a>
         </>
       }
-      actions={query.data && <TaskActions task={query.data} />}
+      actions={
+        query.data && (
+          <>
+            <TaskLinks task={query.data} />
+            <TaskActions task={query.data} />
+          </>
+        )
+      }
     >
       <Loaded query={query}>
         {(task) => (

@@ -1,5 +1,6 @@
 """`agenthub run --dev`."""
 
+import json
 import os
 import py_compile
 import shlex
@@ -177,6 +178,14 @@ def test_no_process_outlives_a_killed_command(dev):
     program.process.kill()
     assert program.exit_code() == -signal.SIGKILL
     until(lambda: not is_listening(program.address))
+
+
+def test_the_console_gets_its_links_from_the_environment(dev, source):
+    trace_url, logs_url = "https://traces.test/{traceId}", "https://logs.test/?q={taskId}"
+    program, _ = dev(AGENTHUB_CONSOLE_TRACE_URL=trace_url, AGENTHUB_CONSOLE_LOGS_URL=logs_url)
+    with urlopen(f"{program.url}v1/caller") as response:
+        caller = json.load(response)
+    assert (caller["traceUrl"], caller["logsUrl"]) == (trace_url, logs_url)
 
 
 def test_a_port_that_is_taken_is_explained(run):

@@ -13,6 +13,7 @@ import {
   entryMaxAttempts,
 } from '../../../wire/records/entry.ts';
 import { MAX_DATE_MS, runOf, taskHash } from '../../../wire/native/tasks/task-scan.ts';
+import type { TaskTraces } from '../../ingress/tracing.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import { fieldsOf } from './task-fields.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
@@ -41,6 +42,7 @@ export interface SchedulesOptions {
   readonly timers: TaskTimers;
   readonly isKeyMoving: IsKeyMoving;
   readonly isMisplaced: (slot: number) => boolean;
+  readonly traces: TaskTraces | undefined;
   readonly logger: Logger;
 }
 
@@ -89,7 +91,7 @@ export class Schedules {
   }
 
   private run(slot: number, id: string, ttlMs: number, now: number): void {
-    const { shard, idKey, state, outbox } = this.options;
+    const { shard, idKey, state, outbox, traces } = this.options;
     const { tasks, batches, mailboxes, types } = state;
     const record = batches.bytes(tasks.batch[slot]!);
     const offset = tasks.offset[slot]!;
@@ -98,7 +100,8 @@ export class Schedules {
     head.flags = entryFlags(record, offset) & INHERITED;
     head.maxAttempts = entryMaxAttempts(record, offset);
     if (ttlMs > 0) head.deadline = Math.min(MAX_DATE_MS, now + ttlMs);
-    const entry = encodeEntry(head, runOf(entryBody(record, offset), id));
+    const task = runOf(entryBody(record, offset), id);
+    const entry = encodeEntry(head, traces?.inNewTrace(task) ?? task);
     outbox.send({ destination: shard, mailbox, type: types.text(tasks.type[slot]!), entry }, now);
   }
 

@@ -54,6 +54,7 @@ export class TaskGroup implements Lifecycle {
       | 'isAway'
       | 'isKeyMoving'
       | 'pacer'
+      | 'traces'
       | 'graceMs'
       | 'recoveryGraceUntil'
     >,

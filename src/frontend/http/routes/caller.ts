@@ -17,6 +17,8 @@ export function addCallerRoutes(app: App): void {
       namespace,
       administration,
       readsAll,
+      ...(client.listsQuestions ? { listsQuestions: true } : {}),
+      ...context.env.links,
       ...(requester === '' ? {} : { requester }),
       admin: [...(administration ? operations : []), ...(choosesNamespace ? ['namespaces'] : [])],
     });
@@ -41,7 +43,13 @@ const callerSchema = z
     namespace: z.string().describe('The namespace of this request, such as `default`.'),
     administration: z.boolean().describe('This port serves the administration routes.'),
     readsAll: z.boolean().describe('It may list and search tasks without naming a mailbox or a requester.'),
+    listsQuestions: z
+      .boolean()
+      .optional()
+      .describe('It may list the suspended tasks of the mailboxes that it manages, without naming one.'),
     requester: z.string().optional().describe('The requester of the tasks that it publishes without one.'),
+    traceUrl: z.string().optional().describe('The URL template `console.traceUrl`.'),
+    logsUrl: z.string().optional().describe('The URL template `console.logsUrl`.'),
     admin: z
       .array(z.string())
       .describe(

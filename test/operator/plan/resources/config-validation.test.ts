@@ -44,6 +44,7 @@ test.each([
   ],
   [{ log: { levels: { a: 1 } } }, 'spec.config.log.levels.a is an unknown key'],
   [{ tracing: { endpoint: 'http://otel:4318:x' } }, 'spec.config.tracing.endpoint is not accepted'],
+  [{ console: { logsUrl: 'https://logs.test/{id}' } }, 'spec.config.console.logsUrl is not accepted'],
   [{ log: { level: 'loud' } }, 'spec.config.log.level is not accepted; use '],
   [{ limits: { taskBytes: '1GiB' } }, 'spec.config.limits.taskBytes is not accepted'],
   [{ delivery: { throttles: ['type:a=fast'] } }, 'spec.config.delivery.throttles is not accepted'],

@@ -1,6 +1,7 @@
 """Runs an app with a broker of its own, and restarts the app when its source changes."""
 
 import contextlib
+import os
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -18,6 +19,8 @@ from agenthub._local.command import BrokerStartError
 
 # The default keeps the tasks of a killed worker for ten seconds, in case only its network has failed.
 BROKER_FLAGS = "--session-grace-ms", "1000"
+# A local broker ignores the other variables, which may describe another broker.
+LINK_FLAGS = {"AGENTHUB_CONSOLE_TRACE_URL": "--console-trace-url", "AGENTHUB_CONSOLE_LOGS_URL": "--console-logs-url"}
 POLL_S = 0.05
 PORT_ADVICE = "\nSet other ports with --port and --http-port. To use a broker that runs already, omit --dev."
 
@@ -54,7 +57,9 @@ def started_broker(options: BrokerOptions) -> Iterator[LocalBroker]:
         create_ignored_folder(options.data_dir)
     except OSError as error:
         raise CommandError(f"can't create the data folder: {error}; choose another one with --data-dir") from None
-    flags = [*BROKER_FLAGS, f"--auth-local-groups={options.local_groups}"] if options.local_groups else BROKER_FLAGS
+    flags = [*BROKER_FLAGS, *(f"{flag}={url}" for name, flag in LINK_FLAGS.items() if (url := os.environ.get(name)))]
+    if options.local_groups:
+        flags.append(f"--auth-local-groups={options.local_groups}")
     try:
         with LocalBroker(options.data_dir, port=options.port, http_port=options.http_port, flags=flags) as broker:
             yield broker
