@@ -313,7 +313,7 @@ export class Broker {
     this.layout = new LayoutFollower({ ...parts, logger, changed: () => this.layoutChanged() });
     this.barrier = new TakeoverBarrier(clock);
     const { shards, sessions, progress, barrier } = this;
-    this.relayServer = new RelayServer({ clock, shards, sessions, progress, barrier });
+    this.relayServer = new RelayServer({ clock, cluster, shards, sessions, progress, barrier });
     this.links = links?.(this.relay, this.relayServer);
     this.router = new Router({ ...parts, peers: options.peers, shards });
     if (options.peers) {

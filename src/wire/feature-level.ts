@@ -48,3 +48,6 @@ export const HOLD_LEVEL = 6;
 
 /** The feature level from which a session's id may say that it fails over quickly. Release 0.4.0 takes it for pinned. */
 export const QUICK_FAILOVER_LEVEL = 6;
+
+/** The feature level from which an owner tells a gateway that a failure has used its task's last attempt. */
+export const EXHAUSTED_LEVEL = 6;

@@ -31,7 +31,13 @@ export async function connectLocally(
       readsJournals: false,
       clock,
       random,
-      logger,
+      logger: {
+        debug: logger.debug.bind(logger),
+        info: logger.info.bind(logger),
+        warn: logger.warn.bind(logger),
+        // The failed task of a client is no error of the broker.
+        error: (fields, message) => logger['task' in fields ? 'warn' : 'error'](fields, message),
+      },
       onStateChange: (state, why) => {
         if (state === 'closed' && why) onClosed?.(why);
       },

@@ -538,10 +538,12 @@ export class Session implements LocalSession, ClientFrameVisitor {
   settle(batch: number, bytes: Uint8Array, settlements: Ranges): void {
     if (this.ended) return;
     const { sender } = this;
-    const ack = new BatchAck(settlements.count, ({ refused }) => {
-      if (refused.length === 0) return sender.settled(batch);
+    const ack = new BatchAck(settlements.count, ({ refused, exhausted }) => {
+      if (refused.length === 0 && !exhausted) return sender.settled(batch);
       const refusals = refused.map(({ index, error }) => refusalOf(index, error));
-      sender.send({ settleAck: [{ batch: BigInt(batch), refused: refusals }] });
+      sender.send({
+        settleAck: [{ batch: BigInt(batch), refused: refusals, exhausted: [...(exhausted ?? [])] }],
+      });
     });
     this.settlements.process(bytes, settlements, ack);
   }

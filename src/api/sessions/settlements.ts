@@ -73,7 +73,7 @@ export class SessionSettlements {
           this.diverts(bytes, start, end, { ack, index })
         )
           continue;
-        const owner = this.settle(bytes, start, end, now);
+        const owner = this.settle(bytes, end - start, now, ack, index);
         if (!owner) this.relay(this.options.leases.lease.shard, bytes, start, end, index, ack);
         else {
           if (owner !== last) {
@@ -158,17 +158,20 @@ export class SessionSettlements {
   }
 
   /** Settles the scanned lease if its owner is on this broker, and returns the owner, or else `undefined`. */
-  private settle(bytes: Uint8Array, start: number, end: number, now: number): Owner | undefined {
+  private settle(
+    bytes: Uint8Array,
+    size: number,
+    now: number,
+    ack: BatchAck,
+    index: number,
+  ): Owner | undefined {
     const { scan } = SessionSettlements;
     const { broker, leases, session, taskBytes } = this.options;
     const owner = leases.unmaskInPlace(bytes, scan.leaseStart, scan.leaseEnd);
     const suspensionBytes = scan.suspension ? 2 * broker.streamLimits.chunkBytes + MAX_SCHEMA_BYTES : 0;
-    if (
-      outputBytes(scan) > taskBytes ||
-      end - start > Math.max(taskBytes, suspensionBytes) + MAX_OVERHEAD_BYTES
-    )
+    if (outputBytes(scan) > taskBytes || size > Math.max(taskBytes, suspensionBytes) + MAX_OVERHEAD_BYTES)
       throw limitReached('limits.taskBytes', `the result has more than ${taskBytes} bytes`);
-    if (owner) settle(owner, session.session, leases.lease, scan, bytes, now);
+    if (owner && settle(owner, session.session, leases.lease, scan, bytes, now)) ack.addExhausted(index);
     return owner;
   }
 
@@ -181,9 +184,12 @@ export class SessionSettlements {
     ack: BatchAck,
   ): void {
     const { broker, session } = this.options;
-    broker.binder.settleRemotely(session, shard, bytes, start, end, (error) => {
-      if (error) ack.refuse(index, error);
-      else ack.done(1);
+    // A local owner may have accepted it before it was fenced.
+    ack.exhausted?.delete(index);
+    broker.binder.settleRemotely(session, shard, bytes, start, end, (error, isExhausted) => {
+      if (error) return ack.refuse(index, error);
+      if (isExhausted) ack.addExhausted(index);
+      ack.done(1);
     });
   }
 }

@@ -9,6 +9,8 @@ export interface Refused {
 /** Collects the outcomes of a batch whose items complete independently, and calls back when all have completed. */
 export class BatchAck {
   readonly refused: Refused[] = [];
+  /** The indexes of the settlements that have used the last attempt of their task. */
+  exhausted: Set<number> | undefined;
   private remaining: number;
   private readonly settled: (ack: BatchAck) => void;
 
@@ -28,6 +30,10 @@ export class BatchAck {
   done(count: number): void {
     this.remaining -= count;
     if (this.remaining === 0) this.settled(this);
+  }
+
+  addExhausted(index: number): void {
+    (this.exhausted ??= new Set()).add(index);
   }
 
   refuse(index: number, error: HubError): void {

@@ -14,9 +14,11 @@ export interface PendingSettlement {
   readonly bytes: Uint8Array;
   readonly start: number;
   readonly end: number;
-  readonly done: (error: HubError | undefined) => void;
+  readonly done: (error: HubError | undefined, isExhausted?: boolean) => void;
   /** The owner that it was sent to. It is not sent there twice, because the owner would refuse the second one. */
   sentTo: Settler | undefined;
+  /** Whether that owner has found that it uses the task's last attempt. */
+  isExhausted?: boolean;
 }
 
 /** An owner on another broker that can settle leases. */
@@ -83,7 +85,12 @@ export class PendingSettlements {
   complete(call: number, error?: HubError): void {
     const settlement = this.pending.get(call);
     this.pending.delete(call);
-    settlement?.done(error);
+    settlement?.done(error, settlement.isExhausted);
+  }
+
+  exhausted(call: number, by: Settler): void {
+    const settlement = this.pending.get(call);
+    if (settlement?.sentTo === by) settlement.isExhausted = true;
   }
 
   refused(call: number, by: Settler, error: HubError): void {
@@ -101,6 +108,7 @@ export class PendingSettlements {
     const owner = this.ownerOf(settlement.shard);
     if (!owner || settlement.sentTo === owner) return;
     settlement.sentTo = owner;
+    settlement.isExhausted = false;
     owner.settle(call, settlement);
   }
 }

@@ -2,7 +2,6 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import type { Cluster } from '../../cluster/cluster.ts';
 import type { Link, LinkListener } from '../../cluster/link.ts';
 import type { Clock } from '../../std/clock.ts';
-import type { HubError } from '../../std/errors.ts';
 import type { GatewayOps } from '../../wire/peer/gateway-ops.ts';
 import type { ProgressUpdate } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { ProgressUpdateSchema, SettlementSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
@@ -100,7 +99,7 @@ export class RelayClient implements LinkListener, OwnerHandler {
     bytes: Uint8Array,
     start: number,
     end: number,
-    done: (error: HubError | undefined) => void,
+    done: PendingSettlement['done'],
     kind: PendingSettlement['kind'] = 'settle',
   ): void {
     const relayed = this.relayed(session);

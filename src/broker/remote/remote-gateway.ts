@@ -3,6 +3,7 @@ import type { Link } from '../../cluster/link.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
+import { EXHAUSTED_LEVEL } from '../../wire/feature-level.ts';
 import { SettlementScan } from '../../wire/native/frames/client-frame.ts';
 import type { GatewayVisitor, RelayedAttachment, RelayedSession } from '../../wire/peer/gateway-ops.ts';
 import { GatewayOpsReader } from '../../wire/peer/gateway-ops.ts';
@@ -26,6 +27,7 @@ import { applyWrite } from '../owner/streams/write.ts';
 /** Options of {@link RemoteGateway}. */
 export interface RemoteGatewayOptions {
   readonly clock: Clock;
+  readonly cluster: { readonly level: number };
   readonly shards: ShardManager;
   readonly sessions: SessionRegistry;
   readonly progress: ProgressFanout;
@@ -175,10 +177,12 @@ export class RemoteGateway implements GatewayVisitor {
       lease.read(bytes, scan.leaseStart, scan.leaseEnd);
       const owner = this.owner(lease.shard);
       if (!this.isDuplicate(call, owner, lease)) {
-        settle(owner, remote.session, lease, scan, bytes, this.now);
+        const isExhausted = settle(owner, remote.session, lease, scan, bytes, this.now);
         const { order, tag, delivery } = lease;
-        this.settlements.add(call, { epoch: owner.currentEpoch, order, tag, delivery });
+        this.settlements.add(call, { epoch: owner.currentEpoch, order, tag, delivery, isExhausted });
       }
+      if (this.settlements.get(call)!.isExhausted && this.options.cluster.level >= EXHAUSTED_LEVEL)
+        this.ops.exhausted(call);
       this.accept(owner, call);
     } catch (error) {
       this.ops.refused(call, toHubError(error));

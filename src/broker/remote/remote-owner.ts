@@ -181,6 +181,10 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     for (let at = 0; at < count; at++) this.handler.settlements.complete((first + at) >>> 0);
   }
 
+  exhausted(call: number): void {
+    this.handler.settlements.exhausted(call, this);
+  }
+
   refused(call: number, error: HubError): void {
     this.handler.settlements.refused(call, this, error);
   }

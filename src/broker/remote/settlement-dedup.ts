@@ -12,6 +12,8 @@ export interface AcceptedSettlement {
   readonly order: number;
   readonly tag: number;
   readonly delivery: number;
+  /** Whether it has used the task's last attempt. */
+  readonly isExhausted: boolean;
 }
 
 /**

@@ -1,6 +1,5 @@
 import { SharedWindow } from '../../core/lending/shared-window.ts';
 import type { Clock } from '../../std/clock.ts';
-import type { HubError } from '../../std/errors.ts';
 import { toHubError } from '../../std/errors.ts';
 import { SettlementScan } from '../../wire/native/frames/client-frame.ts';
 import { Lease } from '../../wire/native/frames/lease.ts';
@@ -80,7 +79,7 @@ export class Binder {
     bytes: Uint8Array,
     start: number,
     end: number,
-    done: (error: HubError | undefined) => void,
+    done: PendingSettlement['done'],
     kind: PendingSettlement['kind'] = 'settle',
   ): void {
     // A local owner may have accepted this before it was fenced. If the session has ended since, it must not be
@@ -142,10 +141,11 @@ export class Binder {
     try {
       scan.read(bytes, start, end);
       lease.read(bytes, scan.leaseStart, scan.leaseEnd);
+      let isExhausted = false;
       if (scan instanceof WriteScan) applyWrite(owner, session.session, lease, scan, bytes, this.clock.now());
-      else settle(owner, session.session, lease, scan, bytes, this.clock.now());
+      else isExhausted = settle(owner, session.session, lease, scan, bytes, this.clock.now());
       owner.settled(
-        () => done(undefined),
+        () => done(undefined, isExhausted),
         () => this.settleRemotely(session, owner.shard, bytes, start, end, done, kind),
       );
     } catch (error) {

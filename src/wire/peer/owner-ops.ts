@@ -24,6 +24,7 @@ const Op = {
   ask: 11,
   usage: 12,
   backlog: 13,
+  exhausted: 14,
 } as const;
 
 /** The order in which a partition delivers its backlog. After `none`, the fields of the backlog are missing. */
@@ -52,6 +53,8 @@ export interface OwnerVisitor {
   progress(ref: number, bytes: Buffer, start: number, end: number): void;
   /** `count` settlements, beginning with the call `first`, are committed to the log. */
   settled(first: number, count: number): void;
+  /** The settlement uses its task's last attempt, if {@link settled} follows. Needs feature level 6. */
+  exhausted(call: number): void;
   /** The owner refused a settlement. */
   refused(call: number, error: HubError): void;
   attached(ref: number, attachment: number): void;
@@ -119,6 +122,12 @@ export class OwnerOps extends OpsWriter {
     this.writer.u8(Op.settled);
     this.writer.u32(first);
     this.writer.u32(count);
+    this.end();
+  }
+
+  exhausted(call: number): void {
+    this.writer.u8(Op.exhausted);
+    this.writer.u32(call);
     this.end();
   }
 
@@ -203,6 +212,8 @@ export class OwnerOpsReader extends OpsReader<OwnerVisitor> {
       }
       case Op.settled:
         return visitor.settled(reader.u32(), reader.u32());
+      case Op.exhausted:
+        return visitor.exhausted(reader.u32());
       case Op.refused:
         return visitor.refused(reader.u32(), readError(reader));
       case Op.attached:

@@ -17,6 +17,7 @@ import { reportLateCost } from './cost.ts';
  * release or suspend the task. A completion is also accepted from a former holder, and the first one wins, unless the
  * task has events: the result would not match the output, or would bypass a question.
  *
+ * @returns whether a retryable failure has used the task's last attempt
  * @throws HubError `precondition` if the lease has ended, or `exhausted` with a retry delay if a suspension has to wait.
  */
 export function settle(
@@ -26,14 +27,27 @@ export function settle(
   scan: SettlementScan,
   bytes: Uint8Array,
   now: number,
-): void {
-  const { leaseTable, throttling, abortedLeases, outages } = owner.queues;
-  const { transitions, holds } = owner.tasks;
-  const { events } = owner.streams;
-  const { costs } = owner.trees;
+): boolean {
+  const { leaseTable, abortedLeases } = owner.queues;
   if (scan.cost !== undefined) reportLateCost(owner, lease, scan.cost);
   abortedLeases.settled(lease);
   const slot = leaseTable.slotOfLive(lease);
+  applyVerdict(owner, slot, { session, lease }, scan, bytes, now);
+  return scan.verdict === Verdict.failed && scan.retryable && leaseTable.hasEnded(slot);
+}
+
+function applyVerdict(
+  owner: Owner,
+  slot: number,
+  { session, lease }: Holder,
+  scan: SettlementScan,
+  bytes: Uint8Array,
+  now: number,
+): void {
+  const { leaseTable, throttling, outages } = owner.queues;
+  const { transitions, holds } = owner.tasks;
+  const { events } = owner.streams;
+  const { costs } = owner.trees;
   const hasEvents = events.count(slot) > 0;
   if (hasEvents || scan.verdict !== Verdict.completed) leaseTable.slotOfHeld(lease, session);
   const { suspension, cost = costs.reportOf(slot, lease) } = scan;

@@ -55,6 +55,7 @@ class RelayFixture {
   readonly clock = new VirtualClock();
   readonly server = new RelayServer({
     clock: this.clock,
+    cluster: { level: 6 },
     shards: { owner: () => this.owner as unknown as Owner } as unknown as ShardManager,
     sessions: { get: () => undefined, relay: () => {}, lose: () => {} } as unknown as SessionRegistry,
     progress: {} as ProgressFanout,
