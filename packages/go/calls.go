@@ -36,6 +36,8 @@ type call struct {
 	sends int
 	// Whether the call releases an aborted lease, which must not be listed as in flight.
 	aborted bool
+	// See the field of lease.
+	onExhausted func()
 }
 
 type answer struct {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -19,6 +20,10 @@ type job struct {
 	slot     *slot
 	span     trace.Span
 	options  handlerOptions
+	// That of the worker.
+	limitedLog *limitedLog
+	// True until the handler makes a new call, or gets an outcome after which no earlier run has continued.
+	isReplaying atomic.Bool
 
 	// The rest is guarded by the lock of the session.
 	output  output
@@ -118,7 +123,13 @@ func (j *job) finish() *Error {
 }
 
 func (j *job) log() *slog.Logger {
-	return j.session.log.With("mailbox", j.lease.attachment.spec.Mailbox, "task", j.lease.taskID, "attempt", j.delivery.Attempt)
+	return slog.New(j.session.log.Handler().WithAttrs(j.logFields()))
+}
+
+func (j *job) logFields() []slog.Attr {
+	return []slog.Attr{
+		slog.String("mailbox", j.lease.attachment.spec.Mailbox), slog.String("task", j.lease.taskID), slog.Any("attempt", j.delivery.Attempt),
+	}
 }
 
 func (j *job) progress(percent int, message string, data any) {

@@ -39,6 +39,7 @@ func (j *job) resume(ctx context.Context, task *Task) error {
 	j.output.keep(match)
 	j.journal, j.open.cursor = folded, start.EventCount
 	j.recorder = recorder{header: start.Header, hasJournal: true}
+	j.isReplaying.Store(folded.lastAction > 0 && !folded.hasOwnState && !j.isVersion1())
 	if j.handler.loadJournal(); folded.target > 0 && j.isVersion1() {
 		j.handler.mute.chunks = math.MaxInt
 	}

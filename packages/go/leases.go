@@ -36,6 +36,8 @@ type lease struct {
 	order uint64
 	// Set by whichever comes first: the start of the handler, or releaseUnstarted.
 	claimed atomic.Bool
+	// Called without the lock if the settlement has used the task's last attempt. May be nil.
+	onExhausted func()
 }
 
 func (s *session) delivered(delivery *pb.Delivery) {
@@ -98,7 +100,7 @@ func (s *session) settle(held *lease, settlement *pb.Settlement) {
 		return
 	}
 	settlement.Cost = held.cost
-	s.finish(held.id, settlement)
+	s.finish(held.id, settlement).onExhausted = held.onExhausted
 	if settlement.GetReleased().GetSuspension().GetIdle() != nil {
 		s.drop(held, errSettledAsIdle)
 	} else {
@@ -168,6 +170,8 @@ func (s *session) settled(ack *pb.SettleAck, calls []*call) {
 		switch refusal := refusals[index]; {
 		case s.calls[c.number] == nil:
 			// Another copy of the call has been answered.
+		case c.onExhausted != nil && slices.Contains(ack.Exhausted, uint32(index)):
+			s.logging.Go(c.onExhausted)
 		case refusal == nil || c.aborted:
 			// The broker refuses every settlement of an aborted lease.
 		case refusal.temporary():

@@ -225,6 +225,7 @@ func (s *scope) close(err error) {
 	j := s.job
 	s.awaitHoldBeforeClose()
 	s.closed = true
+	j.isReplaying.Store(false)
 	if j.suspended {
 		s.noteReturn(err)
 	} else if !j.isVersion1() {

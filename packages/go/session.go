@@ -16,9 +16,11 @@ type session struct {
 	// See [Options.LargePayloads].
 	largePayloads bool
 
-	dialer    dialer
-	client    string
-	log       *slog.Logger
+	dialer dialer
+	client string
+	log    *slog.Logger
+	// The goroutines that log a final failure.
+	logging   sync.WaitGroup
 	proxyCuts proxyCutDetector
 	taskIDs   taskIDs
 	// Closed when the session is over.

@@ -152,9 +152,15 @@ func (r *stepRun) runTry() (record *pb.Step, err error) {
 				j.client.hooks.OnStepResult(j.lease.taskID, spec.name, value, spec.result())
 			}
 		}
+		if fault, ok := bodyErr.(*panicError); ok && record == nil {
+			j.log().Error("a step has panicked", "step", spec.name, "panic", fault.value, "stack", fault.stack)
+		}
 		if record != nil {
 			if record.Cost != nil {
 				span.SetAttributes(attribute.Int64("agenthub.step.cost", int64(*record.Cost)))
+			}
+			if failure, ok := err.(*StepError); ok {
+				r.logFailure(record, failure)
 			}
 			if refusal := r.store(record, result); refusal != nil {
 				record, err = nil, refusal
@@ -193,9 +199,7 @@ func (r *stepRun) callBody(ctx context.Context, limit int) (any, error) {
 	return r.spec.withinTimeout(ctx, r.id, func() (value any, err error) {
 		defer func() {
 			if recovered := recover(); recovered != nil {
-				stack := string(debug.Stack())
-				r.job.log().Error("a step has panicked", "step", r.spec.name, "panic", recovered, "stack", stack)
-				err = &panicError{recovered, stack}
+				err = &panicError{recovered, string(debug.Stack())}
 			}
 		}()
 		return r.spec.callBody(ctx, limit)

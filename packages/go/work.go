@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"strings"
@@ -23,6 +24,8 @@ const (
 
 // How long a handler keeps its slot after its ctx has ended.
 var abortGrace = 10 * time.Second
+
+var errGoexit = errors.New("the handler called runtime.Goexit")
 
 // Handler processes a task. Its return value is the result: bytes, text, a JSON-serializable value, or an [Upload]. A
 // [Result], a [Task] or a [Content] passes its payload on. After an error the task is retried until its attempts are used up; see
@@ -220,6 +223,7 @@ type worker struct {
 	slots      *slotPool
 	abortGrace time.Duration
 	running    sync.WaitGroup
+	limitedLog limitedLog
 	// Guarded by the lock of the session.
 	deliveries uint64
 	grace      gracePeriod
@@ -284,15 +288,22 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease, he
 	}()
 	stopAbortTimer := context.AfterFunc(ctx, func() { time.AfterFunc(w.abortGrace, slot.release) })
 	defer stopAbortTimer()
-	settlement = failure("the handler called runtime.Goexit", true)
-	j := &job{client: w.client, session: s, lease: held, delivery: delivery, slot: slot}
+	err := errGoexit
+	settlement = failure(err.Error(), true)
+	j := &job{client: w.client, session: s, lease: held, delivery: delivery, slot: slot, limitedLog: &w.limitedLog}
 	j.output = output{session: s, lease: held, ctx: ctx}
 	j.handler.job, j.recorder.header, j.gate.grace = j, header, &w.grace
+	defer func() {
+		if failed := settlement.GetFailed(); failed != nil && ctx.Err() == nil {
+			j.logFailure(failed, err)
+		} else if fault, ok := err.(*panicError); ok {
+			j.log().Error("a handler has panicked", "panic", fault.value, "stack", fault.stack)
+		}
+	}()
 	// The task must be settled even after a panic or runtime.Goexit, and only after its last write.
 	defer func() {
 		if refusal := j.finish(); refusal != nil {
-			j.log().Warn("a task has failed, because its output was refused", "error", refusal)
-			settlement = failure(refusal.Message, false)
+			settlement, err = failure(refusal.Message, false), refusal
 		} else {
 			// A handler that ignores the error of a held call may panic.
 			s.mu.Lock()
@@ -303,15 +314,10 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease, he
 	defer func() {
 		if recovered := recover(); recovered != nil {
 			stack := string(debug.Stack())
-			j.log().Error("a handler has panicked", "panic", recovered, "stack", stack)
-			settlement = panicFailure(recovered, stack)
+			settlement, err = panicFailure(recovered, stack), &panicError{recovered, stack}
 		}
 	}()
-	var err error
-	settlement, err = w.handle(ctx, delivery, j)
-	if err != nil && ctx.Err() == nil {
-		j.log().Warn("a task has failed", "error", err)
-	}
+	settlement, err = w.handle(context.WithValue(ctx, jobKey{}, j), delivery, j)
 }
 
 // awaitSlot waits until the slot is granted or ctx ends. The wait does not use up the task's time limit.

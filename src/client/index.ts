@@ -3,6 +3,8 @@ export { connect, addressFromEnv } from './connect.ts';
 export type { ConnectOptions } from './connect.ts';
 export type { TlsOptions } from './connection/dial.ts';
 export type { Logger } from './logger.ts';
+export { isReplaying, logFields, pinoOptions } from './log-context.ts';
+export type { PinoOptions, TaskLogFields } from './log-context.ts';
 export type { Hub } from './hub.ts';
 export type { Mailbox } from './mailboxes.ts';
 export type { PublishOptions, RequestOptions } from './publishing/request.ts';

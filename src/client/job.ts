@@ -10,6 +10,8 @@ import { addCost } from './publishing/cost.ts';
 import type { Delivery } from './connection/delivery.ts';
 import { TaskSuspended, unrecordedErrors } from './failures.ts';
 import { SDK_VERSION } from './version.ts';
+import type { TaskLogFields } from './log-context.ts';
+import type { LimitedLog } from './workers/limited-log.ts';
 import type { GracePeriod } from './workers/grace-period.ts';
 import type { Failure } from './workers/handler-error.ts';
 import { failureOf } from './workers/handler-error.ts';
@@ -144,6 +146,7 @@ export interface JobDependencies extends RunDependencies {
   /** Settles the task as if its handler, which will not end, had thrown the error. */
   readonly abandonHandler: (job: Job, error: unknown) => void;
   readonly grace: GracePeriod;
+  readonly limitedLog: LimitedLog;
   readonly requeue: (delivery: Delivery) => void;
 }
 
@@ -357,6 +360,18 @@ export class Job implements TaskContext {
     return this.run?.heldReason;
   }
 
+  /** Empty after the settlement, because a connection or a timer that the handler has started may serve other tasks. */
+  get logFields(): TaskLogFields {
+    if (this.delivery.settled) return {};
+    const step = this.run?.scope.live.name;
+    return { task: this.task!.id, mailbox: this.deps.mailbox, attempt: this.attempt, ...(step && { step }) };
+  }
+
+  /** See the function `isReplaying`. */
+  get isReplaying(): boolean {
+    return this.run instanceof OrderedRun && this.run.isReplaying && !this.hasEnded;
+  }
+
   /** Holds the task, and returns true, if the handler must not run because of the option `version`. */
   holdsForVersion(): boolean {
     const { version, deps } = this;
@@ -502,6 +517,7 @@ export class Job implements TaskContext {
       endHandler: () => (this.hasEnded = true),
       abandonHandler: (error) => this.deps.abandonHandler(this, error),
       grace: this.deps.grace,
+      limitedLog: this.deps.limitedLog,
       requeue: () => this.deps.requeue(this.delivery),
     };
     this.run = new (journal.isOrdered ? OrderedRun : SequentialRun)(host, journal, this.deps);

@@ -50,6 +50,7 @@ from agenthub._tasks.messages import Message, Progress, Result, Task, TaskEvent,
 from agenthub._tasks.step_errors import AnswerTimeout, ReplayWarning, StepError
 from agenthub._workers.current import current_job
 from agenthub._workers.job import Job
+from agenthub._workers.log_context import LogFilter, is_replaying, log_fields
 from agenthub._workers.sync_job import SyncJob
 from agenthub._workers.worker import Worker
 
@@ -80,6 +81,7 @@ __all__ = [
     "Job",
     "LargePayloadError",
     "Listing",
+    "LogFilter",
     "Message",
     "OnChange",
     "Outcome",
@@ -124,6 +126,8 @@ __all__ = [
     "Watch",
     "Worker",
     "current_job",
+    "is_replaying",
+    "log_fields",
     "task",
 ]
 

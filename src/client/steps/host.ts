@@ -4,6 +4,7 @@ import type { ReceivedTask } from '../messages.ts';
 import type { Processing } from '../traces.ts';
 import type { GracePeriod } from '../workers/grace-period.ts';
 import type { LeaseWriter } from '../workers/lease-writer.ts';
+import type { LimitedLog } from '../workers/limited-log.ts';
 import type { HandlerOptions } from './handler-options.ts';
 import type { LeasedTask } from './lease-calls.ts';
 import type { TaskOrigin } from './step-ids.ts';
@@ -17,6 +18,8 @@ export interface RunDependencies extends StreamDependencies, HandlerOptions {
 
 /** What a test of handlers learns from a run, besides its frames. */
 export interface RunObserver {
+  /** What the test records in place of a wait's own answerers, so that it can answer. */
+  readonly scriptedAnswerers: readonly string[];
   /** Gets what the body of a step has returned, and what the step returns. */
   stepReturned(
     taskId: string,
@@ -54,6 +57,7 @@ export interface RunHost extends Omit<LeasedTask, 'signal'> {
   /** Settles the task as if the handler had thrown the error. */
   readonly abandonHandler: (error: unknown) => void;
   readonly grace: GracePeriod;
+  readonly limitedLog: LimitedLog;
   /** Aborts the handler, and requeues the task without using an attempt. */
   readonly requeue: () => void;
 }

@@ -19,6 +19,8 @@ export class Scope {
   readonly span: Processing | undefined;
   /** Continues as if the scope's code had thrown the error, without waiting for that code. */
   readonly interrupt: (error: unknown) => void;
+  /** The name of the step; '' for the handler. */
+  name = '';
   /** Set if an adapter has made the step. */
   role: Role | undefined;
   /** The bodies of its steps that have not ended. */

@@ -102,6 +102,7 @@ export class StepTry {
     if (!run.gate.admits(step.outer)) return run.gate.block(step.outer);
     const ended = Promise.withResolvers<unknown>();
     const scope = new Scope(step.id, step.outer, step.outer.span?.step(step), ended.reject);
+    scope.name = step.name;
     scope.role = step.role;
     run.gate.started(scope);
     try {
@@ -268,18 +269,10 @@ export class StepTry {
     error: RecordedError,
     afterMs: number,
   ): Promise<TryOutcome> {
-    const { deps, journal, host } = this.run;
-    const { attempt, step } = this;
-    const fields = {
-      err: cause,
-      task: host.taskId,
-      mailbox: host.mailbox,
-      step: step.name,
-      attempt,
-      afterMs,
-    };
-    deps.logger.warn(fields, 'a step failed, and is tried again');
-    if (journal.isOrdered)
+    const message =
+      error.outageMs === undefined ? 'a step failed, and is tried again' : 'a step has met an outage';
+    this.log('warn', { err: cause, afterMs }, message);
+    if (this.run.journal.isOrdered)
       await this.record(scope, { state: StepState.FAILED, error, retryAfterMs: afterMs });
     return {
       kind: 'retry',
@@ -293,11 +286,18 @@ export class StepTry {
   private async recordFailure(scope: Scope, cause: unknown, found: RecordedError): Promise<TryOutcome> {
     const { name } = this.step;
     const { isOrdered } = this.run.journal;
+    this.log('info', { err: cause }, 'a step failed, and its caller gets the error');
     const error = isOrdered
       ? { ...found, needsConfirmation: scope.needsConfirmation && this.run.deps.session.hasHoldLevel }
       : { ...found, permanent: found.permanent || found.final, final: false, fields: '' };
     await this.record(scope, { state: StepState.FAILED, error });
     return { kind: 'failure', error: stepErrorOf(name, error, { cause }), hasOutput: scope.hasOutput };
+  }
+
+  private log(level: 'info' | 'warn', details: object, message: string): void {
+    const { limitedLog, taskId, mailbox, delivery } = this.run.host;
+    const fields = { task: taskId, mailbox, attempt: delivery.attempt, step: this.step.name };
+    limitedLog.log(level, { ...details, ...fields, try: this.attempt }, message);
   }
 
   private record({ chunkCount, cost }: Scope, outcome: NewStep): Promise<void> | undefined {

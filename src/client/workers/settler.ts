@@ -42,6 +42,8 @@ export class Settler {
   private readonly logger: Logger;
   private readonly writer = new SettleWriter();
   private readonly unacknowledged = new ChurnMap<number, Buffer>();
+  /** The callbacks of {@link threw}, by batch and index. */
+  private readonly onExhausted = new ChurnMap<number, Map<number, () => void>>();
   private batch = 0;
   private opened = false;
   private readonly retries = new Set<Retry>();
@@ -151,10 +153,11 @@ export class Settler {
     this.added(delivery);
   }
 
-  /** Settles a task whose handler has thrown. */
-  threw(delivery: Delivery, failure: Failure): void {
+  /** Settles a task whose handler has thrown. `onExhausted` is called if that has used the task's last attempt. */
+  threw(delivery: Delivery, failure: Failure, onExhausted?: () => void): void {
     if (failure.kind === 'later') return this.released(delivery, failure.afterMs);
     const { kind, text, stack, outageMs } = failure;
+    if (onExhausted && delivery.held) this.watchNext(onExhausted);
     this.failed(delivery, text, kind === 'attempt', outageMs ?? 0, stack, outageMs !== undefined);
   }
 
@@ -192,15 +195,24 @@ export class Settler {
     const part = this.unacknowledged.get(batch);
     if (part === undefined) return;
     this.unacknowledged.delete(batch);
+    const callbacks = this.onExhausted.get(batch);
+    this.onExhausted.delete(batch);
     for (const refusal of ack.refused) {
       const error = errorOfRefusal(refusal);
-      if (isTemporary(error)) this.scheduleRetry(part, refusal.index, error.retryAfterMs ?? RETRY_MS);
+      if (isTemporary(error))
+        this.scheduleRetry(
+          part,
+          refusal.index,
+          error.retryAfterMs ?? RETRY_MS,
+          callbacks?.get(refusal.index),
+        );
       // The result with its headers exceeds a limit, so a retry can't help. The broker still waits for a settlement, so
       // fail the task.
       else if (error.code === 'exhausted') this.failOversized(part, refusal.index, error.message);
       else this.logger.debug({ code: error.code, reason: error.message }, 'a settlement came too late');
     }
     this.settleWaiting();
+    for (const index of ack.exhausted) callbacks?.get(index)?.();
   }
 
   /** Leases whose settlement is not yet acknowledged. */
@@ -233,6 +245,7 @@ export class Settler {
   /** Called when the session has ended: drops all settlements. */
   onSessionEnd(): void {
     this.unacknowledged.clear();
+    this.onExhausted.clear();
     this.stops.length = 0;
     if (this.opened) this.writer.take();
     this.opened = false;
@@ -259,6 +272,13 @@ export class Settler {
     this.sendBuffer.scheduleFlush();
   }
 
+  /** Keeps the callback for the settlement that is written next. */
+  private watchNext(onExhausted: () => void): void {
+    this.open();
+    const callbacks = this.onExhausted.get(this.batch) ?? new Map<number, () => void>();
+    this.onExhausted.set(this.batch, callbacks.set(this.writer.count, onExhausted));
+  }
+
   /** Opens a batch for a refused settlement, and makes the waiters wait for that batch, too. */
   private reopen(): void {
     this.open();
@@ -278,11 +298,12 @@ export class Settler {
     if (this.writer.count >= this.limit || this.writer.bytes >= this.sendBuffer.batchBytes) this.flush();
   }
 
-  private scheduleRetry(part: Buffer, index: number, afterMs: number): void {
+  private scheduleRetry(part: Buffer, index: number, afterMs: number, onExhausted?: () => void): void {
     const timer = this.clock.after(afterMs, () => {
       this.retries.delete(retry);
       readBatch(part, (bytes, ranges) => {
         this.reopen();
+        if (onExhausted) this.watchNext(onExhausted);
         this.writer.addSerialized(bytes, ranges.start(index), ranges.end(index));
         this.flushIfFull();
       });

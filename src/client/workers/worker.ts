@@ -1,6 +1,7 @@
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
+import type { LogFields } from '../../std/logger.ts';
 import type { TaskOutput } from '../../wire/native/frames/client-batch.ts';
 import { mayHaveBudget } from '../../wire/native/tasks/task-parent.ts';
 import { TaskReader } from '../../wire/native/tasks/task.ts';
@@ -13,12 +14,15 @@ import { forwarded } from './forwarding.ts';
 import { runHandler } from './generator-handler.ts';
 import { GracePeriod } from './grace-period.ts';
 import { isThenable } from '../async/guarded.ts';
+import type { Failure } from './handler-error.ts';
 import { failureOf } from './handler-error.ts';
 import type { JobDependencies, TaskContext } from '../job.ts';
 import { Job } from '../job.ts';
 import type { RunDependencies } from '../steps/host.ts';
 import type { HandlerOptions } from '../steps/handler-options.ts';
 import { HANDLER_OPTIONS } from '../steps/handler-options.ts';
+import { LimitedLog } from './limited-log.ts';
+import { logContext } from '../log-context.ts';
 import type { Logger } from '../logger.ts';
 import { MailboxHold } from './mailbox-hold.ts';
 import { ReceivedTask } from '../messages.ts';
@@ -63,7 +67,10 @@ export interface WorkOptions<In extends Schema = Schema, Out extends Schema = Sc
   readonly window?: number | undefined;
   /** Only tasks of these types. Default: all. */
   readonly types?: readonly string[] | undefined;
-  /** Name of the worker in results. Default: the agent of the connection, or the mailbox. */
+  /**
+   * Name of the worker in results; `''` means the mailbox. Default: the agent of the connection, or the mailbox. With
+   * `defaults: '0.5'`, a worker without either option is `client-<host>-<random>`, if the policy allows that name.
+   */
   readonly agent?: string | undefined;
 }
 
@@ -198,6 +205,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
       isUnthrottled,
       abandonHandler,
       grace: new GracePeriod(),
+      limitedLog: new LimitedLog(logger, clock),
       requeue: (delivery) => {
         this.aborted(delivery, CLOSING);
         session.settler.released(delivery);
@@ -386,7 +394,8 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     if (job.holdsForVersion()) return undefined;
     const { handler } = this;
     const { processing } = job;
-    return processing ? processing.run(() => runHandler(handler, task, job)) : runHandler(handler, task, job);
+    const run = (): unknown => logContext.run(job, runHandler, handler, task, job);
+    return processing ? processing.run(run) : run();
   }
 
   /**
@@ -481,21 +490,21 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     job?.processing?.failed(error);
     const fields = { err: error, task: job?.task?.id, mailbox: this.mailbox, attempt: delivery.attempt };
     const failure = job?.failureOf(error) ?? failureOf(error);
-    if (failure.kind === 'later') this.logger.debug(fields, 'a task is requeued with a delay');
-    else if (failure.outageMs !== undefined) this.logger.warn(fields, 'a task has met an outage');
-    else {
-      // An aborted handler is expected to throw.
-      this.logger[delivery.held ? 'warn' : 'debug'](
-        fields,
-        failure.kind === 'attempt'
-          ? 'a task failed; it is retried if it has attempts left'
-          : 'a task failed permanently',
-      );
-    }
+    this.logFailure(delivery, failure, fields);
+    const onExhausted = (): void => this.logger.error(fields, 'a task failed in its last attempt');
     if (failure.kind === 'later' && failure.holdMailbox) this.hold.release(delivery, failure.afterMs);
-    else this.session.settler.threw(delivery, failure);
+    else this.session.settler.threw(delivery, failure, onExhausted);
     this.done(delivery);
   };
+
+  private logFailure({ held }: Delivery, failure: Failure, fields: LogFields): void {
+    const { logger, limitedLog } = this.jobDeps;
+    if (failure.kind === 'later') logger.debug(fields, 'a task is requeued with a delay');
+    else if (!held) logger.debug(fields, 'an aborted handler has thrown');
+    else if (failure.kind === 'permanent') logger.error(fields, 'a task failed permanently');
+    else if (failure.outageMs !== undefined) limitedLog.log('warn', fields, 'a task has met an outage');
+    else limitedLog.log('warn', fields, 'a task failed; it is retried if it has attempts left');
+  }
 
   /** Frees the slot of an aborted handler that does not return. The broker frees its throttle slot at the same time. */
   private abandon(delivery: Delivery, reason: string): void {

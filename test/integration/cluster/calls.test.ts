@@ -1,6 +1,8 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { ServiceError } from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
+import { connect } from '../../../src/client/index.ts';
+import { silent } from '../../../src/std/logger.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker, TaskState, WaitCause } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { CancelOutcome } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
@@ -456,3 +458,20 @@ function attachedTo(mailbox: string): boolean {
     owner.queues.subscriptions.workers(id).length + owner.queues.subscriptions.listeners(id).length > 0
   );
 }
+
+test('a worker learns from the owners on all brokers which failure has used the last attempt', async () => {
+  const errors: string[] = [];
+  const hub = await connect({
+    address: `127.0.0.1:${cluster().brokers[0]!.embedded.grpcPort}`,
+    env: {},
+    logger: { ...silent, error: ({ mailbox, attempt }) => void errors.push([mailbox, attempt].join()) },
+  });
+  const mailboxes = named('exhausted', 12);
+  expect(new Set(mailboxes.map((to) => cluster().ownerOf(to))).size).toBe(3);
+  await Promise.all(mailboxes.map((to) => hub.work(to, () => Promise.reject(new Error('down')))));
+  await Promise.allSettled(
+    mailboxes.map((to, index) => hub.request({ to, maxAttempts: 1 + (index % 3), backoffMs: 1 })),
+  );
+  await hub.close();
+  expect(errors.sort()).toEqual(mailboxes.map((to, index) => `${to},${1 + (index % 3)}`));
+});

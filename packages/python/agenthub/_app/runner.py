@@ -18,6 +18,7 @@ from agenthub._app.runner_hub import RunnerHub
 from agenthub._base.errors import HubError
 from agenthub._base.logs import log
 from agenthub._base.threads import start_timer
+from agenthub._workers.log_context import LogFilter
 
 # How long the broker has to take the tasks back in an immediate stop, in milliseconds.
 ABANDON_MS = 1000
@@ -120,6 +121,11 @@ def give_up_waiting(code: int) -> None:
 
 def configure_logging(level: str | None) -> None:
     """Logs to standard error, unless logging is configured already. `level` applies in either case."""
-    logging.basicConfig(format="%(asctime)s %(levelname)s %(name)s: %(message)s", level=logging.INFO)
+    handler = logging.StreamHandler()
+    handler.addFilter(LogFilter(keep_replayed=level == "debug"))
+    line = "%(asctime)s %(levelname)s %(name)s: %(message)s%(task_context)s"
+    # An app may give this formatter to a handler of its own, which lacks the filter.
+    handler.setFormatter(logging.Formatter(line, defaults={"task_context": ""}))
+    logging.basicConfig(handlers=[handler], level=logging.INFO)
     if level:
         logging.getLogger().setLevel(level.upper())

@@ -1,9 +1,15 @@
 """The SDK's logger, which escapes control characters in the text that it is given."""
 
 import logging
+import math
 import re
+import threading
+import time
 
 log = logging.getLogger("agenthub")
+
+WINDOW_S = 60
+LINES_PER_WINDOW = 10
 
 # C0 without tab and line feed, DEL, C1, line separators, bidirectional overrides, and surrogates.
 CONTROL = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
@@ -27,3 +33,24 @@ def escape_record(record: logging.LogRecord) -> bool:
 
 
 log.addFilter(escape_record)
+
+
+class LimitedLog:
+    """Logs the failures that are not final, of which an outage may cause thousands. Each message has its own limit."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        # The start of the window, and the number of lines in it.
+        self._windows: dict[str, tuple[float, int]] = {}
+
+    def log(self, level: int, message: str, *args: object, exc_info: BaseException | None = None) -> None:
+        """A line above the limit gets the level DEBUG. The first line of the next window has the number of those."""
+        now, omitted = time.monotonic(), 0
+        with self._lock:
+            start, count = self._windows.get(message, (-math.inf, 0))
+            if now - start >= WINDOW_S:
+                start, count, omitted = now, 0, count - LINES_PER_WINDOW
+            self._windows[message] = start, count + 1
+        if omitted > 0:
+            message, args = f"{message} (%d such lines were omitted)", (*args, omitted)
+        log.log(level if count < LINES_PER_WINDOW else logging.DEBUG, message, *args, exc_info=exc_info)

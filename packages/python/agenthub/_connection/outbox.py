@@ -80,6 +80,10 @@ class Outbox:
             return
         if isinstance(ack, session_pb2.PublishAck):
             record_details(batch, ack)
+        elif isinstance(ack, session_pb2.SettleAck):
+            for index in ack.exhausted:
+                if on_exhausted := batch[index].on_exhausted:
+                    on_exhausted()
         refusal_at = {refusal.index: refusal for refusal in refusals}
         retries: dict[int, list[Item]] = {}
         for index, item in enumerate(batch):

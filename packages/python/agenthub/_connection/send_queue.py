@@ -45,6 +45,8 @@ class Item:
     """Shared by the tasks that form a batch of their own."""
     on_retry: Callable[[], None] | None = None
     """Called after each temporary refusal. Must not block."""
+    on_exhausted: Callable[[], None] | None = None
+    """Called if the settlement has used its task's last attempt. Must not block."""
     may_be_stored: bool = False
     ack: Ack | None = None
     """The ack of the whole batch."""

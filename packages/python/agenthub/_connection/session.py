@@ -259,13 +259,15 @@ class Session:
         aborted = self.held.get(settlement.lease)
         return aborted is not None and not aborted.is_set() and not (self.closing and settlement.failed.retryable)
 
-    def settle(self, settlement: session_pb2.Settlement) -> None:
+    def settle(self, settlement: session_pb2.Settlement, on_exhausted: Callable[[], None] | None = None) -> None:
         with self.lock:
             lease = settlement.lease
             is_outcome = settlement.HasField("completed") or settlement.released.HasField("suspension")
             is_final = is_outcome or self.failure_counts(settlement)
             if is_final:
-                self.send_reliably(Item("settle", settlement.SerializeToString(), lease=lease))
+                self.send_reliably(
+                    Item("settle", settlement.SerializeToString(), lease=lease, on_exhausted=on_exhausted)
+                )
             if not is_final or lease not in self.held:
                 self.release(lease, settlement.cost if settlement.HasField("cost") else None)
             self.held.pop(lease, None)

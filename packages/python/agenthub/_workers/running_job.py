@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 from agenthub._base.abort import Aborted
+from agenthub._base.logs import LimitedLog
 from agenthub._connection.session import Session
 from agenthub._steps import warnings
 from agenthub._steps.outages import EscapedOutage
@@ -18,6 +19,8 @@ from agenthub.v1 import session_pb2
 class RunningJob(Job):
     """A job, with the members that only its worker uses."""
 
+    on_exhausted: Callable[[], None] | None = None
+    """Set from a retryable failure until its settlement. See `Item.on_exhausted`."""
     _is_settling = False
 
     def __init__(
@@ -28,8 +31,11 @@ class RunningJob(Job):
         create_subtasks: Callable[[Output], Subtasks],
         run_options: Callable[["RunningJob"], RunOptions],
         worker_version: int,
+        mailbox: str,
+        limited_log: LimitedLog,
     ) -> None:
         super().__init__(session, delivery, aborted, create_subtasks)
+        self.mailbox, self.limited_log = mailbox, limited_log
         self._run_options = run_options
         self._output.cost.is_sent_early = self._is_task
         continuation = delivery.task.continuation
@@ -67,6 +73,19 @@ class RunningJob(Job):
     @property
     def reported_cost(self) -> int | None:
         return self._output.cost.total
+
+    @property
+    def log_fields(self) -> dict[str, str | int]:
+        """See the function `log_fields`."""
+        fields: dict[str, str | int] = {"task": self._aborted.task_id, "mailbox": self.mailbox, "attempt": self.attempt}
+        if self._run and (step := self._run.scope().live.name):
+            fields["step"] = step
+        return fields
+
+    @property
+    def is_replaying(self) -> bool:
+        """See the function `is_replaying`."""
+        return self._run is not None and self._run.scope().is_replaying
 
     def create_steps_with(self, step_type: Callable[..., Step]) -> None:
         """For `agenthub.testing`, which counts the steps and crashes after one."""

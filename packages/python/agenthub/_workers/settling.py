@@ -1,8 +1,12 @@
 """Turns what a handler has returned or raised into the settlement of its task."""
 
 import asyncio
+import contextlib
+import logging
+import threading
 from collections.abc import Callable
 from concurrent.futures import CancelledError
+from functools import partial
 
 import grpc
 
@@ -142,22 +146,38 @@ def failure_settlement(
                 settlement.failed.retryable, settlement.failed.error = False, f"{COMPENSATED}: {describe(error)}"
             elif not classified.permanent:
                 settlement.failed.outage, settlement.failed.retry_after_ms = True, outage.retry_after_ms
-        if settlement.failed.outage:
-            log.warning("task %s for %s has met an outage: %s", job.signal.task_id, job.task.to, describe(error))
-        elif session.failure_counts(settlement):
-            log.warning(
-                "task %s for %s has failed in attempt %d",
-                job.signal.task_id,
-                job.task.to,
-                delivery.attempt,
-                exc_info=error,
-            )
+        if session.failure_counts(settlement):
+            job.bind(log_failure)(job, settlement.failed, error)
     elif delivery.HasField("task"):
         settlement.released.after_ms = classified.retry_later_ms
         settlement.released.hold_mailbox = classified.hold_mailbox
     else:  # A result is failed instead of released, because its backoff grows with the attempts.
         settlement.failed.retryable, settlement.failed.retry_after_ms = True, classified.retry_later_ms
     return settlement
+
+
+def log_failure(job: RunningJob, failed: session_pb2.Failed, error: BaseException) -> None:
+    """Only the broker's ack tells whether a retryable failure has used the last attempt."""
+    names = job.signal.task_id, job.mailbox
+    if not failed.retryable:
+        log.error("task %s for %s has failed permanently", *names, exc_info=error)
+        return
+    warn = partial(job.limited_log.log, logging.WARNING)
+    if failed.outage:
+        warn("task %s for %s has met an outage: %s", *names, describe(error))
+    else:
+        warn("task %s for %s has failed in attempt %d", *names, job.attempt, exc_info=error)
+    report = job.bind(lambda: log.error("task %s for %s has failed in its last attempt", *names, exc_info=error))
+    job.on_exhausted = partial(report_in_thread, report)
+
+
+def report_in_thread(report: Callable[[], None]) -> None:
+    """A logging handler that sends mail must not block the session. The process waits for the thread before it exits."""
+    if threading.main_thread().is_alive():
+        with contextlib.suppress(RuntimeError):  # No thread can be started.
+            threading.Thread(target=report, daemon=False).start()
+            return
+    report()
 
 
 def is_interrupt(error: BaseException, ended: HandlerTask) -> bool:

@@ -14,6 +14,7 @@ from agenthub._base.arguments import checked_seconds
 from agenthub._base.event_loops import MustRun, call_on_loop, running_loop
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._base.grace_period import GracePeriod
+from agenthub._base.logs import LimitedLog
 from agenthub._base.threads import start_timer
 from agenthub._connection.session import CLOSE_ABORT_GRACE_S, DEFAULT_GRACE_S, abort_late
 from agenthub._requests.sender import Sender
@@ -62,6 +63,7 @@ class Worker:
         self._attach = attach
         self._draining = False
         self._grace = GracePeriod()
+        self._limited_log = LimitedLog()
         self._closed: HubFuture[None] = running_future()
         # The attempts that have started, and an ordered set of those that wait for a slot to start.
         self._running: set[Attempt] = set()
@@ -229,7 +231,14 @@ class Worker:
         create_subtasks = partial(self._create_subtasks, attempt, span)
         run_options = partial(self._run_options, attempt, span)
         job = RunningJob(
-            self._session, delivery, attempt.aborted, create_subtasks, run_options, attempt.options.version
+            self._session,
+            delivery,
+            attempt.aborted,
+            create_subtasks,
+            run_options,
+            attempt.options.version,
+            self._attach.mailbox,
+            self._limited_log,
         )
         job_of_context.set(job)
         return job, span
@@ -247,6 +256,7 @@ class Worker:
             job.task,
             job.version,
             self._grace,
+            self._limited_log,
             abandon=partial(self._threads.run, partial(self._finish, attempt, job, span, lambda: None)),
         )
 
@@ -283,7 +293,9 @@ class Worker:
         with self._lock:
             if (cost := job.reported_cost) is not None:
                 settlement.cost = cost
-            self._session.settle(settlement)
+            self._session.settle(settlement, job.on_exhausted)
+            # The callback refers to the job, and such a cycle would keep the payload in memory.
+            job.on_exhausted = None
             if self._waiting and settlement.released.hold_mailbox:
                 self._release_waiting()
             self._free_slot(attempt)

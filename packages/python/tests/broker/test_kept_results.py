@@ -22,7 +22,7 @@ def test_a_request_fails_if_its_result_was_already_delivered(hub, mailbox, monke
 def test_a_request_gets_a_result_that_arrived_long_before(hub, mailbox, monkeypatch):
     monkeypatch.setattr(requester, "GRACE_S", 1)
     returned, settle = threading.Semaphore(0), hub._session.settle
-    hub._session.settle = lambda settlement: settle(settlement) or returned.release()
+    hub._session.settle = lambda *arguments: settle(*arguments) or returned.release()
     hub.work(mailbox, lambda task, job: "done")
     hub.publish(mailbox, id="a", requester=hub._agent)
     hub.request(f"{mailbox}-unserved")

@@ -1,5 +1,6 @@
 """`agenthub run` with a broker that runs already."""
 
+import re
 import signal
 import socket
 
@@ -117,3 +118,37 @@ def test_a_mistake_is_named(run, tmp_path, arguments, code, message):
     worker = run(*arguments.split())
     assert worker.exit_code() == code
     assert message.replace("FOLDER", str(tmp_path)) in worker.output
+
+
+LOGGING_APP = """
+import logging
+from agenthub import App
+{setup}
+app = App()
+
+@app.handler({mailbox!r})
+def handle(task, job):
+    logging.getLogger("app").info("begun")
+    job.ask("Pay?")
+    job.step("pay", lambda: logging.getLogger("app").info("paying"))
+"""
+
+
+@pytest.mark.parametrize(
+    ("setup", "level", "begun", "line"),
+    [
+        ("", "info", 1, "INFO app: paying [task=a mailbox={} attempt=1 step=pay]"),
+        ("", "debug", 2, "step=pay]"),
+        ("logging.basicConfig(format='<%(message)s>')", "info", 2, "<paying>"),
+    ],
+)
+def test_lines_name_their_task_unless_the_app_configures_logging(
+    run, hub, address, mailbox, source, setup, level, begun, line
+):
+    source.write_text(LOGGING_APP.format(setup=setup, mailbox=mailbox))
+    worker = run("agent", "--broker", address, "--log-level", level)
+    hub.publish(mailbox, id="a").result(TIMEOUT_S)
+    until(lambda: state_of(hub, mailbox, "a") == "suspended")
+    hub.answer(mailbox, "a", True).result(TIMEOUT_S)
+    worker.printed(re.escape(line.format(mailbox)))
+    assert worker.output.count("begun") == begun

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import logging
 from functools import partial
 
 import differential
@@ -9,7 +10,7 @@ import pytest
 from mock_provider import Call, HttpError, Reply, turns
 from waiting import TIMEOUT_S
 
-from agenthub import Hub
+from agenthub import Hub, LogFilter
 
 APIS = "chat", "responses", "anthropic", "google", "bedrock"
 ANSWER = "The refund of 400 euros."
@@ -68,6 +69,17 @@ class ProviderSuite:
         assert (sorted(seen.effects), seen.run.output) == ([(7,), (400,)], ANSWER)
         assert [each.is_streamed for each in seen.requests] == [stream == "always"] * 2
         assert sum(each.cost or 0 for each in seen.run.steps) == 30
+
+    @pytest.mark.short
+    def test_an_outage_is_logged_and_the_lines_of_a_tool_name_its_task(self, task, mailbox, caplog, monkeypatch):
+        caplog.set_level(logging.INFO)
+        monkeypatch.setattr(caplog.handler, "filters", [LogFilter()])
+        monkeypatch.setattr(differential.World, "effect", lambda *_: logging.getLogger("tool").info("refunding"))
+        model = turns(REFUNDS, ANSWER)
+        task("chat", lambda request: model(request) if request.repeats else Reply("The", cut=True))
+        assert [each.mailbox for each in caplog.records if each.name == "tool"] == [mailbox] * 2
+        assert caplog.text.count("has met an outage") == 2
+        assert not [each for each in caplog.records if each.name == "agenthub" and each.levelno >= logging.ERROR]
 
     @pytest.mark.parametrize("indexes", [pytest.param("equal", marks=pytest.mark.short), "none"])
     def test_parallel_calls_need_no_indexes(self, task, indexes):

@@ -1,4 +1,7 @@
-from agenthub._base.logs import log
+import logging
+
+from agenthub._base import logs
+from agenthub._base.logs import LimitedLog, log
 
 
 def test_the_log_escapes_control_characters_in_arguments_and_exceptions(caplog):
@@ -7,3 +10,12 @@ def test_the_log_escapes_control_characters_in_arguments_and_exceptions(caplog):
     assert "task a\\x1b[2J\\r\\nb\\u202e é, attempt 2\n" in caplog.text
     assert "ValueError: \\x1b]0;title\\x07 \\x9b2J" in caplog.text
     assert caplog.records[0].exc_info[1] is error
+
+
+def test_each_message_has_a_limit_and_the_next_window_counts_the_omitted_lines(caplog, monkeypatch):
+    limited = LimitedLog()
+    for message in ["down"] * 13 + ["other"]:
+        limited.log(logging.WARNING, message)
+    monkeypatch.setattr(logs, "WINDOW_S", 0)
+    limited.log(logging.WARNING, "down")
+    assert caplog.messages == ["down"] * 10 + ["other", "down (3 such lines were omitted)"]

@@ -1160,7 +1160,7 @@ describe('a worker', () => {
     const warnings: unknown[] = [];
     const warn = (fields: object, message: string): void => void warnings.push({ ...fields, message });
     const broker = new FakeBroker();
-    const hub = await broker.connected({ logger: { ...silent, warn } });
+    const hub = await broker.connected({ logger: { ...silent, warn, error: warn } });
     const errors = [new Error('this time'), new PermanentError('never'), new RetryLater(5_000)];
     const working = hub.work('planner', ({ id }) => Promise.reject(errors[Number(id)]!));
     await broker.settle();

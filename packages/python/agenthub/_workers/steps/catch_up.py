@@ -18,7 +18,7 @@ class CatchUp:
     def __init__(self, shared: Shared, suspension: SuspendedAt, scope_id: str) -> None:
         self._shared, self._suspension = shared, suspension
         self.is_done = False
-        self._has_new_outcome = self._is_past = False
+        self.has_new_outcome = self._is_past = False
         # Example: two people must approve. The new code asks only one, so it must not pay after the other has refused.
         self._unasked = shared.recorder.journal.progress.answered_in(scope_id)
         self._count = self._later_count = 0
@@ -27,7 +27,7 @@ class CatchUp:
     def handed(self, call_id: str, count: int, record_number: int, *, is_subtask: bool = False) -> None:
         """Called when the scope gets an outcome. `record_number` is 0 if the journal has lacked it."""
         self._count = count
-        self._has_new_outcome |= not is_subtask and not 0 < record_number <= self._suspension.number
+        self.has_new_outcome |= not is_subtask and not 0 < record_number <= self._suspension.number
         # Example: charge; ask; ship; crash. If the new code omits `charge`, `ship` must not count in its place.
         self._later_count += not is_subtask and call_id in self._shared.recorder.journal.progress.later_calls
         self._is_past |= count - self._later_count > self._suspension.position
@@ -55,7 +55,7 @@ class CatchUp:
     def is_behind(self) -> HubFuture[bool]:
         """For a new call: whether the scope has not caught up."""
         self._undecided.append(decision := running_future())
-        if not self._has_new_outcome:
+        if not self.has_new_outcome:
             self._decide()
         elif len(self._undecided) == 1:
             # The branch that has got an answer may have overtaken a branch that does its own I/O.

@@ -13,6 +13,7 @@ from agenthub._base.errors import HubError, InvalidOutput, StepMisuse, Suspended
 from agenthub._base.event_loops import running_loop
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._base.grace_period import GracePeriod
+from agenthub._base.logs import LimitedLog
 from agenthub._base.threads import Threads
 from agenthub._connection.session import Session
 from agenthub._steps.handler_options import RELEASED, HandlerOptions
@@ -60,8 +61,11 @@ class RunOptions:
     version: int
     """See `Job.version`."""
     grace: GracePeriod
+    limited_log: LimitedLog
     abandon: Callable[[], None]
     """Settles the suspended task without waiting for its handler."""
+    scripted_answerers: frozenset[str] | None = None
+    """What `agenthub.testing` records in place of a wait's own answerers."""
 
 
 class Run:
@@ -76,8 +80,10 @@ class Run:
     ) -> None:
         self.delivery = options.delivery
         self.traces = options.traces
+        self.limited_log = options.limited_log
         self.aborted = options.aborted
         self.threads = options.threads
+        self.scripted_answerers = options.scripted_answerers
         self._abandon = options.abandon
         self._session = options.session
         self.link = options.session.link
@@ -116,6 +122,7 @@ class Run:
         if match:
             self.output.keep(match)
         self.root.is_muted = "" in self.journal.mark.positions
+        self.root.is_replaying = self.recorder.is_ordered and journal.progress_number > 0
         if self.journal.inputs or self.delivery.task.continuation.HasField("state"):
             self.root.continue_from_state()
         if self.journal.has_cost:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import logging
 import random
 import time
 from collections.abc import Callable
@@ -252,6 +253,7 @@ class Step:
             failure.needs_confirmation = scope.needs_confirmation and run.link.has_hold_level
             self._error = step_error(self._name, failure)
             self._error.__cause__ = error
+            self._log_failure(scope, error)
             if self._delay_ms is None or run.recorder.is_ordered:
                 await self._record_failure(runner, scope, started, failure)
             if self._delay_ms is None:
@@ -260,6 +262,17 @@ class Step:
         result, value = self._result.encode(returned)
         await runner.wait(self._record(scope, started, result, None))
         return value
+
+    def _log_failure(self, scope: Scope, error: BaseException) -> None:
+        log, subject = self._run.limited_log.log, "the step %s of task %s for %s"
+        names = repr(self._name), self._run.aborted.task_id, self._run.delivery.task.to
+        if self._is_postponed:
+            log(logging.WARNING, f"{subject} has met an outage: %s", *names, describe(error))
+        elif self._delay_ms is not None:
+            message = f"{subject} has failed in try %d, and is tried again"
+            log(logging.WARNING, message, *names, scope.attempt, exc_info=error)
+        else:
+            log(logging.INFO, f"{subject} has failed, and its caller gets the error: %s", *names, describe(error))
 
     def _apply_policy(self, scope: Scope, failure: stream_pb2.StepError, error: BaseException) -> None:
         retry = self._policy.retry
@@ -312,6 +325,7 @@ class Step:
             error=error,
             chunk_count=scope.chunk_count,
             cost=scope.cost,
+            saves_state=scope.saves_state,
             duration_ms=min(round((time.monotonic() - started) * 1000), MAX_UINT32),
             retry_after_ms=self._delay_ms,
         )

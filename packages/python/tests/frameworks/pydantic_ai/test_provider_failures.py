@@ -1,5 +1,7 @@
 """What becomes of a task whose provider fails, with the real OpenAI client."""
 
+import logging
+
 import pytest
 from mock_provider import Call, HttpError, Reply
 from programs import model_of
@@ -9,7 +11,7 @@ from pydantic_ai.exceptions import ModelConnectionError
 from pydantic_ai.models.openai import OpenAIChatModel, OpenAIResponsesModel
 from scripted import answering, durable, failing
 
-from agenthub import Retry
+from agenthub import LogFilter, Retry
 from agenthub.frameworks.pydantic_ai import AgentHubDurability
 
 RETRY = {"step_retry": Retry(max_attempts=2, backoff_s=0)}
@@ -22,6 +24,19 @@ def test_an_outage_uses_no_attempt_and_leaves_no_text(run, provider, api, fault)
     agent = Agent(model_of(provider, api=api), capabilities=[AgentHubDurability(stall_timeout_s=0.3)])
     ended = run(answering(agent), defaults=RETRY, max_attempts=2)
     assert (ended.output, ended.text, ended.result.attempts) == ("All of it.", "All of it.", 1)
+
+
+def test_an_outage_is_logged_and_the_line_of_a_tool_names_its_step(run, provider, caplog, monkeypatch):
+    def refund() -> None:
+        logging.getLogger("tool").info("refunding")
+
+    caplog.set_level(logging.INFO)
+    monkeypatch.setattr(caplog.handler, "filters", [LogFilter()])
+    replies = iter([[Call("refund", {})], Reply("Half of", cut=True), "Done."])
+    provider.reset(lambda request: next(replies))
+    run(answering(Agent(model_of(provider), tools=[refund], capabilities=[AgentHubDurability()])))
+    assert ["refund" in each.step for each in caplog.records if each.name == "tool"] == [True]
+    assert caplog.text.count("has met an outage") == 1
 
 
 def test_a_cut_stream_of_the_program_is_requested_again(run, provider):
