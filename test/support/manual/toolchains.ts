@@ -69,12 +69,13 @@ const python: Toolchain = {
   },
 };
 
-const GO_IMPORTS = ['bytes', 'errors', 'fmt', 'io', 'strings', 'sync/atomic', 'time'];
+const GO_IMPORTS = ['bytes', 'errors', 'fmt', 'io', 'log/slog', 'os', 'strings', 'sync/atomic', 'time'];
 
 const go: Toolchain = {
   complete(program) {
-    const used = GO_IMPORTS.filter((path) =>
-      new RegExp(`\\b${path.split('/').at(-1)}\\.[A-Z]`).test(program),
+    const used = GO_IMPORTS.filter(
+      (path) =>
+        !program.includes(`"${path}"\n`) && new RegExp(`\\b${path.split('/').at(-1)}\\.[A-Z]`).test(program),
     );
     return program.replace('import (\n', `$&${used.map((path) => `"${path}"\n`).join('')}`);
   },
