@@ -10,12 +10,13 @@ import { Content } from '../values/content.ts';
 import { resultChanges } from './result-changes.ts';
 import type { Script } from './script.ts';
 import { quoted } from './script.ts';
-import { ScriptedWaits } from './scripted-waits.ts';
+import { SCRIPTED_ANSWERERS, ScriptedWaits } from './scripted-waits.ts';
 import type { Timeline } from './timeline.ts';
 
 /** Reads the frames of the workers of one run, shortens the delays in them, and decides when a worker crashes. */
 export class Probe implements RunObserver {
   readonly root: TaskRef;
+  readonly scriptedAnswerers = SCRIPTED_ANSWERERS;
   readonly subtaskResults: Uint8Array[] = [];
   /** The stack of the root's last failure. */
   stack = '';

@@ -3,10 +3,12 @@ import type { Idle, Suspension } from '../../wire/gen/agenthub/v1/session_pb.ts'
 import type { WaitOpened } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { AnswerTimeout } from '../failures.ts';
-import { SCRIPTED_ANSWERERS } from '../steps/waits/answerers.ts';
 import { Content } from '../values/content.ts';
 import type { Reply, Script } from './script.ts';
 import { quoted } from './script.ts';
+
+/** The harness records these in place of a wait's own answerers, so that it can answer. */
+export const SCRIPTED_ANSWERERS: readonly string[] = ['*', 'group:agenthub-harness'];
 
 const LONGEST_SLEEP_MS = 3650 * 86_400_000;
 

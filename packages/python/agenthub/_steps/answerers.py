@@ -12,8 +12,6 @@ MAX_PATTERN_BYTES = 512
 PATTERN = re.compile(
     r"!?(\*|loopback|anonymous|(group|token|jwt|serviceaccount|cert|task-token):[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+)"
 )
-# The test harness records these in place of a wait's own answerers, so that it can answer.
-SCRIPTED_ANSWERERS = "*", "group:agenthub-harness"
 
 
 def checked_answerers(given: object) -> list[str]:
@@ -35,4 +33,4 @@ def checked_answerers(given: object) -> list[str]:
 
 def have_changed(recorded: Collection[str], required: Collection[str]) -> bool:
     """Whether the broker has enforced other answerers than the handler now requires."""
-    return bool(required) and set(recorded) not in (set(required), set(SCRIPTED_ANSWERERS))
+    return bool(required) and set(recorded) != set(required)

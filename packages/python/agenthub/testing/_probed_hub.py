@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import Any, Unpack
 
@@ -13,11 +14,13 @@ from agenthub._steps.retry_policy import Retry
 from agenthub._tasks.tracing import Span
 from agenthub._workers.running_job import RunningJob
 from agenthub._workers.settling import HandlerTask
+from agenthub._workers.steps.run import RunOptions
 from agenthub._workers.steps.runners import Runner
 from agenthub._workers.steps.scope import Scope
 from agenthub._workers.steps.step import Step
 from agenthub._workers.worker import AttachedWorker, Attempt, Worker
 from agenthub.testing._probe import Probe, key_of
+from agenthub.testing._scripted_waits import SCRIPTED_ANSWERERS
 from agenthub.v1 import session_pb2, stream_pb2, task_pb2
 
 
@@ -91,6 +94,9 @@ class ProbedWorker(AttachedWorker):
             if is_root and probe.timeline.brief_sleeps is not None:
                 job.keep_worker_if(probe.waits[probe.root].keeps_worker)
         return job, span
+
+    def _run_options(self, attempt: Attempt, span: Span, job: RunningJob) -> RunOptions:
+        return replace(super()._run_options(attempt, span, job), scripted_answerers=frozenset(SCRIPTED_ANSWERERS))
 
     def _finish(
         self,

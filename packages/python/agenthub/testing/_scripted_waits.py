@@ -4,7 +4,6 @@ import math
 import threading
 from typing import NamedTuple
 
-from agenthub._steps.answerers import SCRIPTED_ANSWERERS
 from agenthub._tasks.content import Content
 from agenthub.testing._script import Reply, Script, quoted
 from agenthub.v1 import session_pb2, stream_pb2
@@ -14,6 +13,8 @@ __tracebackhide__ = True
 # The broker reads 0 as no timeout.
 SHORTEST_MS = 1
 LONGEST_SLEEP_MS = 3650 * 86_400_000
+# The harness records these in place of a wait's own answerers, so that it can answer.
+SCRIPTED_ANSWERERS = "*", "group:agenthub-harness"
 
 
 class Unsent(NamedTuple):

@@ -375,6 +375,11 @@ def test_an_estimate_counts_as_cost_and_against_the_budget(agenthub):
         agenthub.run(lambda task, job: job.step("model", int, cost=11), "type:a", budget=10)
 
 
+def test_a_restricted_question_is_asked_once(agenthub):
+    run = agenthub.run(lambda task, job: job.ask("Pay?", answerers=["group:clerks"]), "type:a", answers=[True])
+    assert (run.result.json(), run.answerers) == (True, [["group:clerks"]])
+
+
 def test_handlers_get_the_context_variables_of_the_test(agenthub):
     model = contextvars.ContextVar("model", default="real")
 

@@ -1,9 +1,7 @@
 /** The option `answerers` of a wait. Pure. */
 import { checkAnswerers } from '../../../core/answerers.ts';
 import { invalidField } from '../../checks.ts';
-
-/** The test harness records these in place of a wait's own answerers, so that it can answer. */
-export const SCRIPTED_ANSWERERS: readonly string[] = ['*', 'group:agenthub-harness'];
+import type { RunObserver } from '../host.ts';
 
 /** Returns a copy. @throws HubError `invalid` */
 export function checkedAnswerers(given: unknown): string[] {
@@ -15,8 +13,12 @@ export function checkedAnswerers(given: unknown): string[] {
 }
 
 /** Whether the broker has enforced other answerers than the handler now requires. */
-export function haveChanged(recorded: readonly string[] = [], required?: readonly string[]): boolean {
+export function haveChanged(
+  recorded: readonly string[] = [],
+  required?: readonly string[],
+  observer?: RunObserver,
+): boolean {
   const differs = (other: readonly string[]): boolean =>
     new Set(recorded).symmetricDifference(new Set(other)).size > 0;
-  return required !== undefined && differs(required) && differs(SCRIPTED_ANSWERERS);
+  return required !== undefined && differs(required) && (!observer || differs(observer.scriptedAnswerers));
 }
