@@ -8,7 +8,6 @@ from agenthub._steps.order import Kind
 from agenthub._steps.outages import EscapedOutage
 from agenthub._steps.warnings import describe_call
 from agenthub._tasks.failures import chain_of, classify, is_cancellation, lacks_budget
-from agenthub._tasks.messages import TaskFailedError
 from agenthub.v1 import stream_pb2
 
 
@@ -105,7 +104,7 @@ class ScopeFailures:
     def decide(self, error: BaseException, *, can_plan: bool) -> tuple[Decisions, EscapedOutage | None]:
         """`error` has ended the scope. Also returns the outage that has led to it, if any."""
         classified = classify(error)
-        end = ScopeEnd(classified.permanent, can_plan, classified.permanent and any(map(names_budget, chain_of(error))))
+        end = ScopeEnd(classified.permanent, can_plan, classified.permanent and any(map(lacks_budget, chain_of(error))))
         facts = self._facts(error, end)
         self._add_outage_series(facts, end)
         self._add_compensations(facts, end, error)
@@ -120,7 +119,7 @@ class ScopeFailures:
         return {
             each: FailureFacts(
                 "final" if each.is_final else each.kind,
-                is_thrown=id(each.error) in chain or (end.is_over_budget and names_budget(each.error)),
+                is_thrown=id(each.error) in chain or (end.is_over_budget and lacks_budget(each.error)),
                 is_handled=each.was_handled or each.at < len(self._later),
                 has_later_wait=self._last_wait > each.at,
             )
@@ -173,8 +172,3 @@ class ScopeFailures:
         for each in final if end.can_plan else ():
             facts[each].kind, facts[each].may_be_compensated = "final", True
         return EscapedOutage(max(each.outage_ms or 0 for each in escaped), bool(final))
-
-
-def names_budget(error: BaseException) -> bool:
-    """Unlike in the other SDKs, a failed sub-task counts only through a step around its request."""
-    return not isinstance(error, TaskFailedError) and lacks_budget(error)

@@ -45,3 +45,19 @@ def test_subtasks_continue_although_their_failures_were_caught(hub, mailbox, ret
     hub._link.call(lambda: hub._link.admin.ReplayDeadLetters, request)
     until(lambda: state_of(hub, mailbox, "a") == "succeeded")
     assert reports == [["found", "found"]]
+
+
+def test_subtasks_outside_steps_continue_although_their_failures_were_caught(hub, mailbox):
+    reports = []
+
+    def handler(task, job):
+        succeeded = [job.request(f"{mailbox}-child", key=key).exception() is None for key in "ab"]
+        job.step("model", lambda: reports.append(succeeded), cost=40)
+
+    hub.work(f"{mailbox}-child", lambda task, job: job.step("model", lambda: "found", cost=40))
+    hub.work(mailbox, handler)
+    assert "with a higher budget" in str(hub.request(mailbox, id="a", budget=10).exception(TIMEOUT_S))
+    request = ReplayDeadLettersRequest(mailbox=mailbox, budget=120, confirm=True)
+    hub._link.call(lambda: hub._link.admin.ReplayDeadLetters, request)
+    until(lambda: state_of(hub, mailbox, "a") == "succeeded")
+    assert reports == [[True, True]]
