@@ -1,4 +1,4 @@
-import { test } from '@jest/globals';
+import { expect, test } from '@jest/globals';
 import { APPROVAL_SCHEMA } from '../support/fixtures/approval.ts';
 import type { ConsoleFixture } from './support/fixture.ts';
 import { ask } from './support/handlers.ts';
@@ -22,6 +22,47 @@ export function testQuestions(fixture: ConsoleFixture): void {
     await own.expectTask(tea, { result: { text: 'No, lemon' } });
     await own.expectTask(seat, { state: 'suspended' });
     await expectTexts(questions.getByRole('link'), ['seat']);
+  });
+
+  test('a clerk sees and answers the questions of the managed mailboxes, without naming one', async () => {
+    const { own } = fixture;
+    for (const mailbox of ['orders', 'type:refund-eu', 'salaries'])
+      await own.work(mailbox, (_task, { ask }) => ask(`Approve in ${mailbox}?`));
+    const tasks = [await own.publish('orders', 'order'), await own.publish('type:refund-eu', 'refund')];
+    await own.publish('salaries', 'salary');
+    await own.expectIds('/v1/unfinished-tasks?state=suspended', ['order', 'refund', 'salary']);
+
+    const page = await fixture.open('questions', {}, { user: 'clerk' });
+    const main = page.getByRole('main');
+    await expectText(main, 'Approve in orders?', 'Approve in type:refund-eu?');
+    await expectTexts(main.getByRole('listitem').getByRole('link'), ['order']);
+    expect(await main.textContent()).not.toMatch(/salar|input of refund/);
+    for (const task of tasks) {
+      const question = main.getByRole('listitem').filter({ hasText: task.mailbox });
+      await named(question, 'textbox', 'Your answer').fill(task.id);
+      await press(question, 'Answer');
+      await own.expectTask(task, { result: { text: task.id } });
+    }
+    await expectText(main, 'No open questions');
+  });
+
+  test("a clerk who may not read a task does not answer its successor's question", async () => {
+    const { own } = fixture;
+    await own.work('type:refund-eu', ask);
+    const task = await own.publish('type:refund-eu', 'refund');
+    await own.expectTask(task, { state: 'suspended' });
+    const page = await fixture.open('nowhere', {}, { user: 'clerk' });
+    const [listed] = (await own.get('/v1/unfinished-tasks?actions=true')).tasks;
+    const earlier = { ...listed, payload: undefined, acceptedAt: '2020-01-01T00:00:00.000Z' };
+    await page.route(/unfinished-tasks.*actions/, (route) =>
+      route.fulfill({ json: { tasks: [earlier], missingPools: [] } }),
+    );
+    await named(page, 'link', 'Questions').click();
+    await named(page, 'textbox', 'Your answer').fill('Yes');
+    await press(page, 'Answer');
+    await expectText(page.getByRole('status'), 'The answer was not sent');
+    await page.unrouteAll();
+    await own.expectTask(task, { state: 'suspended' });
   });
 
   test('a running task shows its question and its replay warning, and takes the answer', async () => {

@@ -211,6 +211,11 @@ export class Permissions {
     return name !== undefined && this.manageRule(name) !== undefined;
   }
 
+  /** The globs of the unqualified mailboxes for which {@link hasManageRule} is true. */
+  get managedGlobs(): string[] {
+    return this.rules.flatMap(({ grants }) => grants.manage.texts);
+  }
+
   /** The reason why the report of an allowed verb must leave out what concerns all namespaces, or `undefined`. */
   whyConfined(verb: string): string | undefined {
     if (this.namespace !== DEFAULT_NAMESPACE) return 'its state is shown only in the default namespace';

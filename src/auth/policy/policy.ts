@@ -56,11 +56,14 @@ export interface Rule {
 export class Patterns {
   /** Whether one of the globs is `*`, which matches everything. */
   readonly all: boolean;
+  /** The globs, as in the file. */
+  readonly texts: readonly string[];
   private readonly literals: ReadonlySet<string>;
   private readonly globs: readonly Glob[];
 
   constructor(texts: readonly string[]) {
     const globs = texts.map((text) => new Glob(text));
+    this.texts = texts;
     this.all = texts.includes('*');
     this.literals = new Set(globs.filter(({ literal }) => literal).map(({ pattern }) => pattern));
     this.globs = globs.filter(({ literal }) => !literal);

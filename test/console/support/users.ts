@@ -7,7 +7,7 @@ export type User = 'admin' | 'viewer' | 'clerk' | 'leaver';
 const POLICY = `
 rules:
   - { who: ['token:viewer', 'token:leaver'], read: ['*'], admin: ['list*', stats, describeCluster] }
-  - { who: ['token:clerk'], read: [orders], manage: [orders] }
+  - { who: ['token:clerk'], read: [orders], manage: [orders, 'type:refund-*'] }
 `;
 
 /** The namespaces for single tests. */

@@ -24,11 +24,12 @@ const ASK_SNIPPET = 'day = await job.ask("Which day suits you?")';
 export function QuestionsScreen(): ReactNode {
   const caller = useCaller();
   const mailbox = useRoute().parameters.get('mailbox');
-  const filters = withinReach(mailbox ? { mailbox } : {}, caller);
+  const named = mailbox ? { mailbox } : {};
+  const filters = caller.listsQuestions ? named : withinReach(named, caller);
   const pages = usePages(filters);
   // A new question must not move the form in which the user is typing.
   const [isTyping, setTyping] = useState(false);
-  const enabled = isSearchable(filters, caller);
+  const enabled = caller.listsQuestions === true || isSearchable(filters, caller);
   const query = usePolled(
     '/v1/unfinished-tasks',
     {
@@ -86,13 +87,14 @@ function Questions({ tasks }: { readonly tasks: readonly Task[] }): ReactNode {
 
 function Question({ task }: { readonly task: Task }): ReactNode {
   const { mailbox, id, question, payload } = task;
+  // The list has a payload, also an empty one, for each task that the user may read.
+  const isListedOnly = payload === undefined;
+  const name = <UserText text={id} />;
   return (
     <li className="panel">
       <p className="muted">
         <UserText text={mailbox} /> asked <Ago time={question?.at} /> in{' '}
-        <a href={taskHref(task)}>
-          <UserText text={id} />
-        </a>
+        {isListedOnly ? name : <a href={taskHref(task)}>{name}</a>}
       </p>
       {payload && (
         <details>
@@ -100,7 +102,7 @@ function Question({ task }: { readonly task: Task }): ReactNode {
           <ContentView content={payload} />
         </details>
       )}
-      {question && <QuestionView task={task} question={question} />}
+      {question && <QuestionView task={task} question={question} isListedOnly={isListedOnly} />}
     </li>
   );
 }

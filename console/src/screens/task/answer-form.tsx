@@ -31,10 +31,12 @@ interface AnswerFormProps {
   readonly task: Task;
   /** The broker refuses the answer if this question has closed meanwhile. */
   readonly question: OpenQuestion;
+  /** The user may see the task only in the list of questions. */
+  readonly isListedOnly: boolean;
 }
 
 /** Sends the answer to a question: from buttons or fields if the question's schema allows that, or as free text. */
-export function AnswerForm({ task, question }: AnswerFormProps): ReactNode {
+export function AnswerForm({ task, question, isListedOnly }: AnswerFormProps): ReactNode {
   const { mailbox, id } = task;
   const { number, schema, timeoutAt } = question;
   // Sending the same answer again after a failure must not be refused as a second answer.
@@ -43,7 +45,7 @@ export function AnswerForm({ task, question }: AnswerFormProps): ReactNode {
     const { body, contentType } = bodyOf();
     const sent = `${contentType} ${body}`;
     if (!keys.current.has(sent)) keys.current.set(sent, newKey());
-    await checkSameTask(task);
+    await (isListedOnly ? checkStillListed(task) : checkSameTask(task));
     await request('post', '/v1/mailboxes/{mailbox}/tasks/{id}/input', {
       path: { mailbox, id },
       query: { question: number },
@@ -84,7 +86,20 @@ async function checkSameTask({ mailbox, id, acceptedAt }: Task): Promise<void> {
     },
   );
   if (!current || current.finishedAt || current.acceptedAt === acceptedAt) return;
-  const reason = 'The answer was not sent, because another task has this id now. Read its question.';
+  refuse('The answer was not sent, because another task has this id now. Read its question.');
+}
+
+/** Like {@link checkSameTask}, without the permission to read the task. */
+async function checkStillListed({ mailbox, id, acceptedAt }: Task): Promise<void> {
+  const until = new Date(Date.parse(acceptedAt!) + 1).toISOString();
+  const { tasks } = await request('get', '/v1/unfinished-tasks', {
+    query: { mailbox, state: ['suspended'], idPrefix: id, since: acceptedAt!, until, pageSize: 1000 },
+  });
+  if (!tasks.some((task) => task.id === id))
+    refuse('The answer was not sent, because the task is no longer waiting.');
+}
+
+function refuse(reason: string): never {
   // The next update replaces the form, and its error with it.
   showToast(reason);
   throw new Error(reason);

@@ -11,6 +11,8 @@ interface QuestionViewProps {
   readonly task: Task;
   readonly question: OpenQuestion;
   readonly label?: ReactNode;
+  /** The user may see the task only in the list of questions. */
+  readonly isListedOnly?: boolean;
 }
 
 /** Identifies a question, also if the id of its task is used again. */
@@ -19,7 +21,7 @@ export function questionKey(task: Task, question = task.question): string {
 }
 
 /** An open question above its form. Both come from one response, so they always match. Needs {@link questionKey} as its key. */
-export function QuestionView({ task, question, label }: QuestionViewProps): ReactNode {
+export function QuestionView({ task, question, label, isListedOnly = false }: QuestionViewProps): ReactNode {
   const [showsAll, setShowsAll] = useState(false);
   const isReadable =
     question.text !== undefined || question.json !== undefined || question.data !== undefined;
@@ -36,7 +38,7 @@ export function QuestionView({ task, question, label }: QuestionViewProps): Reac
       </div>
       {task.actions?.includes('answer') &&
         (showsAll || !isLong(question) ? (
-          <AnswerForm task={task} question={question} />
+          <AnswerForm task={task} question={question} isListedOnly={isListedOnly} />
         ) : (
           <p className="muted">To answer, show the whole question.</p>
         ))}

@@ -4,18 +4,26 @@ import type { Permissions } from '../../../auth/policy/permissions.ts';
 import type { Broker } from '../../../broker/broker.ts';
 import { isUpgrading } from '../../../broker/feature-gate.ts';
 import { pageSize } from '../../../broker/queries/page.ts';
+import type { Reach } from '../../../broker/queries/tasks/reach.ts';
 import type { ShardPage, ShardTasks } from '../../../broker/queries/tasks/shard-tasks.ts';
 import { BROADCAST, deadMailbox, replyMailbox, sourceMailbox } from '../../../core/mailbox-name.ts';
 import { checkQualified } from '../../../core/namespace.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { HubError, invalid } from '../../../std/errors.ts';
+import { HOLD_LEVEL } from '../../../wire/feature-level.ts';
 import type * as pb from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { ListTasksResponseSchema, TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { END_STATES, UNFINISHED_STATES } from '../../../wire/native/tasks/task-state.ts';
 import { maySeeDetails, redact } from '../lookup.ts';
 import { mayReadOutput } from '../output-access.ts';
-import { isRequestedBy, narrowToOwnTasks, requireListAccess, requireSearchAccess } from '../task-access.ts';
+import {
+  defaultRequesterOf,
+  isRequestedBy,
+  narrowToOwnTasks,
+  requireListAccess,
+  requireSearchAccess,
+} from '../task-access.ts';
 import { readablePage } from './readable-page.ts';
 
 /** A task in a page of {@link TaskLists.searchUnfinished}. */
@@ -43,9 +51,16 @@ export class TaskLists {
     return isUpgrading(this.services.broker.cluster);
   }
 
+  /** Whether a list of suspended tasks needs no mailbox, because it has all mailboxes that the caller may manage. */
+  get listsQuestions(): boolean {
+    const { level } = this.services.broker.cluster;
+    return level >= HOLD_LEVEL && this.caller.currentPermissions().managedGlobs.length > 0;
+  }
+
   /**
    * Returns one page of `ListTasks`. The caller must be allowed to read the mailbox, or to act as the requester in the
    * filter. Dead letters that the caller may not read are omitted, and a request that names their state is refused.
+   * For a list of only suspended tasks, a `manage` rule is sufficient.
    */
   list(unqualified: pb.ListTasksRequest): Promise<pb.ListTasksResponse> {
     const { caller } = this;
@@ -53,15 +68,14 @@ export class TaskLists {
     return names.call(unqualified, async (request) => {
       const { mailbox, states } = request;
       if (mailbox !== '') checkQualified(mailbox, 'mailbox');
-      narrowToOwnTasks(caller, request);
-      requireListAccess(caller, request);
+      const reach = this.authorize(request);
       if (mailbox !== '' && !isRequestedBy(permissions, request)) {
         const readDead = { verb: 'read', resource: deadMailbox(sourceMailbox(mailbox)) } as const;
         if (states.includes(TaskState.DEAD)) caller.require(readDead, 'mailbox');
         else if (states.length === 0 && !permissions.may(readDead)) request.states = [...UNFINISHED_STATES];
       }
-      const page = await this.services.shardTasks.list({ namespace: names.namespace, request });
-      const tasks = page.tasks.map(({ view }) => redact(view, permissions));
+      const page = await this.services.shardTasks.list({ namespace: names.namespace, request, reach });
+      const tasks = page.tasks.map(({ view }) => redactListed(view, permissions, reach));
       const { nextPageToken, missingPools } = page;
       return create(ListTasksResponseSchema, { tasks, nextPageToken, missingPools, held: request.held });
     });
@@ -76,15 +90,16 @@ export class TaskLists {
     const { names } = caller;
     const request = names.qualifyMessage(unqualified);
     if (request.mailbox !== '') checkQualified(request.mailbox, 'mailbox');
-    narrowToOwnTasks(caller, request);
-    requireListAccess(caller, request);
+    const reach = this.authorize(request, request.text !== '' || Object.keys(request.headers).length > 0);
     if (request.text !== '') requireSearchAccess(caller, request);
-    const page = await this.services.shardTasks.search({ namespace: names.namespace, request });
+    const page = await this.services.shardTasks.search({ namespace: names.namespace, request, reach });
     const permissions = caller.currentPermissions();
     const tasks = page.tasks
-      .filter(({ view }) => maySeeDetails(permissions, view))
+      .filter(
+        ({ view }) => maySeeDetails(permissions, view) || (reach && permissions.hasManageRule(view.mailbox)),
+      )
       .map(({ view, payloadBytes }) => ({
-        view: names.unqualifyMessage(redact(view, permissions)),
+        view: names.unqualifyMessage(redactListed(view, permissions, reach)),
         payloadBytes,
       }));
     return { ...page, tasks };
@@ -110,6 +125,33 @@ export class TaskLists {
     });
   }
 
+  /** Returns the reach of a list that needs one. Otherwise narrows the request, or audits and throws `permission`. */
+  private authorize(
+    request: pb.ListTasksRequest | pb.SearchTasksRequest,
+    searchesContent = false,
+  ): Reach | undefined {
+    const reach = searchesContent ? undefined : this.reachOfQuestions(request);
+    if (reach) return reach;
+    narrowToOwnTasks(this.caller, request);
+    requireListAccess(this.caller, request);
+    return undefined;
+  }
+
+  private reachOfQuestions({
+    mailbox,
+    requester,
+    states,
+  }: pb.ListTasksRequest | pb.SearchTasksRequest): Reach | undefined {
+    const { caller } = this;
+    const permissions = caller.currentPermissions();
+    const wantsQuestions = states.length > 0 && states.every((state) => state === TaskState.SUSPENDED);
+    if (!wantsQuestions || requester !== '' || !this.listsQuestions) return undefined;
+    if (permissions.may({ verb: 'read', resource: mailbox || BROADCAST })) return undefined;
+    if (mailbox !== '' && !permissions.hasManageRule(mailbox)) return undefined;
+    const own = caller.names.qualify(defaultRequesterOf(caller), 'requester');
+    return { mailboxes: permissions.managedGlobs, requester: own };
+  }
+
   private async searchIndex(request: pb.SearchTasksRequest): Promise<pb.SearchTasksResponse> {
     const { broker, clock } = this.services;
     const { index } = broker.history;
@@ -131,6 +173,12 @@ export class TaskLists {
     page.records = page.records.filter(mayRead);
     return page;
   }
+}
+
+/** A reach may include tasks whose question the principal may read, but not their payload and headers. */
+function redactListed(view: pb.TaskView, permissions: Permissions, reach: Reach | undefined): pb.TaskView {
+  if (reach && !maySeeDetails(permissions, view)) view.task = undefined;
+  return redact(view, permissions);
 }
 
 /** Whether the principal may read every ended task that passes these filters. */

@@ -56,6 +56,7 @@ export class TaskFilter {
     const mailbox = this.owner.state.tasks.mailbox[slot]!;
     const inclusion = this.inclusions[mailbox];
     if (inclusion === Inclusion.excluded || !this.hasSelectedColumns(slot)) return 'mismatch';
+    if (!this.isInReach(slot)) return 'mismatch';
     if (this.matcher.isEmpty) return this.isInMailbox(mailbox) ? 'match' : 'mismatch';
     if (inclusion !== Inclusion.included && !this.isInMailbox(mailbox)) return 'mismatch';
     const result = this.testEnvelope(slot);
@@ -85,6 +86,13 @@ export class TaskFilter {
     if (states.length > 0 && !states.includes(stateOf(owner, slot, this.now))) return false;
     if (deadLetterGroup !== '' && owner.tasks.deadLetterIndex.keyOf(slot) !== deadLetterGroup) return false;
     return executor === '' || (leaseTable.isHeld(slot) && leaseTable.executor(slot) === executor);
+  }
+
+  private isInReach(slot: number): boolean {
+    const { isInReach } = this.selection;
+    if (!isInReach) return true;
+    this.work += 2 * READ_WORK;
+    return isInReach(this.owner.state, slot);
   }
 
   /** A mailbox includes its partitions, its dead letters and its kept results. */

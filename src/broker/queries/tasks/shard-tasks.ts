@@ -18,8 +18,7 @@ import type { Broker } from '../../broker.ts';
 import { isUpgrading, requireFeature } from '../../feature-gate.ts';
 import { addresseeOf, offloadedPayloadBytes } from '../../owner/tasks/task-fields.ts';
 import type { OwnerView } from '../../owner/view.ts';
-import type { Scoped } from '../../rpc/method.ts';
-import { message, scoped } from '../../rpc/method.ts';
+import { message } from '../../rpc/method.ts';
 import type { PartialResponses, ShardRpc } from '../../rpc/router.ts';
 import { completeView } from '../../tasks/task-content.ts';
 import { viewSlot } from '../../tasks/views.ts';
@@ -30,6 +29,8 @@ import type { Position } from './order.ts';
 import { listPartCodec, searchPartCodec } from './part-codecs.ts';
 import type { PageEntry, Part } from './part.ts';
 import { fillPart, mergeParts } from './part.ts';
+import type { TasksRequest } from './reach.ts';
+import { withReach } from './reach.ts';
 import type { Selection } from './selection.ts';
 import { listSelection, searchSelection } from './selection.ts';
 import { MAX_TEXT_CANDIDATES, searchText } from './text-search.ts';
@@ -57,14 +58,14 @@ type Dependencies = Pick<Broker, 'router' | 'migrations' | 'cluster' | 'progress
 export class ShardTasks {
   private readonly broker: Dependencies;
   private readonly clock: Clock;
-  private readonly listRpc: ShardRpc<Scoped<ListTasksRequest>, Part>;
-  private readonly searchRpc: ShardRpc<Scoped<SearchTasksRequest>, Part>;
+  private readonly listRpc: ShardRpc<TasksRequest<ListTasksRequest>, Part>;
+  private readonly searchRpc: ShardRpc<TasksRequest<SearchTasksRequest>, Part>;
 
   constructor(broker: Dependencies, clock: Clock) {
     this.broker = broker;
     this.clock = clock;
     this.listRpc = broker.router.defineShardRpc(
-      { name: 'ListTasks', request: scoped(message(ListTasksRequestSchema)), response: listPartCodec },
+      { name: 'ListTasks', request: withReach(message(ListTasksRequestSchema)), response: listPartCodec },
       true,
       (list, owners, done) => {
         const entryOf = (match: Match): Promise<PageEntry> => this.listEntry(match, list.request.includeTask);
@@ -74,7 +75,7 @@ export class ShardTasks {
     this.searchRpc = broker.router.defineShardRpc(
       {
         name: 'SearchUnfinished',
-        request: scoped(message(SearchTasksRequestSchema)),
+        request: withReach(message(SearchTasksRequestSchema)),
         response: searchPartCodec,
       },
       true,
@@ -90,13 +91,13 @@ export class ShardTasks {
    * Lists tasks, dead letters and results, by shard and then in the order of their acceptance. Rejects with
    * `precondition` if the placement rules have changed since the previous page.
    */
-  async list({ namespace, request }: Scoped<ListTasksRequest>): Promise<ShardPage> {
+  async list({ namespace, request, reach }: TasksRequest<ListTasksRequest>): Promise<ShardPage> {
     const { cluster, migrations } = this.broker;
     checkList(request, cluster.level);
     // A token ends with the version of the placement rules, unless that is 0, or older brokers would refuse the token.
     const [, position = request.pageToken, suffix] = /^(\d+\.\d+)\.(\d+)$/.exec(request.pageToken) ?? [];
     const namesVersion = position !== '' && (suffix !== undefined || !isUpgrading(cluster));
-    const list = { namespace, request: { ...request, pageToken: position } };
+    const list = { namespace, reach, request: { ...request, pageToken: position } };
     const page = await this.clusterPage(this.listRpc, list, listSelection(list));
     const { version } = migrations;
     if (namesVersion && Number(suffix ?? 0) !== version) throw rulesChanged();
@@ -108,7 +109,7 @@ export class ShardTasks {
    * Searches the unfinished tasks, newest first. Each view has `waitsFor` in every state, and the task with the beginning
    * of its payload.
    */
-  async search(search: Scoped<SearchTasksRequest>): Promise<ShardPage> {
+  async search(search: TasksRequest<SearchTasksRequest>): Promise<ShardPage> {
     const selection = searchSelection(search);
     requireFeature(this.broker.cluster.level, STREAMS_VERSION);
     return await this.clusterPage(this.searchRpc, search, selection);

@@ -118,7 +118,8 @@ const unfinishedRoute = createRoute({
   summary: 'Search the tasks that have not ended, newest first',
   description:
     'A task must match all filters. Under a policy, name a mailbox that the caller may read, or a requester that it ' +
-    'may be. Payloads are truncated to 1 KiB, and `wait` has only the `cause`.',
+    'may be. With only the state `suspended`, the default is the mailboxes that it may manage. ' +
+    'Payloads are truncated to 1 KiB, and `wait` has only the `cause`.',
   middleware: [authenticate] as const,
   request: { query: unfinishedQuerySchema, headers: commonHeaders },
   responses: okOrProblem(
