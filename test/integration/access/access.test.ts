@@ -67,6 +67,7 @@ const TABLE = `
 /agenthub.v1.Broker/ReserveCost (on mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Broker/ReadWaitEnds (on mine)              401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Broker/WakeTask (in mine)                  401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Broker/RerunTask (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Broker/SendInput (in mine)                 401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Broker/SendInput with answerers (allowed)  401   401    401      403    ok       403    404     404          403      404        403   403
 /agenthub.v1.Broker/SearchTasks (of mine)               401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
@@ -75,6 +76,7 @@ const TABLE = `
 /agenthub.v1.Admin/ListMailboxes                        401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Admin/ListAgents                           401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Admin/ReplayDeadLetters (of mine)          401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+/agenthub.v1.Admin/ReplayFromStep (of mine)             401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Admin/PurgeMailbox (dead letters of mine)  401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Admin/EraseTasks                           401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 /agenthub.v1.Admin/GetErasure                           401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
@@ -169,6 +171,8 @@ GET /v1/dead-letter-groups (of mine)                    401   401    401      40
 GET /v1/mailboxes/{mailbox}/dead-letters                401   401    401      403    ok       ok     ok      ok           403      ok         ok    ok
 DELETE /v1/mailboxes/{mailbox}/dead-letters             401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 POST /v1/mailboxes/{mailbox}/dead-letters/replay        401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+GET /v1/mailboxes/{mailbox}/dead-letters/replay-from-step   401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
+POST /v1/mailboxes/{mailbox}/dead-letters/replay-from-step  401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 POST /v1/mailboxes/{mailbox}/pause                      401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 POST /v1/mailboxes/{mailbox}/resume                     401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
 POST /v1/erasures                                       401   401    401      403    ok       ok     ok      ok           403      ok         403   ok
@@ -453,10 +457,18 @@ const CALLS: Readonly<Record<string, Call>> = {
   ...unary(Broker.method.reserveCost, { mailbox: 'mine', lease, step: 'any', cost: 1 }),
   ...unary(Broker.method.readWaitEnds, { mailbox: 'mine', lease }),
   ...unary(Broker.method.wakeTask, { taskId: 'any', mailbox: 'mine' }),
+  ...unary(Broker.method.rerunTask, { taskId: 'any', mailbox: 'mine' }),
   ...unary(Broker.method.sendInput, { taskId: 'any', mailbox: 'mine', content: textContent('yes') }),
   [`${pathOf(Broker.method.sendInput)} with answerers`]: answerRestricted,
   ...unary(Broker.method.searchTasks, { requester: 'mine' }),
   'GET /v1/dead-letter-groups': http('GET /v1/dead-letter-groups?mailbox=mine'),
+  'GET /v1/mailboxes/{mailbox}/dead-letters/replay-from-step': http(
+    'GET /v1/mailboxes/{mailbox}/dead-letters/replay-from-step?step=any',
+  ),
+  'POST /v1/mailboxes/{mailbox}/dead-letters/replay-from-step': http(
+    'POST /v1/mailboxes/{mailbox}/dead-letters/replay-from-step',
+    '{"step": "any", "tasks": [{"id": "any", "confirmation": "any"}]}',
+  ),
   'GET /v1/unfinished-tasks': http('GET /v1/unfinished-tasks?requester=mine'),
   'GET /v1/permissions': http('GET /v1/permissions?mailbox=mine'),
   'GET /v1/tasks': http('GET /v1/tasks?requester=mine'),
@@ -465,6 +477,7 @@ const CALLS: Readonly<Record<string, Call>> = {
   ...unary(Admin.method.listMailboxes, {}),
   ...unary(Admin.method.listAgents, {}),
   ...unary(Admin.method.replayDeadLetters, { mailbox: 'mine' }),
+  ...unary(Admin.method.replayFromStep, { mailbox: 'mine', step: 'any' }),
   ...unary(Admin.method.purgeMailbox, { mailbox: 'dead:mine' }),
   ...unary(Admin.method.eraseTasks, {}),
   ...unary(Admin.method.getErasure, { id: 'any' }),

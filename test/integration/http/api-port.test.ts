@@ -178,6 +178,7 @@ describe('who is served', () => {
       `GET ${dead}`,
       `DELETE ${dead}`,
       `POST ${dead}/replay`,
+      `GET ${dead}/replay-from-step?step=any`,
     ];
     expect(await statuses(httpPort, admin)).toEqual(admin.map(() => 404));
     expect(await statuses(privateHttpPort!, admin)).toEqual(admin.map(() => 200));

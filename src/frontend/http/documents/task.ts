@@ -90,7 +90,13 @@ export const taskSchema = z
       .describe('With `?actions=true`: what the caller may do, and the state allows.'),
     wait: waitSchema.optional(),
     failures: failuresSchema.optional(),
-    deadLetter: z.object({ reason: z.string(), stack: z.string().optional() }).optional(),
+    deadLetter: z
+      .object({
+        reason: z.string(),
+        stack: z.string().optional(),
+        rerunId: z.string().optional().describe('The id of the latest copy, if the task was run again.'),
+      })
+      .optional(),
     acceptedAt: timeSchema.optional(),
     notBefore: timeSchema.optional(),
     deadline: timeSchema.optional(),
@@ -147,7 +153,10 @@ export function viewDocument(view: TaskView): TaskDocument {
     hold: view.hold && { reason: view.hold.reason || undefined, since: timeOf(view.hold.sinceMs) },
     replayWarnings: warningsDocument(view),
     error: view.deadError || undefined,
-    deadLetter: deadReason === '' ? undefined : { reason: deadReason, stack: view.deadStack || undefined },
+    deadLetter:
+      deadReason === ''
+        ? undefined
+        : { reason: deadReason, stack: view.deadStack || undefined, rerunId: view.rerunId || undefined },
     executor: view.executor || undefined,
     attempts,
     acceptedAt: timeOf(view.acceptedAtMs),

@@ -41,12 +41,13 @@ export function addDeadLetterRoutes(app: App): void {
   app.openapi(replayRoute, async (context) => {
     const { confirm = false, budget = 0, ...query } = context.req.valid('query');
     const request = { ...context.req.valid('param'), ...selectionOf(query), confirm, budget: BigInt(budget) };
-    const { replayed, skipped, warning } = await context.var.client.admin.replayDeadLetters(
+    const { replayed, skipped, skippedReruns, warning } = await context.var.client.admin.replayDeadLetters(
       create(ReplayDeadLettersRequestSchema, request),
     );
     return json(context, 200, {
       replayed: Number(replayed),
       ...(skipped > 0n ? { skipped: Number(skipped) } : {}),
+      ...(skippedReruns > 0n ? { skippedReruns: Number(skippedReruns) } : {}),
       ...(warning === '' ? {} : { warning }),
     });
   });
@@ -61,7 +62,8 @@ export function addDeadLetterRoutes(app: App): void {
   });
 }
 
-function selectionOf(query: z.infer<typeof selection.query>): {
+/** The fields of a request for a {@link selection}. */
+export function selectionOf(query: z.infer<typeof selection.query>): {
   taskIds: string[];
   group: string;
   untilMs: bigint;
@@ -73,7 +75,8 @@ function selectionOf(query: z.infer<typeof selection.query>): {
 
 const groupKey = text.optional().describe('Only the dead letters of the group with this key.');
 
-const selection = {
+/** The parameters that select dead letters. */
+export const selection = {
   params: mailboxPath,
   query: z.strictObject({
     id: repeated(text).optional().describe('The ids of the dead letters. Default: all.'),
@@ -134,7 +137,7 @@ const replayRoute = createRoute({
       confirm: boolean
         .optional()
         .describe(
-          'Also replay the tasks whose work a cleanup or a compensation may have undone. Otherwise only the others are replayed, and the response is 409 with the field `confirm`.',
+          'Also replay the tasks whose work a cleanup or a compensation may have undone, and the tasks in `id` that were run again. Otherwise only the others are replayed, and the response is 409 with the field `confirm`.',
         ),
       budget: integer(1, Number.MAX_SAFE_INTEGER)
         .optional()
@@ -151,8 +154,12 @@ const replayRoute = createRoute({
         .string()
         .optional()
         .describe(
-          'Set if a replayed task began over 24 hours ago, so services may have forgotten its idempotency keys.',
+          'Set if a replayed task began over 24 hours ago, so services may have forgotten its idempotency keys. It also mentions `skippedReruns`.',
         ),
+      skippedReruns: z
+        .int()
+        .optional()
+        .describe('Dead letters that stay, because they were run again and the request has no `id`.'),
       skipped: z
         .int()
         .optional()
