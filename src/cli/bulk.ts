@@ -27,12 +27,16 @@ interface BulkTerms extends Pick<TaskQuery, 'states'> {
   readonly whySkipped?: (broker: Caller, mailbox: string, taskIds: string[]) => Promise<string>;
 }
 
-/** Sets up a command that acts on tasks of a mailbox, given by id or with `--all`. */
+/**
+ * Sets up a command that acts on tasks of a mailbox, given by id or with `--all`. If `alternative` returns a promise, it
+ * takes the place of the operation.
+ */
 export function addBulkAction(
   command: Command,
   cli: Cli,
   { what, done, states, whySkipped }: BulkTerms,
   operation: BulkOperation,
+  alternative?: (mailbox: string, ids: string[]) => Promise<void> | undefined,
 ): void {
   command
     .argument('<mailbox>', 'mailbox that the tasks were sent to')
@@ -40,6 +44,8 @@ export function addBulkAction(
     .option('--all', `all ${what} of that mailbox`)
     .action(async (mailbox: string, ids: string[], { all = false }: { all?: boolean }) => {
       checkChoice(ids, all);
+      const handled = alternative?.(mailbox, ids);
+      if (handled) return handled;
       using broker = cli.caller(command);
       // One call each, to know which ids were not found.
       const calls = all ? [[]] : [...new Set(ids)].map((id) => [id]);

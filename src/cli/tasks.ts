@@ -18,10 +18,12 @@ import { taskView } from './output/views.ts';
 export async function getTask(
   broker: Caller,
   request: MessageInitShape<typeof GetTaskRequestSchema>,
-): Promise<{ readonly info: TaskInfo; readonly wait: TaskWait | undefined } | undefined> {
+): Promise<
+  { readonly info: TaskInfo; readonly wait: TaskWait | undefined; readonly rerunId: string } | undefined
+> {
   try {
     const { task, wait, result, record } = await broker.call(Broker.method.getTask, request);
-    return task && { info: new TaskInfo(task, result, record), wait };
+    return task && { info: new TaskInfo(task, result, record), wait, rerunId: task.rerunId };
   } catch (error) {
     if (error instanceof HubError && error.code === 'not_found') return undefined;
     throw error;

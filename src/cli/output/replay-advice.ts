@@ -1,3 +1,4 @@
+import { namesBudget } from '../../client/failures.ts';
 import type { TaskRef } from '../../client/index.ts';
 import { sourceMailbox } from '../../core/mailbox-name.ts';
 import { withoutPartition } from '../../core/placement/rules.ts';
@@ -37,7 +38,7 @@ export function replayAdvice(
 ): string {
   if (!task)
     return 'a replay would fail again, because its payload is damaged; restore a backup, or publish it again';
-  const isSpent = task.budget > 0n && deadError.includes('(task.budget)');
+  const isSpent = task.budget > 0n && namesBudget(deadError);
   const goal = hasSteps ? 'to continue after its finished steps' : 'to try again';
   const command = isSpent ? 'agenthub dead replay --budget <total>' : 'agenthub dead replay';
   return (

@@ -9,6 +9,8 @@ import type { Caller } from '../../caller.ts';
 import { integerParser } from '../../options.ts';
 import { warn } from '../../output/output.ts';
 import { REPLAY_REFUSALS, deadTask, replayRefusal } from '../../output/replay-advice.ts';
+import type { ReplayFlags } from './replay-from-step.ts';
+import { replayFromStep } from './replay-from-step.ts';
 
 /** `agenthub dead replay` */
 export function addDeadReplay(dead: Command, cli: Cli): void {
@@ -16,9 +18,16 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
     .command('replay')
     .summary('Put dead letters back into their mailbox, with a new set of attempts')
     .description(
-      'Put dead letters back into their mailbox, with a new set of attempts. A task with steps continues at the step that has failed: it keeps its finished steps, its answers and its idempotency keys.',
+      'Put dead letters back into their mailbox, with a new set of attempts. A task with steps continues at the step that has failed: it keeps its finished steps, its answers and its idempotency keys. With --from, it repeats that step and all later steps and questions; the command lists them and asks first. --all skips the tasks that were run again.',
     )
-    .option('--confirm', 'also replay tasks whose work a cleanup or a compensation may have undone')
+    .option(
+      '--from <step>',
+      'repeat this step and what follows it: a name, name:key or id, as `dead show` lists it',
+    )
+    .option(
+      '--confirm',
+      'also replay tasks whose work may have been undone, and named tasks that were run again; with --from, do not ask',
+    )
     .option(
       '--budget <cost>',
       'raise the budget of each task to this total, which includes what the task has spent',
@@ -27,6 +36,7 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
     .examples(
       ['agenthub dead replay planner order-17', 'one task'],
       ['agenthub dead replay planner --all', 'all tasks'],
+      ['agenthub dead replay planner order-17 --from model', 'call the model again, with a corrected prompt'],
       ['agenthub dead replay planner order-17 --budget 80000', 'a task that has spent its budget'],
     );
   let supportChecked: Promise<void> | undefined;
@@ -40,7 +50,7 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
       whySkipped,
     },
     async (broker, mailbox, taskIds) => {
-      const { confirm = false, budget = 0 } = command.opts<{ confirm?: boolean; budget?: number }>();
+      const { confirm = false, budget = 0 } = command.opts<ReplayFlags>();
       if (budget > 0) await (supportChecked ??= checkSupport(broker, mailbox, budget));
       try {
         const { replayed, skipped, warning } = await broker.call(Admin.method.replayDeadLetters, {
@@ -60,6 +70,8 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
         return { changed: 0n, refusal };
       }
     },
+    (mailbox, ids) =>
+      command.opts<ReplayFlags>().from === undefined ? undefined : replayFromStep(cli, command, mailbox, ids),
   );
 }
 

@@ -1,10 +1,10 @@
-import { createInterface } from 'node:readline';
 import type { ErasureClient, ErasureSelector, ErasureWaitOptions } from '../../../client/queries/erasures.ts';
 import { ERASURE_STAGES } from '../../../client/queries/erasures.ts';
 import { HubError } from '../../../std/errors.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { erasureClient, showErasure, STAGES_HELP } from '../../erasures.ts';
+import { agrees } from '../../input/confirmation.ts';
 import { collectValues, headerOf, invalidFlag } from '../../options.ts';
 import { count } from '../../output/format.ts';
 import { warn } from '../../output/output.ts';
@@ -81,10 +81,6 @@ async function confirm(cli: Cli, erasures: ErasureClient, selector: ErasureSelec
   const { tasks, unfinished, warnings } = await erasures.erase(selector, { dryRun: true });
   for (const warning of warnings) warn(stderr, warning);
   stderr.write(`Tasks found, with descendants: ${count(tasks)} (unfinished: ${count(unfinished)}).\n`);
-  stderr.write("Erase them? This can't be undone. [y/N] ");
-  const lines = createInterface({ input: stdin });
-  const answer = await lines[Symbol.asyncIterator]().next();
-  lines.close();
-  if (answer.done || !/^y(es)?$/i.test(answer.value.trim()))
+  if (!(await agrees(cli.terminal, "Erase them? This can't be undone.")))
     throw new HubError('cancelled', 'nothing was erased');
 }

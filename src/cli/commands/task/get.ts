@@ -1,14 +1,10 @@
 import { Option } from 'commander';
-import type { TaskInfo, TaskRef } from '../../../client/index.ts';
+import type { TaskRef } from '../../../client/index.ts';
 import { Content } from '../../../client/values/content.ts';
-import { sourceMailbox } from '../../../core/mailbox-name.ts';
-import { HubError, toHubError } from '../../../std/errors.ts';
+import { HubError } from '../../../std/errors.ts';
 import { printable } from '../../../std/terminal.ts';
-import { Broker } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { ListedStep } from '../../../wire/native/streams/step-list.ts';
-import type { ReadPage } from '../../../wire/native/streams/step-reader.ts';
-import { readStep, readSteps } from '../../../wire/native/streams/step-reader.ts';
-import type { Caller } from '../../caller.ts';
+import { readStep } from '../../../wire/native/streams/step-reader.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { integerParser, MAX_EVENT_NUMBER } from '../../options.ts';
@@ -19,6 +15,7 @@ import { PayloadPrinter } from '../../output/payload-printer.ts';
 import { questionLines } from '../../output/question-lines.ts';
 import { recordFields, recordView } from '../../output/record-views.ts';
 import { answerLines, stepColumns, stepRows, stepView } from '../../output/step-views.ts';
+import { journalOf, stepsOf } from '../../steps.ts';
 import { getTask, noTask } from '../../tasks.ts';
 import { payloadText, taskFields, taskView } from '../../output/views.ts';
 
@@ -94,21 +91,6 @@ async function show(cli: Cli, command: Command, { mailbox, id }: TaskRef, all: b
     output.line(printable(['', ...questionLines(info, question)].join('\n')));
 }
 
-/** The task is shown even if its steps can't be read. */
-async function stepsOf(cli: Cli, broker: Caller, info: TaskInfo): Promise<ListedStep[]> {
-  // Only its events say whether an ended task had steps.
-  if (!info.hasSteps && !info.record?.eventCount) return [];
-  try {
-    return (await readSteps(journalOf(broker, info, { omitResults: true }), cli.clock.now())).steps;
-  } catch (thrown) {
-    const { code, message } = toHubError(thrown);
-    // The broker of an earlier release has no steps, and the history may keep a record without its events.
-    if (code !== 'unimplemented' && code !== 'not_found')
-      warn(cli.terminal.stderr, `the steps are not shown: ${message}`);
-    return [];
-  }
-}
-
 function showSteps(output: Output, steps: readonly ListedStep[], all: boolean, now: number): void {
   const rows = stepRows(steps).slice(all ? 0 : -MAX_STEPS);
   output.line(`\n${output.table(rows, stepColumns(now))}`);
@@ -136,11 +118,6 @@ function whyNoResult({ state, error, resultBytes }: ListedStep): string {
   return resultBytes ? 'the broker no longer stores it' : 'it has returned no value';
 }
 
-function journalOf(broker: Caller, { mailbox, id }: TaskRef, options: { omitResults: boolean }): ReadPage {
-  const request = { mailbox: sourceMailbox(mailbox), taskId: id, ...options };
-  return (after) => broker.call(Broker.method.readJournal, { ...request, after });
-}
-
 async function printPart(cli: Cli, command: Command, mailbox: string, id: string, part: Part): Promise<void> {
   await using hub = await cli.connect(command);
   const isPayload = part === 'payload';
@@ -154,5 +131,7 @@ async function printPart(cli: Cli, command: Command, mailbox: string, id: string
   const fullBytes = (isPayload ? record?.payloadBytes : record?.resultBytes) ?? 0;
   if (body === undefined || body.size < fullBytes)
     throw new HubError('not_found', `the broker does not have the whole ${part} of task ${id} (${state})`);
+  if ('outcome' in body && body.outcome !== 'succeeded')
+    warn(cli.terminal.stderr, `task ${id} has not succeeded: ${body.error || body.outcome}`);
   await new PayloadPrinter(cli.terminal.stdout).raw(body);
 }

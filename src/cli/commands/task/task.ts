@@ -9,6 +9,7 @@ import { addTaskGet } from './get.ts';
 import { addTaskList } from './list.ts';
 import { addTaskPublish } from './publish.ts';
 import { addTaskPurge } from './purge.ts';
+import { addTaskRerun } from './rerun.ts';
 import { addTaskResult } from './result.ts';
 import { addTaskSearch } from './search.ts';
 import { addTaskTree } from './tree.ts';
@@ -19,7 +20,9 @@ import { addTaskWhy } from './why.ts';
 export function addTask(program: Command, cli: Cli): void {
   const task = program
     .command('task')
-    .description('Publish, follow, answer, wake, inspect, cancel or erase tasks, or consume their results');
+    .description(
+      'Publish, follow, answer, wake, inspect, rerun, cancel or erase tasks, or consume their results',
+    );
   addTaskPublish(task, cli);
   addTaskFollow(task, cli);
   addTaskAnswer(task, cli);
@@ -29,6 +32,7 @@ export function addTask(program: Command, cli: Cli): void {
   addTaskTree(task, cli);
   addTaskList(task, cli);
   addTaskSearch(task, cli);
+  addTaskRerun(task, cli);
   addTaskCancel(task, cli);
   addTaskPurge(task, cli);
   addTaskErase(task, cli);
