@@ -1,8 +1,9 @@
-import { test } from '@jest/globals';
+import { expect, test } from '@jest/globals';
 import type { Locator, Page } from 'playwright-core';
+import { PermanentError } from '../../src/client/index.ts';
 import type { ConsoleFixture } from './support/fixture.ts';
 import { fail } from './support/handlers.ts';
-import { confirm, expectRows, expectText, press, rowOf } from './support/page.ts';
+import { confirm, expectRows, expectText, expectTexts, named, press, rowOf, visit } from './support/page.ts';
 
 const DEAD = '/v1/mailboxes/flaky/dead-letters';
 const ERRORS = { a: 'no route', b: 'no route', c: 'no route', other: 'bad address' };
@@ -66,6 +67,88 @@ export function testDeadLetters(fixture: ConsoleFixture): void {
     await dialog.getByRole('checkbox').check();
     await press(dialog, 'Replay anyway');
     await expectText(page.getByRole('status'), 'Replayed 1 task.');
+    await own.expectIds(DEAD, []);
+  });
+
+  /** Fails tasks with a bad prompt, and then corrects it. Returns the steps that run from then on. */
+  async function failWithBadPrompt(...ids: string[]): Promise<string[]> {
+    const { own } = fixture;
+    const calls: string[] = [];
+    let answer = 'Sure!';
+    await own.work('flaky', async ({ id }, { step }) => {
+      await step('model', () => calls.push(`${id} classify`));
+      const amount = await step('model', () => calls.push(`${id} extract`) && answer);
+      return step('save', () =>
+        amount === '40' ? amount : Promise.reject(new PermanentError('not a number')),
+      );
+    });
+    for (const id of ids) await own.publish('flaky', id);
+    await own.expectIds(DEAD, ids);
+    answer = '40';
+    calls.length = 0;
+    return calls;
+  }
+
+  test('a task and a group can be replayed from a step, after a list of what runs again', async () => {
+    const { own } = fixture;
+    const calls = await failWithBadPrompt('a', 'b', 'c');
+    const page = await fixture.open('task', { mailbox: 'flaky', id: 'a' });
+    const repeated = 'model (had succeeded), save (had failed)';
+    await expectTexts(page.getByRole('button', { name: /^(Replay|Run again)$/ }), [' Replay', ' Run again']);
+    await press(page, 'Replay');
+    await page.getByLabel('Start from').selectOption({ label: '2. model: succeeded' });
+    await confirm(page, {
+      title: 'Replay 1 dead letter?',
+      says: `a: ${repeated}`,
+      verb: 'Replay 1 task',
+      outcome: 'Replayed 1 task.',
+    });
+    await expectText(named(page, 'region', 'Status'), 'succeeded');
+    await expectText(
+      named(page, 'region', 'Timeline').getByRole('listitem').filter({ hasText: 'save' }),
+      'succeeded',
+    );
+
+    await visit(page, 'dead-letters');
+    await press(page, 'Replay all');
+    await page.getByLabel('Start from').selectOption({ label: '1. model: succeeded' });
+    await expectText(page.getByRole('dialog'), 'Skips 2 tasks');
+    expect(await named(page, 'button', 'Replay 0 tasks').isDisabled()).toBe(true);
+    await page.getByLabel('Start from').selectOption({ label: '2. model: succeeded' });
+    await confirm(page, {
+      title: 'Replay 2 dead letters?',
+      says: repeated,
+      verb: 'Replay 2 tasks',
+      outcome: 'Replayed 2 tasks.',
+    });
+    for (const id of ['b', 'c']) await own.expectTask({ mailbox: 'flaky', id }, { result: { text: '40' } });
+    expect(calls.sort()).toEqual(['a extract', 'b extract', 'c extract']);
+  });
+
+  test('a task that was run again is skipped in its group, and needs a second confirmation', async () => {
+    const { own } = fixture;
+    await failWithBadPrompt('a', 'b');
+    await own.http.post('/v1/mailboxes/flaky/pause');
+    await own.http.post('/v1/mailboxes/flaky/tasks/a/rerun', '', { 'idempotency-key': 'copy' });
+    const page = await fixture.open('dead-letters');
+    await page.getByText('Show the tasks').click();
+    await expectText(rowOf(page, 'Dead letters', 'a'), 'copy');
+    await press(page, 'Replay all');
+    await confirm(page, {
+      title: 'Replay 2 dead letters?',
+      verb: 'Replay 2 tasks',
+      outcome: /Replayed 1 task\..*run again/,
+    });
+
+    await visit(page, 'task', { mailbox: 'flaky', id: 'a' });
+    await expectText(named(page, 'region', 'Status'), 'It was run again as copy');
+    await press(page, 'Replay');
+    const dialog = page.getByRole('dialog');
+    await dialog.getByLabel('Start from').selectOption('save');
+    await expectText(dialog.getByRole('alert'), 'run again');
+    await own.expectIds(DEAD, ['a']);
+    await dialog.getByRole('checkbox').check();
+    await press(dialog, 'Replay anyway');
     await own.expectIds(DEAD, []);
   });
 

@@ -14,6 +14,7 @@ export type Mailbox = Schemas['Mailbox'];
 export type Overview = Schemas['Overview'];
 export type Shard = Schemas['Shard'];
 export type Step = Schemas['Step'];
+export type StepReplayPlan = Schemas['StepReplayPlan'];
 export type Task = Schemas['Task'];
 export type TaskTree = Schemas['TaskTree'];
 export type WaitCause = Schemas['WaitCause'];

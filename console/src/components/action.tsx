@@ -48,6 +48,7 @@ export interface Confirmation {
   /** The text of the button. */
   readonly verb: string;
   readonly isDestructive?: boolean;
+  readonly isDisabled?: boolean;
   /** Resolves with the outcome, as a sentence. */
   readonly run: () => Promise<string>;
 }
@@ -58,7 +59,14 @@ export function confirmAction(confirmation: Confirmation): void {
 }
 
 /** The dialog for a {@link Confirmation}. It stays open if the action fails. */
-export function ConfirmDialog({ title, children, verb, isDestructive, run }: Confirmation): ReactNode {
+export function ConfirmDialog({
+  title,
+  children,
+  verb,
+  isDestructive,
+  isDisabled,
+  run,
+}: Confirmation): ReactNode {
   const action = useAction(run);
   return (
     <Dialog title={title}>
@@ -75,7 +83,7 @@ export function ConfirmDialog({ title, children, verb, isDestructive, run }: Con
           <button type="button" onClick={closeDialog}>
             Back
           </button>
-          <button className={isDestructive ? 'danger' : 'primary'} disabled={action.isPending}>
+          <button className={isDestructive ? 'danger' : 'primary'} disabled={action.isPending || isDisabled}>
             {action.isPending ? 'Working…' : verb}
           </button>
         </div>

@@ -1,12 +1,20 @@
 import type { ReactNode } from 'react';
 import { useState } from 'react';
+import { usePolled } from '../../api/polling.ts';
 import { ApiError, request } from '../../api/request.ts';
+import type { StepReplayPlan } from '../../api/types.ts';
 import { confirmAction, ConfirmDialog } from '../../components/action.tsx';
 import { openDialog } from '../../components/dialog.tsx';
 import { FieldInputs } from '../../components/field-inputs.tsx';
+import { Loaded } from '../../components/loaded.tsx';
 import type { Field, Values } from '../../components/schema-fields.ts';
 import { plural } from '../../format.ts';
 import { UserText } from '../../components/user-text.tsx';
+import { ReplayPlan } from './replay-plan.tsx';
+import type { Selection } from './selection.ts';
+import { StepSelect } from './step-select.tsx';
+
+const FROM_STEP = '/v1/mailboxes/{mailbox}/dead-letters/replay-from-step';
 
 const BUDGET: Field = {
   name: 'budget',
@@ -20,40 +28,42 @@ const BUDGET: Field = {
   maximum: Number.MAX_SAFE_INTEGER,
 };
 
-/** Some dead letters of a mailbox. */
-export interface Selection {
-  readonly mailbox: string;
-  readonly count: number;
-  /** The id of the one task, or the error of the group. */
-  readonly name: string;
-  readonly query: { readonly id: string[] } | { readonly group: string; readonly until: string };
-}
-
 /** Asks, and then puts dead letters back into their mailbox. */
 export function confirmReplay(selection: Selection): void {
   openDialog(<ReplayDialog {...selection} />);
 }
 
 /** Offers to confirm only after the broker has given its reason. */
-function ReplayDialog({ mailbox, count, name, query }: Selection): ReactNode {
+function ReplayDialog(selection: Selection): ReactNode {
+  const { mailbox, count, name, query } = selection;
+  const [step, setStep] = useState('');
   const [needsConfirmation, setNeedsConfirmation] = useState(false);
   const [confirm, setConfirm] = useState(false);
   const [values, setValues] = useState<Values>(['']);
+  const budget = values[0] ? Number(values[0]) : undefined;
+  const isFromStep = step !== '';
+  // Frozen, so that the user confirms the list that they have read.
+  const plan = usePolled(
+    FROM_STEP,
+    { path: { mailbox }, query: { ...query, step, budget } },
+    { enabled: isFromStep, frozen: true },
+  );
+  const planned = plan.data?.tasks;
+  const hasRisks = isFromStep
+    ? (planned?.some(({ cautions }) => cautions.length > 0) ?? false)
+    : needsConfirmation;
   async function run(): Promise<string> {
+    if (isFromStep) return replayFromStep(mailbox, plan.data!);
     try {
       const { replayed, skipped, warning } = await request(
         'post',
         '/v1/mailboxes/{mailbox}/dead-letters/replay',
         {
           path: { mailbox },
-          query: {
-            ...query,
-            confirm: confirm || undefined,
-            budget: values[0] ? Number(values[0]) : undefined,
-          },
+          query: { ...query, confirm: confirm || undefined, budget },
         },
       );
-      return `Replayed ${plural(replayed, 'task')}.${skipped ? ` Skipped ${skipped}, because sub-tasks and A2A tasks can’t be replayed.` : ''}${warning ? ` Warning for ${warning}.` : ''}`;
+      return `Replayed ${plural(replayed, 'task')}.${skipped ? ` Skipped ${skipped}, because sub-tasks and A2A tasks can’t be replayed.` : ''}${warning ? ` Warning: ${warning}.` : ''}`;
     } catch (error) {
       if (error instanceof ApiError && error.field === 'confirm') setNeedsConfirmation(true);
       throw error;
@@ -62,20 +72,39 @@ function ReplayDialog({ mailbox, count, name, query }: Selection): ReactNode {
   return (
     <ConfirmDialog
       title={`Replay ${plural(count, 'dead letter')}?`}
-      verb={needsConfirmation ? 'Replay anyway' : `Replay ${plural(count, 'task')}`}
-      isDestructive={needsConfirmation}
+      verb={hasRisks ? 'Replay anyway' : `Replay ${plural(planned?.length ?? count, 'task')}`}
+      isDestructive={hasRisks}
+      isDisabled={isFromStep && (plan.isFetching || plan.isError || !planned?.length)}
       run={run}
     >
       <p>
-        Each task returns to <UserText text={mailbox} /> with its attempts reset, and runs again. A task with
-        steps continues after its finished steps. Services may forget an idempotency key after 24 hours, so
-        check first whether the unfinished step of an older task has had its effect.
+        Selected in <UserText text={mailbox} />: <UserText text={name} />
       </p>
-      <p>
-        Selected: <UserText text={name} />
-      </p>
+      <StepSelect
+        selection={selection}
+        value={step}
+        onChange={(chosen) => {
+          setStep(chosen);
+          setConfirm(false);
+        }}
+      />
+      {isFromStep ? (
+        <>
+          <p>
+            Earlier steps keep their results. A repeated model call gives its tools new idempotency keys, so
+            their effects may happen twice.
+          </p>
+          <Loaded query={plan}>{(data) => <ReplayPlan plan={data} />}</Loaded>
+        </>
+      ) : (
+        <p>
+          Each task continues after its finished steps, with its attempts reset.
+          {'group' in query && ' Tasks that were run again are skipped.'} Services may forget an idempotency
+          key after 24 hours, so check first whether the unfinished step of an older task has had its effect.
+        </p>
+      )}
       <FieldInputs fields={[BUDGET]} values={values} onChange={setValues} />
-      {needsConfirmation && (
+      {hasRisks && (
         <label className="checkbox">
           <input
             type="checkbox"
@@ -83,11 +112,22 @@ function ReplayDialog({ mailbox, count, name, query }: Selection): ReactNode {
             checked={confirm}
             onChange={(event) => setConfirm(event.target.checked)}
           />
-          Also replay tasks whose work may have been undone
+          Replay even if work may have been undone, or may be done twice
         </label>
       )}
     </ConfirmDialog>
   );
+}
+
+async function replayFromStep(mailbox: string, plan: StepReplayPlan): Promise<string> {
+  const tasks = plan.tasks.map(({ id, confirmation }) => ({ id, confirmation }));
+  const { replayed } = await request('post', FROM_STEP, {
+    path: { mailbox },
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ step: plan.step, budget: plan.budget, tasks }),
+  });
+  const left = plan.skippedCount + plan.remaining;
+  return `Replayed ${plural(replayed, 'task')}.${left > 0 ? ` Skipped ${plural(left, 'task')}.` : ''}`;
 }
 
 /** Asks, and then deletes dead letters. */

@@ -9,8 +9,10 @@ import { Pager, usePages } from '../../components/pager.tsx';
 import { Table } from '../../components/table.tsx';
 import { Ago } from '../../components/time.tsx';
 import { plural } from '../../format.ts';
+import { taskHref } from '../../route.ts';
 import { TaskSummary } from '../tasks/task-table.tsx';
 import { confirmDelete, confirmReplay } from './actions.tsx';
+import { selectionOf } from './selection.ts';
 import { UserText } from '../../components/user-text.tsx';
 
 const PAGE_SIZE = 20;
@@ -68,7 +70,7 @@ function Members({ group: { mailbox, group }, mayReplay, mayDelete }: GroupProps
     path: { mailbox },
     query: { group, pageSize: PAGE_SIZE, pageToken: pages.token },
   });
-  const one = (id: string) => ({ mailbox, count: 1, name: id, query: { id: [id] } });
+  const one = (id: string) => selectionOf({ mailbox, id });
   return (
     <Loaded query={query}>
       {({ tasks, nextPageToken }) => (
@@ -79,6 +81,15 @@ function Members({ group: { mailbox, group }, mayReplay, mayDelete }: GroupProps
             keyOf={({ id, finishedAt }) => `${id} ${finishedAt}`}
             columns={[
               { label: 'Task', kind: 'main', cell: (task) => <TaskSummary task={task} /> },
+              tasks.some(({ deadLetter }) => deadLetter?.rerunId) && {
+                label: 'Run again as',
+                cell: ({ deadLetter }) =>
+                  deadLetter?.rerunId && (
+                    <a href={taskHref({ mailbox, id: deadLetter.rerunId })}>
+                      <UserText text={deadLetter.rerunId} />
+                    </a>
+                  ),
+              },
               { label: 'Attempts', kind: 'number', cell: ({ attempts }) => attempts },
               { label: 'Ended', kind: 'number', cell: ({ finishedAt }) => <Ago time={finishedAt} /> },
               (mayReplay || mayDelete) && {

@@ -1,12 +1,15 @@
-import { AlarmClock, Ban, Eraser, RotateCw, Terminal } from 'lucide-react';
+import { AlarmClock, Ban, Eraser, Play, RotateCw, Terminal } from 'lucide-react';
 import type { ReactNode } from 'react';
-import { administers, useCaller } from '../../api/caller.ts';
+import { administers, useCaller, usePermissions } from '../../api/caller.ts';
 import { newKey, request, send } from '../../api/request.ts';
 import type { Task, TaskRef } from '../../api/types.ts';
 import { confirmAction } from '../../components/action.tsx';
 import { Dialog, openDialog } from '../../components/dialog.tsx';
+import { Notice } from '../../components/notice.tsx';
 import { Snippet } from '../../components/snippet.tsx';
 import { navigate, taskHref } from '../../route.ts';
+import { confirmReplay } from '../dead-letters/actions.tsx';
+import { selectionOf } from '../dead-letters/selection.ts';
 import { EraseTaskDialog } from '../erasures/dialogs.tsx';
 import { publishCommand } from '../snippets.ts';
 import { AffectedSubtasks } from './affected-subtasks.tsx';
@@ -14,10 +17,17 @@ import { UserText } from '../../components/user-text.tsx';
 
 /** The buttons for what the user may do with a task. */
 export function TaskActions({ task }: { readonly task: Task }): ReactNode {
-  const { actions = [], payload } = task;
+  const { actions = [], payload, mailbox, deadLetter, parent } = task;
   const mayErase = administers(useCaller(), 'eraseTasks');
+  const isReplayable = deadLetter !== undefined && (!parent || parent.detached);
+  const may = usePermissions(isReplayable ? [mailbox] : []);
   return (
     <>
+      {isReplayable && may(mailbox, 'replay') && (
+        <button className="primary" onClick={() => confirmReplay(selectionOf(task))}>
+          <Play size={15} /> Replay
+        </button>
+      )}
       {payload && !payload.truncated && !payload.large && (
         <button onClick={() => showCurl(task)}>
           <Terminal size={15} /> Copy as curl
@@ -105,10 +115,18 @@ function confirmRerun(task: Task): void {
     title: 'Run 1 task again?',
     verb: 'Run again',
     children: (
-      <p>
-        This publishes a new task with the same input, which runs all steps again. The original,{' '}
-        <UserText text={task.id} />, stays as it is.
-      </p>
+      <>
+        <p>
+          This publishes a new task with the input of <UserText text={task.id} />. It repeats all steps with
+          new idempotency keys, so an effect such as a payment happens again.
+          {task.deadLetter && ' To keep the finished steps, use Replay instead.'}
+        </p>
+        {task.deadLetter?.rerunId && (
+          <Notice tone="warning">
+            This task was already run again, as <UserText text={task.deadLetter.rerunId} />.
+          </Notice>
+        )}
+      </>
     ),
     async run() {
       navigate(taskHref(await rerunTask(task, key)));

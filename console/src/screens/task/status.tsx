@@ -33,6 +33,15 @@ export function Status({ task }: { readonly task: Task }): ReactNode {
           )}
         </p>
       </div>
+      {deadLetter?.rerunId && (
+        <p>
+          It was run again as{' '}
+          <a href={taskHref({ mailbox, id: deadLetter.rerunId })}>
+            <UserText text={deadLetter.rerunId} />
+          </a>
+          , so a replay may do its work twice.
+        </p>
+      )}
       {hold && (
         <>
           <p>

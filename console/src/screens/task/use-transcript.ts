@@ -11,14 +11,21 @@ export interface LiveTranscript extends Transcript {
   readonly refusal?: Error;
 }
 
-/** Follows the events of a task. A component must keep its task; use a `key` to show another one. */
-export function useTranscript({ mailbox, id }: TaskRef, enabled = true): LiveTranscript {
+/**
+ * Follows the events of a task. A component must keep its task; use a `key` to show another one. The events are read
+ * again when `replays` changes, because the stream of a dead letter has ended.
+ */
+export function useTranscript({ mailbox, id }: TaskRef, enabled = true, replays = 0): LiveTranscript {
   const [transcript, setTranscript] = useState<LiveTranscript>(EMPTY_TRANSCRIPT);
-  const cursor = useRef({ after: 0 });
+  const cursor = useRef({ after: 0, replays });
   // A browser opens only six HTTP/1.1 connections to a host, so hidden tabs must give theirs up.
   const isVisible = useSyncExternalStore(onVisibilityChange, () => !document.hidden);
   useEffect(() => {
     if (!enabled || !isVisible) return undefined;
+    if (cursor.current.replays !== replays) {
+      cursor.current = { after: 0, replays };
+      setTranscript(EMPTY_TRANSCRIPT);
+    }
     const abort = new AbortController();
     const follower = {
       cursor: cursor.current,
@@ -30,7 +37,7 @@ export function useTranscript({ mailbox, id }: TaskRef, enabled = true): LiveTra
       setTranscript((old) => ({ ...old, isInterrupted: false, refusal })),
     );
     return () => abort.abort();
-  }, [mailbox, id, enabled, isVisible]);
+  }, [mailbox, id, enabled, isVisible, replays]);
   return transcript;
 }
 

@@ -118,10 +118,12 @@ function positionOf({ ahead = 0 }: Wait): string {
     : `${number(ahead)} or more tasks are ahead of it.`;
 }
 
-function explainOutcome({ state, attempts, executor, deadLetter, error }: Task): string {
+function explainOutcome({ state, attempts, executor, deadLetter, error, parent }: Task): string {
   const remedy = error?.includes('(task.budget)')
     ? ' To continue, replay the root of its tree with a higher budget, under Dead letters.'
-    : '';
+    : parent && !parent.detached
+      ? ' To continue, replay the root of its tree.'
+      : '';
   const kept = deadLetter ? ` It is kept as a dead letter.${remedy}` : '';
   switch (state) {
     case 'succeeded':

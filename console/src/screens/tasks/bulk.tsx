@@ -61,7 +61,14 @@ function confirmRerun(tasks: readonly Task[], clear: () => void): void {
   confirmAction({
     title: `Run ${plural(tasks.length, 'task')} again?`,
     verb: 'Run again',
-    children: <p>This publishes new tasks with the same inputs. The originals stay as they are.</p>,
+    children: (
+      <p>
+        This publishes new tasks with the same inputs. They repeat all steps with new idempotency keys, so an
+        effect such as a payment happens again.
+        {tasks.some(({ state }) => state === 'failed') &&
+          ' To keep the finished steps of failed tasks, replay them under Dead letters instead.'}
+      </p>
+    ),
     async run() {
       await forAll(tasks, (task, index) => rerunTask(task, `${key}-${index}`));
       clear();
