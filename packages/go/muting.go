@@ -108,6 +108,12 @@ func (m *muting) ask(question *pb.Question) {
 
 func (m *muting) beginAttempt() { m.last = m.atQuestion }
 
+// restart ends the muting of a step that may emit something else now.
+func (m *muting) restart(step string) {
+	delete(m.last.positions, step)
+	delete(m.atQuestion.positions, step)
+}
+
 // of returns the state in which a scope begins.
 func (m *muting) of(scope string, reader *readerOutput) mute {
 	position, isListed := m.last.positions[scope]

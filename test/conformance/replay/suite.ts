@@ -8,6 +8,7 @@ import { PLANTED_BUGS } from './planted-bugs.ts';
 import { plainStep } from './program.ts';
 import type { Rig } from './rig.ts';
 import { startRig } from './rig.ts';
+import { ASKING_STEP, checkStepReplay } from './step-replay.ts';
 import type { Trial } from './trial.ts';
 import { checkRules } from './trial.ts';
 
@@ -64,6 +65,15 @@ export function describeRandomHandlers(seeds: string, plantsBugsIn: (interpreter
         );
         checkRules(trials);
         expect(trials[0]!.evidence.replays).not.toEqual([]);
+      },
+      TIMEOUT_MS,
+    );
+
+    test(
+      'after a replay from their first step, handlers keep all rules of a new task',
+      async () => {
+        const programs = range(first!, last).map((seed) => randomProgram(seed, interpreter));
+        await Promise.all([ASKING_STEP, ...programs].map((program) => checkStepReplay(rig, program)));
       },
       TIMEOUT_MS,
     );

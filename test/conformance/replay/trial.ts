@@ -2,6 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Hub, StreamEvent, TaskRef } from '../../../src/client/index.ts';
 import { Admin, HubError } from '../../../src/client/index.ts';
 import { unless } from '../../../src/std/errors.ts';
+import { replayFromStep } from '../../support/clients/step-replay.ts';
 import { until } from '../../support/inbox.ts';
 import type { Mutation, Traffic } from './interrupter.ts';
 import type { Evidence } from './oracle.ts';
@@ -26,6 +27,8 @@ export interface Plan {
     readonly maxAttempts: number;
     readonly maxReplays: number;
     readonly recovers?: boolean;
+    /** Replays from this step, which must be the first call. Only what follows that replay is judged, like a new task. */
+    readonly fromStep?: string;
   };
 }
 
@@ -40,6 +43,9 @@ export class Trial {
   private readonly stop = new AbortController();
   private readonly inputs = new Map<string, Promise<void>>();
   private committedChunks = 0;
+  /** The runs before a replay from a step. */
+  private discardedRuns = 0;
+  private lastNumber = 0;
 
   constructor(hub: Hub, task: TaskRef, plan: Plan) {
     const { program, points, mutation, edited, deadLetters } = plan;
@@ -70,10 +76,11 @@ export class Trial {
     const { signal } = this.stop;
     const timer = setTimeout(() => this.fail('it does not end'), LIMIT_MS);
     try {
-      const { maxAttempts = 50 } = this.plan.deadLetters ?? {};
+      const { maxAttempts = 50, fromStep } = this.plan.deadLetters ?? {};
       const input = { to: task.mailbox, id: task.id, payload: evidence.program, maxAttempts };
       for await (const event of hub.stream(input, { signal })) this.read(event);
-      while (evidence.lastRun === 0 && !signal.aborted) await this.replay();
+      while (evidence.lastRun === 0 && !signal.aborted)
+        await (fromStep ? this.replayFrom(fromStep) : this.replay());
       await until(() => signal.aborted || this.isComplete());
     } catch (error) {
       if (!signal.aborted) throw error;
@@ -88,7 +95,7 @@ export class Trial {
   }
 
   note(note: Note): void {
-    this.evidence.notes.push(note);
+    if (note.run > this.discardedRuns) this.evidence.notes.push(note);
     if (note.kind === 'expects') this.send(note.path, `input${note.path}`, { name: note.value });
   }
 
@@ -125,6 +132,18 @@ export class Trial {
     for await (const event of hub.events(task, { signal: this.stop.signal })) this.read(event);
   }
 
+  private async replayFrom(step: string): Promise<void> {
+    const { hub, task, evidence } = this;
+    await Promise.all(this.inputs.values());
+    this.traffic.replays++;
+    this.discardedRuns = this.traffic.runs;
+    evidence.notes.length = evidence.questions.length = evidence.chunks.length = this.committedChunks = 0;
+    await replayFromStep(hub, task, step);
+    evidence.replays.push('confirmed replay');
+    for await (const event of hub.events(task, { after: this.lastNumber, signal: this.stop.signal }))
+      this.read(event);
+  }
+
   /** Whether the last note and the cleanups have arrived, which may follow the task's end. */
   private isComplete(): boolean {
     const { notes, lastRun, program } = this.evidence;
@@ -140,6 +159,7 @@ export class Trial {
   /** Like a reader of release 0.2.0: an attempt discards the output since the last question. */
   private read(event: StreamEvent): void {
     const { chunks, questions } = this.evidence;
+    if (event.kind === 'end') this.lastNumber = event.number;
     if (event.kind === 'output') chunks.push(event.content.text());
     else if (event.kind === 'wait' && this.plan.wakes)
       void unless(['precondition', 'not_found'], this.hub.wake(this.task));

@@ -182,16 +182,16 @@ describe('a dead letter that was run again', () => {
     }
   });
 
-  test('loses its mark if the copy is refused', async () => {
-    const broker = await start({ limits: { mailboxDepth: 2 } });
+  test('loses its mark if a full log refuses the copy, and can be replayed from a step', async () => {
+    const broker = await start({ shards: 1, data: { log: 'file', sync: 'none', maxBytes: '8MiB' } });
     await using hub = await hubOf(broker);
     await failAll(hub, ['a']);
+    const filler = { to: 'filler', payload: Buffer.alloc(512 * 1024) };
     await until(
-      async () =>
-        (await broker.call(Broker.method.publish, { tasks: [{ to: MAILBOX }] })).ack.refused.length > 0,
+      async () => (await broker.call(Broker.method.publish, { tasks: [filler] })).ack.refused.length > 0,
     );
     await expect(rerun(broker, 'a')).rejects.toThrow('RESOURCE_EXHAUSTED');
-    expect(await replay(hub)).toMatchObject({ replayed: 1n });
+    expect((await replayFromStep(hub, { mailbox: MAILBOX, id: 'a' }, 'model')).cautions).toEqual([]);
   });
 });
 

@@ -200,6 +200,9 @@ class Journal:
         self.progress.add_call(step_id)
         if state == stream_pb2.STEP_STATE_DISCARDED:
             self._discard(step_id, drops_result=bool(step.name) and not step.subtask)
+            if step.restarts_output:
+                for mark in (self.mark, self._question_mark):
+                    mark.positions.pop(step_id, None)
             return
         self._numbers[step_id] = self.count
         self.has_cost = self.has_cost or step.HasField("cost")

@@ -15,6 +15,12 @@ def is_muted() -> bool:
     return scope is not None and scope.is_muted
 
 
+def note_checkpoint() -> None:
+    """Declares that the running step writes a checkpoint, which a replay from a step can't take back."""
+    if scope := current_scope.get():
+        scope.saves_state = True
+
+
 def continue_from_checkpoint() -> None:
     """Declares that the running step may omit calls of its earlier runs."""
     if scope := current_scope.get():

@@ -11,7 +11,7 @@ from mock_provider import MockProvider
 from agenthub import Hub
 from agenthub.testing import Harness
 
-pytest.register_assert_rewrite("deploying", "provider_suite")
+pytest.register_assert_rewrite("deploying", "provider_suite", "repairing")
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
 

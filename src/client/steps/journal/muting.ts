@@ -14,13 +14,17 @@ export function foldMuting(
 ): Map<string, Muting> {
   let isKept = continuesAttempt;
   let number = eventCount;
+  const restarted = new Set<string>();
   for (const stored of events.toReversed()) {
     const { event } = stored;
     // A handler that has used `suspend` knows from its inputs what it has emitted.
     if (event.case === 'question' && event.value.step === '') break;
     isKept ||= event.case === 'question';
-    if (event.case === 'suspended' && isKept)
-      return new Map(event.value.scopes.map(({ scope, position }) => [scope, { position, number }]));
+    if (event.case === 'step' && event.value.restartsOutput) restarted.add(event.value.id);
+    if (event.case === 'suspended' && isKept) {
+      const scopes = event.value.scopes.filter(({ scope }) => !restarted.has(scope));
+      return new Map(scopes.map(({ scope, position }) => [scope, { position, number }]));
+    }
     number -= countOf(stored);
   }
   return new Map();

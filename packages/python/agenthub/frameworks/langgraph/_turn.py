@@ -16,7 +16,7 @@ from langgraph.types import Command, StateSnapshot
 from agenthub.frameworks._shared import AgentRun, dump_value, load_value, recorded_step, refuse, warn, watched
 from agenthub.frameworks._shared.changes import report_change
 from agenthub.frameworks._shared.parts import Chunk
-from agenthub.frameworks._steps import continue_from_checkpoint, is_muted
+from agenthub.frameworks._steps import continue_from_checkpoint, is_muted, note_checkpoint
 from agenthub.frameworks.langchain._answerers import has_answerers, note_answerers
 from agenthub.frameworks.langchain._errors import is_final
 from agenthub.frameworks.langchain._listener import Listener
@@ -96,6 +96,7 @@ class Turn:
 
     async def _try(self, position: Position, answer: object) -> Position:
         self._check_limit()
+        note_checkpoint()
         listener = Listener(self._job, self._options, node_texts=self._texts)
         listener.refusals = self._refusals
         has_parts = self.output.output.has_parts

@@ -1,0 +1,42 @@
+import { create } from '@bufbuild/protobuf';
+import { expect } from '@jest/globals';
+import { FailedSchema } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import type { Mutation } from './interrupter.ts';
+import type { Program } from './program.ts';
+import { plainStep } from './program.ts';
+import type { Rig } from './rig.ts';
+import { checkRules } from './trial.ts';
+
+/** Readers have the output of this step up to its question, but need the new output before the new question. */
+export const ASKING_STEP: Program = {
+  hasKeys: true,
+  body: [
+    plainStep('review', {
+      body: [
+        { do: 'emit', varies: false },
+        { do: 'ask', timeoutMs: 0 },
+      ],
+    }),
+  ],
+};
+
+/** Fails the program at its very end, and replays it from its first step. */
+export async function checkStepReplay(rig: Rig, { hasKeys, body }: Program): Promise<void> {
+  let hasFailed = false;
+  const mutation: Mutation = {
+    settlement(settlement) {
+      if (hasFailed || settlement.verdict.case !== 'completed') return;
+      hasFailed = true;
+      settlement.verdict = { case: 'failed', value: create(FailedSchema, { error: 'a planned outage' }) };
+    },
+  };
+  const program = { hasKeys, body: [plainStep('first'), ...body, plainStep('last')] };
+  const deadLetters = { maxAttempts: 50, maxReplays: 1, fromStep: 'first' };
+  const trial = await rig.run({ program, points: [], mutation, deadLetters });
+  checkRules([trial]);
+  const { notes, replays } = trial.evidence;
+  const executions = new Set(notes.map(({ scope }) => scope));
+  const results = notes.flatMap(({ kind, value }) => (kind === 'fact' && value.match(/\S+@\d+:\d+/g)) || []);
+  expect(replays).toHaveLength(1);
+  expect(results.filter((result) => !executions.has(result))).toEqual([]);
+}
