@@ -256,7 +256,7 @@ export interface paths {
         };
         /**
          * Search the tasks that have not ended, newest first
-         * @description A task must match all filters. Under a policy, name a mailbox that the caller may read, or a requester that it may be. Payloads are truncated to 1 KiB, and `wait` has only the `cause`.
+         * @description A task must match all filters. Under a policy, name a mailbox that the caller may read, or a requester that it may be. With only the state `suspended`, the default is the mailboxes that it may manage. Payloads are truncated to 1 KiB, and `wait` has only the `cause`.
          */
         get: operations["searchUnfinishedTasks"];
         put?: never;
@@ -567,6 +567,30 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/mailboxes/{mailbox}/dead-letters/replay-from-step": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List what a replay of dead letters from a step would run again
+         * @description Without `id`, a task is skipped if a later step has succeeded, if it has started a sub-task, or if a plain replay would need `confirm`.
+         */
+        get: operations["planReplayFromStep"];
+        put?: never;
+        /**
+         * Replay the dead letters of a plan from its step
+         * @description If some tasks have changed since the plan, only the others are replayed, and the response is 409.
+         */
+        post: operations["replayFromStep"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/mailboxes/{mailbox}/pause": {
         parameters: {
             query?: never;
@@ -706,6 +730,15 @@ export interface components {
             a2aCard?: {
                 [key: string]: unknown;
             };
+        };
+        StepReplayRequest: {
+            step: string;
+            budget?: number;
+            tasks: {
+                id: string;
+                /** @description Valid only for this step, and for the dead letter as it was listed. */
+                confirmation: string;
+            }[];
         };
         /**
          * @description Has exactly one of `task`, `contextId` and `header`.
@@ -1239,6 +1272,8 @@ export interface components {
             deadLetter?: {
                 reason: string;
                 stack?: string;
+                /** @description The id of the latest copy, if the task was run again. */
+                rerunId?: string;
             };
             /** Format: date-time */
             acceptedAt?: string;
@@ -1360,8 +1395,14 @@ export interface components {
             administration: boolean;
             /** @description It may list and search tasks without naming a mailbox or a requester. */
             readsAll: boolean;
+            /** @description It may list the suspended tasks of the mailboxes that it manages, without naming one. */
+            listsQuestions?: boolean;
             /** @description The requester of the tasks that it publishes without one. */
             requester?: string;
+            /** @description The URL template `console.traceUrl`. */
+            traceUrl?: string;
+            /** @description The URL template `console.logsUrl`. */
+            logsUrl?: string;
             /** @description Those of `listMailboxes`, `listAgents`, `stats`, `describeCluster`, `listShards`, `listThrottles`, `setThrottle`, `removeThrottle`, `drain` and `eraseTasks` that it may call on this port, and `namespaces` if it may name any namespace. */
             admin: string[];
         };
@@ -1634,6 +1675,37 @@ export interface components {
              * @description As `until`, it selects the dead letters that were counted.
              */
             lastAt: string;
+        };
+        StepReplayPlan: {
+            step: string;
+            budget?: number;
+            tasks: {
+                id: string;
+                /** @description Valid only for this step, and for the dead letter as it was listed. */
+                confirmation: string;
+                /** @description Up to 100 of the steps and questions that run again. */
+                calls: {
+                    id: string;
+                    /** @enum {string} */
+                    kind: "step" | "ask";
+                    name?: string;
+                    /** @description Absent unless the caller may manage the mailbox. */
+                    key?: string;
+                    /** @description The step had succeeded, or the question had an answer. */
+                    succeeded: boolean;
+                }[];
+                callCount: number;
+                /** @description Further risks that the confirmation accepts. */
+                cautions: string[];
+            }[];
+            /** @description The first of the tasks that stay. */
+            skipped: {
+                id: string;
+                reason: string;
+            }[];
+            skippedCount: number;
+            /** @description Dead letters that did not fit into this plan. Replay it, and get another one. */
+            remaining: number;
         };
         Throttle: {
             /** @description A mailbox or a glob. Each mailbox that matches has the limits to itself. */
@@ -1994,6 +2066,8 @@ export interface operations {
                         deadLetter?: {
                             reason: string;
                             stack?: string;
+                            /** @description The id of the latest copy, if the task was run again. */
+                            rerunId?: string;
                         };
                         /** Format: date-time */
                         acceptedAt?: string;
@@ -3198,6 +3272,8 @@ export interface operations {
             query?: {
                 /** @description A task token, for clients that can send no header, such as `EventSource`. */
                 token?: string;
+                /** @description Answer 409 if the task has ended without success. Otherwise its result is returned, and is usually empty. */
+                ifSucceeded?: boolean;
             };
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */
@@ -6043,7 +6119,7 @@ export interface operations {
                 group?: string;
                 /** @description Only those that were dead-lettered at or before this time. */
                 until?: string;
-                /** @description Also replay the tasks whose work a cleanup or a compensation may have undone. Otherwise only the others are replayed, and the response is 409 with the field `confirm`. */
+                /** @description Also replay the tasks whose work a cleanup or a compensation may have undone, and the tasks in `id` that were run again. Otherwise only the others are replayed, and the response is 409 with the field `confirm`. */
                 confirm?: boolean;
                 /** @description Raise the budget of each task to this total, which includes what the task has spent. If that is not possible for some tasks, only the others are replayed, and the response is 409 with the field `budget`. */
                 budget?: number;
@@ -6068,10 +6144,233 @@ export interface operations {
                 content: {
                     "application/json": {
                         replayed: number;
-                        /** @description Set if a replayed task began over 24 hours ago, so services may have forgotten its idempotency keys. */
+                        /** @description Set if a replayed task began over 24 hours ago, so services may have forgotten its idempotency keys. It also mentions `skippedReruns`. */
                         warning?: string;
+                        /** @description Dead letters that stay, because they were run again and the request has no `id`. */
+                        skippedReruns?: number;
                         /** @description Dead letters that are never replayed: attached sub-tasks, and tasks with `no_replay`, such as A2A tasks. */
                         skipped?: number;
+                    };
+                };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    planReplayFromStep: {
+        parameters: {
+            query: {
+                /** @description The ids of the dead letters. Default: all. */
+                id?: string[];
+                /** @description Only the dead letters of the group with this key. */
+                group?: string;
+                /** @description Only those that were dead-lettered at or before this time. */
+                until?: string;
+                /** @description The name of a step, `name:key`, or its id. It must match exactly one step of a task. */
+                step: string;
+                /** @description Raise the budget of each task to this total, which includes what the task has spent. */
+                budget?: number;
+            };
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+            };
+            path: {
+                /** @description An agent id, or `type:` and a task type. */
+                mailbox: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The plan. To confirm it, post it to this path. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["StepReplayPlan"];
+                };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    replayFromStep: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+            };
+            path: {
+                /** @description An agent id, or `type:` and a task type. */
+                mailbox: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["StepReplayRequest"];
+            };
+        };
+        responses: {
+            /** @description All tasks were replayed. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        replayed: number;
                     };
                 };
             };
