@@ -8,7 +8,7 @@ INSTALL_ALL = $(MAKE) --silent --jobs=4
 FRAMEWORKS := adk strands
 # The frameworks for which the Python SDK has an adapter. Each has its own Python environment too.
 ADAPTERS := pydantic-ai openai-agents langchain
-PYTHON_TOOLS := $(patsubst %,.tools/%/installed,a2a-0.3 a2a-1 mcp-client schemathesis)
+PYTHON_TOOLS := $(patsubst %,.tools/%/installed,a2a-0.3 a2a-1 mcp-client phoenix schemathesis)
 
 # `npm ci` needs the binaries of all platforms in the registry, and not every mirror has them. Without
 # `--no-save` an older npm would rewrite the lock file.
