@@ -5,7 +5,7 @@ import { reasonOf } from '../client/queries/task-summary.ts';
 import { HubError } from '../std/errors.ts';
 import { listAllTasks, TaskInfo } from '../client/queries/task-query.ts';
 import { shortDuration } from '../std/duration.ts';
-import type { GetTaskRequestSchema, TaskWait } from '../wire/gen/agenthub/v1/broker_pb.ts';
+import type { GetTaskRequestSchema, TaskView, TaskWait } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Caller } from './caller.ts';
 import type { Cli } from './cli.ts';
@@ -19,11 +19,11 @@ export async function getTask(
   broker: Caller,
   request: MessageInitShape<typeof GetTaskRequestSchema>,
 ): Promise<
-  { readonly info: TaskInfo; readonly wait: TaskWait | undefined; readonly rerunId: string } | undefined
+  { readonly info: TaskInfo; readonly wait: TaskWait | undefined; readonly view: TaskView } | undefined
 > {
   try {
     const { task, wait, result, record } = await broker.call(Broker.method.getTask, request);
-    return task && { info: new TaskInfo(task, result, record), wait, rerunId: task.rerunId };
+    return task && { info: new TaskInfo(task, result, record), wait, view: task };
   } catch (error) {
     if (error instanceof HubError && error.code === 'not_found') return undefined;
     throw error;

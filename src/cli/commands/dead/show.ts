@@ -22,7 +22,7 @@ export function addDeadShow(dead: Command, cli: Cli): void {
     .action(async (mailbox: string, id: string) => {
       using broker = cli.caller(command);
       const request = { taskId: id, mailbox: deadMailbox(sourceMailbox(mailbox)), includeTask: true };
-      const { info, rerunId } = (await getTask(broker, request)) ?? {};
+      const { info, view } = (await getTask(broker, request)) ?? {};
       if (info?.state !== 'dead') throw new HubError('not_found', `no dead letter ${id} of ${mailbox}`);
       const steps = await stepsOf(cli, broker, info);
       const selectors = selectorsOf(steps);
@@ -30,8 +30,8 @@ export function addDeadShow(dead: Command, cli: Cli): void {
       const output = cli.output(command);
       const now = cli.clock.now();
       output.item(
-        { ...taskView(info), rerunId: rerunId || undefined, ...(steps.length > 0 && { steps: views }) },
-        { ...taskFields(info, now), 'run again as': rerunId },
+        { ...taskView(info), rerunId: view?.rerunId || undefined, ...(steps.length > 0 && { steps: views }) },
+        { ...taskFields(info, now), 'run again as': view?.rerunId },
       );
       if (output.json || steps.length === 0) return;
       const columns = stepColumns(now).toSpliced(2, 0, {
@@ -39,7 +39,7 @@ export function addDeadShow(dead: Command, cli: Cli): void {
         value: ({ step }) => selectors.get(step.id) ?? '',
       });
       output.line(`\n${output.table(stepRows(steps), columns)}`);
-      if (selectors.size === 0 || info.task?.noReplay) return;
+      if (selectors.size === 0 || view?.task?.noReplay) return;
       const replay = commandWith('agenthub dead replay --from <FROM>', sourceMailbox(mailbox), id);
       output.line(`To repeat a step whose result was wrong: ${replay}`);
     });
