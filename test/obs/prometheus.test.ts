@@ -126,6 +126,8 @@ beforeAll(async () => {
   await firing('AgentHubHandOverStuck');
   await becomes(`agenthub_shards_owned{instance="${environment.targetOf(1)}"} or vector(-1)`, -1);
   await until(async () => (await prometheus.value('min(agenthub_members{job="agenthub"})')) === 2);
+  // If it continued before the takeover, it would lose no shard.
+  await becomes(owned, 6);
   b1.signal('SIGCONT');
   await becomes('min(agenthub_members{job="agenthub"})', 3);
   await until(
