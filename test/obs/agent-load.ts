@@ -13,6 +13,7 @@ export async function runAgents(hub: Hub, isStopped: () => boolean): Promise<voi
       retry,
       cost: 40,
     });
+    await step('model', () => setTimeout(300), { cost: 900 });
     await sleep(5000);
     await ask('Publish the report?');
   });

@@ -9,7 +9,7 @@ import { until } from '../support/inbox.ts';
 import { freePort } from '../support/network/ports.ts';
 import { Prometheus } from '../support/obs/prometheus.ts';
 import { ServeProcess } from '../support/brokers/serve.ts';
-import { DashboardView } from './dashboard-view.ts';
+import { DashboardView, RATE } from './dashboard-view.ts';
 import type { Variables } from './dashboard-view.ts';
 import { plainJob, serviceMonitorJob } from './monitors.ts';
 
@@ -32,6 +32,7 @@ const JOBS = [
 
 const ERROR_PANELS = [
   ['agents', 'Failed steps per minute'],
+  ['agents', 'Failed tries per minute by step'],
   ['agents', 'Held mailboxes by reason'],
   ['agents', 'Overdue erasures'],
   ['cluster', 'Refused publishes'],
@@ -71,7 +72,7 @@ async function runAgent({ grpc }: ServeProcess): Promise<void> {
   await using hub = await connect({ address: grpc, namespace: 'acme' });
   const failed = Promise.withResolvers<void>();
   await hub.work('type:agent', async (_task, { step, ask }) => {
-    await step('fail', () => Promise.reject(new Error('no'))).catch(() => {});
+    await step('fail', () => Promise.reject(new Error('no')), { cost: 50 }).catch(() => {});
     failed.resolve();
     await ask('ok?');
   });
@@ -113,6 +114,7 @@ beforeAll(async () => {
     `sum(agenthub_mailbox_queued_tasks) == ${scrapedTasks} and sum(agenthub_queued_tasks) == ${scrapedTasks} and count(agenthub_namespace_queued_tasks == 5) == 2`,
   );
 
+  await when(`count(agenthub_shards_owned offset ${RATE}) == 5`);
   await Promise.all([runAgent(first), runAgent(second)]);
   at.waiting = await when('sum(agenthub_mailbox_open_questions) == 5 and sum(agenthub_mailbox_held) == 5');
 
@@ -178,6 +180,18 @@ describe.each([
     expect(await values('Held mailboxes')).toEqual([['Held mailboxes', 1]]);
     // Prometheus extrapolates to the ends of the range.
     expect((await values('Failed steps'))[0]![1]).toBeGreaterThanOrEqual(2);
+  });
+
+  test.each([
+    ['Failed tries per minute by step', 2],
+    ['Cost per minute by step', 100],
+  ])('%s shows a step that each broker has seen only once', async (title, total) => {
+    const lines = await view(variables, at.idle, at.down).lines(panelNamed('agents', title));
+    const { values } = lines.find(({ name }) => name === 'acme type:agent fail')!;
+    // The interval has 10 s, and up to one more scrape.
+    const peak = Math.max(...values.map(([, value]) => value)) / 6;
+    expect(peak).toBeGreaterThan(total / 2);
+    expect(peak).toBeLessThanOrEqual(total);
   });
 
   test('Queued by namespace names the AgentHub namespace', async () => {
