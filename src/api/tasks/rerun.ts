@@ -102,7 +102,9 @@ async function publishMarked(
   } catch (error) {
     // If this fails too, the mark stays, and a replay only needs a confirmation.
     if (REFUSALS.includes(toHubError(error).code))
-      await new Promise((resolve) => marks.set(original, { rerunId: earlier, replaces: rerunId }, resolve));
+      await new Promise<void>((resolve) =>
+        marks.set(original, { rerunId: earlier, replaces: rerunId }, () => resolve()),
+      );
     throw error;
   }
 }

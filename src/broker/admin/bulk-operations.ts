@@ -203,7 +203,7 @@ function confirmationNeeded(others: string, responses: readonly pb.ReplayDeadLet
     count === 1n
       ? '1 dead letter needs a confirmation:'
       : `${count} dead letters need a confirmation, such as`;
-  const advice = 'Publish a new task, or confirm the replay';
+  const advice = 'If that is acceptable, confirm the replay';
   return new HubError('precondition', `${others}${subject} ${responses[0]!.unconfirmedReason}. ${advice}`, {
     field: 'confirm',
   });

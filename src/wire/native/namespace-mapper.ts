@@ -25,6 +25,7 @@ export const MAPPED_FIELDS: Readonly<Record<string, Readonly<Record<string, 'nam
   'agenthub.v1.AgentView': { agent: 'name', mailbox: 'name' },
   'agenthub.v1.ReplayDeadLettersRequest': { mailbox: 'name' },
   'agenthub.v1.ReplayFromStepRequest': { mailbox: 'name' },
+  'agenthub.v1.SkippedReplay': { reason: 'words' },
   'agenthub.v1.PurgeMailboxRequest': { mailbox: 'name' },
   'agenthub.v1.TaskSelector': { mailbox: 'name' },
   'agenthub.v1.Erasure': { waiting_for: 'words' },
@@ -93,7 +94,7 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   EarlyInput HeldLease ReadJournalResponse ReserveCostResponse WakeTaskResponse
   JournalHeader JournalEntry HandOver WaitOpened WaitEnded WaitSummary Idle Suspended ScopePosition ReplayWarning ReplayPlan
   StoreLoss ReadWaitEndsResponse TaskHold OmittedOutput ChunkCount
-  ReplayFromStepResponse StepReplay RepeatedCall SkippedReplay
+  ReplayFromStepResponse StepReplay RepeatedCall
   SealedEvents SealedPart SealedInputId InputSender
   EraseTasksRequest EraseTasksResponse HeaderSelector GetErasureRequest GetErasureResponse ListErasuresRequest
   ListErasuresResponse

@@ -72,7 +72,9 @@ Erasure.requested_by Erasure.warnings StoreLoss.id StoreLoss.kind StoreLoss.mess
 JournalHeader.key_namespace Idle.waits Idle.subtasks ScopePosition.scope ChunkCount.step StepError.fields JournalEntry.withdraw_wait HandOver.id
 WaitOpened.id WaitOpened.schema WaitOpened.input_name WaitEnded.id ReplayWarning.kind ReplayWarning.message ReplayPlan.discard
 ReplayPlan.confirmation ReplayDeadLettersResponse.unconfirmed_reason ReplayDeadLettersResponse.unraised_reason
-ReplayDeadLettersResponse.warning
+ReplayDeadLettersResponse.warning TaskView.rerun_id RerunTaskRequest.task_id RerunTaskRequest.new_id RerunTaskResponse.id
+ReplayFromStepRequest.task_ids ReplayFromStepRequest.group ReplayFromStepRequest.step ReplayFromStepRequest.confirmations
+StepReplay.task_id StepReplay.cautions StepReplay.confirmation RepeatedCall.id RepeatedCall.name RepeatedCall.key SkippedReplay.task_id
 `;
 
 describe('mapping of messages', () => {
