@@ -9,7 +9,7 @@ import { until } from '../../support/inbox.ts';
 import { NatsServer } from '../../support/nats/server.ts';
 
 /** Labels whose number of values is limited by the configuration. */
-const CAPPED_LABELS = ['mailbox', 'task_type', 'namespace'];
+const CAPPED_LABELS = ['mailbox', 'task_type', 'namespace', 'step'];
 /** Labels whose values come from the code or the configuration of the broker, so there are only a few. */
 const OWN_LABELS = [
   'action',
