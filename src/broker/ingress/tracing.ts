@@ -99,16 +99,13 @@ export class TaskTraces {
       .end(now);
   }
 
-  /** Gives a task that a schedule has created its own trace. The trace of the schedule would grow for ever. */
+  /** Begins the trace of a task that a schedule has created, which does not pass through the ingress. */
   inNewTrace(task: Uint8Array): Uint8Array {
     const { spans, clock, taskBytes } = this.options;
-    const { writer } = this;
-    this.reader.copyWithoutContext(task, writer);
-    const bare = writer.take();
-    if (bare.length > taskBytes - CONTEXT_BYTES) return bare;
-    const span = spans.sampleRoot() ? this.begin(bare, 0, bare.length, undefined)?.span : undefined;
+    if (task.length > taskBytes - CONTEXT_BYTES) return task;
+    const span = spans.sampleRoot() ? this.begin(task, 0, task.length, undefined)?.span : undefined;
     span?.end(clock.now());
-    return Buffer.concat([bare, span ? headersOf(span.context) : NOT_SAMPLED]);
+    return Buffer.concat([task, span ? headersOf(span.context) : NOT_SAMPLED]);
   }
 
   private publish(ingress: Intake, bytes: Uint8Array, tasks: Ranges, context: PublishContext): void {

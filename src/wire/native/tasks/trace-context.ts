@@ -99,17 +99,6 @@ export class TracedTaskReader {
     return { id, to, type, context: parent === '' ? undefined : traceContextOf(parent, state) };
   }
 
-  /** Copies a serialized task, except for its trace context. */
-  copyWithoutContext(bytes: Uint8Array, writer: ByteWriter): void {
-    const { task } = this;
-    task.open(bytes, 0, bytes.length);
-    for (let from = 0; task.next(); from = task.at) {
-      const isHeader = task.field === HEADERS && task.wireType === 2;
-      const name = isHeader ? this.header(bytes, task.start, task.stop).name : '';
-      if (name !== TRACEPARENT && name !== TRACESTATE) writer.bytes(bytes, from, task.at);
-    }
-  }
-
   private header(bytes: Uint8Array, start: number, end: number): { name: string; value: string } {
     const { entry } = this;
     const header = { name: '', value: '' };
