@@ -118,7 +118,12 @@ class Invoker(Proxy):
                 raise
             if (text := await error_text(function_tool=tool, context=context, error=error)) is None:
                 raise
-            log.warning("the tool %r has raised %s, so the model gets an error text", tool.name, type(error).__name__)
+            log.warning(
+                "the tool %r has raised %s, so the model gets an error text",
+                tool.name,
+                type(error).__name__,
+                exc_info=error,
+            )
             stored["is_error"] = True
             return text
         finally:
