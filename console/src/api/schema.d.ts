@@ -576,7 +576,7 @@ export interface paths {
         };
         /**
          * List what a replay of dead letters from a step would run again
-         * @description Without `id`, a task is skipped if a later step has succeeded, if it has started a sub-task, or if a plain replay would need `confirm`.
+         * @description Without `id`, a task is skipped if a later or inner step has succeeded, or if it has a caution other than its age.
          */
         get: operations["planReplayFromStep"];
         put?: never;
@@ -6240,7 +6240,7 @@ export interface operations {
                 group?: string;
                 /** @description Only those that were dead-lettered at or before this time. */
                 until?: string;
-                /** @description The name of a step, `name:key`, or its id. It must match exactly one step of a task. */
+                /** @description The name of a step, `name:key`, `name#last`, or its id. It must match exactly one step of a task. */
                 step: string;
                 /** @description Raise the budget of each task to this total, which includes what the task has spent. */
                 budget?: number;

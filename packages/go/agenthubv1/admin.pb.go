@@ -970,14 +970,14 @@ func (x *ReplayDeadLettersResponse) GetSkippedReruns() uint64 {
 
 type ReplayFromStepRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// These five are as in `ReplayDeadLettersRequest`. Without `task_ids`, a task is skipped if a later step has succeeded,
-	// if it has started a sub-task, or if `ReplayDeadLetters` would need `confirm`.
+	// These five are as in `ReplayDeadLettersRequest`. Without `task_ids`, a task is skipped if a later or inner step has
+	// succeeded, or if it has one of `StepReplay.cautions` other than its age.
 	Mailbox string   `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	TaskIds []string `protobuf:"bytes,2,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
 	Group   string   `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
 	UntilMs int64    `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	Budget  uint64   `protobuf:"varint,5,opt,name=budget,proto3" json:"budget,omitempty"`
-	// Required: the id of a step, its name, or `<name>:<key>`. It must match exactly one step of a task.
+	// Required: the id of a step, its name, `<name>:<key>`, or `<name>#last`. It must match exactly one step of a task.
 	Step string `protobuf:"bytes,6,opt,name=step,proto3" json:"step,omitempty"`
 	// One `StepReplay.confirmation` for each of `task_ids`. A task that has changed since then is skipped.
 	Confirmations []string `protobuf:"bytes,7,rep,name=confirmations,proto3" json:"confirmations,omitempty"`

@@ -14,12 +14,13 @@ export const HAS_STATE = "it has saved state, which a replay can't take back; ru
 /** The last record of a call. */
 export interface RecordedCall {
   readonly id: string;
-  /** `other` is a sub-task, a cancelled call, or a step that was cut off. */
-  readonly kind: 'step' | 'question' | 'input' | 'timer' | 'other';
+  /** `other` is a sub-task, a cancelled call, or a step that was cut off. A `timer` delays a try. */
+  readonly kind: 'step' | 'question' | 'input' | 'take' | 'sleep' | 'timer' | 'other';
   readonly number: number;
   readonly name: string;
   readonly key: string;
-  readonly savesState?: boolean;
+  /** The number of the event that has ended a wait. */
+  endNumber?: number;
   succeeded: boolean;
   /** A failed step that every replay runs again. */
   isDiscarded?: boolean;
@@ -30,16 +31,21 @@ export interface StepReplayPlan {
   /** The steps and the questions that run again. The chosen step is the first. */
   readonly repeated: readonly RecordedCall[];
   readonly discards: readonly Discard[];
-  /** A step outside the chosen one that has succeeded, and runs again. */
-  readonly laterSuccess: RecordedCall | undefined;
-  /** A later wait that keeps its named input. */
-  readonly keptInput: RecordedCall | undefined;
+  /** Says which further steps have succeeded and run again, or is ''. */
+  readonly laterSuccesses: string;
+  /** How the replay may repeat an effect, or combine an old outcome with a new one. */
+  readonly risks: readonly string[];
 }
+
+const KEPT_KINDS = new Set<RecordedCall['kind']>(['input', 'take', 'sleep', 'timer']);
+/** The adapters give such a step the model's id of the call as its key. */
+const TOOL_PREFIX = 'tool:';
 
 const WAIT_KINDS: Partial<Record<WaitKind, RecordedCall['kind']>> = {
   [WaitKind.ASK]: 'question',
   [WaitKind.RECEIVE]: 'input',
-  [WaitKind.TAKE]: 'input',
+  [WaitKind.TAKE]: 'take',
+  [WaitKind.SLEEP]: 'sleep',
 };
 
 /** The calls in the journal of a task. */
@@ -48,6 +54,8 @@ export class RecordedCalls {
   count = 0;
   /** In the order of their last records. */
   private readonly calls = new Map<string, RecordedCall>();
+  /** The steps that save state. Even a failed one may have saved the results of its inner calls. */
+  private readonly savers = new Set<string>();
   private readonly isOrdered: boolean;
   private usesSuspend = false;
   private lastQuestion = '';
@@ -80,9 +88,9 @@ export class RecordedCalls {
     const later = all.filter(
       (call) => call.number >= chosen.number || isInside(call, chosen) || isInside(chosen, call),
     );
-    const dropped = new Set(later.filter(({ kind }) => kind !== 'input' && kind !== 'timer'));
-    const saver = later.find(({ savesState, succeeded }) => savesState && succeeded);
-    if (saver) return `in the step ${JSON.stringify(saver.name)}, ${HAS_STATE}`;
+    const dropped = new Set(later.filter(({ kind }) => !KEPT_KINDS.has(kind)));
+    const saver = [...dropped].find(({ id, succeeded }) => succeeded && this.isSaved(id));
+    if (saver) return `after ${describe(saver)}, ${HAS_STATE}`;
     const discards = [...dropped].map((call) => ({
       id: call.id,
       // Without a name, the Python SDK keeps the result.
@@ -95,30 +103,38 @@ export class RecordedCalls {
     const others = all
       .filter((call) => call !== chosen && (call.kind === 'step' || call.kind === 'question'))
       .filter((call) => dropped.has(call) || failed.has(call.id) || call.isDiscarded);
+    const succeeded = others.filter((call) => call.kind === 'step' && call.succeeded);
     return {
       repeated: [chosen, ...others],
       discards,
-      laterSuccess: others.find((call) => call.kind === 'step' && call.succeeded && !isInside(call, chosen)),
-      keptInput: later.find(({ kind, succeeded }) => kind === 'input' && succeeded),
+      laterSuccesses: succeeded.length > 0 ? `it would repeat finished steps: ${namesOf(succeeded)}` : '',
+      risks: risksOf(chosen, later[0]!, all, dropped),
     };
+  }
+
+  private isSaved(id: string): boolean {
+    return id.split('/').some((_, index, parts) => this.savers.has(parts.slice(0, index + 1).join('/')));
   }
 
   private find(step: string): RecordedCall | string {
     const steps = [...this.calls.values()].filter(({ kind }) => kind === 'step');
     const matches = steps.filter(({ id, name, key }) => [id, name, key && `${name}:${key}`].includes(step));
     if (matches.length === 1) return matches[0]!;
+    const last = steps.findLast(({ name }) => step === `${name}#last`);
+    if (last) return last;
     if (steps.length === 0) return 'it has no recorded steps';
     const given = JSON.stringify(step);
     return matches.length === 0
-      ? `it has no step ${given}; its steps are ${listOf(steps.map(({ name }) => JSON.stringify(name)))}`
-      : `${given} matches ${matches.length} steps; give <name>:<key>, or one of their ids, oldest first: ${listOf(matches.map(({ id }) => id))}`;
+      ? `it has no step ${given}; its steps are ${namesOf(steps)}`
+      : `${given} matches ${matches.length} steps; give <name>#last, <name>:<key>, or one of their ids, oldest first: ${listOf(matches.map(({ id }) => id))}`;
   }
 
   private addStep({ id, name, key, state, subtask, savesState }: Step): void {
     const call = this.calls.get(id);
+    if (savesState) this.savers.add(id);
     if (state !== StepState.DISCARDED) {
       if (subtask) this.record(id, 'other');
-      else this.record(id, 'step', { name, key, savesState, succeeded: state === StepState.SUCCEEDED });
+      else this.record(id, 'step', { name, key, succeeded: state === StepState.SUCCEEDED });
     } else if (call?.kind !== 'step' || call.isDiscarded) this.calls.delete(id);
     else if (!call.succeeded) call.isDiscarded = true;
     else if (name !== '') this.calls.delete(id);
@@ -130,7 +146,7 @@ export class RecordedCalls {
       this.record(id, WAIT_KINDS[kind] ?? 'timer', { name });
     } else if (event.case === 'waitEnded') {
       if (event.value.end === WaitEnd.WITHDRAWN) this.record(event.value.id, 'other');
-      else if (event.value.inputNumbers.length > 0) this.answered(event.value.id);
+      else this.ended(event.value.id, event.value.inputNumbers.length > 0);
     } else if (event.case === 'suspended') {
       for (const { scope } of event.value.scopes) if (scope !== '') this.mentioned(scope);
     } else if (event.case === 'handOver' && event.value.id.includes('/')) {
@@ -144,14 +160,14 @@ export class RecordedCalls {
       const { step, inputName: name } = event.value;
       this.record(step, name === '' ? 'question' : 'input', { name });
       this.lastQuestion = step;
-    } else if (event.case === 'input' && !event.value.timedOut) this.answered(this.lastQuestion);
+    } else if (event.case === 'input') this.ended(this.lastQuestion, !event.value.timedOut);
     else if (event.case === 'wait' && event.value.inputNumber > 0)
       this.record(event.value.step, 'input', { name: event.value.inputName, succeeded: true });
   }
 
-  private answered(id: string): void {
+  private ended(id: string, hasInput: boolean): void {
     const call = this.calls.get(id);
-    if (call) call.succeeded = true;
+    if (call) [call.succeeded, call.endNumber] = [hasInput, this.count];
   }
 
   private mentioned(id: string): void {
@@ -162,6 +178,42 @@ export class RecordedCalls {
     this.calls.delete(id);
     this.calls.set(id, { id, kind, number: this.count, name: '', key: '', succeeded: false, ...fields });
   }
+}
+
+/** @param first the earliest call inside the chosen step, or that step */
+function risksOf(
+  chosen: RecordedCall,
+  first: RecordedCall,
+  all: readonly RecordedCall[],
+  dropped: ReadonlySet<RecordedCall>,
+): string[] {
+  // Example: `tool:pay` has paid, and has then failed to read the receipt. So a failed tool counts too.
+  const tools = [...dropped].filter(
+    (call) =>
+      call.name.startsWith(TOOL_PREFIX) && call.kind === 'step' && call !== chosen && !isInside(chosen, call),
+  );
+  const kept = all.filter((call) => !dropped.has(call) && outcomeNumberOf(call) >= first.number);
+  return [
+    tools.length > 0 && `its tools may repeat their effects with new idempotency keys: ${namesOf(tools)}`,
+    kept.length > 0 && `it keeps ${listOf(kept.map(describe))}, which may not fit the new results`,
+  ].filter((risk) => risk !== false);
+}
+
+/** The event with the outcome that a replay gets, or 0. An open sleep may have elapsed, and then wins a race. */
+function outcomeNumberOf({ kind, succeeded, number, endNumber }: RecordedCall): number {
+  if (kind === 'sleep') return endNumber ?? Infinity;
+  if (succeeded) return endNumber ?? number;
+  return kind === 'input' ? (endNumber ?? 0) : 0;
+}
+
+function describe({ kind, name, succeeded }: RecordedCall): string {
+  if (kind === 'sleep') return 'the end of a sleep';
+  if (kind === 'question') return 'an answer';
+  return `the ${kind === 'step' ? 'step' : succeeded ? 'input' : 'timeout of'} ${JSON.stringify(name)}`;
+}
+
+function namesOf(steps: readonly RecordedCall[]): string {
+  return listOf(steps.map(({ name }) => JSON.stringify(name)));
 }
 
 function isInside(inner: RecordedCall, outer: RecordedCall): boolean {

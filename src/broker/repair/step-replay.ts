@@ -151,8 +151,11 @@ export class StepReplayCall {
     const { taskIds, confirmations, budget } = this.request;
     if (owner.streams.events.count(slot) !== finding.eventCount) return CHANGED;
     if (confirmations.length > 0 && !this.isConfirmed(owner, slot, finding)) return CHANGED;
-    const risk = taskIds.length === 0 ? riskInGroup(owner, slot, finding) : '';
-    if (risk !== '') return `${risk}; to replay it, name its id`;
+    const risk =
+      taskIds.length === 0
+        ? [...risksOf(owner, slot, finding), finding.laterSuccesses].filter(Boolean).join('; ')
+        : '';
+    if (risk !== '') return `${risk}; if that is acceptable, replay it by its id`;
     return budget > 0n ? budgetRefusal(owner, slot, Number(budget)) : '';
   }
 
@@ -167,18 +170,19 @@ export class StepReplayCall {
   }
 }
 
-/** Why an ordinary replay would need a confirmation. */
-function risksOf({ streams }: Owner, slot: number, { ofSubtask }: Finding): string[] {
-  return [streams.cleanups.confirmationOf(slot), ofSubtask].filter(Boolean);
-}
-
-/** Why a selection without ids skips the task, or ''. */
-function riskInGroup(owner: Owner, slot: number, finding: Finding): string {
-  const [risk] = risksOf(owner, slot, finding);
-  if (risk) return risk;
-  if (finding.laterSuccess)
-    return `the later step ${JSON.stringify(finding.laterSuccess.name)} has succeeded`;
-  return owner.trees.writer.ledgerOf(slot)?.nodes.length ? 'it has started a sub-task' : '';
+/** What the confirmation accepts. A selection without ids skips a task that has a risk. */
+function risksOf({ streams, trees }: Owner, slot: number, { ofSubtask, risks }: Finding): string[] {
+  return [
+    streams.cleanups.confirmationOf(slot),
+    ofSubtask,
+    ...risks,
+    streams.cleanups.of(slot).some(({ isPublished }) => !isPublished)
+      ? 'its cleanups stay registered, and their payloads may have a discarded result'
+      : '',
+    trees.writer.ledgerOf(slot)?.nodes.length
+      ? 'it has sub-tasks: an equal or keyed one keeps its result, and a changed one is a new task'
+      : '',
+  ].filter(Boolean);
 }
 
 /** Events are only appended, so their number identifies the journal of one dead letter. */
@@ -190,18 +194,8 @@ function confirmationOf(owner: Owner, slot: number, finding: Finding): string {
 }
 
 function describe(owner: Owner, slot: number, finding: Finding, now: number): pb.StepReplay {
-  const { repeated, keptInput } = finding;
-  const { writer } = owner.trees;
-  const cautions = [
-    ...risksOf(owner, slot, finding),
-    keptInput
-      ? `it keeps the input ${JSON.stringify(keptInput.name)}, which may refer to a discarded result`
-      : '',
-    writer.ledgerOf(slot)?.nodes.length
-      ? 'it has sub-tasks: an equal or keyed one keeps its result, and a changed one is a new task'
-      : '',
-    writer.lateWarningOf(slot, now),
-  ];
+  const { repeated } = finding;
+  const cautions = [...risksOf(owner, slot, finding), owner.trees.writer.lateWarningOf(slot, now)];
   return create(StepReplaySchema, {
     taskId: fieldsOf(owner.state, slot).id,
     calls: repeated.slice(0, MAX_CALLS).map((call) => ({ ...call, isQuestion: call.kind === 'question' })),

@@ -141,6 +141,7 @@ test('after task rerun, the original is replayed only by its id and with a confi
     const { stdout } = await cli('task rerun a --mailbox copied --new-id copy -o json');
     expect(JSON.parse(stdout)).toEqual({ id: 'copy', mailbox: 'copied' });
   }
+  expect((await cli('task rerun a --mailbox copied')).stderr).toContain('already run again as task copy');
   await reaches('copy', 'succeeded');
   expect(calls).toHaveLength(5);
   await http.post(`${base}/pause`);

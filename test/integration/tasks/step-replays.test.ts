@@ -112,7 +112,7 @@ describe('a replay from a step', () => {
     expect(group.tasks.map(namesOf)).toEqual([['model', 'parse']]);
     expect(reasonsOf(group)).toEqual(
       [
-        /^paid: the later step "pay"/,
+        /^paid: it would repeat finished steps: "pay"/,
         /^parent: .* sub-task/,
         /^cleaned: its cleanup/,
         /^twice: "model" matches 2/,
@@ -129,6 +129,63 @@ describe('a replay from a step', () => {
     );
     await expect(list(hub, { step: '' })).rejects.toThrow('step: must be');
     await expect(list(hub, { confirmations: ['a'] })).rejects.toThrow('one entry for each');
+  });
+
+  const model = (context) => context.step('model', () => 40);
+
+  test.each([
+    ['finished steps: "pay"', (context) => context.step('model', () => context.step('pay', () => 1))],
+    [
+      'new idempotency keys: "tool:pay"',
+      (context) => model(context).then(() => context.step('tool:pay', reject, { key: 'call-1' })),
+    ],
+    ['the input "approval"', (context) => model(context).then(() => context.receive('approval'))],
+    [
+      'the timeout of "veto"',
+      (context) => model(context).then(() => context.receive('veto', { timeoutMs: 1 }).catch(() => {})),
+    ],
+    ['the end of a sleep', (context) => Promise.race([context.sleep(3_600_000), model(context)])],
+    [
+      'its cleanups stay',
+      (context) =>
+        model(context).then((payload) => context.cleanup({ to: 'nobody', payload }, { on: ['succeeded'] })),
+    ],
+    [
+      'keeps the step "copy"',
+      (context) => {
+        const amount = Promise.withResolvers();
+        const copied = context.step('copy', () => amount.promise);
+        return context.step('model', () =>
+          context
+            .step('inner', () => 40)
+            .then(amount.resolve)
+            .then(() => copied),
+        );
+      },
+    ],
+  ])('in a group skips a task, and says: %s', async (reason, begin) => {
+    await scene.publish();
+    await scene.send('approval', 'yes to 40');
+    await scene.work((context) => begin(context).then(() => context.step('parse', reject)));
+    await scene.untilState('dead');
+    expect(await list(scene.hub, { mailbox: scene.task.mailbox })).toMatchObject({
+      tasks: [],
+      skipped: [{ reason: expect.stringContaining(reason) }],
+    });
+  });
+
+  test('from the last model call accepts a group with earlier payments and sleeps', async () => {
+    await scene.publish();
+    await scene.work(async (context) => {
+      await model(context);
+      await context.step('tool:pay', () => 1, { key: 'call-1' });
+      await context.sleep(1);
+      await model(context);
+      await context.step('parse', reject);
+    });
+    await scene.untilState('dead');
+    const { tasks } = await list(scene.hub, { mailbox: scene.task.mailbox, step: 'model#last' });
+    expect(tasks.map(namesOf)).toEqual([['model', 'parse']]);
   });
 
   test('refuses the confirmation of another step, of an earlier failure, or from before a copy', async () => {

@@ -27,7 +27,7 @@ export function StepSelect({ selection: { mailbox, query }, value, onChange }: S
     { path: { mailbox, id }, query: { pageSize: 1000 } },
     { enabled: id !== '', frozen: true },
   );
-  const choices = choicesOf(data?.steps ?? []);
+  const choices = choicesOf(data?.steps ?? [], group !== undefined);
   const failure = error ?? members.error;
   if (choices.length === 0 && value === '')
     return failure && <small>The steps are not offered: {visibleText(failure.message)}</small>;
@@ -53,11 +53,17 @@ export function StepSelect({ selection: { mailbox, query }, value, onChange }: S
 }
 
 /** Prefers names to ids, because an id depends on the key, which may differ among the tasks of a group. */
-function choicesOf(listed: readonly Step[]): { step: string; label: string }[] {
+function choicesOf(listed: readonly Step[], isGroup: boolean): { step: string; label: string }[] {
   const lastTries = new Map(listed.filter(({ kind }) => kind === 'step').map((step) => [step.id, step]));
   const steps = [...lastTries.values()];
-  return steps.map(({ id, name = id, key, state }, index) => ({
+  const repeated = [...Map.groupBy(steps, ({ name = '' }) => name)].filter(([, same]) => same.length > 1);
+  const choices = steps.map(({ id, name = id, key, state }, index) => ({
     step: steps.some((other) => other.name === name && other.id !== id) ? id : name,
     label: `${index + 1}. ${name}${key ? ` (${key})` : ''}: ${state}`,
   }));
+  const lastOnes = repeated.map(([name]) => ({
+    step: `${name}#last`,
+    label: `The last ${name} of each task`,
+  }));
+  return isGroup ? [...choices, ...lastOnes] : choices;
 }

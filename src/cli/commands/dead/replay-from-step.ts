@@ -75,9 +75,6 @@ function showPlan(output: Output, { tasks }: ReplayFromStepResponse): void {
     value: (row: string[]) => row[index] ?? '',
   }));
   output.line(output.table(tasks.flatMap(rowsOf), columns));
-  output.line(
-    'A repeated model call gives its tools new idempotency keys, so their effects may happen twice.',
-  );
 }
 
 function rowsOf({ taskId, calls, callCount }: StepReplay): string[][] {

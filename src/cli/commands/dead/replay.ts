@@ -22,7 +22,7 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
     )
     .option(
       '--from <step>',
-      'repeat this step and what follows it: a name, name:key or id, as `dead show` lists it',
+      'repeat this step and what follows it: a name, name:key or id, as `dead show` lists it, or name#last',
     )
     .option(
       '--confirm',

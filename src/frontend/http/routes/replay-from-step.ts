@@ -72,12 +72,12 @@ const planRoute = createRoute({
   ...ADMINISTRATION,
   summary: 'List what a replay of dead letters from a step would run again',
   description:
-    'Without `id`, a task is skipped if a later step has succeeded, if it has started a sub-task, or if a plain replay would need `confirm`.',
+    'Without `id`, a task is skipped if a later or inner step has succeeded, or if it has a caution other than its age.',
   request: {
     ...selection,
     query: selection.query.extend({
       step: text.describe(
-        'The name of a step, `name:key`, or its id. It must match exactly one step of a task.',
+        'The name of a step, `name:key`, `name#last`, or its id. It must match exactly one step of a task.',
       ),
       budget: integer(1, Number.MAX_SAFE_INTEGER)
         .optional()

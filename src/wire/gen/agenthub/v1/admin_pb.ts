@@ -502,8 +502,8 @@ export const ReplayDeadLettersResponseSchema: GenMessage<ReplayDeadLettersRespon
  */
 export type ReplayFromStepRequest = Message<"agenthub.v1.ReplayFromStepRequest"> & {
   /**
-   * These five are as in `ReplayDeadLettersRequest`. Without `task_ids`, a task is skipped if a later step has succeeded,
-   * if it has started a sub-task, or if `ReplayDeadLetters` would need `confirm`.
+   * These five are as in `ReplayDeadLettersRequest`. Without `task_ids`, a task is skipped if a later or inner step has
+   * succeeded, or if it has one of `StepReplay.cautions` other than its age.
    *
    * @generated from field: string mailbox = 1;
    */
@@ -530,7 +530,7 @@ export type ReplayFromStepRequest = Message<"agenthub.v1.ReplayFromStepRequest">
   budget: bigint;
 
   /**
-   * Required: the id of a step, its name, or `<name>:<key>`. It must match exactly one step of a task.
+   * Required: the id of a step, its name, `<name>:<key>`, or `<name>#last`. It must match exactly one step of a task.
    *
    * @generated from field: string step = 6;
    */
