@@ -78,7 +78,7 @@ export async function rerunTask(
   if (task instanceof HubError) throw task;
   const refusal = rerunRefusal(caller, task);
   if (refusal) caller.refuse(refusal);
-  const id = request.newId || random.token(12);
+  const id = request.newId || publisher.namePartition(caller, task.to, random.token(12));
   const copy = copyOf(task, id, clock.now());
   const publish = (): Promise<unknown> =>
     publishTask((batch, done) => publisher.publishAuthorized(caller, batch, done), copy, {});
