@@ -47,7 +47,12 @@ export function describeStreams(d: () => Deployment): void {
     const mailbox = task.to ?? d().name('chat');
     const agent = await connect(d().far, {}, metadata);
     await agent.attach(1, mailbox);
-    expect((await agent.publish([{ id: ID, ...task, to: mailbox }])).refused).toEqual([]);
+    // If an earlier test has filled the shard's quota, a retained task is refused until the history has caught up.
+    await until(async () => {
+      const { refused } = await agent.publish([{ id: ID, ...task, to: mailbox }]);
+      expect(refused.filter(({ limit }) => limit !== 'limits.shardStreamBytes')).toEqual([]);
+      return refused.length === 0;
+    });
     return Holder.next(agent, mailbox);
   }
 

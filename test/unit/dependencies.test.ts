@@ -25,9 +25,8 @@ const shipped = { ...broker.dependencies, ...operator.dependencies };
 
 describe('dependencies', () => {
   test('are exactly those that docs/internals/dependencies.md justifies', () => {
-    const rows = [...read('docs/internals/dependencies.md').matchAll(/^\| `([^`]+)`/gm)].map(
-      ([, name]) => name,
-    );
+    const page = read('docs/internals/dependencies.md').replace(/^## Workarounds$.*?^(?=## )/ms, '');
+    const rows = [...page.matchAll(/^\| `([^`]+)`/gm)].map(([, name]) => name);
     expect(rows.toSorted()).toEqual(Object.keys(shipped).toSorted());
   });
 
