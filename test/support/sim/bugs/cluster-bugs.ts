@@ -103,7 +103,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         passed(),
       ),
     simulation: 'clusters',
-    hint: 21,
+    hint: 7,
     plan: only(
       { crash: 1 },
       {
@@ -325,7 +325,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 14,
+    hint: 10,
     plan: only({ 'stale reads': 3, 'lost answers': 1, crash: 1, move: 3 }, { faultPhaseMs: 3000 }),
   },
   'a broker keeps outdated placement rules': {
