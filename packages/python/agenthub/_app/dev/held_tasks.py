@@ -31,6 +31,8 @@ class HeldTaskAdvice(logging.Filter):
             f"To cancel it:  {self._command('cancel', *task)}",
         )
         record.msg, record.args = "\n  ".join((record.getMessage(), *advice)), ()
+        # `LogFilter` would append the task's fields to the last command.
+        record.task_context = ""
         return True
 
     def _command(self, verb: str, namespace: str, mailbox: str, task_id: str) -> str:
