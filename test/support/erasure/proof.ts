@@ -140,7 +140,8 @@ async function migrate(hub: Hub): Promise<void> {
   }));
   await hub.call(Admin.method.setPlacement, { rules });
   await until(async () => {
-    const tasks = await Array.fromAsync(hub.listTasks({ mailbox: 'type:backlog' }));
+    // A list is refused if the migration takes long.
+    const tasks = await eventually(() => Array.fromAsync(hub.listTasks({ mailbox: 'type:backlog' })));
     return new Set(tasks.map(({ shard }) => shard)).size > 1;
   });
 }
