@@ -102,6 +102,13 @@ func (b *inbox) expect(ctx context.Context, key taskKey) (*waiter, error) {
 	return w, nil
 }
 
+// expectAgain registers a request that has read and ignored a result.
+func (b *inbox) expectAgain(w *waiter) {
+	b.session.mu.Lock()
+	defer b.session.mu.Unlock()
+	b.waiting[w.key] = append(b.waiting[w.key], w)
+}
+
 func (b *inbox) forget(w *waiter) {
 	b.session.mu.Lock()
 	defer b.session.mu.Unlock()

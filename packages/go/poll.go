@@ -177,6 +177,17 @@ func (c *Client) lookUp(ctx context.Context, request *pb.GetTaskRequest) (*pb.Ge
 	return pb.NewBrokerClient(c).GetTask(acceptingUploads(ctx), request)
 }
 
+// isOutdated reports whether a failure has waited in the reply mailbox while its dead letter was replayed.
+func (c *Client) isOutdated(ctx context.Context, task *pb.Task, result *Result) bool {
+	isFailure := result.Outcome == OutcomeFailed || result.Outcome == OutcomeExpired
+	if !isFailure || !task.KeepResult || task.Parent != nil {
+		return false
+	}
+	found, err := c.lookUp(ctx, &pb.GetTaskRequest{TaskId: task.Id, Mailbox: task.To})
+	state := found.GetTask().GetState()
+	return err == nil && (state == pb.TaskState_TASK_STATE_SUCCEEDED || !finalStates[state])
+}
+
 // finalStates are the states after which a task has no other result.
 var finalStates = map[pb.TaskState]bool{
 	pb.TaskState_TASK_STATE_SUCCEEDED: true,

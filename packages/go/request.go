@@ -130,6 +130,11 @@ func (c *Client) request(
 		case progress := <-w.progress:
 			report(progress, false)
 		case result := <-w.result:
+			isCreator := waiting == nil && poll.duplicate == DuplicateNo
+			if !isCreator && c.isOutdated(ctx, task, result) {
+				c.inbox.expectAgain(w)
+				continue
+			}
 			w.drainProgress(report)
 			return c.end(result)
 		case receipt := <-waiting:

@@ -110,8 +110,11 @@ export class Request {
     this.options = options;
     this.deps = deps;
     this.onProgress = guarded(logger, 'onProgress', options.onProgress ?? (() => {}), task.id);
-    const { resolve, reject } = this.completion;
-    this.expectation = { resolve, reject, onProgress: (progress) => this.pushed(progress) };
+    this.expectation = {
+      resolve: (result) => this.arrived(result),
+      reject: this.completion.reject,
+      onProgress: (progress) => this.pushed(progress),
+    };
     this.lostResultDetector = new LostResultDetector(
       clock,
       hasGeneratedId,
@@ -182,6 +185,23 @@ export class Request {
     if (this.mayBeKept) this.lookUp().catch(() => {});
     if (this.mayBeKept || this.options.onProgress)
       this.polling = this.deps.poller.start((signal) => this.poll(signal));
+  }
+
+  /** A failure may have waited in the reply mailbox while its dead letter was replayed. */
+  private arrived(result: TaskResult): void {
+    const { keepResult, parent } = this.task;
+    const isFailure = result.outcome === 'failed' || result.outcome === 'expired';
+    if (isFailure && keepResult && parent === undefined && !this.awaitsPush)
+      void this.resolveUnlessReplayed(result);
+    else this.completion.resolve(result);
+  }
+
+  private async resolveUnlessReplayed(failure: TaskResult): Promise<void> {
+    const { lookupLimit, lookUp, inbox } = this.deps;
+    const info = await lookupLimit.run(() => lookUp(false)).catch(() => {});
+    const wasReplayed = info !== undefined && (info.state === 'succeeded' || !hasEnded(info.state));
+    if (!wasReplayed) this.completion.resolve(failure);
+    else if (this.isWanted) inbox.expect(this.task.to, this.task.id, this.expectation, true);
   }
 
   private refused(error: HubError): void {

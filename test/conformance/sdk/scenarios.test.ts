@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import type { LocalSession } from '../../../src/broker/sessions/registry.ts';
+import { Admin, connect as connectHub, PermanentError } from '../../../src/client/index.ts';
 import { namedPartition } from '../../../src/core/placement/partition-id.ts';
 import type { TaskView } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker, TaskState, WaitCause } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
@@ -185,6 +186,34 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
     const second = await connect('second');
     expect(await second.request({ task })).toMatchObject({ value: { by: 'first' } });
   });
+
+  test.each(['is queued', 'has succeeded'])(
+    'a repeated request ignores the unread failure of a replayed task that %s',
+    async (state) => {
+      const task = { mailbox: own('repaired'), id: 'kept', keepResult: true };
+      await using hub = await connectHub({ address: addressOf(broker), env: {}, logger: false });
+      const unread = async () =>
+        (await hub.call(Broker.method.listTasks, { mailbox: `reply:${requester.name}` })).tasks.length;
+      const repair = () => hub.work(task.mailbox, () => ({ paid: 40 }));
+      const faulty = await hub.work(task.mailbox, () => Promise.reject(new PermanentError('bad prompt')));
+      await broker.call(Broker.method.publish, {
+        tasks: [{ ...task, to: task.mailbox, requester: requester.name }],
+      });
+      await until(async () => (await unread()) === 1);
+      await faulty.close();
+      await hub.call(Admin.method.replayDeadLetters, { mailbox: task.mailbox });
+      if (state === 'has succeeded') {
+        await repair();
+        await until(async () => (await unread()) === 2);
+      }
+      const end = requester.request({ task });
+      if (state === 'is queued') {
+        await until(async () => (await unread()) === 0);
+        await repair();
+      }
+      expect(await end).toMatchObject({ outcome: 'succeeded', value: { paid: 40 } });
+    },
+  );
 
   describe.each(['a cancel', 'its time limit'])('a handler that is aborted by %s', (cause) => {
     /** Publishes a task that can be aborted, and returns the function that aborts it once it runs. */

@@ -48,6 +48,7 @@ class Pending:
 
     key: Key
     keep_result: bool
+    is_subtask: bool
     # The requests that wait for it, each with its span. Empty if all were cancelled.
     requests: dict[OpenRequest, Span] = field(default_factory=dict)
     # Done when the publish is answered. It is created on demand, because only `on_question` needs it.
@@ -65,6 +66,11 @@ class Pending:
     check_interval_s: float = field(default_factory=lambda: GRACE_S / 6)
     # Why no result will arrive, according to the last check. An import may bring back a missing task, which then ends.
     why_missing: str = ""
+
+    def may_be_outdated(self, result: task_pb2.Result) -> bool:
+        """A failure may have waited in the reply mailbox while its dead letter was replayed."""
+        is_repeated = self.keep_result and not self.is_subtask and not self.awaits_push
+        return is_repeated and result.outcome in (task_pb2.OUTCOME_FAILED, task_pb2.OUTCOME_EXPIRED)
 
 
 class Requester:
@@ -115,7 +121,7 @@ class Requester:
                 if pending.progress.report:
                     request.report(Progress(pending.progress.report))
             else:
-                pending = self._pending[key] = Pending(key, task.keep_result, {request: span})
+                pending = self._pending[key] = Pending(key, task.keep_result, task.HasField("parent"), {request: span})
                 with span.activate():
                     self._publisher.send(task, partial(self._published, pending), id_is_generated, feature)
         on_done(request, partial(self._forget, pending))
@@ -138,7 +144,7 @@ class Requester:
         Returns False if the result is left to `answered`. Called with the lock held.
         """
         pending = self._pending.get((result.to, result.task_id))
-        if not pending or not result.outcome or self._traces.records_spans:
+        if not pending or not result.outcome or self._traces.records_spans or pending.may_be_outdated(result):
             return False
         if any(request.may_block for request in pending.requests):
             return False
@@ -153,6 +159,8 @@ class Requester:
             # Another program of this agent may wait for the result, or this one may request it again. In that case it
             # must be redelivered before `_detect_lost_results` fails the request.
             raise RetryLater(min(2**attempt, GRACE_S / 2), "this session has not requested the result")
+        if pending and pending.may_be_outdated(result.fields) and self._was_replayed(pending):
+            return
         # A result without an outcome is an interim status from an agent of the event bus.
         if pending and result.outcome != "unspecified":
             self._end(pending, result)
@@ -282,15 +290,9 @@ class Requester:
 
     def _look_up(self, pending: Pending) -> broker_pb2.TaskView | grpc.StatusCode:
         """Passes on the task's progress and kept result. Returns the task, or why it could not be read."""
-        mailbox, task_id = pending.key
-        query = broker_pb2.GetTaskRequest(mailbox=mailbox, task_id=task_id, include_result=True)
-        try:
-            found: broker_pb2.GetTaskResponse
-            found = self._link.broker.GetTask(query, metadata=self._link.metadata, timeout=10)
-        except grpc.RpcError as error:
-            return error.code()
-        except ValueError:  # There is no connection now.
-            return grpc.StatusCode.UNAVAILABLE
+        found = self._get_task(pending, include_result=True)
+        if isinstance(found, grpc.StatusCode):
+            return found
         if found.task.HasField("progress"):
             self._report(pending, found.task.progress, polled=True)
         if pending.awaits_push and found.task.state == broker_pb2.TASK_STATE_DEAD:
@@ -301,6 +303,24 @@ class Requester:
             self._kept.append(pending.key)
             self._end(pending, Result(found.result, self._link))
         return found.task
+
+    def _was_replayed(self, pending: Pending) -> bool:
+        found = self._get_task(pending, include_result=False)
+        if isinstance(found, grpc.StatusCode):
+            return False
+        return found.task.state == broker_pb2.TASK_STATE_SUCCEEDED or found.task.state not in FINAL_STATES
+
+    def _get_task(self, pending: Pending, *, include_result: bool) -> broker_pb2.GetTaskResponse | grpc.StatusCode:
+        mailbox, task_id = pending.key
+        query = broker_pb2.GetTaskRequest(mailbox=mailbox, task_id=task_id, include_result=include_result)
+        try:
+            found: broker_pb2.GetTaskResponse
+            found = self._link.broker.GetTask(query, metadata=self._link.metadata, timeout=10)
+        except grpc.RpcError as error:
+            return error.code()
+        except ValueError:  # There is no connection now.
+            return grpc.StatusCode.UNAVAILABLE
+        return found
 
 
 def resolve(future: HubFuture[None], error: Exception | None) -> None:
