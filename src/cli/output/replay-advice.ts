@@ -35,7 +35,10 @@ export function replayAdvice(
     deadError = '',
   }: TaskRef & { readonly hasSteps?: boolean; readonly deadError?: string },
   task: Task | undefined,
+  rerunId = '',
 ): string {
+  if (rerunId !== '')
+    return `it was run again, so a replay may do its work twice; see the new task: ${taskCommand('why', { mailbox: withoutPartition(sourceMailbox(mailbox)), id: rerunId })}`;
   if (!task)
     return 'a replay would fail again, because its payload is damaged; restore a backup, or publish it again';
   const isSpent = task.budget > 0n && namesBudget(deadError);

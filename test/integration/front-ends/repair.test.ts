@@ -146,6 +146,7 @@ test('after task rerun, the original is replayed only by its id and with a confi
   expect(calls).toHaveLength(5);
   await http.post(`${base}/pause`);
   expect((await cli('dead show copied a')).stdout).toMatch(/run again as +copy/);
+  expect((await cli('task why a --mailbox copied')).stdout).toMatch(/run again.* agenthub task why .*copy/);
   expect((await http.post(`${base}/dead-letters/replay`)).json).toMatchObject({
     replayed: 0,
     skippedReruns: 1,

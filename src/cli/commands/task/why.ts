@@ -34,7 +34,10 @@ export function addTaskWhy(task: Command, cli: Cli): void {
       const { info, wait } = found;
       const now = cli.clock.now();
       const hint = await suggestMailbox(broker, info.mailbox);
-      const advice = info.state === 'dead' ? `; ${replayAdvice(info, await deadTask(broker, info))}` : '';
+      const advice =
+        info.state === 'dead'
+          ? `; ${replayAdvice(info, await deadTask(broker, info), found.view.rerunId)}`
+          : '';
       const why = [explainTask(info, wait, now) + advice, hint].filter(Boolean).join('. ');
       const view = { ...taskView(info), why, ...(wait ? { wait: waitView(wait) } : {}) };
       cli.output(command).item(view, { why, ...taskFields(info, now), ...waitFields(info, wait) });
