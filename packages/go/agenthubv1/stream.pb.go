@@ -841,9 +841,12 @@ type Step struct {
 	// With `DISCARDED`, from `ReplayFromStep`: the body may emit something else now, so earlier suspensions don't mute it.
 	RestartsOutput bool `protobuf:"varint,16,opt,name=restarts_output,json=restartsOutput,proto3" json:"restarts_output,omitempty"`
 	// The step has advanced a state outside the journal, such as a checkpoint. `ReplayFromStep` can't discard its result.
-	SavesState    bool `protobuf:"varint,17,opt,name=saves_state,json=savesState,proto3" json:"saves_state,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SavesState bool `protobuf:"varint,17,opt,name=saves_state,json=savesState,proto3" json:"saves_state,omitempty"`
+	// With `DISCARDED`, if the handler has rejected the result: how many earlier results of the step were discarded. So many
+	// failed attempts still count, because repeating the step was no progress.
+	EarlierRejections uint32 `protobuf:"varint,18,opt,name=earlier_rejections,json=earlierRejections,proto3" json:"earlier_rejections,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -993,6 +996,13 @@ func (x *Step) GetSavesState() bool {
 		return x.SavesState
 	}
 	return false
+}
+
+func (x *Step) GetEarlierRejections() uint32 {
+	if x != nil {
+		return x.EarlierRejections
+	}
+	return 0
 }
 
 // The error of a step. Both texts together have at most 8 KiB.
@@ -2663,9 +2673,12 @@ type JournalSummary struct {
 	// Needs feature level 6.
 	Hold *TaskHold `protobuf:"bytes,15,opt,name=hold,proto3" json:"hold,omitempty"`
 	// See `TaskView.rerun_id`.
-	RerunId       string `protobuf:"bytes,16,opt,name=rerun_id,json=rerunId,proto3" json:"rerun_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RerunId string `protobuf:"bytes,16,opt,name=rerun_id,json=rerunId,proto3" json:"rerun_id,omitempty"`
+	// Of a dead letter with the reason `attempts`: its handler has not reported the last failure, so a step may have been
+	// running. Set from feature level 6. A lower level may drop it.
+	WasInterrupted bool `protobuf:"varint,17,opt,name=was_interrupted,json=wasInterrupted,proto3" json:"was_interrupted,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *JournalSummary) Reset() {
@@ -2808,6 +2821,13 @@ func (x *JournalSummary) GetRerunId() string {
 		return x.RerunId
 	}
 	return ""
+}
+
+func (x *JournalSummary) GetWasInterrupted() bool {
+	if x != nil {
+		return x.WasInterrupted
+	}
+	return false
 }
 
 // Says that a worker's code can't continue the journal of a task. See `Released.held`.
@@ -3668,7 +3688,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\rtimeout_at_ms\x18\x06 \x01(\x03R\vtimeoutAtMs\x12#\n" +
 	"\ropened_number\x18\a \x01(\rR\fopenedNumber\x12\x1a\n" +
 	"\brepeated\x18\b \x01(\bR\brepeated\x12\x1c\n" +
-	"\tanswerers\x18\t \x03(\tR\tanswerers\"\xb3\x04\n" +
+	"\tanswerers\x18\t \x03(\tR\tanswerers\"\xe2\x04\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -3692,7 +3712,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x06result\x18\x0f \x01(\fR\x06result\x12'\n" +
 	"\x0frestarts_output\x18\x10 \x01(\bR\x0erestartsOutput\x12\x1f\n" +
 	"\vsaves_state\x18\x11 \x01(\bR\n" +
-	"savesStateB\a\n" +
+	"savesState\x12-\n" +
+	"\x12earlier_rejections\x18\x12 \x01(\rR\x11earlierRejectionsB\a\n" +
 	"\x05_costB\x11\n" +
 	"\x0f_retry_after_ms\"\xe4\x01\n" +
 	"\tStepError\x12\x12\n" +
@@ -3837,7 +3858,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\vRoutedInput\x12\x17\n" +
 	"\aid_hash\x18\x01 \x01(\x06R\x06idHash\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\rR\x04node\x12\x14\n" +
-	"\x05event\x18\x03 \x01(\rR\x05event\"\xbb\x05\n" +
+	"\x05event\x18\x03 \x01(\rR\x05event\"\xe4\x05\n" +
 	"\x0eJournalSummary\x12\x1b\n" +
 	"\thas_steps\x18\x01 \x01(\bR\bhasSteps\x120\n" +
 	"\x14attempts_at_progress\x18\x02 \x01(\rR\x12attemptsAtProgress\x12\x1d\n" +
@@ -3859,7 +3880,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"earlyBytes\x12#\n" +
 	"\rhas_answerers\x18\x0e \x01(\bR\fhasAnswerers\x12)\n" +
 	"\x04hold\x18\x0f \x01(\v2\x15.agenthub.v1.TaskHoldR\x04hold\x12\x19\n" +
-	"\brerun_id\x18\x10 \x01(\tR\arerunId\"=\n" +
+	"\brerun_id\x18\x10 \x01(\tR\arerunId\x12'\n" +
+	"\x0fwas_interrupted\x18\x11 \x01(\bR\x0ewasInterrupted\"=\n" +
 	"\bTaskHold\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x19\n" +
 	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\"\x99\x03\n" +

@@ -1,5 +1,5 @@
 /** Decides what a replay from a step discards. Pure. */
-import type { Step, StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { HandOver, Step, StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState, WaitEnd, WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Discard } from '../owner/streams/entry-events.ts';
 
@@ -35,11 +35,11 @@ export interface StepReplayPlan {
   readonly laterSuccesses: string;
   /** How the replay may repeat an effect, or combine an old outcome with a new one. */
   readonly risks: readonly string[];
+  /** Whether the handler has cancelled a later call that has no record, such as a tool at a timeout. */
+  readonly hasCancelledCall: boolean;
 }
 
 const KEPT_KINDS = new Set<RecordedCall['kind']>(['input', 'take', 'sleep', 'timer']);
-/** The adapters give such a step the model's id of the call as its key. */
-const TOOL_PREFIX = 'tool:';
 
 const WAIT_KINDS: Partial<Record<WaitKind, RecordedCall['kind']>> = {
   [WaitKind.ASK]: 'question',
@@ -56,6 +56,8 @@ export class RecordedCalls {
   private readonly calls = new Map<string, RecordedCall>();
   /** The steps that save state. Even a failed one may have saved the results of its inner calls. */
   private readonly savers = new Set<string>();
+  /** The event numbers of the cancellations of calls without a record, by the ids of the calls. */
+  private readonly cancellations = new Map<string, number>();
   private readonly isOrdered: boolean;
   private usesSuspend = false;
   private lastQuestion = '';
@@ -109,6 +111,7 @@ export class RecordedCalls {
       discards,
       laterSuccesses: succeeded.length > 0 ? `it would repeat finished steps: ${namesOf(succeeded)}` : '',
       risks: risksOf(chosen, later[0]!, all, dropped),
+      hasCancelledCall: this.cancellations.values().some((number) => number >= later[0]!.number),
     };
   }
 
@@ -149,10 +152,13 @@ export class RecordedCalls {
       else this.ended(event.value.id, event.value.inputNumbers.length > 0);
     } else if (event.case === 'suspended') {
       for (const { scope } of event.value.scopes) if (scope !== '') this.mentioned(scope);
-    } else if (event.case === 'handOver' && event.value.id.includes('/')) {
-      // A discard frees the later order of its own scope. The body of a later step may have no other call to discard.
-      this.mentioned(event.value.id);
-    }
+    } else if (event.case === 'handOver') this.addHandOver(event.value);
+  }
+
+  private addHandOver({ id, cancelledAfterMs }: HandOver): void {
+    if (cancelledAfterMs !== undefined && !this.calls.has(id)) this.cancellations.set(id, this.count);
+    // A discard frees the later order of its own scope. The body of a later step may have no other call to discard.
+    if (id.includes('/')) this.mentioned(id);
   }
 
   private addSequential({ event }: StreamEvent): void {
@@ -187,14 +193,15 @@ function risksOf(
   all: readonly RecordedCall[],
   dropped: ReadonlySet<RecordedCall>,
 ): string[] {
-  // Example: `tool:pay` has paid, and has then failed to read the receipt. So a failed tool counts too.
-  const tools = [...dropped].filter(
-    (call) =>
-      call.name.startsWith(TOOL_PREFIX) && call.kind === 'step' && call !== chosen && !isInside(chosen, call),
+  // Example: a model's id of a tool call is the key of `pay`, which has paid and has then failed. The next id will differ.
+  // The chosen step's own key can't depend on its result.
+  const keyed = [...dropped].filter(
+    (call) => call.key !== '' && call.key !== chosen.key && !isInside(chosen, call),
   );
   const kept = all.filter((call) => !dropped.has(call) && outcomeNumberOf(call) >= first.number);
   return [
-    tools.length > 0 && `its tools may repeat their effects with new idempotency keys: ${namesOf(tools)}`,
+    keyed.length > 0 &&
+      `steps with a key, such as tools, may repeat their effects with new idempotency keys: ${namesOf(keyed)}`,
     kept.length > 0 && `it keeps ${listOf(kept.map(describe))}, which may not fit the new results`,
   ].filter((risk) => risk !== false);
 }

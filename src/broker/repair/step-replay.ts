@@ -171,11 +171,15 @@ export class StepReplayCall {
 }
 
 /** What the confirmation accepts. A selection without ids skips a task that has a risk. */
-function risksOf({ streams, trees }: Owner, slot: number, { ofSubtask, risks }: Finding): string[] {
+function risksOf(owner: Owner, slot: number, { ofSubtask, risks, hasCancelledCall }: Finding): string[] {
+  const { streams, trees } = owner;
   return [
     streams.cleanups.confirmationOf(slot),
     ofSubtask,
     ...risks,
+    hasCancelledCall || wasInterrupted(owner, slot)
+      ? 'a step that is not listed may have been interrupted after its effect, and may repeat it with a new idempotency key'
+      : '',
     streams.cleanups.of(slot).some(({ isPublished }) => !isPublished)
       ? 'its cleanups stay registered, and their payloads may have a discarded result'
       : '',
@@ -183,6 +187,14 @@ function risksOf({ streams, trees }: Owner, slot: number, { ofSubtask, risks }: 
       ? 'it has sub-tasks: an equal or keyed one keeps its result, and a changed one is a new task'
       : '',
   ].filter(Boolean);
+}
+
+/** Whether the task has ended without a report of its handler, as after a crash. An expiry may follow a crash. */
+function wasInterrupted({ state, streams }: Owner, slot: number): boolean {
+  const { reason } = state.deadLetters.get(slot)!;
+  return reason === 'attempts'
+    ? streams.events.journalOf(slot).wasInterrupted === true
+    : reason !== 'rejected';
 }
 
 /** Events are only appended, so their number identifies the journal of one dead letter. */

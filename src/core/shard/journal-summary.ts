@@ -47,6 +47,7 @@ export interface JournalSummary {
   readonly hold?: TaskHold | undefined;
   /** The latest copy of a dead letter that was run again. A replay keeps it. Needs feature level 6. */
   readonly rerunId?: string | undefined;
+  readonly wasInterrupted?: boolean | undefined;
 }
 
 /** The summary of a task that has only the events of feature level 3. Such a task stores no summary. */

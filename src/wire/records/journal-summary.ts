@@ -31,6 +31,7 @@ export function encodeSummary(summary: JournalSummary): Uint8Array {
     keepsOutput,
     hasAnswerers: summary.hasAnswerers ?? false,
     rerunId: summary.rerunId ?? '',
+    wasInterrupted: summary.wasInterrupted ?? false,
     warnings: [...warnings],
     replayPlan: replayPlan && { ...replayPlan, discard: [...replayPlan.discard] },
     hold: hold && { ...hold, sinceMs: BigInt(hold.sinceMs) },
@@ -59,6 +60,7 @@ export function decodeSummary(bytes: Uint8Array): JournalSummary {
     replayPlan: replayPlan && planOf(replayPlan),
     ...(hold && { hold: holdOf(hold.reason, Number(hold.sinceMs)) }),
     ...(summary.rerunId !== '' && { rerunId: summary.rerunId }),
+    ...(summary.wasInterrupted && { wasInterrupted: true }),
   };
 }
 

@@ -1,4 +1,5 @@
 /** The replay of a dead letter from a step, and dead letters that were run again. */
+import { setTimeout as delay } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
 import { Admin, connect, PermanentError } from '../../../src/client/index.ts';
 import { HOLD_LEVEL } from '../../../src/wire/feature-level.ts';
@@ -136,8 +137,8 @@ describe('a replay from a step', () => {
   test.each([
     ['finished steps: "pay"', (context) => context.step('model', () => context.step('pay', () => 1))],
     [
-      'new idempotency keys: "tool:pay"',
-      (context) => model(context).then(() => context.step('tool:pay', reject, { key: 'call-1' })),
+      'new idempotency keys: "pay"',
+      (context) => model(context).then(() => context.step('pay', reject, { key: 'call-1' })),
     ],
     ['the input "approval"', (context) => model(context).then(() => context.receive('approval'))],
     [
@@ -172,6 +173,34 @@ describe('a replay from a step', () => {
       tasks: [],
       skipped: [{ reason: expect.stringContaining(reason) }],
     });
+  });
+
+  test.each([{ maxAttempts: 1 }, { maxAttempts: 2, ttlMs: 2000 }])(
+    'in a group skips an interrupted task with %j, until its handler reports a failure',
+    async (limits) => {
+      const group = () => list(scene.hub, { mailbox: scene.task.mailbox });
+      let next = (context) =>
+        context.step('pay', ({ signal }) => delay(60_000, 1, { signal }), { key: 'call-1' });
+      await scene.work((context) => model(context).then(() => next(context)));
+      await scene.publish({ maxRunMs: 2000, ...limits });
+      await scene.untilState('dead');
+      expect(reasonsOf(await group())).toEqual([expect.stringContaining('may have been interrupted')]);
+      next = () => JSON.parse('prose');
+      await replay(scene.hub, { mailbox: scene.task.mailbox });
+      await scene.untilState('dead');
+      expect((await group()).tasks.map(namesOf)).toEqual([['model']]);
+    },
+  );
+
+  test('in a group accepts a later step that has the key of the chosen step', async () => {
+    await scene.publish();
+    await scene.work(async (context) => {
+      await context.step('model', () => 'prose', { key: 'page-1' });
+      await context.step('parse', reject, { key: 'page-1' });
+    });
+    await scene.untilState('dead');
+    const { tasks } = await list(scene.hub, { mailbox: scene.task.mailbox });
+    expect(tasks.map(namesOf)).toEqual([['model', 'parse']]);
   });
 
   test('from the last model call accepts a group with earlier payments and sleeps', async () => {

@@ -238,6 +238,13 @@ export class EventWriter {
     this.appendAlways(slot, (batch) => batch.endHold());
   }
 
+  /** Call when the task has used up its attempts. See `agenthub.v1.JournalSummary.was_interrupted`. */
+  markLastAttempt(slot: number, isInterrupted: boolean): void {
+    const { hasSteps, wasInterrupted = false } = this.journalOf(slot);
+    if (hasSteps && isInterrupted !== wasInterrupted && this.options.level() >= HOLD_LEVEL)
+      this.appendAlways(slot, (batch) => batch.update({ wasInterrupted: isInterrupted || undefined }));
+  }
+
   /** Call when the holder has read the ends of waits up to this event. */
   markRead(slot: number, readNumber: number): void {
     const tail = this.tailOf(slot);

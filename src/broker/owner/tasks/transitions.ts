@@ -348,8 +348,10 @@ export class Transitions {
       return this.requeue(slot, now, now + (retryAfterMs || this.options.delivery.backoffInitialMs), true);
     const attempts = leaseTable.attempts(slot) + 1;
     const journal = events.journalOf(slot);
-    if (attemptsLeft(attempts, this.maxAttemptsOf(slot), journal) <= 0)
+    if (attemptsLeft(attempts, this.maxAttemptsOf(slot), journal) <= 0) {
+      events.markLastAttempt(slot, by === NO_EXECUTOR);
       return this.deadLetter(slot, 'attempts', error, now, by);
+    }
     events.endHold(slot);
     const pause = retryAfterMs || this.backoffOf(slot, failuresSinceProgress(attempts, journal));
     this.lastErrors.set(tasks.order[slot]!, truncateMessage(error));
