@@ -55,6 +55,8 @@ export class Journal implements Suspensions {
   readonly steps = new Map<string, RecordedStep>();
   /** The last error of each step, also if it was discarded. */
   readonly lastErrors = new Map<string, StepError | undefined>();
+  /** How many results of each step were discarded. */
+  readonly rejections = new Map<string, number>();
   readonly inputs: readonly Input[];
   /** These three are for replay version 1. */
   readonly answers: ReadonlyMap<string, Input>;
@@ -277,6 +279,8 @@ export class Journal implements Suspensions {
   }
 
   private discard(id: string): void {
+    if (this.steps.has(id) && !this.steps.get(id)!.error)
+      this.rejections.set(id, (this.rejections.get(id) ?? 0) + 1);
     const step = this.steps.get(id);
     const handOvers = this.handOvers.get(outerOf(id));
     const recordedAt = (step ?? this.waits.get(id))?.number;

@@ -129,9 +129,9 @@ export class Recorder {
   }
 
   /** Makes a failed call run again. */
-  discard({ id, method, name, key }: CallName): void {
+  discard({ id, method, name, key }: CallName, earlierRejections = 0): void {
     const names = method === 'step' ? { name, key } : { subtask: method === 'request' };
-    void this.step({ id, ...names, state: StepState.DISCARDED });
+    void this.step({ id, ...names, state: StepState.DISCARDED, earlierRejections });
   }
 
   /** @param mayBeSettled whether the lease may end before the warning is stored */

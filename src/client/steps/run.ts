@@ -180,7 +180,8 @@ export abstract class Run {
       if (warns) this.recorder.warn(WARNINGS.discarded(describeCall(call)));
       if (runsAgain === 'retry') this.recorder.discard(call);
     }
-    for (const call of scope.failures.rejectedBy(thrown.error)) this.recorder.discard(call);
+    for (const call of scope.failures.rejectedBy(thrown.error))
+      this.recorder.discard(call, this.journal.rejections.get(call.id));
   }
 
   /** Like {@link close}, for the handler. */

@@ -166,6 +166,11 @@ test.each([generateText, streamText])(
   },
 );
 
+test('a response that stays invalid uses up the attempts', async () => {
+  const handler = async (adapt) => (await generateText(adapt({ output: Output.json() }))).output;
+  expect(await run(() => 'Sure!', handler)).toMatchObject({ requests: 2 });
+});
+
 test('runs that start in another order keep their responses', async () => {
   const seen = await replayed(
     ({ prompt: name }) => `Dear ${name}`,

@@ -99,7 +99,10 @@ class Journal:
         """The failed steps after which an earlier run has recorded a single call."""
         # For each scope: its last record, if that is an error.
         self._last_errors: dict[str, str] = {}
+        self.rejections: dict[str, int] = {}
+        """How many results of each step were discarded."""
         self.has_cost = False
+        self.was_replayed_from_step = False
         self.waits: dict[str, task_pb2.Input | None] = {}
         """In version 1: the waits that have ended, each with its input. A sleep has None."""
         self.visible: set[str] = set()
@@ -201,6 +204,7 @@ class Journal:
         if state == stream_pb2.STEP_STATE_DISCARDED:
             self._discard(step_id, drops_result=bool(step.name) and not step.subtask)
             if step.restarts_output:
+                self.was_replayed_from_step = True
                 for mark in (self.mark, self._question_mark):
                     mark.positions.pop(step_id, None)
             return
@@ -258,6 +262,8 @@ class Journal:
         if step and (step.error or drops_result):
             del self.steps[call_id]
             self.followed_errors.discard(call_id)
+            if not step.error:
+                self.rejections[call_id] = self.rejections.get(call_id, 0) + 1
         if tries := self.tries.get(call_id):
             self.tries[call_id] = Tries(tries.ever, error=tries.error)
         self.waits.pop(call_id, None)

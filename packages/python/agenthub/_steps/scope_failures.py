@@ -36,6 +36,8 @@ class Failure:
     """The branch that has got the error, or None if no other branch had a call."""
     at: int = 0
     """The number of later calls of the scope when it has got the error."""
+    earlier_rejections: int = 0
+    """See `Step.earlier_rejections`."""
 
     def describe(self) -> str:
         return describe_call(*self.label or ("step", self.name))
@@ -43,7 +45,13 @@ class Failure:
     def discard(self) -> stream_pb2.Step:
         """The event that makes a later run repeat the call. Readers skip it if they have not seen a failure."""
         is_hidden = self.kind in ("subtask", "cancellation") and not self.hides_error
-        return stream_pb2.Step(id=self.id, name=self.name, state=stream_pb2.STEP_STATE_DISCARDED, subtask=is_hidden)
+        return stream_pb2.Step(
+            id=self.id,
+            name=self.name,
+            state=stream_pb2.STEP_STATE_DISCARDED,
+            subtask=is_hidden,
+            earlier_rejections=self.earlier_rejections,
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -161,6 +161,8 @@ export class EventBatch implements StreamPosition {
       (this.runEvents ??= []).push(...runEvents);
       if (runEvents[0] === 'succeeded' || runEvents[0] === 'failed') (this.tries ??= []).push(step);
       if (step.state === StepState.SUCCEEDED) attemptsAtProgress = attempts;
+      else if (step.earlierRejections > 0)
+        attemptsAtProgress = Math.min(attemptsAtProgress, Math.max(0, attempts - step.earlierRejections));
     }
     const stepBytes = this.journal.stepBytes + this.events.length - before;
     this.update({ hasSteps: true, attemptsAtProgress, stepBytes });

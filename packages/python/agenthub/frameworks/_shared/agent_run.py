@@ -149,7 +149,10 @@ class AgentRun(Identity):
             self._scope.prepare()
             for kind, step in turn:
                 if kind != "other":
-                    self._scope.failures.add(Failure("step", step.id, error, step.name, was_handled=was_handled))
+                    earlier = run.journal.rejections.get(step.id, 0)
+                    self._scope.failures.add(
+                        Failure("step", step.id, error, step.name, was_handled=was_handled, earlier_rejections=earlier)
+                    )
         return True
 
     async def _record(

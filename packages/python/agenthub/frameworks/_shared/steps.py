@@ -47,6 +47,11 @@ def is_recorded(job: Job, name: str, key: str = "") -> bool:
     return next_step_id(job, name, key) in run_of(job).journal.steps
 
 
+def was_replayed_from_step(job: Job) -> bool:
+    """Whether somebody has discarded results of this task in order to repair it."""
+    return run_of(job).journal.was_replayed_from_step
+
+
 @dataclass
 class FrameworkStep:
     job: Job

@@ -9,7 +9,7 @@ from pydantic_ai.durable_exec import JSON_CODEC, DurableOperation, ModelRequestP
 from pydantic_ai.exceptions import SkipModelRequest
 
 from agenthub._base.digests import digest
-from agenthub.frameworks._shared import ModelUsage, refuse, warn
+from agenthub.frameworks._shared import ModelUsage, refuse, warn, was_replayed_from_step
 from agenthub.frameworks.pydantic_ai._decisions import repeat_stop
 from agenthub.frameworks.pydantic_ai._events import Events, dump_events, expanded, streamed_events
 from agenthub.frameworks.pydantic_ai._failures import is_hopeless
@@ -20,6 +20,10 @@ from agenthub.frameworks.pydantic_ai._timeouts import step_with_recorded_timeout
 CHANGED_RESULTS = (
     "the agent's tool results differ from those that its model got in an earlier run: put what hooks, validators of "
     "arguments and tools with `durable=False` depend on into steps"
+)
+KEPT_SYSTEM_PROMPT = (
+    "the agent's `system_prompt` has changed, but this replay uses the one that was recorded with the first model "
+    "call: put a corrected prompt into `instructions`, and remove the `system_prompt`"
 )
 
 
@@ -75,7 +79,7 @@ async def model_step(
     if extras.get("results", results) != results:
         warn(run.job, "changed", CHANGED_RESULTS)
     check_opening(run, opening, extras.get("opening", opening))
-    restore_system_prompts(prompts, extras.get("system", []))
+    restore_system_prompts(run, prompts, extras.get("system", []))
     if not is_side:
         run.showing.held = extras.get("held")
     if is_streamed and extras.get("events"):
@@ -139,8 +143,12 @@ def new_system_prompts(params: ModelRequestParams) -> list[SystemPromptPart]:
     return [part for part in messages[0].parts if isinstance(part, SystemPromptPart)] if len(messages) == 1 else []
 
 
-def restore_system_prompts(parts: list[SystemPromptPart], recorded: list[str]) -> None:
+def restore_system_prompts(run: Run, parts: list[SystemPromptPart], recorded: list[str]) -> None:
     """Unlike instructions, a system prompt is computed once, and is then sent with every request."""
-    if len(parts) == len(recorded):
-        for part, content in zip(parts, recorded, strict=True):
-            part.content = content
+    if len(parts) != len(recorded):
+        return
+    for part, content in zip(parts, recorded, strict=True):
+        # In other runs, a difference is usual: a prompt may contain the time.
+        if part.content != content and was_replayed_from_step(run.job):
+            warn(run.job, "changed", KEPT_SYSTEM_PROMPT)
+        part.content = content

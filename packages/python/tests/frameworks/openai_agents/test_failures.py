@@ -191,6 +191,12 @@ def test_an_invalid_response_is_requested_again(run, provider, handler_of, inval
     assert (stream.output, amounts(refunds), len(provider.requests)) == ('{"euros": 4}', [500], 3)
 
 
+def test_a_response_that_stays_invalid_uses_up_the_attempts(run, provider, handler_of):
+    provider.reset(lambda request: "Sure:")
+    result = run(handler_of(agent_of(provider, output_type=Order)), max_attempts=3).result
+    assert (result.outcome, result.attempts, len(provider.requests)) == ("failed", 3, 3)
+
+
 @pytest.mark.parametrize(("failures", "output"), [(1, '{"euros": 4}'), (2, "the step 'model' has failed")])
 def test_the_events_of_a_failed_try_are_not_joined_with_those_of_the_next(run, provider, failures, output):
     async def handler():

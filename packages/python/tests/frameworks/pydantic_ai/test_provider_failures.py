@@ -86,6 +86,18 @@ def test_an_invalid_response_is_requested_again(run, provider, reply):
     assert (ended.output, ended.result.attempts, len(provider.requests)) == ("7", 2, 2)
 
 
+@pytest.mark.parametrize("defaults", [{}, RETRY], ids=repr)
+@pytest.mark.parametrize("reply", [Call("final_result", {"response": "many"}), Call("unknown"), Call("fail")], ids=repr)
+def test_a_response_that_stays_invalid_uses_up_the_attempts(run, provider, reply, defaults):
+    def fail():
+        raise ModelRetry("no")
+
+    provider.reset(lambda request: reply)
+    agent = durable(model_of(provider), output_type=int, tools=[fail], retries=0)
+    result = run(answering(agent), defaults=defaults, max_attempts=3).result
+    assert (result.outcome, result.attempts, len(provider.requests)) == ("failed", 3, 3)
+
+
 def test_a_function_computes_the_cost(run, provider):
     def cost(model, usage):
         return {"large": 3}[model] * usage.input_tokens + usage.output_tokens

@@ -1,8 +1,12 @@
+import asyncio
+
+import pytest
 from pydantic_ai import Agent, RunContext
 from pydantic_ai.messages import ModelResponse, TextPart, ToolCallPart
 from pydantic_ai.models.function import FunctionModel
-from repairing import assert_repaired
+from repairing import assert_repaired, from_step
 
+from agenthub import PermanentError, TaskFailedError
 from agenthub.frameworks.pydantic_ai import AgentHubDurability
 
 
@@ -27,3 +31,64 @@ def test_a_replay_from_the_model_forgets_later_state_and_refusals(hub, mailbox):
         return deps
 
     assert_repaired(hub, mailbox, run_agent, {"noted": [400], "paid": [400]})
+
+
+def paying_agent(pay, **options):
+    """Calls `pay`, and then answers with all its prompts."""
+
+    def respond(messages, info):
+        prompts = [part.content for part in messages[0].parts[:-1]] + [info.instructions or ""]
+        return ModelResponse([ToolCallPart("pay") if len(messages) == 1 else TextPart("".join(prompts))])
+
+    return Agent(FunctionModel(respond), tools=[pay], capabilities=[AgentHubDurability()], **options)
+
+
+@pytest.mark.parametrize(
+    ("correction", "answer", "warns"),
+    [
+        ({"instructions": "new"}, "new", False),
+        ({"system_prompt": "new"}, "old", True),
+        ({"system_prompt": "old"}, "old", False),
+    ],
+)
+def test_a_replay_from_a_later_call_warns_if_it_ignores_a_correction(hub, mailbox, correction, answer, warns):
+    options, payments = {"system_prompt": "old"}, []
+
+    def pay() -> None:
+        payments.append(40)
+
+    def handler(task, job):
+        output = paying_agent(pay, **options).run_sync("Pay.").output
+        if options is not correction:
+            raise PermanentError("the answer is wrong")
+        return output
+
+    hub.work(mailbox, handler, defaults="0.5")
+    hub.publish(mailbox, id="a", retain=True).result()
+    *_, failure = hub.events(mailbox, "a")
+    options = correction
+    [listed] = from_step(hub, mailbox, "a", "model#last").tasks
+    from_step(hub, mailbox, "a", "model#last", [listed.confirmation])
+    *_, end = hub.events(mailbox, "a", after=failure.number)
+    warnings = hub.get_task(mailbox, "a", include_history=True).result().replay_warnings
+    assert (end.result.text(), payments) == (answer, [40])
+    assert ["`system_prompt` has changed" in each.message for each in warnings] == [True] * warns
+
+
+def test_a_replay_from_the_model_names_the_risk_of_a_cancelled_tool(hub, mailbox):
+    async def handler(task, job):
+        async def pay() -> None:
+            timeout.reschedule(0)
+            await asyncio.sleep(60)
+
+        async with asyncio.timeout(None) as timeout:
+            await paying_agent(pay).run("Pay.")
+
+    async def fail():
+        hub.work(mailbox, handler, defaults="0.5")
+        await hub.request(mailbox, id="a", max_attempts=1)
+
+    with pytest.raises(TaskFailedError, match="TimeoutError"):
+        asyncio.run(fail())
+    [listed] = from_step(hub, mailbox, "a", "model").tasks
+    assert "may have been interrupted" in "".join(listed.cautions)
