@@ -107,6 +107,9 @@ func (b *inbox) expectAgain(w *waiter) {
 	b.session.mu.Lock()
 	defer b.session.mu.Unlock()
 	b.waiting[w.key] = append(b.waiting[w.key], w)
+	// If a poll ends the request, the next delivered result is a late one.
+	b.remember(w.key, 0)
+	b.ended[w.key] = 0
 }
 
 func (b *inbox) forget(w *waiter) {

@@ -14,8 +14,8 @@ export const HAS_STATE = "it has saved state, which a replay can't take back; ru
 /** The last record of a call. */
 export interface RecordedCall {
   readonly id: string;
-  /** `other` is a sub-task, a cancelled call, or a step that was cut off. A `timer` delays a try. */
-  readonly kind: 'step' | 'question' | 'input' | 'take' | 'sleep' | 'timer' | 'other';
+  /** `other` is a sub-task or a cancelled wait. An `unfinished` call was cut off. A `timer` delays a try. */
+  readonly kind: 'step' | 'question' | 'input' | 'take' | 'sleep' | 'timer' | 'unfinished' | 'other';
   readonly number: number;
   readonly name: string;
   readonly key: string;
@@ -35,7 +35,7 @@ export interface StepReplayPlan {
   readonly laterSuccesses: string;
   /** How the replay may repeat an effect, or combine an old outcome with a new one. */
   readonly risks: readonly string[];
-  /** Whether the handler has cancelled a later call that has no record, such as a tool at a timeout. */
+  /** Whether the handler has cancelled a later call that has no outcome, such as a tool at a timeout. */
   readonly hasCancelledCall: boolean;
 }
 
@@ -56,7 +56,7 @@ export class RecordedCalls {
   private readonly calls = new Map<string, RecordedCall>();
   /** The steps that save state. Even a failed one may have saved the results of its inner calls. */
   private readonly savers = new Set<string>();
-  /** The event numbers of the cancellations of calls without a record, by the ids of the calls. */
+  /** The event numbers of the cancellations of calls without an outcome, by the ids of the calls. */
   private readonly cancellations = new Map<string, number>();
   private readonly isOrdered: boolean;
   private usesSuspend = false;
@@ -156,7 +156,8 @@ export class RecordedCalls {
   }
 
   private addHandOver({ id, cancelledAfterMs }: HandOver): void {
-    if (cancelledAfterMs !== undefined && !this.calls.has(id)) this.cancellations.set(id, this.count);
+    const kind = this.calls.get(id)?.kind ?? 'unfinished';
+    if (cancelledAfterMs !== undefined && kind === 'unfinished') this.cancellations.set(id, this.count);
     // A discard frees the later order of its own scope. The body of a later step may have no other call to discard.
     if (id.includes('/')) this.mentioned(id);
   }
@@ -177,7 +178,7 @@ export class RecordedCalls {
   }
 
   private mentioned(id: string): void {
-    if (!this.calls.has(id)) this.record(id, 'other');
+    if (!this.calls.has(id)) this.record(id, 'unfinished');
   }
 
   private record(id: string, kind: RecordedCall['kind'], fields: Partial<RecordedCall> = {}): void {

@@ -55,7 +55,7 @@ export class Journal implements Suspensions {
   readonly steps = new Map<string, RecordedStep>();
   /** The last error of each step, also if it was discarded. */
   readonly lastErrors = new Map<string, StepError | undefined>();
-  /** How many results of each step were discarded. */
+  /** How many results of each step the handler has rejected. */
   readonly rejections = new Map<string, number>();
   readonly inputs: readonly Input[];
   /** These three are for replay version 1. */
@@ -188,7 +188,7 @@ export class Journal implements Suspensions {
     { hasChunks, missingChunks } = NO_CHUNKS,
   ): void {
     const { id, state, resultBytes, concurrent, sleepsBefore } = step;
-    if (state === StepState.DISCARDED) return this.discard(id);
+    if (state === StepState.DISCARDED) return this.discard(step);
     const error = state === StepState.FAILED ? step.error : undefined;
     if (state !== StepState.SUCCEEDED && error === undefined)
       throw new HubError(
@@ -278,8 +278,9 @@ export class Journal implements Suspensions {
     this.progress.endTry(step.id);
   }
 
-  private discard(id: string): void {
-    if (this.steps.has(id) && !this.steps.get(id)!.error)
+  private discard({ id, restartsOutput }: Step): void {
+    if (restartsOutput) this.rejections.delete(id);
+    else if (this.steps.has(id) && !this.steps.get(id)!.error)
       this.rejections.set(id, (this.rejections.get(id) ?? 0) + 1);
     const step = this.steps.get(id);
     const handOvers = this.handOvers.get(outerOf(id));

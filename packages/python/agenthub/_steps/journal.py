@@ -100,9 +100,10 @@ class Journal:
         # For each scope: its last record, if that is an error.
         self._last_errors: dict[str, str] = {}
         self.rejections: dict[str, int] = {}
-        """How many results of each step were discarded."""
+        """How many results of each step the handler has rejected."""
         self.has_cost = False
-        self.was_replayed_from_step = False
+        self.step_replay_number = 0
+        """The number of the last event of a replay from a step, or 0."""
         self.waits: dict[str, task_pb2.Input | None] = {}
         """In version 1: the waits that have ended, each with its input. A sleep has None."""
         self.visible: set[str] = set()
@@ -204,7 +205,8 @@ class Journal:
         if state == stream_pb2.STEP_STATE_DISCARDED:
             self._discard(step_id, drops_result=bool(step.name) and not step.subtask)
             if step.restarts_output:
-                self.was_replayed_from_step = True
+                self.step_replay_number = self.count
+                self.rejections.pop(step_id, None)
                 for mark in (self.mark, self._question_mark):
                     mark.positions.pop(step_id, None)
             return

@@ -24,7 +24,7 @@ from agenthub.frameworks._shared.options import (
 from agenthub.frameworks._shared.output import Output, OutputMode, StreamOption, run_output
 from agenthub.frameworks._shared.refusals import is_signal, refuse, warn
 from agenthub.frameworks._shared.stalls import StreamStalled, note_chunk, note_stream_end, watched
-from agenthub.frameworks._shared.steps import is_recorded, recorded_step, was_replayed_from_step
+from agenthub.frameworks._shared.steps import is_recorded, recorded_step, was_kept_by_step_replay
 from agenthub.frameworks._shared.values import dump_value, load_value
 
 __all__ = [
@@ -61,6 +61,6 @@ __all__ = [
     "run_key",
     "run_output",
     "warn",
-    "was_replayed_from_step",
+    "was_kept_by_step_replay",
     "watched",
 ]

@@ -47,9 +47,11 @@ def is_recorded(job: Job, name: str, key: str = "") -> bool:
     return next_step_id(job, name, key) in run_of(job).journal.steps
 
 
-def was_replayed_from_step(job: Job) -> bool:
-    """Whether somebody has discarded results of this task in order to repair it."""
-    return run_of(job).journal.was_replayed_from_step
+def was_kept_by_step_replay(job: Job, name: str, key: str) -> bool:
+    """Whether the next step with this name and key has a record from before a replay from a later step."""
+    journal = run_of(job).journal
+    step = journal.steps.get(next_step_id(job, name, key))
+    return step is not None and step.number < journal.step_replay_number
 
 
 @dataclass

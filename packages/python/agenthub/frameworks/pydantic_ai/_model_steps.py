@@ -9,7 +9,7 @@ from pydantic_ai.durable_exec import JSON_CODEC, DurableOperation, ModelRequestP
 from pydantic_ai.exceptions import SkipModelRequest
 
 from agenthub._base.digests import digest
-from agenthub.frameworks._shared import ModelUsage, refuse, warn, was_replayed_from_step
+from agenthub.frameworks._shared import ModelUsage, refuse, warn, was_kept_by_step_replay
 from agenthub.frameworks.pydantic_ai._decisions import repeat_stop
 from agenthub.frameworks.pydantic_ai._events import Events, dump_events, expanded, streamed_events
 from agenthub.frameworks.pydantic_ai._failures import is_hopeless
@@ -68,6 +68,8 @@ async def model_step(
         return payload if run.is_legacy else payload | {EXTRAS: extras}
 
     name, key = run.next_step("model")
+    # In other runs, a changed system prompt is usual: it may contain the time.
+    may_be_corrected = bool(prompts) and was_kept_by_step_replay(run.job, name, key)
     step = partial(run.steps.model, name, key=key, is_permanent=is_hopeless)
     try:
         payload = await step_with_recorded_timeout(step, body, params)
@@ -79,7 +81,8 @@ async def model_step(
     if extras.get("results", results) != results:
         warn(run.job, "changed", CHANGED_RESULTS)
     check_opening(run, opening, extras.get("opening", opening))
-    restore_system_prompts(run, prompts, extras.get("system", []))
+    if restore_system_prompts(prompts, extras.get("system", [])) and may_be_corrected:
+        warn(run.job, "changed", KEPT_SYSTEM_PROMPT)
     if not is_side:
         run.showing.held = extras.get("held")
     if is_streamed and extras.get("events"):
@@ -143,12 +146,13 @@ def new_system_prompts(params: ModelRequestParams) -> list[SystemPromptPart]:
     return [part for part in messages[0].parts if isinstance(part, SystemPromptPart)] if len(messages) == 1 else []
 
 
-def restore_system_prompts(run: Run, parts: list[SystemPromptPart], recorded: list[str]) -> None:
-    """Unlike instructions, a system prompt is computed once, and is then sent with every request."""
-    if len(parts) != len(recorded):
-        return
+def restore_system_prompts(parts: list[SystemPromptPart], recorded: list[str]) -> bool:
+    """Unlike instructions, a system prompt is computed once, and is then sent with every request.
+
+    Returns whether a text was replaced.
+    """
+    if len(parts) != len(recorded) or [part.content for part in parts] == recorded:
+        return False
     for part, content in zip(parts, recorded, strict=True):
-        # In other runs, a difference is usual: a prompt may contain the time.
-        if part.content != content and was_replayed_from_step(run.job):
-            warn(run.job, "changed", KEPT_SYSTEM_PROMPT)
         part.content = content
+    return True

@@ -75,9 +75,12 @@ def test_a_replay_from_a_later_call_warns_if_it_ignores_a_correction(hub, mailbo
     assert ["`system_prompt` has changed" in each.message for each in warnings] == [True] * warns
 
 
-def test_a_replay_from_the_model_names_the_risk_of_a_cancelled_tool(hub, mailbox):
+@pytest.mark.parametrize("asks", [False, True])
+def test_a_replay_from_the_model_names_the_risk_of_a_cancelled_tool(hub, mailbox, asks):
     async def handler(task, job):
         async def pay() -> None:
+            if asks:
+                await job.ask("Pay?")
             timeout.reschedule(0)
             await asyncio.sleep(60)
 
@@ -86,7 +89,7 @@ def test_a_replay_from_the_model_names_the_risk_of_a_cancelled_tool(hub, mailbox
 
     async def fail():
         hub.work(mailbox, handler, defaults="0.5")
-        await hub.request(mailbox, id="a", max_attempts=1)
+        await hub.request(mailbox, id="a", max_attempts=1, on_question=lambda _: "yes")
 
     with pytest.raises(TaskFailedError, match="TimeoutError"):
         asyncio.run(fail())
