@@ -48,19 +48,23 @@ function memoryOf({ pid }: ServeProcess, what: 'VmRSS' | 'VmHWM'): number {
   return Number(new RegExp(`${what}:\\s+(\\d+)`).exec(status)![1]) * 1024;
 }
 
-/** Publishes to all mailboxes until none of them accepts anything. Returns how many tasks were accepted. */
+/**
+ * Publishes to all mailboxes until 30 batches were refused entirely. Returns how many tasks were accepted.
+ * The refusals need not be consecutive, because each forced garbage collection makes room for a few more tasks.
+ */
 async function fill(hub: Hub): Promise<number> {
   let accepted = 0;
-  for (let full = 0; full < 5;) {
+  for (let full = 0; full < 30;) {
     const tasks = Array.from({ length: MAILBOXES }, (_, index) => ({ to: `w-${index}`, payload: PAYLOAD }));
     const { outcomes } = await hub.publishBatch(tasks);
     const refused = outcomes.flatMap(({ error }) => (error ? [error] : []));
     for (const { code, limit } of refused)
       expect([code, limit]).toEqual(['exhausted', 'limits.memoryHighWaterBytes']);
     accepted += MAILBOXES - refused.length;
-    full = refused.length === MAILBOXES ? full + 1 : 0;
+    if (refused.length < MAILBOXES) continue;
+    full++;
     // Like a publisher that respects the delay.
-    if (full > 0) await new Promise((resolve) => setTimeout(resolve, refused[0]!.retryAfterMs ?? 100));
+    await new Promise((resolve) => setTimeout(resolve, refused[0]!.retryAfterMs ?? 100));
   }
   return accepted;
 }
