@@ -48,8 +48,7 @@ export class LeaseSlots {
   restore(slot: number): void {
     const { state, leaseTable } = this.options;
     const writer = state.streams.get(slot)?.writer;
-    const isHolder =
-      writer?.session === leaseTable.holderOf(slot) && writer.delivery === leaseTable.delivery(slot);
-    if (isHolder && writer.isWaiting) this.release(slot);
+    // After a crash, two owners may have given one session the same delivery number. The epoch tells them apart.
+    if (writer?.isWaiting && leaseTable.isHolder(slot, writer.session, writer)) this.release(slot);
   }
 }

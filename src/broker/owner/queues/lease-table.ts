@@ -347,7 +347,7 @@ export class LeaseTable {
    * Whether the session holds the task under this lease. If a broker crashed before it logged a delivery, the next
    * delivery has the same number. So the epoch is compared too, if the holder's epoch is known.
    */
-  isHolder(slot: number, session: string, { delivery, epoch }: LeaseId): boolean {
+  isHolder(slot: number, session: string, { delivery, epoch }: Pick<LeaseId, 'delivery' | 'epoch'>): boolean {
     if (this.delivery(slot) !== delivery || this.holderOf(slot) !== session) return false;
     return !this.isReachable(slot) || epoch === (this.token(slot)?.epoch ?? this.epoch);
   }
