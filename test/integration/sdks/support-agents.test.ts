@@ -284,11 +284,11 @@ describe.each(AGENTS)('%s', (file, environment) => {
   });
 
   test(`repeats no finished call after kill -9 in the calls ${KILLED_IN.join(', ')}`, async () => {
-    // The text that readers have when the call hangs.
+    // The text that readers have when the call hangs. With the recommended defaults, these model calls don't stream.
     const texts = new Map<Call, string>([
-      ['decide', 'Let me look at your order. I can refund'],
+      ['decide', 'Let me look at your order. '],
       ['refunds', BEFORE_APPROVAL],
-      ['answer', `${BEFORE_APPROVAL}The money is`],
+      ['answer', BEFORE_APPROVAL],
     ]);
     const stream = send();
     for (const call of KILLED_IN) {
