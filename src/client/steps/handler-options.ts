@@ -12,7 +12,7 @@ export interface HandlerOptions {
   /**
    * Selects the recommended values of that release for the options that are not set. `'0.5'`: `retry` for the handler's own
    * steps, `onChange: 'hold'`, and `stream: 'auto'`, `hookErrors: 'final'` and `requiresFinishReason` for adapters. A worker without
-   * `agent` is named after its host.
+   * `agent` is named after its host. A model's response that stays invalid uses up `maxAttempts`.
    */
   readonly defaults?: '0.5' | undefined;
   /** Defaults for the options of all steps. */
@@ -36,6 +36,8 @@ interface Defaults {
   readonly stream: 'always' | 'auto';
   readonly hookErrors: 'inferred' | 'final';
   readonly requiresFinishReason?: true;
+  /** Whether a response that stays invalid uses up `maxAttempts`. */
+  readonly countsRejections?: true;
   readonly namesWorkers?: true;
 }
 
@@ -47,6 +49,7 @@ const RECOMMENDED = {
     stream: 'auto',
     hookErrors: 'final',
     requiresFinishReason: true,
+    countsRejections: true,
     namesWorkers: true,
   },
 } satisfies Record<string, Defaults>;

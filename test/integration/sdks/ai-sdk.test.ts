@@ -41,7 +41,7 @@ describe('the same behavior without the adapter, with it, and after each crash',
 });
 
 /** Runs a task with two attempts and a default `retry`, on an ordinary worker. */
-async function run(script: Script, handler: (adapt, context) => unknown) {
+async function run(script: Script, handler: (adapt, context) => unknown, workOptions = {}) {
   provider.reset(script);
   const to = `type:${randomUUID()}`;
   const defaults = { model: provider.model(), prompt, stopWhen: isStepCount(9), maxRetries: 0, onError() {} };
@@ -49,7 +49,7 @@ async function run(script: Script, handler: (adapt, context) => unknown) {
     to,
     (_task, context) =>
       handler((settings, options) => durable(context, { ...defaults, ...settings }, options), context),
-    { steps: { retry: { maxAttempts: 2, backoffMs: 1 } } },
+    { steps: { retry: { maxAttempts: 2, backoffMs: 1 } }, ...workOptions },
   );
   const stream = hub.stream({ to, maxAttempts: 2 });
   const { result } = (await Array.fromAsync(stream)).at(-1);
@@ -166,10 +166,17 @@ test.each([generateText, streamText])(
   },
 );
 
-test('a response that stays invalid uses up the attempts', async () => {
-  const handler = async (adapt) => (await generateText(adapt({ output: Output.json() }))).output;
-  expect(await run(() => 'Sure!', handler)).toMatchObject({ requests: 2 });
-});
+test.each([
+  ['0.5', 2],
+  [undefined, 4],
+])(
+  'with the defaults %s, three invalid responses and two attempts take %i requests',
+  async (defaults, requests) => {
+    const handler = async (adapt) => (await generateText(adapt({ output: Output.json() }))).output;
+    const script = ({ repeats }) => (repeats < 3 ? 'Sure!' : '1');
+    expect(await run(script, handler, { defaults })).toMatchObject({ requests });
+  },
+);
 
 test('runs that start in another order keep their responses', async () => {
   const seen = await replayed(

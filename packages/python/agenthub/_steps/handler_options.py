@@ -27,10 +27,12 @@ class Defaults:
     on_change: OnChange
     stream: Stream
     hook_errors: HookErrors
+    counts_rejections: bool = False
+    """Whether a response that stays invalid uses up `max_attempts`."""
 
 
 RELEASED = Defaults(None, "continue", "always", "inferred")
-RECOMMENDED = {"0.5": Defaults(Retry(), "hold", "auto", "final")}
+RECOMMENDED = {"0.5": Defaults(Retry(), "hold", "auto", "final", counts_rejections=True)}
 
 
 @dataclass(frozen=True, slots=True)

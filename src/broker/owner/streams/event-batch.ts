@@ -155,14 +155,16 @@ export class EventBatch implements StreamPosition {
     }
     for (let index = 0; index < steps.count; index++) {
       const step = checkedStep(bytes.subarray(steps.start(index), steps.end(index)), chunkBytes);
+      if (step.state === StepState.SUCCEEDED) attemptsAtProgress = attempts;
+      else if (step.earlierRejections > 0)
+        attemptsAtProgress = Math.min(attemptsAtProgress, Math.max(0, attempts - step.earlierRejections));
+      // Not stored, so that the field needs no feature level.
+      step.earlierRejections = 0;
       step.atMs = milliseconds(now);
       this.copy(EventKind.step, toBinary(StepSchema, step));
       const runEvents = runEventsOf(step);
       (this.runEvents ??= []).push(...runEvents);
       if (runEvents[0] === 'succeeded' || runEvents[0] === 'failed') (this.tries ??= []).push(step);
-      if (step.state === StepState.SUCCEEDED) attemptsAtProgress = attempts;
-      else if (step.earlierRejections > 0)
-        attemptsAtProgress = Math.min(attemptsAtProgress, Math.max(0, attempts - step.earlierRejections));
     }
     const stepBytes = this.journal.stepBytes + this.events.length - before;
     this.update({ hasSteps: true, attemptsAtProgress, stepBytes });

@@ -149,7 +149,7 @@ class AgentRun(Identity):
             self._scope.prepare()
             for kind, step in turn:
                 if kind != "other":
-                    earlier = run.journal.rejections.get(step.id, 0)
+                    earlier = run.journal.rejections.get(step.id, 0) if run.defaults.counts_rejections else 0
                     self._scope.failures.add(
                         Failure("step", step.id, error, step.name, was_handled=was_handled, earlier_rejections=earlier)
                     )

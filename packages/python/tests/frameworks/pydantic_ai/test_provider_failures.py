@@ -94,8 +94,13 @@ def test_a_response_that_stays_invalid_uses_up_the_attempts(run, provider, reply
 
     provider.reset(lambda request: reply)
     agent = durable(model_of(provider), output_type=int, tools=[fail], retries=0)
-    result = run(answering(agent), defaults=defaults, max_attempts=3).result
+    result = run(answering(agent), defaults=defaults | {"defaults": "0.5"}, max_attempts=3).result
     assert (result.outcome, result.attempts, len(provider.requests)) == ("failed", 3, 3)
+
+
+def test_without_the_recommended_defaults_each_invalid_response_resets_the_attempts(run, provider):
+    provider.reset(lambda request: Call("final_result", {"response": 7 if request.repeats == 3 else "many"}))
+    assert run(answering(durable(model_of(provider), output_type=int, retries=0)), max_attempts=2).output == "7"
 
 
 def test_a_function_computes_the_cost(run, provider):
