@@ -40,7 +40,8 @@ interface Settled {
 
 /** A request that waits for its result. */
 export interface Expectation {
-  readonly resolve: (result: TaskResult) => void;
+  /** `isKept` says that a lookup has returned the result, so that it is the latest one. */
+  readonly resolve: (result: TaskResult, isKept?: boolean) => void;
   readonly reject: (error: HubError) => void;
   /** Must not throw. */
   readonly onProgress: (progress: TaskProgress) => void;
@@ -149,7 +150,7 @@ export class Inbox implements Receiver {
   /** Gives a kept result to the requests that wait for it. If it is also delivered here, that one is dropped. */
   resolveKept(result: TaskResult): void {
     const key = keyOf(result.mailbox, result.taskId);
-    for (const { resolve } of this.waitingFor(key)) resolve(result);
+    for (const { resolve } of this.waitingFor(key)) resolve(result, true);
     if (this.expected.delete(key)) this.settled.set(key, {});
   }
 

@@ -111,7 +111,7 @@ export class Request {
     this.deps = deps;
     this.onProgress = guarded(logger, 'onProgress', options.onProgress ?? (() => {}), task.id);
     this.expectation = {
-      resolve: (result) => this.arrived(result),
+      resolve: (result, isKept) => (isKept ? this.completion.resolve(result) : this.arrived(result)),
       reject: this.completion.reject,
       onProgress: (progress) => this.pushed(progress),
     };

@@ -48,7 +48,7 @@ class Pending:
 
     key: Key
     keep_result: bool
-    is_subtask: bool
+    is_subtask: bool = False
     # The requests that wait for it, each with its span. Empty if all were cancelled.
     requests: dict[OpenRequest, Span] = field(default_factory=dict)
     # Done when the publish is answered. It is created on demand, because only `on_question` needs it.
