@@ -92,7 +92,7 @@ class TransitionsFixture {
     state: this.state,
     logWriter: this.logWriter,
     outbox: this.outbox,
-    events: { endHold() {}, journalOf: () => NO_JOURNAL } as EventWriter,
+    events: { endHold() {}, markLastAttempt() {}, journalOf: () => NO_JOURNAL } as EventWriter,
     failures: { add() {} },
     outages: { of() {} },
     endedTasks: { add() {} } as unknown as EndedTasks,
