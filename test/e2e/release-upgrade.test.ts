@@ -7,6 +7,9 @@ import { expectStoredDataToOpen, logFlags } from '../release/stored-data.ts';
 import { backedUpFeaturesOf, expectStoredFeaturesToOpen } from '../release/stored-features.ts';
 import { CURRENT, LEVEL_3_RELEASES, RELEASES } from '../release/versions.ts';
 
+/** The upgrade from 0.3.0 also runs the journals of all SDKs under load, which takes eight minutes on one core. */
+const ROLLING_UPGRADE_MS = 1_200_000;
+
 describe.each(RELEASES)('an upgrade from $name', (release) => {
   describe.each(['SIGTERM', 'SIGKILL'] as const)('whose brokers end with %s', (signal) => {
     test.each([
@@ -19,14 +22,18 @@ describe.each(RELEASES)('an upgrade from $name', (release) => {
       (stored) => expectStoredDataToOpen(release, { ...stored, signal, count: 400 }),
     );
 
-    test('three brokers on three NATS servers upgrade one at a time under load without losing a task', () =>
-      expectRollingUpgrade(release, {
-        brokers: 3,
-        replicas: 3,
-        signal,
-        tasksPerStep: 50,
-        sdks: ['TypeScript', 'Python', 'Go'],
-      }));
+    test(
+      'three brokers on three NATS servers upgrade one at a time under load without losing a task',
+      () =>
+        expectRollingUpgrade(release, {
+          brokers: 3,
+          replicas: 3,
+          signal,
+          tasksPerStep: 50,
+          sdks: ['TypeScript', 'Python', 'Go'],
+        }),
+      ROLLING_UPGRADE_MS,
+    );
   });
 });
 

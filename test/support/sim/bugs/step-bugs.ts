@@ -54,7 +54,7 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(slot, { ...input, questionNumber: 0 }, now),
       ),
     simulation: 'steps',
-    hint: 1,
+    hint: 2,
     symptom: /answers another question/,
   },
   'an early input is taken twice': {

@@ -124,7 +124,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
         answerers: [],
       })),
     simulation: 'answerers',
-    hint: 1,
+    hint: 2,
     symptom: /who is no answerer/,
   },
   'an early input counts as that of an answerer': {
