@@ -325,6 +325,15 @@ func TestNoStepBeginsAfterAResultThatCannotBeStored(t *testing.T) {
 	m.expectEvents("before")
 }
 
+func TestStepWithAKeyWarnsIfItsResultCannotBeStored(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		return Step(ctx, task, "pay", func(context.Context) (any, error) { return make(chan int), nil }, &StepOptions{Key: "call-1"})
+	})
+	r.until(EventEnd)
+	r.expectWarnings("unstored")
+}
+
 func TestTimeoutThatHasFailedTheTaskIsDiscardedButNotOneBeforeARetry(t *testing.T) {
 	m := newKeyedMailbox(t)
 	startWorker(t, m.client, m.name, func(ctx context.Context, task *Task) (any, error) {

@@ -170,6 +170,9 @@ func (r *stepRun) runTry() (record *pb.Step, err error) {
 			fail(span, err)
 		}
 	})
+	if record == nil && spec.Key != "" && j.badResult != nil {
+		j.warn(warningOfUnstored(spec.name))
+	}
 	return record, err
 }
 

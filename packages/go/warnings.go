@@ -12,7 +12,7 @@ import (
 
 // ReplayWarning says that a run of a handler may differ from an earlier one, so the result of its task may be wrong.
 type ReplayWarning struct {
-	// Kind is changed, keys, discarded, unrecorded, receive, late, diverged or held. Later releases may add kinds.
+	// Kind is changed, keys, discarded, unrecorded, unstored, receive, late, diverged or held. Later releases may add kinds.
 	Kind string
 	// Message says what has happened, and what to change.
 	Message string
@@ -142,6 +142,10 @@ func warningOfDiscard(call string) *pb.ReplayWarning {
 
 func warningOfUnrecorded(call string) *pb.ReplayWarning {
 	return newWarning("unrecorded", "the handler has continued after an error of %s that later runs don't get: return that error", call)
+}
+
+func warningOfUnstored(name string) *pb.ReplayWarning {
+	return newWarning("unstored", "step %q has no stored outcome, so a replay from an earlier step may repeat its effect with another key", name)
 }
 
 func warningOfLateCall() *pb.ReplayWarning {

@@ -139,6 +139,7 @@ export class Metrics {
     'output',
     'held',
     'diverged',
+    'unstored',
   ]);
   readonly streamBytes = new Counter();
   /** Task records that were passed to the history: `stored`, `failed`. */

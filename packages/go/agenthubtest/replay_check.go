@@ -109,7 +109,8 @@ func (t *trial) checkWarnings(where string) error {
 	lines := ""
 	for _, warning := range t.warnings {
 		// Unless it is held, a handler may make new calls before it reaches its last wait.
-		if warning.Kind != "diverged" {
+		// With unstored, the task has failed, and its error names the cause.
+		if warning.Kind != "diverged" && warning.Kind != "unstored" {
 			lines += "\n  " + warning.Message
 		}
 	}

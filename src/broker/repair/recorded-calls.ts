@@ -35,8 +35,8 @@ export interface StepReplayPlan {
   readonly laterSuccesses: string;
   /** How the replay may repeat an effect, or combine an old outcome with a new one. */
   readonly risks: readonly string[];
-  /** Whether the handler has cancelled a later call that has no outcome, such as a tool at a timeout. */
-  readonly hasCancelledCall: boolean;
+  /** Whether a later call has no outcome, because the handler has cancelled the call or has failed beside it. */
+  readonly hasUnfinishedCall: boolean;
 }
 
 const KEPT_KINDS = new Set<RecordedCall['kind']>(['input', 'take', 'sleep', 'timer']);
@@ -111,8 +111,16 @@ export class RecordedCalls {
       discards,
       laterSuccesses: succeeded.length > 0 ? `it would repeat finished steps: ${namesOf(succeeded)}` : '',
       risks: risksOf(chosen, later[0]!, all, dropped),
-      hasCancelledCall: this.cancellations.values().some((number) => number >= later[0]!.number),
+      hasUnfinishedCall:
+        this.cancellations.values().some((number) => number >= later[0]!.number) ||
+        later.some((call) => this.isInUnfinishedStep(call, chosen)),
     };
+  }
+
+  /** A step around the chosen one keeps its key, so it does not count. */
+  private isInUnfinishedStep({ id }: RecordedCall, chosen: RecordedCall): boolean {
+    const prefix = id.slice(0, id.lastIndexOf('/') + 1);
+    return !chosen.id.startsWith(prefix) && this.calls.get(prefix.slice(0, -1))?.kind !== 'step';
   }
 
   private isSaved(id: string): boolean {

@@ -14,6 +14,7 @@ import {
 import { decodeEvents } from '../../wire/native/streams/stream-events.ts';
 import type { Broker } from '../broker.ts';
 import type { Owner } from '../owner/owner.ts';
+import { isUnstored } from '../owner/streams/entry-events.ts';
 import { fieldsOf } from '../owner/tasks/task-fields.ts';
 import { applyToMatching, budgetRefusal, checkSourceMailbox, isFinalDeadLetter } from '../tasks/bulk.ts';
 import type { StepReplayPlan } from './recorded-calls.ts';
@@ -171,13 +172,13 @@ export class StepReplayCall {
 }
 
 /** What the confirmation accepts. A selection without ids skips a task that has a risk. */
-function risksOf(owner: Owner, slot: number, { ofSubtask, risks, hasCancelledCall }: Finding): string[] {
+function risksOf(owner: Owner, slot: number, { ofSubtask, risks, hasUnfinishedCall }: Finding): string[] {
   const { streams, trees } = owner;
   return [
     streams.cleanups.confirmationOf(slot),
     ofSubtask,
     ...risks,
-    hasCancelledCall || wasInterrupted(owner, slot)
+    hasUnfinishedCall || wasInterrupted(owner, slot)
       ? 'a step that is not listed may have been interrupted after its effect, and may repeat it with a new idempotency key'
       : '',
     streams.cleanups.of(slot).some(({ isPublished }) => !isPublished)
@@ -189,12 +190,12 @@ function risksOf(owner: Owner, slot: number, { ofSubtask, risks, hasCancelledCal
   ].filter(Boolean);
 }
 
-/** Whether the task has ended without a report of its handler, as after a crash. An expiry may follow a crash. */
+/** Whether an outcome was not stored, or the task has ended without a report of its handler. An expiry may follow a crash. */
 function wasInterrupted({ state, streams }: Owner, slot: number): boolean {
   const { reason } = state.deadLetters.get(slot)!;
-  return reason === 'attempts'
-    ? streams.events.journalOf(slot).wasInterrupted === true
-    : reason !== 'rejected';
+  const journal = streams.events.journalOf(slot);
+  if (journal.warnings?.some(isUnstored)) return true;
+  return reason === 'attempts' ? journal.wasInterrupted === true : reason !== 'rejected';
 }
 
 /** Events are only appended, so their number identifies the journal of one dead letter. */

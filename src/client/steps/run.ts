@@ -85,6 +85,11 @@ export abstract class Run {
     return this.heldReason !== undefined || this.host.isSuspended();
   }
 
+  /** Whether {@link fail} was called. */
+  get hasFatalError(): boolean {
+    return this.fatal !== undefined;
+  }
+
   /** The error with which the handler unwinds, if any. */
   get suspensionError(): Error | undefined {
     return undefined;

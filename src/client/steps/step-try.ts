@@ -23,6 +23,7 @@ import { idempotencyKeyOf } from './step-ids.ts';
 import type { ResultLimit } from './values.ts';
 import { decodeResult, encodeResult, readUpload } from './values.ts';
 import { ignoreIfUnhandled } from './waits/unhandled.ts';
+import { describeCall, WARNINGS } from './warnings.ts';
 
 /** A validated call of `context.step`. */
 export interface GivenStep extends CallName {
@@ -112,6 +113,7 @@ export class StepTry {
         : this.recordResult(scope, result.value));
     } catch (error) {
       scope.span?.failed(error);
+      if (step.key !== '' && run.hasFatalError) run.recorder.warn(WARNINGS.unstored(describeCall(step)));
       throw error;
     } finally {
       run.gate.ended(scope);

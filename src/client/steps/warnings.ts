@@ -3,7 +3,7 @@ import type { CallName } from './call-name.ts';
 
 /** Says that a run of a handler may differ from an earlier one. */
 export interface ReplayWarning {
-  /** `changed`, `keys`, `discarded`, `unrecorded`, `receive`, `late`, `diverged` or `held`. Later releases may add kinds. */
+  /** `changed`, `keys`, `discarded`, `unrecorded`, `unstored`, `receive`, `late`, `diverged` or `held`. Later releases may add kinds. */
   readonly kind: string;
   /** What has happened, and what to change. */
   readonly message: string;
@@ -85,6 +85,10 @@ export const WARNINGS = {
     message:
       `the handler has continued after an error of ${call} that is not recorded, such as RetryLater, ` +
       'so a later run may take another path; let such errors end the handler',
+  }),
+  unstored: (call: string) => ({
+    kind: 'unstored',
+    message: `${call} has no stored outcome, so a replay from an earlier step may repeat its effect with another key`,
   }),
   late: () => ({
     kind: 'late',

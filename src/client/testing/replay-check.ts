@@ -65,7 +65,10 @@ function checkResults({ timeline }: Trial): void {
 
 function checkWarnings({ timeline }: Trial, where: string): void {
   // Under `onChange: 'continue'`, a handler may make new calls before it reaches its last wait.
-  const warnings = [...timeline.warnings].flatMap(([text, kind]) => (kind === 'diverged' ? [] : text));
+  // With `unstored`, the task has failed, and its error names the cause.
+  const warnings = [...timeline.warnings].flatMap(([text, kind]) =>
+    kind === 'diverged' || kind === 'unstored' ? [] : text,
+  );
   if (warnings.length > 0) fail(`${where}, there is a replay warning:\n  ${warnings.join('\n  ')}`);
 }
 

@@ -6,6 +6,7 @@ import { HOLD_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { clusters } from '../../support/brokers/cluster.ts';
+import { Agent } from '../../support/clients/agent.ts';
 import { backUpToPipe, restoreFromPipe } from '../../support/clients/backup.ts';
 import { replayFromStep } from '../../support/clients/step-replay.ts';
 import { longTest } from '../../support/full-form.ts';
@@ -18,6 +19,7 @@ const { start: startCluster } = clusters();
 const nats = new NatsFixtures();
 
 const MAILBOX = 'type:invoice';
+const INTERRUPTED = expect.stringContaining('may have been interrupted');
 const addressOf = (broker) => `127.0.0.1:${broker.embedded.grpcPort}`;
 const hubOf = (broker, more = {}) => connect({ address: addressOf(broker), env: {}, logger: false, ...more });
 const reject = () => Promise.reject(new PermanentError('no JSON'));
@@ -26,6 +28,8 @@ const reasonsOf = ({ skipped }) => skipped.map(({ taskId, reason }) => `${taskId
 const list = (hub, more = {}) =>
   hub.call(Admin.method.replayFromStep, { mailbox: MAILBOX, step: 'model', ...more });
 const replay = (hub, more = {}) => hub.call(Admin.method.replayDeadLetters, { mailbox: MAILBOX, ...more });
+const untilState = (hub, id, state) =>
+  until(async () => (await hub.getTask({ mailbox: MAILBOX, id })).state === state);
 const rerun = (hub, taskId, newId = '') =>
   hub.call(Broker.method.rerunTask, { mailbox: MAILBOX, taskId, newId });
 
@@ -140,6 +144,20 @@ describe('a replay from a step', () => {
       'new idempotency keys: "pay"',
       (context) => model(context).then(() => context.step('pay', reject, { key: 'call-1' })),
     ],
+    [
+      'a step that is not listed',
+      (context) => model(context).then(() => context.step('pay', () => reject, { key: 'call-1' })),
+    ],
+    [
+      'may have been interrupted',
+      async (context) => {
+        await model(context);
+        await Promise.all([
+          context.step('pay', () => context.ask('Sent?'), { key: 'call-1' }),
+          context.step('check', () => delay(100).then(reject)),
+        ]);
+      },
+    ],
     ['the input "approval"', (context) => model(context).then(() => context.receive('approval'))],
     [
       'the timeout of "veto"',
@@ -184,13 +202,38 @@ describe('a replay from a step', () => {
       await scene.work((context) => model(context).then(() => next(context)));
       await scene.publish({ maxRunMs: 2000, ...limits });
       await scene.untilState('dead');
-      expect(reasonsOf(await group())).toEqual([expect.stringContaining('may have been interrupted')]);
+      expect(reasonsOf(await group())).toEqual([INTERRUPTED]);
       next = () => JSON.parse('prose');
       await replay(scene.hub, { mailbox: scene.task.mailbox });
       await scene.untilState('dead');
       expect((await group()).tasks.map(namesOf)).toEqual([['model']]);
     },
   );
+
+  test('in a group skips a task if a limit has refused the record of a step', async () => {
+    await using hub = await hubOf(await start({ limits: { journalBytes: '1MiB' } }));
+    await hub.work(MAILBOX, async (_task, context) => {
+      await model(context);
+      await context.step('pay', () => 'x'.repeat(2_000_000), { key: 'call-1' });
+    });
+    await expect(hub.request({ to: MAILBOX })).rejects.toThrow('limits.journalBytes');
+    expect(reasonsOf(await list(hub))).toEqual([INTERRUPTED]);
+  });
+
+  test('in a group skips a task whose worker has crashed', async () => {
+    const broker = await start({ session: { graceMs: 100 } });
+    await using hub = await hubOf(broker);
+    const worker = await hub.work(MAILBOX, (_task, context) => model(context).then(reject));
+    await expect(hub.request({ to: MAILBOX, id: 'a', maxAttempts: 1 })).rejects.toThrow('no JSON');
+    await worker.close();
+    await replay(hub);
+    const agent = await Agent.connect(broker, { readsJournals: true, replayVersion: 2 });
+    await agent.attach(1, MAILBOX);
+    await untilState(hub, 'a', 'running');
+    await agent.drop();
+    await untilState(hub, 'a', 'dead');
+    expect(reasonsOf(await list(hub))).toEqual([INTERRUPTED]);
+  });
 
   test('in a group accepts a later step that has the key of the chosen step', async () => {
     await scene.publish();
@@ -286,6 +329,12 @@ describe('marks, and replays of long journals, survive', () => {
     await using hub = await hubOf(broker);
     await failAll(hub, ['long'], 'x'.repeat(3_000_000));
     await failAll(hub, ['copied', 'early']);
+    await hub.work('type:slow', (_task, { step, signal }) =>
+      step('model', () => 1).then(() => delay(60_000, 1, { signal })),
+    );
+    await expect(hub.request({ to: 'type:slow', maxRunMs: 2000, maxAttempts: 1 })).rejects.toThrow(
+      'max_run_ms',
+    );
     await hub.cancel(await rerun(hub, 'copied').then(({ id, mailbox }) => ({ id, mailbox })));
     await replayFromStep(hub, { mailbox: MAILBOX, id: 'early' }, 'model');
   }
@@ -295,6 +344,7 @@ describe('marks, and replays of long journals, survive', () => {
     await replayFromStep(hub, { mailbox: MAILBOX, id: 'long' }, 'model');
     for (const id of ['early', 'long']) await expectRepaired(hub, id);
     expect(await replay(hub)).toMatchObject({ replayed: 0n, skippedReruns: 1n });
+    expect(reasonsOf(await list(hub, { mailbox: 'type:slow' }))).toEqual([INTERRUPTED]);
   }
 
   test('a restart and a restore', async () => {

@@ -109,6 +109,13 @@ def unrecorded_error(kind: str) -> ReplayWarning:
     )
 
 
+def unstored(call: str) -> ReplayWarning:
+    return ReplayWarning(
+        "unstored",
+        f"{call} has no stored outcome, so a replay from an earlier step may repeat its effect with another key",
+    )
+
+
 def refused_input(given: task_pb2.Input, error: Exception) -> ReplayWarning:
     what = f"input {given.name!r}" if given.name else "answer"
     time = datetime.fromtimestamp(given.at_ms / 1000, UTC).isoformat(timespec="milliseconds")

@@ -44,8 +44,14 @@ export function addEntry(batch: EventBatch, { entry }: JournalEntry, context: En
 /** Adds a warning, unless the task has it already, or has enough of them. */
 export function addWarning(batch: EventBatch, warning: ReplayWarning): void {
   const { warnings = [] } = batch.journal;
-  if (warnings.length < MAX_WARNINGS && warnings.every(({ message }) => message !== warning.message))
+  const hasRoom = warnings.length < MAX_WARNINGS || (isUnstored(warning) && !warnings.some(isUnstored));
+  if (hasRoom && warnings.every(({ message }) => message !== warning.message))
     batch.update({ warnings: [...warnings, warning] });
+}
+
+/** Whether the warning says that a step may have run without a record. A replay from a step depends on it. */
+export function isUnstored({ kind }: ReplayWarning): boolean {
+  return kind === 'unstored';
 }
 
 /** Call after the attempt event of a replayed dead letter. Its failed steps run again, and its questions are asked anew. */

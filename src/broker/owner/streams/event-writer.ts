@@ -27,7 +27,7 @@ import type { LeaseTable } from '../queues/lease-table.ts';
 import type { Outages } from '../queues/outages.ts';
 import type { EarlyChecks } from './early-checks.ts';
 import type { Discard } from './entry-events.ts';
-import { addEntry, addReplay } from './entry-events.ts';
+import { addEntry, addReplay, addWarning } from './entry-events.ts';
 import { EventBatch } from './event-batch.ts';
 import type { StreamQuota } from './stream-quota.ts';
 import type { StreamRoom } from './stream-room.ts';
@@ -62,6 +62,11 @@ const EMPTY: Tail = {
 
 /** The events of a write that end a hold. */
 const PROGRESS = new Set<number>([EventKind.step, EventKind.stepPart, EventKind.waitOpened]);
+
+const REFUSED = {
+  kind: 'unstored',
+  message: 'a limit has refused a write, so a step may have run without a record',
+};
 
 /** Options of {@link EventWriter}. */
 export interface EventWriterOptions {
@@ -243,6 +248,12 @@ export class EventWriter {
     const { hasSteps, wasInterrupted = false } = this.journalOf(slot);
     if (hasSteps && isInterrupted !== wasInterrupted && this.options.level() >= HOLD_LEVEL)
       this.appendAlways(slot, (batch) => batch.update({ wasInterrupted: isInterrupted || undefined }));
+  }
+
+  /** Call when a limit has refused a write permanently. The worker then stores no further outcome of the run. */
+  markRefusal(slot: number): void {
+    if (this.journalOf(slot).hasSteps && this.options.level() >= HOLD_LEVEL)
+      this.appendAlways(slot, (batch) => addWarning(batch, REFUSED));
   }
 
   /** Call when the holder has read the ends of waits up to this event. */

@@ -43,12 +43,24 @@ export function applyWrite(
     throw new HubError('aborted', reason);
   }
   if (scan.slot === SlotChange.ACQUIRE) leaseSlots.acquire(slot);
-  if (scan.entries.count === 0) events.write(slot, holder, scan, bytes, now);
-  else owner.tasks.waits.change(slot, now, () => events.write(slot, holder, scan, bytes, now));
+  try {
+    if (scan.entries.count === 0) events.write(slot, holder, scan, bytes, now);
+    else owner.tasks.waits.change(slot, now, () => events.write(slot, holder, scan, bytes, now));
+  } catch (error) {
+    if (isFinalLimit(error)) {
+      events.markRefusal(slot);
+      owner.log.logWriter.touch();
+    }
+    throw error;
+  }
   if (scan.steps.count > 0) endSteps(owner, slot, lease, scan.stepIds(bytes));
   if (!owner.queues.outages.isEmpty) countProgress(owner, slot, scan, bytes);
   if (scan.slot === SlotChange.RELEASE) leaseSlots.release(slot);
   owner.log.logWriter.touch();
+}
+
+function isFinalLimit(error: unknown): boolean {
+  return error instanceof HubError && error.code === 'exhausted' && error.retryAfterMs === undefined;
 }
 
 /** Any finished step ends the postponement of its task, but only a paid one lets more new tasks start. */

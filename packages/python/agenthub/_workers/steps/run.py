@@ -218,6 +218,10 @@ class Run:
         return self.has_budget or not self._session.is_unthrottled(self.delivery.attachment)
 
     @property
+    def has_fatal_error(self) -> bool:
+        return bool(self._fatal)
+
+    @property
     def can_record(self) -> bool:
         return not (self.aborted.is_set() or self._fatal or self.output.has_failed)
 

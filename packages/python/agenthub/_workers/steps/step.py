@@ -21,6 +21,7 @@ from agenthub._steps.outages import Role, diagnose_try, is_within_outage
 from agenthub._steps.retry_policy import MAX_LOCAL_DELAY_MS, Retry, RetryOption, Timeout, delay_ms
 from agenthub._steps.scope_failures import Failure
 from agenthub._steps.stand_ins import stand_in_for
+from agenthub._steps.warnings import describe_call, unstored
 from agenthub._tasks.failures import describe
 from agenthub._tasks.step_errors import StepError, step_error
 from agenthub._workers.output import READY
@@ -168,6 +169,11 @@ class Step:
             if not run.gate.start(scope):
                 await run.gate.block(runner, scope)
             value = await (self._run_traced if run.traces.records_spans else self._run_and_record)(runner, scope)
+        except BaseException:
+            if self._key and run.has_fatal_error:
+                with run.lock:
+                    run.recorder.warn(unstored(describe_call("step", self._name)))
+            raise
         finally:
             with run.lock:
                 run.gate.end(scope)

@@ -95,3 +95,14 @@ def test_a_replay_from_the_model_names_the_risk_of_a_cancelled_tool(hub, mailbox
         asyncio.run(fail())
     [listed] = from_step(hub, mailbox, "a", "model").tasks
     assert "may have been interrupted" in "".join(listed.cautions)
+
+
+def test_a_replay_from_the_model_names_the_risk_of_a_tool_whose_result_was_not_stored(hub, mailbox):
+    def pay() -> object:
+        return object()
+
+    hub.work(mailbox, lambda task, job: paying_agent(pay).run_sync("Pay.").output, defaults="0.5")
+    with pytest.raises(TaskFailedError):
+        hub.request(mailbox, id="a", max_attempts=1).result()
+    [listed] = from_step(hub, mailbox, "a", "model").tasks
+    assert "idempotency key" in "".join(listed.cautions)
