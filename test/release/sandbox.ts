@@ -112,7 +112,9 @@ export class Sandbox implements AsyncDisposable {
 
   private async startServer(cli: string, command: string, flags: string[]): Promise<BrokerProcess> {
     const args = [command, '-o', 'json', '--http-port', '0', ...flags];
-    const child = spawn('node', [cli, ...args], { cwd: this.dir, env: this.serverEnv });
+    const options = { cwd: this.dir, env: this.serverEnv };
+    // An installed command may be a shell script, as with pnpm.
+    const child = /\.[jt]s$/.test(cli) ? spawn('node', [cli, ...args], options) : spawn(cli, args, options);
     const closed = this.track(child);
     let stderr = '';
     child.stderr.on('data', (chunk: Buffer) => (stderr += chunk.toString()));
