@@ -76,6 +76,7 @@ export const TWO_FORMS = [
   'test/integration/sdks/incidents.test.ts',
   'test/integration/sdks/support-agents.test.ts',
   'test/integration/tasks/raised-budgets.test.ts',
+  'test/integration/tasks/step-replays.test.ts',
   'test/operator/operator.test.ts',
   'test/release/held-level.test.ts',
 ];

@@ -1,12 +1,18 @@
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
-import { EXTENDED_SUITES, LONG_SUITES, ROOT, targetOf, TWO_FORMS } from '../../suites.ts';
+import { EXTENDED_SUITES, LONG_SUITES, ROOT, targetOf, testFilesIn, TWO_FORMS } from '../../suites.ts';
 import { groupOf } from '../../support/groups/members.ts';
 
 test('every listed suite exists', () => {
   const listed = [...EXTENDED_SUITES, ...LONG_SUITES, ...TWO_FORMS];
   expect(listed.filter((path) => !existsSync(join(ROOT, path)))).toEqual([]);
+});
+
+test('make e2e runs every file that has a full form', () => {
+  const hasFullForm = (file) => /\/full-form\.ts';/.test(readFileSync(join(ROOT, file), 'utf8'));
+  const files = testFilesIn('test').filter((file) => targetOf(file) !== 'e2e' && hasFullForm(file));
+  expect(TWO_FORMS).toEqual(expect.arrayContaining(files));
 });
 
 test.each([
