@@ -19,7 +19,7 @@ type NewEntry = NonNullable<MessageInitShape<typeof JournalEntrySchema>['entry']
 /** The fields of a step's record. */
 export type NewStep = Exclude<MessageInitShape<typeof StepSchema>, Step>;
 
-/** The broker keeps no more warnings of a task. */
+/** The broker keeps no more warnings of a task, except for one of the kind `unstored`. */
 const MAX_WARNINGS = 8;
 
 /** Writes the journal of one run. */
@@ -136,7 +136,8 @@ export class Recorder {
 
   /** @param mayBeSettled whether the lease may end before the warning is stored */
   warn(warning: ReplayWarning, mayBeSettled = false): void {
-    if (this.warnings.has(warning.message) || this.warnings.size === MAX_WARNINGS) return;
+    const hasRoom = this.warnings.size < MAX_WARNINGS || warning.kind === 'unstored';
+    if (this.warnings.has(warning.message) || !hasRoom) return;
     this.warnings.add(warning.message);
     const { taskId: task, mailbox, delivery } = this.host;
     const { logger, session } = this.deps;

@@ -10,6 +10,7 @@ from typing import Any
 from langchain_core.language_models import BaseChatModel
 from langchain_core.messages import AIMessage, AIMessageChunk
 from langchain_core.outputs import ChatGeneration, ChatGenerationChunk, ChatResult
+from task_warnings import assert_warns
 from waiting import TIMEOUT_S
 
 TOKENS = 10
@@ -99,8 +100,7 @@ def run(hub, handler, answer=lambda question: True, mailbox=None, defaults=None,
                 (hub.cancel(mailbox, id) if given is ... else hub.answer(mailbox, id, given)).result(TIMEOUT_S)
         steps = [each for each in hub.steps(mailbox, id).result(TIMEOUT_S) if each.kind == "step"]
         cost = hub.task_tree(mailbox, id).result(TIMEOUT_S).tasks[0].total_cost
-        warnings = hub.get_task(mailbox, id, include_history=True).result(TIMEOUT_S).replay_warnings
-        assert [warns in each.message for each in warnings] == ([True] if warns else []), warnings
+        assert_warns(hub.get_task(mailbox, id, include_history=True).result(TIMEOUT_S), warns)
         return Outcome(id, stream.result, stream.text(), chunks, questions, steps, cost)
 
     async def main():

@@ -6,6 +6,7 @@ require_modules("openai-agents", "agents")
 
 import agents
 import pytest
+from task_warnings import assert_warns
 from waiting import TIMEOUT_S
 
 from agenthub import Hub
@@ -32,7 +33,7 @@ def run(address, mailbox):
                     # The cost of another step is that of the model calls inside it.
                     stream.cost += event.cost if event.name == "model" else 0
             stream.output = stream.result.text() if stream.result.outcome == "succeeded" else stream.result.error
-            assert (await hub.get_task(mailbox, stream.id, include_history=True)).replay_warnings == ()
+            assert_warns(await hub.get_task(mailbox, stream.id, include_history=True))
             return stream
 
     return lambda function, *answers, **fields: asyncio.run(main(function, list(answers), fields))

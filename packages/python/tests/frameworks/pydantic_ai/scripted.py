@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from pydantic_ai import Agent, ModelResponse, TextPart, ToolCallPart
 from pydantic_ai.models.function import DeltaToolCall, FunctionModel
+from task_warnings import assert_warns
 
 from agenthub import Hub
 from agenthub.frameworks.pydantic_ai import AgentHubDurability
@@ -111,8 +112,7 @@ def run_task(address, handler, *, answers=(), during=None, defaults=None, warns=
                     await hub.answer(mailbox, stream.id, next(replies))
             steps = await hub.steps(mailbox, stream.id)
             cost = (await hub.task_tree(mailbox, stream.id)).tasks[0].total_cost
-            warnings = (await hub.get_task(mailbox, stream.id, include_history=True)).replay_warnings
-            assert [warns in each.message for each in warnings] == ([True] if warns else []), warnings
+            assert_warns(await hub.get_task(mailbox, stream.id, include_history=True), warns)
             return Ended(stream.result, chunks, stream.text(), questions, steps, cost)
 
     return asyncio.run(asyncio.wait_for(run(), 60))
