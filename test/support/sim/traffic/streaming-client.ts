@@ -20,6 +20,8 @@ interface Handler {
   readonly stubborn: boolean;
   writes: number;
   stateVersion: number;
+  /** Whether it has completed the task after its settlement. That ends the lease even if the settlement is deferred. */
+  hasSettledTwice?: boolean;
 }
 
 /**
@@ -110,6 +112,7 @@ export class StreamingClient extends SimClient {
     const accepted = stream.suspending(turn, Number(state ?? 0));
     const send = (): void => this.settle(lease, 'suspended', '', 0, { suspension, accepted, deferred });
     const deferred = (ms: number): void => {
+      if (handler.hasSettledTwice) return;
       this.keep(lease, handler.job);
       this.proceed(handler, send, ms);
     };
@@ -133,7 +136,8 @@ export class StreamingClient extends SimClient {
   /** Completes the task or writes to it, although the handler has settled its lease. */
   private misbehave(handler: Handler): void {
     const { lease, stream, turn } = handler;
-    if (this.world.random.chance(0.5)) return this.settle(lease, 'completed', `${turn.name} done`, 0);
+    handler.hasSettledTwice = this.world.random.chance(0.5);
+    if (handler.hasSettledTwice) return this.settle(lease, 'completed', `${turn.name} done`, 0);
     // Until the settlement is acknowledged, a write could overtake it.
     if (!turn.ended) return;
     const chunks = [`${turn.name} ${turn.chunks.length}`];
