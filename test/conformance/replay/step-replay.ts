@@ -20,6 +20,12 @@ export const ASKING_STEP: Program = {
   ],
 };
 
+/** The replay registers the same cleanup again, which must still run. */
+export const KEPT_CLEANUP: Program = {
+  hasKeys: true,
+  body: [plainStep('reserve', { body: [{ do: 'cleanup', fails: false }] })],
+};
+
 /** Fails the program at its very end, and replays it from its first step. */
 export async function checkStepReplay(rig: Rig, { hasKeys, body }: Program): Promise<void> {
   let hasFailed = false;

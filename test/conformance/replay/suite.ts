@@ -8,7 +8,7 @@ import { PLANTED_BUGS } from './planted-bugs.ts';
 import { plainStep } from './program.ts';
 import type { Rig } from './rig.ts';
 import { startRig } from './rig.ts';
-import { ASKING_STEP, checkStepReplay } from './step-replay.ts';
+import { ASKING_STEP, checkStepReplay, KEPT_CLEANUP } from './step-replay.ts';
 import type { Trial } from './trial.ts';
 import { checkRules } from './trial.ts';
 
@@ -73,7 +73,9 @@ export function describeRandomHandlers(seeds: string, plantsBugsIn: (interpreter
       'after a replay from their first step, handlers keep all rules of a new task',
       async () => {
         const programs = range(first!, last).map((seed) => randomProgram(seed, interpreter));
-        await Promise.all([ASKING_STEP, ...programs].map((program) => checkStepReplay(rig, program)));
+        await Promise.all(
+          [ASKING_STEP, KEPT_CLEANUP, ...programs].map((program) => checkStepReplay(rig, program)),
+        );
       },
       TIMEOUT_MS,
     );

@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import type { Hub, StreamEvent, TaskRef } from '../../../src/client/index.ts';
 import { Admin, HubError } from '../../../src/client/index.ts';
 import { unless } from '../../../src/std/errors.ts';
@@ -45,6 +46,8 @@ export class Trial {
   private committedChunks = 0;
   /** The runs before a replay from a step. */
   private discardedRuns = 0;
+  /** The sub-tasks of those runs that have arrived since. A cleanup with an unchanged payload is not registered again. */
+  private readonly keptCleanups: Note[] = [];
   private lastNumber = 0;
 
   constructor(hub: Hub, task: TaskRef, plan: Plan) {
@@ -96,6 +99,7 @@ export class Trial {
 
   note(note: Note): void {
     if (note.run > this.discardedRuns) this.evidence.notes.push(note);
+    else if (note.kind === 'subtask') this.keptCleanups.push(note);
     if (note.kind === 'expects') this.send(note.path, `input${note.path}`, { name: note.value });
   }
 
@@ -148,7 +152,10 @@ export class Trial {
   private isComplete(): boolean {
     const { notes, lastRun, program } = this.evidence;
     const hasArrived = (cleanup: Note): boolean =>
-      notes.some(({ kind, path }) => kind === 'subtask' && path === cleanup.path);
+      notes.some(({ kind, path }) => kind === 'subtask' && path === cleanup.path) ||
+      this.keptCleanups.some(({ path, facts }) =>
+        isDeepStrictEqual([...facts, `${path}=registered`], cleanup.facts),
+      );
     const last = `.${program.body.at(-1)!.label ?? program.body.length - 1}`;
     return (
       notes.some(({ kind, run, path }) => kind === 'fact' && run === lastRun && path === last) &&
