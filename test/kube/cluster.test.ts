@@ -139,6 +139,9 @@ test('draining a node under load evicts its brokers one at a time', async () => 
 });
 
 test('a NATS server that is killed under load recovers all acknowledged tasks', async () => {
+  // An earlier test has killed this pod. The kubelet delays a second restart by 10 s, and brokers retry a publish for only 15 s.
+  await hub.replace('hub-nats-0');
+  await hub.settled(3);
   await hub.underLoad(async () => {
     await hub.kill('hub-nats-0');
     await hub.wait('pod/hub-nats-0', '--for=jsonpath={.status.containerStatuses[0].restartCount}=1');
