@@ -9,6 +9,8 @@ MAKEFLAGS += --no-print-directory
 BIN := $(CURDIR)/node_modules/.bin
 OWN := export PATH="$(BIN):$$PATH";
 TEST_NODE := node --experimental-vm-modules --disable-warning=ExperimentalWarning
+# jest.config.js enables this cache only for the processes that jest starts.
+RUN_TESTS := NODE_COMPILE_CACHE="$(CURDIR)/node_modules/.cache/compiled" exec $(TEST_NODE) tools/test.ts
 JEST := $(TEST_NODE) node_modules/jest/bin/jest.js
 
 # Tests in these folders need only the npm packages.
@@ -52,11 +54,11 @@ packages: install console-packages .tools/wheels/built ## Build the npm packages
 
 test: prerequisites ## Run the checks and the tests that need only Node, Python and Go, or some tests: make test TESTS=test/unit/core
 	@$(INSTALL_ALL) install $(if $(ONLY_UNIT_TESTS),$(if $(HAS_CONSOLE_TESTS),console-packages),test-tools) $(if $(TESTS),,check-tools)
-	@$(OWN) exec $(TEST_NODE) tools/test.ts test $(TESTS)
+	@$(OWN) $(RUN_TESTS) test $(TESTS)
 
 test-extended: prerequisites ## Run the rest of CI, with Chrome, nginx, S3, PostgreSQL, an API server, the frameworks and old releases: TESTS=test/chart
 	@$(INSTALL_ALL) extended-test-tools
-	@$(OWN) exec $(TEST_NODE) tools/test.ts test-extended $(TESTS)
+	@$(OWN) $(RUN_TESTS) test-extended $(TESTS)
 
 e2e: prerequisites ## Run the long suites that CI leaves out, or some of them: make e2e TESTS=test/e2e/install
 	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,e2e-types e2e-sim adapters-oldest adapters-newest operator-test-oldest operator-test-newest)
@@ -70,7 +72,7 @@ e2e-sim:
 	@$(MAKE) sim SEEDS=long
 
 check: install check-tools ## Check types, style, formatting, imports, unused code and generated files
-	@$(MAKE) --keep-going --jobs=2 $(if $(filter output-sync,$(.FEATURES)),--output-sync=target) $(CHECKS)
+	@$(GO_GC) $(MAKE) --keep-going --jobs=2 $(if $(filter output-sync,$(.FEATURES)),--output-sync=target) $(CHECKS)
 	@echo 'All checks pass.'
 
 sim: install ## Simulate brokers and clusters with faults: make sim SEEDS=100000 SIM=clusters

@@ -20,12 +20,12 @@ RUFF := RUFF_CACHE_DIR=$(CACHE)/ruff .tools/python/bin/ruff --config $(PYTHON_RU
 CHECKS := go lint types formatted imports unused protos generated python workflows
 .PHONY: $(CHECKS) e2e-types
 
+# Parallel checkers repeat each other's work, and other checks already use the cores.
 types: install console-packages chat-page-packages
 	@echo '· types: tsc'
-	@$(OWN) tsc -p .
-	@$(OWN) tsc -p packages/client --noEmit
-	@$(OWN) tsc -p console
-	@$(OWN) tsc -p $(CHAT_PAGE)
+	@$(OWN) for project in . packages/client console $(CHAT_PAGE); do \
+	  tsc -p $$project --noEmit --checkers 1 --incremental --tsBuildInfoFile $(CACHE)/tsc/$$project/build.json; \
+	done
 
 lint: install lint-tools console-packages chat-page-packages
 	@echo '· lint: oxlint'
@@ -74,8 +74,10 @@ workflows: .tools/bin/actionlint
 	@$< -shellcheck= -pyflakes= .github/workflows/*.yml
 
 # Every tools/generate-*.ts writes its files below the folder given as its argument.
+# Go's two plugins are built first, because buf starts both at once, and each would compile the packages that they share.
 define write-generated
 $(OWN) buf generate --output $(1); \
+go -C tools/protobuf build tool; \
 buf generate --template packages/go/buf.gen.yaml --output $(1); \
 for generator in $(wildcard tools/generate-*.ts); do node $$generator $(1); done
 endef

@@ -1,8 +1,10 @@
 # How the Makefile installs packages and builds tools. Everything goes into node_modules folders and .tools.
 
 NPM_INSTALL := npm install --no-save --no-audit --no-fund --loglevel=error
+# Go's compiler, tsc and oxlint's type checker are Go programs. They are faster with fewer garbage collections.
+GO_GC := GOGC=400 GOMEMLIMIT=3GiB
 # Most installations wait for a registry, so they run in parallel.
-INSTALL_ALL = $(MAKE) --silent --jobs=4
+INSTALL_ALL = $(GO_GC) $(MAKE) --silent --jobs=4
 
 # The frameworks of the A2A examples. Each has its own Python environment.
 FRAMEWORKS := adk strands

@@ -29,7 +29,9 @@ const checks =
 if (isWhole) await fillCompileCache();
 const testMatch = [...files].map((file) => `<rootDir>/${file}`);
 const quiet = isWhole && { reporters: ['<rootDir>/test/support/quiet-reporter.js', 'default'] };
-const { results } = await runCLI({ ...argv, ...quiet, _: [], testMatch }, [ROOT]);
+// Because of `workerIdleMemoryLimit`, jest would start a worker even for one file.
+const alone = files.size === 1 && { runInBand: true };
+const { results } = await runCLI({ ...argv, ...quiet, ...alone, _: [], testMatch }, [ROOT]);
 
 if (isWhole) printSlowest(results);
 process.stdout.write(notRun(selected));

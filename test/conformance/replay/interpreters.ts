@@ -1,6 +1,5 @@
-import { execFile } from 'node:child_process';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
+import { buildGoProgram } from '../../support/clients/go-build.ts';
 import { preparePython } from '../../support/clients/python.ts';
 import type { Command } from '../sdk/driver.ts';
 import type { Dialect } from './generator.ts';
@@ -26,8 +25,7 @@ export const INTERPRETERS = {
     canCancel: true,
     async prepare(dir) {
       const program = join(dir, 'interpreter');
-      const cwd = join(HERE, '../../../packages/go');
-      await promisify(execFile)('go', ['build', '-o', program, join(HERE, 'go/main.go')], { cwd });
+      await buildGoProgram(join(HERE, 'go/main.go'), program);
       return { program, args: [] };
     },
   },

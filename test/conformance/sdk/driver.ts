@@ -1,12 +1,12 @@
 /** Builds and runs the driver programs of the SDKs. */
 import type { ChildProcessWithoutNullStreams } from 'node:child_process';
-import { execFile, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { promisify } from 'node:util';
 import { COMPILED } from '../../support/brokers/serve.ts';
 import { Inbox } from '../../support/inbox.ts';
+import { buildGoProgram } from '../../support/clients/go-build.ts';
 import { preparePython } from '../../support/clients/python.ts';
 import type { Operations, Output } from './protocol.ts';
 import { lineOf } from './protocol.ts';
@@ -39,8 +39,7 @@ export const DRIVERS: Readonly<Record<string, (dir: string) => Promise<Command>>
   },
   async Go(dir) {
     const program = join(dir, 'driver');
-    const cwd = join(HERE, '../../../packages/go');
-    await promisify(execFile)('go', ['build', '-o', program, join(HERE, 'go/main.go')], { cwd });
+    await buildGoProgram(join(HERE, 'go/main.go'), program);
     return { program, args: [] };
   },
 };

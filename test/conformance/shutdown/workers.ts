@@ -4,13 +4,12 @@
  * The handler emits "started ", and waits for the file that the payload names. Then it emits the result of a sub-task for
  * `helper`, and returns all its output. The task with the id `stubborn` ignores aborts, and `offline` has no sub-task.
  */
-import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { TestA2aServer } from '../../support/a2a/server.ts';
 import { COMPILED } from '../../support/brokers/serve.ts';
 import { until } from '../../support/inbox.ts';
+import { buildGoProgram } from '../../support/clients/go-build.ts';
 import { preparePython } from '../../support/clients/python.ts';
 import type { Command } from '../sdk/driver.ts';
 
@@ -76,9 +75,7 @@ async function python(file: string, graceS: number): Promise<Command> {
 
 async function buildGo(): Promise<string> {
   const program = join(ROOT, 'node_modules/.cache/shutdown-worker');
-  await promisify(execFile)('go', ['build', '-o', program, join(HERE, 'go/main.go')], {
-    cwd: join(ROOT, 'packages/go'),
-  });
+  await buildGoProgram(join(HERE, 'go/main.go'), program);
   return program;
 }
 

@@ -15,8 +15,8 @@ interface Event {
 export async function describeGoTests(...more: string[]): Promise<void> {
   const passed = new Map<string, boolean>();
   let output = '';
-  // Disable Go's test cache, which does not know that the results depend on the broker.
-  const flags = ['-json', '-count=1', '-timeout=10m', ...more];
+  // Disable Go's test cache, which does not know that the results depend on the broker. `make check` runs vet.
+  const flags = ['-json', '-count=1', '-vet=off', '-timeout=10m', ...more];
   const run = spawn('go', ['-C', 'packages/go', 'test', ...flags, './...']);
   const closed = once(run, 'close');
   run.stderr.on('data', (text) => (output += String(text)));

@@ -1,8 +1,8 @@
 import type { ChildProcess } from 'node:child_process';
-import { execFile, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { promisify } from 'node:util';
+import { buildGoProgram } from '../clients/go-build.ts';
 
 export const ROOT = join(import.meta.dirname, '../../..');
 export const SDKS = ['ts', 'python', 'go'] as const;
@@ -18,8 +18,7 @@ export async function startClients(
 ): Promise<ChildProcess> {
   const source = join(import.meta.dirname, 'client');
   const binary = join(dir, 'client');
-  if (sdk === 'go')
-    await promisify(execFile)('go', ['-C', join(root, 'packages/go'), 'build', '-o', binary, `${source}.go`]);
+  if (sdk === 'go') await buildGoProgram(`${source}.go`, binary, root);
   const [program, ...first] = {
     ts: [process.execPath, `${source}.ts`],
     python: [join(ROOT, '.tools/python/bin/python'), `${source}.py`],
