@@ -1,7 +1,8 @@
 # The development tasks of this repository. `make` without a target lists them.
 # This file and those that it includes must work with GNU make 3.81, the version of macOS.
 
-SHELL := /bin/bash -euo pipefail
+# Without --norc, bash reads its startup files if its input is a socket, and Debian's fail with -u.
+SHELL := /bin/bash --norc -euo pipefail
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 

@@ -192,7 +192,7 @@ prometheus: prerequisites .tools/bin/prometheus .tools/bin/promtool
 check-tools: lint-tools console-packages chat-page-packages .tools/python/linters .tools/bin/actionlint
 
 extended-test-tools: test-tools adapters kube-apiserver releases chat-page-packages .tools/bin/weed .tools/node-20/installed \
-  .tools/web/installed .tools/postgresql/installed $(JOURNAL_RELEASES:=/.tools/python/installed)
+  .tools/web/installed postgresql $(JOURNAL_RELEASES:=/.tools/python/installed)
 
 e2e-tools: extended-test-tools release-tools runtimes lint-tools chat-page prometheus .tools/bin/nats-server-2.10 .tools/bin/traefik \
   .tools/wheels/built .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) \

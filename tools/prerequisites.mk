@@ -19,6 +19,7 @@ NEEDS.nightly := $(NEEDS.chaos)
 NEEDS.bench := git python go
 NEEDS.bench-baseline := $(NEEDS.releases) python go
 NEEDS.runtimes := micromamba
+NEEDS.postgresql := micromamba
 NEEDS.kube-apiserver := micromamba
 NEEDS.operator-test := micromamba
 NEEDS.operator-test-oldest := micromamba
@@ -26,6 +27,7 @@ NEEDS.operator-test-newest := micromamba go
 NEEDS.test-extended := $(NEEDS.releases) python go cc chrome curl micromamba nginx
 NEEDS.e2e := $(NEEDS.test-extended) jq
 NEEDS.e2e-types := python
+NEEDS.adapter := python
 NEEDS.adapters-oldest := python
 NEEDS.adapters-newest := python
 NEEDS.kube-tools := go micromamba
@@ -34,7 +36,12 @@ NEEDS.kube-up := $(NEEDS.kube-images)
 NEEDS.kube-figures := $(NEEDS.kube-images) python
 NEEDS.kube-test := $(NEEDS.kube-images) $(NEEDS.releases) python buildah
 
+# With `make -j`, installations would start before the check has ended. Sub-makes still run their jobs in parallel.
+ifeq ($(MAKELEVEL),0)
+.NOTPARALLEL:
+endif
+
 # One call for all goals, so that one message names everything that is missing.
 .PHONY: prerequisites
 prerequisites:
-	@tools/require.sh node $(sort $(foreach goal,$(MAKECMDGOALS),$(NEEDS.$(goal))))
+	@tools/require.sh node $(sort $(foreach goal,$(MAKECMDGOALS),$(NEEDS.$(goal:adapter-%=adapter))))

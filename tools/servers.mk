@@ -20,7 +20,9 @@ CONDA_INSTALL := tools/conda-install.sh
 CONDA_SOURCES := tools/servers.mk $(CONDA_INSTALL)
 KUBE_MODULE := tools/kube/go.mod tools/kube/go.sum
 
-.PHONY: kube-apiserver kube-tools
+.PHONY: postgresql kube-apiserver kube-tools
+
+postgresql: prerequisites .tools/postgresql/installed
 
 # For the tests of the operator and the chart, which need neither root nor nodes.
 kube-apiserver: prerequisites .tools/kube/control-plane-installed

@@ -27,12 +27,15 @@ test.each([
   ['test TESTS=test/unit/core', 'apt-get', 'apt-get install nodejs npm'],
   ['test', 'apt-get', 'apt-get install nodejs npm git golang-go python3-venv'],
   ['test', 'brew', 'brew install node git go python'],
+  ['adapter-langchain-oldest', 'brew', 'brew install node python'],
+  ['postgresql', 'brew', 'brew install node micromamba'],
+  ['-j4 check', 'brew', 'brew install node go python'],
   ['ask operator-test', 'brew', 'brew install node micromamba python'],
 ])('make %s first names one command of %s for all that is missing', (args, manager, command) => {
   expect(runWith({ [manager]: '' }, 'make', ...args.split(' '))).toMatchObject({
     status: 2,
     stdout: '',
-    stderr: expect.stringContaining(` ${command}\n`),
+    stderr: expect.stringMatching(`^These prerequisites [^]* ${command}\n`),
   });
 });
 

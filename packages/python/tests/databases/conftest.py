@@ -23,7 +23,7 @@ AS_NOBODY = [
     "--inh-caps=+dac_override",
     "--ambient-caps=+dac_override",
 ]
-require(BIN.exists(), "PostgreSQL", "make .tools/postgresql/installed")
+require(BIN.exists(), "PostgreSQL", "make postgresql")
 
 # The developer's own variables describe another server.
 for name in [name for name in os.environ if name.startswith("PG")]:
