@@ -9,10 +9,11 @@ import { NatsServer } from '../../support/nats/server.ts';
 const { start } = brokers();
 const before = getServers();
 /** A DNS server that never answers, and the queries that it received. */
-const dns = createSocket('udp4');
+let dns;
 const queries: Buffer[] = [];
 
 beforeAll(async () => {
+  dns = createSocket('udp4');
   dns.on('message', (query) => queries.push(query));
   dns.bind(0, '127.0.0.1');
   await once(dns, 'listening');

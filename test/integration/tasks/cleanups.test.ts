@@ -23,7 +23,6 @@ import { NatsFixtures } from '../../support/nats/fixtures.ts';
 const { start } = brokers();
 const { start: startCluster } = clusters();
 const nats = new NatsFixtures();
-jest.setTimeout(60_000);
 
 const { SUCCEEDED, FAILED, CANCELLED, EXPIRED } = Outcome;
 const [TRIPS, UNDO] = ['type:trip', 'type:undo'];

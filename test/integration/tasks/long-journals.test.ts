@@ -22,7 +22,6 @@ import { NatsFixtures } from '../../support/nats/fixtures.ts';
 const { start: startBroker } = brokers();
 const { start: startCluster } = clusters();
 const nats = new NatsFixtures();
-jest.setTimeout(60_000);
 
 const KIB = 1024;
 const MAILBOX = 'type:agent';

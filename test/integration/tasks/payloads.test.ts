@@ -3,7 +3,7 @@ import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { status } from '@grpc/grpc-js';
-import { describe, expect, jest, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { blobOf, markerName } from '../../../src/broker/payloads/upload-format.ts';
 import * as sdk from '../../../src/client/index.ts';
 import { keptMailbox } from '../../../src/core/mailbox-name.ts';
@@ -26,7 +26,6 @@ import { beginUpload, download, storedUploads, upload } from '../../support/clie
 const { start } = brokers();
 const { start: startCluster } = clusters();
 const nats = new NatsFixtures();
-jest.setTimeout(60_000);
 
 const MIB = 2 ** 20;
 const DATA = randomBytes(MIB + 300_001);

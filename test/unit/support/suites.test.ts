@@ -27,6 +27,9 @@ test.each([
 test.each([
   ['test/unit/support/suites.test.ts', 'test/unit/all.group.ts'],
   ['test/unit/broker/subtasks.test.ts', 'test/unit/broker/all.group.ts'],
+  ['test/integration/cli/idle.test.ts', 'test/integration/cli/all.group.ts'],
+  ['test/integration/tasks/indexer.test.ts', 'test/integration/tasks/all.group.ts'],
+  ['test/integration/server/settings.test.ts', undefined],
   ['test/integration/http/nginx.test.ts', undefined],
   ['test/conformance/log.test.ts', undefined],
 ])('the group of %s is %s', (file, group) => {
