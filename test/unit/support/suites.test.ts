@@ -31,7 +31,7 @@ test.each([
   ['test/integration/tasks/indexer.test.ts', 'test/integration/tasks/all.group.ts'],
   ['test/integration/server/settings.test.ts', undefined],
   ['test/integration/http/nginx.test.ts', undefined],
-  ['test/conformance/log.test.ts', undefined],
+  ['test/sim/stream-races.test.ts', undefined],
 ])('the group of %s is %s', (file, group) => {
   expect(groupOf(file)).toBe(group);
 });
