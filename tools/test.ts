@@ -29,8 +29,8 @@ const checks =
 if (isWhole) await fillCompileCache();
 const testMatch = [...files].map((file) => `<rootDir>/${file}`);
 const quiet = isWhole && { reporters: ['<rootDir>/test/support/quiet-reporter.js', 'default'] };
-// Because of `workerIdleMemoryLimit`, jest would start a worker even for one file.
-const alone = files.size === 1 && { runInBand: true };
+// Because of `workerIdleMemoryLimit`, jest would start a worker even for one file. Flags such as --watch need workers.
+const alone = files.size === 1 && args.length === patterns.length && { runInBand: true };
 const { results } = await runCLI({ ...argv, ...quiet, ...alone, _: [], testMatch }, [ROOT]);
 
 if (isWhole) printSlowest(results);

@@ -103,7 +103,7 @@ const go: Toolchain = {
     return [binary];
   },
   test: (folder, code) =>
-    Promise.resolve(['go', '-C', GO_MODULE, 'test', '-vet=off', write(folder, 'agents_test.go', code)]),
+    Promise.resolve(['go', '-C', GO_MODULE, 'test', write(folder, 'agents_test.go', code)]),
 };
 
 export const TOOLCHAINS: Readonly<Record<Language, Toolchain>> = { ts: typescript, python, go };
