@@ -343,7 +343,8 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     const { startedCount } = this;
     this.stall = this.clock.after(STALLED_MS, () => {
       this.stall = undefined;
-      if (this.startedCount !== startedCount) return this.watchForStall(prefetch);
+      // Without a running handler, the process was only paused. A release would let later tasks overtake these.
+      if (this.startedCount !== startedCount || this.jobs.size === 0) return this.watchForStall(prefetch);
       prefetch.reset();
       this.resize(prefetch.window);
       this.releaseQueue();

@@ -80,6 +80,26 @@ test('fast synchronous handlers run in one tick, and are settled in one batch', 
   expect(fixture.broker.link.settles.map(({ settlements }) => settlements.length)).toEqual([500]);
 });
 
+test('a worker without a running handler keeps its prefetched tasks while the event loop is blocked', async () => {
+  const fixture = new PacingFixture();
+  const { broker } = fixture;
+  const handler = jest.fn();
+  await fixture.attach((hub) => hub.work('w', handler, { concurrency: 1 }));
+  // Timers become due, but the tick does not end.
+  const soon = jest.spyOn(broker.clock, 'soon').mockImplementation(() => {});
+  fixture.deliver(1);
+  fixture.block(300);
+  fixture.deliver(20);
+  await broker.pass(300);
+  expect(handler).toHaveBeenCalledTimes(1);
+  const postponed = soon.mock.calls.flat();
+  soon.mockRestore();
+  for (const callback of postponed) callback();
+  await broker.pass(1_000);
+  expect(broker.link.settlements.map(({ verdict }) => verdict.case)).not.toContain('released');
+  expect(handler).toHaveBeenCalledTimes(21);
+});
+
 test('asynchronous handlers that do not block reach the full concurrency after one probe', async () => {
   const fixture = new PacingFixture();
   const handler = jest.fn(never);
