@@ -1,131 +1,118 @@
-/**
- * `make cluster`: three NATS servers, three brokers and an indexer on this machine, as a cluster to play with. It runs
- * until Ctrl-C, and keeps its data in `agenthub-data/cluster`.
- */
-import type { ChildProcess } from 'node:child_process';
-import { spawn } from 'node:child_process';
+/** `make cluster`: a temporary cluster on this machine, with agents that keep working while you kill its servers. */
 import { once } from 'node:events';
-import { mkdirSync, writeFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
-import pc from 'picocolors';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
+import { Agents, ANSWER_TIMEOUT_MS, NAMES } from './cluster/agents.ts';
+import type { Layout } from './cluster/layout.ts';
+import { layOut } from './cluster/layout.ts';
+import type { Server } from './cluster/server.ts';
+import { run, say, UsageError } from './crew/program.ts';
 
-const ROOT = resolve(import.meta.dirname, '..');
-const NATS = join(ROOT, '.tools/bin/nats-server');
-const MAIN = join(ROOT, 'src/cli/main.ts');
-const DATA = resolve('agenthub-data/cluster');
-const NODES = [0, 1, 2] as const;
+/** How long Ctrl-C waits for the last answers. */
+const FINISH_MS = 10_000;
+/** In a terminal, each output replaces the line with the counts. */
+const CLEAR_LINE = process.stdout.isTTY ? '\r\u001B[K' : '';
 
-const nats = (index: number): string => `127.0.0.1:${4222 + index}`;
-const route = (index: number): string => `127.0.0.1:${6222 + index}`;
-const grpc = (index: number): number => 50_051 + index;
-const http = (index: number): number => 8081 + index;
-const INDEXER_HTTP = 8084;
+const stop = new AbortController();
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => stop.abort());
+// The terminal or the pipe was closed.
+process.stdout.on('error', () => stop.abort());
+const stopped = once(stop.signal, 'abort');
 
-const children = new Map<string, ChildProcess>();
-/** How long to wait before a killed program is started again, in milliseconds. */
-const RESTART_MS = 5000;
+async function main(): Promise<void> {
+  const port = portFlag();
+  await using open = new AsyncDisposableStack();
+  const folder = await mkdtemp(join(tmpdir(), 'agenthub-cluster-'));
+  open.defer(() => rm(folder, { recursive: true, force: true }));
+  const layout = await layOut(folder, port);
+  const servers = [...layout.nats, ...layout.brokers.map(({ server }) => server), layout.indexer];
+  for (const server of servers) open.defer(() => server.kill());
 
-let stopping = false;
-let ready = false;
+  say('Starting three NATS servers, three brokers and an indexer.');
+  const agents = open.use(new Agents());
+  const address = layout.brokers.map(({ grpc }) => grpc).join();
+  const started = Promise.all(servers.map((server) => server.start())).then(() => agents.start(address));
+  await Promise.race([stopped, started]);
+  if (stop.signal.aborted) return;
 
-/** Runs a program, and restarts it when it exits. An exit before the cluster is ready stops everything. */
-function run(name: string, command: string, args: readonly string[]): ChildProcess {
-  const child = spawn(command, args, { cwd: ROOT, stdio: ['ignore', 'pipe', 'pipe'], detached: true });
-  children.set(name, child);
-  let errorTail = '';
-  child.stderr.on('data', (chunk: Buffer) => {
-    errorTail = (errorTail + chunk.toString()).slice(-2000);
+  for (const server of servers) void reportEnd(server);
+  process.on('SIGUSR2', () => {
+    for (const server of servers) if (server.pid === undefined && !stop.signal.aborted) void restart(server);
   });
-  child.once('error', (error) => (errorTail += error.message));
-  child.once('exit', () => {
-    children.delete(name);
-    if (stopping) return;
-    if (!ready) return void stop(1, `${name} has exited: ${errorTail.trim().split('\n').at(-1) ?? ''}`);
-    process.stderr.write(`${name} has exited; restarting it in ${RESTART_MS / 1000} s\n`);
-    setTimeout(() => stopping || run(name, command, args), RESTART_MS);
-  });
-  return child;
+  say(introduction(layout));
+  await showCounts(agents);
 }
 
-/** Stops the indexer and the brokers gracefully, then the NATS servers. */
-async function stop(code: number, why: string): Promise<never> {
-  if (stopping) {
-    for (const child of children.values()) child.kill('SIGKILL');
-    return process.exit(1);
-  }
-  stopping = true;
-  process.stderr.write(`\n${why}\n`);
-  for (const kind of ['indexer', 'broker', 'nats']) {
-    const ending = [...children].filter(([name]) => name.startsWith(kind)).map(([, child]) => child);
-    const ends = ending.map((child) => once(child, 'exit'));
-    for (const child of ending) child.kill('SIGTERM');
-    await Promise.all(ends);
-  }
-  return process.exit(code);
-}
-
-function startNats(index: number): void {
-  const dir = join(DATA, `nats-${index + 1}`);
-  mkdirSync(dir, { recursive: true });
-  const routes = NODES.map((other) => `"nats://${route(other)}"`).join(', ');
-  writeFileSync(
-    join(dir, 'nats.conf'),
-    `listen: "${nats(index)}"
-server_name: nats-${index + 1}
-max_payload: 8MB
-jetstream { store_dir: "${dir}", sync_interval: 1s }
-cluster { name: agenthub, listen: "${route(index)}", routes: [${routes}] }
-`,
+function introduction({ brokers, nats }: Layout): string {
+  const [first, second] = brokers;
+  const rows = brokers.map(
+    ({ server, grpc, http }) => `  ${server.name}  gRPC ${grpc}  console http://${http}/  pid ${server.pid}`,
   );
-  run(`nats-${index + 1}`, NATS, ['-c', join(dir, 'nats.conf')]);
+  return `
+${rows.join('\n')}
+  NATS      pids ${nats.map(({ pid }) => pid).join(', ')}
+
+${NAMES.length} agents send each other tasks. A task is lost unless its sender gets the right answer within ${ANSWER_TIMEOUT_MS / 1000} s.
+Open the shard map, and run the commands in another terminal:
+
+  Shard map      http://${first!.http}/#/cluster
+  Kill broker-2  kill -9 ${second!.server.pid}
+  Bring it back  kill -USR2 ${process.pid}
+  Add load       ./agenthub bench --broker ${first!.grpc}
+
+Ctrl-C stops the cluster and removes its data.
+`;
 }
 
-/** Resolves when the broker is ready. */
-async function startBroker(index: number): Promise<void> {
-  const address = `127.0.0.1:${grpc(index)}`;
-  const child = run(`broker-${index + 1}`, process.execPath, [
-    ...[MAIN, 'serve', '-o', 'json', '--service-name', `broker-${index + 1}`],
-    ...['--grpc-port', String(grpc(index)), '--http-port', String(http(index)), '--cluster-address', address],
-    ...['--data-log', 'jetstream', '--nats-servers', NODES.map(nats).join(','), '--nats-replicas', '3'],
-  ]);
-  await once(child.stdout!, 'data');
+/** Shows the agents' counts each second, and a last time after Ctrl-C. */
+async function showCounts(agents: Agents): Promise<void> {
+  const counts = (): string =>
+    `sent ${agents.sent}   answered ${agents.answered}   waiting ${agents.waiting}   lost ${agents.lost}`;
+  let reportedLosses = 0;
+  const timer = setInterval(() => {
+    if (agents.lost > reportedLosses) report(`Lost ${agents.lastLoss}`);
+    reportedLosses = agents.lost;
+    process.stdout.write(process.stdout.isTTY ? `${CLEAR_LINE}${counts()}` : `${counts()}\n`);
+  }, 1000);
+  await stopped;
+  clearInterval(timer);
+  report('Waiting for the last answers.');
+  await Promise.race([agents.finish(), sleep(FINISH_MS, undefined, { ref: false })]);
+  report(counts());
+  if (agents.answered < agents.sent) process.exitCode = 1;
 }
 
-/** Resolves when the indexer answers searches. */
-async function startIndexer(): Promise<void> {
-  const child = run('indexer', process.execPath, [
-    ...[MAIN, 'indexer', '-o', 'json', '--service-name', 'indexer', '--http-port', String(INDEXER_HTTP)],
-    ...['--data-dir', join(DATA, 'indexer'), '--nats-servers', NODES.map(nats).join(',')],
-  ]);
-  await once(child.stdout!, 'data');
+async function restart(server: Server): Promise<void> {
+  report(`Starting ${server.name}.`);
+  try {
+    await server.start();
+    report(`${server.name} is back. To kill it again: kill -9 ${server.pid}`);
+  } catch (error) {
+    if (!stop.signal.aborted) report((error as Error).message);
+  }
+  await reportEnd(server);
 }
 
-process.on('SIGINT', () => void stop(0, 'Stopping; press Ctrl-C again to force it.'));
-process.on('SIGTERM', () => void stop(0, 'Stopping.'));
-process.stderr.write(
-  'Starting three NATS servers, three brokers and an indexer; on the first run, leader election takes a while.\n',
-);
-for (const index of NODES) startNats(index);
-await Promise.all(NODES.map(startBroker));
-await startIndexer();
-ready = true;
+async function reportEnd(server: Server): Promise<void> {
+  await server.ended;
+  if (!stop.signal.aborted) report(`${server.name} is down. To bring it back: kill -USR2 ${process.pid}`);
+}
 
-process.stdout.write(`
-${pc.bold('A cluster of three brokers')} on three NATS servers with three replicas of all data.
+function report(text: string): void {
+  process.stdout.write(CLEAR_LINE);
+  say(text);
+}
 
-  broker-1  localhost:${grpc(0)}  http://localhost:${http(0)}/metrics   pid ${children.get('broker-1')?.pid}
-  broker-2  localhost:${grpc(1)}  http://localhost:${http(1)}/metrics   pid ${children.get('broker-2')?.pid}
-  broker-3  localhost:${grpc(2)}  http://localhost:${http(2)}/metrics   pid ${children.get('broker-3')?.pid}
-  indexer                    http://localhost:${INDEXER_HTTP}/readyz    pid ${children.get('indexer')?.pid}
+/** `--port` is the lowest port to try for gRPC. */
+function portFlag(): number {
+  const { port } = parseArgs({ options: { port: { type: 'string', default: '50051' } } }).values;
+  if (/^[1-9]\d*$/.test(port) && Number(port) <= 65_535) return Number(port);
+  throw new UsageError(`--port must be a number from 1 to 65535, not "${port}".`);
+}
 
-In another terminal, in this folder:
-
-  ${pc.cyan('./agenthub cluster')}                               list the brokers
-  ${pc.cyan('./agenthub shards')}                                list the shards and their owners
-  ${pc.cyan(`./agenthub work type:shout --exec 'tr a-z A-Z'`)}   a worker at broker-1
-  ${pc.cyan(`./agenthub task publish type:shout hello --wait --broker localhost:${grpc(2)}`)}
-                                                   a task at broker-3
-  ${pc.cyan(`kill -9 ${children.get('broker-1')?.pid}`)}                                    crash broker-1, then query the others
-
-Ctrl-C stops everything; tasks stay in ${DATA}.
-`);
+await run(main);
+// After Ctrl-C during the start, an agent may still be connecting.
+process.exit();

@@ -25,7 +25,8 @@ function httpPortFlag(args: string[]): string | undefined {
   }
 }
 
-async function isFree(port: number): Promise<boolean> {
+/** Whether this process can listen on the port of 127.0.0.1. */
+export async function isFree(port: number): Promise<boolean> {
   const server = createServer().listen(port, '127.0.0.1');
   try {
     await once(server, 'listening');
