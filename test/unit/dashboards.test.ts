@@ -36,6 +36,13 @@ test('the dashboards keep their uids', () => {
   );
 });
 
+test("the dashboards start with Grafana's default data source, not with the first one", () => {
+  for (const { templating } of DASHBOARDS) {
+    const variable = templating?.list?.find(({ type }) => type === 'datasource');
+    expect(variable?.current).toEqual({ text: 'default', value: 'default' });
+  }
+});
+
 test('every metric is on a dashboard, unless it follows from others', () => {
   const missing = ALL_METRICS.filter((metric) => !QUERIES.some(({ expr }) => uses(expr, metric)));
   expect(missing.map(({ name }) => name).toSorted()).toEqual(DERIVED);
@@ -66,9 +73,9 @@ test('every panel fits into the 24 columns of the grid', () => {
   expect(PANELS.filter(({ gridPos }) => gridPos!.x + gridPos!.w > 24)).toEqual([]);
 });
 
-test('the dashboards fit into the annotation that kubectl apply adds to their ConfigMap', () => {
+test('each dashboard fits into the annotation that kubectl apply adds to its ConfigMap', () => {
   const files = DASHBOARDS.map((dashboard) => JSON.stringify(dashboard, null, 1));
-  expect(JSON.stringify(files).length).toBeLessThan(250 * 1024);
+  for (const file of files) expect(JSON.stringify(file).length).toBeLessThan(250 * 1024);
 });
 
 describe('the stat', () => {

@@ -9,9 +9,12 @@ import { BROKER_METRIC, CLUSTER, withBroker } from './queries.ts';
 /** The data source that {@link datasourceVariable} selects. */
 export const DATASOURCE = { type: 'prometheus', uid: '${datasource}' } as const;
 
-/** Selects a Prometheus. */
+/** Selects a Prometheus. Without `current`, Grafana would start with the first one instead of its default one. */
 export function datasourceVariable(): DatasourceVariableBuilder {
-  return new DatasourceVariableBuilder('datasource').label('Prometheus').type(DATASOURCE.type);
+  return new DatasourceVariableBuilder('datasource')
+    .label('Prometheus')
+    .type(DATASOURCE.type)
+    .current({ text: 'default', value: 'default' });
 }
 
 /** Selects among the Kubernetes namespaces of a metric. */
