@@ -73,7 +73,7 @@ async function showCounts(agents: Agents): Promise<void> {
     `sent ${agents.sent}   answered ${agents.answered}   waiting ${agents.waiting}   lost ${agents.lost}`;
   let reportedLosses = 0;
   const timer = setInterval(() => {
-    if (agents.lost > reportedLosses) report(`Lost ${agents.lastLoss}`);
+    if (agents.lost > reportedLosses) report(`Lost a task: ${agents.lastLoss}`);
     reportedLosses = agents.lost;
     process.stdout.write(process.stdout.isTTY ? `${CLEAR_LINE}${counts()}` : `${counts()}\n`);
   }, 1000);

@@ -4,12 +4,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
 
-/** Each name is a mailbox. The hash of the name selects its shard. */
-export const NAMES = 'ada alan barbara claude donald edsger frances grace john ken leslie radia'.split(' ');
+/** Each name is a mailbox, and its hash selects a shard. These names cover the 16 shards. */
+export const NAMES = 'ada alan amir ben chen elena farid hana ivan kai maya nina olga omar sam wei'.split(
+  ' ',
+);
 /** A task without an answer after this time counts as lost. */
 export const ANSWER_TIMEOUT_MS = 30_000;
-const SEND_EVERY_MS = 250;
-const MAX_WORK_MS = 1500;
+const SEND_EVERY_MS = 400;
+const MAX_WORK_MS = 2000;
 
 /** The agents of {@link NAMES}. Every sent task is answered, waiting or lost. */
 export class Agents implements AsyncDisposable {
@@ -70,11 +72,11 @@ export class Agents implements AsyncDisposable {
     this.sent++;
     try {
       const answer = (await hub.request({ to, payload: note }, { timeoutMs })).text();
-      if (answer !== `${to} has read ${note}`) throw new Error(`wrong answer: ${answer}`);
+      if (answer !== `${to} has read ${note}`) throw new Error(`wrong answer from ${to}: ${answer}`);
       this.answered++;
     } catch (error) {
       this.lost++;
-      this.lastLoss = `a task for ${to}: ${(error as Error).message}`;
+      this.lastLoss = (error as Error).message;
     }
   }
 }

@@ -101,7 +101,7 @@ describe('the agents count a task as lost', () => {
 
   test.each([
     { cause: 'it fails', handler: fail, loss: /out of order/ },
-    { cause: 'its answer is wrong', handler: () => 'perhaps', loss: /wrong answer: perhaps/ },
+    { cause: 'its answer is wrong', handler: () => 'perhaps', loss: /wrong answer from \w+: perhaps/ },
   ])('if $cause', async ({ handler, loss }) => {
     const { address } = open.use(await startBroker());
     const other = open.use(await connect({ address, env: {}, logger: false }));
