@@ -1,6 +1,8 @@
 import { expect } from '@jest/globals';
 import { Admin } from '../../src/client/index.ts';
 import { WebhookReceiver } from '../support/clients/webhook-receiver.ts';
+import { ADAPTER_FEATURES } from './adapter-features.ts';
+import { DEPLOY_FEATURES } from './deploy-features.ts';
 import type { Clients, Features, Setting, Stored } from './features.ts';
 import { CACHE_BYTES, FEATURES } from './features.ts';
 import { JOURNAL_FEATURES } from './journal-features.ts';
@@ -16,7 +18,12 @@ const WEBHOOK_SECRET = `whsec_${Buffer.alloc(32, 'only for tests').toString('bas
 
 /** The features of a release whose data is in a backup, and needs no indexer. */
 export function featuresOf({ level }: Release): Features {
-  return { ...FEATURES, ...(level >= 4 && JOURNAL_FEATURES), ...(level >= 5 && REPLAY_FEATURES) };
+  return {
+    ...FEATURES,
+    ...(level >= 4 && JOURNAL_FEATURES),
+    ...(level >= 5 && REPLAY_FEATURES),
+    ...(level >= 6 && { ...DEPLOY_FEATURES, ...ADAPTER_FEATURES }),
+  };
 }
 
 /** What a feature has stored in one mailbox, as JSON. */

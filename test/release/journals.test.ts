@@ -61,8 +61,10 @@ describe(`the unfinished journals of ${REPLAY_1_RELEASE.name}`, () => {
 });
 
 describe.each(RELEASES.filter(({ level }) => level >= 5))('the unfinished journals of $name', (release) => {
+  // The full form has the chats and the agents of the earlier releases.
+  const isLatest = release === RELEASES.at(-1);
   const chats = new Map(
-    CHAT_LANGUAGES.map((language) => [language, new Chats(release, `${language}-chats`)]),
+    (isLatest ? CHAT_LANGUAGES : []).map((language) => [language, new Chats(release, `${language}-chats`)]),
   );
   const upgraded = upgradeFrom(release, chats);
 
@@ -75,6 +77,8 @@ describe.each(RELEASES.filter(({ level }) => level >= 5))('the unfinished journa
       for (const order of orders) await expectNoReplayWarning(upgraded.requester, order);
     },
   );
+
+  if (!isLatest) return;
 
   test.each(CHAT_LANGUAGES)(
     'continue in chats with parts, whose stored turns read the same, in %s',

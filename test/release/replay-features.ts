@@ -1,12 +1,11 @@
 /** What the features of level 5 store. Each handler runs before and after the upgrade. */
 import { expect } from '@jest/globals';
 import type * as Notes from '../../src/client/chat/notes.ts';
-import type { Hub, HubError, StepError, TaskRef } from '../../src/client/index.ts';
-import { Admin } from '../../src/client/index.ts';
+import type { Hub, HubError, StepError } from '../../src/client/index.ts';
 import { Inbox } from '../support/inbox.ts';
 import type { Feature, Features } from './features.ts';
 import type { Handler } from './handlers.ts';
-import { finish, work } from './handlers.ts';
+import { finish, journal, replay, runUntilDead, runUntilSuspended, work } from './handlers.ts';
 import { poll, whenAvailable } from './polling.ts';
 import { events, lookUp, record, untilState } from './task-views.ts';
 
@@ -250,7 +249,7 @@ const raisedBudgets: Feature = ({ to }) => {
   };
   return {
     async store({ hub }) {
-      await runUntilDead(hub, task, handler, 100);
+      await runUntilDead(hub, task, handler, { budget: 100 });
       await replay(hub, to, { budget: 150n });
       await untilState(hub, task, 'queued');
     },
@@ -334,26 +333,3 @@ export const REPLAY_FEATURES: Features = {
   answerers,
   chatNotes,
 };
-
-function journal(hub: Hub, task: TaskRef) {
-  return Promise.all([lookUp(hub, task), hub.steps(task)]);
-}
-
-function replay(hub: Hub, mailbox: string, options: { confirm?: boolean; budget?: bigint } = {}) {
-  return whenAvailable(() => hub.call(Admin.method.replayDeadLetters, { mailbox, ...options }));
-}
-
-/** Runs a task that is already published. */
-async function runUntilSuspended(hub: Hub, task: TaskRef, handler: Handler): Promise<void> {
-  const worker = await work(hub, task.mailbox, handler, 'before');
-  await untilState(hub, task, 'suspended');
-  await worker.close();
-}
-
-/** Publishes a task, and runs its only attempt. */
-async function runUntilDead(hub: Hub, task: TaskRef, handler: Handler, budget?: number): Promise<void> {
-  const worker = await work(hub, task.mailbox, handler, 'before');
-  await hub.publish({ to: task.mailbox, id: task.id, maxAttempts: 1, budget, retain: true });
-  await poll(async () => (await hub.getTask(task))?.state === 'dead');
-  await worker.close();
-}

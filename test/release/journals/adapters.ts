@@ -70,7 +70,7 @@ export async function expectAgentToContinue(
   // The LangGraph example appends the id of the tool call. From release 0.4.0 on, it makes a UUID of both.
   const isGraphExample = agent.name === 'LangGraph' && !agent.folder && release !== REPLAY_1_RELEASE;
   if (!isGraphExample) await expectReleasedKeys(release, hub, stream, key.split(':', 1), namespace);
-  if (isGraphExample) {
+  if (isGraphExample && release.name === 'release 0.4.0') {
     // Release 0.4.0 has hashed the random id of the example's `HumanMessage`, so no later run has the same prompt.
     const task = await hub.getTask({ mailbox: stream.mailbox, id: stream.id, includeHistory: true });
     expect(task!.replayWarnings).toMatchObject([{ kind: 'changed' }]);

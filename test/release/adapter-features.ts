@@ -1,0 +1,91 @@
+/** What the adapter for the AI SDK stores from level 6 on. A release's adapter uses the package `ai` of this checkout. */
+import { expect } from '@jest/globals';
+import { generateText, isStepCount } from 'ai';
+import type * as Adapter from '../../src/client/ai-sdk/index.ts';
+import type { Hub, TaskRef } from '../../src/client/index.ts';
+import { prompt, toolOf } from '../support/frameworks/ai-sdk/helpers.ts';
+import { call, scriptedModel } from '../support/frameworks/scripted-model.ts';
+import type { Feature, Features } from './features.ts';
+import type { Handler } from './handlers.ts';
+import { finish, journal, runUntilSuspended } from './handlers.ts';
+import type { Version } from './versions.ts';
+
+const stateFeature = (
+  /** A part of the steps' results that shows the stored form. */
+  marker: string,
+  handlerOf: (adapter: typeof Adapter) => Handler,
+  result: unknown,
+): Feature => {
+  return ({ to, version }) => {
+    const task = { mailbox: to, id: 'agent' };
+    return {
+      async store({ hub }) {
+        await hub.publish({ to, id: task.id, maxAttempts: 1, retain: true });
+        await runUntilSuspended(hub, task, handlerOf(await adapterOf(version)));
+        expect(await resultsOf(hub, task)).toContain(marker);
+      },
+      read: ({ hub }) => journal(hub, task),
+      async resume({ hub }) {
+        await hub.answer(task, true);
+        expect(await finish(hub, task, handlerOf(await adapterOf(version)))).toEqual(result);
+      },
+    };
+  };
+};
+
+/** Above the size up to which a field is stored whole. */
+const LONG_TEXT = '.'.repeat(2000);
+
+/** Each call of the tool extends a text, adds an item, and replaces a member. The second and the third store patches. */
+const statePatches = stateFeature(
+  '"delta"',
+  ({ durable }) =>
+    async (context, when) => {
+      const state = { file: { text: LONG_TEXT, items: [] as string[], last: {} } };
+      const add = toolOf(({ item }) => {
+        state.file.text += item;
+        state.file.items.push(`${item} ${when}`);
+        state.file.last = { [item]: true };
+      });
+      const model = scriptedModel(...['a', 'b', 'c'].map((item) => [call('add', { item }, item)]), ['Done.']);
+      await generateText(
+        durable(context, { model, prompt, tools: { add }, stopWhen: isStepCount(4) }, { state }),
+      );
+      await context.ask('go on?');
+      return state.file;
+    },
+  { text: `${LONG_TEXT}abc`, items: ['a before', 'b before', 'c before'], last: { c: true } },
+);
+
+/** A hook that has filled an undeclared context runs again, and its recorded result stands. */
+const hookNotes = stateFeature(
+  '"runsAgain":true',
+  ({ durable }) =>
+    async (context, when) => {
+      const runtimeContext = { filled: 'never' };
+      const refine = () => ((runtimeContext.filled = when), { refined: when });
+      const { steps } = await generateText(
+        durable(context, {
+          model: scriptedModel([call('look')]),
+          prompt,
+          tools: { look: toolOf(() => 'found') },
+          runtimeContext,
+          experimental_refineToolInput: { look: refine },
+        }),
+      );
+      await context.ask('go on?');
+      return [runtimeContext.filled, steps[0]!.toolCalls[0]!.input];
+    },
+  ['after', { refined: 'before' }],
+);
+
+/** A backup has these features. */
+export const ADAPTER_FEATURES: Features = { statePatches, hookNotes };
+
+function adapterOf(version: Version): Promise<typeof Adapter> {
+  return import(version.path('src/client/ai-sdk/index.ts')) as Promise<typeof Adapter>;
+}
+
+async function resultsOf(hub: Hub, task: TaskRef): Promise<string> {
+  return (await hub.steps(task)).map(({ result }) => result?.text()).join();
+}
