@@ -14,12 +14,10 @@ TEST_NODE := node --experimental-vm-modules --disable-warning=ExperimentalWarnin
 RUN_TESTS := NODE_COMPILE_CACHE="$(CURDIR)/node_modules/.cache/compiled" exec $(TEST_NODE) tools/test.ts
 JEST := $(TEST_NODE) node_modules/jest/bin/jest.js
 
-# Tests in these folders need only the npm packages.
-UNIT_TESTS := test/unit% test/sim% test/operator/plan%
-SELECTED := $(patsubst ./%,%,$(TESTS))
-ONLY_UNIT_TESTS := $(if $(SELECTED),$(if $(filter-out $(UNIT_TESTS),$(SELECTED)),,yes))
-# The unit tests of the console also need its packages.
-HAS_CONSOLE_TESTS := $(filter test/unit/console%,$(SELECTED))$(filter $(SELECTED:=%),test/unit/console)
+# The targets that run the rest of CI's tests. test/suites.ts has their files.
+AREAS := test-broker test-sdks test-frameworks test-console test-operator test-releases
+# Unit tests, simulations and the operator's plan need no nats-server.
+ONLY_UNIT_TESTS := $(if $(TESTS),$(if $(filter-out test/unit% test/sim% test/operator/plan%,$(TESTS:./%=%)),,yes))
 
 include tools/prerequisites.mk tools/install.mk tools/servers.mk tools/runtimes.mk tools/frameworks.mk tools/checks.mk
 
@@ -32,7 +30,7 @@ run: install ## Run a demo in which agents summarize a folder of texts: make run
 demo: install console ## Run a broker with a busy crew of agents, and print the URL of the console
 	@$(OWN) exec node examples/demo.ts
 
-ask: install .tools/python/installed ## Run a demo in which Python agents answer a question with a neural network: make ask QUESTION="…" INPUT=dir
+ask: install .tools/python/embedder ## Run a demo in which Python agents answer a question with a neural network: make ask QUESTION="…" INPUT=dir
 	@$(OWN) exec node examples/ask.ts .tools/python/bin/python \
 	  "$${QUESTION:-What happens to a task if its worker dies?}" $${INPUT:+"$$INPUT"}
 
@@ -42,7 +40,7 @@ chat: install console chat-page .tools/chat/installed ## Chat with a support age
 serve: install console ## Run a broker until Ctrl-C: make serve ARGS="--port 6000"
 	@exec ./agenthub serve $(ARGS)
 
-cluster: install console nats-server ## Run a local cluster of three brokers and three NATS servers
+cluster: install console any-nats-server ## Run three brokers on NATS, with agents that send each other tasks across shards
 	@$(OWN) exec node examples/cluster.ts
 
 packages: install console-packages .tools/wheels/built ## Build the npm packages and the Python wheels, with and without the broker
@@ -51,28 +49,35 @@ packages: install console-packages .tools/wheels/built ## Build the npm packages
 	@ls *.whl
 
 ##@ Test and measure
-.PHONY: test test-extended e2e e2e-suites e2e-sim check sim chaos operator-test operator-test-oldest operator-test-newest obs-test bench bench-baseline
+.PHONY: test $(AREAS) test-all e2e remaining check sim chaos operator-test operator-test-oldest operator-test-newest obs-test bench bench-baseline
 
-test: prerequisites ## Run the checks and the tests that need only Node, Python and Go, or some tests: make test TESTS=test/unit/core
-	@$(INSTALL_ALL) install $(if $(ONLY_UNIT_TESTS),$(if $(HAS_CONSOLE_TESTS),console-packages),test-tools) $(if $(TESTS),,check-tools)
-	@$(OWN) $(RUN_TESTS) test $(TESTS)
+test: prerequisites ## Run the tests of the core, or some of them: make test TESTS=test/unit/core
+	@$(INSTALL_ALL) install $(if $(ONLY_UNIT_TESTS),,any-nats-server)
+	@$(OWN) $(RUN_TESTS) $@ $(TESTS)
+	@$(if $(TESTS),,printf '\nCI also runs these, and make test-all runs them all:\n'; $(MAKE) help | grep -E ' make (check|$(subst $() ,|,$(AREAS))) ')
 
-test-extended: prerequisites ## Run the rest of CI, with Chrome, nginx, S3, PostgreSQL, an API server, the frameworks and old releases: TESTS=test/chart
-	@$(INSTALL_ALL) extended-test-tools
-	@$(OWN) $(RUN_TESTS) test-extended $(TESTS)
+test-broker: ## Test the broker's other features and protocols, with chaos, fuzzing and planted bugs
+test-sdks: ## Test the TypeScript, Python and Go SDKs, the examples and the manual
+test-frameworks: ## Test the adapters for agent frameworks
+test-console: ## Test the web console in Chrome
+test-operator: ## Test the chart and the operator on a Kubernetes API server
+test-releases: ## Test compatibility with the code of earlier releases
+$(AREAS): prerequisites
+	@$(INSTALL_ALL) $(TOOLS.$@)
+	@$(OWN) $(RUN_TESTS) $@ $(TESTS)
 
-e2e: prerequisites ## Run the long suites that CI leaves out, or some of them: make e2e TESTS=test/e2e/install
-	@$(MAKE) --keep-going --jobs=1 e2e-suites $(if $(TESTS),,e2e-types e2e-sim adapters-oldest adapters-newest operator-test-oldest operator-test-newest)
-	@echo 'All long suites pass.'
+test-all: prerequisites ## Run all that CI runs: make test, make check and the six areas above
+	@$(MAKE) --keep-going --jobs=1 test check $(AREAS)
 
-e2e-suites: e2e-tools
-	@$(OWN) FULL_FORMS=1 exec $(JEST) --config test/e2e/jest.config.js $(TESTS)
+e2e: prerequisites ## Run the long suites that have not passed on this code, or some of them: make e2e TESTS=test/e2e/install
+	@$(INSTALL_ALL) $(TOOLS.$@)
+	@$(OWN) exec node tools/run-units.ts $@ $(TESTS)
 
-# The seeds that follow those of `make test`.
-e2e-sim:
-	@$(MAKE) sim SEEDS=long
+remaining: install ## List the units of make e2e and make kube-test that have not passed on this code
+	@$(OWN) for target in e2e kube-test; do node tools/run-units.ts $$target --list | sed "s/^/make $$target TESTS=/"; done
 
-check: install check-tools ## Check types, style, formatting, imports, unused code and generated files
+check: prerequisites ## Check types, style, formatting, imports, unused code and generated files
+	@$(INSTALL_ALL) $(TOOLS.$@)
 	@$(GO_GC) $(MAKE) --keep-going --jobs=2 $(if $(filter output-sync,$(.FEATURES)),--output-sync=target) $(CHECKS)
 	@echo 'All checks pass.'
 
@@ -136,8 +141,8 @@ audit: install ## Check the shipped packages for known vulnerabilities
 KUBE ?= default
 KUBE_SH := test/support/kube/kube.sh
 
-kube-test: install kube-images releases .tools/bin/traefik .tools/bin/weed .tools/keda/built .tools/python/installed ## Run the tests that need Kubernetes, or some: make kube-test TESTS=test/kube/smoke
-	@$(OWN) exec $(JEST) --config test/kube/jest.config.js $(TESTS)
+kube-test: install kube-images releases .tools/bin/traefik .tools/bin/weed .tools/keda/built .tools/python/installed ## Run the tests on Kubernetes that have not passed on this code, or some: make kube-test TESTS=test/kube/smoke
+	@$(OWN) exec node tools/run-units.ts $@ $(TESTS)
 
 kube-figures: install kube-images kube-apiserver .tools/keda/built .tools/python/installed ## Measure the times and costs on Kubernetes, or some: make kube-figures ONLY=operator
 	@$(OWN) exec node test/kube/figures/main.ts
@@ -161,7 +166,7 @@ kube-images: install console kube-tools nats-server ## Build the images agenthub
 
 install: prerequisites node_modules/.installed ## Install the packages in package-lock.json, with the project's own Node
 
-test-tools: install nats-server .tools/python/installed console ## Install what make test needs, to run jest, pytest or go test directly
+test-tools: install nats-server .tools/python/installed console ## Install what most tests need, to run jest, pytest or go test directly
 
 console: prerequisites console/dist/index.html ## Build the web console, if its sources have changed
 
@@ -180,7 +185,7 @@ clean: ## Remove installed and built files, but keep broker data
 
 .PHONY: help
 help:
-	@echo 'AgentHub: a message broker for AI agents. It needs git, make, Node 20 or newer, and npm; make test also needs Python and Go.'
+	@echo 'AgentHub: a message broker for AI agents. It needs git, make, Node 20 or newer, and npm; make test also needs nats-server or Go.'
 	@awk 'BEGIN { FS = ":.*## " } \
 	  /^##@/ { printf "\n%s\n", substr($$0, 5) } \
 	  /^[a-z0-9-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' Makefile

@@ -1,4 +1,4 @@
-import { LONG_SUITES } from './test/suites.ts';
+import { SUITES } from './test/suites.ts';
 
 // The tests start hundreds of Node processes, and most of a start is compilation.
 process.env.NODE_COMPILE_CACHE ??= `${import.meta.dirname}/node_modules/.cache/compiled`;
@@ -11,11 +11,9 @@ export default {
   extensionsToTreatAsEsm: ['.ts'],
   roots: ['<rootDir>/src', '<rootDir>/test'],
   testMatch: ['<rootDir>/test/**/*.test.ts'],
-  // test/kube needs root: `make kube-test`.
   testPathIgnorePatterns: [
     '/node_modules/',
-    '<rootDir>/test/kube/',
-    ...LONG_SUITES.map((path) => `<rootDir>/${path}`),
+    ...[...SUITES.e2e, ...SUITES['kube-test']].map((path) => `<rootDir>/${path}`),
   ],
   // Only ends tests that hang. It is generous, because a busy machine can be many times slower than an idle one.
   testTimeout: 60_000,

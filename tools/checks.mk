@@ -52,7 +52,7 @@ generated: install lint-tools
 	@rm -rf $(FRESH) && mkdir -p $(FRESH)
 	@$(call write-generated,$(FRESH))
 	@for code in src/wire/gen packages/go/agenthubv1; do diff -r $(FRESH)/$$code $$code; done
-	@cd $(FRESH) && find . -type f -not -path './src/wire/gen/*' | xargs -I{} diff {} $(CURDIR)/{}
+	@cd $(FRESH) && find . -type f -not -path './src/wire/gen/*' | xargs -I{} diff {} "$(CURDIR)/{}"
 
 python: .tools/python/linters
 	@echo '· python: ruff, mypy (make format fixes some of it)'
@@ -66,7 +66,7 @@ go:
 	@echo '· go: gofmt, go vet (make format fixes some of it)'
 	@unformatted="$$(gofmt -l $(GO_CODE))"; if [ -n "$$unformatted" ]; then echo "$$unformatted"; exit 1; fi
 	@for module in $(GO_MODULES); do go -C $$module vet ./...; done
-	@for program in $(GO_PROGRAMS); do go -C packages/go vet $(CURDIR)/$$program; done
+	@for program in $(GO_PROGRAMS); do go -C packages/go vet "$(CURDIR)/$$program"; done
 
 # Without shellcheck and pyflakes, so that the result does not depend on what the machine has installed.
 workflows: .tools/bin/actionlint

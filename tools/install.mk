@@ -18,7 +18,7 @@ node_modules/.installed: package.json operator/package.json package-lock.json
 	@echo 'Installing: one to two minutes the first time.'
 	@$(NPM_INSTALL)
 	@want="v$$(node -p 'require("./package.json").devDependencies.node')"; \
-	have="$$($(BIN)/node -v 2>/dev/null || echo missing)"; \
+	have="$$("$(BIN)/node" -v 2>/dev/null || echo missing)"; \
 	if [ "$$have" != "$$want" ]; then \
 	  echo "This project runs on its own Node $$want, from the npm package 'node', but node_modules/.bin/node is $$have."; \
 	  echo "Its install script did not run or could not download it. Check 'npm config get ignore-scripts',"; \
@@ -70,11 +70,15 @@ WHEEL_SOURCES := package.json package-lock.json $(wildcard tsconfig*.json) $(CON
 	@.tools/pip/bin/pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir $(@D) ./packages/python ./packages/server
 	@touch $@
 
-PYTHON_REQUIREMENTS := examples/python/embedder-requirements.txt packages/python/requirements-databases.txt
-
-.tools/python/installed: $(PYTHON_REQUIREMENTS) $(PYTHON_SDK)
+.tools/python/installed: packages/python/requirements-databases.txt $(PYTHON_SDK)
 	@echo 'Installing packages for Python: a minute the first time.'
-	@examples/python/install.sh $(@D) $(PYTHON_REQUIREMENTS)
+	@examples/python/install.sh $(@D) $<
+	@touch $@
+
+.tools/python/embedder: examples/python/embedder-requirements.txt
+.tools/python/linters: tools/lint/requirements.txt
+.tools/python/embedder .tools/python/linters: .tools/python/installed
+	@.tools/python/bin/pip install --quiet --disable-pip-version-check -r $(filter %.txt,$^)
 	@touch $@
 
 .tools/chat/installed: examples/chat/requirements.txt $(PYTHON_SDK)
@@ -110,10 +114,6 @@ define install-requirements
 @$(@D)/bin/pip install --quiet --disable-pip-version-check -r $<
 @touch $@
 endef
-
-.tools/python/linters: .tools/python/installed tools/lint/requirements.txt
-	@.tools/python/bin/pip install --quiet --disable-pip-version-check -r tools/lint/requirements.txt
-	@touch $@
 
 .PHONY: lint-tools
 lint-tools: tools/lint/node_modules/.installed
@@ -156,23 +156,31 @@ release-tools: $(RELEASES:=/.tools/python/installed) .tools/python/installed .to
 
 .tools/bin/apidiff .tools/bin/actionlint: .tools/bin/%: tools/%/go.mod tools/%/go.sum
 	@echo 'Building $*.'
-	@go -C $(<D) build -o $(CURDIR)/$@ tool
+	@go -C $(<D) build -o "$(CURDIR)/$@" tool
 	@touch $@
 
-.PHONY: nats-server
-nats-server: prerequisites .tools/bin/nats-server
+.PHONY: nats-server any-nats-server
+nats-server: prerequisites .tools/nats-server.built
+
+# `make test` and `make cluster` accept a supported nats-server on the PATH, so that they need no Go.
+any-nats-server: prerequisites
+	@if [ ! -e .tools/nats-server.built ] && found="$$(tools/find-nats.sh)"; \
+	then mkdir -p .tools/bin; [ "$$found" -ef .tools/bin/nats-server ] || ln -sf "$$found" .tools/bin/nats-server; \
+	else $(MAKE) --silent .tools/nats-server.built; fi
 
 # Built from source at the version in go.mod, so that it is the same on every machine. 2.10 is built to test that brokers
 # refuse to create replicated streams on it.
-.tools/bin/nats-server: tools/nats/go.mod tools/nats/go.sum
-	$(build-nats)
+.tools/nats-server.built: tools/nats/go.mod tools/nats/go.sum
+	$(call build-nats,nats-server)
 
 .tools/bin/nats-server-2.10: tools/nats-2.10/go.mod tools/nats-2.10/go.sum
-	$(build-nats)
+	$(call build-nats,$(@F))
 
+# The output is removed first, because it may be a link to the user's own nats-server.
 define build-nats
-@echo 'Building $(@F): some minutes the first time.'
-@cd $(<D) && CGO_ENABLED=0 go build -ldflags='-s -w' -o $(CURDIR)/$@ github.com/nats-io/nats-server/v2
+@echo 'Building $(1): one to two minutes the first time.'
+@rm -f .tools/bin/$(1)
+@cd $(<D) && CGO_ENABLED=0 go build -ldflags='-s -w' -o "$(CURDIR)/.tools/bin/$(1)" github.com/nats-io/nats-server/v2
 @touch $@
 endef
 
@@ -188,12 +196,15 @@ prometheus: prerequisites .tools/bin/prometheus .tools/bin/promtool
 # Parallel builds would both compile the packages that they share.
 .tools/bin/promtool: | .tools/bin/prometheus
 
-.PHONY: check-tools extended-test-tools e2e-tools
-check-tools: lint-tools console-packages chat-page-packages .tools/python/linters .tools/bin/actionlint
-
-extended-test-tools: test-tools adapters kube-apiserver releases chat-page-packages .tools/bin/weed .tools/node-20/installed \
-  .tools/web/installed postgresql $(JOURNAL_RELEASES:=/.tools/python/installed)
-
-e2e-tools: extended-test-tools release-tools runtimes lint-tools chat-page prometheus .tools/bin/nats-server-2.10 .tools/bin/traefik \
-  .tools/wheels/built .tools/chat/installed .tools/compare/python/installed $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) \
-  .tools/ollama/installed .tools/model/downloaded
+# What each target installs first.
+TOOLS.check := install lint-tools console-packages chat-page-packages .tools/python/linters .tools/bin/actionlint
+TOOLS.test-broker := test-tools .tools/bin/weed
+TOOLS.test-sdks := test-tools postgresql
+TOOLS.test-frameworks := test-tools adapters chat-page-packages .tools/web/installed
+TOOLS.test-console := test-tools
+TOOLS.test-operator := install nats-server console kube-apiserver
+TOOLS.test-releases := $(TOOLS.test-frameworks) releases .tools/bin/weed .tools/node-20/installed \
+  $(JOURNAL_RELEASES:=/.tools/python/installed)
+TOOLS.e2e := $(foreach area,$(AREAS),$(TOOLS.$(area))) release-tools runtimes lint-tools chat-page prometheus \
+  .tools/bin/nats-server-2.10 .tools/bin/traefik .tools/wheels/built .tools/chat/installed .tools/compare/python/installed \
+  $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) .tools/python/embedder .tools/ollama/installed .tools/model/downloaded

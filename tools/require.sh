@@ -56,6 +56,11 @@ check_go() {
   lacks "Go 1.26 or newer, instead of $version: https://go.dev/dl" '' go
 }
 
+check_nats() {
+  tools/find-nats.sh >/dev/null && return
+  if has go; then check_go; else lacks 'nats-server 2.11 or newer, or Go 1.26 or newer to build it' golang-go nats-server; fi
+}
+
 check_history() {
   local version commit
   if [[ ! -e .git ]]; then lacks 'the git history, which has the code of old releases: use a clone, not an archive'; return; fi
@@ -77,7 +82,7 @@ check_kubernetes_node() {
 
 for name in "$@"; do
   case $name in
-    node | python | go | history | kubernetes-node) "check_${name/-/_}" ;;
+    node | python | go | nats | history | kubernetes-node) "check_${name/-/_}" ;;
     git | curl | jq | buildah) has "$name" || lacks "$name" "$name" "$name" ;;
     cc) has cc || lacks "a C compiler, for Go's race detector" 'gcc libc6-dev' ;;
     chrome) tools/find-chrome.sh >/dev/null || lacks 'Chrome or Chromium, or its path in CHROME_BIN' chromium google-chrome ;;

@@ -81,7 +81,7 @@ define conda-environment
 @touch $@
 endef
 
-.tools/model/downloaded: tools/servers.mk | .tools/python/installed
+.tools/model/downloaded: tools/servers.mk | .tools/python/embedder
 	@echo 'Downloading $(SMALL_MODEL).'
 	@.tools/python/bin/hf download --quiet --local-dir $(@D) $(SMALL_MODEL) \
 	  config.json model.safetensors tokenizer.json tokenizer_config.json

@@ -1,10 +1,9 @@
 /**
- * test.ts TARGET [PATTERN...]: runs the tests of `make test` or `make test-extended`, and prints the line `N passed, N failed`.
+ * test.ts TARGET [PATTERN...]: runs the tests of `make test` or of an area, and prints the line `N passed, N failed`.
  *
- * Patterns select files, and flags are passed to jest. Without patterns, `make test` also runs the checks, which count as one test.
+ * Patterns select files, and flags are passed to jest.
  * The warning that a file has left something running does not fail the run, because it may also appear on a busy machine.
  */
-import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
@@ -24,8 +23,7 @@ const isWhole = args.length === 0;
 const selected = patterns.length === 0 ? testFilesIn('test').filter(isOwn) : patterns.flatMap(filesMatching);
 const files = new Set(selected.filter(isOwn).map((file) => (isWhole && groupOf(file)) || file));
 
-const checks =
-  isWhole && target === 'test' ? [spawnSync('make', ['check'], { cwd: ROOT, stdio: 'inherit' })] : [];
+process.env['TEST_TARGET'] = target;
 if (isWhole) await fillCompileCache();
 const testMatch = [...files].map((file) => `<rootDir>/${file}`);
 const quiet = isWhole && { reporters: ['<rootDir>/test/support/quiet-reporter.js', 'default'] };
@@ -35,13 +33,11 @@ const { results } = await runCLI({ ...argv, ...quiet, ...alone, _: [], testMatch
 
 if (isWhole) printSlowest(results);
 process.stdout.write(notRun(selected));
-const failedChecks = checks.filter(({ status }) => status !== 0).length;
-if (failedChecks > 0) process.stderr.write('The checks failed: see above, or run `make check`.\n');
 // A forgotten `test.only` skips the rest of its group.
 const skipped = isWhole ? results.numPendingTests : 0;
 if (skipped > 0) process.stderr.write('Skipped tests count as failed: remove each `.only` and `.skip`.\n');
-const passed = results.numPassedTests + checks.length - failedChecks;
-const failed = results.numFailedTests + results.numRuntimeErrorTestSuites + skipped + failedChecks;
+const passed = results.numPassedTests;
+const failed = results.numFailedTests + results.numRuntimeErrorTestSuites + skipped;
 process.stdout.write(`${passed} passed, ${failed} failed\n`, () => {
   process.exit(failed > 0 || passed === 0 ? 1 : 0);
 });

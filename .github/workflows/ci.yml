@@ -16,21 +16,31 @@ concurrency:
 # Together, the jobs run what .ci/run runs.
 jobs:
   test:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-24.04, macos-15]
+    runs-on: ${{ matrix.os }}
+    # macOS is not a tested system until this job has passed there.
+    continue-on-error: ${{ matrix.os == 'macos-15' }}
+    timeout-minutes: 15
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
         with:
-          cache-with: tools/actionlint/go.mod
+          cache-with: tools/nats/go.mod
       - run: make test </dev/null
 
-  test-extended:
+  area:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [check, test-broker, test-sdks, test-frameworks, test-console, test-operator, test-releases]
     # This runner image includes nginx and Chrome.
     runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v6
         with:
@@ -39,7 +49,7 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/setup
         with:
-          cache-with: tools/releases/releases.txt
-      # Kubernetes, Helm and SeaweedFS come from conda-forge.
+          cache-with: ${{ matrix.target == 'check' && 'tools/actionlint/go.mod' || 'tools/releases/releases.txt' }}
+      # Kubernetes, Helm, PostgreSQL and SeaweedFS come from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
-      - run: make test-extended </dev/null
+      - run: make ${{ matrix.target }} </dev/null

@@ -1,3 +1,4 @@
+// @own-process for its top-level await
 /** Back ends in both languages can serve the same chat, so their pure parts must agree on every input. */
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';

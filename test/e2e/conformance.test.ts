@@ -1,4 +1,4 @@
-/** The deployments for which `make test` runs only a part of a conformance suite, or none of it. */
+/** The deployments for which CI runs only a part of a conformance suite, or none of it. */
 import { describe } from '@jest/globals';
 import { describeBehaviour, SETTINGS } from '../conformance/behaviour.ts';
 import { oneBrokerOnNats } from '../conformance/deployment.ts';

@@ -11,10 +11,7 @@ import { pytestFailures } from '../support/clients/pytest.ts';
 jest.setTimeout(1_800_000);
 
 /** As in .tools/python. The tests use some of these packages. */
-const REQUIREMENTS = [
-  'examples/python/embedder-requirements.txt',
-  'packages/python/requirements-databases.txt',
-];
+const REQUIREMENTS = ['packages/python/requirements-databases.txt'];
 
 const run = promisify(execFile);
 const { start } = brokers();

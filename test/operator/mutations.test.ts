@@ -1,3 +1,4 @@
+// @own-process because it would delay its group by a minute
 import { isDeepStrictEqual } from 'node:util';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { readBrokerCluster } from '../../operator/api/brokercluster.ts';

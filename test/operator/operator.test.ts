@@ -1,3 +1,4 @@
+// @own-process because it would delay its group by minutes
 import { readdirSync } from 'node:fs';
 import { useOperator } from '../support/operator/harness.ts';
 

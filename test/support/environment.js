@@ -20,13 +20,26 @@ function resourcesExcept(known) {
   return resources;
 }
 
+/** The tests of a `describe` block and of the blocks inside it. */
+function testsOf(block) {
+  return block.children.flatMap((child) => (child.type === 'test' ? [child] : testsOf(child)));
+}
+
+/** Skips all tests but every nth one, for a part `i/n`. */
+function keepPart(tests, part) {
+  const [number, count] = part.split('/').map(Number);
+  for (const [index, test] of tests.entries()) if (index % count !== number - 1) test.mode = 'skip';
+}
+
 /**
- * Jest's environment for Node, with two additions.
+ * Jest's environment for Node, with three additions.
  *
  * Built-ins are faster. Jest looks up each global through a proxy, which takes a fifth of the time of a test that computes.
  * A lexical binding is found first.
  *
  * A warning names each file that leaves something running. Jest only reports that some worker has failed to exit.
+ *
+ * `JEST_PART=2/5` runs a fifth of a file, as one unit of a long suite.
  */
 export default class Environment extends TestEnvironment {
   #file;
@@ -41,7 +54,9 @@ export default class Environment extends TestEnvironment {
     this.#known = process.getActiveResourcesInfo();
   }
 
-  async handleTestEvent({ name, describeBlock }) {
+  async handleTestEvent({ name, describeBlock }, { rootDescribeBlock }) {
+    if (name === 'run_start' && process.env.JEST_PART)
+      keepPart(testsOf(rootDescribeBlock), process.env.JEST_PART);
     // The members of a group are blocks that are named after their files.
     if (name === 'run_describe_finish' && describeBlock.name.endsWith('.test.ts'))
       await this.#warnOfLeaks(describeBlock.name);

@@ -25,8 +25,8 @@ function runWith(programs: Record<string, string>, command: string, ...args: str
 test.each([
   ['run', 'apt-get', 'apt-get install nodejs npm'],
   ['test TESTS=test/unit/core', 'apt-get', 'apt-get install nodejs npm'],
-  ['test', 'apt-get', 'apt-get install nodejs npm git golang-go python3-venv'],
-  ['test', 'brew', 'brew install node git go python'],
+  ['test', 'apt-get', 'apt-get install nodejs npm git golang-go'],
+  ['test', 'brew', 'brew install node git nats-server'],
   ['adapter-langchain-oldest', 'brew', 'brew install node python'],
   ['postgresql', 'brew', 'brew install node micromamba'],
   ['-j4 check', 'brew', 'brew install node go python'],
@@ -46,6 +46,8 @@ test.each([
   ['python', { python3: 'echo Python 3.9.6' }, 'instead of Python 3.9.6'],
   ['python', { python3: '[ $1 = --version ] && echo Python 3.13.5' }, 'with venv'],
   ['go', { go: go('1.24.4', 'local') }, 'instead of go1.24.4'],
+  ['nats', { 'nats-server': 'echo nats-server: v2.10.29' }, 'nats-server 2.11 or newer'],
+  ['nats', { go: go('1.24.4', 'local') }, 'instead of go1.24.4'],
   ['history', { git: 'exit 1' }, 'the git history'],
 ])('%s is missing with %j', (name, programs, reason) => {
   expect(runWith(programs, REQUIRE, name)).toMatchObject({
@@ -59,6 +61,8 @@ test.each([
   ['python', { python3: 'echo Python 3.11.0' }],
   ['go', { go: go('1.26.0', 'local') }],
   ['go', { go: go('1.24.4', 'auto') }],
+  ['nats', { 'nats-server': 'echo nats-server: v2.11.0' }],
+  ['nats', { 'nats-server': 'echo nats-server: v2.10.29', go: go('1.26.0', 'local') }],
   ['chrome', { chromium: '' }],
   ['chrome', { 'google-chrome': '' }],
 ])('%s is present with %j', (name, programs) => {

@@ -1,3 +1,4 @@
+// @own-process because it would delay its group by minutes
 /** The short form of test/e2e/random-handlers.test.ts. */
 import { expect, test } from '@jest/globals';
 import { RULES } from './oracle.ts';

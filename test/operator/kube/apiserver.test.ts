@@ -1,3 +1,4 @@
+// @own-process because it uses fake timers
 import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { KubeConfig } from '@kubernetes/client-node';
 import type { KubeObject, OwnerReference } from '../../../operator/api/object.ts';

@@ -32,7 +32,7 @@ interface Output {
 export type Versions = 'newest' | 'oldest';
 
 /**
- * Prepares the Python environment, as `make ask` does. Rejects if this machine has no Python with venv, or can't
+ * Prepares the Python environment. Rejects if this machine has no Python with venv, or can't
  * install packages.
  *
  * @param versions default: `newest`, unless the variable `TEST_PYTHON_VERSIONS` is `oldest`

@@ -1,3 +1,4 @@
+// @own-process for its top-level await
 import { once } from 'node:events';
 import { createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';

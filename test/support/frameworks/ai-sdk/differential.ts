@@ -29,7 +29,7 @@ export interface Program {
   readonly answer?: unknown;
   /** A crash may cut off concurrent steps, each of which then runs a second time. */
   readonly isConcurrent?: boolean;
-  /** Whether `make test-extended` runs it. */
+  /** Whether `make test-frameworks` runs it. */
   readonly isShort?: boolean;
 }
 

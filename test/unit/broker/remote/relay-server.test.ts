@@ -1,3 +1,4 @@
+// @own-process because it sets a V8 flag
 import { setImmediate } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';

@@ -1,3 +1,4 @@
+// @own-process because it mocks modules
 import * as childProcess from 'node:child_process';
 import { EventEmitter } from 'node:events';
 import { PassThrough } from 'node:stream';

@@ -209,7 +209,7 @@ describe('DiskStorage', () => {
     await expect(DiskStorage.open(file)).rejects.toMatchObject({ code: 'invalid', field: 'data.dir' });
     await expect(DiskStorage.open(join(file, 'below'))).rejects.toThrow(file);
     expect(() => hasLog(file)).toThrow(expect.objectContaining({ code: 'invalid', field: 'data.dir' }));
-    // No folder can be created here.
+    // No folder can be created here, neither on Linux nor on the read-only root of macOS.
     await expect(DiskStorage.open('/proc/agenthub/log')).rejects.toMatchObject({ code: 'invalid' });
     await mkdir(join(parent, 'fine'));
   });

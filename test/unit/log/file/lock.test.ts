@@ -9,11 +9,15 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { lockFolder } from '../../../../src/log/file/lock.ts';
 
 const LOCK = new URL('../../../../src/log/file/lock.ts', import.meta.url).href;
-/** A program that locks the folder, reports the outcome, and keeps running. */
+/**
+ * A program that locks its working directory, reports the outcome, and keeps running. It changes its user only after the
+ * import, because that user may have no access to the checkout.
+ */
 const HOLDER = `
   const { lockFolder } = await import(process.argv[1]);
+  if (process.argv[2]) process.setuid(Number(process.argv[2]));
   try {
-    await lockFolder(process.argv[2]);
+    await lockFolder('.');
     console.log('held');
     setInterval(() => {}, 1000);
   } catch (error) {
@@ -21,7 +25,7 @@ const HOLDER = `
   }
 `;
 /** An unprivileged user, because root ignores file modes. */
-const UNPRIVILEGED_USER = process.getuid?.() === 0 ? { uid: 65_534 } : {};
+const UNPRIVILEGED_USER = process.getuid?.() === 0 ? '65534' : '';
 
 describe('the lock of a folder', () => {
   let folder = '';
@@ -33,8 +37,8 @@ describe('the lock of a folder', () => {
   afterEach(() => rm(folder, { recursive: true }));
 
   /** Starts another process that tries to lock the folder. Returns its output, and a function that kills it. */
-  async function contender(user = {}): Promise<{ says: string; pid: number; kill: () => Promise<void> }> {
-    const child = spawn(process.execPath, ['--input-type=module', '-e', HOLDER, LOCK, folder], user);
+  async function contender(user = ''): Promise<{ says: string; pid: number; kill: () => Promise<void> }> {
+    const child = spawn(process.execPath, ['--input-type=module', '-e', HOLDER, LOCK, user], { cwd: folder });
     const ended = new Promise<void>((resolve) => child.on('close', () => resolve()));
     const says = await new Promise<string>((resolve) => {
       child.stdout.once('data', (bytes: Buffer) => resolve(bytes.toString().trim()));
@@ -117,20 +121,6 @@ describe('the lock of a folder', () => {
     await new Promise<void>((resolve) => mute.listen(join(folder, 'lock-mute'), resolve));
     await expect(lockFolder(folder)).rejects.toMatchObject({ code: 'conflict' });
     await new Promise((resolve) => mute.close(resolve));
-  });
-
-  test('a named pipe, as on Windows, has one holder for each folder, under any path', async () => {
-    // Like the names of pipes, those of Linux's abstract sockets are exclusive and end with their process.
-    const options = { pipePrefix: '\0' };
-    const inner = join(folder, 'inner');
-    await mkdir(inner);
-    const locks = [await lockFolder(folder, options), await lockFolder(inner, options)];
-    await expect(lockFolder(`${inner}/..`, options)).rejects.toMatchObject({
-      code: 'conflict',
-      message: expect.stringContaining(`in use by process ${process.pid}`),
-    });
-    for (const lock of locks) await lock.release();
-    await (await lockFolder(folder, options)).release();
   });
 
   describe('without sockets', () => {

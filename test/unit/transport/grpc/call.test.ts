@@ -1,3 +1,4 @@
+// @own-process because it sets a V8 flag
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { constants } from 'node:http2';

@@ -1,3 +1,4 @@
+// @own-process because the simulation patches classes
 /** Held tasks at the broker, for a worker that writes its frames by hand. */
 import { describe, expect, jest, test } from '@jest/globals';
 import { MAX_DELIVERIES } from '../../../../../src/core/shard/task-table.ts';

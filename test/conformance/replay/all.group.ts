@@ -1,3 +1,0 @@
-import { describeGroup } from '../../support/groups/describe-group.ts';
-
-describeGroup(import.meta.filename);
