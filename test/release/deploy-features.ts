@@ -152,9 +152,10 @@ const innerCompensations: Feature = ({ to }) => {
         await step('release', () => {});
         throw error;
       });
-    return step('book', book, { retry: 1 }).catch((error: unknown) =>
-      when === 'before' ? untilAborted(signal) : Promise.reject(error),
-    );
+    return step('book', book, { retry: 1 }).catch((error: unknown) => {
+      if (when === 'after') throw error;
+      return untilAborted(signal);
+    });
   };
   return {
     async store({ hub }) {

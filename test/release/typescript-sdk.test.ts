@@ -94,6 +94,7 @@ function manual(release: Version, sdk: Version, address: string): { program: str
   const program = [...imports, connection, ...scopes]
     .join('')
     .replace("from 'zod'", () => `from '${release.path('node_modules/zod/index.js')}'`)
+    .replace("from 'pino'", () => `from '${release.path('node_modules/pino/pino.js')}'`)
     .replaceAll('agenthub/client', sdk.sdk)
     .replaceAll('localhost:50051', address);
   return { program, output: outputs.join('') };
