@@ -38,7 +38,7 @@ test('the dashboards keep their uids', () => {
 
 test("the dashboards start with Grafana's default data source, not with the first one", () => {
   for (const { templating } of DASHBOARDS) {
-    const variable = templating?.list?.find(({ type }) => type === 'datasource');
+    const variable = templating?.list?.find(({ name }) => name === 'datasource');
     expect(variable?.current).toEqual({ text: 'default', value: 'default' });
   }
 });
