@@ -39,6 +39,7 @@ cluster:
   labels: {}
   annotations: {}
   # The spec of the BrokerCluster; see docs/reference/brokercluster.md. The files in values/ are good starting points.
+  # It has no effect with `enabled: false`.
   spec: {}
 
 operator:
@@ -73,7 +74,7 @@ operator:
 monitoring:
   # Whether to create a PodMonitor and a PrometheusRule.
   enabled: false
-  # The labels by which Prometheus selects them.
+  # The labels by which Prometheus selects them. For kube-prometheus-stack: `release: <name of its Helm release>`.
   labels: {}
 
 # Grafana dashboards, each in a ConfigMap, which Grafana's sidecar finds by its label.

@@ -101,6 +101,20 @@ describe('the chart', () => {
     for (const document of parseAllDocuments(text)) await send(document.toJS() as KubeObject);
   });
 
+  test('accepts the cluster of the page from kind to Grafana with strict validation', async () => {
+    await send(parse(readFileSync(join(ROOT, 'examples/kubernetes/kind/hub.yaml'), 'utf8')) as KubeObject);
+  });
+
+  test.each([
+    ['cluster.enabled=false,cluster.spec.monitoring.serviceMonitor.enabled=true', true],
+    ['cluster.enabled=true,cluster.spec.monitoring.serviceMonitor.enabled=true', false],
+    ['cluster.enabled=false', false],
+  ])('installs with %s, and warns that cluster.spec is ignored: %s', async (values, warns) => {
+    const args = ['install', 'hub', CHART, '--dry-run=client', '--set', values];
+    const { stdout } = await run(join(ROOT, '.tools/bin/helm'), args);
+    expect(stdout.includes('WARNING: cluster.spec has no effect')).toBe(warns);
+  });
+
   test('reschedules the operator soon after its node is lost, because brokers depend on it', async () => {
     const { template } = find(await render(), 'Deployment').spec as {
       template: { spec: { tolerations: { key: string; tolerationSeconds: number }[] } };

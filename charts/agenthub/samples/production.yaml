@@ -19,8 +19,9 @@ spec:
   # Agents outside can reach only the load balancer, not individual brokers.
   service: { type: LoadBalancer, advertise: false }
   monitoring:
-    serviceMonitor: { enabled: true }
-    prometheusRule: { enabled: true }
+    # kube-prometheus-stack selects these objects by the name of its Helm release.
+    serviceMonitor: { enabled: true, labels: { release: prometheus } }
+    prometheusRule: { enabled: true, labels: { release: prometheus } }
   networkPolicy:
     http:
       - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: monitoring } }

@@ -1,4 +1,4 @@
-# For a cluster with one node, such as kind or minikube: one broker, one NATS server, no token.
+# For a cluster with one node, such as kind or minikube: one broker, and one NATS server.
 apiVersion: agenthub.io/v1alpha1
 kind: BrokerCluster
 metadata:
@@ -9,4 +9,3 @@ spec:
   # The only copy is flushed before each acknowledgement, so it survives a power failure.
   durability: { replicas: 1, sync: always }
   nats: { managed: { servers: 1, volume: { size: 1Gi, onDelete: Delete } } }
-  auth: { anonymous: true }
