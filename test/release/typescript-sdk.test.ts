@@ -66,7 +66,9 @@ describe.each(RELEASES)('the TypeScript SDK of $name', (release) => {
     'the programs in its manual print the documented output with the SDK of $sdk.name and the broker of $broker.name',
     async ({ sdk, broker }) => {
       await using sandbox = new Sandbox();
-      const { grpc } = await sandbox.serve(broker.cli, '--data-log', 'memory');
+      // From release 0.5.0 on, the examples answer as members of these groups.
+      const groups = release.level >= 6 ? ['--auth-local-groups', 'clerks,payments'] : [];
+      const { grpc } = await sandbox.serve(broker.cli, '--data-log', 'memory', ...groups);
       const { program, output } = manual(release, sdk, grpc);
       expect(output).not.toBe('');
       writeFileSync(join(sandbox.dir, 'manual.mts'), program);
