@@ -10,12 +10,11 @@ export const SUITES = {
   // A chosen list that proves the core in minutes. It needs only Node and nats-server, and does not assume Linux.
   test: [
     'test/unit/',
-    'test/sim/seeds.test.ts',
-    // A real broker: requests, steps, `kill -9`, and the protocols of the Go AgentHub
+    'test/sim/core.test.ts',
+    // A real broker: requests, steps, `kill -9`, and the protocol of the Go AgentHub
     'test/integration/client/client.test.ts',
     'test/integration/client/replay/errors.test.ts',
     'test/integration/grpc/eventbus.test.ts',
-    'test/integration/grpc/agenthub-service.test.ts',
     'test/chaos/kill.test.ts',
     // Brokers on a real NATS: forwarding and failover
     'test/integration/cluster/cluster.test.ts',
@@ -39,7 +38,12 @@ export const SUITES = {
   ],
   'test-frameworks': ['test/integration/frameworks/'],
   'test-console': ['test/console/', 'test/unit/console/', 'test/integration/http/browser.test.ts'],
-  'test-operator': ['test/chart/', 'test/operator/'],
+  'test-operator': [
+    'test/chart/',
+    'test/operator/',
+    'test/operator/plan/convergence.test.ts',
+    'test/operator/plan/pools/obstacles.test.ts',
+  ],
   'test-releases': ['test/release/', 'test/chaos/steps.test.ts'],
   // Suites that take minutes, or need an idle machine or a Prometheus.
   e2e: [

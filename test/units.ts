@@ -25,9 +25,10 @@ const MANUAL_READERS =
 const PARTS: Readonly<Record<string, number>> = {
   'test/e2e/conformance.test.ts': 2,
   'test/e2e/erasure.test.ts': 2,
+  'test/e2e/install.test.ts': 3,
   'test/e2e/random-handlers.test.ts': 5,
-  'test/e2e/release-journals.test.ts': 7,
-  'test/e2e/release-upgrade.test.ts': 11,
+  'test/e2e/release-journals.test.ts': 13,
+  'test/e2e/release-upgrade.test.ts': 17,
   'test/e2e/runtimes.test.ts': 5,
   'test/integration/frameworks/incidents.test.ts': 5,
   'test/integration/frameworks/support-agents.test.ts': 5,

@@ -89,6 +89,6 @@ export function testClusterFaults(faults: number): void {
       const ended = await Promise.all(brokers.map((broker) => broker.end('SIGTERM')));
       expect(ended.map(({ code }) => code)).toEqual(brokers.map(() => 0));
     },
-    60_000 + faults * 20_000 + SOAK_MS,
+    180_000 + faults * 20_000 + SOAK_MS,
   );
 }

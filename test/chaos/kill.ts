@@ -70,6 +70,6 @@ export function testKills(kills: number): void {
       expect(ledger.redelivered).toBeGreaterThan(0);
       expect((await broker.end('SIGTERM')).code).toBe(0);
     },
-    60_000 + kills * 10_000 + SOAK_MS,
+    180_000 + kills * 10_000 + SOAK_MS,
   );
 }

@@ -61,10 +61,8 @@ describe(`the unfinished journals of ${REPLAY_1_RELEASE.name}`, () => {
 });
 
 describe.each(RELEASES.filter(({ level }) => level >= 5))('the unfinished journals of $name', (release) => {
-  // The full form has the chats and the agents of the earlier releases.
-  const isLatest = release === RELEASES.at(-1);
   const chats = new Map(
-    (isLatest ? CHAT_LANGUAGES : []).map((language) => [language, new Chats(release, `${language}-chats`)]),
+    CHAT_LANGUAGES.map((language) => [language, new Chats(release, `${language}-chats`)]),
   );
   const upgraded = upgradeFrom(release, chats);
 
@@ -77,8 +75,6 @@ describe.each(RELEASES.filter(({ level }) => level >= 5))('the unfinished journa
       for (const order of orders) await expectNoReplayWarning(upgraded.requester, order);
     },
   );
-
-  if (!isLatest) return;
 
   test.each(CHAT_LANGUAGES)(
     'continue in chats with parts, whose stored turns read the same, in %s',

@@ -137,11 +137,17 @@ describe('the documentation', () => {
     }
   });
 
-  test('the Kubernetes steps in the README build and push the image that the chart pulls', () => {
-    const readme = read('README.md');
+  test("the README's steps for Kubernetes are those of the page that a test executes", () => {
+    const [, steps = ''] = /^## Kubernetes\n.*?^```sh\n(.*?)^```/ms.exec(read('README.md'))!;
+    const blocks = [...read('docs/start/kind.md').matchAll(/^```sh\n(.*?)^```/gms)].map(([, code]) => code);
+    expect(blocks.slice(0, 2).join('')).toBe(steps);
+  });
+
+  test('the steps for production build and push the image that the chart pulls', () => {
+    const page = read('docs/operating/kubernetes.md');
     const { appVersion } = parse(read('charts/agenthub/Chart.yaml')) as { appVersion: string };
-    const image = `${/--set image\.repository=(\S+)/.exec(readme)?.[1]}:${appVersion}`;
-    expect(readme).toContain(`docker build -t ${image} .\ndocker push ${image}\n`);
+    const image = `${/--set image\.repository=(\S+)/.exec(page)?.[1]}:${appVersion}`;
+    expect(page).toContain(`docker build --platform linux/amd64 -t ${image} .\ndocker push ${image}\n`);
   });
 
   test('every metric recommended for monitoring is on a dashboard', () => {

@@ -17,7 +17,14 @@ function specOf(path) {
   return document.spec ?? document.cluster.spec;
 }
 
-test.each(['minimal', 'scaling', 'single-node'])(
+test('the sample single-node.yaml admits agents without a token, and has the Secret that the manual reads', () => {
+  expect(documentsOf('charts/agenthub/samples/single-node.yaml')).toMatchObject([
+    { spec: { auth: { anonymous: true } } },
+    { kind: 'Secret', metadata: { name: 'hub-agent-token' }, stringData: { token: '' } },
+  ]);
+});
+
+test.each(['minimal', 'scaling'])(
   'the sample %s.yaml has the token that the manual reads from hub-agent-token',
   (sample) => {
     const hub = cluster(specOf(`charts/agenthub/samples/${sample}.yaml`));

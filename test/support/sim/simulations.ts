@@ -9,7 +9,7 @@ export type RunSeed = (seed: number, trace?: (line: string) => void) => void;
 export interface Simulation {
   /** The title of its tests. */
   readonly title: string;
-  /** The last seed of `make test`, and of `make e2e`, which continues from there. */
+  /** The last seed of CI, and of `make e2e`, which continues from there. */
   readonly seeds: { readonly short: number; readonly long: number };
   /** Only `clusters` takes a `plan`, which overrides what a seed would draw. */
   readonly load: (plan?: Partial<ClusterPlan>) => Promise<RunSeed>;

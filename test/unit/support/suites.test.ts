@@ -44,7 +44,7 @@ test.each([
   ['test/integration/cli/idle.test.ts', 'test/integration/cli/all.group.ts'],
   ['test/integration/tasks/indexer.test.ts', 'test/integration/tasks/all.group.ts'],
   ['test/integration/server/settings.test.ts', undefined],
-  ['test/unit/log/file/lock.test.ts', 'test/unit/all.group.ts'],
+  ['test/unit/log/file/lock.test.ts', 'test/unit/log/all.group.ts'],
   ['test/sim/stream-races.test.ts', undefined],
 ])('the group of %s is %s', (file, group) => {
   expect(groupOf(file)).toBe(group);

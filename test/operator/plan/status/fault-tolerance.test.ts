@@ -1,7 +1,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
-import { parse } from 'yaml';
+import { parseAllDocuments } from 'yaml';
 import { plan } from '../../../../operator/plan/plan.ts';
 import { cluster } from '../support.ts';
 import { runningCluster } from '../running-cluster.ts';
@@ -23,7 +23,7 @@ test.each([
 
 test('every sample and values file with a single copy survives a power failure', () => {
   const singles = globSync('{samples,values}/*.yaml', { cwd: CHART }).flatMap((file) => {
-    const document = parse(readFileSync(join(CHART, file), 'utf8')) as {
+    const document = parseAllDocuments(readFileSync(join(CHART, file), 'utf8'))[0]!.toJS() as {
       spec?: object;
       cluster?: { spec: object };
     };

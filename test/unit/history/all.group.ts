@@ -1,0 +1,3 @@
+import { describeGroup } from '../../support/groups/describe-group.ts';
+
+describeGroup(import.meta.filename);
