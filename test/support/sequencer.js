@@ -3,6 +3,7 @@ import JestSequencer from '@jest/test-sequencer';
 
 /** From the slowest kind of file to the fastest. All other files follow. */
 const SLOW_FIRST = [
+  /^test\/(unit\/all\.group|stored-data\/)/,
   /^test\/(integration\/(sdks|frameworks)|conformance\/(sdk|replay)|sim|console)\//,
   /^test\/(release|chaos|conformance|integration\/project)\/|group\.ts$|^test\/operator\/operator/,
   /^test\/(?!unit\/)/,
