@@ -108,6 +108,8 @@ func TestDelayBetweenTriesDoublesUpToItsLimit(t *testing.T) {
 		{RetryPolicy{}, 1, 0, time.Second},
 		{RetryPolicy{}, 3, 0, 4 * time.Second},
 		{RetryPolicy{}, 3, 1, 3 * time.Second},
+		{RetryPolicy{}, 4, 1, 6 * time.Second},
+		{RetryPolicy{Backoff: 6 * time.Second}, 1, 1, 5001 * time.Millisecond},
 		{RetryPolicy{}, 5000, 0, time.Minute},
 		{RetryPolicy{Backoff: time.Hour}, 2, 0, time.Hour},
 		{RetryPolicy{MaxBackoff: time.Millisecond}, 1, 0, time.Millisecond},

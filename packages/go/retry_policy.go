@@ -61,9 +61,15 @@ func (p *RetryPolicy) isLast(try int) bool {
 	return p.isSet() && try >= cmp.Or(p.MaxAttempts, defaultStepAttempts)
 }
 
-// delayAfter returns the pause after a failed try. jitter is from 0 to 1, and shortens the pause by up to a quarter.
+// delayAfter returns the pause after a failed try. jitter is from 0 to 1, and shortens the pause by up to a quarter. It never
+// makes a long pause local, because only a suspended task can move away from a broken worker.
 func (p *RetryPolicy) delayAfter(try int, jitter float64) time.Duration {
 	first := cmp.Or(p.Backoff, defaultStepBackoff)
 	limit := min(cmp.Or(p.MaxBackoff, max(first, defaultMaxStepBackoff)), math.MaxUint32*time.Millisecond)
-	return time.Duration(min(math.Ldexp(float64(first), try-1), float64(limit)) * (1 - jitter/4))
+	longest := time.Duration(min(math.Ldexp(float64(first), try-1), float64(limit)))
+	shortest := longest - longest/4
+	if longest > maxLocalDelay {
+		shortest = max(shortest, maxLocalDelay+time.Millisecond)
+	}
+	return longest - time.Duration(float64(longest-shortest)*jitter)
 }

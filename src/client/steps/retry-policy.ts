@@ -60,13 +60,18 @@ export function retryPolicyOf(retry: StepDefaults['retry'], field = 'retry'): Re
   return { maxAttempts, backoffMs, maxBackoffMs, outageMs: retry.outageMs ?? 0 };
 }
 
-/** The milliseconds between the failed try with the number `attempt` and the next one. */
+/**
+ * The milliseconds between the failed try with the number `attempt` and the next one. Jitter never makes a long delay
+ * local, because only a suspended task can move away from a broken worker.
+ */
 export function delayAfter(
   attempt: number,
   { backoffMs, maxBackoffMs }: RetryPolicy,
   random01: number,
 ): number {
-  return clampMs(backoff(attempt, { initialMs: backoffMs, maxMs: maxBackoffMs }, random01));
+  const longest = clampMs(backoff(attempt, { initialMs: backoffMs, maxMs: maxBackoffMs }, 0));
+  const shortest = Math.max(longest / 2, longest > MAX_LOCAL_DELAY_MS ? MAX_LOCAL_DELAY_MS + 1 : 0);
+  return clampMs(longest - (longest - shortest) * random01);
 }
 
 /** Checks a timeout. The time until a recorded deadline is negative in later runs, and counts as 0. */

@@ -41,9 +41,14 @@ Timeout = float | timedelta | None
 
 
 def delay_ms(retry: Retry, failures: int, random: float) -> int:
-    """The delay after so many failures. `random` is between 0 and 1."""
+    """The delay after so many failures. `random` is between 0 and 1.
+
+    Jitter never makes a long delay local, because only a suspended task can move away from a broken worker.
+    """
     longest_s = min(retry.backoff_s * 2.0 ** min(failures - 1, 64), max(retry.max_backoff_s, retry.backoff_s))
-    return round(longest_s * 500 * (1 + random))
+    longest_ms = round(longest_s * 1000)
+    shortest_ms = max(longest_ms / 2, MAX_LOCAL_DELAY_MS + 1 if longest_ms > MAX_LOCAL_DELAY_MS else 0)
+    return round(shortest_ms + (longest_ms - shortest_ms) * random)
 
 
 @dataclass(frozen=True, slots=True)

@@ -182,6 +182,11 @@ def test_the_delay_doubles_up_to_its_limit(failures, random, expected):
     assert delay_ms(Retry(), failures, random) == expected
 
 
+def test_jitter_does_not_make_a_long_delay_local():
+    assert [delay_ms(Retry(), 4, random) for random in (0, 1)] == [5001, 8000]
+    assert [delay_ms(Retry(backoff_s=5), 1, random) for random in (0, 1)] == [2500, 5000]
+
+
 @pytest.mark.parametrize(
     ("options", "expected"),
     [

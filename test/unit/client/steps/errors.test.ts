@@ -59,6 +59,13 @@ test.each([
   expect([1, 2, 2_000].map((attempt) => delayAfter(attempt, retryPolicyOf(retry)!, random))).toEqual(delays);
 });
 
+test('jitter does not make a long delay local', () => {
+  const range = (attempt: number, retry: true | { backoffMs: number }) =>
+    [1, 0].map((random) => delayAfter(attempt, retryPolicyOf(retry)!, random));
+  expect(range(4, true)).toEqual([5_001, 8_000]);
+  expect(range(1, { backoffMs: 5_000 })).toEqual([2_500, 5_000]);
+});
+
 test.each([
   [{ retry: 0 }, 'steps.retry.maxAttempts'],
   [{ retry: 'yes' }, 'steps.retry'],
