@@ -18,6 +18,7 @@ export const API = {
   noStream: 10059,
   /** There is a stream with that name, but with another configuration. */
   taken: 10058,
+  /** Any failure of the store, whose own error is the description. */
   notStored: 10077,
   /** Too few servers can take a replica. */
   noPeers: 10005,
@@ -28,7 +29,12 @@ export const API = {
 /** A server or the account is full. */
 const FULL = new Set([10023, 10002]);
 /** A stream has reached its limit, or that limit can't be reserved. */
-const STREAM_LIMIT = new Set([API.notStored, 10047, 10028, 10122]);
+const STREAM_LIMIT = new Set([10047, 10028, 10122]);
+/** The descriptions of {@link API.notStored} for a stream at its limit (`ErrMaxBytes` and others in server/store.go). */
+const STREAM_FULL = /maximum (bytes|messages)( per subject)? exceeded/;
+const DISK_FULL = /no space left|disk quota exceeded/;
+/** Older servers write "to large". */
+const TOO_LARGE = /message too? large/;
 const NO_JETSTREAM = new Set([10039, 10076]);
 const NO_REPLICAS = new Set([10074, API.noPeers]);
 const NAME_IN_USE_CODES = new Set([10065, 10058]);
@@ -111,16 +117,24 @@ export function fromNatsError(error: unknown, action: string): HubError {
       'nats.replicas',
     );
   }
-  if (FULL.has(number)) {
+  const isNotStored = number === API.notStored;
+  if (FULL.has(number) || (isNotStored && DISK_FULL.test(description))) {
     const text = `${action}: NATS is out of storage (${description}); finish tasks, or raise its limit`;
     return Object.assign(storeLimitReached(NATS_STORAGE, text, 1000), { cause: error });
   }
-  if (STREAM_LIMIT.has(number)) {
-    const change = number === API.notStored ? 'raise' : 'lower';
+  if (STREAM_LIMIT.has(number) || (isNotStored && STREAM_FULL.test(description))) {
+    const change = isNotStored ? 'raise' : 'lower';
     return new HubError(
       'exhausted',
       `${action}: NATS is out of storage (${description}); finish tasks, increase its storage, or ${change} nats.maxBytesPerShard`,
       { limit: 'nats.maxBytesPerShard', retryAfterMs: 1000, cause: error },
+    );
+  }
+  if (isNotStored && !TOO_LARGE.test(description)) {
+    return new HubError(
+      'unavailable',
+      `${action}: the store of NATS has failed (${description}); try again, and see the log of the NATS server`,
+      { retryAfterMs: 1000, cause: error },
     );
   }
   if (NAME_IN_USE_CODES.has(number)) {

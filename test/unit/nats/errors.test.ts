@@ -18,6 +18,22 @@ test.each([
   });
 });
 
+test.each([
+  ['maximum bytes exceeded', 'exhausted', 'nats.maxBytesPerShard'],
+  ['maximum messages exceeded', 'exhausted', 'nats.maxBytesPerShard'],
+  ['maximum messages per subject exceeded', 'exhausted', 'nats.maxBytesPerShard'],
+  ['write /data/1.blk: no space left on device', 'exhausted', 'natsStorage'],
+  ['store is closed', 'unavailable', undefined],
+  ['open /data/1.blk: too many open files', 'unavailable', undefined],
+  ['write /data/1.blk: input/output error', 'unavailable', undefined],
+  ['message too large', 'precondition', undefined],
+])('the failure "%s" of the store is %s, with the limit %s', (description, code, limit) => {
+  const error = fromNatsError({ api_error: { err_code: 10077, description } }, 'appending');
+  expect([error.code, error.limit]).toEqual([code, limit]);
+  expect(error.message).toContain(description);
+  expect(error.message.includes('raise')).toBe(limit !== undefined);
+});
+
 test.each<[string, string, object, Partial<ServerInfo>]>([
   ['no responders on a server with JetStream', 'unavailable', {}, { jetstream: true }],
   ['no responders on a server of a cluster', 'unavailable', {}, { cluster: 'c' }],
