@@ -18,7 +18,8 @@ import {
   ParentBasedSampler,
   TraceIdRatioBasedSampler,
 } from '@opentelemetry/sdk-trace-base';
-import { withHttpScheme, redactUrl } from '../std/redact-url.ts';
+import { otlpTarget } from '../std/otlp-endpoint.ts';
+import { redactUrl } from '../std/redact-url.ts';
 import type { Clock, Random } from '../std/clock.ts';
 import type { Logger } from '../std/logger.ts';
 import type { TraceContext } from '../wire/native/tasks/trace-context.ts';
@@ -35,9 +36,6 @@ export interface OtlpOptions extends TracingSettings {
   readonly logger: Logger;
 }
 
-/** The standard ports of OTLP over gRPC, which this exporter does not support, and of OTLP over HTTP. */
-const GRPC_PORT = '4317';
-const HTTP_PORT = '4318';
 const EXPORT_INTERVAL_MS = 1000;
 const MAX_QUEUED_SPANS = 16_384;
 /** The timeout for flushing spans at shutdown, in milliseconds. */
@@ -91,9 +89,8 @@ export class OtlpSpans implements Spans {
 }
 
 function processorFor(endpoint: string, clock: Clock, logger: Logger): BatchSpanProcessor {
-  const url = urlOf(endpoint);
-  if (url.port === GRPC_PORT) {
-    url.port = HTTP_PORT;
+  const { url, isPortReplaced } = otlpTarget(endpoint);
+  if (isPortReplaced) {
     logger.info(
       { endpoint: redactUrl(endpoint), instead: redactUrl(url.href) },
       'tracing.endpoint has the OTLP/gRPC port; exporting over OTLP/HTTP to port 4318 instead',
@@ -166,12 +163,6 @@ function samplerOf({ ratio, parentBased }: Sampling): Sampler {
   const allOrNone = ratio > 0 ? new AlwaysOnSampler() : new AlwaysOffSampler();
   if (parentBased) return new ParentBasedSampler({ root: allOrNone });
   return ratio > 0 && ratio < 1 ? new TraceIdRatioBasedSampler(ratio) : allOrNone;
-}
-
-function urlOf(endpoint: string): URL {
-  const url = new URL(withHttpScheme(endpoint));
-  if (url.pathname === '/') url.pathname = '/v1/traces';
-  return url;
 }
 
 function contextOf(parent: TraceContext | undefined): Context {

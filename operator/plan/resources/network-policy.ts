@@ -1,3 +1,5 @@
+import { otlpTarget } from '../../../src/std/otlp-endpoint.ts';
+import { withHttpScheme } from '../../../src/std/redact-url.ts';
 import { bucketEgress } from '../backup/location.ts';
 import type { Component, Context } from '../context.ts';
 import { nameOf, NATS_PORTS, PORTS, selector, workerPorts } from '../context.ts';
@@ -132,7 +134,9 @@ function externalPorts(cluster: Context['cluster']): readonly number[] {
     ...externalNatsPorts(cluster),
     ...(jwt?.jwksUrl === undefined ? [] : [portOf(jwt.jwksUrl, 80)]),
     ...(serviceAccounts === undefined ? [] : API_SERVER_PORTS),
-    ...(typeof collector === 'string' ? [portOf(collector, 80)] : []),
+    ...(typeof collector === 'string' && URL.canParse(withHttpScheme(collector))
+      ? [portOf(otlpTarget(collector).url.href, 80)]
+      : []),
   ];
   return [...new Set(ports)].sort((a, b) => a - b);
 }
