@@ -1,5 +1,5 @@
 import type { Cluster, LoadReport } from '../../cluster/cluster.ts';
-import { parsePartition } from '../../core/placement/rules.ts';
+import { parsePartition, withoutPartition } from '../../core/placement/rules.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import { DEFAULT_NAMESPACE, namespaceOf } from '../../core/namespace.ts';
 import type { Log } from '../../log/log.ts';
@@ -8,6 +8,7 @@ import type { HubError } from '../../std/errors.ts';
 import { limitReached } from '../../std/errors.ts';
 import { isCrowded, isWithinShare, shareMessage } from '../../std/fair-shares.ts';
 import { storeLimitReached } from '../../std/nats-storage.ts';
+import { backlogRefusal } from './large-backlogs.ts';
 import type { MemoryWatermark } from './memory-watermark.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { ShardManager } from '../shard-manager.ts';
@@ -94,9 +95,12 @@ export class CapacityTracker {
 
   /** The error if the mailbox has reached a limit. */
   full(shard: number, mailbox: string): HubError | undefined {
-    const { limits, shards, shardMap } = this.options;
+    const { limits, shards, shardMap, memory } = this.options;
     const owner = shards.owner(shard);
     if (!owner) return this.reportedFull(shard, mailbox);
+    const { refusedBacklogs } = memory;
+    if (refusedBacklogs.size > 0 && refusedBacklogs.has(withoutPartition(mailbox)))
+      return backlogRefusal(mailbox);
     const { mailboxes, tasks, bytes } = owner.state;
     const hasRoom = tasks.count < limits.mailboxDepth && bytes < limits.mailboxBytes;
     const usage = { limit: limits.mailboxes / shardMap.poolSize(shard), total: mailboxes.countedSize };
@@ -205,7 +209,7 @@ export class CapacityTracker {
         const reached = owner.streams.quota.recordsFull(namespace)?.limit;
         if (reached !== undefined) full.push([owner.shard, `${RECORDS} ${namespace}`, reached]);
       }
-      for (const [mailbox] of this.largeMailboxes(owner)) {
+      for (const mailbox of this.largeMailboxes(owner)) {
         const reached = this.full(owner.shard, mailbox)?.limit;
         if (reached !== undefined && full.length < MAX_REPORTED_FULL)
           full.push([owner.shard, mailbox, reached]);
@@ -247,10 +251,19 @@ export class CapacityTracker {
   }
 
   /** Mailboxes that may have reached a limit. */
-  private largeMailboxes({ state }: Owner): Iterable<readonly [string, number]> {
-    const { limits } = this.options;
+  private *largeMailboxes({ shard, state }: Owner): Generator<string> {
+    const { limits, memory, shardMap } = this.options;
     const { mailboxes, tasks, bytes } = state;
-    return tasks.count >= limits.mailboxDepth || bytes >= limits.mailboxBytes ? mailboxes.entries() : [];
+    // All local partitions of a large backlog are refused, also those without tasks.
+    const refused = new Set(
+      memory.refusedBacklogs
+        .keys()
+        .flatMap((mailbox) => shardMap.partitions(mailbox))
+        .filter((name) => shardMap.shardOf(name) === shard),
+    );
+    yield* refused;
+    if (tasks.count < limits.mailboxDepth && bytes < limits.mailboxBytes) return;
+    for (const [name] of mailboxes.entries()) if (!refused.has(name)) yield name;
   }
 
   private reportedFull(shard: number, mailbox: string): HubError | undefined {
@@ -258,6 +271,7 @@ export class CapacityTracker {
     const claim = cluster.claim(shard);
     const full = claim && cluster.loadReport(claim.broker)?.full;
     const reached = full?.find(([of, name]) => of === shard && name === mailbox);
+    if (mailbox !== '' && reached?.[2] === 'limits.memoryHighWaterBytes') return backlogRefusal(mailbox);
     const what = mailbox === '' ? 'the owner of its shard' : `the mailbox ${mailbox}`;
     return reached && storeLimitReached(reached[2], `${what} is full; add workers`, 1000);
   }

@@ -4,13 +4,16 @@ import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { limitReached } from '../../std/errors.ts';
 import type { Owner } from '../owner/owner.ts';
+import type { Backlog } from './large-backlogs.ts';
+import { largeBacklogs, TASK_BYTES } from './large-backlogs.ts';
 
 /** The interval of memory checks, in milliseconds. A flood of tasks can fill 100 MB per second. */
 const CHECK_MS = 100;
-/** The interval of forced garbage collections while the watermark is exceeded, in milliseconds. */
+/** The interval of forced garbage collections while tasks are refused, in milliseconds. */
 const COLLECT_MS = 5000;
-/** The memory that a queued task takes in addition to its record, in bytes. */
-const TASK_BYTES = 200;
+/** Large backlogs are refused above this share of the watermark. */
+const BACKLOG_FILL = 0.8;
+const NO_BACKLOGS: ReadonlyMap<string, Backlog> = new Map();
 
 /** Options of {@link MemoryWatermark}. */
 export interface MemoryWatermarkOptions {
@@ -26,7 +29,8 @@ export interface MemoryWatermarkOptions {
 }
 
 /**
- * The memory high-water mark, above which a broker refuses tasks.
+ * The memory high-water mark, above which a broker refuses all tasks. Near the mark, it refuses only the tasks for the
+ * largest backlogs, so that one mailbox without workers does not stop the others.
  *
  * Usage includes a reserve for the failure of another broker. All brokers hold about the same amount, so each survivor
  * would inherit its share of what this one holds. Without the reserve, full brokers would fail one after the other.
@@ -35,9 +39,12 @@ export interface MemoryWatermarkOptions {
 export class MemoryWatermark {
   /** Bytes in use, plus the reserve. */
   needed: number;
+  /** The backlogs that must not grow, by mailbox, largest first. */
+  refusedBacklogs = NO_BACKLOGS;
   private readonly options: MemoryWatermarkOptions;
   private checkedAt = -Infinity;
-  private collectedAt = -Infinity;
+  /** The last collection for each kind of refusal. One for a backlog must not delay one that reopens the broker. */
+  private readonly collectedAt = { all: -Infinity, backlogs: -Infinity };
 
   constructor(options: MemoryWatermarkOptions) {
     this.options = options;
@@ -46,16 +53,18 @@ export class MemoryWatermark {
 
   /** Samples the memory usage, at most once per {@link CHECK_MS}. */
   check(): void {
-    const { clock, memory, collect } = this.options;
+    const { clock, collect, mark } = this.options;
     const now = clock.now();
     // The clock may have been set back.
     if (Math.abs(now - this.checkedAt) < CHECK_MS) return;
     this.checkedAt = now;
-    this.needed = memory() + this.reserve();
-    if (this.needed <= this.options.mark || Math.abs(now - this.collectedAt) < COLLECT_MS) return;
-    this.collectedAt = now;
+    this.measure();
+    if (this.needed <= mark && this.refusedBacklogs.size === 0) return;
+    const refused = this.needed > mark ? 'all' : 'backlogs';
+    if (Math.abs(now - this.collectedAt[refused]) < COLLECT_MS) return;
+    this.collectedAt[refused] = now;
     collect();
-    this.needed = memory() + this.reserve();
+    this.measure();
   }
 
   /** The memory that is needed, as a share of the watermark. */
@@ -72,6 +81,13 @@ export class MemoryWatermark {
       `the broker needs more than ${mark} bytes of memory; add workers, read the results that wait, or add memory`,
       1000,
     );
+  }
+
+  private measure(): void {
+    const { memory, owners, mark } = this.options;
+    this.needed = memory() + this.reserve();
+    this.refusedBacklogs =
+      this.fill > BACKLOG_FILL ? largeBacklogs(owners(), mark - this.needed) : NO_BACKLOGS;
   }
 
   private reserve(): number {

@@ -47,6 +47,13 @@ const shard = {
   work: work
     .optional()
     .describe('Its work for tasks, output, steps and readers. Absent up to release 0.4.0.'),
+  refusedBacklog: z
+    .object({
+      mailbox: mailbox.optional(),
+      bytes: count.describe('Estimated memory of the backlog, in all shards of the process.'),
+    })
+    .optional()
+    .describe('Its largest backlog for which tasks are refused, because the broker is low on memory.'),
 };
 
 const broker = {
@@ -133,6 +140,7 @@ export function withoutMailboxNames(capacity: Capacity): Capacity {
       ...entry,
       busiestMailbox: undefined,
       work: entry.work && { ...entry.work, busiestMailbox: undefined },
+      refusedBacklog: entry.refusedBacklog && { bytes: entry.refusedBacklog.bytes },
     })),
   };
 }

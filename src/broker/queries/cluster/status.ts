@@ -137,6 +137,9 @@ export class BrokerStatus {
   private shardCapacity(owner: OwnerView): Capacity['shards'][number] {
     const { shard, state } = owner;
     const { arrivals, work, workRate } = this.sampleTraffic(owner);
+    const refused = this.options.broker.memory.refusedBacklogs
+      .values()
+      .find(({ shards }) => shards.has(shard));
     return {
       shard,
       queued: state.tasks.count,
@@ -144,6 +147,7 @@ export class BrokerStatus {
       bytes: state.bytes,
       ...memoryOf(state),
       offloadedBytes: state.offloaded.bytes,
+      ...(refused && { refusedBacklog: { mailbox: reportedName(refused.mailbox), bytes: refused.bytes } }),
       tasksPerSecond: this.shardRate(shard),
       ...this.sourcesOf(arrivals, arrivals.busiest()),
       work: {
@@ -164,9 +168,7 @@ export class BrokerStatus {
       return [{ number: partition.number, spread, share }];
     });
     const fields = partitions.length > 0 ? { partitions } : {};
-    if (busiest === undefined) return fields;
-    const [name, namespace] = [bareName(busiest), namespaceOf(busiest)];
-    return { ...fields, busiestMailbox: namespace === DEFAULT_NAMESPACE ? { name } : { name, namespace } };
+    return busiest === undefined ? fields : { ...fields, busiestMailbox: reportedName(busiest) };
   }
 
   private isFullySpread(mailbox: string, shard: number): boolean {
@@ -289,4 +291,9 @@ export class BrokerStatus {
       ? `NATS does not respond for ${stalledShards} of its shards: no task is accepted there`
       : '';
   }
+}
+
+function reportedName(mailbox: string): NonNullable<LoadSources['busiestMailbox']> {
+  const [name, namespace] = [bareName(mailbox), namespaceOf(mailbox)];
+  return namespace === DEFAULT_NAMESPACE ? { name } : { name, namespace };
 }

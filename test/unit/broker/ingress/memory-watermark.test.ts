@@ -2,6 +2,7 @@ import { expect, test } from '@jest/globals';
 import type { Cluster, Member } from '../../../../src/cluster/cluster.ts';
 import { MemoryWatermark } from '../../../../src/broker/ingress/memory-watermark.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
+import { Mailboxes } from '../../../../src/core/shard/mailboxes.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
 const MARK = 1000;
@@ -12,6 +13,7 @@ function markOf(memory: () => number, held: number, members: readonly Partial<Me
   const state = {
     batches: { retainedBytes: held },
     tasks: { count: 0 },
+    mailboxes: { end: 0 },
     offloadableBytes: 0,
     streams: { offloadableBytes: 0 },
     ...more,
@@ -55,6 +57,27 @@ test('garbage alone refuses no task', () => {
   collections = collected;
   mark.check();
   expect([collected(), mark.exceeded()]).toEqual([1, undefined]);
+});
+
+test('a backlog is refused only near the watermark, after a collection that does not delay the one above it', () => {
+  const mailboxes = new Mailboxes();
+  const id = mailboxes.acquire('a');
+  mailboxes.queued[id] = 100_000;
+  let memory = 0;
+  const { clock, mark, collected } = markOf(() => memory, 0, [], { mailboxes, offloaded: { bytes: 0 } });
+  const after = (share: number) => {
+    memory = share * MARK;
+    clock.advance(100);
+    mark.check();
+    return [[...mark.refusedBacklogs.keys()], collected()];
+  };
+  expect([0.8, 0.81, 0.9, 1.1, 0.8].map(after)).toEqual([
+    [[], 0],
+    [['a'], 1],
+    [['a'], 1],
+    [['a'], 2],
+    [[], 2],
+  ]);
 });
 
 test('memory is still checked after the clock was set back', () => {
