@@ -64,8 +64,8 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     description: Name of a Secret.
                 replicas:
-                  default: 3
-                  description: Number of brokers in the default pool; `kubectl scale` sets it. With autoscaling.mode Auto it is only the initial number.
+                  default: 2
+                  description: Number of brokers in the default pool; `kubectl scale` sets it. With autoscaling.mode Auto it is only the initial number, within minReplicas and maxReplicas.
                   type: integer
                   minimum: 0
                   maximum: 256
@@ -2478,7 +2478,7 @@ spec:
                       - desired
                     description: One pool.
                 conditions:
-                  description: Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, ThrottlePerPartition, Draining, DataLost, ShardsServed, StorageLow, NatsColocated, IndexerUnavailable, BackupFailed.
+                  description: Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, ThrottlePerPartition, Draining, DataLost, ShardsServed, StorageLow, MemoryLow, NatsColocated, IndexerUnavailable, BackupFailed.
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys:
                     - type

@@ -15,7 +15,7 @@ import { autoscaling } from './spec/autoscaling.ts';
 import { backup, restore, RESTORE_RULES } from './spec/backup.ts';
 import { expose, UNPROTECTED_ADMINISTRATION } from './spec/expose.ts';
 import { HELPER_RESOURCES, resources } from './spec/pods.ts';
-import { isDefaultPool, MAX_REPLICAS, MAX_SHARDS, pool } from './spec/pool.ts';
+import { DEFAULT_MIN_REPLICAS, isDefaultPool, MAX_REPLICAS, MAX_SHARDS, pool } from './spec/pool.ts';
 import { durability, nats } from './spec/storage.ts';
 import { inheritedMetadata } from './spec/inherited-metadata.ts';
 
@@ -206,9 +206,10 @@ export const specSchema = withRules(
         .int()
         .min(0)
         .max(MAX_REPLICAS)
-        .default(3)
+        // The scale subresource can't be read without a value. With a higher default, an idle cluster would remove a broker.
+        .default(DEFAULT_MIN_REPLICAS)
         .describe(
-          'Number of brokers in the default pool; `kubectl scale` sets it. With autoscaling.mode Auto it is only the initial number.',
+          'Number of brokers in the default pool; `kubectl scale` sets it. With autoscaling.mode Auto it is only the initial number, within minReplicas and maxReplicas.',
         ),
       shards: immutable(
         z

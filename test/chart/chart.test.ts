@@ -178,8 +178,7 @@ describe('the chart', () => {
     const metadata = { ...cluster.metadata, namespace: 'default', uid: 'u', generation: 1 };
     const { spec } = readBrokerCluster({ ...cluster, metadata });
     const [pool] = spec.pools;
-    expect(spec.replicas).toBeGreaterThanOrEqual(pool!.minReplicas);
-    expect(spec.replicas).toBeLessThanOrEqual(pool!.maxReplicas);
+    expect(spec.replicas).toBe(pool!.minReplicas);
     // If brokers run on separate nodes, so must the NATS servers.
     const { strict, spread } = pool!.topology;
     expect(spec.nats.managed!.topology).toMatchObject({ strict, spread });

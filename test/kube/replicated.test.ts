@@ -15,6 +15,7 @@ apiVersion: agenthub.io/v1alpha1
 kind: BrokerCluster
 metadata: { name: hub }
 spec:
+  replicas: 3
   autoscaling: { mode: 'Manual' }
   durability: { replicas: 3 }
   tls: { secretName: hub-tls }

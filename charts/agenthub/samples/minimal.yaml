@@ -1,4 +1,4 @@
-# The minimum: three brokers, three NATS servers with 10 GiB each, and a token for agents in the Secret hub-agent-token.
+# The minimum: two brokers, three NATS servers with 10 GiB each, and a token for agents in the Secret hub-agent-token.
 apiVersion: agenthub.io/v1alpha1
 kind: BrokerCluster
 metadata:

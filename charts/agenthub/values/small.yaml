@@ -1,7 +1,7 @@
-# To try it out, or for a team: one NATS server, two brokers. If its only volume is lost, so are all tasks.
+# To try it out, or for a team: one NATS server, one to three brokers. If its only volume is lost, so are all tasks.
 cluster:
   spec:
-    replicas: 2
+    replicas: 1
     # The only copy is flushed before each acknowledgement, so it survives a power failure.
     durability: { replicas: 1, sync: always }
     nats:

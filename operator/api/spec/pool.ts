@@ -5,6 +5,8 @@ import { BROKER_RESOURCES, resources, topology } from './pods.ts';
 
 /** Maximum number of brokers in a cluster, and in a pool. */
 export const MAX_REPLICAS = 256;
+/** The number of brokers to which an idle pool shrinks by default. */
+export const DEFAULT_MIN_REPLICAS = 2;
 /** Maximum number of shards in a pool. */
 export const MAX_SHARDS = 1024;
 const MAX_WORKERS = 16;
@@ -100,7 +102,7 @@ export const pool = withRules(
         .int()
         .min(1)
         .max(MAX_REPLICAS)
-        .default(2)
+        .default(DEFAULT_MIN_REPLICAS)
         .describe('Minimum number of brokers with autoscaling.'),
       maxReplicas: z
         .int()

@@ -59,8 +59,17 @@ export function computeMetrics(input: ScaleInput, view: PoolLoad): readonly Expl
   }
   addAverage('agents', agents * (input.pool.workers ?? 1), ({ activeAgents }) => activeAgents);
   if (cpuPercent > 0) metrics.push(cpuMetric(input, view));
-  addAverage('memory', (memoryPercent / 100) * highWater, ({ memory }) => memory);
+  addAverage('memory', (memoryPercent / 100) * highWater, memoryDemand);
   return metrics;
+}
+
+/**
+ * A broker stops large backlogs before its memory would exceed the target. It counts as full if these backlogs are in
+ * several shards, which more brokers could share. The backlog of a single shard can't be divided.
+ */
+function memoryDemand({ memory, memoryHighWater, shards, workers = 1 }: Capacity): number {
+  const refusing = shards.filter(({ refusedBacklog }) => refusedBacklog !== undefined);
+  return refusing.length > workers ? Math.max(memory, memoryHighWater) : memory;
 }
 
 /** The shards that exceed the target for tasks or for CPU on any broker. */

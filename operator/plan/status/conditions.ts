@@ -8,6 +8,7 @@ import type { ConditionInput } from './input.ts';
 import type { ConditionResult } from './merge-conditions.ts';
 import { natsColocated } from './fault-tolerance.ts';
 import { shardsServed } from './shards-served.ts';
+import { memoryLow } from './memory.ts';
 import { storageLow } from './storage.ts';
 
 export { natsDeadlineSeconds } from './degraded.ts';
@@ -49,6 +50,7 @@ function ready(results: ConditionResults): ConditionResult {
 /** The conditions that only some clusters have. */
 export const OPTIONAL_CONDITIONS: readonly string[] = [
   'StorageLow',
+  'MemoryLow',
   'NatsColocated',
   'IndexerUnavailable',
   'BackupFailed',
@@ -67,7 +69,13 @@ export function evaluateConditions(input: ConditionInput): ConditionResults {
     draining,
     shardsServed,
   ].map((evaluate) => duringRestore(evaluate(input), input.restore));
-  const optional = [storageLow(input), natsColocated(input), input.indexer, input.backup?.condition];
+  const optional = [
+    storageLow(input),
+    memoryLow(input),
+    natsColocated(input),
+    input.indexer,
+    input.backup?.condition,
+  ];
   return [
     ready(results),
     ...results,

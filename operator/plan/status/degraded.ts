@@ -7,6 +7,7 @@ import { missedDeadline, NOT_READY } from '../pools/rollout.ts';
 import { lossProblems } from './data-loss.ts';
 import type { LostPod } from './pod-health.ts';
 import type { Blocker, ConditionInput } from './input.ts';
+import { memoryProblems } from './memory.ts';
 import type { ConditionResult } from './merge-conditions.ts';
 import { NO_REPORTS, OUTAGE_AFTER_MS, shardsServed } from './shards-served.ts';
 import { storageProblems } from './storage.ts';
@@ -41,7 +42,7 @@ export function degraded(input: ConditionInput): ConditionResult {
   // Any other finding is more informative than the loss of a pod.
   if (found.length === 0) found.push(...losses(health.lost));
   found.push(...outage(input));
-  found.push(...lossProblems(input), ...storageProblems(input));
+  found.push(...lossProblems(input), ...storageProblems(input), ...memoryProblems(input));
   const [first] = found;
   if (first === undefined) {
     return { type, status: 'False', reason: 'AsExpected', message: 'no problems detected' };

@@ -63,6 +63,7 @@ export function eventsOf(input: ConditionInput, next: BrokerClusterStatus): read
         'DataLost',
         'ThrottlePerPartition',
         'StorageLow',
+        'MemoryLow',
         'NatsColocated',
         'BackupFailed',
       ].includes(type) &&

@@ -15,6 +15,7 @@ export type ConditionType =
   | 'DataLost'
   | 'ShardsServed'
   | 'StorageLow'
+  | 'MemoryLow'
   | 'NatsColocated'
   | 'IndexerUnavailable'
   | 'BackupFailed';

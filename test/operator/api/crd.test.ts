@@ -81,10 +81,10 @@ describe('the BrokerCluster CRD', () => {
 });
 
 describe('a BrokerCluster', () => {
-  test('defaults to three brokers, three NATS servers and three copies of each record', () => {
+  test('defaults to two brokers, three NATS servers and three copies of each record', () => {
     const { spec, status } = readBrokerCluster({ metadata: METADATA });
     expect(spec).toMatchObject({
-      replicas: 3,
+      replicas: 2,
       shards: 16,
       pools: [{ name: 'default', minReplicas: 2, maxReplicas: 10, rules: [] }],
       durability: { replicas: 3, storage: 'file', sync: 'interval' },

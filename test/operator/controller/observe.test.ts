@@ -149,7 +149,7 @@ test('nothing is created while a deleted cluster of the same name has objects, a
     const { create, apply, status, requeueAfterMs } = await seen(former);
     expect([create, apply]).toEqual([[], []]);
     expect(requeueAfterMs).toBeLessThanOrEqual(2000);
-    expect(status).toMatchObject({ ready: '0/3', brokers: 0 });
+    expect(status).toMatchObject({ ready: '0/2', brokers: 0 });
     expect(status.conditions?.find(({ type }) => type === 'Progressing')).toMatchObject({
       status: 'True',
       reason: 'FormerLeaving',

@@ -18,7 +18,7 @@ function snapshot(spec: object = {}, overrides: Partial<Snapshot> = {}): Snapsho
   let tokens = 0;
   return {
     now: START,
-    cluster: cluster(spec),
+    cluster: cluster({ replicas: 3, ...spec }),
     kinds: {
       serviceMonitor: true,
       prometheusRule: true,
@@ -118,6 +118,14 @@ test.each([
     expect(plan(snapshot({}, overrides)).requeueAfterMs).toBe(requeueAfterMs);
   },
 );
+
+test.each([
+  ['its minimum by default', {}, 2],
+  ['a higher minimum', { pools: [{ name: 'default', minReplicas: 4 }] }, 4],
+  ['the number in the spec', { replicas: 3 }, 3],
+])('a new cluster starts with %s', (_, spec, brokers) => {
+  expect(plan(snapshot({}, { cluster: cluster(spec) })).status.desiredBrokers).toBe(brokers);
+});
 
 test('an update that waits for a Secret is not reported as paused by the user', () => {
   const pods = { default: [0, 1, 2].map((ordinal) => pod(ordinal, { revision: 'old' })) };
@@ -971,6 +979,16 @@ describe('egress policies', () => {
     ['an issuer on a custom port', { auth: { jwt: { issuer: 'a', jwksUrl: 'http://a:8000/keys' } } }, [8000]],
     ['the API server, for its keys', { auth: { serviceAccounts: {} } }, [443, 6443, 8443]],
     ['a trace collector', { config: { tracing: { endpoint: 'otel.monitoring:4318' } } }, [4318]],
+    [
+      'the HTTP port of a collector given by its gRPC port',
+      { config: { tracing: { endpoint: 'otel:4317' } } },
+      [4318],
+    ],
+    [
+      'the HTTP port of such a collector with TLS',
+      { config: { tracing: { endpoint: 'https://otel:4317' } } },
+      [4318],
+    ],
     [
       'a trace collector given as a URL',
       { config: { tracing: { endpoint: 'http://otel/v1/traces' } } },

@@ -9,10 +9,12 @@ import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { brokerReports, cluster, newClusterSnapshot, pod, shard } from './support.ts';
 
 const SHARDS = 16;
+/** Unless a test sets another number. */
+const BROKERS = 3;
 
 /** The snapshot after a user has set this spec, and has created its Secrets. */
 export function withSpec(snapshot: Snapshot, spec: object): Snapshot {
-  const changed = { ...cluster(spec), status: snapshot.cluster.status };
+  const changed = { ...cluster({ replicas: BROKERS, ...spec }), status: snapshot.cluster.status };
   const secrets = { ...snapshot.secrets };
   for (const { name, keys } of secretReferences(changed))
     secrets[name] = { keys: [...keys, ...(secrets[name]?.keys ?? [])], fingerprint: name };

@@ -214,7 +214,7 @@ export class SimulatedCluster {
       brokers: 1,
     }));
     const { seed = '', next, former, rotation = '' } = this.#nats;
-    const spec = { ...this.#spec, pools: this.#pools };
+    const spec = { replicas: 3, ...this.#spec, pools: this.#pools };
     const status = this.status && { status: this.status };
     return plan({
       ...newClusterSnapshot(cluster(spec, { annotations: this.#annotations, ...status })),

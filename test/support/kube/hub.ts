@@ -23,6 +23,7 @@ apiVersion: agenthub.io/v1alpha1
 kind: BrokerCluster
 metadata: { name: hub }
 spec:
+  replicas: 3
   autoscaling: { mode: 'Manual' }
   durability: { replicas: 1 }
   nats:

@@ -23,6 +23,7 @@ import { CONFIG_MAP, CUSTOM_RESOURCE_DEFINITION, POD, STATEFUL_SET } from './kub
 /** A small cluster with the shortest reconciliation interval. */
 export const QUICK = {
   image: 'agenthub:1',
+  replicas: 3,
   durability: { replicas: 1 },
   nats: { managed: { servers: 1 } },
   autoscaling: { mode: 'Manual', intervalSeconds: 5 },
