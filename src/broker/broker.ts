@@ -289,7 +289,7 @@ export class Broker {
       retention: options.retention,
       slotsPerSweep: options.slotsPerSweep,
       areResultsNeeded: (root, tasks, done) => this.neededResults.check(root, tasks, done),
-      nearLimit: (shard, namespace) => this.capacity.nearLimit(shard) ?? options.nearQuota?.(namespace),
+      nearLimit: (shard, namespace) => options.nearQuota?.(namespace) ?? this.capacity.nearLimit(shard),
       compaction: options.compaction,
       everyMs: options.maintenanceMs ?? MAINTENANCE_MS,
       onStep: () => this.memory.check(),
@@ -313,7 +313,7 @@ export class Broker {
     this.layout = new LayoutFollower({ ...parts, logger, changed: () => this.layoutChanged() });
     this.barrier = new TakeoverBarrier(clock);
     const { shards, sessions, progress, barrier } = this;
-    this.relayServer = new RelayServer({ clock, cluster, shards, sessions, progress, barrier });
+    this.relayServer = new RelayServer({ clock, cluster, metrics, shards, sessions, progress, barrier });
     this.links = links?.(this.relay, this.relayServer);
     this.router = new Router({ ...parts, peers: options.peers, shards });
     if (options.peers) {

@@ -1,5 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import type { MessageInitShape } from '@bufbuild/protobuf';
+import type { Counter } from '../../obs/instruments.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Delivery } from '../../wire/native/frames/delivery.ts';
@@ -45,8 +46,12 @@ export class FrameSender {
   private frame: ServerFrameWriter | undefined;
   private writable = false;
   private scheduled = false;
+  /** The number of copies in the next frame. */
+  private copies = 0;
+  private readonly copiesDropped: Pick<Counter, 'add'>;
 
-  constructor(clock: Clock, names: NamespaceMapper, pool: FramePool) {
+  constructor(clock: Clock, names: NamespaceMapper, pool: FramePool, copiesDropped: Pick<Counter, 'add'>) {
+    this.copiesDropped = copiesDropped;
     this.clock = clock;
     this.names = names;
     this.pool = pool;
@@ -55,6 +60,11 @@ export class FrameSender {
   /** Whether there is room for more deliveries. */
   get hasRoom(): boolean {
     return this.writable && (this.frame?.length ?? 0) < MAX_FRAME_BYTES;
+  }
+
+  /** Whether copies wait for the next frame, or a frame is still being sent. */
+  get hasUnsentCopies(): boolean {
+    return this.copies > 0 || this.transport?.busy === true;
   }
 
   /** The size of the unsent responses, in bytes. Deliveries are excluded, because {@link hasRoom} limits them. */
@@ -73,12 +83,16 @@ export class FrameSender {
   disconnect(): void {
     this.transport = undefined;
     this.writable = false;
+    this.dropCopies();
   }
 
   /** Closes the connection. Pending data is sent first, unless the connection is still busy. */
   close(error?: HubError): void {
     const { transport } = this;
-    if (this.writable && this.frame?.length) transport?.write(this.frame.written());
+    if (this.writable && this.frame?.length) {
+      transport?.write(this.frame.written());
+      this.copies = 0;
+    }
     this.discard();
     this.disconnect();
     transport?.end(error);
@@ -119,6 +133,8 @@ export class FrameSender {
   deliver(delivery: Delivery): void {
     const frame = this.next();
     frame.deliver(delivery);
+    if (!delivery.lease) this.copies++;
+    if (!this.transport) this.dropCopies();
     if (frame.length > FRAME_BYTES) this.flush();
     else this.schedule();
   }
@@ -127,7 +143,14 @@ export class FrameSender {
     return (this.frame ??= this.pool.acquire());
   }
 
+  /** Counts the copies in a frame that will never be sent. */
+  private dropCopies(): void {
+    this.copiesDropped.add(this.copies);
+    this.copies = 0;
+  }
+
   private discard(): void {
+    if (this.copies > 0) this.dropCopies();
     if (this.frame) this.pool.release(this.frame);
     this.frame = undefined;
   }
@@ -143,6 +166,7 @@ export class FrameSender {
 
   private flush(): void {
     if (!this.transport || this.transport.busy || !this.frame?.length || !this.writable) return;
+    this.copies = 0;
     this.writable = this.transport.write(this.frame.written());
     this.discard();
   }

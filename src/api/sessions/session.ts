@@ -1,7 +1,7 @@
 import type { SessionTraffic } from '../../core/placement/session-affinity.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { Throttles } from '../../core/throttles.ts';
-import type { Clock } from '../../std/clock.ts';
+import type { Clock, Timer } from '../../std/clock.ts';
 import type { Broker } from '../../broker/broker.ts';
 import type { Consumer, Progress } from '../../broker/owner/delivery/consumer.ts';
 import type { Done } from '../../std/done.ts';
@@ -95,6 +95,21 @@ interface Opening {
   readonly isComplete: boolean;
 }
 
+/** How long deliveries wait for a client with listeners that was asked to leave a draining broker, in milliseconds. */
+const LEAVING_MS = 2000;
+
+/**
+ * A pause of all deliveries to a session with listeners. A copy counts as delivered when its owner sends it, so no copy
+ * may be on its way when the connection ends.
+ */
+interface DeliveryHold {
+  /** Whether the session will be closed, instead of being asked to leave. */
+  readonly isFinal: boolean;
+  /** Whether the owners have confirmed that they deliver nothing more. */
+  isConfirmed: boolean;
+  timer: Timer | undefined;
+}
+
 /**
  * The session of a client. Turns client frames into broker calls, and deliveries into server frames.
  *
@@ -125,6 +140,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
   /** Exists only while results arrive, because most sessions are idle. */
   private results: ResultWindows | undefined;
   private opening: Opening | undefined;
+  private hold: DeliveryHold | undefined;
   private lastFrameAt = 0;
   /** The number of {@link checkAlive} calls since the last frame. */
   private checks = 0;
@@ -141,7 +157,12 @@ export class Session implements LocalSession, ClientFrameVisitor {
     this.client = options.client;
     this.startedAt = clock.now();
     this.namespaceQuota = namespaceQuota;
-    const sender = (this.sender = new FrameSender(clock, namespaceQuota.names, options.frames));
+    const sender = (this.sender = new FrameSender(
+      clock,
+      namespaceQuota.names,
+      options.frames,
+      broker.metrics.copiesDropped,
+    ));
     const auth = (this.auth = new SessionAuth(options.caller, settings.graceMs));
     const attachments = (this.attachments = new Attachments(broker, this, settings, () =>
       quotas.addAgent(auth.caller),
@@ -235,6 +256,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     const { settings } = options;
     this.auth.renew(caller);
     sender.connect(transport);
+    this.dropHold();
     this.opening = { hasHello: false, attachments: new Set(), isComplete: hello.attachmentsComplete };
     this.blocked.clear();
     this.leases.reconnected();
@@ -295,7 +317,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     if (isComplete || attachments.size > 0)
       for (const { number } of this.attachments.all())
         if (!attachments.has(number)) this.removeAttachment(number);
-    this.broker.relay.pause(this.session, false);
+    this.broker.relay.pause(this.session, this.hold !== undefined);
     this.blocked.clear();
     for (const binding of this.attachments.values()) this.broker.binder.resume(binding);
   }
@@ -315,6 +337,10 @@ export class Session implements LocalSession, ClientFrameVisitor {
   /** Reports that the transport is writable again. */
   drained(): void {
     this.sender.drained();
+    if (!this.hold) this.resumeDeliveries();
+  }
+
+  private resumeDeliveries(): void {
     this.broker.relay.pause(this.session, false);
     if (this.blocked.size === 0) return;
     const blocked = [...this.blocked];
@@ -331,7 +357,51 @@ export class Session implements LocalSession, ClientFrameVisitor {
 
   /** Asks the client to reconnect: to `address`, or to any broker if that is empty. */
   goAway(reason: string, deadlineMs: number, draining: boolean, address = ''): void {
-    this.sender.send({ goAway: { reason, address, deadlineMs: Math.ceil(deadlineMs), draining } });
+    const send = (): void =>
+      this.sender.send({ goAway: { reason, address, deadlineMs: Math.ceil(deadlineMs), draining } });
+    if (!draining || !this.listens) {
+      this.releaseHold();
+      return send();
+    }
+    this.holdDeliveries(false, (hold) => {
+      send();
+      // A client that settles its tasks before it leaves may need results for them.
+      hold.timer = this.options.clock.after(LEAVING_MS, () => this.releaseHold());
+    });
+  }
+
+  closeAfterCopies(): boolean {
+    if (!this.hold?.isFinal) {
+      if (!this.listens) return true;
+      this.holdDeliveries(true, () => {});
+    }
+    const isFinished = this.hold?.isConfirmed === true && !this.sender.hasUnsentCopies;
+    if (isFinished) this.close();
+    return isFinished;
+  }
+
+  private get listens(): boolean {
+    return this.connected && this.attachments.all().some(({ spec }) => spec.listener);
+  }
+
+  private holdDeliveries(isFinal: boolean, confirmed: (hold: DeliveryHold) => void): void {
+    this.dropHold();
+    const hold: DeliveryHold = (this.hold = { isFinal, isConfirmed: false, timer: undefined });
+    this.broker.relay.pauseAndConfirm(this, () => {
+      hold.isConfirmed = true;
+      if (this.hold === hold) confirmed(hold);
+    });
+  }
+
+  private releaseHold(): void {
+    if (!this.hold) return;
+    this.dropHold();
+    if (this.acceptsDeliveries) this.resumeDeliveries();
+  }
+
+  private dropHold(): void {
+    this.hold?.timer?.cancel();
+    this.hold = undefined;
   }
 
   cutOff(): void {
@@ -353,6 +423,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
   }
 
   private lost(): void {
+    this.dropHold();
     this.broker.relay.pause(this.session, true);
     if (!this.ended) this.broker.sessions.lose(this.session);
   }
@@ -461,7 +532,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
   }
 
   private get acceptsDeliveries(): boolean {
-    return !this.opening && this.sender.hasRoom;
+    return !this.opening && !this.hold && this.sender.hasRoom;
   }
 
   leaseKept(lease: LeaseId): void {

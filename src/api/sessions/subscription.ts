@@ -106,6 +106,8 @@ export class Subscription implements LocalSession {
   private stall: Timer | undefined;
   private blocked = false;
   private open = true;
+  /** After {@link closeAfterCopies}: whether the owners have confirmed that they deliver nothing more. */
+  private closing: 'requested' | 'confirmed' | undefined;
 
   constructor(options: SubscriptionOptions) {
     const { sink } = options;
@@ -187,12 +189,13 @@ export class Subscription implements LocalSession {
 
   /** Like {@link send}, for a best-effort message. Drops the message and returns false if the buffer is full. */
   offer(message: Buffer): boolean {
-    const fits = this.hasRoom(MAX_BEST_EFFORT);
+    const fits = this.closing !== 'confirmed' && this.hasRoom(MAX_BEST_EFFORT);
     if (fits) this.send(message);
     return fits;
   }
 
   ready(): boolean {
+    if (this.closing) return false;
     const ready = this.hasRoom(this.credit.window);
     if (!ready) this.blocked = true;
     return ready;
@@ -253,6 +256,20 @@ export class Subscription implements LocalSession {
     if (this.writing > 0) this.stall ??= this.options.clock.after(STALL_MS, () => this.end(STALLED));
   }
 
+  closeAfterCopies(): boolean {
+    if (!this.closing) {
+      this.closing = 'requested';
+      this.options.broker.relay.pauseAndConfirm(this, () => (this.closing = 'confirmed'));
+    }
+    return this.closeIfFinished();
+  }
+
+  private closeIfFinished(): boolean {
+    const isFinished = this.closing === 'confirmed' && this.waiting.length + this.writing === 0;
+    if (isFinished) this.close();
+    return isFinished;
+  }
+
   close(): void {
     this.end(new HubError('unavailable', 'the broker has stopped; subscribe again', { retryAfterMs: 1000 }));
   }
@@ -298,6 +315,7 @@ export class Subscription implements LocalSession {
     this.writing = 0;
     this.cancelStallTimer();
     if (this.waiting.length > 0) this.schedule();
+    if (this.closing) return void this.closeIfFinished();
     if (!this.blocked) return;
     this.blocked = false;
     const { broker } = this.options;
@@ -308,6 +326,8 @@ export class Subscription implements LocalSession {
   private onClosed(): void {
     if (!this.open) return;
     this.open = false;
+    const unwritten = this.waiting.length + this.writing;
+    if (unwritten > 0) this.options.broker.metrics.copiesDropped.add(unwritten);
     this.waiting = [];
     this.cancelStallTimer();
     this.options.closed();

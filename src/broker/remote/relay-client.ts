@@ -92,6 +92,23 @@ export class RelayClient implements LinkListener, OwnerHandler {
     if (!paused) relayed.ackCopies();
   }
 
+  /** Pauses deliveries to the session, and calls `done` when those that were on their way have arrived. */
+  pauseAndConfirm(session: LocalSession, done: () => void): void {
+    // Also needed without a remote owner, because a local one may still hand over its shard.
+    const relayed = this.relayed(session);
+    this.pause(session.session, true);
+    const owners = this.ownersOf(relayed);
+    let awaited = owners.length;
+    if (awaited === 0) return done();
+    for (const owner of owners) {
+      owner.confirm(relayed, this.nextCall(), () => {
+        if (--awaited > 0) return;
+        relayed.ackCopies();
+        done();
+      });
+    }
+  }
+
   /** Sends a serialized settlement or write. `done` is called when the current or a later owner has responded. */
   settle(
     session: LocalSession,
@@ -191,6 +208,8 @@ export class RelayClient implements LinkListener, OwnerHandler {
   endSession(session: string, isLost: boolean, local?: LocalSession): void {
     const relayed = this.sessions.get(session) ?? (local && this.relayed(local));
     if (!relayed) return;
+    // Owners count the copies that are unacknowledged at the end as dropped.
+    relayed.ackCopies();
     const notified = local ? this.owners.values() : this.ownersOf(relayed);
     for (const owner of notified) owner.endSession(relayed, isLost);
     for (const shard of relayed.leases.shards) {
@@ -326,6 +345,7 @@ export class RelayClient implements LinkListener, OwnerHandler {
     if (owner?.link !== link) return;
     this.owners.delete(link.peer);
     this.cancelLoans((shard) => owner.shards.has(shard));
+    owner.closed();
   }
 
   /** The remote owner of the shard, if it has received the full report. */
@@ -412,6 +432,7 @@ export class RelayClient implements LinkListener, OwnerHandler {
   /** Notifies the owners that know the session that it has moved, and returns them. */
   private notifyMoved(relayed: RelayedSession): RemoteOwner[] {
     const owners = this.ownersOf(relayed);
+    relayed.ackCopies();
     for (const owner of owners) owner.moved(relayed);
     return owners;
   }

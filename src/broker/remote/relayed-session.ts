@@ -49,7 +49,10 @@ export class RelayedSession {
     const isFirst = this.copies.size === 0;
     const known = this.copies.get(attachment);
     if (known?.sender === sender) known.count++;
-    else this.copies.set(attachment, { sender, count: 1 });
+    else {
+      known?.sender.taken(this.ref, attachment, known.count);
+      this.copies.set(attachment, { sender, count: 1 });
+    }
     if (!isFirst) return;
     this.clock.soon(() => {
       if (!this.paused) this.ackCopies();

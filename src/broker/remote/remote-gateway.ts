@@ -13,22 +13,21 @@ import { Lease } from '../../wire/native/frames/lease.ts';
 import { OwnerOps } from '../../wire/peer/owner-ops.ts';
 import type { TakeoverBarrier } from './takeover-barrier.ts';
 import { LEASE_LOST } from '../owner/delivery/consumer.ts';
+import type { RemoteSessionServices } from './remote-session.ts';
 import { RemoteSession } from './remote-session.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
 import { bind, resize, createBinding } from '../sessions/binding.ts';
 import type { SessionRegistry } from '../sessions/registry.ts';
 import { settle } from '../owner/delivery/settlement.ts';
-import type { ShardManager } from '../shard-manager.ts';
 import type { SettlementDedup } from './settlement-dedup.ts';
 import { WriteScan } from '../../wire/native/frames/write-scan.ts';
 import { applyWrite } from '../owner/streams/write.ts';
 
 /** Options of {@link RemoteGateway}. */
-export interface RemoteGatewayOptions {
+export interface RemoteGatewayOptions extends RemoteSessionServices {
   readonly clock: Clock;
   readonly cluster: { readonly level: number };
-  readonly shards: ShardManager;
   readonly sessions: SessionRegistry;
   readonly progress: ProgressFanout;
   readonly barrier: TakeoverBarrier;
@@ -95,7 +94,7 @@ export class RemoteGateway implements GatewayVisitor {
   // Incoming operations
 
   session(ref: number, reported: RelayedSession): void {
-    const { sessions, shards } = this.options;
+    const { sessions } = this.options;
     const known = sessions.get(reported.id);
     const remote = this.remoteSessions.get(ref);
     if (remote && remote === known) {
@@ -103,7 +102,7 @@ export class RemoteGateway implements GatewayVisitor {
       return;
     }
     if (known && known.incarnation > reported.incarnation) return this.ops.replaced(ref, known.incarnation);
-    const fresh = new RemoteSession(ref, reported, this.link, this.ops, shards);
+    const fresh = new RemoteSession(ref, reported, this.link, this.ops, this.options);
     this.remoteSessions.set(ref, fresh);
     sessions.relay(fresh);
   }

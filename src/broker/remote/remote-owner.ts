@@ -41,6 +41,8 @@ export class RemoteOwner implements OwnerVisitor, Settler {
   private readonly sessions = new Set<RelayedSession>();
   /** The backlogs of its partitions that have asked local workers for credit, by shard and mailbox. */
   private readonly backlogs = new Map<number, Map<string, Backlog>>();
+  /** The callbacks of {@link confirm}, by call. */
+  private readonly confirmations = new Map<number, () => void>();
   private readonly reader = new OwnerOpsReader();
 
   constructor(link: Link, handler: OwnerHandler) {
@@ -115,6 +117,21 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     this.ops[kind](relayed.ref, call, bytes, start, end);
   }
 
+  /**
+   * Calls `done` when the owner has read all earlier operations, and its deliveries until then have arrived, or when the
+   * link has closed. An owner does not respond for a session that has moved.
+   */
+  confirm(relayed: RelayedSession, call: number, done: () => void): void {
+    this.confirmations.set(call, done);
+    this.ops.confirm(relayed.ref, call);
+  }
+
+  /** Call when the link has closed, so that nothing more can arrive. */
+  closed(): void {
+    for (const done of this.confirmations.values()) done();
+    this.confirmations.clear();
+  }
+
   /** Reports the end of the session, which this owner may not know. See `Owner.endSession` for `isLost`. */
   endSession(relayed: RelayedSession, isLost: boolean): void {
     if (!this.sessions.delete(relayed)) this.describe(relayed);
@@ -186,7 +203,10 @@ export class RemoteOwner implements OwnerVisitor, Settler {
   }
 
   refused(call: number, error: HubError): void {
-    this.handler.settlements.refused(call, this, error);
+    const confirmed = this.confirmations.get(call);
+    if (!confirmed) return this.handler.settlements.refused(call, this, error);
+    this.confirmations.delete(call);
+    confirmed();
   }
 
   attached(ref: number, attachment: number): void {

@@ -1,5 +1,6 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import type { Link } from '../../cluster/link.ts';
+import type { Metrics } from '../../obs/metrics.ts';
 import type { Delivery } from '../../wire/native/frames/delivery.ts';
 import type { RelayedSession } from '../../wire/peer/gateway-ops.ts';
 import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
@@ -15,6 +16,12 @@ import type { ShardManager } from '../shard-manager.ts';
 /** The maximum number of unacknowledged copies per listener. They are lost if its client disconnects. */
 const MAX_COPIES = 100;
 
+/** What the remote sessions of a broker share. */
+export interface RemoteSessionServices {
+  readonly shards: ShardManager;
+  readonly metrics: Pick<Metrics, 'copiesDropped'>;
+}
+
 /** The proxy of a session whose client is connected to another broker, for the local owners. */
 export class RemoteSession implements RegisteredSession {
   readonly session: string;
@@ -29,6 +36,7 @@ export class RemoteSession implements RegisteredSession {
   private readonly link: Link;
   private readonly ops: OwnerOps;
   private readonly shards: ShardManager;
+  private readonly metrics: RemoteSessionServices['metrics'];
   private readonly blocked = new Set<number>();
   /** Unacknowledged copies, by attachment. */
   private readonly copies = new Map<number, number>();
@@ -40,8 +48,9 @@ export class RemoteSession implements RegisteredSession {
     { id, client, incarnation }: RelayedSession,
     link: Link,
     ops: OwnerOps,
-    shards: ShardManager,
+    { shards, metrics }: RemoteSessionServices,
   ) {
+    this.metrics = metrics;
     this.ref = ref;
     this.link = link;
     this.ops = ops;
@@ -140,9 +149,11 @@ export class RemoteSession implements RegisteredSession {
     }
   }
 
-  /** Removes the attachments. The session keeps its leases. */
+  /** Removes the attachments. The session keeps its leases. Its unacknowledged copies count as dropped. */
   close(): void {
     this.closed = true;
+    for (const count of this.copies.values()) this.metrics.copiesDropped.add(count);
+    this.copies.clear();
     for (const binding of this.bindings.values()) this.removeBinding(binding);
   }
 

@@ -60,6 +60,11 @@ export interface LocalSession extends RegisteredSession {
   goAway(reason: string, deadlineMs: number, draining: boolean, address: string): void;
   /** Closes the connection if it seems to be dead. */
   checkAlive(now: number): void;
+  /**
+   * If the session gets copies, stops its deliveries, and closes it once those on their way are written. Call repeatedly
+   * until it returns true, which means that {@link close} loses no copy.
+   */
+  closeAfterCopies?(): boolean;
   /** Closes the connection after everything has been sent. */
   close(): void;
 }

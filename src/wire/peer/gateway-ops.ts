@@ -177,6 +177,14 @@ export class GatewayOps extends OpsWriter {
     this.end();
   }
 
+  /**
+   * Asks for `OwnerVisitor.refused` with this `call`, which follows all that the owner has sent before. The operation is
+   * an empty settlement, which brokers of every release refuse at once, whichever shards they serve.
+   */
+  confirm(ref: number, call: number): void {
+    this.settle(ref, call, new Uint8Array(0), 0, 0);
+  }
+
   write(ref: number, call: number, bytes: Uint8Array, start: number, end: number): void {
     this.op(Op.write, ref);
     this.writer.u32(call);

@@ -36,10 +36,10 @@ interface AcceptorSettings extends Pick<SessionAcceptorOptions, 'broker' | 'cloc
   readonly logger?: Logger;
 }
 
-/** The session acceptor of a simulated broker. Principals have no limits, and every caller may cancel every task. */
-export function createAcceptor(settings: AcceptorSettings): SessionAcceptor {
+/** The quotas of a simulated broker. Principals have no limits. */
+export function createQuotas(settings: Omit<AcceptorSettings, 'random' | 'settings'>): Quotas {
   const { broker, clock, maxSessions, logger = silent } = settings;
-  const quotas = new Quotas({
+  return new Quotas({
     broker,
     clock,
     logger,
@@ -51,6 +51,12 @@ export function createAcceptor(settings: AcceptorSettings): SessionAcceptor {
       queuedBytesPerPrincipal: 0,
     },
   });
+}
+
+/** The session acceptor of a simulated broker. Principals have no limits, and every caller may cancel every task. */
+export function createAcceptor(settings: AcceptorSettings): SessionAcceptor {
+  const { broker, clock } = settings;
+  const quotas = createQuotas(settings);
   const payloads: SessionAcceptorOptions['payloads'] = {
     claim: (_ref, _to, _caller, done) => clock.soon(() => done(payloadNotFound())),
   };

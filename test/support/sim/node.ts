@@ -9,8 +9,10 @@ import type { WorkReport } from '../../../src/core/placement/shard-balancer.ts';
 import type { SessionSettings } from '../../../src/api/sessions/session.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Session } from '../../../src/api/sessions/session.ts';
+import type { StreamSink } from '../../../src/api/sessions/subscription.ts';
+import { Subscriptions } from '../../../src/api/sessions/subscriptions.ts';
 import type { SessionAcceptor } from '../../../src/api/sessions/acceptor.ts';
-import { UNRESTRICTED_CALLER, createAcceptor } from '../brokers/api.ts';
+import { UNRESTRICTED_CALLER, createAcceptor, createQuotas } from '../brokers/api.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import type { HubError } from '../../../src/std/errors.ts';
 import type { Logger } from '../../../src/std/logger.ts';
@@ -130,6 +132,25 @@ export class Node {
   /** Whether it is ready, or drains. */
   get serves(): boolean {
     return !this.processClock.isDead && (this.broker.phase === 'ready' || this.broker.phase === 'draining');
+  }
+
+  /** Opens a stream of a protocol without acknowledgements, which gets the serialized tasks of an agent. */
+  subscribe(agent: string, sink: StreamSink): void {
+    const { broker, processClock: clock } = this;
+    const { random, logger } = this.options;
+    const quotas = createQuotas({ broker, clock, maxSessions: 1000 });
+    new Subscriptions({ broker, quotas, clock, random, logger }).open(
+      {
+        kind: 'tasks',
+        protocol: 'plain',
+        agent,
+        agentField: 'agent',
+        types: new Set(),
+        translate: (bytes, start, end) => Buffer.from(bytes.subarray(start, end)),
+      },
+      UNRESTRICTED_CALLER,
+      sink,
+    );
   }
 
   *sessions(): Generator<Session> {

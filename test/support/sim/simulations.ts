@@ -55,6 +55,11 @@ export const SIMULATIONS = {
     seeds: { short: 4, long: 100 },
     load: async () => (await import('./worlds/silence-world.ts')).runSilence,
   },
+  'planned-stops': {
+    title: 'planned stops under plain subscribers and listeners',
+    seeds: { short: 6, long: 300 },
+    load: async () => (await import('./worlds/stop-world.ts')).runPlannedStops,
+  },
   upgrades: {
     title: 'a cluster whose last old broker fails and returns',
     seeds: { short: 12, long: 200 },

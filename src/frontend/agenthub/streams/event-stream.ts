@@ -12,6 +12,7 @@ export class EventStream implements StreamSink {
   /** Resolves when all earlier calls of {@link writeWhenReady} have written, and the stream has room. */
   #ready = Promise.resolve();
   #wake = (): void => {};
+  #onFlushed = (): void => {};
 
   constructor(call: ServerCall<Buffer, Buffer>) {
     this.#call = call;
@@ -19,6 +20,7 @@ export class EventStream implements StreamSink {
     call.on('close', () => {
       this.isOpen = false;
       this.#wake();
+      this.#onFlushed();
     });
   }
 
@@ -36,6 +38,16 @@ export class EventStream implements StreamSink {
     return this.#ready;
   }
 
+  /** Like {@link writeWhenReady}, but resolves when the event has reached the socket, or the stream has ended. One at a time. */
+  writeAndFlush(event: Buffer): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onFlushed = resolve;
+      this.#ready = this.#ready
+        .then(() => (this.isOpen ? this.#writeAndWait(event, resolve) : resolve()))
+        .catch((error: unknown) => this.fail(error));
+    });
+  }
+
   fail(error: unknown): void {
     if (!this.isOpen) return;
     this.hasFailed = true;
@@ -47,10 +59,14 @@ export class EventStream implements StreamSink {
     else void Promise.resolve().then(listener);
   }
 
-  #writeAndWait(event: Buffer | undefined): Promise<void> {
+  #writeAndWait(event: Buffer | undefined, flushed?: () => void): Promise<void> {
     return new Promise((resolve) => {
       this.#wake = resolve;
-      if (!event || this.#call.write(event, resolve) || !this.isOpen) resolve();
+      const taken = (): void => {
+        resolve();
+        flushed?.();
+      };
+      if (!event || this.#call.write(event, taken) || !this.isOpen) resolve();
     });
   }
 }

@@ -103,7 +103,7 @@ export class TaskStream {
     while (this.#stream.isOpen) {
       const next = await results.next();
       if (next.done) return;
-      for (const event of await this.#eventsOf(next.value)) await this.#stream.writeWhenReady(() => event);
+      for (const event of await this.#eventsOf(next.value)) await this.#stream.writeAndFlush(event);
     }
   }
 

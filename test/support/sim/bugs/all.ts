@@ -13,6 +13,7 @@ import { OUTAGE_BUGS } from './outage-bugs.ts';
 import { SHARED_LIMIT_BUGS } from './shared-limit-bugs.ts';
 import { SILENCE_BUGS } from './silence-bugs.ts';
 import { STEP_BUGS } from './step-bugs.ts';
+import { STOP_BUGS } from './stop-bugs.ts';
 import { STREAM_BUGS } from './stream-bugs.ts';
 import { TREE_BUGS } from './tree-bugs.ts';
 import { UPGRADE_BUGS } from './upgrade-bugs.ts';
@@ -25,6 +26,7 @@ export const BUGS = {
   'a cluster': CLUSTER_BUGS,
   'load balancing': LOAD_BUGS,
   'silent brokers': SILENCE_BUGS,
+  'planned stops': STOP_BUGS,
   upgrades: UPGRADE_BUGS,
   'failing owners': OWNER_FAILURE_BUGS,
   results: RESULT_BUGS,

@@ -10,7 +10,7 @@ function open(count: number) {
   const clock = new VirtualClock();
   const pool = new FramePool();
   const sessions = Array.from({ length: count }, () => {
-    const outbound = new FrameSender(clock, NamespaceMapper.of(''), pool);
+    const outbound = new FrameSender(clock, NamespaceMapper.of(''), pool, { add() {} });
     const sent: { readonly text: string; readonly memory: ArrayBufferLike }[] = [];
     const transport = {
       peer: 'test',

@@ -15,6 +15,9 @@ class SubscriptionFixture {
   readonly clock = new VirtualClock();
   resumed = 0;
   ended = 0;
+  dropped = 0;
+  /** Confirms a pause for the remote owners. */
+  confirm = (): void => {};
   readonly subscription: Subscription;
 
   constructor(translate: (bytes: Uint8Array) => Buffer = (bytes) => Buffer.from(bytes)) {
@@ -27,7 +30,8 @@ class SubscriptionFixture {
         shardMap: ShardMap.plain(1),
         shardOf: () => 0,
         binder: { attach() {}, resume: () => this.resumed++ },
-        relay: { pause() {} },
+        relay: { pause() {}, pauseAndConfirm: (_: unknown, done: () => void) => (this.confirm = done) },
+        metrics: { copiesDropped: { add: (count: number) => (this.dropped += count) } },
       } as unknown as Broker,
       sink: {
         peer: call.getPeer(),
@@ -175,6 +179,26 @@ describe('a subscription', () => {
     fixture.deliver('late');
     fixture.turn();
     expect([fixture.ended, fixture.subscription.connected, fixture.messages.length]).toEqual([1, false, 0]);
+  });
+
+  test('a stop ends the stream only after the confirmation of the owners and the last write', () => {
+    const fixture = new SubscriptionFixture();
+    const { subscription, call } = fixture;
+    expect([subscription.closeAfterCopies(), subscription.ready()]).toEqual([false, false]);
+    fixture.deliver('on its way');
+    fixture.confirm();
+    expect([subscription.closeAfterCopies(), call.status]).toEqual([false, undefined]);
+    fixture.take();
+    expect([fixture.messages, call.status?.code, fixture.dropped]).toEqual([['on its way'], 14, 0]);
+  });
+
+  test('messages that are unwritten at the end of the stream count as dropped', () => {
+    const fixture = new SubscriptionFixture();
+    fixture.deliver('being written');
+    fixture.turn();
+    fixture.deliver('waiting');
+    fixture.subscription.close();
+    expect(fixture.dropped).toBe(2);
   });
 
   test('an untranslatable message is skipped, and the stream continues', () => {

@@ -19,6 +19,7 @@ import type { LeaseId } from '../../../../src/wire/native/frames/lease.ts';
 import { LEASE_BYTES, writeLease } from '../../../../src/wire/native/frames/lease.ts';
 import type { OwnerVisitor } from '../../../../src/wire/peer/owner-ops.ts';
 import { OwnerOpsReader } from '../../../../src/wire/peer/owner-ops.ts';
+import { Metrics } from '../../../../src/obs/metrics.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
 /** A fake owner whose tasks can be completed once each. */
@@ -57,6 +58,7 @@ class RelayFixture {
   readonly server = new RelayServer({
     clock: this.clock,
     cluster: { level: 6 },
+    metrics: new Metrics({ clock: this.clock, taskTypes: 10 }),
     shards: { owner: () => this.owner as unknown as Owner } as unknown as ShardManager,
     sessions: { get: () => undefined, relay: () => {}, lose: () => {} } as unknown as SessionRegistry,
     progress: {} as ProgressFanout,
