@@ -3,6 +3,7 @@ import {
   constants,
   existsSync,
   fdatasync,
+  fstatSync,
   fsync,
   ftruncate,
   open,
@@ -10,6 +11,7 @@ import {
   readdir,
   readdirSync,
   stat,
+  statSync,
   unlink,
   writev,
 } from 'node:fs';
@@ -33,6 +35,9 @@ export const REPAIR_MARKER = 'repair-incomplete';
 const rename: (from: string, to: string, done: (error: StorageError | null) => void) => void = callbackify(
   (from: string, to: string) => renameFile(from, to),
 );
+
+/** The errors of a path that leads to no file. */
+const NOT_FOUND: ReadonlySet<string | undefined> = new Set(['ENOENT', 'ENOTDIR', 'ESTALE']);
 
 const EMPTY = new Uint8Array(0);
 /** On other platforms, O_DSYNC is missing, or weaker than fdatasync. */
@@ -115,6 +120,8 @@ function isSpare(name: string): boolean {
 export class DiskStorage implements Storage {
   readonly folder: string;
   readonly blobs: DiskBlobs;
+  /** The folder with its symbolic links, which is where a restart looks. */
+  readonly #configured: string;
   readonly #lock: FolderLock;
   readonly #space: DiskSpace;
   readonly #reserve: DiskReserve;
@@ -141,14 +148,15 @@ export class DiskStorage implements Storage {
       for (const name of [...names.filter(isLogFile), BLOBS_FOLDER]) makePrivate(join(path, name));
       // They are not reused, because an incomplete file has the name that the next attempt to create it needs.
       for (const name of names.filter(isSpare)) await rm(join(path, name), { force: true });
-      return new DiskStorage(path, lock, await DiskReserve.open(path));
+      return new DiskStorage(path, resolve(folder), lock, await DiskReserve.open(path));
     } catch (cause) {
       await lock?.release();
       throw cause instanceof HubError ? cause : unusable(folder, cause);
     }
   }
 
-  private constructor(folder: string, lock: FolderLock, reserve: DiskReserve) {
+  private constructor(folder: string, configured: string, lock: FolderLock, reserve: DiskReserve) {
+    this.#configured = configured;
     this.folder = folder;
     this.blobs = new DiskBlobs(folder);
     this.#lock = lock;
@@ -208,7 +216,7 @@ export class DiskStorage implements Storage {
     // The file gets its final name once it is complete.
     const spare = size > start.length ? this.#spares.pop() : undefined;
     const unnamed = spare ?? name + SPARE_SUFFIX;
-    this.#openFile(unnamed, constants.O_CREAT, durable, (error, file) => {
+    this.#openFile(unnamed, name, constants.O_CREAT, durable, (error, file) => {
       if (file === undefined) return done(error, undefined);
       const failed = (error: StorageError): void => {
         file.close(() => unlink(this.#path(unnamed), () => done(error, undefined)));
@@ -234,7 +242,7 @@ export class DiskStorage implements Storage {
     durable: boolean,
     done: (error: StorageError | undefined, file: WritableFile | undefined) => void,
   ): void {
-    this.#openFile(name, 0, durable, done);
+    this.#openFile(name, name, 0, durable, done);
   }
 
   remove(names: readonly string[], mayReuse: boolean, done: Done): void {
@@ -308,6 +316,7 @@ export class DiskStorage implements Storage {
 
   #openFile(
     name: string,
+    finalName: string,
     flags: number,
     durable: boolean,
     done: (error: StorageError | undefined, file: WritableFile | undefined) => void,
@@ -315,7 +324,11 @@ export class DiskStorage implements Storage {
     const through = durable ? WRITE_THROUGH : 0;
     open(this.#path(name), constants.O_RDWR | flags | through, FILE_MODE, (error, fd) => {
       if (error !== null) done(error, undefined);
-      else done(undefined, new DiskFile(fd, durable && through === 0));
+      else
+        done(
+          undefined,
+          new DiskFile(fd, this.#path(name), join(this.#configured, finalName), durable && through === 0),
+        );
     });
   }
 
@@ -325,14 +338,34 @@ export class DiskStorage implements Storage {
   }
 }
 
+interface FileIdentity {
+  readonly dev: number;
+  readonly ino: number;
+}
+
+/** By path like the later checks, because a descriptor has another device number on some systems. */
+function identityAt(path: string): FileIdentity | undefined {
+  try {
+    return statSync(path);
+  } catch {
+    return undefined;
+  }
+}
+
 class DiskFile implements WritableFile {
   readonly #fd: number;
+  readonly #path: string;
+  /** No other file can get this identity while the file is open. */
+  #identity: FileIdentity | undefined;
   /** Whether to flush after each write. */
   readonly #flush: boolean;
   #running = 0;
   #onIdle: (() => void) | undefined;
 
-  constructor(fd: number, flush: boolean) {
+  /** `path` is where the file will be, and `openedPath` where it is now. */
+  constructor(fd: number, openedPath: string, path: string, flush: boolean) {
+    this.#path = path;
+    this.#identity = identityAt(openedPath);
     this.#fd = fd;
     this.#flush = flush;
   }
@@ -361,6 +394,19 @@ class DiskFile implements WritableFile {
       if (error === null) fsync(this.#fd, finish);
       else finish(error);
     });
+  }
+
+  /** Synchronous, because the kernel answers from its cache, in less time than the thread pool takes for a call. */
+  isDisplaced(): boolean {
+    try {
+      const { dev, ino } = statSync(this.#path);
+      if (this.#identity?.ino === ino && this.#identity.dev === dev) return false;
+      // A network file system may renumber an open file.
+      this.#identity = fstatSync(this.#fd);
+      return this.#identity.ino !== ino || this.#identity.dev !== dev;
+    } catch (error) {
+      return NOT_FOUND.has((error as StorageError).code);
+    }
   }
 
   close(done: Done): void {

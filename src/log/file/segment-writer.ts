@@ -184,8 +184,10 @@ export class SegmentWriter {
       const file = this.#file;
       this.#file = undefined;
       if (file === undefined) return done(failure);
+      // The folder may now hold another log, whose end must stay as it is.
+      const isDisplaced = file.isDisplaced?.() === true;
       file.close(() => {
-        if (failure !== undefined) done(failure);
+        if (failure !== undefined || isDisplaced) done(failure);
         else this.#writeEndFile(() => done(undefined));
       });
     });
@@ -246,6 +248,7 @@ export class SegmentWriter {
     file.write(chunks, at.offset, (error) => {
       if (this.#failure !== undefined) return done(this.#failure, at);
       if (error !== undefined) return this.#rollBack(file, error, (failure) => done(failure, at));
+      if (file.isDisplaced?.()) return done(this.#failAsDisplaced(), at);
       this.#offset += size;
       if (this.#durable) this.#synced = this.#offset;
       else this.#syncLater();
@@ -269,6 +272,7 @@ export class SegmentWriter {
     this.sync((failure) => {
       if (failure !== undefined) return done(failure);
       const old = this.#file;
+      if (old?.isDisplaced?.()) return done(this.#failAsDisplaced());
       this.#create(this.#segment + 1, (failure) => {
         if (failure === undefined) old?.close(() => {});
         done(failure);
@@ -321,12 +325,20 @@ export class SegmentWriter {
     });
   }
 
-  #fail(what: string, cause: StorageError): HubError {
+  #failAsDisplaced(): HubError {
+    return this.#fail(
+      'the data folder was deleted, moved or replaced while the broker was running',
+      new Error(`a restart would not find ${segmentName(this.#segment)}`),
+      'put the folder back or restore a backup',
+    );
+  }
+
+  #fail(what: string, cause: StorageError, remedy = 'check the disk'): HubError {
     const { logger, storage, onFailure } = this.#options;
     if (this.#failure !== undefined) return this.#failure;
     this.#failure = new HubError(
       'unavailable',
-      `the log in ${storage.folder} has stopped: ${what} (${cause.message}); check the disk, then restart the broker`,
+      `the log in ${storage.folder} has stopped: ${what} (${cause.message}); ${remedy}, then restart the broker`,
       { cause },
     );
     logger.error({ folder: storage.folder, error: cause.message }, this.#failure.message);

@@ -26,6 +26,8 @@ export interface WritableFile {
   sync(done: Done): void;
   /** Truncates the file, or extends it with zeros. The new size and everything written are durable by `done`. */
   resize(size: number, done: Done): void;
+  /** Whether a restart would not find the file, because it or its folder was deleted, moved or replaced. Default: false. */
+  isDisplaced?(): boolean;
   /** Closes the file after all operations in progress. */
   close(done: Done): void;
 }
