@@ -5,7 +5,7 @@ import type { Clock } from '../std/clock.ts';
 /** How long a quota is cached, in milliseconds. */
 const CACHE_MS = 2000;
 
-/** Returns the text of a file; '' if it can't be read. */
+/** Returns the text of a file; '' if it can't be read. Throws if no file descriptor is free. */
 type ReadFile = (path: string) => string;
 
 /** A mounted cgroup hierarchy that may have the CPU controller. */
@@ -23,22 +23,27 @@ interface Mount {
 export class CpuQuota {
   readonly #clock: Clock;
   readonly #read: ReadFile;
-  readonly #mount: Mount | undefined;
+  /** Undefined until the mounts have been read. */
+  #mounts: { readonly cpu: Mount | undefined } | undefined;
   #cores = Infinity;
   #readAt = -Infinity;
 
   constructor(clock: Clock, read: ReadFile = readIfPresent) {
     this.#clock = clock;
     this.#read = read;
-    this.#mount = cpuMount(read('/proc/self/mountinfo'));
   }
 
   /** The lowest quota of the process's cgroup and its ancestors, in cores; `Infinity` if there is none. */
   cores(): number {
     const now = this.#clock.elapsed();
-    if (this.#mount && now - this.#readAt >= CACHE_MS) {
+    if (now - this.#readAt >= CACHE_MS) {
       this.#readAt = now;
-      this.#cores = lowestQuota(this.#mount, this.#read);
+      try {
+        const { cpu } = (this.#mounts ??= { cpu: cpuMount(this.#read('/proc/self/mountinfo')) });
+        if (cpu) this.#cores = lowestQuota(cpu, this.#read);
+      } catch {
+        // The last quota stands until a file descriptor is free.
+      }
     }
     return this.#cores;
   }
@@ -74,7 +79,9 @@ function lowestQuota({ version, root, folder }: Mount, read: ReadFile): number {
 function readIfPresent(path: string): string {
   try {
     return readFileSync(path, 'utf8');
-  } catch {
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code === 'EMFILE' || code === 'ENFILE') throw error;
     return '';
   }
 }

@@ -6,6 +6,7 @@ import type { Clock } from '../std/clock.ts';
 import { CpuQuota } from './cpu-quota.ts';
 import { BALANCING_WINDOW_MS, Histogram, Rate } from './instruments.ts';
 import { type Memory, MemoryInUse } from './memory-in-use.ts';
+import { memoryUsage } from './memory-usage.ts';
 import { PAUSE_BOUNDS } from './metric-definitions.ts';
 
 /** Event loop delay, in seconds. */
@@ -136,7 +137,7 @@ export class NodeProcess implements ProcessProbe, CpuProbe {
   }
 
   memory(): Memory {
-    return process.memoryUsage();
+    return memoryUsage();
   }
 
   /** Bytes in use, which may be below the RSS; see {@link MemoryInUse}. */

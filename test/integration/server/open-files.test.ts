@@ -1,6 +1,7 @@
-import { spawn } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
+import { promisify } from 'node:util';
 import { expect, test } from '@jest/globals';
 import { until } from '../../support/inbox.ts';
 
@@ -24,4 +25,26 @@ test('a broker with a low open-file limit refuses excess connections instead of 
     for (const socket of sockets) socket.destroy();
     broker.kill('SIGKILL');
   }
+}, 60_000);
+
+test('a process without a free file descriptor still measures itself', async () => {
+  const source = (path: string) => JSON.stringify(new URL(`../../../src/${path}`, import.meta.url));
+  const program = `
+    import { openSync } from 'node:fs';
+    import { NodeProcess } from ${source('obs/process.ts')};
+    import { systemClock } from ${source('std/system.ts')};
+    const probe = new NodeProcess(systemClock);
+    const { stdout } = process;
+    try { for (;;) openSync(process.execPath); } catch {}
+    stdout.write(JSON.stringify([probe.memoryInUse() > 0, probe.memory().rss > 0, probe.utilization() >= 0]));
+    probe.close();`;
+  const limited = [
+    '-c',
+    'ulimit -n 200 && exec "$0" "$@"',
+    process.execPath,
+    '--input-type=module',
+    '-e',
+    program,
+  ];
+  expect((await promisify(execFile)('sh', limited)).stdout).toBe('[true,true,true]');
 }, 60_000);

@@ -47,3 +47,19 @@ test('the CPU quota follows a process into another cgroup', () => {
   clock.advance(2000);
   expect(quota.cores()).toBe(0.25);
 });
+
+test('the last CPU quota stands while no file descriptor is free', () => {
+  const clock = new VirtualClock();
+  const files = { '/proc/self/mountinfo': V2, '/proc/self/cgroup': '0::/\n', '/cg/cpu.max': '25 100' };
+  let isExhausted = true;
+  const quota = new CpuQuota(clock, (path) => {
+    if (isExhausted) throw new Error('EMFILE');
+    return files[path] ?? '';
+  });
+  const cores = [true, false, true].map((value) => {
+    isExhausted = value;
+    clock.advance(2000);
+    return quota.cores();
+  });
+  expect(cores).toEqual([Infinity, 0.25, 0.25]);
+});
