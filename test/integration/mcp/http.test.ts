@@ -1,4 +1,5 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { request } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
@@ -48,6 +49,25 @@ const toolCall = (name: string, args: string) =>
   `{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"${name}","arguments":${args}}}`;
 const post = (url: string, body: string | Buffer, headers = {}) =>
   fetch(url, { method: 'POST', body, headers: { ...HEADERS, ...headers } });
+
+test('the path may end with a slash, and Accept may have wildcards or be missing', async () => {
+  const { httpPort } = (await own.start()).embedded;
+  const statusOf = (suffix: string, accept?: string) =>
+    new Promise((resolve, reject) => {
+      const headers = { 'content-type': 'application/json', ...(accept && { accept }) };
+      request(urlOf(httpPort, suffix), { method: 'POST', headers }, (response) =>
+        resolve(response.resume().statusCode),
+      )
+        .on('error', reject)
+        .end('{"jsonrpc":"2.0","id":1,"method":"tools/list"}');
+    });
+  for (const suffix of ['/', '/?wait=1s']) expect(await statusOf(suffix, HEADERS.accept)).toBe(200);
+  expect(await statusOf('/other', HEADERS.accept)).toBe(404);
+  for (const accept of [undefined, '*/*', 'application/json, text/plain, */*;q=0.8', 'Application/*, text/*'])
+    expect(await statusOf('', accept)).toBe(200);
+  for (const accept of ['text/html', '*/*;q=0', '*/*, text/*;q=0'])
+    expect(await statusOf('', accept)).toBe(406);
+});
 
 describe('three brokers, with each request sent to the next one', () => {
   let nats: NatsServer;

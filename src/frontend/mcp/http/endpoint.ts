@@ -19,6 +19,7 @@ import { parseMessage } from '../message.ts';
 import { TaskRunner } from '../tasks/task-runner.ts';
 import { TOOL_PREFIX } from '../cards/tool-name.ts';
 import { mcpServer } from '../tools.ts';
+import { expandAccept } from './accept.ts';
 import { ApiBroker } from './api-broker.ts';
 import type { ProtectedResource } from './protected-resource.ts';
 import { challengeOf, resourceUrl } from './protected-resource.ts';
@@ -116,6 +117,7 @@ function fetchRequestOf(url: URL, { headersDistinct }: IncomingMessage, response
   response.once('close', () => closed.abort());
   const headers = new Headers();
   for (const [name, values = []] of Object.entries(headersDistinct)) headers.set(name, values.join(', '));
+  headers.set('accept', expandAccept(headers.get('accept') ?? undefined));
   return new Request(url, { method: 'POST', headers, signal: closed.signal });
 }
 

@@ -34,7 +34,8 @@ export class ApiGate implements Mount {
   }
 
   serves(path: string): boolean {
-    const isApi = path.startsWith('/v1/') || path.startsWith(A2A_PREFIX) || path === MCP_PATH;
+    const isMcp = path === MCP_PATH || path === `${MCP_PATH}/`;
+    const isApi = path.startsWith('/v1/') || path.startsWith(A2A_PREFIX) || isMcp;
     return isApi || this.#pagesAt(path) !== undefined;
   }
 
