@@ -24,6 +24,7 @@ from agenthub._base.enums import CancelOutcome
 from agenthub._base.event_loops import running_loop
 from agenthub._base.futures import HubFuture
 from agenthub._connection.generated_name import generated_name
+from agenthub._connection.greenlets import prepare_grpc, require_real_threads
 from agenthub._connection.session import Hooks, Session
 from agenthub._connection.settings import Tls, Token, resolve_settings
 from agenthub._connection.shutdown import cancel_close_at_exit, close_at_exit
@@ -122,6 +123,7 @@ class Hub(ABC):
         self._handler_options = NO_OPTIONS.overridden(defaults, on_change, version, step_retry, step_timeout_s)
         self._agent = checked_text(agent, "agent") or generated_name()
         settings = resolve_settings(dict(os.environ), address, token, tls, namespace)
+        prepare_grpc()
         self._session = Session(settings, durability, self._agent, has_generated_name=not agent)
         self._link = self._session.link
         traces = create_traces(tracer)
@@ -351,6 +353,7 @@ class Hub(ABC):
         if not isinstance(after, int) or not 0 <= after < 2**32:
             raise ValueError(f"after must be the number of an event, or 0, not {after!r}")
         mailbox, task_id = checked_text(mailbox, "mailbox"), checked_text(task_id, "task_id")
+        require_real_threads("a stream")
         return Stream(self._sender.readers, self._sender.loop, mailbox, task_id, after)
 
     def answer(

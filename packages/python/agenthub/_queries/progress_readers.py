@@ -8,6 +8,7 @@ from collections.abc import Callable
 import grpc
 
 from agenthub._base.polling import MIN_INTERVAL_S
+from agenthub._connection.greenlets import has_green_threads
 from agenthub._connection.link import STREAMS_LEVEL
 from agenthub._queries.reader_pool import CALLS_PER_CONNECTION, ReaderPool
 from agenthub._queries.subscriptions import SILENCE_S
@@ -40,7 +41,7 @@ class ProgressReaders:
         finds out with a lookup whether the task has ended.
         """
         is_declined = self._pool.link.level < STREAMS_LEVEL or time.monotonic() < self._declined_until
-        if is_declined or not self._free_calls.acquire(blocking=False):
+        if is_declined or has_green_threads() or not self._free_calls.acquire(blocking=False):
             return False
 
         def ended(_: object) -> None:

@@ -13,7 +13,9 @@ import grpc
 
 from agenthub._base.errors import HubError
 from agenthub._base.event_loops import running_loop
+from agenthub._base.exits import contained, uncontained
 from agenthub._base.threads import Threads
+from agenthub._connection.greenlets import require_real_threads
 from agenthub._connection.link import Link
 from agenthub._queries import browse
 from agenthub._queries.reader import Reader
@@ -73,6 +75,7 @@ class QuestionCallback:
     def __init__(self, function: OnQuestion, link: Link, threads: Threads, task: task_pb2.Task) -> None:
         if not callable(function):
             raise TypeError(f"on_question must be a function, not {type(function).__name__}")
+        require_real_threads("on_question")
         self._loop = running_loop()
         self.is_async = inspect.iscoroutinefunction(function)
         if self.is_async and not self._loop:
@@ -144,9 +147,9 @@ class QuestionCallback:
         if not (self._loop and self._loop.is_running()):
             answer.close()
             raise RuntimeError("an async on_question needs the running event loop in which `request` was called")
-        asking = asyncio.run_coroutine_threadsafe(answer, self._loop)
+        asking = asyncio.run_coroutine_threadsafe(contained(lambda: answer), self._loop)
         request.add_done_callback(lambda _: asking.cancel())
-        return asking.result()
+        return uncontained(asking)
 
     def _send(self, question: QuestionEvent, answer: object) -> None:
         # All requesters of the task use the same id, in every SDK, so that only the first answer counts.

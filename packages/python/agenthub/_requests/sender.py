@@ -8,6 +8,7 @@ from agenthub._base.abort import current_abort
 from agenthub._base.enums import CancelOutcome
 from agenthub._base.futures import HubFuture, on_done
 from agenthub._base.threads import Threads
+from agenthub._connection.greenlets import require_real_threads
 from agenthub._connection.session import Session
 from agenthub._payloads.upload import Upload
 from agenthub._queries.progress_readers import ProgressReaders
@@ -77,6 +78,7 @@ class Sender:
         return self.requester.when_published(self._submit(task, request, questions))
 
     def stream(self, task: task_pb2.Task, payload: object) -> Stream:
+        require_real_threads("a stream")
         id_is_generated = not task.id
         task.id, task.requester = task.id or self.publisher.new_id(task.to), task.requester or self.agent
         task.retain = task.no_reply = True

@@ -5,6 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from waiting import TIMEOUT_S
 
 from agenthub import Hub
@@ -41,3 +42,14 @@ def test_a_worker_is_described_without_pydantic_and_keeps_working_after_a_card_i
     policy.write_text("rules: [{ who: [loopback], be: ['*'], publish: ['*'], work: [type:echo] }]")
     with LocalBroker(flags=["--auth-policy-file", str(policy)]) as broker:
         assert run("cards_without_pydantic.py", broker.address).stdout == "PERMISSION_DENIED\nhello ['type:echo']\n"
+
+
+@pytest.mark.parametrize("variant", ["slow", "preloaded", "initialized"])
+def test_requests_and_workers_run_under_gevent_and_streams_name_the_remedy(address, mailbox, variant):
+    result, *errors = run("under_gevent.py", address, mailbox, variant).stdout.splitlines()
+    assert result == ("SLOW" if variant == "slow" else "QUICK")
+    assert [("under gevent" in each and "gthread" in each) for each in errors] == [True] * 3
+
+
+def test_gevent_without_its_threads_is_refused(address, mailbox):
+    assert "thread=False, queue=False" in run("under_gevent.py", address, mailbox, "without threads").stdout
