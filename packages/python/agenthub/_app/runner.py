@@ -16,6 +16,7 @@ from agenthub._app.exits import FAILED, GRACEFUL, INVALID, NOT_AUTHORIZED, Comma
 from agenthub._app.loading import Target, load_app
 from agenthub._app.runner_hub import RunnerHub
 from agenthub._base.errors import HubError
+from agenthub._base.exits import EXITS
 from agenthub._base.logs import log
 from agenthub._base.threads import start_timer
 from agenthub._workers.log_context import LogFilter
@@ -65,7 +66,8 @@ class Runner:
         # The module may have replaced the signal handlers, and may have configured logging.
         self._signals.install()
         configure_logging(self._options.log_level)
-        asyncio.run(self._serve(app))
+        with asyncio.Runner() as runner:
+            run_despite_exits(runner.get_loop().create_task(self._serve(app)))
 
     def stop(self, code: int) -> None:
         """Stops with `GRACEFUL`, or at once with another exit code. Any thread and a signal handler may call it."""
@@ -106,6 +108,18 @@ class Runner:
             start_timer(ABANDON_MS, exit_now, code)
             hub.abandon()
             exit_now(code)
+
+
+def run_despite_exits(main: asyncio.Task[None]) -> None:
+    """Resumes the loop after `sys.exit()` in an asyncio task of the app. Whoever awaits that task gets the exception."""
+    loop = main.get_loop()
+    while not main.done():
+        try:
+            loop.run_until_complete(main)
+        except EXITS as error:
+            # Logged later, because workers requeue their tasks while the loop does not run.
+            loop.call_soon(log.warning, "an asyncio task of the app has raised %s; the worker continues", repr(error))
+    main.result()
 
 
 def close_and_exit(hub: RunnerHub, grace_s: float) -> None:

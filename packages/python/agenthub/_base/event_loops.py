@@ -6,6 +6,7 @@ import threading
 from collections.abc import Callable, Iterator
 from functools import partial
 
+from agenthub._base.exits import may_be_ctrl_c
 from agenthub._base.logs import log
 
 Calls = dict[asyncio.AbstractEventLoop, list[Callable[[], object]]]
@@ -98,7 +99,9 @@ class OneWakeUp:
 def call_logged(callback: Callable[[], object]) -> None:
     try:
         callback()
-    except Exception:
+    except BaseException as error:  # Also `sys.exit()`: this thread may be the one that reads from the broker.
+        if may_be_ctrl_c(error):
+            raise
         log.exception("a done callback has failed")
 
 

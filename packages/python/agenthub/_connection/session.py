@@ -37,6 +37,8 @@ DENIED_RETRY_MS = 5000
 SOON_MS = 900
 # The newest version of journals that workers can continue.
 REPLAY_VERSION = 2
+# The only task type that a paused attachment accepts. No task has it.
+PAUSED_TYPE = "agenthub.paused"
 
 # How long `close` waits for handlers by default, in seconds.
 DEFAULT_GRACE_S = 10
@@ -83,6 +85,8 @@ class Session:
         self._own_requester = OwnRequester(client if has_generated_name and settings.has_credentials else "")
         self.closed: HubFuture[None] = running_future()
         self.attachments: dict[int, session_pb2.Attach] = {}
+        # By the number of a paused attachment: what the broker has in its place.
+        self._stand_ins: dict[int, session_pb2.Attach] = {}
         # For each attachment that was accepted once: why it is denied now, or ''.
         self._denied: dict[int, str] = {}
         # The attachments whose mailboxes have no throttle, according to the current connection.
@@ -177,6 +181,31 @@ class Session:
         if not self._own_requester.delays(attach):
             self._own_requester.rename_attachment(attach)
             self.link.send_frame(attach=[attach])
+        if stand_in := self._stand_ins.pop(attach.attachment, None):
+            self._send_detach(stand_in.attachment)
+
+    def pause(self, attachment: int) -> None:
+        """Stops the deliveries of an attachment until `resume`. Called with the lock held.
+
+        A window can't be closed. After a mere detach, the mailbox might have no worker, so that listeners would consume
+        its tasks, and broadcasts would skip it. So an attachment that accepts no task takes the place of this one.
+        """
+        if (attach := self.attachments.get(attachment)) and attachment not in self._stand_ins:
+            stand_in = self._stand_ins[attachment] = session_pb2.Attach(
+                attachment=next(self.link.numbers),
+                mailbox=attach.mailbox,
+                agent=attach.agent,
+                window=attach.window,
+                types=[PAUSED_TYPE],
+            )
+            self._unthrottled.discard(attachment)
+            self.link.send_frame(attach=[stand_in])
+            self._send_detach(attachment)
+
+    def resume(self, attachment: int) -> None:
+        """Undoes `pause`. Called with the lock held."""
+        if attachment in self._stand_ins:
+            self.attach(self.attachments[attachment])
 
     def is_unthrottled(self, attachment: int) -> bool:
         """Whether the broker says that the mailbox of this attachment has no throttle."""
@@ -184,9 +213,12 @@ class Session:
 
     def detach(self, attachment: int) -> None:
         self._unthrottled.discard(attachment)
-        if self.attachments.pop(attachment, None):
-            self.link.send_frame(detach=[session_pb2.Detach(attachment=attachment)])
+        if attach := self.attachments.pop(attachment, None):
+            self._send_detach(self._stand_ins.pop(attachment, attach).attachment)
         self._hooks.detached(attachment)
+
+    def _send_detach(self, attachment: int) -> None:
+        self.link.send_frame(detach=[session_pb2.Detach(attachment=attachment)])
 
     def extend(self, lease: bytes, seconds: float) -> None:
         """Restarts the time limit of a task that has one. 0 stands for the task's own limit."""
@@ -320,7 +352,7 @@ class Session:
             fails_over_quickly=True,
         )
         attachments = [each for each in self.attachments.values() if not self._own_requester.delays(each)]
-        self.link.send_frame(hello=hello, attach=attachments)
+        self.link.send_frame(hello=hello, attach=[self._stand_ins.get(each.attachment, each) for each in attachments])
 
     def _learn_requester(self, welcome: session_pb2.Welcome) -> None:
         delayed = list(filter(self._own_requester.delays, self.attachments.values()))
@@ -371,7 +403,7 @@ class Session:
         for progress in frame.progress:
             self._hooks.progressed(progress)
         for delivery in frame.delivery:
-            if delivery.attachment in self.attachments:
+            if delivery.attachment in self.attachments and delivery.attachment not in self._stand_ins:
                 self._hooks.delivered(delivery)
             else:  # The delivery raced with the detach.
                 self.release(delivery.lease)
@@ -401,7 +433,8 @@ class Session:
     def _attach_again(self, attach: session_pb2.Attach, incarnation: int) -> None:
         with self.lock:
             # A newer connection has already sent the attachment in its hello.
-            if incarnation == self.link.incarnation and self.attachments.get(attach.attachment) is attach:
+            is_current = incarnation == self.link.incarnation and self.attachments.get(attach.attachment) is attach
+            if is_current and attach.attachment not in self._stand_ins:
                 self.link.send_frame(attach=[attach])
 
     def abort(self, leases: Iterable[bytes]) -> None:

@@ -5,9 +5,11 @@ import inspect
 import io
 import os
 from collections.abc import AsyncIterable, Awaitable, Callable, Generator, Iterable, Iterator, Mapping
+from functools import partial
 from typing import Any, Protocol
 
 from agenthub._base.event_loops import running_loop
+from agenthub._base.exits import contained, uncontained
 
 # The largest chunk that payload.proto allows.
 CHUNK_BYTES = 256 * 1024
@@ -115,7 +117,7 @@ class SourceReader:
                 if inspect.isawaitable(part):
                     loop = self._running_loop()
                     sentinel = sentinel or asyncio.run_coroutine_threadsafe(asyncio.Event().wait(), loop)
-                    part = asyncio.run_coroutine_threadsafe(awaited(part), loop).result()
+                    part = uncontained(asyncio.run_coroutine_threadsafe(contained(partial(awaited, part)), loop))
                     if sentinel.cancelled():
                         raise RuntimeError(
                             "the event loop has shut down during an upload: await the call that sends it"

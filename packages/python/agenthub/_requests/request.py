@@ -12,6 +12,7 @@ from contextlib import AbstractContextManager
 from functools import partial
 
 from agenthub._base.event_loops import running_loop
+from agenthub._base.exits import contained, uncontained
 from agenthub._base.futures import HubFuture, on_done
 from agenthub._base.logs import log
 from agenthub._base.threads import Threads
@@ -148,7 +149,7 @@ class ProgressCallback:
         outcome = self._function(progress)
         if inspect.iscoroutine(outcome):
             if self._loop and self._loop.is_running():
-                asyncio.run_coroutine_threadsafe(outcome, self._loop).result()
+                uncontained(asyncio.run_coroutine_threadsafe(contained(lambda: outcome), self._loop))
             else:
                 outcome.close()
 

@@ -12,6 +12,7 @@ from typing import Any
 from agenthub._base.abort import Aborted
 from agenthub._base.errors import RetryLater
 from agenthub._base.event_loops import call_on_loop, running_loop
+from agenthub._base.exits import contained, uncontained
 from agenthub._base.logs import log
 from agenthub._payloads.schemas import Schema, dump_output, is_json, is_text_type, model_of, parse_input
 from agenthub._steps.handler_options import NO_OPTIONS, HandlerOptions
@@ -118,6 +119,7 @@ def on_loop(loop: asyncio.AbstractEventLoop, handler: Handler) -> WrappedHandler
             )
             raise RetryLater(5, "the event loop has ended")
         finished: Future[asyncio.Task[object]] = Future()
+        job.expect_on_loop(loop)
         loop.call_soon_threadsafe(start_task, returned, job, finished)
         # Wait for the end, not only for the abort: the handler keeps its slot while it cleans up.
         return result_of(finished.result(), job.signal)
@@ -127,7 +129,7 @@ def on_loop(loop: asyncio.AbstractEventLoop, handler: Handler) -> WrappedHandler
 
 def result_of(task: asyncio.Task[object], aborted: Aborted) -> object:
     """What an async handler has returned. Raises after an abort, because the handler may have caught its cancellation."""
-    result = task.result()
+    result = uncontained(task)
     if aborted.is_set():
         raise RuntimeError("aborted")
     return result
@@ -135,7 +137,14 @@ def result_of(task: asyncio.Task[object], aborted: Aborted) -> object:
 
 def start_task(coroutine: Coroutine[Any, Any, object], job: RunningJob, finished: Future[asyncio.Task[object]]) -> None:
     """Runs on the event loop. Gives the asyncio task to `finished` when it has ended."""
-    task = asyncio.create_task(coroutine)
+
+    def start() -> Coroutine[Any, Any, object]:
+        job.claim_start()
+        return coroutine
+
+    task = asyncio.create_task(contained(start))
+    # Otherwise a coroutine that has not started causes a warning.
+    task.add_done_callback(lambda _: coroutine.close())
     job.run_in(task)
     task.add_done_callback(lambda _: job.note_end(has_returned=has_returned(task)))
     task.add_done_callback(finished.set_result)

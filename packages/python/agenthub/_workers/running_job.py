@@ -1,5 +1,6 @@
 """A job, as its worker sees it."""
 
+import asyncio
 from collections.abc import Callable
 
 from agenthub._base.abort import Aborted
@@ -21,6 +22,9 @@ class RunningJob(Job):
 
     on_exhausted: Callable[[], None] | None = None
     """Set from a retryable failure until its settlement. See `Item.on_exhausted`."""
+    expect_on_loop: Callable[[asyncio.AbstractEventLoop], None]
+    claim_start: Callable[[], None]
+    """These two are set if the handler is called in a thread, and may return a coroutine. See `LoopWatch`."""
     _is_settling = False
 
     def __init__(

@@ -12,6 +12,7 @@ import grpc
 
 from agenthub._base.abort import Aborted
 from agenthub._base.errors import UPLOAD_HINT, HubError, PermanentError
+from agenthub._base.exits import EXITS, original_of
 from agenthub._base.logs import log
 from agenthub._connection.link import Link
 from agenthub._connection.session import Session
@@ -182,4 +183,5 @@ def report_in_thread(report: Callable[[], None]) -> None:
 
 def is_interrupt(error: BaseException, ended: HandlerTask) -> bool:
     """Whether the error ends the program and is not the handler's: a signal handler has raised it on the loop."""
-    return isinstance(error, (SystemExit, KeyboardInterrupt)) and (ended.cancelled() or error is not ended.exception())
+    raised = None if ended.cancelled() else ended.exception()
+    return isinstance(error, EXITS) and (raised is None or error is not original_of(raised))

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import logging
 import threading
 import time
 from collections.abc import Awaitable, Callable
@@ -12,6 +13,7 @@ from typing import cast
 from agenthub._base.abort import Aborted, current_abort
 from agenthub._base.arguments import checked_seconds
 from agenthub._base.event_loops import MustRun, call_on_loop, running_loop
+from agenthub._base.exits import contained
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._base.grace_period import GracePeriod
 from agenthub._base.logs import LimitedLog
@@ -22,6 +24,7 @@ from agenthub._steps.handler_options import NO_OPTIONS, HandlerOptions
 from agenthub._tasks.tracing import Span, Traces
 from agenthub._workers.handling import PreparedHandler, WrappedHandler, cancel_on_abort, result_of
 from agenthub._workers.job import job_of_context
+from agenthub._workers.loop_watch import LoopWatch
 from agenthub._workers.output import Output
 from agenthub._workers.running_job import RunningJob
 from agenthub._workers.settling import HandlerTask, NeedsThread, has_returned_upload, settlement_of
@@ -71,6 +74,9 @@ class Worker:
         # The running attempts that have given up their slot for sub-tasks, and those of them that need one again.
         self._slotless: set[Attempt] = set()
         self._resuming: dict[Attempt, Callable[[], None]] = {}
+        self._loop_watch = LoopWatch(
+            self._session, self._loop_blocked, partial(self._session.resume, attach.attachment)
+        )
 
     def close(self, grace_s: float = DEFAULT_GRACE_S) -> None:
         """Stops taking tasks, and returns when the running handlers have finished, or after `grace_s`.
@@ -102,6 +108,25 @@ class Worker:
     def _release_waiting(self) -> None:
         for attempt in list(self._waiting):
             self._session.abort([attempt.delivery.lease])
+
+    def _loop_blocked(self) -> None:
+        """Leaves the tasks to other workers until the loop runs again."""
+        leases = self._loop_watch.leases
+        self._limited_log.log(
+            logging.WARNING,
+            "the event loop of the worker for %s is blocked, so the worker takes no tasks until the loop runs again, and "
+            "requeues %d that have not started: move blocking calls to `asyncio.to_thread`, or make the handler a plain `def`",
+            self._attach.mailbox,
+            len(leases) + len(self._waiting),
+        )
+        self._session.pause(self._attach.attachment)
+        self._release_waiting()
+        self._session.abort(leases)
+
+    def _expect_on_loop(self, attempt: Attempt, loop: asyncio.AbstractEventLoop) -> None:
+        # A result has no type by which a paused attachment could refuse it.
+        if attempt.delivery.HasField("task"):
+            self._loop_watch.expect(attempt.aborted, attempt.delivery.lease, loop)
 
     def _drain(self, grace_s: float) -> None:
         session = self._session
@@ -138,6 +163,7 @@ class Worker:
         # A new context for each task, because threads are reused.
         in_context = contextvars.Context().run
         if handler.on_loop and loop and loop.is_running():
+            self._expect_on_loop(attempt, loop)
             call_on_loop(loop, MustRun(in_context, self._run_on_loop, loop, handler, attempt))
         else:
             self._threads.run(partial(in_context, self._run_in_thread, handler.in_thread, attempt))
@@ -159,6 +185,9 @@ class Worker:
             if attempt in self._waiting:
                 del self._waiting[attempt]
                 self._session.release(attempt.delivery.lease)
+            elif self._loop_watch.forget(attempt.aborted):
+                self._session.release(attempt.delivery.lease)
+                self._free_slot(attempt)
             elif attempt in self._running and not self._session.closing:
                 attempt.timer = start_timer(ABORT_GRACE_S * 1000, self._free_slot, attempt)
 
@@ -167,6 +196,7 @@ class Worker:
             if attempt.timer:
                 attempt.timer.cancel()
             self._running.discard(attempt)
+            self._loop_watch.forget(attempt.aborted)
             if attempt in self._slotless:
                 self._slotless.remove(attempt)
                 self._resuming.pop(attempt, None)
@@ -176,6 +206,8 @@ class Worker:
     def _run_in_thread(self, handler: WrappedHandler, attempt: Attempt) -> None:
         job, span = self._begin(attempt)
         job.run_in(threading.current_thread())
+        job.expect_on_loop = partial(self._expect_on_loop, attempt)
+        job.claim_start = partial(self._loop_watch.claim, attempt.aborted)
 
         def run() -> object:
             if has_journal(attempt.delivery):
@@ -201,6 +233,7 @@ class Worker:
                 await self._threads.submit(job.load_journal)
             if job.holds_for_version():
                 return None
+            self._loop_watch.claim(attempt.aborted)
             with span.activate():
                 returned = await cast(Awaitable[object], on_loop(job.task, job))
             job.note_end(has_returned=True)
@@ -218,7 +251,7 @@ class Worker:
                 self._abandon(attempt)
                 raise
 
-        task = loop.create_task(run())
+        task = loop.create_task(contained(run))
         job.run_in(task)
         task.add_done_callback(ended)
         cancel_on_abort(task, attempt.aborted)

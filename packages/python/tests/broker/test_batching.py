@@ -12,7 +12,7 @@ import time
 import pytest
 from waiting import TIMEOUT_S, round_trip, state_of, until
 
-from agenthub import Hub, HubError, task
+from agenthub import Hub, HubError, TaskFailedError, task
 from agenthub._connection import session
 from agenthub._connection.link import Link
 from agenthub.v1.session_pb2 import ClientFrame, ServerFrame
@@ -311,11 +311,10 @@ def test_an_async_handler_that_exits_fails_its_task(hub, other, mailbox):
 
     async def main():
         hub.work(mailbox, handler)
-        other.publish(mailbox, max_attempts=1)
-        await asyncio.Event().wait()
+        with pytest.raises(TaskFailedError, match="SystemExit: 1"):
+            await other.request(mailbox, max_attempts=1)
 
-    with pytest.raises(SystemExit):
-        asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
+    asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
     assert until(hub._link.verdicts) == ["failed"]
 
 

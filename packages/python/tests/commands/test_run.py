@@ -52,6 +52,27 @@ def test_handlers_that_ignore_the_abort_do_not_keep_the_process(run, hub, addres
         assert state_of(hub, name, "a") == "queued"
 
 
+def test_an_exit_in_an_asyncio_task_of_a_handler_fails_only_its_task(run, hub, address, mailbox, source):
+    source.write_text(f"""
+import asyncio, sys
+from agenthub import App
+app = App()
+
+async def leave():
+    sys.exit(3)
+
+@app.handler("{mailbox}")
+async def handle(task, job):
+    if job.attempt == 1:
+        await asyncio.gather(leave())
+""")
+    worker = run("agent:app", "--broker", address)
+    assert hub.request(mailbox, backoff_ms=1).result(TIMEOUT_S).attempts == 2
+    worker.printed("the worker continues")
+    worker.press_ctrl_c()
+    assert worker.exit_code() == 0
+
+
 def test_a_signal_ends_an_import_that_hangs(run, source):
     source.write_text("import time\nprint('importing')\ntime.sleep(600)")
     worker = run("agent:app")

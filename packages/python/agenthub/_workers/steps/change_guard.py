@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 
+from agenthub._base.exits import may_be_ctrl_c
 from agenthub._base.futures import running_future
 from agenthub._base.logs import log
 from agenthub._steps import warnings
@@ -32,7 +33,9 @@ class ChangeGuard:
         with self._choosing:
             try:
                 self._on_change = self._on_change or self._options.on_change_for(self._task)
-            except Exception:
+            except BaseException as error:
+                if may_be_ctrl_c(error):
+                    raise
                 self._on_change = "hold"
                 log.exception("on_change has failed for task %s, so it counts as 'hold'", self._task.id)
         return self._on_change == "hold"

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Protocol, TypeVar
 
 from agenthub._base.errors import StepMisuse
+from agenthub._base.exits import contained, uncontained
 from agenthub._base.futures import HubFuture, release, running_future
 from agenthub._base.logs import log
 from agenthub._base.threads import Threads
@@ -110,7 +111,7 @@ class LoopRunner:
 
     async def limit(self, start: Start[T], seconds: float, time_out: Callable[[], Exception]) -> T:
         loop = asyncio.get_running_loop()
-        task, ended = loop.create_task(start()), loop.create_future()
+        task, ended = loop.create_task(contained(start)), loop.create_future()
         ignore_exception(task)
         task.add_done_callback(lambda _: release(ended))
         timer = loop.call_later(seconds, release, ended)
@@ -130,7 +131,7 @@ class LoopRunner:
             raise cancellation or timeout
         if cancellation and (task.cancelled() or not task.cancelling()):
             raise cancellation
-        return task.result()
+        return uncontained(task)
 
     async def run_body(self, name: str, function: Callable[[], object], output: Emitter, adopt: Adopt) -> object:
         adopt()

@@ -12,6 +12,8 @@ from typing import Any
 from agenthub._base.abort import current_abort
 from agenthub._base.arguments import MAX_UINT32
 from agenthub._base.errors import Suspended
+from agenthub._base.event_loops import running_loop
+from agenthub._base.exits import EXITS, ContainedExit, may_be_ctrl_c
 from agenthub._base.futures import HubFuture
 from agenthub._payloads.schemas import Schema
 from agenthub._payloads.upload import Upload
@@ -93,6 +95,11 @@ class Step:
             return await in_turn(outer, call, runner, self._execute(runner))
         except Suspended:
             run.note_signal()
+            raise
+        except EXITS as error:
+            # Under `gather`, for example, the step has an asyncio task of its own, which the worker does not guard.
+            if running_loop() and current_branch() is not outer.owner and not may_be_ctrl_c(error):
+                raise ContainedExit from error
             raise
         finally:
             with run.lock:
