@@ -3,7 +3,9 @@ package agenthub
 import (
 	"context"
 	"errors"
+	"runtime"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -54,6 +56,17 @@ func TestErrorOfTheQuestionHandlerCancelsTheTask(t *testing.T) {
 		info, err := client.GetTask(t.Context(), "quitter", "1", nil)
 		return err == nil && info.State == StateCancelled
 	})
+}
+
+func TestPanicOrGoexitOfTheQuestionHandlerEndsOnlyItsRequest(t *testing.T) {
+	client := connectAgent(t, address, "panicky")
+	startWorker(t, client, "panicky", interview, nil)
+	for want, end := range map[string]func(){"no idea": func() { panic("no idea") }, "Goexit": runtime.Goexit} {
+		options := RequestOptions{OnQuestion: func(context.Context, Question) (any, error) { end(); return nil, nil }}
+		if _, err := client.RequestWithOptions(t.Context(), TaskInput{To: "panicky"}, options); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v", want, err)
+		}
+	}
 }
 
 func TestRequestContinuesIfItsQuestionIsAnsweredElsewhere(t *testing.T) {

@@ -3,7 +3,9 @@ package agenthub
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -39,6 +41,21 @@ type dueQuestion struct {
 	// The ID and the event number of its wait, in replay version 2.
 	waitID string
 	opened int
+}
+
+// answerGuarded sends the outcome of answerQuestions to ended. A panic or runtime.Goexit in ask becomes an error, because the
+// program can't guard this goroutine.
+func (c *Client) answerGuarded(ctx context.Context, task *pb.Task, ask QuestionHandler, ended chan<- error) {
+	err := errors.New("agenthub: OnQuestion has called runtime.Goexit")
+	defer func() {
+		if recovered := recover(); recovered != nil {
+			fault := &panicError{recovered, string(debug.Stack())}
+			c.log.Error("OnQuestion has panicked", "task", task.Id, "panic", fault.value, "stack", fault.stack)
+			err = fault
+		}
+		ended <- err
+	}()
+	err = c.answerQuestions(ctx, task, ask)
 }
 
 // answerQuestions returns when the task has ended.

@@ -149,7 +149,7 @@ func (c *Client) request(
 			poll = poller{c, task, chosen, receipt.Duplicate, time.Now(), options.OnQuestion != nil}
 			firstPoll = time.After(poll.firstPause())
 			if options.OnQuestion != nil {
-				polls.Go(func() { questionsEnded <- c.answerQuestions(polling, task, options.OnQuestion) })
+				polls.Go(func() { c.answerGuarded(polling, task, options.OnQuestion, questionsEnded) })
 			}
 		case <-firstPoll:
 			polls.Go(func() { poll.run(polling, observations) })
