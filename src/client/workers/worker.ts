@@ -408,7 +408,9 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     settle: (delivery: Delivery, outcome: unknown) => void | Promise<void>,
     outcome: unknown,
   ): void {
-    if (job.isSettling) return discard(outcome);
+    // Even `instanceof` may throw for a thrown value, such as a revoked proxy.
+    const returned = settle === this.failed ? undefined : outcome;
+    if (job.isSettling) return discard(returned);
     const hidden = settle === this.failed ? undefined : job.failureBehind(outcome);
     if (hidden) return this.handlerEnded(job, this.failed, hidden.error);
     const { delivery } = job;
@@ -420,7 +422,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
         (error: unknown) => this.failed(delivery, error),
       )
       .then(() => {
-        discard(outcome);
+        discard(returned);
         this.pump();
       });
   }

@@ -322,6 +322,17 @@ describe('missing output', () => {
     expect(verdictsOf(broker)).toMatchObject([{ case: 'released' }]);
   });
 
+  test('a thrown revoked proxy fails a task that has output, and not the process', async () => {
+    const { proxy, revoke } = Proxy.revocable(new Error('unreadable'), {});
+    revoke();
+    const broker = await working((_task, { emit }) => {
+      void emit('a');
+      throw proxy;
+    });
+    await ack(broker);
+    expect(verdictsOf(broker)).toMatchObject([{ case: 'failed', value: { retryable: true } }]);
+  });
+
   test('emitting after the handler has ended throws', async () => {
     const { context, finish } = await running();
     await finish();
