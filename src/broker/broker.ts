@@ -87,6 +87,8 @@ export class Broker {
   readonly progress: ProgressFanout;
   /** Connects the sessions of this broker with owners on other brokers. */
   readonly relay: RelayClient;
+  /** Connects the sessions of other brokers with the owners on this one. */
+  readonly relayServer: RelayServer;
   /** Connects the sessions of this broker with the owners of their mailboxes, here or on other brokers. */
   readonly binder: Binder;
   /** Routes RPCs to the brokers that can serve them. */
@@ -122,7 +124,6 @@ export class Broker {
   private readonly failover: SessionFailover | undefined;
   private readonly layout: LayoutFollower;
   private readonly keyMigration: KeyMigration;
-  private readonly relayServer: RelayServer;
   private readonly barrier: TakeoverBarrier;
   private readonly links: Links | undefined;
   private readonly cancellations: Cancellations;

@@ -32,6 +32,8 @@ export interface Link {
    * is true again.
    */
   readonly ready: boolean;
+  /** Whether the other end has yet to acknowledge something that was written. Default: false. */
+  readonly isSending?: boolean;
   /**
    * Call after writing an operation. Everything written in an event-loop iteration is sent at its end. An operation that
    * `mayWait` causes no message of its own, unless no other operation follows within 20 ms.
@@ -118,6 +120,10 @@ export class LinkEndpoint implements Link {
 
   get ready(): boolean {
     return this.state === 'open' && !this.full;
+  }
+
+  get isSending(): boolean {
+    return this.unacknowledged > 0 || this.writer.length > this.headBytes;
   }
 
   /** Any call to the listener may close the link, so check this afterwards. */

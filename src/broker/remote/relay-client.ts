@@ -97,14 +97,21 @@ export class RelayClient implements LinkListener, OwnerHandler {
     // Also needed without a remote owner, because a local one may still hand over its shard.
     const relayed = this.relayed(session);
     this.pause(session.session, true);
+    this.confirm(relayed, () => {
+      // The second round ensures that no owner counts these copies as dropped when the session moves.
+      relayed.ackCopies();
+      this.confirm(relayed, done);
+    });
+  }
+
+  /** Calls `done` when all owners that know the session have read the operations so far. */
+  private confirm(relayed: RelayedSession, done: () => void): void {
     const owners = this.ownersOf(relayed);
     let awaited = owners.length;
     if (awaited === 0) return done();
     for (const owner of owners) {
       owner.confirm(relayed, this.nextCall(), () => {
-        if (--awaited > 0) return;
-        relayed.ackCopies();
-        done();
+        if (--awaited === 0) done();
       });
     }
   }

@@ -25,6 +25,11 @@ export class RelayServer implements LinkListener {
     this.options = options;
   }
 
+  /** The number of sessions whose copies may not have reached their gateways yet. */
+  get awaitingCopies(): number {
+    return this.gateways.values().reduce((sum, gateway) => sum + gateway.awaitingCopies, 0);
+  }
+
   /** Call when the owner of the shard has stopped serving. */
   shardReleased(shard: number): void {
     this.options.barrier.drop(shard);

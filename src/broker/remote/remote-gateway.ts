@@ -58,6 +58,11 @@ export class RemoteGateway implements GatewayVisitor {
     this.options = options;
   }
 
+  /** The number of its sessions whose copies may not have reached it yet. */
+  get awaitingCopies(): number {
+    return [...this.remoteSessions.values()].filter((remote) => remote.hasCopiesInTransit).length;
+  }
+
   /** Reads a message in `bytes[start, end)`. */
   receive(bytes: Buffer, start: number, end: number): void {
     this.now = this.options.clock.now();

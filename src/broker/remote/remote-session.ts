@@ -72,6 +72,11 @@ export class RemoteSession implements RegisteredSession {
     return !this.closed && !this.paused;
   }
 
+  /** Whether it has copies that may not have reached its gateway yet. */
+  get hasCopiesInTransit(): boolean {
+    return this.copies.size > 0 && this.link.isSending === true;
+  }
+
   ready({ spec, listener }: Consumer): boolean {
     const free = !this.paused && !this.closed && this.link.ready;
     if (free && (!listener || (this.copies.get(spec.number) ?? 0) < MAX_COPIES)) return true;

@@ -37,7 +37,10 @@ export function stopSessions(options: GracefulStopOptions, done: () => void): vo
   const check = (): void => {
     const elapsed = clock.elapsed() - startedAt;
     const isBusy = broker.shardsToHandOver > 0 || isSettling() || !broker.settled || hasCallers();
-    isClosingListeners ||= !isBusy || elapsed >= limitMs - reservedMs;
+    if (!isClosingListeners && (!isBusy || elapsed >= limitMs - reservedMs)) {
+      isClosingListeners = true;
+      broker.pause();
+    }
     const unfinished = isClosingListeners ? closeListeners(broker) : 0;
     if ((isBusy && elapsed < limitMs) || (unfinished > 0 && elapsed < Math.max(limitMs, reservedMs)))
       return void clock.after(STOP_CHECK_MS, check);
@@ -54,9 +57,12 @@ export function stopSessions(options: GracefulStopOptions, done: () => void): vo
   check();
 }
 
-/** Returns the number of sessions whose copies are still on their way. */
+/**
+ * Returns the number of sessions whose copies are still on their way. Those of other brokers count too, because a gateway
+ * ignores what arrives from a broker that has left the cluster.
+ */
 function closeListeners(broker: Broker): number {
-  let unfinished = 0;
+  let unfinished = broker.relayServer.awaitingCopies;
   for (const session of broker.sessions.values()) if (session.closeAfterCopies?.() === false) unfinished++;
   return unfinished;
 }

@@ -67,7 +67,8 @@ async function sendDuring(send: (to: string, id: string) => Promise<unknown>, du
 
 async function expectArrival(acknowledged: string[], received: Set<string>): Promise<void> {
   const missing = () => acknowledged.filter((id) => !received.has(id));
-  await until(() => missing().length === 0).catch(() => {});
+  const giveUp = AbortSignal.timeout(TIMEOUT_MS / 2);
+  await until(() => missing().length === 0 || giveUp.aborted);
   expect(missing()).toEqual([]);
 }
 

@@ -1,5 +1,6 @@
 import { Session } from '../../../../src/api/sessions/session.ts';
 import { Subscription } from '../../../../src/api/sessions/subscription.ts';
+import { RelayServer } from '../../../../src/broker/remote/relay-server.ts';
 import { RemoteOwner } from '../../../../src/broker/remote/remote-owner.ts';
 import type { PlantedBug } from './planted-bug.ts';
 import { replace } from './planted.ts';
@@ -19,6 +20,11 @@ export const STOP_BUGS: Readonly<Record<string, PlantedBug>> = {
         done(),
       ),
     hint: 5,
+    ...LOST,
+  },
+  'an owner leaves the cluster before its last copies have arrived': {
+    plant: () => replace(RelayServer, 'awaitingCopies', () => 0),
+    hint: 31,
     ...LOST,
   },
   'a listener is asked to leave while copies are on their way': {
