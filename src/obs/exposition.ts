@@ -36,6 +36,7 @@ const LABELLED_COUNTERS = [
   'limits',
   'dead',
   'discarded',
+  'lostWork',
   'appendFailures',
   'ownership',
   'sessionEvents',

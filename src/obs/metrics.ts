@@ -14,6 +14,12 @@ const MAX_LABEL_VALUES = 100;
 /** Default number of namespaces with metrics of their own. */
 const DEFAULT_MAX_NAMESPACES = 100;
 
+/** The limits that delete in any deployment. Others, such as `data.maxBytes`, delete only when room is needed. */
+const DELETING_LIMITS = [
+  ...['deadLetterMs', 'deadPerMailbox', 'resultMs', 'resultsPerMailbox'].map((key) => `retention.${key}`),
+  'limits.shardStreamBytes',
+];
+
 /** Options of {@link Metrics}. */
 export interface MetricsOptions {
   readonly clock: Clock;
@@ -96,11 +102,10 @@ export class Metrics {
   readonly fileReloads = counters(['reloaded', 'refused']);
   /** By reason. */
   readonly dead = counters(['attempts', 'rejected', 'deadline', 'retention', 'unreadable']);
-  /** Results and dead letters removed by retention, by configuration key. */
-  readonly discarded = counters([
-    ...['deadLetterMs', 'deadPerMailbox', 'resultMs', 'resultsPerMailbox'].map((key) => `retention.${key}`),
-    'limits.shardStreamBytes',
-  ]);
+  /** All that limits have deleted, by configuration key. */
+  readonly discarded = counters(DELETING_LIMITS);
+  /** The part of {@link discarded} that somebody may still need. */
+  readonly lostWork = counters(DELETING_LIMITS);
   /** Audited actions, by kind. */
   readonly audited = counters();
   /** Callers that were not authenticated or not permitted, by error code. */

@@ -119,6 +119,17 @@ const CASES: Readonly<Record<string, AlertCase>> = {
     labels: { job: 'agenthub', task_type: 'look-up' },
   },
   AgentHubDeadLetters: counter('agenthub_dead_letters_total', 'reason="attempts"', 60, [1, 5]),
+  AgentHubWorkDeleted: {
+    unhealthy: { [`agenthub_lost_work_total{${B1},limit="data.maxBytes"}`]: '_x20 2000x10' },
+    healthy: {
+      [`agenthub_lost_work_total{${B1},limit="retention.resultMs"}`]: '0x30',
+      // Kept results expire all the time.
+      [`agenthub_discarded_total{${B1},limit="retention.resultMs"}`]: '0+60x30',
+    },
+    silent: 19,
+    firing: 23,
+    labels: { job: 'agenthub', limit: 'data.maxBytes' },
+  },
   AgentHubRefuses: counter('agenthub_refused_total', 'reason="exhausted"', 120, [3, 9]),
   AgentHubSessionsRefused: counter('agenthub_limits_hit_total', 'limit="limits.sessions"', 1, [3, 9]),
   AgentHubCopiesDropped: counter('agenthub_listener_copies_dropped_total', '', 5, [8, 14]),

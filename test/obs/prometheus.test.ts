@@ -95,6 +95,7 @@ beforeAll(async () => {
     'AgentHubTasksWait',
     'AgentHubTaskHangs',
     'AgentHubDeadLetters',
+    'AgentHubWorkDeleted',
     'AgentHubCopiesDropped',
     'AgentHubLogFills',
   ])

@@ -292,6 +292,12 @@ export const tasks: Dashboard = dashboard({
           sumBy(['limit'], rate('agenthub_discarded_total')),
         ),
         timeSeries(
+          'Lost work',
+          'ops',
+          'Dead letters and unread results that a limit has deleted. The log of the broker names the mailbox.',
+          sumBy(['limit'], rate('agenthub_lost_work_total')),
+        ),
+        timeSeries(
           'Refused by reason',
           'ops',
           'Publishers get an error.',

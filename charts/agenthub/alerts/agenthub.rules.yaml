@@ -56,6 +56,15 @@ groups:
           summary: Many tasks became dead letters
           description: "{{ $value | humanize }} tasks became dead letters within 15 minutes. `agenthub dead ls` shows why."
           runbook_url: docs/runbook.md#agenthubdeadletters
+      - alert: AgentHubWorkDeleted
+        expr: sum by (namespace, service, job, limit) (increase(agenthub_lost_work_total[15m]) > 0 or (agenthub_lost_work_total > 0 unless agenthub_lost_work_total offset 15m))
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: A limit has deleted acknowledged tasks or unread results
+          description: The limit {{ $labels.limit }} has deleted work within 15 minutes. The warning "a limit has deleted" in the log of a broker names the mailbox.
+          runbook_url: docs/runbook.md#agenthubworkdeleted
       - alert: AgentHubRefuses
         expr: sum by (namespace, service, job) (rate(agenthub_refused_total{reason="exhausted"}[5m])) > 1
         for: 5m

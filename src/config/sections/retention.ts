@@ -1,5 +1,5 @@
 import { count, duration } from '../kinds.ts';
-import { key, SECOND, section, YEAR } from './builders.ts';
+import { key, optional, SECOND, section, YEAR } from './builders.ts';
 
 /** The configuration keys `retention.*`. */
 export function retentionSection() {
@@ -20,15 +20,13 @@ export function retentionSection() {
       'How long a large payload or result is kept after its last use, once no task or result refers to it.',
     ),
     deadLetterMs: key(duration(SECOND, YEAR), '14d', 'Retention of dead letters.'),
-    deadPerMailbox: key(
+    deadPerMailbox: optional(
       count(0, 100_000_000),
-      '10000',
-      'Maximum number of dead letters of one mailbox. The oldest are deleted first.',
+      'Maximum number of dead letters of one mailbox. The oldest are deleted first. Default: those beyond 10,000 are deleted only when their room is needed.',
     ),
-    resultsPerMailbox: key(
+    resultsPerMailbox: optional(
       count(1, 100_000_000),
-      '100000',
-      'Maximum number of waiting results of one agent, and of kept results of one mailbox. The oldest are deleted first.',
+      'Maximum number of waiting results of one agent, and of kept results of one mailbox. The oldest are deleted first. Default: those beyond 100,000 are deleted only when their room is needed.',
     ),
   });
 }

@@ -79,6 +79,11 @@ export class Mailboxes {
     return this.roles[id] === Role.kept;
   }
 
+  /** Whether the mailbox holds results, waiting or kept. */
+  isForResults(id: number): boolean {
+    return this.roles[id] === Role.reply || this.isReplyQueue(id) || this.isKept(id);
+  }
+
   /** Whether the mailbox is that of an agent or a capability. */
   isForTasks(id: number): boolean {
     return this.roles[id] === Role.tasks;

@@ -46,6 +46,8 @@ const MAX_TOMBSTONES = 1024;
  * mailboxes.
  */
 export class PendingReplies {
+  /** Is called with the mailbox of each task that has to make room. It must not change the state. */
+  onEvicted: ((mailbox: string) => void) | undefined;
   private readonly tasks = new ChurnMap<string, Entry>();
   private readonly namespaces = new Map<string, NamespaceEntries>();
   private readonly capacity: number;
@@ -143,6 +145,7 @@ export class PendingReplies {
     while (!share.queue[share.oldest]!.isLive) share.oldest++;
     const { id, reply } = share.queue[share.oldest++]!;
     this.delete(id, reply.mailbox);
+    this.onEvicted?.(reply.mailbox);
   }
 }
 

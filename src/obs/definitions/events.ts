@@ -178,7 +178,14 @@ export const EVENT_METRICS = {
     type: 'counter',
     labels: ['limit'],
     unit: 'messages',
-    help: 'Results and dead letters deleted by retention, by the configuration key of the limit.',
+    help: 'Results, dead letters, copies of broadcasts and reply addresses that a limit has deleted, by its configuration key. The limit pendingReplies has no key.',
+  },
+  lostWork: {
+    name: 'agenthub_lost_work_total',
+    type: 'counter',
+    labels: ['limit'],
+    unit: 'messages',
+    help: 'Like agenthub_discarded_total, without routine deletions: kept results that have expired, and those of sub-tasks that no parent needs.',
   },
   audited: {
     name: 'agenthub_audit_total',

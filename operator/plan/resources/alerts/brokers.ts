@@ -82,6 +82,17 @@ export const BROKER_ALERTS: readonly Alert[] = [
       '{{ $value | humanize }} tasks became dead letters within 15 minutes. `agenthub dead ls` shows why.',
   },
   {
+    alert: 'AgentHubWorkDeleted',
+    about: 'brokers',
+    expr: (select) =>
+      `sum by (namespace, service, job, limit) (${hasRisen(select('agenthub_lost_work_total'))})`,
+    for: '1m',
+    severity: 'warning',
+    summary: 'A limit has deleted acknowledged tasks or unread results',
+    description:
+      'The limit {{ $labels.limit }} has deleted work within 15 minutes. The warning "a limit has deleted" in the log of a broker names the mailbox.',
+  },
+  {
     alert: 'AgentHubRefuses',
     about: 'brokers',
     expr: (select) =>

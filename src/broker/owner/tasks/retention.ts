@@ -6,23 +6,30 @@ import { PendingTransition } from '../log/uncommitted.ts';
 import type { SubtaskResultsOptions } from '../trees/subtask-results.ts';
 import { SubtaskResults } from '../trees/subtask-results.ts';
 import { timeoutOf } from '../streams/open-wait.ts';
+import type { CountLimits, Excess } from './count-limits.ts';
+import { excessesOf } from './count-limits.ts';
 
 /** Scanning this many slots takes less than a millisecond. */
 const DEFAULT_SLOTS_PER_SWEEP = 20_000;
 
+/** A larger surplus of a mailbox is deleted in several sweeps, which keeps them short and ends when there is room. */
+const MAX_SURPLUS_PER_SWEEP = 50_000;
+
+/** After a surplus was deleted, the log is compacted urgently for this long, in milliseconds. */
+const RECLAIM_MS = 30_000;
+
+/** Surplus dead letters with events are deleted above this share of the quota, well before inputs are refused. */
+const EVENTS_SHARE = 0.5;
+const EVENTS_LIMIT = 'limits.shardStreamBytes';
+
 /** How long unclaimed tasks, results and dead letters are kept, in milliseconds, and how many per mailbox. */
-export interface Retention {
+export interface Retention extends CountLimits {
   readonly taskMs: number;
   readonly resultMs: number;
   readonly deadLetterMs: number;
-  readonly deadPerMailbox: number;
-  readonly resultsPerMailbox: number;
   /** How long a sub-task's result stays after a restore has added it, because its root may follow. Default: an hour. */
   readonly restoreMs?: number;
 }
-
-/** The settings that limit the number of entries in a mailbox. */
-type CountLimit = 'deadPerMailbox' | 'resultsPerMailbox';
 
 /** Enforces {@link Retention} in a shard: dead-letters old tasks, and deletes old or surplus results and dead letters. */
 export class RetentionSweeper {
@@ -31,7 +38,9 @@ export class RetentionSweeper {
   private readonly retention: Retention;
   private readonly slotsPerSweep: number;
   private readonly subtaskResults: SubtaskResults;
+  private readonly nearLimit: SubtaskResultsOptions['nearLimit'];
   private cursor = 0;
+  private freedRoomAt = -Infinity;
   /** When a sweep first saw each task whose requeue has no time in the log, by slot. */
   private readonly firstSeen = new Map<number, { order: number; delivery: number; at: number }>();
 
@@ -47,6 +56,12 @@ export class RetentionSweeper {
     this.retention = retention;
     this.slotsPerSweep = slotsPerSweep;
     this.subtaskResults = new SubtaskResults(owner, clock, trees, retention.restoreMs);
+    this.nearLimit = trees.nearLimit;
+  }
+
+  /** Whether a surplus was deleted lately. Its room in the log is free only after a compaction. */
+  get isFreeingRoom(): boolean {
+    return this.clock.elapsed() - this.freedRoomAt < RECLAIM_MS;
   }
 
   /** Scans the next slots of the task table. Call periodically while the owner serves. */
@@ -56,22 +71,19 @@ export class RetentionSweeper {
     const { tasks } = state;
     const now = this.clock.now();
     const end = Math.min(tasks.end, this.cursor + this.slotsPerSweep);
-    const overLimit = new Map<number, CountLimit>();
     for (let slot = this.cursor; slot < end; slot++) {
       if (tasks.state[slot] === State.free || tasks.state[slot] === State.leased) continue;
       if (uncommitted.transition[slot] !== PendingTransition.none) continue;
-      const limit = this.expire(slot, now);
-      const mailbox = tasks.mailbox[slot]!;
-      if (limit && state.mailboxes.queued[mailbox]! > this.retention[limit]) overLimit.set(mailbox, limit);
+      this.expire(slot, now);
     }
     this.cursor = end === tasks.end ? 0 : end;
-    if (overLimit.size > 0) this.trim(overLimit, now);
+    this.trim(now);
     if (state.streams.bytes > 0) this.trimStreams(now);
     this.subtaskResults.run();
   }
 
-  /** Expires the entry if it is too old. Otherwise returns the count limit that applies to it, if any. */
-  private expire(slot: number, now: number): CountLimit | undefined {
+  /** Expires the entry if it is too old. */
+  private expire(slot: number, now: number): void {
     const { state } = this.owner;
     const { transitions } = this.owner.tasks;
     const { tasks } = state;
@@ -81,26 +93,24 @@ export class RetentionSweeper {
     else if (isResult || isDead) {
       const since = isDead ? state.deadLetters.get(slot)!.at : tasks.accepted[slot]!;
       const maxAge = isResult ? 'resultMs' : 'deadLetterMs';
-      if (since + this.retention[maxAge] > now) {
-        if (isResult && isDead) this.subtaskResults.discardIfShort(slot);
-        return isResult ? 'resultsPerMailbox' : 'deadPerMailbox';
-      }
-      this.discard(slot, `retention.${maxAge}`, now);
+      const isKept = isResult && isDead;
+      // A kept result is a second copy of a result, so its expiry loses nothing.
+      if (since + this.retention[maxAge] <= now) this.discard(slot, `retention.${maxAge}`, now, isKept);
+      else if (isKept) this.subtaskResults.discardIfShort(slot);
     } else if (tasks.kind[slot] !== Kind.schedule && tasks.kind[slot] !== Kind.treeMessage) {
       const what = tasks.state[slot] === State.suspended ? 'got no input' : 'was not delivered';
       // A question with a timeout waits that long, so that its handler can react.
       if (this.waitingSince(slot, now) + this.retention.taskMs <= now && timeoutOf(state, slot) === Infinity)
         transitions.expire(slot, 'retention', `the task ${what} within its retention time`, now);
     }
-    return undefined;
   }
 
   /** Deletes a dead letter or a result. The kept result or the journal of a sub-task stays while its parent needs it. */
-  private discard(slot: number, limit: string, now: number): void {
+  private discard(slot: number, limit: string, now: number, isRoutine = false): void {
     const { state, trees } = this.owner;
     const mayBeNeeded = state.isKept(slot) || state.isCutOff(slot) || trees.writer.keepsTree(slot);
     if (!mayBeNeeded || !this.subtaskResults.discard(slot, limit))
-      this.owner.tasks.transitions.discard(slot, limit, now);
+      this.owner.tasks.transitions.discard(slot, limit, now, isRoutine);
   }
 
   /** When the current wait of a task began. Time with a worker does not count. */
@@ -129,34 +139,67 @@ export class RetentionSweeper {
     for (const [slot] of oldestFirst) {
       if (excess <= 0) break;
       excess -= streams.get(slot)!.bytes;
-      transitions.discard(slot, 'limits.shardStreamBytes', now);
+      transitions.discard(slot, EVENTS_LIMIT, now);
     }
   }
 
-  /** Deletes the oldest entries of each of these mailboxes, down to its limit. */
-  private trim(overLimit: ReadonlyMap<number, CountLimit>, now: number): void {
+  /** The configuration key of the limit for which the excess of a mailbox must be deleted now, if there is one. */
+  private limitOf({ mailbox, setting, isSurplus }: Excess): string | undefined {
+    if (!isSurplus) return `retention.${setting}`;
+    const { state, shard, streams } = this.owner;
+    const near = this.nearLimit(shard, state.mailboxes.namespace(mailbox));
+    // The mailbox remains, so deleting its surplus does not help with the number of mailboxes.
+    if (near !== undefined && near !== 'limits.mailboxes') return near;
+    return setting === 'deadPerMailbox' && streams.quota.fill > EVENTS_SHARE ? EVENTS_LIMIT : undefined;
+  }
+
+  /** Deletes the oldest entries of each mailbox that is above its limit, or whose surplus takes room that is needed. */
+  private trim(now: number): void {
     const { state } = this.owner;
     const { uncommitted } = this.owner.log;
-    const { tasks, deadLetters } = state;
-    const byMailbox = new Map<number, number[]>();
+    const { tasks } = state;
+    const byMailbox = new Map<number, { excess: Excess; limit: string; slots: number[] }>();
+    for (const excess of excessesOf(state.mailboxes, this.retention)) {
+      const limit = this.limitOf(excess);
+      if (limit !== undefined) byMailbox.set(excess.mailbox, { excess, limit, slots: [] });
+    }
+    if (byMailbox.size === 0) return;
     for (const slot of tasks.slots()) {
-      const mailbox = tasks.mailbox[slot]!;
-      if (!overLimit.has(mailbox) || tasks.state[slot] === State.leased) continue;
-      if (uncommitted.transition[slot] !== PendingTransition.none) continue;
-      const slots = byMailbox.get(mailbox);
-      if (slots) slots.push(slot);
-      else byMailbox.set(mailbox, [slot]);
+      if (tasks.state[slot] !== State.leased && uncommitted.transition[slot] === PendingTransition.none)
+        byMailbox.get(tasks.mailbox[slot]!)?.slots.push(slot);
     }
-    const endedAt = (slot: number): number => deadLetters.get(slot)?.at ?? 0;
-    for (const [mailbox, slots] of byMailbox) {
-      slots.sort((a, b) => endedAt(a) - endedAt(b) || tasks.order[a]! - tasks.order[b]!);
-      // All namespaces share the mailbox of webhooks, and each has a task type of its own there.
-      if (isIn(WEBHOOKS_NAMESPACE, state.mailboxes.name(mailbox)))
-        sortLargestGroupFirst(slots, (slot) => tasks.type[slot]!);
-      const limit = overLimit.get(mailbox)!;
-      const excess = slots.length - this.retention[limit];
-      for (const slot of slots.slice(0, Math.max(0, excess))) this.discard(slot, `retention.${limit}`, now);
+    for (const { excess, limit, slots } of byMailbox.values()) {
+      const count = Math.min(
+        slots.length - excess.keeps,
+        excess.isSurplus ? MAX_SURPLUS_PER_SWEEP : Infinity,
+      );
+      for (const slot of this.firstToDelete(excess.mailbox, slots, count)) {
+        if (limit === EVENTS_LIMIT && !state.streams.get(slot)?.bytes) continue;
+        this.discard(slot, limit, now);
+        if (excess.isSurplus) this.freedRoomAt = this.clock.elapsed();
+      }
     }
+  }
+
+  /** The `count` entries of a mailbox that are deleted first, which are usually the oldest. */
+  private firstToDelete(mailbox: number, slots: number[], count: number): number[] {
+    if (count <= 0) return [];
+    const { tasks, deadLetters, mailboxes } = this.owner.state;
+    const ageOf = (slot: number): number => deadLetters.get(slot)?.at ?? tasks.order[slot]!;
+    const oldestFirst = (a: number, b: number): number =>
+      ageOf(a) - ageOf(b) || tasks.order[a]! - tasks.order[b]!;
+    // All namespaces share the mailbox of webhooks, and each has a task type of its own there.
+    if (isIn(WEBHOOKS_NAMESPACE, mailboxes.name(mailbox))) {
+      sortLargestGroupFirst(slots.sort(oldestFirst), (slot) => tasks.type[slot]!);
+      return slots.slice(0, count);
+    }
+    // A surplus may have millions of entries, and only a typed array sorts that many quickly.
+    const ages = new Float64Array(slots.map(ageOf));
+    const latest = ages.toSorted()[count - 1]!;
+    return slots
+      .filter((_, index) => ages[index]! <= latest)
+      .sort(oldestFirst)
+      .slice(0, count);
   }
 }
 

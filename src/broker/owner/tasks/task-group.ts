@@ -15,6 +15,7 @@ import { DeadLetterIndex } from './dead-letter-index.ts';
 import { EndedTasks } from './ended-tasks.ts';
 import { FailureWriter } from './failure-writer.ts';
 import { Holds } from './holds.ts';
+import { LostWork, PENDING_REPLIES } from './lost-work.ts';
 import { Migrator } from './migrator.ts';
 import { Schedules } from './schedules.ts';
 import { SummaryBatcher } from './summary-batcher.ts';
@@ -38,8 +39,10 @@ export class TaskGroup implements Lifecycle {
   readonly broadcasts: Broadcasts;
   readonly awaitedResults: AwaitedResults;
   readonly migrator: Migrator;
+  readonly lostWork: LostWork;
   /** Number of tasks and results that have arrived. */
   arrivals = 0;
+  private readonly state: ShardState;
   private readonly timers: TaskTimers;
   private readonly clock: Clock;
 
@@ -81,8 +84,10 @@ export class TaskGroup implements Lifecycle {
       cleanups,
       trees,
     });
+    this.lostWork = new LostWork(options);
     const transitions = new Transitions({
       ...options,
+      lostWork: this.lostWork,
       state,
       logWriter,
       outbox,
@@ -179,8 +184,15 @@ export class TaskGroup implements Lifecycle {
     });
     this.endedTasks = endedTasks;
     this.summaries = summaries;
+    this.state = state;
     this.timers = timers;
     this.clock = options.clock;
+  }
+
+  serve(): void {
+    // The evictions of a replay were reported by an earlier owner.
+    this.state.pendingReplies.onEvicted = (mailbox) =>
+      this.lostWork.add('reply addresses', PENDING_REPLIES, mailbox);
   }
 
   deliver(): void {
@@ -193,6 +205,7 @@ export class TaskGroup implements Lifecycle {
   housekeep(): void {
     this.migrator.reconsider();
     this.awaitedResults.reconsider();
+    this.lostWork.log();
   }
 
   leave(): void {
@@ -208,5 +221,6 @@ export class TaskGroup implements Lifecycle {
   stop(): void {
     this.broadcasts.close();
     this.holds.close();
+    this.lostWork.log(0);
   }
 }

@@ -32,6 +32,7 @@ import type { Suspect, PoisonDetector } from '../delivery/poison-detector.ts';
 import type { EndedTasks } from './ended-tasks.ts';
 import type { Discard } from '../streams/entry-events.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
+import type { Loss, LostWork } from './lost-work.ts';
 import type { FailureWriter } from './failure-writer.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
 
@@ -76,6 +77,7 @@ export interface TransitionsOptions {
   readonly events: EventWriter;
   readonly failures: Pick<FailureWriter, 'add'>;
   readonly endedTasks: EndedTasks;
+  readonly lostWork: Pick<LostWork, 'add'>;
   readonly trees: TreeWriter;
   readonly uncommitted: Uncommitted;
   readonly leaseTable: LeaseTable;
@@ -251,9 +253,15 @@ export class Transitions {
     return true;
   }
 
-  /** Deletes a dead letter or a result, and counts it against the limit with this configuration key. */
-  discard(slot: number, limit: string, now: number): void {
-    if (this.purge(slot, now)) this.options.metrics.discarded.of(limit).add();
+  /**
+   * Deletes a dead letter or a result, and counts it against the limit with this configuration key. The deletion is
+   * reported as lost work, unless it `isRoutine`.
+   */
+  discard(slot: number, limit: string, now: number, isRoutine = false): void {
+    const { state, metrics, lostWork } = this.options;
+    if (!this.purge(slot, now)) return;
+    if (isRoutine) return metrics.discarded.of(limit).add();
+    lostWork.add(lossOf(state, slot), limit, state.mailboxes.name(state.tasks.mailbox[slot]!));
   }
 
   /**
@@ -504,8 +512,13 @@ export class Transitions {
     const outcome = expired ? Outcome.expired : Outcome.failed;
     const attempt = this.failedAttempt(slot, error, now, by);
     const failure = expired ? undefined : attempt;
-    if (tasks.flags[slot]! & Flag.once)
+    if (tasks.flags[slot]! & Flag.once) {
+      // A copy leaves no dead letter.
+      const mailbox = state.mailboxes.name(tasks.mailbox[slot]!);
+      if (reason === 'retention')
+        this.options.lostWork.add('copies of broadcasts', 'retention.taskMs', mailbox);
       return this.finish(slot, outcome, by.executor, error, by.payload, now, failure);
+    }
     const counts = !expired;
     const attempts = leaseTable.attempts(slot) + (counts ? 1 : 0);
     const ended = this.outcomeOf(slot, outcome, by.executor, error, now, attempts);
@@ -633,6 +646,12 @@ export class Transitions {
     const { state, metrics } = this.options;
     return metrics.taskTypes.of(state.types.text(state.tasks.type[slot]!));
   }
+}
+
+/** What is lost with a dead letter or a result. */
+function lossOf(state: ShardState, slot: number): Loss {
+  if (state.tasks.kind[slot] !== Kind.result) return 'dead letters';
+  return state.isKept(slot) ? 'kept results' : 'unread results';
 }
 
 /** The text of a dead letter. Its error includes the payload of the failure, if that is text. */

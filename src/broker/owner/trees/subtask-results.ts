@@ -132,7 +132,8 @@ export class SubtaskResults {
     this.checked.delete(order);
     // The dead letter of a detached sub-task may have been replayed meanwhile.
     if (!serving || slot === NONE || !state.deadLetters.has(slot)) return;
-    if (limit !== undefined) tasks.transitions.discard(slot, limit, this.clock.now());
+    const isRoutine = state.isKept(slot) || state.isCutOff(slot);
+    if (limit !== undefined) tasks.transitions.discard(slot, limit, this.clock.now(), isRoutine);
     else if (state.isCutOff(slot)) tasks.transitions.purge(slot, this.clock.now());
   }
 }

@@ -94,6 +94,7 @@ class TransitionsFixture {
     outbox: this.outbox,
     events: { endHold() {}, markLastAttempt() {}, journalOf: () => NO_JOURNAL } as EventWriter,
     failures: { add() {} },
+    lostWork: { add() {} },
     outages: { of() {} },
     endedTasks: { add() {} } as unknown as EndedTasks,
     trees: { end() {}, mayContinue: () => false, waitsForChildren: () => false },
