@@ -61,6 +61,20 @@ export function checkRepeat(repeat: Repeat, now: number, field: string): number 
   return next.getTime();
 }
 
+/**
+ * The warning for a time zone of three letters that is not UTC. Such an abbreviation is accepted, but stands for several
+ * zones: `BST` is Bangladesh and not British Summer Time, and `EST` has no daylight saving time.
+ */
+export function timeZoneWarning(timeZone: string): string | undefined {
+  if (!/^(?!utc|uct|gmt)[a-z]{3}$/i.test(timeZone)) return undefined;
+  try {
+    const zone = new Intl.DateTimeFormat('en', { timeZone }).resolvedOptions().timeZone;
+    return `the time zone ${timeZone} is an ambiguous abbreviation, and is read as ${zone}; use an IANA name, such as Europe/London`;
+  } catch {
+    return undefined; // `checkRepeat` refuses an unknown zone.
+  }
+}
+
 /** The id of the run that is due at this time, in Unix milliseconds. */
 export function runId(schedule: string, due: number): string {
   return `${schedule}@${new Date(due).toISOString().slice(0, 19)}Z`;

@@ -103,6 +103,7 @@ export class TaskListener implements StateListener {
       metrics.results.add();
       this.delivery.replyQueues.track(tasks.mailbox[slot]!);
     } else if (tasks.kind[slot] === Kind.treeMessage) this.trees.messages.add(slot);
+    else if (tasks.kind[slot] === Kind.schedule) this.tasks.schedules.arrived(slot);
     this.streams.watchBuffer.arrived(slot);
     this.tasks.busyPolicies.add(slot);
     this.queued(slot);

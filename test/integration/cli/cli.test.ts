@@ -392,6 +392,13 @@ describe('task', () => {
     expect(stdout).toMatch(/WHY\n.*no workers\n.*delayed by its publisher\n/);
   });
 
+  test('publish accepts an abbreviated time zone, and warns what it means', async () => {
+    const when = ['--repeat', '0 7 * * *', '--time-zone', 'BST'];
+    const { code, stderr } = await hub('task', 'publish', 'type:tea', '', '--id', 'tea', ...when);
+    expect([code, stderr]).toEqual([0, expect.stringMatching(/warning: the time zone BST .* Asia\/Dhaka/)]);
+    expect(await json('task', 'cancel', 'tea')).toMatchObject({ outcome: 'cancelled' });
+  });
+
   test('list, get and why show the schedule of a recurring task until it is cancelled', async () => {
     const when = ['--repeat', '0 7 * * 1-5', '--time-zone', 'Europe/Berlin'];
     await json('task', 'publish', 'type:news', '', '--id', 'news', ...when);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Repeat } from '../../../src/core/cron.ts';
-import { checkRepeat, CronSchedule } from '../../../src/core/cron.ts';
+import { checkRepeat, CronSchedule, timeZoneWarning } from '../../../src/core/cron.ts';
 
 const berlin = (cron: string): Repeat => ({ cron, timeZone: 'Europe/Berlin' });
 const iso = (time: number): string => new Date(time).toISOString().slice(0, 16);
@@ -73,4 +73,16 @@ test.each([
   expect(() => checkRepeat({ cron, timeZone }, Date.parse('2026-12-24T00:00Z'), 'task.repeat')).toThrow(
     refused,
   );
+});
+
+test.each([
+  ['BST', 'Asia/Dhaka'],
+  ['bst', 'Asia/Dhaka'],
+  ['AST', 'America/Anchorage'],
+])('the warning for the time zone %s names %s', (timeZone, meaning) => {
+  expect(timeZoneWarning(timeZone)).toContain(`is read as ${meaning};`);
+});
+
+test.each(['', 'UTC', 'gmt', 'Europe/London', 'XYZ'])('the time zone "%s" has no warning', (timeZone) => {
+  expect(timeZoneWarning(timeZone)).toBeUndefined();
 });

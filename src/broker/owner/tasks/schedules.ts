@@ -2,7 +2,8 @@ import type { IdKey } from '../../../std/hash/id-hash.ts';
 import type { IsKeyMoving } from '../../../core/shard/moving-keys.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Flag, KEY_FLAGS, Kind, NONE } from '../../../core/shard/task-table.ts';
-import { runId, CronSchedule } from '../../../core/cron.ts';
+import { runId, CronSchedule, timeZoneWarning } from '../../../core/cron.ts';
+import { bareName, nameOfNamespace, namespaceOf } from '../../../core/namespace.ts';
 import type { Logger } from '../../../std/logger.ts';
 import {
   encodeEntry,
@@ -56,6 +57,15 @@ export class Schedules {
 
   constructor(options: SchedulesOptions) {
     this.options = options;
+  }
+
+  /** Call for a new or changed schedule. */
+  arrived(slot: number): void {
+    const { id, to, repeat } = fieldsOf(this.options.state, slot);
+    const warning = timeZoneWarning(repeat?.timeZone ?? '');
+    if (warning === undefined) return;
+    const namespace = nameOfNamespace(namespaceOf(to));
+    this.options.logger.warn({ namespace, mailbox: bareName(to), task: id }, warning);
   }
 
   /**

@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { fieldsOf } from '../../../../../src/broker/owner/tasks/task-fields.ts';
 import { CancelOutcome } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
+import { MaintenanceFixture, NEVER } from '../../../../support/fixtures/maintenance-fixture.ts';
 import { PoolsFixture } from '../../../../support/fixtures/pools-fixture.ts';
 
 const HOUR = 3_600_000;
@@ -256,4 +257,12 @@ describe('schedules', () => {
     pools.clock.advance(48 * HOUR);
     expect(ids()[0]).toBe('daily');
   });
+});
+
+test('the owner warns of a schedule with an abbreviated time zone', () => {
+  const shard = new MaintenanceFixture(NEVER);
+  shard.publish(DAILY, { ...DAILY, id: 'tea', repeat: { cron: '0 17 * * *', timeZone: 'BST' } });
+  expect(shard.warnings).toEqual([
+    { namespace: 'default', mailbox: 'planner', task: 'tea', message: expect.stringContaining('Asia/Dhaka') },
+  ]);
 });
