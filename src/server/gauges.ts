@@ -150,6 +150,7 @@ function waitGauges(sources: GaugeSources): Record<keyof typeof WAIT_METRICS, Ga
     sleepingTasks: () => samples('sleeping'),
     postponedTasks: () => samples('postponed'),
     mailboxHeldTasks: () => samples('heldTasks'),
+    setAsideWorkers: () => samples('setAsideWorkers'),
     backoffTasks: () => samples('backoff'),
     openQuestions: () => samples('questions'),
     oldestQuestion: () => samples('oldestQuestionSeconds'),

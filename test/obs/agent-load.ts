@@ -5,7 +5,7 @@ import { until } from '../support/inbox.ts';
 
 const OVERLOADED = Object.assign(new Error('overloaded'), { status: 503, headers: { 'retry-after': '2' } });
 
-/** Runs agents that pay, retry, sleep, ask, hold, exceed their time limit and meet an outage, until `isStopped` returns true. */
+/** Runs agents that pay, retry, sleep, ask, hold, only fail, exceed their time limit and meet an outage, until `isStopped` returns true. */
 export async function runAgents(hub: Hub, isStopped: () => boolean): Promise<void> {
   await hub.work('type:research', async (_, { step, sleep, ask }) => {
     const retry = { maxAttempts: 2, backoffMs: 1 };
@@ -21,6 +21,8 @@ export async function runAgents(hub: Hub, isStopped: () => boolean): Promise<voi
     step('model', () => Promise.reject(OVERLOADED), { retry: OUTAGE_RETRY }),
   );
   await hub.work('type:crawl', () => setTimeout(200));
+  await hub.work('type:render', () => {});
+  await hub.work('type:render', () => Promise.reject(new Error('no GPU')));
   await hub.work('type:mail', () => Promise.reject(new RetryLater(10_000, { holdMailbox: true })));
   const newer = await hub.work('type:billing', (_, { ask }) => ask('Pay?'), { version: 1 });
   const held = await hub.publish({ to: 'type:billing' });
@@ -32,6 +34,7 @@ export async function runAgents(hub: Hub, isStopped: () => boolean): Promise<voi
     { to: 'type:research' },
     { to: 'type:chat' },
     { to: 'type:mail' },
+    { to: 'type:render' },
     { to: 'type:crawl', maxRunMs: 50, maxAttempts: 1 },
   ];
   while (!isStopped()) {

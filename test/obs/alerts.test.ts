@@ -79,6 +79,8 @@ const held = (broker: string, reason: string): string =>
   `agenthub_mailbox_held{${broker},namespace="ns",exported_namespace="acme",mailbox="type:chat",reason="${reason}"}`;
 const heldTasks = (broker: string): string =>
   `agenthub_mailbox_held_tasks{${broker},namespace="ns",exported_namespace="acme",mailbox="type:chat"}`;
+const setAside = (broker: string): string =>
+  `agenthub_mailbox_set_aside_workers{${broker},namespace="ns",exported_namespace="acme",mailbox="type:chat"}`;
 const level = (state: string): string => `agenthub_operator_feature_level{${CLUSTER},state="${state}"}`;
 const DAY = 1440;
 
@@ -247,6 +249,14 @@ const CASES: Readonly<Record<string, AlertCase>> = {
     healthy: { [heldTasks(B1)]: '40x5 0x25' },
     silent: 14,
     firing: 16,
+    labels: { job: 'agenthub', namespace: 'ns', exported_namespace: 'acme', mailbox: 'type:chat' },
+  },
+  AgentHubWorkerSetAside: {
+    // The shard moves. In the healthy case, the first trial task succeeds.
+    unhealthy: { [setAside(B1)]: '1x2 stale', [setAside(B2)]: '_x3 1x20' },
+    healthy: { [setAside(B1)]: '1 0x25' },
+    silent: 4,
+    firing: 6,
     labels: { job: 'agenthub', namespace: 'ns', exported_namespace: 'acme', mailbox: 'type:chat' },
   },
   AgentHubUnavailable: {

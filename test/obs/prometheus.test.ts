@@ -110,6 +110,7 @@ beforeAll(async () => {
   await firing('AgentHubCertificateExpires');
   await firing('AgentHubServiceOutage');
   await firing('AgentHubTasksHeld');
+  await firing('AgentHubWorkerSetAside');
   beforeFaults = Date.now() / 1000;
   environment.failOperator();
 

@@ -187,7 +187,13 @@ export const agents: Dashboard = dashboard({
           'short',
           'A changed handler can not continue them. `agenthub task list --held` shows them.',
           byMailbox(series('agenthub_mailbox_held_tasks')),
-        ).span(24),
+        ).span(12),
+        timeSeries(
+          'Workers set aside',
+          'short',
+          'They have failed several tasks in a row, and get only trial tasks. Each broker with a partition counts them.',
+          byMailbox(series('agenthub_mailbox_set_aside_workers')),
+        ).span(12),
       ],
     },
     {

@@ -1208,7 +1208,12 @@ type TaskWait struct {
 	// last one is the task that really waits.
 	Chain []*WaitStep `protobuf:"bytes,13,rep,name=chain,proto3" json:"chain,omitempty"`
 	// The last task of `chain` is this task or an earlier one of `chain`, so none of them can ever end.
-	Cycle         bool `protobuf:"varint,14,opt,name=cycle,proto3" json:"cycle,omitempty"`
+	Cycle bool `protobuf:"varint,14,opt,name=cycle,proto3" json:"cycle,omitempty"`
+	// The agents of up to ten workers that accept the task, but get only trial tasks, because they have failed several tasks
+	// in a row. Empty if the caller may not read the mailbox.
+	SetAside []string `protobuf:"bytes,15,rep,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
+	// How many workers have credit, but don't get the task now, because they have failed this task or other tasks.
+	Avoided       uint32 `protobuf:"varint,16,opt,name=avoided,proto3" json:"avoided,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1339,6 +1344,20 @@ func (x *TaskWait) GetCycle() bool {
 		return x.Cycle
 	}
 	return false
+}
+
+func (x *TaskWait) GetSetAside() []string {
+	if x != nil {
+		return x.SetAside
+	}
+	return nil
+}
+
+func (x *TaskWait) GetAvoided() uint32 {
+	if x != nil {
+		return x.Avoided
+	}
+	return 0
 }
 
 // A task that another one waits for.
@@ -4041,7 +4060,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x04cost\x18\v \x01(\x04R\x04cost\x12#\n" +
 	"\rcost_reported\x18\f \x01(\bR\fcostReported\x12\x1d\n" +
 	"\n" +
-	"total_cost\x18\r \x01(\x04R\ttotalCost\"\xa4\x03\n" +
+	"total_cost\x18\r \x01(\x04R\ttotalCost\"\xdb\x03\n" +
 	"\bTaskWait\x12,\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x16.agenthub.v1.WaitCauseR\x05cause\x12\x16\n" +
 	"\x06broker\x18\x02 \x01(\tR\x06broker\x12\x14\n" +
@@ -4059,7 +4078,9 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\n" +
 	"blocked_by\x18\f \x01(\tR\tblockedBy\x12+\n" +
 	"\x05chain\x18\r \x03(\v2\x15.agenthub.v1.WaitStepR\x05chain\x12\x14\n" +
-	"\x05cycle\x18\x0e \x01(\bR\x05cycle\"k\n" +
+	"\x05cycle\x18\x0e \x01(\bR\x05cycle\x12\x1b\n" +
+	"\tset_aside\x18\x0f \x03(\tR\bsetAside\x12\x18\n" +
+	"\aavoided\x18\x10 \x01(\rR\aavoided\"k\n" +
 	"\bWaitStep\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12,\n" +

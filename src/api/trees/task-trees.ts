@@ -85,7 +85,7 @@ export class TaskTrees {
     return create(GetTaskTreeResponseSchema, { tasks, budget: task?.budget ?? 0n });
   }
 
-  /** Adds `chain` and `cycle` to the wait of a visible task, and hides a holder of its key that is not visible. */
+  /** Adds `chain` and `cycle` to the wait of a visible task, and hides the tasks and workers that are not visible. */
   async explain(id: string, wait: pb.TaskWait, caller: Caller): Promise<void> {
     const { broker } = this.deps;
     const { mailbox, cause, blockedBy } = wait;
@@ -94,7 +94,9 @@ export class TaskTrees {
     const permissions = caller.currentPermissions();
     const graph = new VisibleWaitGraph(new TreeInspector(broker, caller.names), permissions);
     const task = { mailbox, id, cause, blockedBy };
-    const mayHideHolder = blockedBy !== '' && !permissions.may({ verb: 'read', resource: mailbox });
+    const mayRead = permissions.may({ verb: 'read', resource: mailbox });
+    const mayHideHolder = blockedBy !== '' && !mayRead;
+    if (!mayRead) wait.setAside = [];
     if (mayHideHolder) wait.blockedBy = '';
     try {
       if (mayHideHolder && (await graph.find({ mailbox, id: blockedBy }, task))) wait.blockedBy = blockedBy;

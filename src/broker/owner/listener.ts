@@ -207,6 +207,7 @@ export class TaskListener implements StateListener {
   deadLettered(slot: number): void {
     this.tasks.failures.deadLettered(slot);
     this.queues.outages.clear(slot);
+    this.delivery.health.clear(slot);
     this.streams.waiters.changed(slot);
     this.log.uncommitted.ensureCapacity(this.state.tasks.capacity);
     this.queues.leaseTable.clear(slot);
@@ -227,6 +228,7 @@ export class TaskListener implements StateListener {
     this.tasks.holds.clear(slot);
     this.offload.sealer.clear(slot);
     this.delivery.prefetcher.clear(slot);
+    this.delivery.health.clear(slot);
     this.trees.writer.clear(slot);
     this.queues.keyScheduler.ended(slot);
   }
@@ -260,6 +262,7 @@ export class TaskListener implements StateListener {
     const { transitions, broadcasts, schedules, waits } = this.tasks;
     if (leaseTable.isHeld(slot)) {
       leaseTable.abort(slot, 'the task ran longer than its max_run_ms');
+      this.delivery.health.failed(slot);
       transitions.timedOut(slot, now);
     } else if (this.log.uncommitted.transition[slot] !== PendingTransition.none) return;
     else if (tasks.kind[slot] === Kind.broadcast) broadcasts.graceElapsed(slot, now);

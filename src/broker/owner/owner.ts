@@ -82,6 +82,7 @@ export class Owner {
       reclaimed: (slot) => streams.watchBuffer.record(slot, TaskState.RUNNING),
       aborted: (slot) => trees.costs.aborted(slot),
       ended: (slot) => trees.costs.leaseEnded(slot),
+      isLastRetry: (slot) => delivery.chooser.isLastRetry(slot),
       timersFired: (slots) => this.guard(() => this.onTimers(slots)),
     }));
     const streams: StreamGroup = (this.streams = new StreamGroup(options, state, log, offload, queues, {
@@ -296,6 +297,7 @@ export class Owner {
     this.queues.partitions.detach(consumer);
     if (!leaseTable.detach(consumer)) return;
     subscriptions.remove(consumer);
+    this.delivery.health.forget(consumer);
     audience.update(consumer.mailbox);
     // If this was the last worker, listeners get the tasks that were waiting for a worker.
     if (!subscriptions.hasWorkers(consumer.mailbox)) this.delivery.dispatcher.wake(consumer.mailbox);

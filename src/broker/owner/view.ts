@@ -6,6 +6,8 @@ import type { Subscriptions } from '../../core/shard/subscription.ts';
 import type { Consumer } from './delivery/consumer.ts';
 import type { Dispatcher } from './delivery/dispatcher.ts';
 import type { PoisonDetector } from './delivery/poison-detector.ts';
+import type { WorkerChooser } from './delivery/worker-chooser.ts';
+import type { WorkerHealth } from './delivery/worker-health.ts';
 import type { ReadBarrier } from './log/read-barrier.ts';
 import type { Uncommitted } from './log/uncommitted.ts';
 import type { Sealer } from './offload/sealer.ts';
@@ -80,6 +82,8 @@ export interface OwnerView extends Only<
   };
   readonly delivery: {
     readonly dispatcher: Only<Dispatcher, 'canDeliver'>;
+    readonly chooser: Only<WorkerChooser, 'tiers' | 'setAsideFor'>;
+    readonly health: Only<WorkerHealth, 'setAside'>;
     readonly poisonDetector: Only<PoisonDetector, 'accepts'>;
   };
 }

@@ -4,6 +4,7 @@ import type { StateView } from '../../core/shard/state-view.ts';
 import { NONE, State } from '../../core/shard/task-table.ts';
 import type { Throttles } from '../../core/throttles.ts';
 import { sharedName } from '../../core/throttles.ts';
+import type { Consumer } from '../owner/delivery/consumer.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import { fieldsOf } from '../owner/tasks/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
@@ -107,6 +108,11 @@ export class ShardLoad {
   workers(id: number): number {
     const { subscriptions } = this.owner.queues;
     return subscriptions.hasWorkers(id) ? subscriptions.workers(id).length : 0;
+  }
+
+  /** The workers of the mailbox that get only trial tasks, because they only fail. */
+  setAside(id: number): readonly Consumer[] {
+    return this.owner.delivery.health.setAside(id);
   }
 
   /** Like {@link workers}, for sums that can't use {@link mergeLoads}: only the first partition reports the workers. */

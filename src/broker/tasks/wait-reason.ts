@@ -1,4 +1,5 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
+import { bareName } from '../../core/namespace.ts';
 import { replayVersionOf } from '../../core/shard/journal-summary.ts';
 import { acceptsType } from '../../core/shard/subscription.ts';
 import { Flag, State } from '../../core/shard/task-table.ts';
@@ -16,6 +17,8 @@ type Wait = MessageInitShape<typeof TaskWaitSchema>;
 
 /** The limit for counting the tasks ahead. */
 const MAX_AHEAD = 100_000;
+/** How many workers that are set aside are named. */
+const MAX_NAMED = 10;
 
 /** What a live task is waiting for; `undefined` for a dead letter. */
 export function waitOf(owner: OwnerView, slot: number, now: number): Wait | undefined {
@@ -51,8 +54,10 @@ export function waitOf(owner: OwnerView, slot: number, now: number): Wait | unde
   const workers = subscriptions.workers(tasks.mailbox[slot]!);
   const type = types.text(tasks.type[slot]!);
   const accepting = workers.filter((worker) => acceptsType(worker, type) && canContinue(owner, slot, worker));
+  const cause = causeOf(owner, slot, now);
+  const setAside = owner.delivery.chooser.setAsideFor(slot, tasks.mailbox[slot]!, now);
   return {
-    cause: causeOf(owner, slot, now),
+    cause,
     mailbox,
     error,
     ahead: ready.has(slot) ? ready.ahead(slot, MAX_AHEAD) : 0,
@@ -60,6 +65,8 @@ export function waitOf(owner: OwnerView, slot: number, now: number): Wait | unde
     workers: workers.length,
     willing: accepting.length,
     credit: accepting.reduce((sum, { credit }) => sum + credit, 0),
+    setAside: setAside.slice(0, MAX_NAMED).map(({ spec }) => bareName(spec.agent)),
+    avoided: cause === WaitCause.CREDIT ? accepting.filter(({ credit }) => credit > 0).length : 0,
     ...(untilMs > now ? { untilMs: milliseconds(untilMs) } : {}),
   };
 }
@@ -101,6 +108,8 @@ export function causeOf(owner: OwnerView, slot: number, now: number): WaitCause 
   const isSuspect = (tasks.flags[slot]! & Flag.suspect) !== 0;
   if (isSuspect && !free.some(({ session }) => owner.delivery.poisonDetector.accepts(session, now)))
     return WaitCause.SUSPECT;
+  const tiers = owner.delivery.chooser.tiers(slot, tasks.mailbox[slot]!, now);
+  if (!tiers.some((tier) => tier === undefined || free.some(tier))) return WaitCause.CREDIT;
   return owner.deliveryBlocked ? WaitCause.LOG : WaitCause.TURN;
 }
 

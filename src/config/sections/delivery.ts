@@ -22,6 +22,11 @@ export function deliverySection() {
       '1h',
       "How long a task is postponed without using attempts while its model's provider is unavailable. 0: such failures use attempts, and mailboxes have no circuit breaker.",
     ),
+    setAsideAfter: key(
+      count(0, 1000),
+      '3',
+      'A worker that fails this many different tasks in a row gets only trial tasks, while another worker does not fail. 0: no worker is set aside, and no last attempt waits for a busy worker.',
+    ),
     balance: key(
       oneOf('round-robin', 'capacity'),
       'round-robin',

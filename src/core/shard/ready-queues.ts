@@ -14,8 +14,8 @@ export const PRIORITY_LEVELS = 5;
 /** The structure that holds a queued task. A `fair` task is in `FairTurns` only, and a `blocked` one in `SerialKeys`. */
 const Location = { none: 0, list: 1, heap: 2, parked: 3, unwanted: 4, fair: 5, blocked: 6 } as const;
 
-/** Not every worker accepts suspects or tasks with steps, so each combination of the two is parked apart. */
-const GROUPS_PER_TYPE = 6;
+/** Not every worker gets suspects, last retries or tasks with steps, so each combination of these is parked apart. */
+const GROUPS_PER_TYPE = 12;
 
 /** The parked tasks of a mailbox, in binary heaps. */
 interface ParkedTasks {
@@ -57,8 +57,17 @@ export class ReadyQueues {
   private readonly returned = new Map<number, TaskHeap>();
   private readonly parked = new Map<number, ParkedTasks>();
   private locations = new Uint8Array(0);
+  private readonly isLastRetry: (slot: number) => boolean;
+  /** The value of {@link isLastRetry} when each task was added, because the group of a queued task must not change. */
+  private lastRetries = new Uint8Array(0);
 
-  constructor(state: ShardState, serialKeys: SerialKeys, fairTurns: FairTurns) {
+  constructor(
+    state: ShardState,
+    serialKeys: SerialKeys,
+    fairTurns: FairTurns,
+    isLastRetry: (slot: number) => boolean,
+  ) {
+    this.isLastRetry = isLastRetry;
     this.state = state;
     this.serialKeys = serialKeys;
     this.fairTurns = fairTurns;
@@ -88,7 +97,11 @@ export class ReadyQueues {
   /** Adds a task that is due. If it is blocked, remove and add it again when it gets its serial key. */
   add(slot: number): void {
     const { tasks } = this.state;
-    if (slot >= this.locations.length) this.locations = grown(this.locations, tasks.capacity);
+    if (slot >= this.locations.length) {
+      this.locations = grown(this.locations, tasks.capacity);
+      this.lastRetries = grown(this.lastRetries, tasks.capacity);
+    }
+    this.lastRetries[slot] = tasks.deliveries[slot]! > 0 && this.isLastRetry(slot) ? 1 : 0;
     const mailbox = tasks.mailbox[slot]!;
     if (mailbox >= this.counts.length) this.growMailboxes();
     const flags = tasks.flags[slot]!;
@@ -141,13 +154,15 @@ export class ReadyQueues {
     this.push(this.returnedTo(mailbox), slot, Location.heap);
   }
 
-  /** Tasks of one group can go to the same workers: they have the same type and replay version, and all or none are suspects. */
+  /** Tasks of one group can go to the same workers: they have the same type and replay version, and all or none are suspects
+   * or last retries. */
   private groupOf(slot: number): number {
     const { type, flags } = this.state.tasks;
     return (
       GROUPS_PER_TYPE * type[slot]! +
       (flags[slot]! & Flag.suspect ? 1 : 0) +
-      2 * Math.min(replayVersionOf(this.state.streams.get(slot)?.journal), 2)
+      2 * this.lastRetries[slot]! +
+      4 * Math.min(replayVersionOf(this.state.streams.get(slot)?.journal), 2)
     );
   }
 

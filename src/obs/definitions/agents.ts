@@ -75,6 +75,13 @@ export const WAIT_METRICS = {
     unit: 'tasks',
     help: 'Tasks that are held because a changed handler can not continue them, including those in a trial run.',
   },
+  setAsideWorkers: {
+    name: 'agenthub_mailbox_set_aside_workers',
+    type: 'gauge',
+    labels: MAILBOX,
+    unit: 'workers',
+    help: 'Workers that get only trial tasks, because they have failed several tasks in a row and another worker has not.',
+  },
   backoffTasks: {
     name: 'agenthub_mailbox_backoff_tasks',
     type: 'gauge',

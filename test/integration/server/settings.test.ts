@@ -91,6 +91,7 @@ const OTHERS: Others = {
     backoffMaxMs: '2ms',
     maxRunMs: '1m',
     maxOutageMs: '1m',
+    setAsideAfter: 1,
     balance: 'capacity',
     throttles: 'type:*=1, clerk=100/1s',
     throttlesFile: '/dev/null',

@@ -123,6 +123,14 @@ export const SIMULATIONS = {
       return (seed, trace) => new HoldWorld(seed, trace).run();
     },
   },
+  'broken-workers': {
+    title: 'a capability of which some or all workers fail, or never start their tasks',
+    seeds: { short: 12, long: 600 },
+    load: async () => {
+      const { BrokenWorkerWorld } = await import('./worlds/broken-worker-world.ts');
+      return (seed, trace) => new BrokenWorkerWorld(seed, trace).run();
+    },
+  },
   'shared-limits': {
     title: 'a cluster with faults, whose mailboxes share limits',
     seeds: { short: 3, long: 200 },

@@ -1,5 +1,5 @@
 import type { LucideIcon } from 'lucide-react';
-import { CirclePause, Hand, MailX, MessageCircleQuestion, TrendingUp, Unplug } from 'lucide-react';
+import { CirclePause, Hand, MailX, MessageCircleQuestion, TrendingUp, Unplug, UserX } from 'lucide-react';
 import type { ReactNode } from 'react';
 import type { Overview } from '../../api/types.ts';
 import type { Tone } from '../../components/badge.tsx';
@@ -41,6 +41,13 @@ const CAUSES: readonly Cause[] = [
     tone: 'danger',
     summary: ({ tasks }) => plural(tasks, 'held task'),
     link: (mailbox) => href('tasks', { mailbox, held: 'true' }),
+  },
+  {
+    name: 'setAside',
+    icon: UserX,
+    tone: 'danger',
+    summary: ({ mailboxes }) => `Workers that only fail are set aside in ${plural(mailboxes, 'mailbox')}`,
+    link: (mailbox) => href('tasks', { mailbox }),
   },
   {
     name: 'growing',
@@ -94,13 +101,13 @@ function Item({ cause, finding }: { readonly cause: Cause; readonly finding: Fin
       <div>
         <strong>{cause.summary(finding)}</strong>
         <ul>
-          {finding.top.map(({ mailbox, tasks, oldestMs, growthPerMinute }) => (
+          {finding.top.map(({ mailbox, tasks, oldestMs, growthPerMinute, workers }) => (
             <li key={mailbox}>
               <a href={cause.link(mailbox)}>
                 <UserText text={mailbox} />
               </a>{' '}
               <span className="muted">
-                {plural(tasks, 'task')}
+                {workers ? <UserText text={workers.join(', ')} /> : plural(tasks, 'task')}
                 {growthPerMinute !== undefined && `, +${number(growthPerMinute)} a minute`}
                 {oldestMs !== undefined && oldestMs >= 1000 && `, oldest ${duration(oldestMs)}`}
               </span>

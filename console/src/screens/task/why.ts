@@ -43,7 +43,10 @@ export function explain(task: Task, now: number): string {
     return 'A sub-task waits for the answer to its question.';
   if (last)
     return `The task waits for a task in ${last.mailbox}, which ${CAUSE_LABELS[last.cause] || 'has not ended'}.`;
-  return explainWait(task, wait, now);
+  const setAside = wait.setAside
+    ? ` Set aside after failing several tasks in a row: ${wait.setAside.join(', ')}.`
+    : '';
+  return explainWait(task, wait, now) + setAside;
 }
 
 function explainWait(task: Task, wait: Wait, now: number): string {
@@ -69,7 +72,9 @@ function explainWait(task: Task, wait: Wait, now: number): string {
     case 'type':
       return `No worker of ${mailbox} accepts tasks ${task.type === undefined ? 'without a type' : `of the type ${task.type}`}. Start one that does.`;
     case 'credit':
-      return `All workers of ${mailbox} are busy; more workers would help. ${position}`;
+      return wait.avoided
+        ? `The task waits for a busy worker, because the free workers of ${mailbox} have failed this task or other tasks. ${position}`
+        : `All workers of ${mailbox} are busy; more workers would help. ${position}`;
     case 'paused':
       return `The mailbox ${mailbox} is paused. ${position}`;
     case 'throttle':

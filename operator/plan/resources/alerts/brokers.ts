@@ -294,4 +294,16 @@ export const BROKER_ALERTS: readonly Alert[] = [
     description:
       'The mailbox {{ $labels.mailbox }} of the namespace {{ or $labels.exported_namespace $labels.namespace }} has held tasks. `agenthub task list --held` shows them.',
   },
+  {
+    alert: 'AgentHubWorkerSetAside',
+    about: 'brokers',
+    // The range covers the move of a shard, whose new owner must first see the failures.
+    expr: (select) =>
+      `max by (namespace, service, job, exported_namespace, mailbox) (max_over_time(${select('agenthub_mailbox_set_aside_workers')}[2m])) > 0`,
+    for: '5m',
+    severity: 'warning',
+    summary: 'A worker gets no tasks, because it only fails',
+    description:
+      "The mailbox {{ $labels.mailbox }} of the namespace {{ or $labels.exported_namespace $labels.namespace }} has a worker that is set aside. The console's overview names it.",
+  },
 ];

@@ -89,6 +89,8 @@ export class Consumer implements Attachment {
   previous: this | undefined;
   /** Set when other listeners are ready for a copy and this one is not. `over` once they have waited long enough. */
   delay: { over: boolean } | undefined;
+  /** Whether a run of this worker has succeeded. Maintained by `WorkerHealth`. */
+  hasSucceeded = false;
   /** Set while the attachment borrows its credit from {@link ConsumerSpec.lender}. */
   borrower: Borrower<Consumer> | undefined;
   /** The twin that stores the shared window and in-flight count. A separate object would cost memory per attachment. */

@@ -7,15 +7,21 @@ import type { GroupOptions } from '../options.ts';
 import type { QueueGroup } from '../queues/queue-group.ts';
 import type { StreamGroup } from '../streams/stream-group.ts';
 import type { TaskGroup } from '../tasks/task-group.ts';
+import { DeliveryWriter } from './delivery-writer.ts';
 import { Dispatcher } from './dispatcher.ts';
+import { ListenerDelivery } from './listener-delivery.ts';
 import type { PoisonDetector } from './poison-detector.ts';
 import { Prefetcher } from './prefetcher.ts';
 import { ReplyQueues } from './reply-queues.ts';
 import { WorkerAffinity } from './worker-affinity.ts';
+import { WorkerChooser } from './worker-chooser.ts';
+import { WorkerHealth } from './worker-health.ts';
 
 /** Delivers the tasks and results of a shard to its attachments. */
 export class DeliveryGroup implements Lifecycle {
   readonly dispatcher: Dispatcher;
+  readonly chooser: WorkerChooser;
+  readonly health: WorkerHealth;
   readonly replyQueues: ReplyQueues;
   readonly prefetcher: Prefetcher;
   /** Shared by all owners of a broker. */
@@ -24,6 +30,7 @@ export class DeliveryGroup implements Lifecycle {
   constructor(
     options: GroupOptions<
       | 'cache'
+      | 'delivery'
       | 'scheduler'
       | 'poisonDetector'
       | 'isAway'
@@ -57,24 +64,32 @@ export class DeliveryGroup implements Lifecycle {
       transitions,
       poll,
     });
-    this.dispatcher = new Dispatcher({
+    const { prefetcher, replyQueues } = this;
+    const parts = {
       ...options,
       state,
       ready,
       subscriptions,
       leaseTable,
       partitions,
-      throttling,
       transitions,
-      events,
-      watchBuffer,
-      holds,
+      prefetcher,
+    };
+    const health = (this.health = new WorkerHealth(parts));
+    const affinity = new WorkerAffinity({ state, serialKeys, subscriptions });
+    const chooser = (this.chooser = new WorkerChooser({ ...parts, holds, health, affinity }));
+    const writer = new DeliveryWriter({ ...parts, events, watchBuffer });
+    const unparkAndPoll = (mailbox: number): void => this.dispatcher.unparkAndPoll(mailbox);
+    this.dispatcher = new Dispatcher({
+      ...parts,
+      throttling,
       logWriter,
       outboxRelay,
       readBarrier,
-      replyQueues: this.replyQueues,
-      prefetcher: this.prefetcher,
-      affinity: new WorkerAffinity({ state, serialKeys, subscriptions }),
+      replyQueues,
+      chooser,
+      writer,
+      listeners: new ListenerDelivery({ ...parts, writer, unparkAndPoll }),
       ownership: new OwnershipCheck({ ...options, logWriter }),
     });
   }

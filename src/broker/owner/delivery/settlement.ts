@@ -48,6 +48,7 @@ function applyVerdict(
   const { transitions, holds } = owner.tasks;
   const { events } = owner.streams;
   const { costs } = owner.trees;
+  const { health } = owner.delivery;
   const hasEvents = events.count(slot) > 0;
   if (hasEvents || scan.verdict !== Verdict.completed) leaseTable.slotOfHeld(lease, session);
   const { suspension, cost = costs.reportOf(slot, lease) } = scan;
@@ -62,6 +63,7 @@ function applyVerdict(
   }
   // The delays between the tries of a step recur after each postponement, so they are no progress.
   if (wait && !events.journalOf(slot).waits?.some(({ kind }) => kind === 'retry')) outages.clear(slot);
+  if (wait && !outages.of(slot)) health.yielded(slot, true);
   if (wait && 'question' in wait) return transitions.suspend(slot, now);
   if (wait) return transitions.requeue(slot, now, wait.untilMs);
   if (scan.verdict === Verdict.released && scan.heldReason !== '') {
@@ -74,12 +76,14 @@ function applyVerdict(
   const isOutage = scan.isOutage && kind[slot] === Kind.task;
   if (scan.verdict === Verdict.released) {
     if (isOutage) transitions.countOutage(slot, textOf(bytes, scan.errorStart, scan.errorEnd));
+    else health.yielded(slot, false);
     return transitions.requeue(slot, now, now + scan.retryAfterMs);
   }
   if (hasEvents) events.supersedeOutput(slot, { session, lease }, now);
   if (scan.verdict === Verdict.completed) {
     const isHolder = leaseTable.isHolder(slot, session, lease);
-    if (!isHolder) leaseTable.abort(slot, 'completed under another lease');
+    if (isHolder) health.succeeded(slot);
+    else leaseTable.abort(slot, 'completed under another lease');
     const executor = isHolder ? leaseTable.executor(slot) : leaseTable.agentOf(session, slot);
     outages.succeeded(slot);
     return transitions.succeed(slot, executor, payloadIn(bytes, scan), now);
@@ -87,6 +91,7 @@ function applyVerdict(
   const error = textOf(bytes, scan.errorStart, scan.errorEnd);
   const stack = textOf(bytes, scan.stackStart, scan.stackEnd);
   const by = { executor: leaseTable.executor(slot), payload: payloadIn(bytes, scan), stack };
+  if (scan.retryable && !isOutage) health.failed(slot);
   if (!scan.retryable) transitions.deadLetter(slot, 'rejected', error, now, by);
   else if (isOutage) transitions.postpone(slot, error, scan.retryAfterMs, now, by);
   else transitions.retry(slot, error, scan.retryAfterMs, now, by);

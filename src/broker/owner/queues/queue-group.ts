@@ -29,6 +29,8 @@ interface QueueCallbacks
     Pick<KeySchedulerOptions, 'mark' | 'poll'>,
     Pick<PartitionsOptions, 'answered' | 'unparkAndPoll'>,
     Pick<LeaseTableOptions, 'freed' | 'reclaimed' | 'aborted' | 'ended'> {
+  /** Whether a task has failed, and one more failure may end it. */
+  readonly isLastRetry: (slot: number) => boolean;
   /** Gets the slots of the tasks whose timers have expired. */
   readonly timersFired: (slots: Iterable<number>) => void;
 }
@@ -63,11 +65,22 @@ export class QueueGroup implements Lifecycle {
     >,
     state: ShardState,
     { logWriter, uncommitted }: LogGroup,
-    { mark, poll, unparkAndPoll, answered, freed, reclaimed, aborted, ended, timersFired }: QueueCallbacks,
+    {
+      mark,
+      poll,
+      unparkAndPoll,
+      answered,
+      freed,
+      reclaimed,
+      aborted,
+      ended,
+      isLastRetry,
+      timersFired,
+    }: QueueCallbacks,
   ) {
     const serialKeys = (this.serialKeys = new SerialKeys(state, (slot) => serialKeyOf(state, slot)));
     const fairTurns = new FairTurns(state, (slot) => keysOf(state, slot));
-    const ready = (this.ready = new ReadyQueues(state, serialKeys, fairTurns));
+    const ready = (this.ready = new ReadyQueues(state, serialKeys, fairTurns, isLastRetry));
     const timers = (this.timers = new TaskTimers(state, options.clock, timersFired));
     const subscriptions = (this.subscriptions = new Subscriptions(options.balance));
     const abortedLeases = (this.abortedLeases = new AbortedLeases(options));

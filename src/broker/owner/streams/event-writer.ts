@@ -13,7 +13,7 @@ import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import { HOLD_LEVEL, JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import type { JournalEntry } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import { SlotChange } from '../../../wire/gen/agenthub/v1/session_pb.ts';
-import type { SubtaskQuestion } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Step, SubtaskQuestion } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
 import { checkContent } from '../../../wire/native/frames/write-scan.ts';
@@ -160,11 +160,18 @@ export class EventWriter {
   }
 
   /**
-   * Appends the entries, the chunks and the steps of the holder's next write, and saves its state.
+   * Appends the entries, the chunks and the steps of the holder's next write, and saves its state. Returns the tries of
+   * steps that have ended.
    *
    * @throws HubError `invalid`, `precondition` below the feature level of steps, or `exhausted` for a limit.
    */
-  write(slot: number, holder: Holder, scan: WriteScan, bytes: Uint8Array, now: number): void {
+  write(
+    slot: number,
+    holder: Holder,
+    scan: WriteScan,
+    bytes: Uint8Array,
+    now: number,
+  ): readonly Step[] | undefined {
     const { quota, leaseTable } = this.options;
     const { chunkBytes } = quota.limits;
     const { number, state, slot: change, hasContent } = scan;
@@ -181,7 +188,9 @@ export class EventWriter {
     // A full quota must not keep a handler that has no output from changing its slot.
     if (hasContent || this.batch.kinds.length > 0) this.checkSize(slot, state);
     if (hasContent || scan.entries.count > 0) quota.checkRoom(slot);
+    const { tries } = this.batch;
     this.append(slot, writer, state);
+    return tries;
   }
 
   /**

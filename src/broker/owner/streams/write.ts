@@ -44,8 +44,11 @@ export function applyWrite(
   }
   if (scan.slot === SlotChange.ACQUIRE) leaseSlots.acquire(slot);
   try {
-    if (scan.entries.count === 0) events.write(slot, holder, scan, bytes, now);
-    else owner.tasks.waits.change(slot, now, () => events.write(slot, holder, scan, bytes, now));
+    const tries =
+      scan.entries.count === 0
+        ? events.write(slot, holder, scan, bytes, now)
+        : owner.tasks.waits.change(slot, now, () => events.write(slot, holder, scan, bytes, now));
+    if (tries) owner.delivery.health.stepsTried(slot, tries);
   } catch (error) {
     if (isFinalLimit(error)) {
       events.markRefusal(slot);

@@ -51,6 +51,8 @@ export interface DeliveryDefaults {
   readonly maxRunMs: number;
   /** How long a task is postponed while a service is unavailable, in milliseconds. */
   readonly maxOutageMs: number;
+  /** A worker is set aside after it has failed so many different tasks in a row; 0 means never. */
+  readonly setAsideAfter: number;
 }
 
 /** The executor of a failed task, and what it returned. */
@@ -447,7 +449,8 @@ export class Transitions {
     return { attempt: leaseTable.attempts(slot) + 1, at: now, executor, error, stack: by.stack ?? '' };
   }
 
-  private maxAttemptsOf(slot: number): number {
+  /** The number of attempts of the task. */
+  maxAttemptsOf(slot: number): number {
     const { state, delivery } = this.options;
     const { flags, batch, offset } = state.tasks;
     if (flags[slot]! & Flag.once) return 1;

@@ -15,17 +15,21 @@ import { scanMailboxes, scanTasks } from '../scan.ts';
 export const HOLDS = ['paused', 'handler', 'outage'] as const;
 const WAITS = ['sleeping', 'postponed', 'backoff', 'questions', 'heldTasks'] as const;
 
+/** A mailbox with one of these has its own series before the others. */
+const FAULTS = [...HOLDS, 'setAsideWorkers'] as const;
+
+type Fault = (typeof FAULTS)[number];
 type Hold = (typeof HOLDS)[number];
 type Wait = (typeof WAITS)[number];
 
-/** The labels of a mailbox, its holds, and the numbers of its waiting tasks. */
-export interface WaitSeries extends Record<Hold | Wait | 'oldestQuestionSeconds', number> {
+/** The labels of a mailbox, its holds, its workers that are set aside, and the numbers of its waiting tasks. */
+export interface WaitSeries extends Record<Fault | Wait | 'oldestQuestionSeconds', number> {
   readonly namespace: string;
   readonly mailbox: string;
 }
 
 /**
- * What the tasks in these shards wait for. At most `max` matching mailboxes have their own series: the held ones, and then
+ * What the tasks in these shards wait for. At most `max` matching mailboxes have their own series: those with a fault, and then
  * those with the most waiting tasks. All others share the last series, so that sums are complete.
  */
 export function* waitSeries(
@@ -47,7 +51,12 @@ export function* waitSeries(
     series.oldestQuestionSeconds = Math.max(series.oldestQuestionSeconds, (now - (askedAt ?? now)) / 1000);
   });
   const held = new Map<string, Hold>();
-  yield* scanMailboxes(owners, ({ owner, mailboxes }, id) => {
+  yield* scanMailboxes(owners, (load, id) => {
+    const { owner, mailboxes } = load;
+    const setAside = load.setAside(id).length;
+    const series = setAside > 0 && table.of(mailboxes.name(id));
+    // The partitions of a capability have the same workers.
+    if (series) series.setAsideWorkers = Math.max(series.setAsideWorkers, setAside);
     const hold = mailboxes.isForTasks(id) && holdOf(owner, id);
     if (hold) held.set(withoutPartition(mailboxes.name(id)), hold);
   });
@@ -112,17 +121,17 @@ class SeriesTable {
   finish(max: number): WaitSeries[] {
     const other = this.#other;
     const ranked = [...this.#own.values()].sort(
-      (a, b) => total(b, HOLDS) - total(a, HOLDS) || total(b, WAITS) - total(a, WAITS),
+      (a, b) => total(b, FAULTS) - total(a, FAULTS) || total(b, WAITS) - total(a, WAITS),
     );
     for (const series of ranked.splice(max)) {
-      for (const key of [...HOLDS, ...WAITS]) other[key] += series[key];
+      for (const key of [...FAULTS, ...WAITS]) other[key] += series[key];
       other.oldestQuestionSeconds = Math.max(other.oldestQuestionSeconds, series.oldestQuestionSeconds);
     }
     return [...ranked, other];
   }
 }
 
-function total(series: WaitSeries, keys: readonly (Hold | Wait)[]): number {
+function total(series: WaitSeries, keys: readonly (Fault | Wait)[]): number {
   return keys.reduce((sum, key) => sum + series[key], 0);
 }
 
@@ -135,5 +144,5 @@ function emptySeries(namespace: string, mailbox: string): WaitSeries {
     heldTasks: 0,
     oldestQuestionSeconds: 0,
   };
-  return { namespace, mailbox, paused: 0, handler: 0, outage: 0, ...waits };
+  return { namespace, mailbox, paused: 0, handler: 0, outage: 0, setAsideWorkers: 0, ...waits };
 }

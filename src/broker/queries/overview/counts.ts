@@ -15,6 +15,7 @@ export function emptyCounts(): Counts {
       deadLetters: none(),
       questions: none(),
       held: none(),
+      setAside: none(),
     },
   };
 }

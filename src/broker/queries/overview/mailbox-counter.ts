@@ -8,6 +8,9 @@ import type { ShardLoad } from '../shard-load.ts';
 import { addAffected, emptyCounts } from './counts.ts';
 import type { Counts } from './messages.ts';
 
+/** How many workers that are set aside are named for each mailbox. */
+const NAMED_WORKERS = 5;
+
 /** Counts what the mailboxes of a broker hold, by namespace. It leaves `paused` and `growing` empty. */
 export async function countMailboxes(
   { owners, shardMap }: Pick<Broker, 'owners' | 'shardMap'>,
@@ -52,6 +55,12 @@ function addTasks({ totals, attention }: Counts, load: ShardLoad, id: number, no
       oldestMs: load.oldestMs(id, now),
     }));
   if (held > 0) addAffected(attention.held, held, () => ({ mailbox: bareName(load.mailboxes.name(id)) }));
+  const setAside = load.setAside(id);
+  if (setAside.length > 0)
+    addAffected(attention.setAside, load.queued(id), () => ({
+      mailbox: bareName(load.mailboxes.name(id)),
+      workers: setAside.slice(0, NAMED_WORKERS).map(({ spec }) => bareName(spec.agent)),
+    }));
   if (suspended > 0)
     addAffected(attention.questions, suspended, () => ({
       mailbox: bareName(load.mailboxes.name(id)),

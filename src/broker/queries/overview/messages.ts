@@ -9,6 +9,7 @@ const affectedMailbox = z.object({
   tasks: count,
   oldestMs: count.optional(),
   growthPerMinute: count.optional(),
+  workers: z.array(z.string()).optional(),
 });
 
 const attention = z.object({ mailboxes: count, tasks: count, top: z.array(affectedMailbox) });
@@ -30,6 +31,8 @@ const counts = z.object({
     questions: attention,
     // Brokers before release 0.5.0 don't report it.
     held: attention.default({ mailboxes: 0, tasks: 0, top: [] }),
+    // Brokers before release 0.6.0 don't report it.
+    setAside: attention.default({ mailboxes: 0, tasks: 0, top: [] }),
   }),
 });
 

@@ -54,6 +54,8 @@ function waitView(wait: TaskWait): object {
       ? { heldSince: time(Number(heldSinceMs)), holderGone }
       : { ahead, workers, willing, credit }),
     ...(wait.blockedBy === '' ? {} : { blockedBy: wait.blockedBy }),
+    ...(wait.setAside.length === 0 ? {} : { setAside: wait.setAside }),
+    ...(wait.avoided === 0 ? {} : { avoided: wait.avoided }),
     ...chainView(wait),
     ...(untilMs > 0n ? { until: time(Number(untilMs)) } : {}),
     ...(error === '' ? {} : { error }),
@@ -68,6 +70,10 @@ function waitFields(info: TaskInfo, wait: TaskWait | undefined): Fields {
     'blocked by': wait.blockedBy || undefined,
     'tasks ahead': isQueued ? aheadText(wait) : undefined,
     workers: isQueued ? `${wait.workers}, of which ${wait.willing} accept its type` : undefined,
+    'set aside':
+      wait.setAside.length === 0
+        ? undefined
+        : `${wait.setAside.join(', ')}, after failing several tasks in a row`,
     credit: isQueued ? count(wait.credit) : undefined,
     'last error': wait.error || undefined,
   };
@@ -136,7 +142,9 @@ function explainWait(info: TaskInfo, wait: TaskWait, now: number): string {
     case WaitCause.SERIAL_KEY:
       return explainBusyKey(info, wait);
     case WaitCause.CREDIT:
-      return `all workers that accept it are busy (${count(wait.willing)}); ${position}. More workers would help`;
+      return wait.avoided > 0
+        ? `it waits for a busy worker, because the free ones (${count(wait.avoided)}) have failed this task or other tasks; ${position}. Check their logs`
+        : `all workers that accept it are busy (${count(wait.willing)}); ${position}. More workers would help`;
     case WaitCause.SUSPECT:
       return 'two workers have crashed while running it, so it may be a poison message; it waits for a worker that has not just received another suspect task';
     case WaitCause.WORK: {

@@ -38,6 +38,10 @@ const attentionSchema = z
             .optional()
             .describe('The age of the oldest ready task, or of the oldest question.'),
           growthPerMinute: z.number().optional(),
+          workers: z
+            .array(z.string())
+            .optional()
+            .describe('The agents of up to five workers that are set aside.'),
         }),
       )
       .describe('Up to five mailboxes, most tasks first.'),
@@ -67,6 +71,7 @@ export const overviewSchema = z
       deadLetters: attentionSchema,
       questions: attentionSchema,
       held: attentionSchema,
+      setAside: attentionSchema,
     }),
     missingPools,
     missingBrokers: z.array(z.string()).describe('Brokers whose numbers are missing.'),

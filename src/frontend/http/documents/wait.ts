@@ -30,6 +30,18 @@ export const waitSchema = z.object({
     .describe('How many tasks come before it, if any. 100,000 stands for that many or more.'),
   workers: z.int().optional().describe('For a queued or delayed task: how many workers its mailbox has.'),
   willing: z.int().optional().describe('How many of those accept its type.'),
+  setAside: z
+    .array(z.string())
+    .optional()
+    .describe(
+      'The agents of up to ten workers that get only trial tasks, because they have failed several tasks in a row.',
+    ),
+  avoided: z
+    .int()
+    .optional()
+    .describe(
+      "How many free workers don't get the task now, because they have failed this task or other tasks.",
+    ),
   holderGone: z
     .literal(true)
     .optional()
@@ -61,6 +73,8 @@ export function waitDocument(wait: TaskWait): z.infer<typeof waitSchema> {
     blockedBy: blockedBy || undefined,
     ahead: ahead || undefined,
     ...(OUTSIDE_QUEUE.has(cause) ? {} : { workers, willing }),
+    setAside: wait.setAside.length > 0 ? wait.setAside : undefined,
+    avoided: wait.avoided || undefined,
     holderGone: holderGone || undefined,
     error: error || undefined,
     chain: steps.length > 0 ? steps : undefined,

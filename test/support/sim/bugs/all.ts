@@ -1,3 +1,4 @@
+import { BROKEN_WORKER_BUGS } from './broken-worker-bugs.ts';
 import { BROKER_BUGS } from './broker-bugs.ts';
 import { CLUSTER_BUGS } from './cluster-bugs.ts';
 import { ERASURE_BUGS } from './erasure-bugs.ts';
@@ -35,6 +36,7 @@ export const BUGS = {
   partitions: PARTITION_BUGS,
   outages: OUTAGE_BUGS,
   holds: HOLD_BUGS,
+  'broken workers': BROKEN_WORKER_BUGS,
   'shared limits': SHARED_LIMIT_BUGS,
   'sub-tasks': TREE_BUGS,
   offloading: OFFLOAD_BUGS,

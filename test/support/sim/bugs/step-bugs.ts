@@ -1,5 +1,6 @@
-import type { DispatcherOptions } from '../../../../src/broker/owner/delivery/dispatcher.ts';
-import { Dispatcher } from '../../../../src/broker/owner/delivery/dispatcher.ts';
+import { DeliveryWriter } from '../../../../src/broker/owner/delivery/delivery-writer.ts';
+import type { DeliveryWriterOptions } from '../../../../src/broker/owner/delivery/delivery-writer.ts';
+import { WorkerChooser } from '../../../../src/broker/owner/delivery/worker-chooser.ts';
 import type { WholeTask } from '../../../../src/broker/owner/offload/task-contents.ts';
 import { EventBatch } from '../../../../src/broker/owner/streams/event-batch.ts';
 import { EventWriter } from '../../../../src/broker/owner/streams/event-writer.ts';
@@ -27,8 +28,8 @@ const NEVER_ENDS = /timed out waiting until all is done/;
 export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a finished step runs again, because a delivery lacks the last event': {
     plant: () =>
-      replace<{ options: DispatcherOptions }, [number]>(
-        Dispatcher,
+      replace<{ options: DeliveryWriterOptions }, [number]>(
+        DeliveryWriter,
         'write',
         ({ options }, original, args) => {
           const stream = options.state.streams.get(args[0]);
@@ -126,7 +127,7 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
     symptom: /is a dead letter after/,
   },
   'a task with steps goes to an old worker': {
-    plant: () => replace(Dispatcher, 'eligibility', () => undefined),
+    plant: () => replace(WorkerChooser, 'tiers', () => [undefined]),
     simulation: 'steps',
     hint: 5,
     symptom: /goes to an old worker/,

@@ -1,4 +1,4 @@
-import { Dispatcher } from '../../../../src/broker/owner/delivery/dispatcher.ts';
+import { WorkerChooser } from '../../../../src/broker/owner/delivery/worker-chooser.ts';
 import type { WholeTask } from '../../../../src/broker/owner/offload/task-contents.ts';
 import { TaskImporter } from '../../../../src/broker/ingress/task-importer.ts';
 import { CleanupWriter } from '../../../../src/broker/owner/streams/cleanup-writer.ts';
@@ -69,7 +69,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
     symptom: /is not the next one/,
   },
   'a task with replay version 2 goes to an old worker': {
-    plant: () => replace(Dispatcher, 'eligibility', () => undefined),
+    plant: () => replace(WorkerChooser, 'tiers', () => [undefined]),
     simulation: 'waits',
     hint: 1,
     symptom: /has replay version 2, and goes to an old worker/,

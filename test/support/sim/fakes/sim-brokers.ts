@@ -198,6 +198,7 @@ export class SimBroker {
         maxRunMs: 0,
         balance: 'round-robin',
         maxOutageMs: 0,
+        setAsideAfter: 3,
         ...delivery,
       },
       retention: {

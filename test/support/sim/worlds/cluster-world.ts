@@ -397,6 +397,7 @@ export class ClusterWorld implements StreamEnvironment {
           maxAttempts: MAX_ATTEMPTS,
           ...BACKOFF,
           maxRunMs: 0,
+          setAsideAfter: 3,
           balance: random.chance(0.5) ? 'round-robin' : 'capacity',
         },
         throttles: () => this.options.workload?.throttles ?? plan.throttles,

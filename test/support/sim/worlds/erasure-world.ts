@@ -386,6 +386,7 @@ export class ErasureWorld implements ErasureEnvironment {
           backoffInitialMs: 100,
           backoffMaxMs: 500,
           maxRunMs: 0,
+          setAsideAfter: 3,
           balance: 'round-robin',
         },
         dedupCapacity: DEDUP_CAPACITY,

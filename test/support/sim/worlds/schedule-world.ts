@@ -279,6 +279,7 @@ export class ScheduleWorld implements Tap {
           backoffInitialMs: 10,
           backoffMaxMs: 60,
           maxRunMs: 0,
+          setAsideAfter: 3,
           balance: 'round-robin',
         },
         maintenanceMs: 50,

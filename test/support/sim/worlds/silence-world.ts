@@ -102,6 +102,7 @@ function startNodes(clock: VirtualClock, random: SeededRandom): Node[] {
             backoffInitialMs: 10,
             backoffMaxMs: 10,
             maxRunMs: 0,
+            setAsideAfter: 3,
             balance: 'round-robin',
           },
         },

@@ -124,7 +124,13 @@ export abstract class WorkerWorld<Plan extends BrokerPlan> implements ClientEnvi
       tap: this,
       broker: {
         ...settings.broker,
-        delivery: { maxAttempts: MAX_ATTEMPTS, ...BACKOFF, maxRunMs: 0, balance: 'round-robin' },
+        delivery: {
+          maxAttempts: MAX_ATTEMPTS,
+          ...BACKOFF,
+          maxRunMs: 0,
+          setAsideAfter: 3,
+          balance: 'round-robin',
+        },
         throttles: throttles && (() => throttles),
       },
       session: settings.session,

@@ -290,6 +290,7 @@ export class World implements StreamEnvironment, Tap {
           maxAttempts: MAX_ATTEMPTS,
           ...BACKOFF,
           maxRunMs: 0,
+          setAsideAfter: 3,
           balance: random.chance(0.5) ? 'round-robin' : 'capacity',
         },
         throttles: () => this.options.workload?.throttles ?? Throttles.none,

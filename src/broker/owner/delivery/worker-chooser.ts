@@ -1,0 +1,199 @@
+import {
+  attemptsLeft,
+  failuresSinceProgress,
+  NO_JOURNAL,
+  replayVersionOf,
+} from '../../../core/shard/journal-summary.ts';
+import type { ShardState } from '../../../core/shard/state.ts';
+import type { Subscriptions } from '../../../core/shard/subscription.ts';
+import { acceptsType } from '../../../core/shard/subscription.ts';
+import { Flag, Kind } from '../../../core/shard/task-table.ts';
+import type { TaskFacts, Workers } from '../../../core/shard/worker-choice.ts';
+import { canRun, setsOutliersAside, tiersOf } from '../../../core/shard/worker-choice.ts';
+import type { LeaseTable } from '../queues/lease-table.ts';
+import type { Eligible } from '../queues/partition-workers.ts';
+import type { Partitions } from '../queues/partitions.ts';
+import type { Holds } from '../tasks/holds.ts';
+import type { DeliveryDefaults, Transitions } from '../tasks/transitions.ts';
+import type { Consumer } from './consumer.ts';
+import type { PoisonDetector } from './poison-detector.ts';
+import type { WorkerAffinity } from './worker-affinity.ts';
+import type { WorkerHealth } from './worker-health.ts';
+
+/** The workers that may get a task, from the best: see {@link tiersOf}. */
+export type Tiers = readonly Eligible[];
+
+/** The usual case: a task that every worker for its type may get. */
+const ANY_WORKER: Tiers = [undefined];
+
+/** Options of {@link WorkerChooser}. */
+export interface WorkerChooserOptions {
+  readonly state: ShardState;
+  readonly subscriptions: Subscriptions<Consumer>;
+  readonly leaseTable: LeaseTable;
+  readonly partitions: Partitions;
+  readonly transitions: Pick<Transitions, 'maxAttemptsOf'>;
+  readonly holds: Holds;
+  readonly health: WorkerHealth;
+  readonly affinity: WorkerAffinity;
+  readonly poisonDetector: PoisonDetector;
+  readonly delivery: DeliveryDefaults;
+}
+
+/**
+ * Collects the facts for the choice of a worker, and takes a worker with credit from the resulting tiers. `mailbox` is always the
+ * mailbox whose workers receive the task.
+ */
+export class WorkerChooser {
+  private readonly options: WorkerChooserOptions;
+  private readonly hasCredit = (worker: Consumer): boolean =>
+    this.options.leaseTable.windows.fill(worker) && worker.sink.ready(worker);
+
+  constructor(options: WorkerChooserOptions) {
+    this.options = options;
+  }
+
+  /** The tiers of a ready task. */
+  tiers(slot: number, mailbox: number, now: number): Tiers {
+    const { state, health } = this.options;
+    const { attempts, flags } = state.tasks;
+    const isUsual =
+      attempts[slot] === 0 &&
+      (flags[slot]! & Flag.suspect) === 0 &&
+      !state.streams.get(slot) &&
+      !health.hasFailures(mailbox);
+    return isUsual ? ANY_WORKER : tiersOf(this.taskFacts(slot, now), this.workers(slot, mailbox, now));
+  }
+
+  /** Whether the tiers of a task may grow with time alone, so that its mailbox must be polled while the task waits. */
+  mayWiden(slot: number, mailbox: number, now: number): boolean {
+    const { state, health } = this.options;
+    if (state.tasks.flags[slot]! & Flag.suspect || health.hasFailures(mailbox)) return true;
+    return this.isLastRetry(slot) && this.mayWait(slot, now);
+  }
+
+  /** Whether the task has failed, and one more failure may end it. */
+  isLastRetry(slot: number): boolean {
+    return this.hasFailed(slot) && this.isLastAttempt(slot);
+  }
+
+  /** The workers that could run the task, but are set aside. */
+  setAsideFor(slot: number, mailbox: number, now: number): Consumer[] {
+    if (!this.options.health.hasFailures(mailbox)) return [];
+    const [task, workers] = [this.taskFacts(slot, now), this.workers(slot, mailbox, now)];
+    if (!setsOutliersAside(task, workers)) return [];
+    return workers.all.filter((worker) => {
+      const facts = workers.factsOf(worker);
+      return facts.health === 'outlier' && canRun(task, facts);
+    });
+  }
+
+  /** Whether some worker of the tiers accepts the type and has credit, or may lend some. */
+  hasWorker(mailbox: number, type: string, tiers: Tiers): boolean {
+    const { subscriptions, partitions } = this.options;
+    if (tiers.length === 0) return false;
+    const eligible = tiers.at(-1);
+    return (
+      subscriptions.hasFreeWorkerFor(mailbox, type, eligible) ||
+      partitions.of(mailbox)?.hasCandidateFor(type, eligible) === true
+    );
+  }
+
+  /** Whether a later task may find a worker, although the first one has found none. */
+  hasOtherWorker(mailbox: number): boolean {
+    const { subscriptions, partitions } = this.options;
+    if (subscriptions.hasFreeWorker(mailbox)) return true;
+    const partition = partitions.of(mailbox);
+    return partition !== undefined && !partition.isAwaiting && partition.hasCandidate;
+  }
+
+  /** Chooses a worker from the first tier that has one with credit. Within a tier, the last worker of the task's key goes first. */
+  choose(slot: number, mailbox: number, type: string, tiers: Tiers, now: number): Consumer | undefined {
+    const { subscriptions, partitions, affinity } = this.options;
+    const key = affinity.keyOf(slot);
+    const last = key === undefined ? undefined : affinity.workerOf(key, mailbox);
+    for (const eligible of tiers) {
+      const preferred =
+        last && acceptsType(last, type) && eligible?.(last) !== false ? this.prefer(last) : undefined;
+      if (preferred === 'wait') return undefined;
+      const worker =
+        preferred ??
+        subscriptions.choose(mailbox, type, this.hasCredit, eligible) ??
+        partitions.of(mailbox)?.choose(type, eligible, now);
+      if (worker && key !== undefined) affinity.remember(key, worker);
+      // A worker of this tier may be about to lend its credit.
+      if (worker || partitions.of(mailbox)?.isAwaiting) return worker;
+    }
+    return undefined;
+  }
+
+  /** Call after the worker has got the task. */
+  delivered(slot: number, worker: Consumer, now: number): void {
+    const { state, leaseTable, health } = this.options;
+    if (state.tasks.flags[slot]! & Flag.suspect) leaseTable.startProbe(slot);
+    if (health.of(worker) !== 'outlier') return;
+    if (setsOutliersAside(this.taskFacts(slot, now), this.workers(slot, worker.mailbox, now)))
+      health.trialBegan(slot, worker);
+  }
+
+  /** The worker, if it can take a task now; `wait` if it has been asked for credit. */
+  private prefer(worker: Consumer): Consumer | 'wait' | undefined {
+    if (worker.free > 0 && this.hasCredit(worker)) return worker;
+    return worker.borrower && this.options.partitions.of(worker.mailbox)!.prefer(worker.borrower);
+  }
+
+  private taskFacts(slot: number, now: number): TaskFacts {
+    const { state, holds } = this.options;
+    return {
+      replayVersion: replayVersionOf(state.streams.get(slot)?.journal),
+      isSuspect: (state.tasks.flags[slot]! & Flag.suspect) !== 0,
+      isHeld: holds.triedBy(slot) !== undefined,
+      hasFailed: this.hasFailed(slot),
+      isLastAttempt: this.isLastAttempt(slot),
+      mayWait: this.mayWait(slot, now),
+    };
+  }
+
+  private workers(slot: number, mailbox: number, now: number): Workers<Consumer> {
+    const { state, subscriptions, holds, health, poisonDetector } = this.options;
+    const type = state.types.text(state.tasks.type[slot]!);
+    const isSuspect = (state.tasks.flags[slot]! & Flag.suspect) !== 0;
+    const [heldBy, failedBy] = [holds.triedBy(slot), health.failedBy(slot)];
+    return {
+      all: subscriptions.workers(mailbox),
+      factsOf: (worker) => ({
+        acceptsType: acceptsType(worker, type),
+        replayVersion: worker.sink.replayVersion ?? 0,
+        acceptsSuspects: !isSuspect || poisonDetector.accepts(worker.session, now),
+        hasTried: heldBy?.has(worker) ?? failedBy?.includes(worker.session) ?? false,
+        health: health.of(worker),
+        isTrialDue: health.isTrialDue(worker),
+      }),
+    };
+  }
+
+  /** The loss of a worker is no such failure, or a poison task would seek out the workers that have run longest. */
+  private hasFailed(slot: number): boolean {
+    const { state, health } = this.options;
+    const { kind, flags, attempts } = state.tasks;
+    if (kind[slot] !== Kind.task) return false;
+    if (health.failedBy(slot)?.length) return true;
+    const journal = state.streams.get(slot)?.journal ?? NO_JOURNAL;
+    return (flags[slot]! & Flag.lost) === 0 && failuresSinceProgress(attempts[slot]!, journal) > 0;
+  }
+
+  private isLastAttempt(slot: number): boolean {
+    const { state, health, transitions } = this.options;
+    if (state.tasks.kind[slot] !== Kind.task) return false;
+    const journal = state.streams.get(slot)?.journal ?? NO_JOURNAL;
+    const left = attemptsLeft(state.tasks.attempts[slot]!, transitions.maxAttemptsOf(slot), journal);
+    return left <= 1 || health.retriesStep(slot);
+  }
+
+  /** The wait is bounded, because the other workers may be busy for hours. If the clock was set back, the wait has ended. */
+  private mayWait(slot: number, now: number): boolean {
+    const { state, delivery } = this.options;
+    const waitedMs = now - state.tasks.notBefore[slot]!;
+    return delivery.setAsideAfter > 0 && waitedMs >= 0 && waitedMs < delivery.backoffMaxMs;
+  }
+}

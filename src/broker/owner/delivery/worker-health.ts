@@ -1,0 +1,217 @@
+import { isIn, WEBHOOKS_NAMESPACE } from '../../../core/namespace.ts';
+import type { ShardState } from '../../../core/shard/state.ts';
+import type { Subscriptions } from '../../../core/shard/subscription.ts';
+import { acceptsType } from '../../../core/shard/subscription.ts';
+import { Kind } from '../../../core/shard/task-table.ts';
+import type { Health } from '../../../core/shard/worker-choice.ts';
+import { backoff } from '../../../std/backoff.ts';
+import type { Clock } from '../../../std/clock.ts';
+import type { Step } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { LeaseTable } from '../queues/lease-table.ts';
+import type { DeliveryDefaults, Transitions } from '../tasks/transitions.ts';
+import type { Consumer } from './consumer.ts';
+
+/** The failures of a worker since its last success. */
+interface Streak {
+  /** The orders of the different tasks, until there are enough for an outlier. */
+  readonly tasks: number[];
+  failedTrials: number;
+  /** When the worker may get its next trial task, on the monotonic clock. */
+  trialAt: number;
+}
+
+/** The failures of a task since its last progress. */
+interface FailedTask {
+  /** The sessions of the workers that have failed it. */
+  readonly sessions: string[];
+  /** The steps that are to be tried again, each with the delivery in which its last try has failed. */
+  retriedSteps?: Map<string, number>;
+  /** The delivery that was a trial for its worker. */
+  trial?: number;
+}
+
+/** Options of {@link WorkerHealth}. */
+export interface WorkerHealthOptions {
+  readonly state: ShardState;
+  readonly subscriptions: Subscriptions<Consumer>;
+  readonly leaseTable: LeaseTable;
+  readonly transitions: Pick<Transitions, 'maxAttemptsOf'>;
+  readonly delivery: DeliveryDefaults;
+  readonly clock: Clock;
+}
+
+/**
+ * Remembers which workers have failed which tasks, and finds the outliers: workers that only fail. Nothing of this is in the
+ * log, so a new owner learns it from the next failures. Report the outcome of a run while its lease still exists.
+ */
+export class WorkerHealth {
+  private readonly options: WorkerHealthOptions;
+  private readonly tasks = new Map<number, FailedTask>();
+  /** The workers whose last run has failed, by mailbox. */
+  private readonly streaks = new Map<number, Map<Consumer, Streak>>();
+
+  constructor(options: WorkerHealthOptions) {
+    this.options = options;
+  }
+
+  of(worker: Consumer): Health {
+    const streak = this.streakOf(worker);
+    if (streak) return this.isOutlier(streak) ? 'outlier' : 'failing';
+    return worker.hasSucceeded ? 'proven' : 'unknown';
+  }
+
+  /** Whether the last run of some worker of the mailbox has failed. */
+  hasFailures(mailbox: number): boolean {
+    return this.streaks.size > 0 && this.streaks.has(mailbox);
+  }
+
+  /** The outliers of a mailbox for some of whose tasks there is a worker that is no outlier. */
+  setAside(mailbox: number): Consumer[] {
+    const workers = this.options.subscriptions.workers(mailbox);
+    return this.outliers(mailbox).filter((outlier) =>
+      workers.some((other) => this.of(other) !== 'outlier' && shareType(outlier, other)),
+    );
+  }
+
+  isTrialDue(worker: Consumer): boolean {
+    const streak = this.streakOf(worker);
+    return streak !== undefined && streak.trialAt <= this.options.clock.elapsed();
+  }
+
+  /** The sessions that have failed the task since its last progress. */
+  failedBy(slot: number): readonly string[] | undefined {
+    return this.taskOf(slot)?.sessions;
+  }
+
+  /** Whether a step of the task is to be tried again. Only the worker knows whether that is the step's last try. */
+  retriesStep(slot: number): boolean {
+    return (this.taskOf(slot)?.retriedSteps?.size ?? 0) > 0;
+  }
+
+  /** Call after a worker that is set aside has got the task. */
+  trialBegan(slot: number, worker: Consumer): void {
+    this.track(slot).trial = this.options.leaseTable.delivery(slot);
+    this.delayTrial(this.streakOf(worker)!);
+  }
+
+  /** Call for the finished tries of steps in each write. */
+  stepsTried(slot: number, tries: readonly Step[]): void {
+    for (const { id, retryAfterMs, error } of tries) {
+      if (retryAfterMs !== undefined && error?.outageMs === undefined) {
+        (this.track(slot).retriedSteps ??= new Map()).set(id, this.options.leaseTable.delivery(slot));
+        continue;
+      }
+      const task = this.taskOf(slot);
+      if (task?.retriedSteps?.delete(id) && task.retriedSteps.size === 0) task.sessions.length = 0;
+    }
+  }
+
+  /** Call when the holder has completed the task. */
+  succeeded(slot: number): void {
+    const worker = this.options.leaseTable.consumer(slot);
+    if (!worker) return;
+    worker.hasSucceeded = true;
+    if (!this.streakOf(worker)) return;
+    // If all workers have failed, the cause was probably common to them, and has ended for all.
+    const { mailbox } = worker;
+    if (this.outliers(mailbox).length === this.options.subscriptions.workers(mailbox).length)
+      this.streaks.delete(mailbox);
+    else this.forget(worker);
+  }
+
+  /** Call when the holder has failed the task with a retryable error, or has exceeded its time limit. */
+  failed(slot: number): void {
+    const { state, subscriptions, leaseTable, transitions, delivery } = this.options;
+    const { tasks, mailboxes, types } = state;
+    // The workers of webhooks are brokers, whose failures are those of the receivers.
+    if (tasks.kind[slot] !== Kind.task || isIn(WEBHOOKS_NAMESPACE, mailboxes.name(tasks.mailbox[slot]!)))
+      return;
+    const task = this.track(slot);
+    const session = leaseTable.holderOf(slot);
+    if (!task.sessions.includes(session)) task.sessions.push(session);
+
+    const worker = leaseTable.consumer(slot);
+    if (!worker || delivery.setAsideAfter === 0) return;
+    // Tasks with one attempt are never trials, so a worker that gets only such tasks could never return.
+    if (transitions.maxAttemptsOf(slot) === 1 && !this.retriesStep(slot)) return;
+    const type = types.text(tasks.type[slot]!);
+    if (!subscriptions.workers(worker.mailbox).some((other) => other !== worker && acceptsType(other, type)))
+      return;
+    const streak = this.streakOf(worker) ?? this.beginStreak(worker);
+    const order = tasks.order[slot]!;
+    if (task.trial === leaseTable.delivery(slot)) streak.failedTrials++;
+    else if (this.isOutlier(streak)) return;
+    if (!this.isOutlier(streak) && !streak.tasks.includes(order)) streak.tasks.push(order);
+    this.delayTrial(streak);
+  }
+
+  /** Call when the holder suspends or releases the task. That is a failure if a try in this delivery is to be repeated. */
+  yielded(slot: number, isSuspension: boolean): void {
+    if (this.retriesStep(slot)) {
+      const delivery = this.options.leaseTable.delivery(slot);
+      if (
+        this.tasks
+          .get(slot)!
+          .retriedSteps!.values()
+          .some((one) => one === delivery)
+      )
+        this.failed(slot);
+    } else if (isSuspension) {
+      this.succeeded(slot);
+      this.clear(slot);
+    }
+  }
+
+  /** Call when the task has ended, or leaves the shard. */
+  clear(slot: number): void {
+    if (this.tasks.size > 0) this.tasks.delete(slot);
+  }
+
+  /** Call for each removed attachment. */
+  forget(worker: Consumer): void {
+    const streaks = this.streaks.get(worker.mailbox);
+    if (streaks?.delete(worker) && streaks.size === 0) this.streaks.delete(worker.mailbox);
+  }
+
+  private outliers(mailbox: number): Consumer[] {
+    if (!this.hasFailures(mailbox)) return [];
+    return [...this.streaks.get(mailbox)!]
+      .filter(([, streak]) => this.isOutlier(streak))
+      .map(([worker]) => worker);
+  }
+
+  private isOutlier({ tasks }: Streak): boolean {
+    return tasks.length >= this.options.delivery.setAsideAfter;
+  }
+
+  private delayTrial(streak: Streak): void {
+    const { delivery, clock } = this.options;
+    const limits = { initialMs: delivery.backoffInitialMs, maxMs: delivery.backoffMaxMs };
+    streak.trialAt = clock.elapsed() + backoff(streak.failedTrials + 1, limits, 0);
+  }
+
+  private streakOf(worker: Consumer): Streak | undefined {
+    return this.streaks.size === 0 ? undefined : this.streaks.get(worker.mailbox)?.get(worker);
+  }
+
+  private beginStreak(worker: Consumer): Streak {
+    const streak = { tasks: [], failedTrials: 0, trialAt: 0 };
+    const streaks = this.streaks.get(worker.mailbox) ?? new Map<Consumer, Streak>();
+    this.streaks.set(worker.mailbox, streaks.set(worker, streak));
+    return streak;
+  }
+
+  private taskOf(slot: number): FailedTask | undefined {
+    return this.tasks.size === 0 ? undefined : this.tasks.get(slot);
+  }
+
+  private track(slot: number): FailedTask {
+    const task = this.taskOf(slot) ?? { sessions: [] };
+    this.tasks.set(slot, task);
+    return task;
+  }
+}
+
+function shareType(a: Consumer, b: Consumer): boolean {
+  return !a.filtered || !b.filtered || !a.types.isDisjointFrom(b.types);
+}

@@ -1,0 +1,133 @@
+import { expect, test } from '@jest/globals';
+import { fieldsOf } from '../../../../../src/broker/owner/tasks/task-fields.ts';
+import { waitOf } from '../../../../../src/broker/tasks/wait-reason.ts';
+import { FEATURE_LEVEL } from '../../../../../src/wire/feature-level.ts';
+import { WaitCause } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { SimBrokers } from '../../../../support/sim/fakes/sim-brokers.ts';
+
+const MAILBOX = 'type:agent';
+const FAILED = { case: 'failed', value: { error: 'no GPU', retryable: true } };
+const COMPLETED = { case: 'completed', value: {} };
+
+function setUp(delivery = {}) {
+  const settings = { backoffInitialMs: 1000, backoffMaxMs: 8000, maxOutageMs: 60_000, ...delivery };
+  const cluster = new SimBrokers(1, { level: FEATURE_LEVEL, delivery: settings });
+  const { clock } = cluster;
+  const [member] = cluster.start('a');
+  const owner = member.broker.servedHere(MAILBOX);
+  const publisher = member.connect({ hello: { incarnation: 1 } });
+  let batch = 0;
+  let ids = 0;
+
+  /** A worker that settles each task with its `verdict`, or keeps the task if it has none. */
+  function addWorker(agent, verdict, window = 100) {
+    const client = member.connect({
+      hello: { incarnation: 1 },
+      attach: [{ attachment: 1, mailbox: MAILBOX, agent, window }],
+    });
+    const worker = { verdict, client, got: [] };
+    client.onFrame = ({ delivery }) => {
+      for (const { lease, task } of delivery) {
+        worker.got.push(task.id);
+        const settle = [{ batch: ++batch, settlements: [{ lease, verdict: worker.verdict }] }];
+        if (worker.verdict) clock.after(10, () => client.send({ settle }));
+      }
+    };
+    clock.advance(10);
+    return worker;
+  }
+
+  function publish(count, fields = {}) {
+    const tasks = Array.from({ length: count }, () => ({
+      id: `t${ids++}`,
+      to: MAILBOX,
+      noReply: true,
+      ...fields,
+    }));
+    publisher.send({ publish: [{ batch: ++batch, tasks }] });
+    clock.advance(100);
+  }
+
+  const { state } = owner;
+  const slotOf = (id) => [...state.tasks.slots()].find((slot) => fieldsOf(state, slot).id === id);
+  return {
+    clock,
+    state,
+    addWorker,
+    publish,
+    setAside: () =>
+      owner.delivery.health.setAside(state.mailboxes.find(MAILBOX)).map(({ spec }) => spec.agent),
+    why: (id) => waitOf(owner, slotOf(id), clock.now()),
+  };
+}
+
+test.each([
+  ['retryable errors', FAILED, {}, {}, ['broken']],
+  ['permanent errors', { case: 'failed', value: { error: 'invalid' } }, {}, {}, []],
+  ['outages', { case: 'failed', value: { ...FAILED.value, outage: true } }, {}, {}, []],
+  ['holds', { case: 'released', value: { held: 'changed', afterMs: 1000 } }, {}, {}, []],
+  ['releases', { case: 'released', value: { afterMs: 1000 } }, {}, {}, []],
+  ['errors of tasks with one attempt', FAILED, { maxAttempts: 1 }, {}, []],
+  ['errors at a broker with setAsideAfter 0', FAILED, {}, { setAsideAfter: 0 }, []],
+])('after %s, these workers are set aside', (_what, verdict, fields, delivery, expected) => {
+  const { addWorker, publish, setAside } = setUp(delivery);
+  addWorker('healthy', COMPLETED);
+  addWorker('broken', verdict);
+  publish(10, fields);
+  expect(setAside()).toEqual(expected);
+});
+
+test('one task that fails again and again sets no worker aside, and its last attempt waits for the busy worker', () => {
+  const { clock, addWorker, publish, setAside, why } = setUp({ backoffInitialMs: 100 });
+  addWorker('busy', undefined, 1);
+  publish(1);
+  const free = addWorker('free', FAILED);
+  publish(1);
+  clock.advance(2000);
+  expect([free.got.length, setAside()]).toEqual([4, []]);
+  expect(why('t1')).toMatchObject({ cause: WaitCause.CREDIT, avoided: 1, setAside: [] });
+
+  free.verdict = COMPLETED;
+  publish(1);
+  expect(free.got.slice(4)).toEqual(['t2']);
+});
+
+test('the delay between trials doubles, and one success ends the trials', () => {
+  const { clock, addWorker, publish, setAside, why } = setUp();
+  addWorker('busy', undefined, 1);
+  publish(1);
+  const broken = addWorker('broken', FAILED, 3);
+  publish(20);
+  const before = broken.got.length;
+  const trialsAfter = (ms) => (clock.advance(ms), broken.got.length - before);
+  // The mailbox is polled once a second.
+  expect([trialsAfter(800), trialsAfter(1400), trialsAfter(3000), trialsAfter(2000)]).toEqual([0, 1, 2, 2]);
+  expect(why('t20')).toMatchObject({ cause: WaitCause.CREDIT, setAside: ['broken'] });
+
+  broken.verdict = COMPLETED;
+  expect(trialsAfter(4000)).toBeGreaterThanOrEqual(19);
+  expect(setAside()).toEqual([]);
+});
+
+test('if all workers fail, none is set aside, and the first success counts for all', () => {
+  const { addWorker, publish, setAside } = setUp();
+  const [first] = [addWorker('first', FAILED), addWorker('second', FAILED)];
+  publish(10);
+  expect(setAside()).toEqual([]);
+  first.verdict = COMPLETED;
+  publish(2);
+  expect(setAside()).toEqual([]);
+});
+
+test('a worker that is set aside gets the tasks again when the last other worker leaves', () => {
+  const { clock, addWorker, publish } = setUp();
+  const busy = addWorker('busy', undefined, 1);
+  publish(1);
+  const broken = addWorker('broken', FAILED);
+  publish(5, { maxAttempts: 2 });
+  clock.advance(3000);
+  expect(broken.got).toHaveLength(5);
+  busy.client.send({ detach: [{ attachment: 1 }] });
+  clock.advance(1100);
+  expect(broken.got).toHaveLength(10);
+});
