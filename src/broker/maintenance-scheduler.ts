@@ -67,7 +67,7 @@ export class MaintenanceScheduler {
     return this.jobs.get(owner)!.compactor;
   }
 
-  /** The dead letters and results of each namespace that stay in the local shards only while there is room. */
+  /** The dead letters of each namespace that stay in the local shards only while there is room. */
   surplus(): Map<string, Surplus> {
     const shards = this.jobs.keys().map(({ state }) => state.mailboxes);
     return surplusByNamespace(shards, this.options.retention);

@@ -68,7 +68,14 @@ function exposure(administration: boolean, jwt?: object) {
 async function knownRequests(http: HttpClient): Promise<{ method: string; path: string }[]> {
   const { paths } = (await http.get('/v1/openapi.json', AS_ADMIN)).json;
   const assets = (await http.get('/')).text.match(/(?<=(src|href)="\.)[^"]+/g) ?? [];
-  const others = ['/', '/licenses.md', '/v1/openapi.json', '/mcp', '/a2a/a/.well-known/agent-card.json'];
+  const others = [
+    '/',
+    '/licenses.md',
+    '/v1/openapi.json',
+    '/mcp',
+    '/mcp/',
+    '/a2a/a/.well-known/agent-card.json',
+  ];
   return [
     ...Object.entries<object>(paths).flatMap(([path, operations]) =>
       Object.keys(operations).map((method) => ({ method, path: withNames(path) })),

@@ -37,6 +37,7 @@ const TASK_API: readonly PathMatch[] = [
 const PROTOCOLS_AND_PAGES: readonly PathMatch[] = [
   { type: 'PathPrefix', value: '/a2a' },
   { type: 'Exact', value: '/mcp' },
+  { type: 'Exact', value: '/mcp/' },
   { type: 'Exact', value: '/' },
   { type: 'PathPrefix', value: '/assets' },
   { type: 'Exact', value: '/licenses.md' },

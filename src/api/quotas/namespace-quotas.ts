@@ -142,7 +142,7 @@ export class NamespaceQuotas {
     );
   }
 
-  /** Like {@link localUsage}, without the surplus of dead letters and results, which must never cause a refusal. */
+  /** Like {@link localUsage}, without the surplus of dead letters, which must never cause a refusal. */
   private chargedUsage(namespace: string): Usage {
     const usage = this.localUsage(namespace);
     usage.queued -= this.surplus.get(namespace)?.queued ?? 0;

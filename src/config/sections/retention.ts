@@ -24,9 +24,10 @@ export function retentionSection() {
       count(0, 100_000_000),
       'Maximum number of dead letters of one mailbox. The oldest are deleted first. Default: those beyond 10,000 are deleted only when their room is needed.',
     ),
-    resultsPerMailbox: optional(
+    resultsPerMailbox: key(
       count(1, 100_000_000),
-      'Maximum number of waiting results of one agent, and of kept results of one mailbox. The oldest are deleted first. Default: those beyond 100,000 are deleted only when their room is needed.',
+      '100000',
+      'Maximum number of waiting results of one agent, and of kept results of one mailbox. The oldest are deleted first.',
     ),
   });
 }

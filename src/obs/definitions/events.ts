@@ -213,7 +213,7 @@ export const EVENT_METRICS = {
     type: 'counter',
     labels: [],
     unit: 'copies',
-    help: 'Copies of tasks, and progress and results of unknown tasks, dropped because the listener was too slow.',
+    help: 'Copies of tasks, results and progress that a listener may have missed, because it was too slow or its connection ended.',
   },
   appendTasks: {
     name: 'agenthub_log_batch_tasks',

@@ -1,13 +1,14 @@
 import type { Mailboxes } from '../../../core/shard/mailboxes.ts';
 
-/** How many dead letters and results a mailbox may hold. Without a limit, a surplus stays until its room is needed. */
+/** How many dead letters and results a mailbox may hold. */
 export interface CountLimits {
+  /** Without a limit, a surplus stays until its room is needed. */
   readonly deadPerMailbox?: number | undefined;
-  readonly resultsPerMailbox?: number | undefined;
+  readonly resultsPerMailbox: number;
 }
 
-/** Without a limit, the entries of a mailbox beyond this number are its surplus. */
-const ASSURED = { deadPerMailbox: 10_000, resultsPerMailbox: 100_000 } as const;
+/** Without a limit, the dead letters of a mailbox beyond this number are its surplus. */
+const ASSURED_DEAD_LETTERS = 10_000;
 
 /** A mailbox that holds more entries than its limit, or that has a surplus. */
 export interface Excess {
@@ -21,11 +22,10 @@ export interface Excess {
 
 /** Finds the mailboxes of a shard that have too many dead letters or results. Reads no names. */
 export function* excessesOf(mailboxes: Mailboxes, limits: CountLimits): Generator<Excess> {
-  const keepsDead = limits.deadPerMailbox ?? ASSURED.deadPerMailbox;
-  const keepsResults = limits.resultsPerMailbox ?? ASSURED.resultsPerMailbox;
+  const keepsDead = limits.deadPerMailbox ?? ASSURED_DEAD_LETTERS;
   for (let mailbox = 0; mailbox < mailboxes.end; mailbox++) {
     const isDead = mailboxes.isForDeadLetters(mailbox);
-    const keeps = isDead ? keepsDead : keepsResults;
+    const keeps = isDead ? keepsDead : limits.resultsPerMailbox;
     if (mailboxes.queued[mailbox]! <= keeps || !(isDead || mailboxes.isForResults(mailbox))) continue;
     const setting = isDead ? 'deadPerMailbox' : 'resultsPerMailbox';
     yield { mailbox, setting, keeps, isSurplus: limits[setting] === undefined };

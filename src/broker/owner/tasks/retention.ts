@@ -150,7 +150,7 @@ export class RetentionSweeper {
     const near = this.nearLimit(shard, state.mailboxes.namespace(mailbox));
     // The mailbox remains, so deleting its surplus does not help with the number of mailboxes.
     if (near !== undefined && near !== 'limits.mailboxes') return near;
-    return setting === 'deadPerMailbox' && streams.quota.fill > EVENTS_SHARE ? EVENTS_LIMIT : undefined;
+    return streams.quota.fill > EVENTS_SHARE ? EVENTS_LIMIT : undefined;
   }
 
   /** Deletes the oldest entries of each mailbox that is above its limit, or whose surplus takes room that is needed. */

@@ -84,7 +84,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'leases are not released when their session dies': {
     plant: () => replace(Owner, 'endSession', () => undefined),
     simulation: 'worlds',
-    hint: 1,
+    hint: 6,
   },
   'a stale incarnation is accepted': {
     plant: () =>
@@ -347,7 +347,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         if (slot !== NONE) self.state.tasks.attempts[slot] = attempts;
       }),
     simulation: 'worlds',
-    hint: 4,
+    hint: 2,
   },
   'a pending broadcast is dropped after a restart': {
     plant: () =>

@@ -73,7 +73,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(bytes, undefined, ...rest),
       ),
     simulation: 'clusters',
-    hint: 2,
+    hint: 3,
     plan: only({ pause: 3, isolation: 1, partition: 1 }, { logMs: 20 }),
   },
   'copies of old tasks are not fenced': {
@@ -91,7 +91,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
       );
     },
     simulation: 'clusters',
-    hint: 10,
+    hint: 12,
     plan: only(
       { pause: 3, isolation: 1, partition: 1 },
       { logMs: 20, garbageBytes: 256, maintenanceMs: 100 },
@@ -103,7 +103,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         passed(),
       ),
     simulation: 'clusters',
-    hint: 7,
+    hint: 5,
     plan: only(
       { crash: 1 },
       {
@@ -123,7 +123,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(until, max, until === Infinity ? () => {} : visit),
       ),
     simulation: 'clusters',
-    hint: 2,
+    hint: 1,
     plan: only({ move: 1 }, { busMs: 0.5, logMs: 0.5 }),
   },
   'a replay skips the last record': {
@@ -153,7 +153,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'leases of local sessions are forgotten when their owner is replaced': {
     plant: () => replace(RelayClient, 'adoptLease', () => undefined),
     simulation: 'clusters',
-    hint: 1,
+    hint: 6,
   },
   'a replaced incarnation is accepted, and the current one is not reintroduced': {
     plant: () =>
@@ -176,7 +176,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         replace(RelayClient, 'reintroduce', () => undefined),
       ),
     simulation: 'clusters',
-    hint: 3,
+    hint: 1,
     plan: only(
       { cut: 3, partition: 2, noise: 1 },
       { faultPhaseMs: 6000, faultMs: 100, latencyMs: 20, affinity: 'stay' },
@@ -256,7 +256,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
       );
     },
     simulation: 'clusters',
-    hint: 8,
+    hint: 9,
   },
   'a publish is acknowledged before the log has stored it': {
     plant: () =>
@@ -325,7 +325,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 10,
+    hint: 2,
     plan: only({ 'stale reads': 3, 'lost answers': 1, crash: 1, move: 3 }, { faultPhaseMs: 3000 }),
   },
   'a broker keeps outdated placement rules': {
@@ -337,7 +337,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
           (self.options.cluster.self.startsWith('b1') && !self.options.shardMap.neverHadRules) || original(),
       ),
     simulation: 'clusters',
-    hint: 1,
+    hint: 2,
     plan: only({ rules: 1 }, { faultPhaseMs: 3000 }),
   },
   'tasks are not migrated when the placement rules change': {
@@ -387,7 +387,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'an owner that was suspended delivers from its stale state': {
     plant: () => replace(OwnershipCheck, 'confirmed', () => true),
     simulation: 'clusters',
-    hint: 1,
+    hint: 4,
     plan: only({ pause: 1 }),
   },
 };

@@ -43,7 +43,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'keys',
-    hint: 7,
+    hint: 25,
     symptom: /is delivered before the end of the earlier/,
   },
   'a new task does not wait for the migrating tasks of its key': {
@@ -81,7 +81,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
         if (ledger) streams.update(slot, (stream) => (stream.ledger = ledger));
       }),
     simulation: 'mixed',
-    hint: 51,
+    hint: 12,
     symptom: /is added to \w+ by mistake/,
   },
   'a schedule does not wait for its previous run': {

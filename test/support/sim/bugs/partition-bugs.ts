@@ -34,7 +34,7 @@ export const PARTITION_BUGS: Readonly<Record<string, PlantedBug>> = {
         }),
       ),
     simulation: 'partitions',
-    hint: 1,
+    hint: 2,
     symptom: /~p\d+ .*(accepted twice|as new twice)/,
   },
   'a root recognizes a repeated sub-task only in the shard of its id': {

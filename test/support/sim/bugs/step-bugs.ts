@@ -123,7 +123,7 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(...args.with(3, journal.attemptsAtProgress)),
       ),
     simulation: 'steps',
-    hint: 1,
+    hint: 10,
     symptom: /is a dead letter after/,
   },
   'a task with steps goes to an old worker': {
@@ -186,7 +186,7 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
   'retention deletes a result that a parent needs': {
     plant: () => replace(TreeLedger, 'needsResultOf', () => false),
     simulation: 'steps',
-    hint: 4,
+    hint: 5,
     symptom: /while its parent may need it/,
   },
 };

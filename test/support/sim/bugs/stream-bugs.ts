@@ -109,7 +109,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'streams',
-    hint: 2,
+    hint: 6,
     symptom: /does not find the task|is incomplete/,
   },
 };

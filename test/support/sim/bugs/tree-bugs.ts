@@ -91,7 +91,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a released slot is forgotten at a takeover': {
     plant: () => replace(LeaseSlots, 'restore', () => {}),
     simulation: 'trees',
-    hint: 5,
+    hint: 14,
     symptom: /timed out waiting until all is done: .* holds [1-9]/,
   },
   'a handler continues without a free slot': {
@@ -128,7 +128,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
     plant: forgetWithholding,
     simulation: 'cluster-trees',
     plan: only({ move: 1 }, { faultMs: 50, faultPhaseMs: 4000, shards: 4, busMs: 20, logMs: 5 }),
-    hint: 8,
+    hint: 10,
     symptom: /has a result before the ledger has its cost/,
   },
 };

@@ -114,7 +114,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'waits',
-    hint: 1,
+    hint: 2,
     symptom: /has not taken an input|takes the inputs/,
   },
   'the question of a wait loses its answerers': {
@@ -210,7 +210,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a replayed task registers its published cleanup again': {
     plant: () => replace(CleanupWriter, 'has', () => false),
     simulation: 'waits',
-    hint: 2,
+    hint: 8,
     symptom: /is published twice|is registered again/,
   },
   'waits are lost in a migration': inMigration(withoutLaterWaits, 15),

@@ -21,7 +21,7 @@ export interface LiveTask {
   readonly isEnding: boolean;
   /** Whether it is due, and does not wait for its serial key. */
   readonly isReady: boolean;
-  /** Whether some workers can't get it, because it is a suspect or has steps. */
+  /** Whether some workers can't get it, because it is a suspect or a last retry, or has steps. */
   readonly isRestricted: boolean;
 }
 
@@ -52,7 +52,8 @@ export class OwnerView {
       isReplayed: (tasks.flags[slot]! & Flag.replayed) !== 0,
       isEnding: uncommitted.transition[slot]! >= PendingTransition.ending,
       isReady: ready.has(slot) && !ready.isBlocked(slot),
-      isRestricted: (tasks.flags[slot]! & Flag.suspect) !== 0 || state.hasSteps(slot),
+      isRestricted:
+        (tasks.flags[slot]! & Flag.suspect) !== 0 || state.hasSteps(slot) || ready.lastRetries[slot] === 1,
     };
   }
 

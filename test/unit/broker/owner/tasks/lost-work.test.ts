@@ -3,7 +3,7 @@ import { qualified } from '../../../../../src/core/namespace.ts';
 import { Flag } from '../../../../../src/core/shard/task-table.ts';
 import { MaintenanceFixture, NEVER, RETENTION } from '../../../../support/fixtures/maintenance-fixture.ts';
 
-const UNSET = { ...RETENTION, deadPerMailbox: undefined, resultsPerMailbox: undefined };
+const UNSET = { ...RETENTION, deadPerMailbox: undefined };
 
 /** Publishes tasks with the ids 0, 1 and so on, and dead-letters them. */
 function failTasks(shard: MaintenanceFixture, count: number): void {
