@@ -245,6 +245,15 @@ groups:
           summary: A changed handler can not continue its tasks
           description: The mailbox {{ $labels.mailbox }} of the namespace {{ or $labels.exported_namespace $labels.namespace }} has held tasks. `agenthub task list --held` shows them.
           runbook_url: docs/runbook.md#agenthubtasksheld
+      - alert: AgentHubWorkerSetAside
+        expr: max by (namespace, service, job, exported_namespace, mailbox) (max_over_time(agenthub_mailbox_set_aside_workers[2m])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A worker gets no tasks, because it only fails
+          description: The mailbox {{ $labels.mailbox }} of the namespace {{ or $labels.exported_namespace $labels.namespace }} has a worker that is set aside. The console's overview names it.
+          runbook_url: docs/runbook.md#agenthubworkersetaside
   - name: agenthub.operator
     rules:
       - alert: AgentHubOperatorNotLeading

@@ -1248,6 +1248,10 @@ export interface components {
                 workers?: number;
                 /** @description How many of those accept its type. */
                 willing?: number;
+                /** @description The agents of up to ten workers that get only trial tasks, because they have failed several tasks in a row. */
+                setAside?: string[];
+                /** @description How many free workers don't get the task now, because they have failed this task or other tasks. */
+                avoided?: number;
                 /**
                  * @description The worker that holds it has lost its connection, or detached.
                  * @enum {boolean}
@@ -1611,6 +1615,7 @@ export interface components {
                 deadLetters: components["schemas"]["Attention"];
                 questions: components["schemas"]["Attention"];
                 held: components["schemas"]["Attention"];
+                setAside: components["schemas"]["Attention"];
             };
             /** @description Pools without a live broker, whose entries are missing. */
             missingPools: string[];
@@ -1651,6 +1656,8 @@ export interface components {
                 /** @description The age of the oldest ready task, or of the oldest question. */
                 oldestMs?: number;
                 growthPerMinute?: number;
+                /** @description The agents of up to five workers that are set aside. */
+                workers?: string[];
             }[];
         };
         Flow: {
@@ -2042,6 +2049,10 @@ export interface operations {
                             workers?: number;
                             /** @description How many of those accept its type. */
                             willing?: number;
+                            /** @description The agents of up to ten workers that get only trial tasks, because they have failed several tasks in a row. */
+                            setAside?: string[];
+                            /** @description How many free workers don't get the task now, because they have failed this task or other tasks. */
+                            avoided?: number;
                             /**
                              * @description The worker that holds it has lost its connection, or detached.
                              * @enum {boolean}
