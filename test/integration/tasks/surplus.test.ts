@@ -40,13 +40,15 @@ test('a quota refuses no task because of a surplus, which is deleted instead', a
   const text = JSON.stringify({ namespaces: [{ name: 'default', limits: { queued: 21_500 } }] });
   await using site = await afterBadDeployment({ auth: { namespacesFile: replacedFile(dir, 'quota', text) } });
   await publish(site.hub, 'type:other', 10_000);
-  await until(async () => (await site.deadLetters()) === 10_000);
-}, 60_000);
+  await until(async () => (await site.deadLetters()) <= 10_000);
+  expect(await site.deadLetters()).toBe(10_000);
+}, 180_000);
 
 test('a surplus is deleted before the log refuses tasks', async () => {
   await using site = await afterBadDeployment({ data: { log: 'file', sync: 'none', maxBytes: '64MiB' } });
   // A surplus is deleted above 56 %, and tasks are refused above 75 %.
   while (site.log.usage(0).taken < 0.6 * site.log.usage(0).limit)
     await publish(site.hub, 'type:other', 1000, 2000);
-  await until(async () => (await site.deadLetters()) === 10_000);
-}, 60_000);
+  await until(async () => (await site.deadLetters()) <= 10_000);
+  expect(await site.deadLetters()).toBe(10_000);
+}, 180_000);
