@@ -1250,7 +1250,7 @@ export interface components {
                 willing?: number;
                 /** @description The agents of up to ten workers that get only trial tasks, because they have failed several tasks in a row. */
                 setAside?: string[];
-                /** @description How many free workers don't get the task now, because they have failed this task or other tasks. */
+                /** @description How many free workers don't get the task now, because they have failed, or have not completed a task yet. */
                 avoided?: number;
                 /**
                  * @description The worker that holds it has lost its connection, or detached.
@@ -2051,7 +2051,7 @@ export interface operations {
                             willing?: number;
                             /** @description The agents of up to ten workers that get only trial tasks, because they have failed several tasks in a row. */
                             setAside?: string[];
-                            /** @description How many free workers don't get the task now, because they have failed this task or other tasks. */
+                            /** @description How many free workers don't get the task now, because they have failed, or have not completed a task yet. */
                             avoided?: number;
                             /**
                              * @description The worker that holds it has lost its connection, or detached.

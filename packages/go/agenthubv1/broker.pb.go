@@ -1212,7 +1212,7 @@ type TaskWait struct {
 	// The agents of up to ten workers that accept the task, but get only trial tasks, because they have failed several tasks
 	// in a row. Empty if the caller may not read the mailbox.
 	SetAside []string `protobuf:"bytes,15,rep,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
-	// How many workers have credit, but don't get the task now, because they have failed this task or other tasks.
+	// How many workers have credit, but don't get the task now, because they have failed, or have not completed a task yet.
 	Avoided       uint32 `protobuf:"varint,16,opt,name=avoided,proto3" json:"avoided,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

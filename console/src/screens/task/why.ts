@@ -73,7 +73,7 @@ function explainWait(task: Task, wait: Wait, now: number): string {
       return `No worker of ${mailbox} accepts tasks ${task.type === undefined ? 'without a type' : `of the type ${task.type}`}. Start one that does.`;
     case 'credit':
       return wait.avoided
-        ? `The task waits for a busy worker, because the free workers of ${mailbox} have failed this task or other tasks. ${position}`
+        ? `The task waits for a busy worker, because the free workers of ${mailbox} have failed, or have not completed a task yet. ${position}`
         : `All workers of ${mailbox} are busy; more workers would help. ${position}`;
     case 'paused':
       return `The mailbox ${mailbox} is paused. ${position}`;

@@ -190,10 +190,15 @@ export class WorkerChooser {
     return left <= 1 || health.retriesStep(slot);
   }
 
-  /** The wait is bounded, because the other workers may be busy for hours. If the clock was set back, the wait has ended. */
+  /**
+   * The wait is bounded, because the other workers may be busy for hours, and it leaves half of the time until a deadline. If
+   * the clock was set back, the wait has ended.
+   */
   private mayWait(slot: number, now: number): boolean {
     const { state, delivery } = this.options;
-    const waitedMs = now - state.tasks.notBefore[slot]!;
+    const { flags, notBefore, deadline } = state.tasks;
+    const waitedMs = now - notBefore[slot]!;
+    if (flags[slot]! & Flag.deadline && deadline[slot]! - now <= waitedMs) return false;
     return delivery.setAsideAfter > 0 && waitedMs >= 0 && waitedMs < delivery.backoffMaxMs;
   }
 }

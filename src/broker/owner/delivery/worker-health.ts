@@ -67,10 +67,12 @@ export class WorkerHealth {
 
   /** The outliers of a mailbox for some of whose tasks there is a worker that is no outlier. */
   setAside(mailbox: number): Consumer[] {
-    const workers = this.options.subscriptions.workers(mailbox);
-    return this.outliers(mailbox).filter((outlier) =>
-      workers.some((other) => this.of(other) !== 'outlier' && shareType(outlier, other)),
-    );
+    const outliers = this.outliers(mailbox);
+    if (outliers.length === 0) return outliers;
+    const others = this.options.subscriptions
+      .workers(mailbox)
+      .filter((worker) => this.of(worker) !== 'outlier');
+    return outliers.filter((outlier) => others.some((other) => shareType(outlier, other)));
   }
 
   isTrialDue(worker: Consumer): boolean {
@@ -112,11 +114,12 @@ export class WorkerHealth {
     if (!worker) return;
     worker.hasSucceeded = true;
     if (!this.streakOf(worker)) return;
-    // If all workers have failed, the cause was probably common to them, and has ended for all.
     const { mailbox } = worker;
-    if (this.outliers(mailbox).length === this.options.subscriptions.workers(mailbox).length)
-      this.streaks.delete(mailbox);
-    else this.forget(worker);
+    const outliers = this.outliers(mailbox);
+    // If all workers have failed, the cause was probably common to them. So the others are set aside only after new failures.
+    if (outliers.length === this.options.subscriptions.workers(mailbox).length)
+      for (const outlier of outliers) this.beginStreak(outlier);
+    this.forget(worker);
   }
 
   /** Call when the holder has failed the task with a retryable error, or has exceeded its time limit. */
@@ -133,7 +136,7 @@ export class WorkerHealth {
     const worker = leaseTable.consumer(slot);
     if (!worker || delivery.setAsideAfter === 0) return;
     // Tasks with one attempt are never trials, so a worker that gets only such tasks could never return.
-    if (transitions.maxAttemptsOf(slot) === 1 && !this.retriesStep(slot)) return;
+    if (transitions.maxAttemptsOf(slot) === 1) return;
     const type = types.text(tasks.type[slot]!);
     if (!subscriptions.workers(worker.mailbox).some((other) => other !== worker && acceptsType(other, type)))
       return;

@@ -143,7 +143,7 @@ function explainWait(info: TaskInfo, wait: TaskWait, now: number): string {
       return explainBusyKey(info, wait);
     case WaitCause.CREDIT:
       return wait.avoided > 0
-        ? `it waits for a busy worker, because the free ones (${count(wait.avoided)}) have failed this task or other tasks; ${position}. Check their logs`
+        ? `it waits for a busy worker, because the free ones (${count(wait.avoided)}) have failed, or have not completed a task yet; ${position}`
         : `all workers that accept it are busy (${count(wait.willing)}); ${position}. More workers would help`;
     case WaitCause.SUSPECT:
       return 'two workers have crashed while running it, so it may be a poison message; it waits for a worker that has not just received another suspect task';

@@ -40,7 +40,7 @@ export const waitSchema = z.object({
     .int()
     .optional()
     .describe(
-      "How many free workers don't get the task now, because they have failed this task or other tasks.",
+      "How many free workers don't get the task now, because they have failed, or have not completed a task yet.",
     ),
   holderGone: z
     .literal(true)

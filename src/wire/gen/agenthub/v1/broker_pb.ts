@@ -685,7 +685,7 @@ export type TaskWait = Message<"agenthub.v1.TaskWait"> & {
   setAside: string[];
 
   /**
-   * How many workers have credit, but don't get the task now, because they have failed this task or other tasks.
+   * How many workers have credit, but don't get the task now, because they have failed, or have not completed a task yet.
    *
    * @generated from field: uint32 avoided = 16;
    */

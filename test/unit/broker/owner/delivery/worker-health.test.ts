@@ -3,11 +3,17 @@ import { fieldsOf } from '../../../../../src/broker/owner/tasks/task-fields.ts';
 import { waitOf } from '../../../../../src/broker/tasks/wait-reason.ts';
 import { FEATURE_LEVEL } from '../../../../../src/wire/feature-level.ts';
 import { WaitCause } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { StepState } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { SimBrokers } from '../../../../support/sim/fakes/sim-brokers.ts';
 
 const MAILBOX = 'type:agent';
 const FAILED = { case: 'failed', value: { error: 'no GPU', retryable: true } };
 const COMPLETED = { case: 'completed', value: {} };
+const RETRIES_STEP = { case: 'released', value: { afterMs: 6000 } };
+const FAILED_TRY = {
+  entries: [{ entry: { case: 'header', value: { replayVersion: 2 } } }],
+  steps: [{ id: '0'.repeat(16), name: 'infer', state: StepState.FAILED, error: {}, retryAfterMs: 6000 }],
+};
 
 function setUp(delivery = {}) {
   const settings = { backoffInitialMs: 1000, backoffMaxMs: 8000, maxOutageMs: 60_000, ...delivery };
@@ -22,13 +28,17 @@ function setUp(delivery = {}) {
   /** A worker that settles each task with its `verdict`, or keeps the task if it has none. */
   function addWorker(agent, verdict, window = 100) {
     const client = member.connect({
-      hello: { incarnation: 1 },
+      hello: { incarnation: 1, readsJournals: true, replayVersion: 2 },
       attach: [{ attachment: 1, mailbox: MAILBOX, agent, window }],
     });
     const worker = { verdict, client, got: [] };
     client.onFrame = ({ delivery }) => {
       for (const { lease, task } of delivery) {
         worker.got.push(task.id);
+        if (worker.verdict === RETRIES_STEP) {
+          const writes = [{ lease, number: 1, ...FAILED_TRY }];
+          clock.after(1, () => client.send({ write: [{ batch: ++batch, writes }] }));
+        }
         const settle = [{ batch: ++batch, settlements: [{ lease, verdict: worker.verdict }] }];
         if (worker.verdict) clock.after(10, () => client.send({ settle }));
       }
@@ -68,6 +78,8 @@ test.each([
   ['holds', { case: 'released', value: { held: 'changed', afterMs: 1000 } }, {}, {}, []],
   ['releases', { case: 'released', value: { afterMs: 1000 } }, {}, {}, []],
   ['errors of tasks with one attempt', FAILED, { maxAttempts: 1 }, {}, []],
+  ['failed tries', RETRIES_STEP, {}, {}, ['broken']],
+  ['failed tries of tasks with one attempt', RETRIES_STEP, { maxAttempts: 1 }, {}, []],
   ['errors at a broker with setAsideAfter 0', FAILED, {}, { setAsideAfter: 0 }, []],
 ])('after %s, these workers are set aside', (_what, verdict, fields, delivery, expected) => {
   const { addWorker, publish, setAside } = setUp(delivery);
@@ -130,4 +142,29 @@ test('a worker that is set aside gets the tasks again when the last other worker
   busy.client.send({ detach: [{ attachment: 1 }] });
   clock.advance(1100);
   expect(broken.got).toHaveLength(10);
+});
+
+test('the first success after a common fault does not send last attempts to a worker that is still broken', () => {
+  const { clock, addWorker, publish } = setUp();
+  const healthy = addWorker('healthy', FAILED);
+  const broken = addWorker('broken', FAILED);
+  publish(10, { maxAttempts: 2 });
+  healthy.verdict = COMPLETED;
+  broken.verdict = { case: 'failed', value: { error: 'invalid' } };
+  publish(2);
+  const before = broken.got.length;
+  clock.advance(1500);
+  expect(broken.got).toHaveLength(before);
+});
+
+test('a last attempt waits for a busy worker at most half of the time until its deadline', () => {
+  const { clock, addWorker, publish } = setUp({ backoffInitialMs: 100 });
+  addWorker('busy', undefined, 1);
+  publish(1);
+  const free = addWorker('free', FAILED);
+  publish(1, { maxAttempts: 2, ttlMs: 6000 });
+  clock.advance(2500);
+  expect(free.got).toEqual(['t1']);
+  clock.advance(2000);
+  expect(free.got).toEqual(['t1', 't1']);
 });
