@@ -24,6 +24,7 @@ import { VirtualClock } from '../../../support/clock.ts';
 
 /** A fake owner whose tasks can be completed once each. */
 class FakeOwner {
+  readonly delivery = { health: { succeeded: () => {} } };
   readonly currentEpoch = { revision: 1, counter: 1 };
   /** Whether its log acknowledges appends. */
   isLogAvailable = true;
