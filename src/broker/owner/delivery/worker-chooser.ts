@@ -111,7 +111,10 @@ export class WorkerChooser {
   choose(slot: number, mailbox: number, type: string, tiers: Tiers, now: number): Consumer | undefined {
     const { subscriptions, partitions, affinity } = this.options;
     const key = affinity.keyOf(slot);
-    const last = key === undefined ? undefined : affinity.workerOf(key, mailbox);
+    const last =
+      key === undefined
+        ? undefined
+        : (this.trialWorker(slot, mailbox, tiers, now) ?? affinity.workerOf(key, mailbox));
     for (const eligible of tiers) {
       const preferred =
         last && acceptsType(last, type) && eligible?.(last) !== false ? this.prefer(last) : undefined;
@@ -134,6 +137,12 @@ export class WorkerChooser {
     if (health.of(worker) !== 'outlier') return;
     if (setsOutliersAside(this.taskFacts(slot, now), this.workers(slot, worker.mailbox, now)))
       health.trialBegan(slot, worker);
+  }
+
+  /** A worker whose trial this task can be. It precedes the worker of the task's key, or recurring keys would allow no trial. */
+  private trialWorker(slot: number, mailbox: number, [best]: Tiers, now: number): Consumer | undefined {
+    if (!this.options.health.hasDueTrial(mailbox)) return undefined;
+    return this.setAsideFor(slot, mailbox, now).find((worker) => best?.(worker));
   }
 
   /** The worker, if it can take a task now; `wait` if it has been asked for credit. */

@@ -80,6 +80,11 @@ export class WorkerHealth {
     return streak !== undefined && streak.trialAt <= this.options.clock.elapsed();
   }
 
+  /** Whether some outlier of the mailbox may get a trial task. */
+  hasDueTrial(mailbox: number): boolean {
+    return this.hasFailures(mailbox) && this.outliers(mailbox).some((worker) => this.isTrialDue(worker));
+  }
+
   /** The sessions that have failed the task since its last progress. */
   failedBy(slot: number): readonly string[] | undefined {
     return this.taskOf(slot)?.sessions;

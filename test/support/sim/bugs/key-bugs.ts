@@ -44,7 +44,7 @@ export const KEY_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a fairness key is starved, because a delivery does not use up a turn': {
     plant: () => replace(FairTurns, 'remove', (_, original, [slot]) => original(slot, false)),
     simulation: 'keys',
-    hint: 1,
+    hint: 5,
     symptom: /is starved/,
   },
   'an interrupt cancels nothing': {

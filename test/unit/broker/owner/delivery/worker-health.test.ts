@@ -168,3 +168,16 @@ test('a last attempt waits for a busy worker at most half of the time until its 
   clock.advance(2000);
   expect(free.got).toEqual(['t1', 't1']);
 });
+
+test('a repaired worker gets a trial, although all keys are at another worker', () => {
+  const { clock, addWorker, publish, setAside } = setUp();
+  addWorker('healthy', COMPLETED);
+  const broken = addWorker('broken', FAILED);
+  const publishKeys = () => [...'abcdefgh'].forEach((serialKey) => publish(1, { serialKey }));
+  publishKeys();
+  clock.advance(3000);
+  expect(setAside()).toEqual(['broken']);
+  broken.verdict = COMPLETED;
+  publishKeys();
+  expect(setAside()).toEqual([]);
+});
