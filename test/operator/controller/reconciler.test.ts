@@ -150,7 +150,7 @@ describe('the API server', () => {
     ],
     [
       'more replicas than shards',
-      { shards: 2, autoscaling: { mode: 'Manual' }, ...pool({ maxReplicas: 2 }) },
+      { replicas: 3, shards: 2, autoscaling: { mode: 'Manual' }, ...pool({ maxReplicas: 2 }) },
       /replicas, times the workers of the pool, must not be greater than the number of shards/,
     ],
     [
