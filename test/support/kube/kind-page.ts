@@ -10,4 +10,4 @@ export const KIND_COMMANDS: readonly string[] = [...KIND_PAGE.matchAll(/^```sh\n
 );
 
 /** The release name under which the page installs kube-prometheus-stack, whose Prometheus selects by that name. */
-export const PROMETHEUS_RELEASE = /helm install (\S+) \S+kube-prometheus-stack/.exec(KIND_PAGE)![1]!;
+export const PROMETHEUS_RELEASE = /helm install (\S+) kube-prometheus-stack/.exec(KIND_PAGE)![1]!;
