@@ -13,6 +13,7 @@ import type { Metrics } from '../obs/metrics.ts';
 import { packageVersion } from '../std/files.ts';
 import type { Logger } from '../std/logger.ts';
 import { capConnections, systemClock as clock, systemRandom } from '../std/system.ts';
+import { CALL_BYTES } from '../transport/grpc/memory-budget.ts';
 import { reflection } from '../transport/grpc/reflection.ts';
 import type { GrpcParts, Service } from '../transport/grpc/server.ts';
 import { GrpcServer } from '../transport/grpc/server.ts';
@@ -59,8 +60,7 @@ export function createGrpc(
     limit: (key: string) => metrics.limits.of(key).add(),
     broken: (reason: string) => metrics.connectionsBroken.of(reason).add(),
   };
-  const maxConnections = capConnections(1 / 2, config.grpc.maxConnections);
-  const options = { ...config.grpc, maxConnections, hasCredentials, ownPort, tls };
+  const options = { ...config.grpc, maxConnections: maxConnections(config), hasCredentials, ownPort, tls };
   const onCall: GrpcParts['onCall'] = (path, stream) => {
     const service = path.slice(1, path.indexOf('/', 1));
     if (service === Health.typeName) departure.checked();
@@ -71,6 +71,16 @@ export function createGrpc(
     { clock, logger, counts, onCall },
     options,
   );
+}
+
+/** The most connections that the limits admit if each has a session. */
+export function connectionLimit(config: Config): number {
+  const calls = Math.floor(config.grpc.maxBufferBytes / CALL_BYTES);
+  return Math.min(maxConnections(config), calls, config.limits.sessions);
+}
+
+function maxConnections({ grpc }: Config): number {
+  return capConnections(1 / 2, grpc.maxConnections);
 }
 
 function servicesOf(api: Api, config: Config, stopping: AbortSignal): Service[] {

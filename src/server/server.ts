@@ -34,7 +34,7 @@ import { openBackend } from './backend.ts';
 import { warnOfExceededLevel } from './cluster.ts';
 import { Departure } from './departure.ts';
 import { gauges } from './gauges.ts';
-import { createGrpc } from './grpc.ts';
+import { connectionLimit, createGrpc } from './grpc.ts';
 import { MAX_MEMORY_BYTES, openHistory } from './history.ts';
 import { apiHandler, openHttp, trackedBy, watchCertificates } from './http.ts';
 import { withRetry } from './retry.ts';
@@ -183,6 +183,7 @@ export async function startBroker(
     process: probe,
     clock,
     connections: () => grpc.connections,
+    connectionLimit: connectionLimit(config),
     version,
     store: () => backend.guard?.report(),
     natsUser: () => nats.credentials?.identity,

@@ -85,6 +85,21 @@ test('the port behind the Service serves the task API, and neither metrics nor a
     expect([path, await statusOf(path, 'admin-token')]).toEqual([path, 404]);
 });
 
+test.each([
+  [{ grpcMaxConnections: 300 }, 300],
+  [{ grpcMaxConnections: 300, limitsSessions: 200 }, 200],
+  [{ grpcMaxBufferBytes: '24MiB' }, 1024],
+])('a broker with %j reports that it admits %i connections', async (limits, connectionLimit) => {
+  const flags = { grpcPort: 0, httpPort: 0, dataLog: 'memory', metricsPublic: true, ...limits };
+  const limited = await startServer(loadConfig({ env: {}, flags }).config, silent);
+  try {
+    const response = await fetch(`http://127.0.0.1:${limited.httpPort}/capacity`);
+    expect(await response.json()).toMatchObject({ connectionLimit });
+  } finally {
+    await limited.stop();
+  }
+});
+
 test('a broker reports the busiest mailbox of a shard to the operator, and not to the public', async () => {
   await using client = await connect({ address: `127.0.0.1:${broker.grpcPort}`, token: secret('token') });
   await Promise.all(Array.from({ length: 20 }, () => client.publish({ capability: 'ocr', payload: 'page' })));

@@ -49,6 +49,10 @@ export function aggregateCapacity(
     }),
     eventLoopUtilization: max(({ eventLoopUtilization }) => eventLoopUtilization),
     openConnections: sum(({ openConnections }) => openConnections),
+    ...(documents.every(({ connectionLimit }) => connectionLimit !== undefined) && {
+      // A process that is being restarted has the same limit.
+      connectionLimit: workers * max(({ connectionLimit = 0 }) => connectionLimit),
+    }),
     backlog: sum(({ backlog }) => backlog),
     oldestTaskAgeSeconds: max(({ oldestTaskAgeSeconds }) => oldestTaskAgeSeconds),
     draining: documents.some(({ draining }) => draining),

@@ -33,7 +33,9 @@ const shard = {
   indexBytes: count.optional().describe('Memory that any owner needs for it, however small the cache is.'),
   cachedBytes: count.optional().describe('Bytes of its payloads and events in memory that can be offloaded.'),
   offloadedBytes: count.optional().describe('Bytes of its payloads that are only on disk or in NATS.'),
-  tasksPerSecond: amount.describe('Tasks accepted for it per second, averaged over about 10 s.'),
+  tasksPerSecond: amount.describe(
+    'Tasks and results that arrive in it per second, averaged over about 10 s.',
+  ),
   busiestMailbox: mailbox
     .optional()
     .describe(
@@ -91,6 +93,11 @@ const broker = {
     .describe('`data.cacheBytes`. Absent: the broker keeps all payloads in memory.'),
   eventLoopUtilization: share.describe('Share of time that the event loop is busy.'),
   openConnections: count.describe('Open gRPC connections.'),
+  connectionLimit: count
+    .optional()
+    .describe(
+      'The most connections with a session that its limits admit: `grpc.maxConnections`, `grpc.maxBufferBytes` and `limits.sessions`. Absent up to release 0.5.0.',
+    ),
   backlog: count.describe('Tasks that wait although a worker of their mailbox has free credit.'),
   oldestTaskAgeSeconds: amount.describe('Age of the oldest waiting task; 0 if there is none.'),
   draining: z.boolean().describe('Whether the broker is draining.'),

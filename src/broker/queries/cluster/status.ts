@@ -39,6 +39,8 @@ export interface StatusOptions {
   readonly clock: Clock;
   /** The number of open gRPC connections. */
   readonly connections: () => number;
+  /** The most connections with a session that the limits admit. */
+  readonly connectionLimit: number;
   readonly version: string;
   readonly full: FullLoad;
   /** The NATS user that the broker is logged in as on all its connections, if any. */
@@ -123,6 +125,7 @@ export class BrokerStatus {
       memoryHighWater: full.memoryBytes,
       ...(broker.cache.isEnabled && { cacheBytes: broker.cache.limit }),
       openConnections: connections(),
+      connectionLimit: this.options.connectionLimit,
       backlog: tasks.backlog,
       oldestTaskAgeSeconds: tasks.oldestSeconds,
       draining: broker.phase === 'draining',
