@@ -708,28 +708,28 @@ spec:
                       properties:
                         tasksPerSecond:
                           default: 50000
-                          description: "Tasks per second of the busiest broker. 0: ignored."
+                          description: "Tasks per second of the busiest broker. A result that returns to a requester counts as another task. 0: ignored."
                           type: integer
                           minimum: 0
                           maximum: 10000000
                           format: int32
                         agents:
                           default: 10000
-                          description: "Connected agents per broker. 0: ignored."
+                          description: "Connected agents per broker. Whatever the number, the pool also keeps room for the connections of a failed broker. 0: both are ignored."
                           type: integer
                           minimum: 0
                           maximum: 10000000
                           format: int32
                         cpuPercent:
                           default: 70
-                          description: "CPU per broker, in percent of its request, or of one core if it has none. A higher target still adds brokers at 90 % of the CPU limit, or of one core for each process. 0: ignored."
+                          description: "CPU per broker, in percent of its request, or of one core if it has none. A higher target still adds brokers at 90 % of the CPU limit, or of one core for each process. What every broker uses without load adds none. 0: ignored."
                           type: integer
                           minimum: 0
                           maximum: 1000
                           format: int32
                         memoryPercent:
                           default: 80
-                          description: "Memory per broker, in percent of the limit above which it refuses publishes. 0: ignored."
+                          description: "Memory per broker, in percent of the limit above which it refuses publishes. What every broker uses without load adds no brokers. 0: ignored."
                           type: integer
                           minimum: 0
                           maximum: 100
@@ -2326,7 +2326,7 @@ spec:
                               properties:
                                 name:
                                   type: string
-                                  description: tasksPerSecond, agents, cpu or memory.
+                                  description: tasksPerSecond, agents, connections, cpu or memory.
                                 current:
                                   type: string
                                   description: Current value.

@@ -22,7 +22,7 @@ export const conditionSchema = z
 
 const metric = z
   .object({
-    name: z.string().describe('tasksPerSecond, agents, cpu or memory.'),
+    name: z.string().describe('tasksPerSecond, agents, connections, cpu or memory.'),
     current: z.string().describe('Current value.'),
     target: z.string().describe('Target per broker.'),
     replicas: count('Number of brokers that this metric needs.'),

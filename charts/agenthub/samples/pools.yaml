@@ -17,3 +17,5 @@ spec:
       resources:
         requests: { cpu: '1', memory: 4Gi }
         limits: { memory: 4Gi }
+  # 0.8 cores, with the default request of 500m.
+  autoscaling: { targets: { cpuPercent: 160 } }

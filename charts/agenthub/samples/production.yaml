@@ -11,6 +11,10 @@ spec:
       maxReplicas: 8
       # Name your busy capabilities here, so that each can use all brokers.
       rules: [{ taskTypes: 'ocr-*', spread: auto }]
+      resources:
+        requests: { cpu: '1', memory: 1Gi }
+        limits: { memory: 1Gi }
+  autoscaling: { targets: { cpuPercent: 80 } }
   durability: { replicas: 3, sync: always }
   tls: { secretName: hub-tls }
   auth:

@@ -8,3 +8,5 @@ spec:
   pools:
     - name: default
       rules: [{ taskTypes: support, spread: auto }]
+  # 0.8 cores, with the default request of 500m.
+  autoscaling: { targets: { cpuPercent: 160 } }

@@ -6,6 +6,8 @@ metadata:
 spec:
   replicas: 1
   pools: [{ name: default, minReplicas: 1, maxReplicas: 3 }]
+  # 0.8 cores, with the default request of 500m.
+  autoscaling: { targets: { cpuPercent: 160 } }
   # The only copy is flushed before each acknowledgement, so it survives a power failure.
   durability: { replicas: 1, sync: always }
   nats: { managed: { servers: 1, volume: { size: 1Gi, onDelete: Delete } } }

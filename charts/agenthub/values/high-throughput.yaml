@@ -25,7 +25,7 @@ cluster:
           requests: { cpu: 1500m, memory: 4Gi }
           limits: { memory: 4Gi }
     autoscaling:
-      targets: { tasksPerSecond: 40000, cpuPercent: 60 }
+      targets: { tasksPerSecond: 40000, cpuPercent: 50 }
     config:
       limits: { batchTasks: 50000, window: 16384 }
       grpc: { maxMessageBytes: 16MiB }

@@ -22,6 +22,7 @@ cluster:
           requests: { cpu: '1', memory: 2Gi }
           limits: { memory: 2Gi }
     autoscaling:
-      targets: { agents: 20000 }
+      # Agents with their own connections get brokers sooner: see docs/operating/tuning.md#many-agents.
+      targets: { agents: 20000, cpuPercent: 80 }
 operator:
   replicas: 2

@@ -13,5 +13,7 @@ cluster:
         minReplicas: 2
         maxReplicas: 6
         resources:
-          requests: { cpu: 500m, memory: 1Gi }
+          requests: { cpu: '1', memory: 1Gi }
           limits: { memory: 1Gi }
+    autoscaling:
+      targets: { cpuPercent: 80 }

@@ -16,5 +16,8 @@ cluster:
         minReplicas: 1
         maxReplicas: 3
         resources:
-          requests: { cpu: 100m, memory: 256Mi }
+          requests: { cpu: 250m, memory: 256Mi }
           limits: { memory: 512Mi }
+    autoscaling:
+      # 0.8 cores. That is above the request, so the node must have CPU time to spare.
+      targets: { cpuPercent: 320 }

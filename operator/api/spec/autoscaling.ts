@@ -38,20 +38,24 @@ export const autoscaling = withRules(
             .min(0)
             .max(10_000_000)
             .default(50_000)
-            .describe('Tasks per second of the busiest broker. 0: ignored.'),
+            .describe(
+              'Tasks per second of the busiest broker. A result that returns to a requester counts as another task. 0: ignored.',
+            ),
           agents: z
             .int()
             .min(0)
             .max(10_000_000)
             .default(10_000)
-            .describe('Connected agents per broker. 0: ignored.'),
+            .describe(
+              'Connected agents per broker. Whatever the number, the pool also keeps room for the connections of a failed broker. 0: both are ignored.',
+            ),
           cpuPercent: z
             .int()
             .min(0)
             .max(1000)
             .default(70)
             .describe(
-              'CPU per broker, in percent of its request, or of one core if it has none. A higher target still adds brokers at 90 % of the CPU limit, or of one core for each process. 0: ignored.',
+              'CPU per broker, in percent of its request, or of one core if it has none. A higher target still adds brokers at 90 % of the CPU limit, or of one core for each process. What every broker uses without load adds none. 0: ignored.',
             ),
           memoryPercent: z
             .int()
@@ -59,7 +63,7 @@ export const autoscaling = withRules(
             .max(100)
             .default(80)
             .describe(
-              'Memory per broker, in percent of the limit above which it refuses publishes. 0: ignored.',
+              'Memory per broker, in percent of the limit above which it refuses publishes. What every broker uses without load adds no brokers. 0: ignored.',
             ),
         },
         'Desired load of each broker. The target that needs the most brokers decides.',

@@ -1,15 +1,21 @@
 import type { Capacity } from '../../../src/wire/documents/capacity.ts';
+import { reachableBytes } from './base-usage.ts';
 import { worstCaseLoad } from './shard-balance.ts';
 
 type Shard = Capacity['shards'][number];
 
 /**
- * The memory that the fullest member would need if the reported shards had that many members, under any assignment. It
- * holds the index of its shards, and their payloads up to the size of its cache.
+ * Whether the fullest member would stay within `maxBytes` if the reported shards had that many members, under any
+ * assignment. It holds the index of its shards, and their payloads up to the size of its cache.
  *
  * @param workers the number of members in each broker
  */
-export function memoryPerMember(documents: readonly Capacity[], workers: number, members: number): number {
+export function backlogFits(
+  documents: readonly Capacity[],
+  workers: number,
+  members: number,
+  maxBytes: number,
+): boolean {
   const idle = Math.max(
     0,
     ...documents.map(({ memory, shards }) => {
@@ -22,7 +28,8 @@ export function memoryPerMember(documents: readonly Capacity[], workers: number,
   const payloads = worst(({ cachedBytes = 0, offloadedBytes = 0 }) => cachedBytes + offloadedBytes);
   // Offloading keeps half of a cache free of unoffloaded payloads, which is the headroom for those of a failed member.
   const cache = Math.max(0, ...documents.map((document) => cacheOf(document) / workers));
-  return idle + withHeadroom(index, members) + Math.min(withHeadroom(payloads, members), cache);
+  const needed = idle + withHeadroom(index, members) + Math.min(withHeadroom(payloads, members), cache);
+  return needed <= reachableBytes(maxBytes, idle);
 }
 
 /** An older broker holds whole tasks in memory. */

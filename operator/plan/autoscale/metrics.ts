@@ -1,12 +1,20 @@
 import type { Capacity, LoadSources } from '../../../src/wire/documents/capacity.ts';
 import { formatNumber } from '../format.ts';
+import {
+  baseBytes,
+  bytesForLoad,
+  connectionCapacity,
+  loadCores,
+  MAX_BASE_CORES,
+  trafficCores,
+} from './base-usage.ts';
 import type { PoolLoad, ScaleInput } from './pool-load.ts';
 import { maxBrokers } from './pool-load.ts';
 import { busiestLoad } from './shard-balance.ts';
 
 /** A scaling metric: its current value, its target, and the replica count that it needs. */
 export interface Metric {
-  readonly name: 'tasksPerSecond' | 'agents' | 'cpu' | 'memory';
+  readonly name: 'tasksPerSecond' | 'agents' | 'connections' | 'cpu' | 'memory';
   readonly current: string;
   readonly target: string;
   readonly replicas: number;
@@ -29,8 +37,10 @@ export interface HotShard {
   readonly mailbox?: LoadSources['busiestMailbox'];
 }
 
-/** From this share of the CPU that a broker can use, the pool grows whatever its target for CPU is. */
+/** From this share of the CPU or the connections that a broker can have, the pool grows whatever its targets are. */
 const SATURATION = 0.9;
+/** A pool is idle if its load accounts for fewer cores. */
+const IDLE_CORES = 0.01;
 /** The load of the busiest broker may exceed the target up to this multiple of its largest shard. */
 const LARGEST_SHARD_MARGIN = 1.25;
 /** Brokers from this feature level move shards by their load. */
@@ -41,26 +51,52 @@ const MAX_FIGURE_ERROR = 0.1;
 /** The replica count that each target needs. There must be at least one report. */
 export function computeMetrics(input: ScaleInput, view: PoolLoad): readonly ExplainedMetric[] {
   const { tasksPerSecond, agents, cpuPercent, memoryPercent } = input.spec.targets;
-  const { documents } = view;
-  const highWater = Math.min(...documents.map(({ memoryHighWater }) => memoryHighWater));
+  const { documents, missing } = view;
   const metrics: ExplainedMetric[] = [];
-  const addAverage = (name: Metric['name'], target: number, of: (document: Capacity) => number): void => {
-    if (target <= 0) return;
-    const total = sum(documents.map(of));
-    const replicas = replicasForTotal(total, target, documents.length, view.missing, input);
-    metrics.push(
-      explain({ name, value: total / documents.length, target, replicas }, 'each broker has', input),
-    );
-  };
   if (tasksPerSecond > 0) {
     const { peak, replicas } = replicasForShards(view.shards.tasksPerSecond, tasksPerSecond, input, view);
     const measured = { name: 'tasksPerSecond', value: peak, target: tasksPerSecond, replicas } as const;
     metrics.push(explain(measured, 'with balanced load, the busiest broker handles', input));
   }
-  addAverage('agents', agents * (input.pool.workers ?? 1), ({ activeAgents }) => activeAgents);
+  if (agents > 0) {
+    const target = agents * (input.pool.workers ?? 1);
+    const total = sum(documents.map(({ activeAgents }) => activeAgents));
+    const replicas = replicasForTotal(total, target, documents.length, missing, input);
+    const measured = { name: 'agents', value: total / documents.length, target, replicas } as const;
+    metrics.push(explain(measured, 'each broker has', input), ...connectionsMetric(input, view));
+  }
   if (cpuPercent > 0) metrics.push(cpuMetric(input, view));
-  addAverage('memory', (memoryPercent / 100) * highWater, memoryDemand);
+  if (memoryPercent > 0) metrics.push(memoryMetric(input, view));
   return metrics;
+}
+
+/** Leaves room for the connections of a failed broker on the others. There is no metric while one broker could hold all. */
+function connectionsMetric(input: ScaleInput, { documents }: PoolLoad): readonly ExplainedMetric[] {
+  const target = Math.max(1, Math.floor(SATURATION * Math.min(...documents.map(connectionCapacity))));
+  const replicasFor = (total: number): number => (total <= target ? 1 : Math.ceil(total / target) + 1);
+  const reported = sum(documents.map(({ openConnections }) => openConnections));
+  // Brokers without a report may have as many connections as the others. That only prevents a scale-down.
+  const assumed = (reported * input.brokers.length) / documents.length;
+  if (assumed <= target) return [];
+  const replicas = Math.max(replicasFor(reported), Math.min(input.current, replicasFor(assumed)));
+  const value = Math.round(reported / Math.max(1, input.current - 1));
+  const measured = { name: 'connections', value, target, replicas } as const;
+  return [explain(measured, 'after the failure of a broker, one broker would have', input)];
+}
+
+/** Keeps the average memory within the target, with no more brokers than the memory above their base usage needs. */
+function memoryMetric(input: ScaleInput, { documents, missing }: PoolLoad): ExplainedMetric {
+  const { spec, pool } = input;
+  const known = documents.length;
+  const highWater = Math.min(...documents.map(({ memoryHighWater }) => memoryHighWater));
+  const target = (spec.targets.memoryPercent / 100) * highWater;
+  const [total, base] = [sum(documents.map(memoryDemand)), sum(documents.map(baseBytes))];
+  const room = bytesForLoad(target, base / known, pool.workers ?? 1);
+  const forTotal = replicasForTotal(total, target, known, missing, input);
+  const replicas = Math.min(forTotal, replicasForTotal(total - base, room, known, missing, input));
+  const value = total / known;
+  const explained = explain({ name: 'memory', value, target, replicas }, 'each broker has', input);
+  return replicas < forTotal && value > target ? withBaseNote(explained) : explained;
 }
 
 /**
@@ -73,14 +109,17 @@ function memoryDemand({ memory, memoryHighWater, shards, workers = 1 }: Capacity
 }
 
 /** The shards that exceed the target for tasks or for CPU on any broker. */
-export function hotShards(input: ScaleInput, { shards }: PoolLoad): readonly HotShard[] {
-  const targets = [
-    ['tasksPerSecond', input.spec.targets.tasksPerSecond],
-    ['cpu', cpuTarget(input, 1)],
-  ] as const;
+export function hotShards(input: ScaleInput, view: PoolLoad): readonly HotShard[] {
+  const { shards } = view;
+  const [cpu, raisedCpu] = [cpuTarget(input, 1), raisedCpuTarget(input, view, 1)];
   return shards.reports.flatMap((report, position) => {
+    if (report === undefined) return [];
+    const targets = [
+      ['tasksPerSecond', input.spec.targets.tasksPerSecond],
+      ['cpu', cpu === 0 || trafficCores(report) > cpu ? cpu : raisedCpu],
+    ] as const;
     const exceeded = targets.find(([name, target]) => target > 0 && shards[name][position]! > target);
-    if (report === undefined || exceeded === undefined) return [];
+    if (exceeded === undefined) return [];
     const { shard, work = report } = report;
     const mailbox = (exceeded[0] === 'cpu' ? work : report).busiestMailbox;
     const { show, unit } = FORMATS[exceeded[0]];
@@ -89,13 +128,34 @@ export function hotShards(input: ScaleInput, { shards }: PoolLoad): readonly Hot
 }
 
 /**
+ * Applies the target for CPU. Idle brokers may exceed a low target, and each added broker would then ask for the next.
+ * So a low target gets only the brokers that the estimated load needs, or that the raised target needs.
+ */
+function cpuMetric(input: ScaleInput, view: PoolLoad): ExplainedMetric {
+  const { warm, expected } = view;
+  const { workers = 1 } = input.pool;
+  const measured = measuredCpuMetric(input, view, (processes) => cpuTarget(input, processes));
+  const raised = measuredCpuMetric(input, view, (processes) => raisedCpuTarget(input, view, processes));
+  const [load, target] = [sum(warm.map(loadCores)), cpuTarget(input, workers)];
+  const forLoad = replicasForTotal(load, target, warm.length, expected - warm.length, input);
+  const replicas = Math.max(raised.metric.replicas, forLoad);
+  if (replicas >= measured.metric.replicas) return measured;
+  const value = sum(warm.map(({ cpu }) => cpu)) / warm.length;
+  return withBaseNote(explain({ name: 'cpu', value, target, replicas }, 'each broker has', input));
+}
+
+/**
  * Keeps the average CPU usage within the target, and also that of the shards on the busiest broker. What a hot shard
  * uses beyond the target adds no brokers, because they could not take it over. It still prevents a scale-down.
  */
-function cpuMetric(input: ScaleInput, view: PoolLoad): ExplainedMetric {
+function measuredCpuMetric(
+  input: ScaleInput,
+  view: PoolLoad,
+  targetFor: (processes: number) => number,
+): ExplainedMetric {
   const { current, pool } = input;
   const { warm, expected, shards } = view;
-  const [target, processTarget] = [cpuTarget(input, pool.workers ?? 1), cpuTarget(input, 1)];
+  const [target, processTarget] = [targetFor(pool.workers ?? 1), targetFor(1)];
   const replicasFor = (total: number): number =>
     replicasForTotal(total, target, warm.length, expected - warm.length, input);
   const total = sum(warm.map(({ cpu }) => cpu));
@@ -117,14 +177,28 @@ function cpuMetric(input: ScaleInput, view: PoolLoad): ExplainedMetric {
   return { ...rest, why: replicas < forTotal ? `${why}; more brokers can't relieve a hot shard` : why };
 }
 
-/**
- * The target for that many processes of one pod, in cores. A process uses about one core at most, and a pod no more
- * than its limit, so a higher target would never be exceeded.
- */
-function cpuTarget({ spec, pool }: ScaleInput, processes: number): number {
+/** The target for that many processes of one pod, in cores. */
+function cpuTarget(input: ScaleInput, processes: number): number {
+  const { spec, pool } = input;
+  return Math.min((spec.targets.cpuPercent / 100) * pool.cpuCores, highestCpuTarget(input, processes));
+}
+
+/** A process uses about one core at most, and a pod no more than its limit, so a higher target would never be exceeded. */
+function highestCpuTarget({ spec, pool }: ScaleInput, processes: number): number {
   const usable = Math.min(processes, pool.cpuLimit ?? Infinity);
-  const highest = (SATURATION * usable) / (1 + spec.tolerancePercent / 100);
-  return Math.min((spec.targets.cpuPercent / 100) * pool.cpuCores, highest);
+  return (SATURATION * usable) / (1 + spec.tolerancePercent / 100);
+}
+
+/**
+ * The target for usage that the load does not account for, such as that of queries. It is at least the base usage of two
+ * brokers, so that one can replace both. Only an idle pool that is not throttled can ignore its CPU limit for that.
+ */
+function raisedCpuTarget(input: ScaleInput, { warm }: PoolLoad, processes: number): number {
+  const { cpuLimit = Infinity } = input.pool;
+  const isIdle =
+    sum(warm.map(loadCores)) < IDLE_CORES && warm.every(({ cpu }) => cpu < SATURATION * cpuLimit);
+  const raised = Math.max(cpuTarget(input, processes), 2 * MAX_BASE_CORES * processes);
+  return isIdle ? raised : Math.min(raised, highestCpuTarget(input, processes));
 }
 
 /**
@@ -199,6 +273,7 @@ interface Format {
 const FORMATS: Readonly<Record<Metric['name'], Format>> = {
   tasksPerSecond: { show: formatNumber, unit: 'tasks/s', noise: 1 },
   agents: { show: formatNumber, unit: 'agents', noise: 0 },
+  connections: { show: formatNumber, unit: 'connections', noise: 0 },
   cpu: { show: (cores) => `${cores.toFixed(2)} cores`, unit: 'of CPU', noise: 0.025 },
   memory: { show: (bytes) => `${Math.round(bytes / 2 ** 20)} MiB`, unit: 'of memory', noise: 32 },
 };
@@ -223,6 +298,10 @@ function explain(
     why: `${subject} ${figure} ${unit}, target ${show(target)}${conclusion}`,
     ratio: numberIn(figure) / numberIn(show(target)),
   };
+}
+
+function withBaseNote({ why, ...rest }: ExplainedMetric): ExplainedMetric {
+  return { ...rest, why: `${why} (what every broker uses without load does not count)` };
 }
 
 function isClose(shown: string, measured: string, noise: number): boolean {

@@ -1,5 +1,5 @@
 import type { ScalingStatus } from '../../api/status.ts';
-import { memoryPerMember } from './backlog-memory.ts';
+import { backlogFits } from './backlog-memory.ts';
 import { dropFutureEntries, applyPolicies, updateHistory, applyStabilization } from './behavior.ts';
 import type { HotShard, Metric } from './metrics.ts';
 import { computeMetrics, hotShards } from './metrics.ts';
@@ -127,7 +127,7 @@ function replicasForBacklog(
   const maxBytes =
     highWater * Math.min(MAX_BACKLOG_FRACTION, memoryPercent > 0 ? memoryPercent / 100 : Infinity);
   let brokers = desired;
-  while (brokers < current && memoryPerMember(documents, workers, brokers * workers) > maxBytes) brokers++;
+  while (brokers < current && !backlogFits(documents, workers, brokers * workers, maxBytes)) brokers++;
   return brokers;
 }
 

@@ -21,3 +21,16 @@ test.each([15, 51, 73, 131, 226])(
     expect(world.actions).toEqual([]);
   },
 );
+
+test('a pool whose target for CPU is below the usage of an idle broker follows its load', () => {
+  const world = new SimulatedCluster(12);
+  const scaleDown = { stabilizationWindowSeconds: 20, policies: [] };
+  world.change({ replicas: 2, autoscaling: { targets: { cpuPercent: 8 }, scaleDown } });
+  const brokers = [0, 200, 1].map((load) => {
+    world.load = load;
+    for (let turn = 0; turn < 50; turn++) world.tick(Infinity, 5000);
+    return [world.status?.phase, world.status?.desiredBrokers];
+  });
+  expect(brokers).toEqual([1, 3, 1].map((count) => ['Ready', count]));
+  expect([...world.violations]).toEqual([]);
+});

@@ -14,6 +14,7 @@ import { assignPools, UNASSIGNED } from '../../../src/core/placement/assignment.
 import type { PlacementRules } from '../../../src/core/placement/rules.ts';
 import { DEFAULT_POOL, NO_RULES, withPool } from '../../../src/core/placement/pools.ts';
 import type { Pools } from '../../../src/core/placement/pools.ts';
+import { requestCores } from '../../support/operator/broker-model.ts';
 import { SeededRandom } from '../../support/random.ts';
 import { brokerReports, cluster, existingSecrets, pod, shard, START, newClusterSnapshot } from './support.ts';
 
@@ -28,6 +29,7 @@ const EVICTION_MS = 300_000;
 /** The time until pods see a change of a mounted Secret. */
 const MOUNT_MS = 20_000;
 const SHARDS = 6;
+const BASE_CORES = 0.05;
 const WORKING = ['agenthub:1', 'agenthub:2'];
 const BROKEN = 'agenthub:broken';
 const ADMIN = 'hub-internal';
@@ -83,6 +85,8 @@ export class SimulatedCluster {
   room: { readonly brokers: number; readonly others: 'refused' | 'unschedulable' } | undefined;
   /** False for brokers up to release 0.4.0. */
   reportsRegistration = true;
+  /** The tasks and results per second in each shard of the default pool. */
+  load = 20;
   readonly #random: SeededRandom;
   #spec: Record<string, unknown>;
   #pools: readonly [Pool, ...Pool[]] = [pool('default')];
@@ -101,7 +105,6 @@ export class SimulatedCluster {
   #createFailed = false;
   #changesAreRefused = false;
   #drainMs = DRAIN_MS;
-  #load = 20;
   #idCounter = 0;
 
   constructor(seed: number) {
@@ -148,7 +151,7 @@ export class SimulatedCluster {
       [3, () => (this.#controllersAreDown = !this.#controllersAreDown)],
       [2, () => (this.#quotaIsUsedUp = !this.#quotaIsUsedUp)],
       [2, () => (this.#changesAreRefused = !this.#changesAreRefused)],
-      [2, () => (this.#load = random.below(90))],
+      [2, () => (this.load = random.below(90))],
       [2, () => (this.#drainMs = random.chance(0.5) ? DRAIN_MS : SLOW_DRAIN_MS)],
       [2, () => any && (any.lostAt = any.lostAt === undefined ? this.now : undefined)],
       [3, () => any && Object.assign(any, { startedAt: this.now, emptyAt: undefined, taken: false })],
@@ -478,13 +481,15 @@ export class SimulatedCluster {
       };
     } else {
       const shards = this.#shardsOf(each).map(({ at, worker }) => ({
-        ...shard(at, at < SHARDS ? this.#load : 1),
+        ...shard(at, at < SHARDS ? this.load : 1),
         worker,
       }));
       const state = emptyAt === undefined ? 'serving' : this.now < emptyAt ? 'draining' : 'drained';
       const report = {
         draining: emptyAt !== undefined,
         shards: each.isCutOff ? each.reports.capacity!.shards : shards,
+        cpu:
+          BASE_CORES + requestCores(shards.reduce((sum, { tasksPerSecond }) => sum + tasksPerSecond, 0) / 2),
         natsUser: each.natsKey,
       };
       const registered = this.reportsRegistration ? each.unregisteredUntil <= this.now : undefined;

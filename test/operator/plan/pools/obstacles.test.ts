@@ -34,13 +34,13 @@ describe.each(['refused', 'unschedulable'] as const)('if further pods are %s', (
   test('autoscaling gives them up after the peak', () => {
     const world = running(2, AUTO);
     const scaleDown = { stabilizationWindowSeconds: 10, policies: [] };
-    const setTarget = (memoryPercent: number): void =>
-      world.change({ autoscaling: { mode: 'Auto', targets: { memoryPercent, cpuPercent: 0 }, scaleDown } });
+    const setTarget = (tasksPerSecond: number): void =>
+      world.change({ autoscaling: { mode: 'Auto', targets: { tasksPerSecond, cpuPercent: 0 }, scaleDown } });
     world.room = { brokers: 2, others };
-    setTarget(10);
+    setTarget(45);
     run(world, 10);
     expect(world.status).toMatchObject({ desiredBrokers: 3, phase: 'Degraded' });
-    setTarget(20);
+    setTarget(90);
     run(world, 40);
     expect(world.status).toMatchObject({ desiredBrokers: 2, phase: 'Ready' });
   });
