@@ -6,6 +6,7 @@ import { busLoad } from '../load/bus.ts';
 import type { LoadResult, Span } from '../load/meter.ts';
 import { openLoad } from '../load/open.ts';
 import { agents, standardShape } from '../load/shapes.ts';
+import { MANY_AGENTS_ROW } from '../many-agents/baseline.ts';
 import type { Rig } from '../rig.ts';
 import { measured } from '../run.ts';
 import type { Target } from '../steps/load.ts';
@@ -18,8 +19,9 @@ import type { BaselineRow } from './row.ts';
 
 const PYTHON_TASKS = 200;
 
-/** The rows by name. Each version runs with its own Python SDK and, except in `relayed`, with its default settings. */
+/** The rows by name. Each version runs with its own Python or Go SDK and, except in `relayed`, with its default settings. */
 export const ROWS: Readonly<Record<string, BaselineRow>> = {
+  'many-agents': MANY_AGENTS_ROW,
   sessions: {
     figures: ['small tasks/s', 'broker CPU, µs/task'],
     measure: (rig, version) =>

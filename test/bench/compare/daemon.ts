@@ -2,7 +2,7 @@ import type { ChildProcess } from 'node:child_process';
 import { connect } from 'node:net';
 import { dirname } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { cpuOfGroup, killGroup, spawnGroup } from './process-group.ts';
+import { cpuOfGroup, killGroup, rssMibOfGroup, spawnGroup } from './process-group.ts';
 
 const START_MS = 60_000;
 
@@ -65,6 +65,11 @@ export class Daemon {
   /** The CPU time of its running processes, in microseconds. */
   usage(): { readonly cpuUs: number } {
     return { cpuUs: cpuOfGroup(this.pid) };
+  }
+
+  /** The resident memory of its processes, in MiB. */
+  rssMib(): number {
+    return rssMibOfGroup(this.pid);
   }
 }
 

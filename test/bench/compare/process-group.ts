@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { cpuOf } from '../processes.ts';
+import { cpuOf, rssMibOf } from '../processes.ts';
 
 /** Ctrl-C does not reach other process groups, so this process kills them when it exits. */
 const running = new Set<number>();
@@ -42,7 +42,12 @@ function sendKill(group: number): void {
 
 /** The CPU time of the running processes of a group, in microseconds. */
 export function cpuOfGroup(group: number): number {
-  return membersOf(group).reduce((sum, pid) => sum + cpuIfRunning(pid), 0);
+  return membersOf(group).reduce((sum, pid) => sum + ifRunning(cpuOf, pid), 0);
+}
+
+/** The resident memory of the processes of a group, in MiB. */
+export function rssMibOfGroup(group: number): number {
+  return membersOf(group).reduce((sum, pid) => sum + ifRunning(rssMibOf, pid), 0);
 }
 
 /** The processes of a process group. */
@@ -59,9 +64,9 @@ function membersOf(group: number): number[] {
   });
 }
 
-function cpuIfRunning(pid: number): number {
+function ifRunning(read: (pid: number) => number, pid: number): number {
   try {
-    return cpuOf(pid);
+    return read(pid);
   } catch {
     // The process has just ended.
     return 0;

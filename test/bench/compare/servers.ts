@@ -127,8 +127,8 @@ export function redis(fsync: 'everysec' | 'always' = 'everysec'): Start {
   };
 }
 
-/** One RabbitMQ server. */
-export function rabbitMq(): Start {
+/** One RabbitMQ server, with these additional lines of `rabbitmq.conf`. */
+export function rabbitMq(moreSettings: readonly string[] = []): Start {
   return async (dir) => {
     const erlang = join(DEBIAN, 'usr/lib/erlang');
     const server = join(DEBIAN, 'usr/lib/rabbitmq/lib/rabbitmq_server-3.10.8/sbin/rabbitmq-server');
@@ -159,6 +159,7 @@ export function rabbitMq(): Start {
       'disk_free_limit.absolute = 50MB',
       // Faster than version 1.
       'classic_queue.default_version = 2',
+      ...moreSettings,
     ];
     writeFileSync(join(dir, 'rabbitmq.conf'), `${settings.join('\n')}\n`);
     writeFileSync(join(dir, 'enabled'), '[].\n');

@@ -5,7 +5,6 @@ import { promisify } from 'node:util';
 import { COMPILED } from '../../support/brokers/serve.ts';
 import { cpuOfGroup, killGroup, spawnGroup } from '../compare/process-group.ts';
 import type { Language } from './contenders.ts';
-import type { LoadOptions } from './typescript/system.ts';
 
 /** The interpreter of the environment that tools/compare/install.sh makes. */
 export const PYTHON = join(import.meta.dirname, '../../../.tools/compare/python/bin/python');
@@ -13,7 +12,7 @@ export const PYTHON = join(import.meta.dirname, '../../../.tools/compare/python/
 /** The folder of the load program for Go. */
 export const GO_MODULE = join(import.meta.dirname, 'go');
 
-/** The time limit for each line of a load program, and for its exit. */
+/** The default time limit for each line of a load program, and for its exit. */
 const TIMEOUT_MS = 30_000;
 
 /** The command of the load program of a language. The Go program is built into `folder` first. */
@@ -26,17 +25,25 @@ export async function commandOf(language: Language, folder: string): Promise<rea
   return [built];
 }
 
-/** A running load program: a worker or a requester. */
+/** A running load program, such as a worker or a requester. */
 export class Program {
   /** Rejects when the program has ended, with the end of its standard error. */
   readonly ended: Promise<never>;
   private readonly role: string;
+  private readonly timeoutMs: number;
   private readonly child: ReturnType<typeof spawnGroup>;
   private readonly lines: AsyncIterator<string, undefined>;
   private errors = '';
 
-  constructor([command, ...args]: readonly string[], options: LoadOptions, cwd: string) {
+  /** @param options the last argument of the program, as JSON. */
+  constructor(
+    [command, ...args]: readonly string[],
+    options: { readonly role: string },
+    cwd: string,
+    timeoutMs = TIMEOUT_MS,
+  ) {
     this.role = options.role;
+    this.timeoutMs = timeoutMs;
     // Child explains the cache.
     const env = { NODE_COMPILE_CACHE: COMPILED };
     this.child = spawnGroup(command!, [...args, JSON.stringify(options)], { env, cwd });
@@ -82,8 +89,8 @@ export class Program {
 
   private inTime<T>(waiting: Promise<T>, what: string): Promise<T> {
     return new Promise((resolve, reject) => {
-      const late = (): void => reject(this.failure(`did not ${what} within ${TIMEOUT_MS / 1000} s`));
-      const timer = setTimeout(late, TIMEOUT_MS);
+      const late = (): void => reject(this.failure(`did not ${what} within ${this.timeoutMs / 1000} s`));
+      const timer = setTimeout(late, this.timeoutMs);
       waiting.then(resolve, reject).finally(() => clearTimeout(timer));
     });
   }
