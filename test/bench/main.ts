@@ -7,9 +7,11 @@ import { parseArgs } from 'node:util';
 import { drawLines } from '../../src/cli/bench/svg.ts';
 import { measureCpuSteal } from './cpu-steal.ts';
 import { adapters } from './measure/adapters.ts';
+import { agentsScaleOut } from './measure/agents-scale-out.ts';
 import { capacity } from './measure/capacity.ts';
 import { failover } from './measure/failover.ts';
 import { latency } from './measure/latency.ts';
+import { manyAgents } from './measure/many-agents.ts';
 import { roundTrips } from './measure/round-trips.ts';
 import { scaleOut } from './measure/scale-out.ts';
 import { steps } from './measure/steps.ts';
@@ -23,6 +25,11 @@ import { UnsupportedError } from './unsupported.ts';
 
 /** The pages by name, in the order in which they are measured. */
 const MEASUREMENTS: Readonly<Record<string, Topic & { readonly run: (rig: Rig) => Promise<Report> }>> = {
+  'many-agents': {
+    title: 'Many agents',
+    question: 'How fast are a thousand agents, each on its own connection?',
+    run: manyAgents,
+  },
   streams: { title: 'Streams', question: "Does it keep up with my models' tokens?", run: streams },
   'round-trips': {
     title: 'Round trips',
@@ -35,6 +42,11 @@ const MEASUREMENTS: Readonly<Record<string, Topic & { readonly run: (rig: Rig) =
   adapters: { title: 'Adapters', question: 'What does an adapter add to my framework?', run: adapters },
   capacity: { title: 'Capacity', question: 'How much fits into one broker?', run: capacity },
   'scale-out': { title: 'Scale-out', question: 'Do more brokers do more?', run: scaleOut },
+  'agents-scale-out': {
+    title: 'Scale-out with many agents',
+    question: 'Do more brokers serve more requests between agents?',
+    run: agentsScaleOut,
+  },
   failover: { title: 'Failover', question: 'How long is the pause after a failure?', run: failover },
 };
 
@@ -51,7 +63,7 @@ const { values } = parseArgs({
     out: { type: 'string' },
     /** The folder for the logs of brokers. */
     folder: { type: 'string', default: DEFAULT_FOLDER },
-    /** Measures only the parts whose names contain this; for streams and round-trips, a regular expression. By default no pages are written then. */
+    /** Measures only the parts whose names contain this; for many-agents, streams and round-trips, a regular expression. By default no pages are written then. */
     match: { type: 'string', default: '' },
     /** The folder for CPU profiles of the brokers. */
     profile: { type: 'string' },

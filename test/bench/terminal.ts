@@ -1,6 +1,7 @@
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { constants } from 'node:os';
 import { join } from 'node:path';
+import { InvalidArgumentError } from 'commander';
 
 /** Where servers keep their data, unless `--folder` names another place. */
 export const DEFAULT_FOLDER = join(import.meta.dirname, '../../node_modules/.cache/bench');
@@ -24,5 +25,15 @@ export function progress(prefix: string): (text: string | undefined) => void {
     const seconds = Math.round((performance.now() - started) / 1000);
     if (stderr.isTTY) stderr.write(`\r\x1b[K${text === undefined ? '' : `${prefix} ${seconds} s: ${text}`}`);
     else if (text !== undefined) stderr.write(`${prefix} ${seconds} s: ${text}\n`);
+  };
+}
+
+/** Parses the value of an option as a number in a range. */
+export function within(min: number, max: number): (text: string) => number {
+  return (text) => {
+    const value = Number(text);
+    if (!(value >= min && value <= max))
+      throw new InvalidArgumentError(`Use a number from ${min} to ${max}.`);
+    return value;
   };
 }

@@ -54,6 +54,7 @@ const PROMISES = grid(
 export const METHOD = `
 A requester process sends a chat request as JSON, and waits for a JSON answer of ${ANSWER_KB} KB from a worker process. Both sides serialize
 and parse with the standard library, and the requester checks that each answer belongs to its request. The worker does nothing else.
+With AgentHub and RabbitMQ, each of the two processes has one connection.
 
 - **8 KB, 100 KB**: round trips a second with prompts of that size, and ${IN_FLIGHT} requests in flight.
 - **p50, p99**: the time of a round trip of 8 KB, one at a time.

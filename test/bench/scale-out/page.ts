@@ -77,7 +77,7 @@ limit. Brokers have their default settings, and write their history to JetStream
 - The rows with **three replicas** repeat the load of ${LARGEST} brokers, to measure the CPU time of three NATS servers.
 - The broker with **a whole core** serves ${WHOLE_CORE_CHATS} chats, to measure the CPU time of a turn without the small limit.
 
-For each broker, ${CLIENTS_PER_BROKER.webServers} web servers and ${CLIENTS_PER_BROKER.workers} workers connect with the TypeScript SDK. Every result and every token is checked.
+For each broker, ${CLIENTS_PER_BROKER.webServers} web servers and ${CLIENTS_PER_BROKER.workers} workers connect with the TypeScript SDK, each on its own connection. Every result and every token is checked.
 Each run forms a new cluster in processes that are already warm. A load runs for ${phases.rampMs / 1000} s without the limit and ${phases.warmMs / 1000} s with it, and is then
 measured for ${phases.measureMs / 1000} s. The most chats that a search finds are then measured for ${confirmMs / 1000} s, and lowered until they pass.
 ${quick ? '**This is a quick run, with one short round.**' : 'Figures are medians of three rounds, with their ranges. Ratios compare runs of the same round.'}

@@ -57,7 +57,7 @@ export async function againstDbos(rig: Rig): Promise<Part> {
   return {
     text: `
 **Steps.** One Python process starts tasks of ${STEPS} [steps](../guides/steps.md) and works on them, ${TASKS} at once. Each step returns 2 KB of JSON at once, so
-the figures are the overhead that a model call or a tool would get. ${durations(span)}
+the figures are the overhead that a model call or a tool would get. With AgentHub, the process has one connection. ${durations(span)}
 The fastest load of each system is measured for ${long.measureMs / 1000} s instead: ${TASKS} tasks on asyncio, and ${FEW_TASKS} tasks in DBOS.
 _One step_ is measured for another second, with one task at a time. _Resuming_ lasts from the answer to a question until a handler with
 1,000 recorded steps has passed that question. It was not measured for DBOS.

@@ -76,7 +76,7 @@ Every run checks that no token is lost, repeated or reordered.
 - **Redis Streams** runs with \`appendfsync everysec\`, so its readers don't wait for the disk. A list holds the prompts, and nothing
   retries a turn whose worker dies. The plain form has one \`XADD\` for each token, and one blocking \`XREAD\` for each chat. The **batched** form sends the \`XADD\`s of all
   chats in one pipeline, every 20 ms in Python and every millisecond in TypeScript, and reads all streams with one \`XREAD\`.
-- **Python to Python** has one worker process and one reader process, both on uvloop. The **highest load** is the most chats with a
+- **Python to Python** has one worker process and one reader process, both on uvloop. With AgentHub, each has one connection. The **highest load** is the most chats with a
   p99 delay of at most ${MAX_P99_MS} ms, searched in steps of ${Math.round((2 ** (1 / perDoubling) - 1) * 100)} %. The **first token** counts from the prompt, and is the median of ${IDLE_TURNS.measured} turns.
   A **plain request** follows each turn, with the same prompt and a short result. Both follow a pause of ${IDLE_TURNS.pauseMs} ms, in new processes.
   The requests of [Round trips](round-trips.md) have no pauses and follow a warm-up, so their times are not comparable.

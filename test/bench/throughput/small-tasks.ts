@@ -40,7 +40,8 @@ const CONTENDERS: readonly (readonly [Start, Readonly<Record<string, ClientSpec>
 const HEADLINES = ['AgentHub', 'RabbitMQ, quorum queue', 'RabbitMQ, classic queue', 'JetStream'];
 
 const method = (span: Span): string => `
-**Small tasks.** One Node process publishes tasks of ${LOAD.payloadBytes} bytes to one queue, and completes them without a result. Up to
+**Small tasks.** One Node process publishes tasks of ${LOAD.payloadBytes} bytes to one queue, and completes them without a result. The
+publisher and the worker have a connection each. Up to
 ${short(LOAD.outstanding)} tasks are unfinished. Except in BullMQ, the worker's window or prefetch is ${WINDOW.toLocaleString('en')}. ${durations(span)}
 The first row, RabbitMQ and JetStream are measured for ${HEADLINE_MS / 1000} s instead.
 

@@ -1,0 +1,114 @@
+import { join } from 'node:path';
+import { COMPILED } from '../../support/brokers/serve.ts';
+import { freePort } from '../../support/network/ports.ts';
+import { Daemon } from '../compare/daemon.ts';
+import type { Start } from '../compare/servers.ts';
+import { agentHub, rabbitMq, withServers } from '../compare/servers.ts';
+import type { Client, Figures, Load } from './agents.ts';
+import { runFleet } from './agents.ts';
+import { programOf } from './build.ts';
+import type { LoadName } from './loads.ts';
+import { usageOf } from './loads.ts';
+
+/** A row of the tables. */
+export interface Contender {
+  readonly name: string;
+  readonly start: Start;
+  readonly client: Client;
+  readonly loads: readonly LoadName[];
+  /** Whether the README may show its rate, which is then measured for longer. */
+  readonly isHeadline: boolean;
+}
+
+/** The figures of a contender in one round. */
+export type Run = Readonly<Partial<Record<LoadName, Figures>>>;
+
+/** The rows that the ratios compare. */
+export const AGENTHUB = 'AgentHub';
+export const BARE = 'bare grpc-js';
+
+const ALL_LOADS: readonly LoadName[] = ['saturation', 'steady', 'slow'];
+
+/** The kinds of queues. The server's default is version 2 of classic queues, which have a store each. */
+const QUEUES = {
+  'classic queues': { start: rabbitMq(), queue: {} },
+  'classic queues of version 1': { start: rabbitMq(), queue: { 'x-queue-version': 1 } },
+  'classic queues with a shared store': { start: rabbitMq(['queue_index_embed_msgs_below = 0']), queue: {} },
+  'quorum queues': { start: rabbitMq(), queue: { 'x-queue-type': 'quorum' } },
+} as const;
+
+type QueueKind = keyof typeof QUEUES;
+
+/** The rows of the page. RabbitMQ has its fastest configuration with stored answers, and its fastest of all. */
+export const CONTENDERS: readonly Contender[] = [
+  { name: AGENTHUB, start: agentHub(), client: { system: 'agenthub' }, loads: ALL_LOADS, isHeadline: true },
+  onRabbitMq('classic queues', true),
+  onRabbitMq('classic queues', false),
+  {
+    name: BARE,
+    start: bareRelay,
+    client: { system: 'bare' },
+    // Only the requests in flight would limit its rate with slow handlers.
+    loads: ['saturation', 'steady'],
+    isHeadline: false,
+  },
+  {
+    name: 'AgentHub, three replicas',
+    start: agentHub({}, 3),
+    client: { system: 'agenthub' },
+    loads: ['saturation', 'steady'],
+    isHeadline: false,
+  },
+];
+
+/** The rows of the page, and the other configurations of RabbitMQ. */
+export const VARIANTS: readonly Contender[] = [
+  ...CONTENDERS.filter(({ client }) => client.system !== 'rabbitmq'),
+  ...(Object.keys(QUEUES) as QueueKind[]).flatMap((kind) => [
+    onRabbitMq(kind, true),
+    onRabbitMq(kind, false),
+  ]),
+];
+
+/** Measures loads of a contender on new servers, which keep their data below `folder`. */
+export async function runContender(
+  folder: string,
+  { start, client }: Contender,
+  agents: number,
+  loads: readonly (readonly [LoadName, Load])[],
+): Promise<Run> {
+  const program = await programOf(folder);
+  return withServers(folder, start, ({ daemons }) => {
+    const addresses = [`127.0.0.1:${daemons[0].options.port}`];
+    return runFleet(
+      program,
+      { ...client, addresses, agents, loads: Object.fromEntries(loads) },
+      usageOf(daemons),
+    );
+  });
+}
+
+function onRabbitMq(kind: QueueKind, storesAnswers: boolean): Contender {
+  const { start, queue } = QUEUES[kind];
+  return {
+    name: `RabbitMQ, ${kind}, ${storesAnswers ? 'stored answers' : 'direct reply-to'}`,
+    start,
+    client: { system: 'rabbitmq', queue, storesAnswers },
+    loads: ALL_LOADS,
+    isHeadline: true,
+  };
+}
+
+async function bareRelay(dir: string): ReturnType<Start> {
+  const port = await freePort();
+  const relay = new Daemon({
+    name: BARE,
+    command: process.execPath,
+    args: [join(import.meta.dirname, 'bare-grpc/main.ts'), `${port}`],
+    env: { NODE_COMPILE_CACHE: COMPILED },
+    port,
+    dir,
+  });
+  await relay.start();
+  return { daemons: [relay] };
+}

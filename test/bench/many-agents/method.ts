@@ -1,0 +1,65 @@
+import { short } from '../figures.ts';
+import { grid } from '../report.ts';
+import { HEADLINE_MS } from '../rounds.ts';
+import { CONCURRENCY, SIZE } from './agents.ts';
+import { loadsOf, MEASURE_MS, SLOW, STEADY_RATE } from './loads.ts';
+
+const CLASSIC_POWER = 'Both may be lost, because the confirm of a classic queue does not promise a flush.';
+
+/** What each contender promises, as configured here. */
+const PROMISES = grid(
+  ['', 'the server process crashes', 'the power fails'],
+  [
+    ['AgentHub', 'Both are kept.', 'Both are kept.'],
+    [
+      'AgentHub, three replicas',
+      'Both are kept, also if one NATS server is lost.',
+      'About the last second may be lost if the NATS servers fail together.',
+    ],
+    ['RabbitMQ, stored answers', 'Both are kept.', CLASSIC_POWER],
+    ['RabbitMQ, direct reply-to', 'The request is kept. An answer in transit is lost.', CLASSIC_POWER],
+    ['bare grpc-js', 'Both are lost.', 'Both are lost.'],
+  ],
+);
+
+/** The method and its limits, in Markdown. */
+export function methodOf(agents: number): string {
+  const warmUps = Object.values(loadsOf(agents, MEASURE_MS)).map(
+    ({ rampMs, warmMs }) => (rampMs + warmMs) / 1000,
+  );
+  const slowInFlight = short(agents * SLOW.inFlightPerAgent);
+  return `
+One Go process runs ${short(agents)} named agents, each on its own connection. An agent sends requests of ${SIZE} bytes to random other agents,
+and answers up to ${CONCURRENCY} requests at a time, with as many bytes. Each answer must belong to its request, and come from the right agent.
+A failed request, a wrong answer or a missing answer fails the run.
+
+- **Saturation**: each agent has one request in flight. So the latency is mostly the wait behind the other agents.
+- **${STEADY_RATE} requests a second** are sent at random times, whether the server keeps up or not. A latency counts from when the request was due.
+- **Handlers that take a second**: ${slowInFlight} requests are in flight, so no system can exceed ${slowInFlight} a second. Below that rate, the server
+  is saturated while it holds thousands of open requests. The latency includes the handler's second.
+
+The loads of a row run in this order, with the same servers and connections. A full run warms them up for ${warmUps.join(', ')} s, and measures each for
+${MEASURE_MS / 1000} s. The saturation of AgentHub and RabbitMQ is measured for ${HEADLINE_MS / 1000} s instead. Slow effects, such as a full history, don't appear.
+The agents need a part of the machine, so a server that can use several cores would gain more from a larger machine. There is no TLS.
+
+- **AgentHub** is one broker with its default settings, which keeps its log and a [history](../guides/history.md) in files. The agents use \`Request\` and
+  \`Work\` of the Go SDK. With _three replicas_, the broker is a cluster of one on three NATS servers, whose CPU time and memory are
+  included. The history's indexer does not run.
+- **RabbitMQ** (\`amqp091-go\`): each agent has one channel and one durable queue. Requests are persistent, with asynchronous confirms.
+  A request ends when its confirm and its answer have arrived. A _stored answer_ goes to the requester's queue, and its confirm precedes the
+  acknowledgement of the request. _Direct reply-to_ does not store the answer. Classic queues use version 2 of their storage, unless the row
+  names another. Newer versions of RabbitMQ than Debian's were not measured.
+- **Bare grpc-js** is the limit of AgentHub's transport. The relay forwards each request and each answer to the stream of its receiver, and
+  returns a heartbeat of each agent every 3 s. It checks, acknowledges and stores nothing.
+
+With these settings, the systems promise different things for an acknowledged request and its answer:
+
+${PROMISES}
+
+**The broker on NATS** is configured as in a cluster, with 16 shards and one NATS server, whose usage is not included. Each point is measured once, for
+${MEASURE_MS / 1000} s. The order is: no agents, idle agents, the rates from the highest to the lowest, and saturation. So the code is already compiled
+at the low rates, and their memory includes what the highest rate has left. The largest fleet has a new broker. An idle agent has
+sent and answered one request.
+
+\`node test/bench/many-agents/main.ts --help\` measures single rows, and other configurations of RabbitMQ.`.trim();
+}

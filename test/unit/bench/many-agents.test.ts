@@ -1,0 +1,33 @@
+import { expect, test } from '@jest/globals';
+import type { Figures } from '../../bench/many-agents/agents.ts';
+import { doubtsOf, tablesOf } from '../../bench/many-agents/page.ts';
+
+test('ratios compare the runs of the same round, and only the loads that both rows have', () => {
+  const runs = {
+    AgentHub: [
+      { saturation: figures(3000, 300), steady: figures(500, 900) },
+      { saturation: figures(1000, 800), steady: figures(500, 900) },
+    ],
+    'RabbitMQ, classic queues': [{ saturation: figures(1500, 1) }, { saturation: figures(250, 1) }],
+    'bare grpc-js': [{ saturation: figures(9000, 100) }, { saturation: figures(9000, 160) }],
+  };
+  expect(tablesOf({ agents: 1000, runs, curve: [] }).at(-1)!.rows).toEqual([
+    ['CPU per request at saturation', 'bare grpc-js', '3 (3 – 5)'],
+    ['requests/s at saturation', 'RabbitMQ, classic queues', '2 (2 – 4)'],
+  ]);
+});
+
+test('the report names rows that fall behind the open loop, or that the requests in flight limit', () => {
+  const runs = {
+    behind: [{ steady: figures(400, 1), slow: figures(1000, 1) }],
+    limited: [{ steady: figures(495, 1), slow: figures(5900, 1) }],
+  };
+  expect(doubtsOf({ agents: 1000, runs, curve: [] })).toEqual([
+    { name: expect.stringContaining('did not keep up'), value: 'behind' },
+    { name: expect.stringContaining('requests in flight'), value: 'limited' },
+  ]);
+});
+
+function figures(perSecond: number, cpuUs: number): Figures {
+  return { perSecond, cpuUs, cores: 1, rssMib: 1, agentsCores: 1, idle: 0, p50Ms: 1, p99Ms: 1 };
+}
