@@ -15,6 +15,8 @@ export interface LedgerTotals {
   readonly redelivered: number;
   /** Results beyond the first of a task. */
   readonly doubled: number;
+  /** Results that are not the agent's answer, or that have reached another requester. */
+  readonly wrong: number;
   /** First deliveries that came after that of a later task from the same publisher to the same agent. */
   readonly disordered: number;
 }
@@ -28,7 +30,7 @@ const COMPLETED = 16;
 /** Records what has happened to each task, in one byte per task. The tasks of a publisher are numbered from 0. */
 export class Ledger {
   private readonly pages: Uint8Array[];
-  /** The latest task that each agent has received from each publisher. */
+  /** The latest task that each agent has received from each publisher, plus 1. */
   private readonly newest: Int32Array;
   private readonly agents: number;
   private readonly priorities: number;
@@ -40,6 +42,7 @@ export class Ledger {
     undecided: 0,
     redelivered: 0,
     doubled: 0,
+    wrong: 0,
     disordered: 0,
   };
   /** Number of tasks that have ended or were not accepted. */
@@ -54,7 +57,7 @@ export class Ledger {
    */
   constructor(publishers: number, agents: number, results: boolean, priorities = 1) {
     this.pages = Array.from({ length: publishers }, () => new Uint8Array(1024));
-    this.newest = new Int32Array(publishers * agents * priorities).fill(-1);
+    this.newest = new Int32Array(publishers * agents * priorities);
     this.priorities = priorities;
     this.agents = agents;
     this.end = results ? COMPLETED : DELIVERED;
@@ -100,12 +103,18 @@ export class Ledger {
     }
     const stream = (publisher * this.agents + agent) * this.priorities + (task % this.priorities);
     if (task < this.newest[stream]!) this.counts.disordered++;
-    else this.newest[stream] = task;
+    else this.newest[stream] = task + 1;
   }
 
   /** Called when the publisher has received a result. */
   complete(publisher: number, task: number): void {
     if (this.mark(publisher, task, COMPLETED) & COMPLETED) this.counts.doubled++;
+  }
+
+  /** Called for a wrong result. Its task is unknown, so the task is no longer awaited and counts as lost. */
+  markWrong(): void {
+    this.counts.wrong++;
+    this.settled++;
   }
 
   /** Totals over all tasks. */

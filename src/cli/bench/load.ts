@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks';
 import type { BatchWorker, Delivery, Hub } from '../../client/index.ts';
 import { PRIORITIES } from '../../wire/native/tasks/task-options.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
@@ -8,7 +9,8 @@ import { retryable } from '../../std/errors.ts';
 import { Scanner } from '../../wire/codec/scanner.ts';
 import { Ledger } from './ledger.ts';
 import type { BenchPlan } from './plan.ts';
-import { due, dueAt } from './plan.ts';
+import { due, dueAt, recipientOf } from './plan.ts';
+import type { Stamp } from './stamp.ts';
 import { readStamp, STAMP_BYTES, writeStamp } from './stamp.ts';
 import type { Timeline } from './timeline.ts';
 import type { Timings } from './timings.ts';
@@ -49,7 +51,12 @@ export class Load {
   private readonly sent: number[];
   private readonly scanner = new Scanner();
   private readonly workers: BatchWorker[] = [];
-  private waiters: (() => void)[] = [];
+  private readonly waiters: (() => void)[] = [];
+  /** The functions that end the running handlers. */
+  private readonly handlers = new Set<() => void>();
+  /** Whether handlers end early. Latencies are then too short, and are not recorded. */
+  private isCutShort = false;
+  private loopAfterWarmup = performance.eventLoopUtilization();
   private startMs = 0;
   /** Number of tasks that had ended when the warm-up was over. */
   private endedInWarmup = 0;
@@ -58,6 +65,8 @@ export class Load {
   private fatalError: HubError | undefined;
   /** Number of tasks that ended after the warm-up and before the load stopped. */
   measured = 0;
+  /** Share of that time in which the event loop of this process was busy. */
+  utilization = 0;
 
   constructor(parts: LoadOptions) {
     const { publishers, agents, results, mixedPriorities } = parts.plan;
@@ -68,20 +77,24 @@ export class Load {
 
   /** Attaches the agents, and the publishers to their results. */
   async attach(): Promise<void> {
-    const { plan, run, hubs } = this.parts;
+    const { plan, hubs } = this.parts;
     const attached: Promise<BatchWorker>[] = [];
     for (let agent = 0; agent < plan.agents; agent++) {
       const work = (deliveries: Delivery[], worker: BatchWorker): void =>
         this.work(agent, deliveries, worker);
-      const options = { window: plan.window, agent: `${run}-agent-${agent}` };
-      attached.push(hubOf(hubs, agent).workBatch(this.mailbox(agent), work, options));
+      const options = { window: plan.window, agent: this.name('agent', agent) };
+      attached.push(
+        hubOf(hubs, agent).workBatch(this.name('mailbox', agent % plan.mailboxes), work, options),
+      );
     }
     if (plan.results) {
       for (const [session, hub] of hubs.entries()) {
         const receiveResults = (deliveries: Delivery[], worker: BatchWorker): void =>
-          this.receiveResults(deliveries, worker);
+          this.receiveResults(session, deliveries, worker);
         attached.push(
-          hub.workBatch(replyMailbox(this.requester(session)), receiveResults, { window: RESULT_WINDOW }),
+          hub.workBatch(replyMailbox(this.name('publisher', session)), receiveResults, {
+            window: RESULT_WINDOW,
+          }),
         );
       }
     }
@@ -101,12 +114,10 @@ export class Load {
     clock.after(plan.warmupMs, () => {
       this.parts.timings.begin();
       this.endedInWarmup = this.ledger.ended;
+      this.loopAfterWarmup = performance.eventLoopUtilization();
     });
     const timer = clock.after(length, () => this.stop());
-    const publishers = Array.from({ length: plan.publishers }, (_, publisher) =>
-      plan.rate > 0 ? this.paced(publisher, length) : this.saturated(publisher),
-    );
-    await Promise.all(publishers);
+    await (plan.rate > 0 ? this.paced(length) : this.saturated());
     timer.cancel();
     if (this.fatalError !== undefined) throw this.fatalError;
     await this.awaitInFlight();
@@ -118,7 +129,15 @@ export class Load {
     this.stopped = true;
     this.parts.timings.end();
     this.measured = this.ledger.ended - this.endedInWarmup;
+    this.utilization = performance.eventLoopUtilization(this.loopAfterWarmup).utilization;
     this.wakePublishers();
+  }
+
+  /** Stops publishing, and ends handlers at once, so that the remaining tasks leave the broker soon. */
+  interrupt(): void {
+    this.stop();
+    this.isCutShort = this.parts.plan.handlerMs > 0;
+    for (const finish of this.handlers) finish();
   }
 
   /** Detaches all workers. */
@@ -128,17 +147,19 @@ export class Load {
 
   // ── Publishers ───────────────────────────────────────────────────────────────────────────────
 
-  private paced(publisher: number, length: number): Promise<void> {
+  private paced(length: number): Promise<void> {
     const { plan, clock } = this.parts;
     const pending = new Set<Promise<void>>();
     return new Promise((resolve) => {
       const tick = (): void => {
         const now = Math.min(clock.now() - this.startMs, length);
-        for (let left = due(plan, publisher, now) - this.sent[publisher]!; left > 0; left -= plan.batch) {
-          const batch = this.publish(publisher, Math.min(left, plan.batch)).finally(() =>
-            pending.delete(batch),
-          );
-          pending.add(batch);
+        for (const [publisher, sent] of this.sent.entries()) {
+          for (let left = due(plan, publisher, now) - sent; left > 0; left -= plan.batch) {
+            const batch = this.publish(publisher, Math.min(left, plan.batch)).finally(() =>
+              pending.delete(batch),
+            );
+            pending.add(batch);
+          }
         }
         if (this.stopped) void Promise.all(pending).then(() => resolve());
         else clock.after(PACE_MS, tick);
@@ -147,16 +168,18 @@ export class Load {
     });
   }
 
-  private async saturated(publisher: number): Promise<void> {
+  private async saturated(): Promise<void> {
     const { plan } = this.parts;
-    const publishLoop = async (): Promise<void> => {
+    const publishLoop = async (publisher: number): Promise<void> => {
       while (!this.stopped) {
         if (this.ledger.inFlight >= plan.unfinished)
           await new Promise<void>((resolve) => this.waiters.push(resolve));
         else await this.publish(publisher, plan.batch);
       }
     };
-    await Promise.all(Array.from({ length: PIPELINE }, publishLoop));
+    // The loops of one publisher are not adjacent, because their tasks would then share a frame.
+    const length = PIPELINE * plan.publishers;
+    await Promise.all(Array.from({ length }, (_, loop) => publishLoop(loop % plan.publishers)));
   }
 
   private async publish(publisher: number, tasks: number): Promise<void> {
@@ -165,14 +188,14 @@ export class Load {
     this.sent[publisher] = first + tasks;
     this.ledger.send(tasks);
     const now = clock.now();
-    const requester = plan.results ? this.requester(publisher % hubs.length) : '';
-    const sizes = plan.payloadBytes;
+    const requester = plan.results ? this.name('publisher', publisher % hubs.length) : '';
     const inputs = Array.from({ length: tasks }, (_, index) => {
       const number = first + index;
-      const payload = Buffer.alloc(sizes[number % sizes.length]!);
+      const payload = Buffer.alloc(this.payloadBytes(number));
       const dueMs = plan.rate > 0 ? this.startMs + dueAt(plan, publisher, number) : now;
       writeStamp(payload, publisher, number, dueMs);
-      const task = { to: this.mailbox(publisher + number), type: TYPE, requester, payload };
+      const to = this.name('mailbox', recipientOf(plan, publisher, number));
+      const task = { to, type: TYPE, requester, payload };
       if (!plan.mixedPriorities) return task;
       return { ...task, priority: PRIORITIES[number % PRIORITIES.length]! };
     });
@@ -191,17 +214,23 @@ export class Load {
     if (this.fatalError !== undefined) this.stop();
   }
 
+  /** Wakes only the publishers that may send, because thousands may wait. */
   private wakePublishers(): void {
-    const { waiters } = this;
-    this.waiters = [];
-    for (const run of waiters) run();
+    const { unfinished, batch } = this.parts.plan;
+    const batches = this.stopped ? Infinity : Math.ceil((unfinished - this.ledger.inFlight) / batch);
+    for (const run of this.waiters.splice(0, batches)) run();
   }
 
-  /** Resolves when no tasks are in flight, or after `settleMs`. */
+  /** Resolves when no tasks are in flight, or when tasks no longer end. */
   private async awaitInFlight(): Promise<void> {
     const { plan, clock } = this.parts;
-    const giveUpAt = clock.now() + plan.settleMs;
-    while (this.ledger.inFlight > 0 && clock.now() <= giveUpAt) await sleep(clock, 20);
+    let { ended } = this.ledger;
+    let endedAt = clock.now();
+    while (this.ledger.inFlight > 0 && clock.now() <= endedAt + plan.handlerMs + plan.settleMs) {
+      await sleep(clock, 20);
+      if (this.ledger.ended > ended) endedAt = clock.now();
+      ended = this.ledger.ended;
+    }
   }
 
   // ── Agents ───────────────────────────────────────────────────────────────────────────────────
@@ -214,13 +243,13 @@ export class Load {
       const at = this.find(TASK_PAYLOAD, frame, start, end);
       const { publisher, number, dueMs } = readStamp(frame, at);
       this.ledger.deliver(publisher, number, agent);
-      timings.record('delivered', now, dueMs);
+      if (!this.isCutShort) timings.record('delivered', now, dueMs);
       if (!plan.results) {
         timeline.record(now, dueMs);
         continue;
       }
-      const payload = frame.subarray(at, at + STAMP_BYTES);
-      worker.complete(delivery, { payload, contentType: '', headers: undefined });
+      const payload = frame.subarray(at, at + this.resultBytes(number));
+      this.afterHandler(() => worker.complete(delivery, { payload, contentType: '', headers: undefined }));
     }
     if (!plan.results) {
       worker.settleAll(deliveries);
@@ -228,17 +257,46 @@ export class Load {
     }
   }
 
-  private receiveResults(deliveries: readonly Delivery[], worker: BatchWorker): void {
+  /** Uses a timer instead of an async handler, whose start the SDK would delay in a busy process. */
+  private afterHandler(complete: () => void): void {
+    const { plan, clock } = this.parts;
+    if (plan.handlerMs === 0 || this.isCutShort) return complete();
+    const finish = (): void => {
+      timer.cancel();
+      this.handlers.delete(finish);
+      complete();
+    };
+    const timer = clock.after(plan.handlerMs, finish);
+    this.handlers.add(finish);
+  }
+
+  private receiveResults(session: number, deliveries: readonly Delivery[], worker: BatchWorker): void {
     const { clock, timings, timeline } = this.parts;
     const now = clock.now();
-    for (const { frame, start, end } of deliveries) {
-      const { publisher, number, dueMs } = readStamp(frame, this.find(RESULT_PAYLOAD, frame, start, end));
-      this.ledger.complete(publisher, number);
-      timings.record('completed', now, dueMs);
-      timeline.record(now, dueMs);
+    for (const delivery of deliveries) {
+      const stamp = this.answerIn(delivery, session);
+      if (stamp === undefined) {
+        this.ledger.markWrong();
+        continue;
+      }
+      this.ledger.complete(stamp.publisher, stamp.number);
+      if (this.isCutShort) continue;
+      timings.record('completed', now, stamp.dueMs);
+      timeline.record(now, stamp.dueMs);
     }
     worker.settleAll(deliveries);
     this.wakePublishers();
+  }
+
+  /** The stamp of a result; undefined unless the result answers a task of this session. */
+  private answerIn({ frame, start, end }: Delivery, session: number): Stamp | undefined {
+    const at = this.find(RESULT_PAYLOAD, frame, start, end);
+    const bytes = this.scanner.field === RESULT_PAYLOAD ? this.scanner.stop - at : 0;
+    if (bytes < STAMP_BYTES) return undefined;
+    const stamp = readStamp(frame, at);
+    const { publisher, number } = stamp;
+    const wasSent = publisher % this.parts.hubs.length === session && number < (this.sent[publisher] ?? 0);
+    return wasSent && bytes === this.resultBytes(number) ? stamp : undefined;
   }
 
   /** Offset of a field's value in a message. */
@@ -249,12 +307,18 @@ export class Load {
     return scanner.start;
   }
 
-  private mailbox(number: number): string {
-    return `${this.parts.run}-mailbox-${number % this.parts.plan.mailboxes}`;
+  private payloadBytes(task: number): number {
+    const sizes = this.parts.plan.payloadBytes;
+    return sizes[task % sizes.length]!;
   }
 
-  private requester(session: number): string {
-    return `${this.parts.run}-publisher-${session}`;
+  private resultBytes(task: number): number {
+    return this.parts.plan.mesh ? this.payloadBytes(task) : STAMP_BYTES;
+  }
+
+  private name(role: 'agent' | 'mailbox' | 'publisher', number: number): string {
+    const { run, plan } = this.parts;
+    return `${run}-${plan.mesh ? 'agent' : role}-${number}`;
   }
 }
 

@@ -1,3 +1,5 @@
+import { mix } from '../../std/hash/murmur3.ts';
+
 /** The parameters of a benchmark. Times are in milliseconds, sizes in bytes. */
 export interface BenchPlan {
   readonly publishers: number;
@@ -26,7 +28,14 @@ export interface BenchPlan {
   readonly breakMs: number;
   /** Whether publishers want results. Without them, completions are not measured. */
   readonly results: boolean;
-  /** How long to wait for the last tasks. */
+  /**
+   * Whether agents send requests to each other: the publisher, worker and mailbox with the same number share a name,
+   * recipients are random, and a result repeats the whole payload.
+   */
+  readonly mesh: boolean;
+  /** Time that an agent takes for each task. */
+  readonly handlerMs: number;
+  /** How long to wait for the next of the last tasks, in addition to `handlerMs`. */
   readonly settleMs: number;
 }
 
@@ -46,8 +55,16 @@ const BASE: BenchPlan = {
   mixedPriorities: false,
   breakMs: 0,
   results: true,
+  mesh: false,
+  handlerMs: 0,
   settleMs: 30_000,
 };
+
+/** Agents that send each other requests, each on its own connection, with one unfinished request per agent. */
+export function meshOf(agents: number): BenchPlan {
+  const perAgent = { publishers: agents, mailboxes: agents, sessions: agents, unfinished: agents };
+  return { ...BASE, ...perAgent, agents, mesh: true, rate: 0, warmupMs: 5000 };
+}
 
 /** Predefined plans. */
 export const SCENARIOS: Readonly<Record<string, BenchPlan>> = {
@@ -61,11 +78,22 @@ export const SCENARIOS: Readonly<Record<string, BenchPlan>> = {
   bursts: { ...BASE, rate: 2000, agents: 200, mailboxes: 200, fanOut: 200, batch: 200 },
   /** Many agents with a mailbox each, over many connections. */
   crowd: { ...BASE, rate: 5000, agents: 2000, mailboxes: 2000, sessions: 50, publishers: 50, batch: 10 },
+  /** A thousand agents, each on its own connection. */
+  mesh: meshOf(1000),
   /** Small to large payloads, in all priorities. */
   mixed: { ...BASE, payloadBytes: [128, 1024, 16_384, 131_072], mixedPriorities: true },
   /** Connections break all the time. */
   flaky: { ...BASE, sessions: 4, breakMs: 500 },
 };
+
+/** The number of the mailbox that gets a publisher's task number `task`. */
+export function recipientOf({ mesh, mailboxes, fanOut }: BenchPlan, publisher: number, task: number): number {
+  if (!mesh) return (publisher + task) % mailboxes;
+  // A hash instead of a random number, so that the tasks of one fan-out share an offset and reach different mailboxes.
+  const offset = mix(mix(publisher + 1) + Math.floor(task / fanOut)) >>> 0;
+  const others = Math.max(fanOut, mailboxes - 1);
+  return (publisher + 1 + ((offset + task) % others)) % mailboxes;
+}
 
 /** The part of a plan that decides when tasks are due. */
 type Schedule = Pick<BenchPlan, 'rate' | 'publishers' | 'fanOut'>;

@@ -1,6 +1,6 @@
 import { durabilityName } from '../../client/messages.ts';
 import type { DescribeClusterResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { bytes, count, milliseconds, rate } from '../output/format.ts';
+import { bytes, count, milliseconds, percent, rate } from '../output/format.ts';
 import type { Output } from '../output/output.ts';
 import { numberColumn } from '../output/output.ts';
 import type { LedgerTotals } from './ledger.ts';
@@ -9,22 +9,26 @@ import type { BenchPlan } from './plan.ts';
 import type { Timeline } from './timeline.ts';
 import type { Timings } from './timings.ts';
 
+/** Above this utilization of its event loop, the benchmark delays its own tasks. */
+const SATURATED = 0.9;
+
 /** The outcome of a benchmark. */
 export interface BenchOutcome {
   readonly plan: BenchPlan;
   readonly cluster: DescribeClusterResponse;
-  readonly load: Pick<Load, 'ledger' | 'measured'>;
+  readonly load: Pick<Load, 'ledger' | 'measured' | 'utilization'>;
   readonly timings: Timings;
   readonly timeline: Timeline;
   /** Number of connections broken on purpose. */
   readonly broken: number;
 }
 
-/** Describes lost, duplicated and reordered tasks; empty if there are none. */
-export function describeFaults({ lost, doubled, disordered }: LedgerTotals): string {
+/** Describes lost, duplicated and reordered tasks, and wrong results; empty if there are none. */
+export function describeFaults({ lost, doubled, wrong, disordered }: LedgerTotals): string {
   const faults = [
     lost > 0 ? `${count(lost)} accepted tasks lost` : '',
     doubled > 0 ? `${count(doubled)} results duplicated` : '',
+    wrong > 0 ? `${count(wrong)} results wrong` : '',
     disordered > 0 ? `${count(disordered)} tasks out of order` : '',
   ];
   return faults.filter((fault) => fault !== '').join(', ');
@@ -38,6 +42,7 @@ export function reportView({ plan, cluster, load, timings, timeline, broken }: B
     broker: { id: cluster.broker, log: cluster.log, durability: durabilityName(cluster.durability) },
     seconds: timings.seconds,
     tasksPerSecond: perSecond(load, timings),
+    benchUtilization: load.utilization,
     latencyMs: { ack, delivered, ...(plan.results ? { completed } : {}) },
     ledger: load.ledger.totals(),
     ...(plan.breakMs > 0 ? { connectionsBroken: broken } : {}),
@@ -47,7 +52,7 @@ export function reportView({ plan, cluster, load, timings, timeline, broken }: B
 
 /** The report as human-readable text. */
 export function reportText({ plan, cluster, load, timings, broken }: BenchOutcome, output: Output): string {
-  const { bold, dim, green, red } = output.colors;
+  const { bold, dim, green, red, yellow } = output.colors;
   const totals = load.ledger.totals();
   const { ack, delivered, completed } = timings.percentiles();
   const rows = [
@@ -57,12 +62,15 @@ export function reportText({ plan, cluster, load, timings, broken }: BenchOutcom
   ];
   const targetRate = plan.rate > 0 ? `${count(plan.rate)} tasks/s` : 'saturation';
   const faults = describeFaults(totals);
+  const bottleneck = `The benchmark was busy ${percent(load.utilization)} of the time, so the broker may be faster. Run several benchmarks at once, on other cores than the broker.`;
   return [
     `${targetRate}, ${plan.publishers} publishers, ${plan.agents} agents on ${plan.mailboxes} mailboxes, ` +
-      `${plan.sessions} sessions, ${plan.fanOut > 1 ? `${plan.fanOut} tasks at a time, ` : ''}${plan.payloadBytes.map(bytes).join(', ')} payload, batches of up to ${plan.batch}; ` +
+      `${plan.sessions} sessions, ${plan.fanOut > 1 ? `${plan.fanOut} tasks at a time, ` : ''}${plan.payloadBytes.map(bytes).join(', ')} payload, batches of up to ${plan.batch}` +
+      `${plan.handlerMs > 0 ? `, handlers of ${count(plan.handlerMs)} ms` : ''}; ` +
       `log: ${cluster.log}, ${durabilityName(cluster.durability)}`,
     '',
     `${bold(`${rate(perSecond(load, timings))} tasks/s`)} ended in ${timings.seconds.toFixed(1)} s`,
+    ...(load.utilization > SATURATED ? [yellow(bottleneck)] : []),
     '',
     output.table(rows, [
       { head: 'LATENCY (ms)', value: ({ name }) => name },

@@ -10,6 +10,8 @@ import { BadOutcome } from '../failure.ts';
 import { count, rate } from '../output/format.ts';
 import { Progress } from '../output/progress.ts';
 import { aborted } from '../terminal.ts';
+import { CachingCli } from './caching-cli.ts';
+import { checkOpenFiles, connectAll } from './connections.ts';
 import { Load } from './load.ts';
 import type { BenchPlan } from './plan.ts';
 import { reportText, reportView, describeFaults } from './report.ts';
@@ -23,17 +25,18 @@ const PROGRESS_MS = 100;
  * Runs a benchmark, and prints a report.
  *
  * @param plot file for a chart
- * @throws BadOutcome if tasks were lost, duplicated or out of order; HubError `cancelled` if it was interrupted before it
+ * @throws BadOutcome if tasks were lost, duplicated or out of order, or results were wrong; HubError `cancelled` if it was interrupted before it
  *   had begun.
  */
 export async function runBench(
-  cli: Cli,
+  { terminal, clock, version }: Cli,
   command: Command,
   plan: BenchPlan,
   plot: string | undefined,
 ): Promise<void> {
-  const { clock, terminal } = cli;
+  const cli = new CachingCli(terminal, clock, version);
   const output = cli.output(command);
+  checkOpenFiles(plan);
   // Called first: if the caller lacks this permission, the whole run would end without a report.
   using broker = cli.caller(command);
   const cluster = await broker.call(Broker.method.describeCluster, {});
@@ -45,9 +48,7 @@ export async function runBench(
   const hubs: Hub[] = [];
   let breaking: Timer | undefined;
   try {
-    hubs.push(
-      ...(await Promise.all(Array.from({ length: plan.sessions }, () => cli.connect(command, '', options)))),
-    );
+    await connectAll(hubs, plan.sessions, () => cli.connect(command, '', options), signal);
     const timings = new Timings(clock);
     const timeline = new Timeline();
     const load = new Load({
@@ -61,7 +62,7 @@ export async function runBench(
     // Attaching blocks while no broker owns the mailboxes, so it must be interruptible.
     if (!signal.aborted) await Promise.race([load.attach(), interrupted]);
     if (signal.aborted) throw new HubError('cancelled', 'interrupted before the benchmark started');
-    signal.addEventListener('abort', () => load.stop());
+    signal.addEventListener('abort', () => load.interrupt());
     const faultsEndAt = clock.now() + plan.warmupMs + plan.durationMs;
     const breakOne = (): void => {
       // Stop breaking connections at the end, so that the last tasks can arrive.

@@ -1,12 +1,14 @@
 import { closeSync, openSync } from 'node:fs';
 import { Option } from 'commander';
 import type { BenchPlan } from '../bench/plan.ts';
-import { SCENARIOS } from '../bench/plan.ts';
+import { meshOf, SCENARIOS } from '../bench/plan.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { STAMP_BYTES } from '../bench/stamp.ts';
 import type { Cli } from '../cli.ts';
 import type { Command } from '../command.ts';
 import { durationOption, integerParser, invalidFlag, parseSizeArg } from '../options.ts';
+
+const MAX_SESSIONS = 10_000;
 
 interface Flags {
   readonly scenario: string;
@@ -26,6 +28,7 @@ interface Flags {
   readonly batch?: number;
   readonly unfinished?: number;
   readonly window?: number;
+  readonly handlerTime?: number;
   readonly results: boolean;
 }
 
@@ -35,7 +38,9 @@ export function addBench(program: Command, cli: Cli): void {
     .command('bench')
     .summary('Measure a broker under load')
     .description(
-      'Measure a broker under load: the time from publish to ack, delivery and result, and whether tasks were lost, duplicated or out of order (exit code 3). With --rate, latencies count from when a task was due, even if it was sent later. All publishers and agents run in this process, on one core; if that core is saturated, the benchmark is the bottleneck.',
+      'Measure a broker under load: the time from publish to ack, delivery and result, and whether tasks were lost, duplicated, answered wrongly or out of order (exit code 3). With --rate, latencies count from when a task was due, even if it was sent later. All publishers and agents run in this process, on one core; if that core is saturated, the benchmark is the bottleneck, and the report says so.\n\n' +
+        'In the scenario mesh, 1,000 agents, or as many as --agents, each have a connection and a mailbox, and send requests to random other agents. A result repeats the payload of its request. Without --rate, as many requests are unfinished as there are agents.\n\n' +
+        'Under a policy, the caller needs the grants "be" and "publish" for bench-*, and "admin" for describeCluster.',
     )
     .choiceOption(
       '--scenario <name>',
@@ -46,7 +51,11 @@ export function addBench(program: Command, cli: Cli): void {
     .option('--publishers <number>', 'publishers', integerParser(1, 100_000))
     .option('--agents <number>', 'workers', integerParser(1, 1_000_000))
     .option('--mailboxes <number>', 'mailboxes; at most one for each agent', integerParser(1, 1_000_000))
-    .option('--sessions <number>', 'connections, shared by publishers and agents', integerParser(1, 10_000))
+    .option(
+      '--sessions <number>',
+      'connections, shared by publishers and agents',
+      integerParser(1, MAX_SESSIONS),
+    )
     .option('--rate <number>', 'total tasks per second', integerParser(1, 100_000_000))
     .addOption(new Option('--saturate', 'send as many tasks as the broker accepts').conflicts('rate'))
     .option(
@@ -63,6 +72,9 @@ export function addBench(program: Command, cli: Cli): void {
     )
     .option('--batch <number>', 'tasks in a batch', integerParser(1, 10_000))
     .option('--window <number>', 'unfinished tasks of an agent; 0: adaptive', integerParser(0, 65_536))
+    .addOption(
+      durationOption('--handler-time', 'time that an agent takes for each task').conflicts('results'),
+    )
     .option(
       '--fan-out <number>',
       'tasks sent at the same moment, each to another mailbox',
@@ -76,6 +88,8 @@ export function addBench(program: Command, cli: Cli): void {
       ['agenthub bench', '1,000 tasks a second for 10 s'],
       ['agenthub bench --scenario seed', 'the load test of the Go AgentHub: 10 publishers, 1,000/s, 60 s'],
       ['agenthub bench --scenario saturation -o json', 'the highest throughput, as JSON'],
+      ['agenthub bench --scenario mesh', '1,000 agents on their own connections, at saturation'],
+      ['agenthub bench --scenario mesh --agents 200 --rate 500 --handler-time 1s', 'fewer, slower agents'],
       ['agenthub bench --kill-connection-every 1s --plot bench.svg', 'broken connections, and a chart'],
       ['agenthub bench --rate 50000 --batch 100 --agents 1000 --mailboxes 1000', 'a custom load'],
     )
@@ -111,8 +125,11 @@ function sizes(input: string): number[] {
 }
 
 function planOf(flags: Flags): BenchPlan {
-  const base = SCENARIOS[flags.scenario]!;
-  const agents = flags.agents ?? base.agents;
+  const preset = SCENARIOS[flags.scenario]!;
+  const agents = flags.agents ?? preset.agents;
+  if (preset.mesh && agents > MAX_SESSIONS)
+    throw invalidFlag('--agents', `must be at most ${MAX_SESSIONS} in the scenario mesh`);
+  const base = preset.mesh ? meshOf(agents) : preset;
   const mailboxes = Math.min(flags.mailboxes ?? base.mailboxes, agents);
   return {
     ...base,
@@ -130,6 +147,7 @@ function planOf(flags: Flags): BenchPlan {
     batch: flags.batch ?? base.batch,
     unfinished: flags.unfinished ?? base.unfinished,
     window: flags.window ?? base.window,
+    handlerMs: flags.handlerTime ?? base.handlerMs,
     results: flags.results && base.results,
   };
 }

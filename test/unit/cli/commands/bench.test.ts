@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { Ledger } from '../../../../src/cli/bench/ledger.ts';
-import { due, dueAt, SCENARIOS } from '../../../../src/cli/bench/plan.ts';
+import { due, dueAt, meshOf, recipientOf, SCENARIOS } from '../../../../src/cli/bench/plan.ts';
 import { describeFaults } from '../../../../src/cli/bench/report.ts';
 import { readStamp, STAMP_BYTES, writeStamp } from '../../../../src/cli/bench/stamp.ts';
 import { drawAll } from '../../../../src/cli/bench/svg.ts';
@@ -42,6 +42,30 @@ describe('open-loop load', () => {
 
   test('the seed scenario is the load test of the Go AgentHub', () => {
     expect(SCENARIOS['seed']).toMatchObject({ publishers: 10, rate: 1000, durationMs: 60_000 });
+  });
+});
+
+describe('recipients in a mesh', () => {
+  test('an agent sends to all other agents about equally often, in no fixed order', () => {
+    const recipients = Array.from({ length: 8000 }, (_, task) => recipientOf(meshOf(9), 4, task));
+    const byAgent = Map.groupBy(recipients, (agent) => agent);
+    expect([...byAgent.keys()].toSorted((a, b) => a - b)).toEqual([0, 1, 2, 3, 5, 6, 7, 8]);
+    for (const tasks of byAgent.values()) expect(Math.abs(tasks.length - 1000)).toBeLessThan(150);
+    const successions = recipients.slice(1).map((agent, task) => `${recipients[task]} ${agent}`);
+    expect(new Set(successions).size).toBe(64);
+  });
+
+  test('the tasks of a fan-out reach different mailboxes', () => {
+    fc.assert(
+      fc.property(fc.integer({ min: 1, max: 20 }), fc.nat(5), fc.nat(1000), (fanOut, spare, moment) => {
+        const plan = { ...meshOf(fanOut + spare), fanOut };
+        const recipients = Array.from({ length: fanOut }, (_, index) =>
+          recipientOf(plan, 0, moment * fanOut + index),
+        );
+        expect(new Set(recipients).size).toBe(fanOut);
+        expect(Math.max(...recipients)).toBeLessThan(plan.mailboxes);
+      }),
+    );
   });
 });
 
@@ -128,7 +152,7 @@ describe('the ledger', () => {
     expect(ledger.inFlight).toBe(0);
     expect(ledger.totals()).toEqual({
       ...{ accepted: 2, ended: 2, lost: 0 },
-      ...{ refused: 0, undecided: 0, redelivered: 0, doubled: 0, disordered: 0 },
+      ...{ refused: 0, undecided: 0, redelivered: 0, doubled: 0, wrong: 0, disordered: 0 },
     });
     expect(describeFaults(ledger.totals())).toBe('');
   });
