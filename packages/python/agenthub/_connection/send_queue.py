@@ -18,7 +18,7 @@ TASK_OVERHEAD_BYTES = 10
 FRAME_ITEMS = 1000
 
 T = TypeVar("T")
-Kind = Literal["publish", "settle", "write", "cancel"]
+Kind = Literal["publish", "settle", "write", "extend", "cancel"]
 Ack = session_pb2.PublishAck | session_pb2.SettleAck | session_pb2.WriteAck | session_pb2.CancelAnswer
 
 FRAME_FIELDS = {field.name: field.number for field in session_pb2.ClientFrame.DESCRIPTOR.fields}
@@ -28,7 +28,7 @@ ITEMS_FIELD = session_pb2.Publish.TASKS_FIELD_NUMBER
 
 @dataclass(eq=False, slots=True)
 class Item:
-    """A task, a settlement, a write or a cancel call, and later the broker's answer to it."""
+    """A task, a settlement, a write, an extension or a cancel call, and later the broker's answer to it, if any."""
 
     kind: Kind
     data: bytes
@@ -58,8 +58,8 @@ class Item:
 class SendQueue:
     """The outgoing frames of one connection. Any thread may `put`, and gRPC's thread iterates over `frames`.
 
-    A frame has the items that were queued while the previous frame was being sent, in one batch of each kind. A frame
-    never waits for more items.
+    A frame has the items that were queued while the previous frame was being sent, in one batch of each kind.
+    Extensions share a frame only with each other. A frame never waits for more items.
     """
 
     def __init__(self, numbers: Iterator[int], durability: session_pb2.Durability) -> None:
@@ -81,7 +81,8 @@ class SendQueue:
             # The broker handles the fields of a frame in a fixed order, so everything else ends the frame.
             is_batched = isinstance(entry, Item) and entry.kind != "cancel"
             size = len(entry.data) + ENVELOPE_BYTES if isinstance(entry, Item) else 0
-            if items and (not is_batched or size > room):
+            is_extension = isinstance(entry, Item) and entry.kind == "extend"
+            if items and (not is_batched or size > room or is_extension != (items[0].kind == "extend")):
                 yield self._frame(items)
                 items = []
             if entry is None:
@@ -112,6 +113,8 @@ class SendQueue:
 
     def _frame(self, items: list[Item]) -> bytes:
         """Joins the serialized items. Adding them to a `ClientFrame` would copy each payload several times."""
+        if items[0].kind == "extend":
+            return b"".join(field_prefix(FRAME_FIELDS["extend"], len(item.data)) + item.data for item in items)
         batches: dict[Kind, list[Item]] = {}
         for item in items:
             batches.setdefault(item.kind, []).append(item)

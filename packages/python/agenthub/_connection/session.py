@@ -226,7 +226,10 @@ class Session:
         with self.lock:
             if aborted := self.held.get(lease):
                 self._extended_until[aborted] = time.monotonic() + run_ms / 1000 if run_ms else None
-            self.link.send_frame(extend=[session_pb2.Extend(lease=lease, run_ms=run_ms)])
+            self._send_extension(lease, run_ms)
+
+    def _send_extension(self, lease: bytes, run_ms: int) -> None:
+        self.link.outgoing.put(Item("extend", session_pb2.Extend(lease=lease, run_ms=run_ms).SerializeToString()))
 
     def _extend_again(self) -> None:
         """Repeats the extensions, which may have been lost with the connection."""
@@ -234,7 +237,7 @@ class Session:
             until = self._extended_until.pop(aborted, 0.0)
             if until is None:
                 # Only once, because each repetition gives the task more time.
-                self.link.send_frame(extend=[session_pb2.Extend(lease=lease)])
+                self._send_extension(lease, 0)
             elif (left_s := until - time.monotonic()) > 0:
                 self.extend(lease, left_s)
 

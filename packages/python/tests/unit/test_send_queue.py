@@ -8,7 +8,7 @@ import pytest
 
 from agenthub import task
 from agenthub._connection.send_queue import FRAME_BYTES, Item, SendQueue
-from agenthub.v1.session_pb2 import DURABILITY_SYNCED, CancelCall, ClientFrame, Limits, Settlement, Write
+from agenthub.v1.session_pb2 import DURABILITY_SYNCED, CancelCall, ClientFrame, Extend, Limits, Settlement, Write
 
 
 def queue_with(frame_bytes=4_000_000, batch_tasks=10_000):
@@ -61,6 +61,18 @@ def test_a_lone_item_is_sent_without_waiting_for_another(kind):
 )
 def test_no_item_overtakes_a_cancel_call_or_another_frame(between):
     assert task_counts(frames_of([publish(), publish(), between, publish()])) == [2, 0, 1]
+
+
+def test_consecutive_extensions_share_a_frame_and_keep_their_place_among_settlements():
+    extensions = [Extend(lease=bytes([number]), run_ms=number) for number in range(5)]
+    items = [Item("extend", each.SerializeToString()) for each in extensions]
+    settlement = Settlement(lease=b"a")
+    assert frames_of([*items[:4], Item("settle", settlement.SerializeToString()), items[4]], batch_tasks=3) == [
+        ClientFrame(extend=extensions[:3]),
+        ClientFrame(extend=extensions[3:4]),
+        ClientFrame(settle=[{"batch": 1, "settlements": [settlement]}]),
+        ClientFrame(extend=extensions[4:]),
+    ]
 
 
 def test_a_batch_has_at_most_as_many_items_as_the_broker_allows():

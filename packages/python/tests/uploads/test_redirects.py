@@ -68,11 +68,11 @@ def test_the_session_returns_if_a_draining_broker_names_an_address_that_does_not
 
 @pytest.mark.parametrize("seconds", [0, 3600])
 def test_an_extension_between_two_connections_is_sent_on_the_second(hub, mailbox, monkeypatch, seconds):
-    sent, send_frame, finished = [], hub._link.send_frame, threading.Event()
+    sent, send, finished = [], hub._session._send_extension, threading.Event()
 
-    def record(**fields):
-        sent.extend((hub._link.incarnation, each.run_ms > 0) for each in fields.get("extend", ()))
-        send_frame(**fields)
+    def record(lease, run_ms):
+        sent.append((hub._link.incarnation, run_ms > 0))
+        send(lease, run_ms)
 
     def handler(task, job):
         with hub._link.lock:
@@ -80,7 +80,7 @@ def test_an_extension_between_two_connections_is_sent_on_the_second(hub, mailbox
             job.extend(seconds)
         finished.wait(TIMEOUT_S)
 
-    monkeypatch.setattr(hub._link, "send_frame", record)
+    monkeypatch.setattr(hub._session, "_send_extension", record)
     hub.work(mailbox, handler)
     hub.publish(mailbox)
     until(lambda: len(sent) == 2)
