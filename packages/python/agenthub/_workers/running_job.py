@@ -124,6 +124,13 @@ class RunningJob(Job):
             was_settling, self._is_settling = self._is_settling, True
         return not was_settling
 
+    def break_cycles(self) -> None:
+        """Called after the settlement, so that the job and its payload are freed without a garbage collection.
+
+        The callback refers to the job, and so does the context of the handler's asyncio task.
+        """
+        self.on_exhausted = self._owner = None
+
     def load_journal(self) -> None:
         """Called before the handler of a task that has steps. It may block."""
         self.inputs = self._open_run().load()

@@ -327,8 +327,7 @@ class Worker:
             if (cost := job.reported_cost) is not None:
                 settlement.cost = cost
             self._session.settle(settlement, job.on_exhausted)
-            # The callback refers to the job, and such a cycle would keep the payload in memory.
-            job.on_exhausted = None
+            job.break_cycles()
             if self._waiting and settlement.released.hold_mailbox:
                 self._release_waiting()
             self._free_slot(attempt)

@@ -1,6 +1,8 @@
 import asyncio
+import gc
 import queue
 import threading
+import weakref
 
 import pytest
 from waiting import TIMEOUT_S, round_trip, state_of, until
@@ -241,3 +243,19 @@ def test_a_refused_mailbox_ends_the_session_with_the_refusal(hub):
     hub.work("dead:planner", print)
     with pytest.raises(HubError, match="dead:planner was refused"):
         hub.wait()
+
+
+def test_the_job_of_an_async_handler_is_freed_without_a_garbage_collection(request, hub, mailbox):
+    jobs = []
+
+    async def handler(task, job):
+        jobs.append(weakref.ref(job))
+
+    async def main():
+        hub.work(mailbox, handler)
+        await hub.request(mailbox)
+        await asyncio.to_thread(until, lambda: jobs[0]() is None)
+
+    request.addfinalizer(gc.enable)
+    gc.disable()
+    asyncio.run(main())
