@@ -101,7 +101,7 @@ class Journal:
         self._last_errors: dict[str, str] = {}
         self.rejections: dict[str, int] = {}
         """How many results of each step the handler has rejected."""
-        self.has_cost = False
+        self.has_cost = self.has_omitted_output = False
         self.step_replay_number = 0
         """The number of the last event of a replay from a step, or 0."""
         self.waits: dict[str, task_pb2.Input | None] = {}
@@ -129,7 +129,7 @@ class Journal:
                 if self.version == 1:
                     self._emitted.add(event.output)
             case "omitted_output":
-                self.count = event.omitted_output.last_number
+                self.count, self.has_omitted_output = event.omitted_output.last_number, True
                 for omitted in event.omitted_output.steps:
                     self.chunks.add(omitted)
             case "step":

@@ -12,7 +12,7 @@ def load_journal(start: task_pb2.JournalStart, calls: LeaseCalls, version: int) 
     """May block. The match is set if readers may keep their output."""
     events = list(calls.journal_events())
     journal = fold(events, start.continues_attempt, version)
-    if needed := needed_output(events, journal, start):
+    if journal.has_omitted_output and (needed := needed_output(events, journal, start)):
         events = list(with_output(events, needed, calls))
         journal = fold(events, start.continues_attempt, version)
     return journal, OutputMatch(events) if start.may_keep_output else None
