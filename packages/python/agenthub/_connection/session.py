@@ -295,7 +295,7 @@ class Session:
         return aborted is not None and not aborted.is_set() and not (self.closing and settlement.failed.retryable)
 
     def settle(self, settlement: session_pb2.Settlement, on_exhausted: Callable[[], None] | None = None) -> None:
-        with self.lock:
+        with self.link.mutex:
             lease = settlement.lease
             is_outcome = settlement.HasField("completed") or settlement.released.HasField("suspension")
             is_final = is_outcome or self.failure_counts(settlement)

@@ -112,7 +112,7 @@ class Requester:
         key = task.to, task.id
         span = self._traces.request(task)
         request.sent_over(self._link)
-        with self._lock:
+        with self._link.mutex:
             pending = self._pending.get(key)
             if pending and pending.requests:
                 pending.requests[request] = span

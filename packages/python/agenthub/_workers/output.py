@@ -152,7 +152,7 @@ class Output:
 
     def end(self) -> HubFuture[None] | None:
         """Refuses further writes. Returns the future of the last one, if that is still pending."""
-        with self._session.lock:
+        with self._session.link.mutex:
             self._end_match()
             self.has_ended = True
             # A settlement needs no slot.

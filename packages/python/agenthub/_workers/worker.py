@@ -192,7 +192,7 @@ class Worker:
                 attempt.timer = start_timer(ABORT_GRACE_S * 1000, self._free_slot, attempt)
 
     def _free_slot(self, attempt: Attempt) -> None:
-        with self._lock:
+        with self._session.link.mutex:
             if attempt.timer:
                 attempt.timer.cancel()
             self._running.discard(attempt)
@@ -323,7 +323,7 @@ class Worker:
             self._settle(attempt, job, settlement)
 
     def _settle(self, attempt: Attempt, job: RunningJob, settlement: session_pb2.Settlement) -> None:
-        with self._lock:
+        with self._session.link.mutex:
             if (cost := job.reported_cost) is not None:
                 settlement.cost = cost
             self._session.settle(settlement, job.on_exhausted)

@@ -23,7 +23,7 @@ LARGE = Content(data=bytes(WRITE_BYTES))
 class Session:
     def __init__(self):
         self.lock = threading.RLock()
-        self.link = SimpleNamespace(check_process=lambda: None)
+        self.link = SimpleNamespace(mutex=self.lock, check_process=lambda: None)
         self.held = []
         self.pacer = SimpleNamespace(hold=self.held.append)
         self.aborted = Aborted()

@@ -1,6 +1,7 @@
 """The slot of one handler, with a broker and a worker whose answers the test controls."""
 
 import threading
+from types import SimpleNamespace
 
 import pytest
 
@@ -15,6 +16,7 @@ from agenthub.v1.session_pb2 import Write
 class Lease:
     def __init__(self):
         self.lock = threading.RLock()
+        self.link = SimpleNamespace(mutex=self.lock)
         self.aborted = Aborted()
         self.output = Output(self, b"lease", self.aborted)
         self.resumes = []

@@ -11,7 +11,8 @@ from agenthub.v1.session_pb2 import Attach, Delivery
 
 def test_the_time_limit_of_a_task_is_renewed_until_it_gets_the_slot_of_a_resumed_handler():
     sender, extensions, timers = MagicMock(), [], []
-    sender.session.lock = threading.Condition()
+    sender.session.link.mutex = threading.RLock()
+    sender.session.lock = threading.Condition(sender.session.link.mutex)
     sender.session.extend = lambda lease, seconds: extensions.append((lease, seconds))
     sender.session.later = lambda ms, call: timers.append(call)
     worker = AttachedWorker(sender, MagicMock(), PreparedHandler(print), Attach(window=1))
