@@ -41,6 +41,7 @@ import { RelayServer } from './remote/relay-server.ts';
 import { TakeoverBarrier } from './remote/takeover-barrier.ts';
 import { ProgressRelay } from './rpc/progress-relay.ts';
 import { Router } from './rpc/router.ts';
+import { AcceptBacklog } from './sessions/accept-backlog.ts';
 import { Binder } from './sessions/binder.ts';
 import { SessionFailover } from './sessions/failover.ts';
 import { ProgressFanout } from './sessions/progress.ts';
@@ -84,6 +85,7 @@ export class Broker {
   /** The {@link ingress}, wrapped with tracing if that is enabled. Publishers use this. */
   readonly intake: Intake;
   readonly sessions: SessionRegistry;
+  readonly acceptBacklog: AcceptBacklog;
   readonly progress: ProgressFanout;
   /** Connects the sessions of this broker with owners on other brokers. */
   readonly relay: RelayClient;
@@ -172,6 +174,7 @@ export class Broker {
       collect: options.collect ?? ((): void => {}),
       mark: options.limits.memoryHighWaterBytes,
     });
+    this.acceptBacklog = new AcceptBacklog(clock);
     const { failoverMs } = options;
     const holdsLeases = (id: string): boolean =>
       this.owners.some(({ queues }) => queues.leaseTable.heldBy(id).length > 0);
@@ -180,6 +183,7 @@ export class Broker {
         ...parts,
         failoverMs,
         holdsLeases,
+        acceptBacklog: this.acceptBacklog,
         sessions: () => this.sessions.values(),
       });
     this.sessions = new SessionRegistry(
@@ -513,7 +517,7 @@ export class Broker {
 
   /** Whether this broker can't reach the others, for example without NATS. It can't accept tasks then. */
   get isIsolated(): boolean {
-    return this.cluster.reachableSince() === Infinity;
+    return this.cluster.isCutOff;
   }
 
   /** Whether the log of a shard is unavailable, for example because NATS has no quorum. */

@@ -35,6 +35,8 @@ export interface LoadReport extends Partial<WorkReport> {
   readonly tasksPerSecond: number;
   /** Whether the broker is draining. This may be ahead of {@link Member.draining}, which comes from the store. */
   readonly draining?: boolean | undefined;
+  /** Whether the broker is behind with accepting connections, so that clients may be unable to resume their sessions. */
+  readonly isBehind?: boolean | undefined;
   /** Number of worker sessions of each split capability; undefined if the broker does not spread them. */
   readonly workers?: readonly (readonly [capability: string, count: number])[] | undefined;
   /** Full mailboxes with the limit that they have reached; at most a thousand. */
@@ -120,6 +122,11 @@ export interface Cluster {
    * are no other brokers.
    */
   reachableSince(): number;
+  /**
+   * Whether this broker can't reach the others. Unlike {@link reachableSince}, this does not count the time in which the
+   * process was slow or suspended.
+   */
+  readonly isCutOff: boolean;
   /** How far this broker's clock has recently been behind the fastest clock of the other brokers; 0 if it is not behind. */
   clockSkewMs(): number;
   /** The latest report of a live broker; `undefined` if there is none yet. */

@@ -73,6 +73,11 @@ export class FailureDetector {
   /** The send time of the last own heartbeat that was received back, and since when none has been late. */
   private confirmedAt = -Infinity;
   private unbrokenSince = Infinity;
+  /** The number of checks since the last own heartbeat was received back. A slow process makes fewer checks. */
+  private silentChecks = Infinity;
+  /** When the last check ran, and when the last periodic heartbeat was sent, by `Clock.elapsed`. */
+  private checkedAt = -Infinity;
+  private pulsedAt = -Infinity;
   private n = 0;
   private announcing = false;
   private stopped = false;
@@ -88,10 +93,11 @@ export class FailureDetector {
     this.subscription = bus.subscribe(HEARTBEAT_SUBJECT, (bytes) => this.onHeartbeat(bytes));
     bus.watch((connected) => {
       if (this.stopped) return;
-      if (connected) this.announce();
-      else this.ownHeartbeatAt = this.confirmedAt = -Infinity;
+      if (connected) return this.announce();
+      this.ownHeartbeatAt = this.confirmedAt = -Infinity;
+      this.silentChecks = Infinity;
     });
-    this.tick(0);
+    this.tick();
   }
 
   /** Announces that this broker leaves, and stops sending heartbeats. */
@@ -112,6 +118,11 @@ export class FailureDetector {
   /** See `Cluster.reachableSince`. */
   get reachableSince(): number {
     return this.inTime(this.options.clock.now() - this.confirmedAt) ? this.unbrokenSince : Infinity;
+  }
+
+  /** See `Cluster.isCutOff`. */
+  get isCutOff(): boolean {
+    return this.silentChecks >= MAX_OWN_MISSED * CHECKS_PER_HEARTBEAT;
   }
 
   isLive(broker: string): boolean {
@@ -185,11 +196,24 @@ export class FailureDetector {
     return peer;
   }
 
-  private tick(check: number): void {
+  private tick(): void {
     const { clock, pulseMs } = this.options;
-    if (check % CHECKS_PER_HEARTBEAT === 0) this.publish(false);
+    const checkMs = pulseMs / CHECKS_PER_HEARTBEAT;
+    const now = clock.elapsed();
+    if (this.isHeartbeatDue(now, checkMs)) {
+      this.pulsedAt = now;
+      this.publish(false);
+    }
+    this.checkedAt = now;
+    this.silentChecks++;
     this.detectFailures(clock.now());
-    this.timer = clock.after(pulseMs / CHECKS_PER_HEARTBEAT, () => this.tick(check + 1));
+    this.timer = clock.after(checkMs, () => this.tick());
+  }
+
+  /** Whether the next check would be too late. The timers of a slow process are late, so the last interval is the estimate. */
+  private isHeartbeatDue(now: number, checkMs: number): boolean {
+    const nextCheckAt = now + (now - this.checkedAt);
+    return nextCheckAt - this.pulsedAt > this.options.pulseMs + checkMs / 2;
   }
 
   private publish(leaving: boolean): void {
@@ -224,6 +248,7 @@ export class FailureDetector {
     this.peers.get(this.options.self)!.loadReport = loadReport;
     const wasUnreachable = !this.inTime(now - this.ownHeartbeatAt);
     this.ownHeartbeatAt = now;
+    this.silentChecks = 0;
     if (!wasUnreachable) return;
     for (const peer of this.peers.values()) if (peer.live) peer.lastHeartbeatAt = now;
     this.options.reachableAgain();

@@ -9,6 +9,7 @@ export class LocalCluster implements Cluster {
   readonly loadMoves = 0;
   readonly self: string;
   readonly isRegistered = true;
+  readonly isCutOff = false;
   private readonly activeLevel: number;
   private readonly clock: Clock;
   private readonly member: Member;

@@ -213,6 +213,10 @@ export class Membership implements Cluster {
     return this.detector.reachableSince;
   }
 
+  get isCutOff(): boolean {
+    return this.detector.isCutOff;
+  }
+
   clockSkewMs(): number {
     return this.detector.clockSkew.behindMs;
   }

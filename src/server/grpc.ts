@@ -47,12 +47,14 @@ export interface GrpcPortParts {
   /** An additional port for this process alone, if `grpc.port` is shared with other processes. */
   readonly ownPort: number | undefined;
   readonly departure: Departure;
+  /** Called for each new connection. */
+  readonly onAccept: () => void;
 }
 
 /** Creates the gRPC port of a broker, with all services. It does not listen yet. */
 export function createGrpc(
   config: Config,
-  { api, metrics, logger, tls, hasCredentials, ownPort, departure }: GrpcPortParts,
+  { api, metrics, logger, tls, hasCredentials, ownPort, departure, onAccept }: GrpcPortParts,
 ): GrpcServer {
   // grpc-js prints every malformed header to stderr, with its value, which may be a token.
   if (process.env['GRPC_VERBOSITY'] === undefined) setLogVerbosity(logVerbosity.NONE);
@@ -60,7 +62,7 @@ export function createGrpc(
     limit: (key: string) => metrics.limits.of(key).add(),
     broken: (reason: string) => metrics.connectionsBroken.of(reason).add(),
   };
-  const options = { ...config.grpc, maxConnections: maxConnections(config), hasCredentials, ownPort, tls };
+  const options = { ...config.grpc, maxConnections: maxConnections(config), hasCredentials, ownPort, tls, onAccept };
   const onCall: GrpcParts['onCall'] = (path, stream) => {
     const service = path.slice(1, path.indexOf('/', 1));
     if (service === Health.typeName) departure.checked();

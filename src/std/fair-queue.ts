@@ -34,14 +34,16 @@ interface FlowQueue {
 /** Options of {@link FairQueue}. */
 export interface FairQueueOptions {
   readonly clock: Clock;
-  /** Whether there are several flows at all. If not, actions run immediately. */
+  /** Whether there are several flows at all. If not, actions run immediately, up to `actionsPerTick`. */
   readonly multiTenant: () => boolean;
+  /** The number of actions after which the event loop runs its timers and reads new input. Default: no limit. */
+  readonly actionsPerTick?: () => number;
   /** Whether queued actions must wait. */
   readonly congested: () => boolean;
 }
 
 /**
- * Divides the work of a broker fairly among several flows when it can't do everything at once. In each round, every
+ * Bounds the work of an event-loop iteration, and divides that work fairly among several flows. In each round, every
  * waiting flow is served in proportion to its weight, and unused capacity goes to the others. The actions of a flow
  * keep their order.
  *
@@ -49,6 +51,8 @@ export interface FairQueueOptions {
  * in bytes.
  */
 export class FairQueue {
+  /** Whether more actions were waiting than the last iteration could run. */
+  isOverloaded = false;
   private readonly options: FairQueueOptions;
   private readonly queues = new Map<Flow, FlowQueue>();
   /** The non-empty queues, in round-robin order. */
@@ -56,14 +60,16 @@ export class FairQueue {
   private scheduled = false;
   /** The remaining budget of this event-loop iteration, in bytes. */
   private left = 0;
+  /** The number of actions that have run immediately since the queue was last served. */
+  private immediate = 0;
 
   constructor(options: FairQueueOptions) {
     this.options = options;
   }
 
-  /** Calls `action` immediately if {@link isFree}, otherwise when its flow is served. `action` must not throw. */
+  /** Calls `action` immediately if {@link tryImmediately} allows that, otherwise when its flow is served. `action` must not throw. */
   run(flow: Flow, bytes: number, action: () => void): void {
-    if (this.isFree) return action();
+    if (this.tryImmediately()) return action();
     let queue = this.queues.get(flow);
     if (!queue) {
       queue = { flow, waiting: [], done: 0, credit: 0, served: false };
@@ -81,9 +87,21 @@ export class FairQueue {
     this.left -= bytes;
   }
 
-  /** Whether actions run immediately. */
+  /** Whether no action needs to wait for another flow or action. */
   get isFree(): boolean {
     return this.round.length === 0 && !this.options.multiTenant();
+  }
+
+  /**
+   * Whether the caller may run one action without {@link run}. The count continues across iterations, which saves a
+   * callback in each of them. So an idle broker also defers an action now and then, to the end of its iteration.
+   */
+  tryImmediately(): boolean {
+    return this.isFree && this.immediate++ < this.actionsPerTick;
+  }
+
+  private get actionsPerTick(): number {
+    return this.options.actionsPerTick?.() ?? Infinity;
   }
 
   private schedule(): void {
@@ -101,7 +119,10 @@ export class FairQueue {
 
   private runTick(): void {
     const { congested } = this.options;
+    let actionsLeft = this.actionsPerTick;
     this.left = BYTES_PER_TICK;
+    this.immediate = 0;
+    this.isOverloaded = false;
     while (this.left > 0 && this.round.length > 0) {
       const queue = this.round[0]!;
       if (!queue.served) queue.credit += QUANTUM * queue.flow.weight;
@@ -109,7 +130,8 @@ export class FairQueue {
       for (;;) {
         const next = queue.waiting[queue.done];
         if (!next || next.cost > queue.credit) break;
-        if (this.left <= 0 || congested()) return;
+        this.isOverloaded = actionsLeft-- === 0;
+        if (this.isOverloaded || this.left <= 0 || congested()) return;
         queue.done++;
         queue.credit -= next.cost;
         this.left -= next.cost;

@@ -12,6 +12,14 @@ import { PrincipalQuotas } from './principal-quotas.ts';
 /** Publishers are slowed down while more bytes than this wait for the log. */
 export const CONGESTED_BYTES = 32 * 1024 * 1024;
 
+/**
+ * The frames and publishes that one iteration of the event loop handles. An iteration for all connections could take
+ * seconds, and would delay the broker's heartbeats.
+ */
+const ACTIONS_PER_TICK = 256;
+/** The same while new connections wait. Each iteration accepts only one, so the iterations must be short. */
+const ACTIONS_PER_ACCEPT = 16;
+
 /** The minimum interval between two warnings about the session limit, in milliseconds. */
 const WARNING_INTERVAL_MS = 60_000;
 
@@ -30,7 +38,9 @@ export class Quotas {
     this.fairQueue = new FairQueue({
       clock,
       multiTenant: () => namespaceQuotas.multiTenant,
-      congested: () => broker.unwrittenBytes > CONGESTED_BYTES,
+      actionsPerTick: () => (broker.acceptBacklog.isAccepting ? ACTIONS_PER_ACCEPT : ACTIONS_PER_TICK),
+      // With a single namespace, only the publishers wait: see `Backpressure`.
+      congested: () => namespaceQuotas.multiTenant && broker.unwrittenBytes > CONGESTED_BYTES,
     });
   }
 
@@ -99,7 +109,7 @@ export interface QuotaLimits extends PrincipalLimits {
 
 /** The dependencies of {@link Quotas}. */
 export interface QuotasOptions {
-  readonly broker: Pick<Broker, 'sessions' | 'metrics' | 'unwrittenBytes'>;
+  readonly broker: Pick<Broker, 'sessions' | 'metrics' | 'unwrittenBytes' | 'acceptBacklog'>;
   readonly namespaceQuotas: NamespaceQuotas;
   readonly limits: QuotaLimits;
   readonly clock: Clock;

@@ -21,6 +21,11 @@ import { requireReady } from './readiness.ts';
  * read.
  */
 const MAX_BACKLOG_BYTES = 1024 * 1024;
+/**
+ * An overloaded broker also pauses a connection with this many frames in the fair queue. So the connections take turns,
+ * and the heartbeat of an idle client does not wait behind the backlogs of all others.
+ */
+const MAX_OVERLOAD_FRAMES = 2;
 
 /** The dependencies of a {@link SessionAcceptor}. */
 export interface SessionAcceptorOptions extends SessionServices {
@@ -60,6 +65,7 @@ export class SessionAcceptor {
     const { fairQueue } = this.options.quotas;
     let session: Session | undefined;
     let waiting = 0;
+    let waitingFrames = 0;
     const read = (frame: Buffer): void => {
       try {
         const first = session === undefined;
@@ -75,8 +81,10 @@ export class SessionAcceptor {
     };
     const enqueue = (on: Session, bytes: number, run: () => void): void => {
       waiting += bytes;
+      waitingFrames++;
       fairQueue.run(on.namespaceQuota, bytes, () => {
         waiting -= bytes;
+        waitingFrames--;
         try {
           run();
         } catch (error) {
@@ -86,11 +94,12 @@ export class SessionAcceptor {
     };
     return {
       receive: (frame) => {
-        if (session === undefined || fairQueue.isFree) return read(frame);
+        if (session === undefined || fairQueue.tryImmediately()) return read(frame);
         session.frameReceived(clock.now());
         enqueue(session, frame.length, () => read(frame));
       },
       get isBacklogged() {
+        if (fairQueue.isOverloaded && waitingFrames >= MAX_OVERLOAD_FRAMES) return true;
         // Unsent responses don't count if the connection was closed or replaced.
         const unread = session?.isOn(transport) === true ? session.unreadBytes : 0;
         return waiting > MAX_BACKLOG_BYTES || unread > MAX_BACKLOG_BYTES;
@@ -103,7 +112,7 @@ export class SessionAcceptor {
       },
       closed: () => {
         // Process the frames that are still in the fair queue first.
-        if (session && waiting > 0) enqueue(session, 0, () => session?.disconnected(transport));
+        if (session && waitingFrames > 0) enqueue(session, 0, () => session?.disconnected(transport));
         else session?.disconnected(transport);
       },
     };

@@ -1,7 +1,10 @@
 import type { Clock, Timer } from '../../std/clock.ts';
 
-/** How long to wait for the reports of other brokers, in milliseconds. */
-const TIMEOUT_MS = 500;
+/**
+ * How long to wait for the reports of live brokers, in milliseconds. An overloaded broker needs seconds. The wait for a
+ * broker that has failed ends as soon as that broker counts as dead.
+ */
+const TIMEOUT_MS = 5000;
 
 interface Waiting {
   readonly epoch: number;

@@ -7,17 +7,16 @@ import { HubError } from '../../std/errors.ts';
 export function shardUnavailable(shard: number, cluster: Cluster): HubError {
   const pool = poolOf(poolsWithoutBrokers(cluster), shard);
   if (pool) return new HubError('unavailable', noBrokerMessage(pool.name), { retryAfterMs: 1000 });
-  const why =
-    cluster.reachableSince() === Infinity
-      ? 'this broker can not reach NATS'
-      : `shard ${shard} has no owner at the moment`;
+  const why = cluster.isCutOff
+    ? 'this broker can not reach NATS'
+    : `shard ${shard} has no owner at the moment`;
   return new HubError('unavailable', `${why}; try again`, { retryAfterMs: 1000 });
 }
 
 /** The pools that have no brokers, and whose shards no live broker serves or is about to acquire. */
 export function poolsWithoutBrokers(cluster: Cluster): Pools {
   // Without a connection, this broker's view is stale.
-  if (cluster.reachableSince() === Infinity) return [];
+  if (cluster.isCutOff) return [];
   const livePools = new Set(cluster.members().map(({ pool }) => pool));
   const isOwnerless = (shard: number): boolean =>
     !cluster.claim(shard) && !cluster.isLive(cluster.assigned(shard)?.broker ?? '');

@@ -1,5 +1,6 @@
 import type { Cluster } from '../../cluster/cluster.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
+import type { AcceptBacklog } from './accept-backlog.ts';
 import type { LocalSession } from './registry.ts';
 import type { FailoverKind } from './session-id.ts';
 import { failoverKindOf } from './session-id.ts';
@@ -17,6 +18,9 @@ const EVICTIONS = 8;
 const QUICK_MOVE_MS = 7000;
 /** When quick workers are asked to leave an isolated broker. By the first, it would have left a silent NATS server. */
 const QUICK_EVICTION_TICKS = [12, 15, 18];
+
+/** How long a grace period waits for brokers that are behind with new connections. A flood of connections may never end. */
+const MAX_BACKLOG_WAIT_MS = 120_000;
 
 /** How much longer than the grace period a client may need to replace a silent broker, in milliseconds. */
 export type FailoverTimes = Readonly<Record<FailoverKind, number>>;
@@ -37,7 +41,8 @@ export function failoverTimes(
 /** Options of {@link SessionFailover}. */
 export interface SessionFailoverOptions {
   readonly clock: Clock;
-  readonly cluster: Pick<Cluster, 'self' | 'members' | 'reachableSince'>;
+  readonly cluster: Pick<Cluster, 'self' | 'members' | 'isCutOff' | 'loadReport'>;
+  readonly acceptBacklog: Pick<AcceptBacklog, 'isBehind'>;
   readonly failoverMs: FailoverTimes;
   readonly sessions: () => Iterable<LocalSession>;
   /** Whether the session holds leases at an owner of this broker. */
@@ -47,6 +52,7 @@ export interface SessionFailoverOptions {
 /**
  * Keeps the outages of brokers and of NATS out of the grace periods of sessions, and moves clients away from an isolated
  * broker. During an outage, this broker is suspended or can't reach the others, so it would not see a session resume.
+ * A grace period also does not end while any broker is behind with new connections, because the client may be waiting there.
  */
 export class SessionFailover {
   private readonly options: SessionFailoverOptions;
@@ -85,7 +91,7 @@ export class SessionFailover {
     const check = (): void => {
       const passedMs = this.serviceTime() - began;
       const leftMs = graceMs + (this.mayBeFailingOver(session, isLocal, lostAt) ? failoverMs : 0) - passedMs;
-      if (leftMs < 1) expire();
+      if (leftMs < 1 && (leftMs < -MAX_BACKLOG_WAIT_MS || !this.mayBeWaitingToConnect(session))) expire();
       else timer = clock.after(Math.max(leftMs, TICK_MS), check);
     };
     let timer = clock.after(graceMs, check);
@@ -100,6 +106,14 @@ export class SessionFailover {
   private mayBeFailingOver(session: string, isLocal: boolean, lostAt: number): boolean {
     if (!this.hasHadPeers) return false;
     return isLocal ? this.longOutageAt > lostAt - LONG_OUTAGE_MS : this.options.holdsLeases(session);
+  }
+
+  private mayBeWaitingToConnect(session: string): boolean {
+    const { cluster, acceptBacklog } = this.options;
+    if (failoverKindOf(session) === 'pinned') return false;
+    return (
+      acceptBacklog.isBehind || cluster.members().some(({ id }) => cluster.loadReport(id)?.isBehind === true)
+    );
   }
 
   /** A time in milliseconds that stands still during outages. */
@@ -122,7 +136,7 @@ export class SessionFailover {
 
   private isIsolated(): boolean {
     const { cluster } = this.options;
-    return cluster.reachableSince() === Infinity && cluster.members().length > 1;
+    return cluster.isCutOff && cluster.members().length > 1;
   }
 
   /** This broker can't tell whether the others are isolated too. Its clients can ask them. */

@@ -10,6 +10,8 @@ import type { Binding } from './binding.ts';
 const MAX_ENDED = 100_000;
 /** The recorded incarnation of a session that was closed by its client: higher than any other. */
 const CLOSED = Infinity;
+/** Stands for the sessions from before a recovery that neither the log nor a gateway has named. */
+const UNKNOWN_SESSION = '';
 /** The polling interval for the end of the recovery grace period, in milliseconds. */
 const RECOVERY_POLL_MS = 100;
 
@@ -210,7 +212,7 @@ export class SessionRegistry {
       else if (!this.live.has(id)) this.lose(id);
     }
     this.recoveryGrace?.cancel();
-    this.recoveryGrace = this.clock.after(this.graceMs, () => (this.recoveryGrace = undefined));
+    this.recoveryGrace = this.afterGrace(UNKNOWN_SESSION, () => (this.recoveryGrace = undefined));
   }
 
   /** Registers a session whose client has connected to this broker. */
@@ -240,12 +242,14 @@ export class SessionRegistry {
   /** Call when the session has lost its connection. It expires after the grace period, unless it resumes. */
   lose(id: string): void {
     if (this.lost.has(id)) return;
-    const expire = (): void => this.end(id, true, 'expired');
-    const timer =
-      this.failover?.afterGrace(id, this.locals.has(id), this.graceMs, expire) ??
-      this.clock.after(this.graceMs, expire);
+    const timer = this.afterGrace(id, () => this.end(id, true, 'expired'));
     if (this.locals.has(id)) this.events?.of('lost').add();
     this.lost.set(id, timer);
+  }
+
+  private afterGrace(id: string, expire: () => void): Timer {
+    const { failover, clock, graceMs } = this;
+    return failover?.afterGrace(id, this.locals.has(id), graceMs, expire) ?? clock.after(graceMs, expire);
   }
 
   /** Forgets a session that continues elsewhere. It has not ended. */

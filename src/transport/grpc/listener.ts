@@ -16,6 +16,8 @@ export interface ListenerOptions {
   readonly maxConnections: number;
   readonly handshakeTimeoutMs: number;
   readonly tls?: TlsSource | undefined;
+  /** Called for each accepted connection, before its handshake. */
+  readonly onAccept?: () => void;
 }
 
 /** Accepts TCP connections for the gRPC port, limits their number, and terminates TLS. */
@@ -86,6 +88,7 @@ export class Listener {
     server.on('connection', (socket: Socket) => {
       // An unhandled error event would end the process.
       socket.on('error', () => {});
+      this.#options.onAccept?.();
       this.#admission.admit(socket.remoteAddress, () => {
         // Starts the reads that pauseOnConnect held back.
         socket.read(0);

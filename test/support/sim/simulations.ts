@@ -55,6 +55,11 @@ export const SIMULATIONS = {
     seeds: { short: 4, long: 100 },
     load: async () => (await import('./worlds/silence-world.ts')).runSilence,
   },
+  overload: {
+    title: 'a cluster of slow brokers, of which one fails or stops while its workers hold tasks',
+    seeds: { short: 8, long: 200 },
+    load: async () => (await import('./worlds/overload-world.ts')).runOverload,
+  },
   'planned-stops': {
     title: 'planned stops under plain subscribers and listeners',
     seeds: { short: 6, long: 300 },

@@ -9,11 +9,13 @@ class QueueFixture {
   readonly clock = new VirtualClock();
   isMultiTenant = true;
   congested = false;
+  actionsPerTick = Infinity;
   readonly done: string[] = [];
   readonly fair = new FairQueue({
     clock: this.clock,
     multiTenant: () => this.isMultiTenant,
     congested: () => this.congested,
+    actionsPerTick: () => this.actionsPerTick,
   });
   private readonly parties = new Map<string, { weight: number }>();
 
@@ -125,3 +127,26 @@ test('no action runs during congestion, and all run afterwards', () => {
   bench.clock.advance(20);
   expect(bench.done).toHaveLength(10);
 });
+
+test.each([
+  ['one flow', false, [10, 20, 30, 35]],
+  ['several flows', true, [0, 10, 20, 30, 35]],
+])(
+  'with %s, an iteration of the event loop runs a limited number of actions',
+  (_, isMultiTenant, expected) => {
+    const bench = Object.assign(new QueueFixture(), { isMultiTenant, actionsPerTick: 10 });
+    bench.party('a');
+    bench.enqueue('a', 35);
+    const counts = [bench.done.length];
+    const overloaded = [];
+    while (bench.done.length < 35) {
+      bench.clock.step();
+      counts.push(bench.done.length);
+      overloaded.push(bench.fair.isOverloaded);
+    }
+    expect(counts).toEqual(expected);
+    expect(overloaded).toEqual(expected.slice(1).map((count) => count < 35));
+    bench.enqueue('a', 1);
+    expect(bench.done).toHaveLength(isMultiTenant ? 35 : 36);
+  },
+);

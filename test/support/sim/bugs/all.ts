@@ -7,6 +7,7 @@ import { KEY_BUGS } from './key-bugs.ts';
 import { LOAD_BUGS } from './load-bugs.ts';
 import { MIXED_BUGS } from './mixed-bugs.ts';
 import { OFFLOAD_BUGS } from './offload-bugs.ts';
+import { OVERLOAD_BUGS } from './overload-bugs.ts';
 import { OWNER_FAILURE_BUGS } from './owner-failure-bugs.ts';
 import { PARTITION_BUGS } from './partition-bugs.ts';
 import { RESULT_BUGS } from './result-bugs.ts';
@@ -27,6 +28,7 @@ export const BUGS = {
   'a cluster': CLUSTER_BUGS,
   'load balancing': LOAD_BUGS,
   'silent brokers': SILENCE_BUGS,
+  'slow brokers': OVERLOAD_BUGS,
   'planned stops': STOP_BUGS,
   upgrades: UPGRADE_BUGS,
   'failing owners': OWNER_FAILURE_BUGS,

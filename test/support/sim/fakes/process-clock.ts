@@ -2,21 +2,30 @@ import type { Clock, Timer } from '../../../../src/std/clock.ts';
 
 const NEVER: Timer = { cancel() {} };
 
+/** What waits for the next iteration of a slow event loop, by phase. */
+interface SlowLoop {
+  readonly timers: (() => void)[];
+  readonly input: (() => void)[];
+  readonly connections: (() => void)[];
+  readonly immediates: (() => void)[];
+}
+
 /** The clock of one process. After the process has died, none of its timers fire. */
 export class ProcessClock implements Clock {
   isDead = false;
   /** The skew of its wall clock, in milliseconds. */
   skewMs = 0;
-  /** The same clock without the skew. */
+  /** The same clock without the skew, for the process's input. */
   readonly steady: Clock = {
     now: () => this.clock.now(),
     elapsed: () => this.clock.elapsed(),
-    after: (ms, run) => this.after(ms, run),
-    soon: (run) => this.soon(run),
+    after: (ms, run) => this.schedule(ms, run, 'input'),
+    soon: (run) => this.inPhase('input', run),
   };
   private readonly clock: Clock;
   /** The callbacks that became due while the process was suspended. */
   private held: (() => void)[] | undefined;
+  private loop: SlowLoop | undefined;
 
   constructor(clock: Clock) {
     this.clock = clock;
@@ -31,12 +40,17 @@ export class ProcessClock implements Clock {
   }
 
   after(ms: number, run: () => void): Timer {
+    return this.schedule(ms, run, 'timers');
+  }
+
+  private schedule(ms: number, run: () => void, phase: keyof SlowLoop): Timer {
     if (this.isDead) return NEVER;
     let cancelled = false;
+    const unlessCancelled = (): void => {
+      if (!cancelled) run();
+    };
     const timer = this.clock.after(ms, () =>
-      this.runIfAlive(() => {
-        if (!cancelled) run();
-      }),
+      this.loop ? this.loop[phase].push(unlessCancelled) : this.runIfAlive(unlessCancelled),
     );
     return {
       cancel() {
@@ -47,7 +61,37 @@ export class ProcessClock implements Clock {
   }
 
   soon(run: () => void): void {
-    this.clock.soon(() => this.runIfAlive(run));
+    this.inPhase('immediates', run);
+  }
+
+  private inPhase(phase: keyof SlowLoop, run: () => void): void {
+    if (this.loop) this.loop[phase].push(run);
+    else this.clock.soon(() => this.runIfAlive(run));
+  }
+
+  /** Calls `run` when the process accepts a new connection: at once, or in the turn of that connection if the loop is slow. */
+  accept(run: () => void): void {
+    if (this.loop) this.loop.connections.push(run);
+    else run();
+  }
+
+  /**
+   * From now on, each iteration of the event loop takes that long. As in Node, an iteration runs the timers, handles the input
+   * that has arrived by then, accepts one connection, and runs the immediates.
+   */
+  slowDown(iterationMs: () => number): void {
+    const loop: SlowLoop = (this.loop = { timers: [], input: [], connections: [], immediates: [] });
+    let polled: (() => void)[] = [];
+    const iterate = (): void => {
+      if (this.isDead) return;
+      this.clock.after(iterationMs(), iterate);
+      if (this.paused) return;
+      for (const run of polled) run();
+      for (const run of loop.immediates.splice(0)) run();
+      for (const run of loop.timers.splice(0)) run();
+      polled = [...loop.input.splice(0), ...loop.connections.splice(0, 1)];
+    };
+    iterate();
   }
 
   /** Kills the process. */

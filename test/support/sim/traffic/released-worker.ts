@@ -10,6 +10,7 @@ import type { Node } from '../node.ts';
 const HEARTBEAT_MS = 3000;
 const MAX_MISSED = 3;
 const QUICK_DIAL_MS = 1000;
+const MAX_DIAL_FACTOR = 4;
 
 /**
  * A worker that never finishes its tasks, with the timing of the slowest SDK of release 0.3.0: it gives a silent broker
@@ -18,12 +19,16 @@ const QUICK_DIAL_MS = 1000;
 export class ReleasedWorker {
   readonly leases: Uint8Array[] = [];
   readonly aborts: string[] = [];
+  /** How often a broker has said that it is cut off from its cluster. */
+  cutOffs = 0;
   node!: Node;
   send: (frame: Parameters<typeof encodeFrame>[0]) => void = () => {};
   private close = (): void => {};
   private sessionId = '';
   private incarnation = 0;
   private missed = 0;
+  /** The attempts to connect since the last welcome. */
+  private dials = 0;
   private timer: Timer | undefined;
   private question: Timer | undefined;
   private readonly isDead: ((node: Node) => boolean) | undefined;
@@ -51,19 +56,30 @@ export class ReleasedWorker {
     let isOpen = true;
     let far: Connection;
     const atClient = (run: () => void): void => this.clock.soon(() => isOpen && run());
-    node.accept({
+    const connection = {
       client: this.mailbox,
       accepted: (end) => void (far = end),
+      orphan: () => atClient(() => this.connect()),
       end: () => atClient(() => this.connect()),
       write: (bytes) => {
         const frame = fromBinary(ServerFrameSchema, Buffer.from(bytes));
         atClient(() => this.receive(frame));
         return true;
       },
-    } as SimConnection);
+    } as SimConnection;
+    let unaccepted: (() => void)[] | undefined = [];
     // A suspended broker reads these frames when it wakes up, even if the worker has left.
+    const atBroker = (run: () => void): void =>
+      unaccepted ? void unaccepted.push(run) : node.processClock.steady.soon(run);
+    node.processClock.accept(() => {
+      node.broker.acceptBacklog.accepted();
+      if (!node.accept(connection)) return atClient(() => this.connect());
+      const received = unaccepted!;
+      unaccepted = undefined;
+      received.forEach(atBroker);
+    });
     this.send = (frame) =>
-      node.processClock.soon(() => {
+      atBroker(() => {
         try {
           far.receive(encodeFrame(frame));
         } catch {
@@ -72,7 +88,7 @@ export class ReleasedWorker {
       });
     this.close = () => {
       isOpen = false;
-      node.processClock.soon(() => far.closed());
+      atBroker(() => far.closed());
     };
     this.send({
       hello: {
@@ -83,7 +99,8 @@ export class ReleasedWorker {
       },
       attach: [{ attachment: 1, mailbox: this.mailbox, window: 10 }],
     });
-    this.missed = 0;
+    // After failures, the SDKs wait longer for a welcome.
+    this.missed = -MAX_MISSED * Math.min(Math.max(0, this.dials++ - 2), MAX_DIAL_FACTOR);
     this.scheduleHeartbeat();
     this.askAfter(QUICK_DIAL_MS);
   }
@@ -106,6 +123,8 @@ export class ReleasedWorker {
   private receive({ welcome, delivery, abort, listInFlight, goAway, cutOff }: ServerFrame): void {
     this.missed = 0;
     this.askAfter(HEARTBEAT_MS + 1000);
+    if (welcome) this.dials = 0;
+    if (cutOff) this.cutOffs++;
     if (welcome && this.sessionId !== '' && !welcome.resumed) this.aborts.push('the session has expired');
     this.sessionId = welcome?.sessionId ?? this.sessionId;
     this.leases.push(...delivery.map(({ lease }) => lease));

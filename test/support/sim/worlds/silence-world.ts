@@ -1,16 +1,10 @@
-import { failoverTimes } from '../../../../src/broker/sessions/failover.ts';
-import { silent } from '../../../../src/std/logger.ts';
 import { VirtualClock } from '../../clock.ts';
 import { SeededRandom } from '../../random.ts';
 import { InvariantViolation } from '../checkers/ledger.ts';
-import { ReplicatedLog } from '../fakes/replicated-log.ts';
-import { SimBus } from '../fakes/sim-bus.ts';
-import { SimStore } from '../fakes/sim-store.ts';
-import { Node } from '../node.ts';
-import { smallBroker } from '../process.ts';
+import type { Node } from '../node.ts';
 import { ReleasedWorker } from '../traffic/released-worker.ts';
+import { countsAsDead, startNodes } from './default-cluster.ts';
 
-const SETTINGS = smallBroker(10_000, 3_600_000);
 const FAULTS = ['all brokers freeze', 'a broker freezes', 'a broker loses NATS', 'NATS hangs'] as const;
 /** How often in a row a load balancer may send a worker back to the faulty broker. */
 const MAX_RETURNS = 2;
@@ -31,8 +25,7 @@ export function runSilence(seed: number, trace: (line: string) => void = () => {
   const nodes = startNodes(clock, random);
   const victim = nodes[random.below(nodes.length)]!;
   const healthy = nodes.filter((node) => node !== victim);
-  const isDead = ({ id }: Node): boolean =>
-    nodes.some(({ cluster }) => Number.isFinite(cluster.reachableSince()) && !cluster.isLive(id));
+  const isDead = (node: Node): boolean => countsAsDead(nodes, node);
   const start = (mailbox: string, first: Node, isQuick = false): ReleasedWorker => {
     const route = [first, ...Array<Node>(random.below(MAX_RETURNS + 1)).fill(victim)];
     const choose = (): Node => route.shift() ?? healthy[random.below(healthy.length)]!;
@@ -81,39 +74,4 @@ export function runSilence(seed: number, trace: (line: string) => void = () => {
   }
   if (dead.some(({ rival }) => rival.leases.length !== 1))
     throw new InvariantViolation('the task of a dead worker was not redelivered once');
-}
-
-function startNodes(clock: VirtualClock, random: SeededRandom): Node[] {
-  const bus = new SimBus(random);
-  const store = new SimStore(clock, random);
-  const log = new ReplicatedLog({ clock, shards: 3, maxBytesPerShard: 2 ** 24, stored: () => {} });
-  const nodes = ['a', 'b', 'c'].map(
-    (id) =>
-      new Node({
-        ...{ name: id, id, clock, random, logger: silent, bus, store, log },
-        affinity: 'stay',
-        history: undefined,
-        session: SETTINGS.session,
-        broker: {
-          ...SETTINGS.broker,
-          failoverMs: failoverTimes(SETTINGS.session, 1750),
-          delivery: {
-            maxAttempts: 5,
-            backoffInitialMs: 10,
-            backoffMaxMs: 10,
-            maxRunMs: 0,
-            setAsideAfter: 3,
-            balance: 'round-robin',
-          },
-        },
-        logDelayMs: () => random.float() * 5,
-        logLoss: () => false,
-        applied: () => {},
-        ended: (_, error) => {
-          throw new InvariantViolation(`${id} has failed: ${error?.message}`);
-        },
-      }),
-  );
-  clock.advance(5000);
-  return nodes;
 }

@@ -2,11 +2,19 @@ import { expect, test } from '@jest/globals';
 import { failoverTimes, SessionFailover } from '../../../../src/broker/sessions/failover.ts';
 import type { LocalSession } from '../../../../src/broker/sessions/registry.ts';
 import { newSessionId } from '../../../../src/broker/sessions/session-id.ts';
-import type { Member } from '../../../../src/cluster/cluster.ts';
+import type { LoadReport, Member } from '../../../../src/cluster/cluster.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { ProcessClock } from '../../../support/sim/fakes/process-clock.ts';
 
-const USUAL = { isLocal: false, kind: 'slow' as const, holdsLeases: true, brokers: 2, frozenMs: 0 };
+const USUAL = {
+  isLocal: false,
+  kind: 'slow' as const,
+  holdsLeases: true,
+  brokers: 2,
+  frozenMs: 0,
+  behindMs: 0,
+  peerBehindMs: 0,
+};
 
 test.each([
   ['a worker of another broker', 40_000, {}],
@@ -21,18 +29,36 @@ test.each([
     { brokers: 1, isLocal: true, frozenMs: 20_000 },
   ],
   ['a worker that may have left this broker, frozen for 20 s,', 60_000, { isLocal: true, frozenMs: 20_000 }],
+  ['a worker of a broker that has caught up with its connections', 10_000, { isLocal: true, behindMs: 9000 }],
+  ['a worker of a broker that is behind for 25 s', 25_000, { isLocal: true, behindMs: 25_000 }],
+  ['a worker that may wait for another broker for 25 s', 25_000, { isLocal: true, peerBehindMs: 25_000 }],
+  ['a worker of a broker that never catches up', 130_500, { isLocal: true, behindMs: Infinity }],
+  ['a stream of a broker that is behind', 10_000, { kind: 'pinned' as const, behindMs: 25_000 }],
 ])('the session of %s expires after %i ms', (_, expectedMs, differences) => {
-  const { isLocal, kind, holdsLeases, brokers, frozenMs } = { ...USUAL, ...differences };
+  const { isLocal, kind, holdsLeases, brokers, frozenMs, behindMs, peerBehindMs } = {
+    ...USUAL,
+    ...differences,
+  };
   const time = new VirtualClock();
   const clock = new ProcessClock(time);
+  const began = time.now();
   const failover = new SessionFailover({
     clock,
-    cluster: { self: 'a', members: () => Array<Member>(brokers), reachableSince: () => 0 },
+    cluster: {
+      self: 'a',
+      members: () => ['a', 'b'].slice(0, brokers).map((id) => ({ id }) as Member),
+      isCutOff: false,
+      loadReport: (id) => ({ isBehind: id === 'b' && time.now() - began < peerBehindMs }) as LoadReport,
+    },
+    acceptBacklog: {
+      get isBehind() {
+        return time.now() - began < behindMs;
+      },
+    },
     failoverMs: { pinned: 0, quick: 2000, slow: 30_000 },
     sessions: () => [],
     holdsLeases: () => holdsLeases,
   });
-  const began = time.now();
   const expiries: number[] = [];
   failover.start();
   failover.afterGrace(newSessionId('0023456789abcdef', kind), isLocal, 10_000, () =>
@@ -41,7 +67,7 @@ test.each([
   clock.pause();
   time.advance(frozenMs);
   clock.resume();
-  time.advance(100_000);
+  time.advance(200_000);
   expect(expiries).toEqual([expectedMs]);
 });
 
@@ -65,7 +91,8 @@ test('an isolated broker gives a quick worker three ways to leave before its lea
   const members = ['a', 'b', 'c'].map((id) => ({ id, address: `${id}:1` }) as Member);
   new SessionFailover({
     clock,
-    cluster: { self: 'a', members: () => members, reachableSince: () => Infinity },
+    cluster: { self: 'a', members: () => members, isCutOff: true, loadReport: () => undefined },
+    acceptBacklog: { isBehind: false },
     failoverMs: { pinned: 0, quick: 0, slow: 32_000 },
     sessions: () => sessions as LocalSession[],
     holdsLeases: () => true,

@@ -1,0 +1,61 @@
+import { TakeoverBarrier } from '../../../../src/broker/remote/takeover-barrier.ts';
+import { AcceptBacklog } from '../../../../src/broker/sessions/accept-backlog.ts';
+import { SessionFailover } from '../../../../src/broker/sessions/failover.ts';
+import { FailureDetector } from '../../../../src/cluster/failure-detector.ts';
+import type { Clock } from '../../../../src/std/clock.ts';
+import type { PlantedBug } from './planted-bug.ts';
+import { replace } from './planted.ts';
+
+const LOST = { simulation: 'overload', symptom: /healthy worker .* has lost its task/ } as const;
+
+/** The bugs, by description. */
+export const OVERLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
+  'a broker sends its heartbeat on every fourth timer, however late the timers are': {
+    plant: () =>
+      replace<{ checks?: number }>(
+        FailureDetector,
+        'isHeartbeatDue',
+        (self) => (self.checks = (self.checks ?? -1) + 1) % 4 === 0,
+      ),
+    hint: 2,
+    simulation: 'overload',
+    symptom: /counts as dead/,
+  },
+  'a broker counts as cut off when it reads its own heartbeats late': {
+    plant: () =>
+      replace<FailureDetector>(FailureDetector, 'isCutOff', (self) => self.reachableSince === Infinity),
+    hint: 2,
+    simulation: 'overload',
+    symptom: /it is cut off|dead worker has not moved/,
+  },
+  'a grace period ends while connections wait to be accepted': {
+    plant: () => replace(SessionFailover, 'mayBeWaitingToConnect', () => false),
+    hint: 11,
+    ...LOST,
+  },
+  'a broker does not tell the others that connections wait for it': {
+    plant: () => replace(AcceptBacklog, 'loadReport', () => ({})),
+    hint: 11,
+    ...LOST,
+  },
+  'a slow broker always counts as behind with connections': {
+    plant: () => replace(AcceptBacklog, 'isBehind', () => true),
+    hint: 1,
+    simulation: 'overload',
+    symptom: /dead worker has not moved/,
+  },
+  'a new owner waits only half a second for the leases at a slow broker': {
+    plant: () =>
+      replace<{ clock: Clock; pass(shard: number): void }, [number]>(
+        TakeoverBarrier,
+        'raise',
+        (self, raise, args) => {
+          raise(...args);
+          self.clock.after(500, () => self.pass(args[0]));
+        },
+      ),
+    hint: 2,
+    simulation: 'overload',
+    symptom: /has run twice/,
+  },
+};
