@@ -8,7 +8,7 @@ CACHE := node_modules/.cache
 FRESH := $(CACHE)/generated
 PYTHON_CODE := packages/python packages/server examples test
 PYTHON_RULES := packages/python/pyproject.toml
-GO_MODULES := packages/go test/bench/load/go test/bench/round-trips/go
+GO_MODULES := packages/go test/bench/load/go test/bench/many-agents/go test/bench/round-trips/go
 # Programs without a module of their own, which the tests build in the module of the SDK.
 GO_PROGRAMS := test/support/silence/client.go \
 	test/conformance/sdk/go/main.go test/conformance/shutdown/go/main.go test/release/go/main.go \

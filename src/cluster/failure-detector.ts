@@ -8,6 +8,7 @@ import { readHeartbeat, writeHeartbeat } from '../wire/documents/cluster-documen
 import type { Bus, BusSubscription } from './bus.ts';
 import { ClockSkew } from './clock-skew.ts';
 import type { Claim, LoadReport } from './cluster.ts';
+import { Lateness } from './lateness.ts';
 
 /** The {@link Bus} subject of all heartbeats. */
 const HEARTBEAT_SUBJECT = 'pulse';
@@ -28,7 +29,7 @@ export interface FailureDetectorOptions {
   readonly logger: Logger;
   /** The heartbeat interval, in milliseconds. */
   readonly pulseMs: number;
-  /** Silence after which a broker counts as dead, in milliseconds. */
+  /** Silence after which a broker counts as dead, in milliseconds. A broker that has been slow gets more: see {@link Lateness}. */
   readonly deadAfterMs: number;
   /** What this broker reports in each heartbeat. */
   readonly loadReport: () => LoadReport;
@@ -45,6 +46,7 @@ interface Peer {
   live: boolean;
   hasLeft?: boolean;
   lastHeartbeatAt: number;
+  readonly lateness: Lateness;
   /** The number of the last heartbeat; 0: none yet. */
   n: number;
   claims: ReadonlyMap<number, Epoch>;
@@ -191,7 +193,16 @@ export class FailureDetector {
   }
 
   private addPeer(id: string, live: boolean, lastHeartbeatAt: number): Peer {
-    const peer: Peer = { id, live, lastHeartbeatAt, n: 0, claims: new Map(), loadReport: undefined };
+    const lateness = new Lateness(this.options.pulseMs);
+    const peer: Peer = {
+      id,
+      live,
+      lastHeartbeatAt,
+      lateness,
+      n: 0,
+      claims: new Map(),
+      loadReport: undefined,
+    };
     this.peers.set(id, peer);
     return peer;
   }
@@ -268,7 +279,10 @@ export class FailureDetector {
     if (n <= peer.n) return;
     // Reply to a new member at once, so that it learns the claims quickly.
     if (peer.n === 0) this.announce();
-    if (at !== undefined) this.clockSkew.observe(id, at);
+    if (at !== undefined) {
+      this.clockSkew.observe(id, at);
+      peer.lateness.observe(at, n === peer.n + 1, now);
+    }
     peer.n = n;
     peer.lastHeartbeatAt = now;
     peer.loadReport = loadReport;
@@ -290,7 +304,7 @@ export class FailureDetector {
       if (peer.id === self) continue;
       if (!peer.live) {
         if (silence > FORGET_MS) this.peers.delete(peer.id);
-      } else if (silence > deadAfterMs) {
+      } else if (silence > deadAfterMs + peer.lateness.allowanceMs(now)) {
         logger.warn(
           { broker: peer.id, silentMs: Math.round(silence) },
           'a broker has stopped sending heartbeats',

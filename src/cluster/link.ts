@@ -12,6 +12,8 @@ const PING_TICKS = 2;
 const IDLE_TICKS: Readonly<Record<LinkRole, number>> = { edge: 4, owner: 12 };
 /** Unanswered pings in a row after which a link is closed. */
 const MAX_PINGS = 3;
+/** The same if the other broker is live, and so only slow. A new link would cost it a report of all sessions. */
+const MAX_PINGS_IF_LIVE = 12;
 /** How long an acknowledgement waits to be piggybacked on a frame, in milliseconds, and how many bytes end the wait. */
 const ACK_MS = 20;
 const ACK_BYTES = 1024 * 1024;
@@ -210,7 +212,7 @@ export class LinkEndpoint implements Link {
   }
 
   /** Called every {@link TICK_MS}. */
-  tick(): void {
+  tick(isPeerLive: boolean): void {
     this.age++;
     if (this.age - this.pingedAt < PING_TICKS) return;
     if (this.state === 'opening') {
@@ -220,7 +222,8 @@ export class LinkEndpoint implements Link {
     const stuck = this.unacknowledged > 0 && this.age - this.progressAt >= PING_TICKS;
     const idle = this.age - this.receivedAt >= IDLE_TICKS[this.role];
     if (!stuck && !idle && this.pings === 0) return;
-    if (this.pings >= MAX_PINGS) this.fail('the other broker does not respond');
+    if (this.pings >= (isPeerLive ? MAX_PINGS_IF_LIVE : MAX_PINGS))
+      this.fail('the other broker does not respond');
     else this.ping();
   }
 

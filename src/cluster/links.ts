@@ -24,6 +24,8 @@ export interface LinksOptions {
   readonly logger: Logger;
   /** Bytes that may be unacknowledged on a link. Default 8 MiB. */
   readonly creditBytes?: number;
+  /** Whether the cluster counts a broker as live. Default: none is known to be. */
+  readonly isLive?: (broker: string) => boolean;
 }
 
 /** A broker to which this one, as the gateway, maintains a link. */
@@ -184,7 +186,7 @@ export class Links {
 
   private tick(): void {
     this.timer = this.options.clock.after(TICK_MS, () => this.tick());
-    for (const channel of this.channels()) channel.tick();
+    for (const channel of this.channels()) channel.tick(this.options.isLive?.(channel.peer) === true);
   }
 
   /** Frames that were sent while disconnected are lost. A ping detects that at once. */

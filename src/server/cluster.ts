@@ -109,7 +109,8 @@ export async function joinCluster(
       cluster,
       store,
       openCards: () => cards.open(),
-      links: (gateway, owner) => new Links(parts, { edge: gateway, owner }),
+      links: (gateway, owner) =>
+        new Links({ ...parts, isLive: (peer) => cluster.isLive(peer) }, { edge: gateway, owner }),
       peers,
       close: async () => {
         await leave(cluster);

@@ -47,8 +47,7 @@ export interface GrpcPortParts {
   /** An additional port for this process alone, if `grpc.port` is shared with other processes. */
   readonly ownPort: number | undefined;
   readonly departure: Departure;
-  /** Called for each new connection. */
-  readonly onAccept: () => void;
+  readonly onAccept: NonNullable<GrpcParts['onAccept']>;
 }
 
 /** Creates the gRPC port of a broker, with all services. It does not listen yet. */
@@ -62,7 +61,7 @@ export function createGrpc(
     limit: (key: string) => metrics.limits.of(key).add(),
     broken: (reason: string) => metrics.connectionsBroken.of(reason).add(),
   };
-  const options = { ...config.grpc, maxConnections: maxConnections(config), hasCredentials, ownPort, tls, onAccept };
+  const options = { ...config.grpc, maxConnections: maxConnections(config), hasCredentials, ownPort, tls };
   const onCall: GrpcParts['onCall'] = (path, stream) => {
     const service = path.slice(1, path.indexOf('/', 1));
     if (service === Health.typeName) departure.checked();
@@ -70,7 +69,7 @@ export function createGrpc(
   };
   return new GrpcServer(
     servicesOf(api, config, departure.stopping.signal),
-    { clock, logger, counts, onCall },
+    { clock, logger, counts, onCall, onAccept },
     options,
   );
 }

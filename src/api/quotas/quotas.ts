@@ -17,8 +17,6 @@ export const CONGESTED_BYTES = 32 * 1024 * 1024;
  * seconds, and would delay the broker's heartbeats.
  */
 const ACTIONS_PER_TICK = 256;
-/** The same while new connections wait. Each iteration accepts only one, so the iterations must be short. */
-const ACTIONS_PER_ACCEPT = 16;
 
 /** The minimum interval between two warnings about the session limit, in milliseconds. */
 const WARNING_INTERVAL_MS = 60_000;
@@ -38,7 +36,7 @@ export class Quotas {
     this.fairQueue = new FairQueue({
       clock,
       multiTenant: () => namespaceQuotas.multiTenant,
-      actionsPerTick: () => (broker.acceptBacklog.isAccepting ? ACTIONS_PER_ACCEPT : ACTIONS_PER_TICK),
+      actionsPerTick: () => (broker.acceptBacklog.hasPriority ? 0 : ACTIONS_PER_TICK),
       // With a single namespace, only the publishers wait: see `Backpressure`.
       congested: () => namespaceQuotas.multiTenant && broker.unwrittenBytes > CONGESTED_BYTES,
     });

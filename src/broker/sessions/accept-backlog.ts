@@ -5,6 +5,9 @@ import type { Clock } from '../../std/clock.ts';
 const MAX_WAIT_MS = 250;
 /** How long a client whose attempt has failed may pause before its next attempt, in its SDK or in TCP. */
 const RETRY_MS = 5000;
+/** While connections wait, other work gets a turn after this many iterations, or after this time if they are slow. */
+const TURN_ITERATIONS = 32;
+const TURN_MS = 400;
 
 /**
  * Tells whether new connections are waiting for this broker.
@@ -17,15 +20,18 @@ export class AcceptBacklog {
   /** When the first connection was accepted after the queue was last empty. Undefined while the queue is empty. */
   private since: number | undefined;
   private hasAccepted = false;
+  /** The iterations since other work has had its turn, and when that was. */
+  private iterations = 0;
+  private turnAt = 0;
   private behindAt = -Infinity;
 
   constructor(clock: Clock) {
     this.clock = clock;
   }
 
-  /** Whether more connections may be waiting now. */
-  get isAccepting(): boolean {
-    return this.since !== undefined;
+  /** Whether other work should wait, so that this iteration is short and the next connection is accepted soon. */
+  get hasPriority(): boolean {
+    return this.since !== undefined && this.iterations > 0;
   }
 
   /** Whether connections have recently waited so long that some clients may still be trying to connect. */
@@ -38,11 +44,12 @@ export class AcceptBacklog {
     return this.isBehind ? { isBehind: true } : {};
   }
 
-  /** Call for each new connection. */
+  /** Call in each iteration that accepts a connection, or starts the handshake of one that has waited. */
   accepted(): void {
     this.hasAccepted = true;
     if (this.since !== undefined) return;
-    this.since = this.clock.elapsed();
+    this.since = this.turnAt = this.clock.elapsed();
+    this.iterations = 0;
     this.checkAfterIteration(this.since);
   }
 
@@ -50,6 +57,10 @@ export class AcceptBacklog {
     this.clock.soon(() => {
       const now = this.clock.elapsed();
       if (now - since > MAX_WAIT_MS) this.behindAt = now;
+      if (++this.iterations === TURN_ITERATIONS || now - this.turnAt > TURN_MS) {
+        this.iterations = 0;
+        this.turnAt = now;
+      }
       if (this.hasAccepted) this.checkAfterIteration(since);
       else this.since = undefined;
       this.hasAccepted = false;

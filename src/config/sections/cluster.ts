@@ -37,7 +37,7 @@ export function clusterSection() {
     deadAfterMs: key(
       duration(150, 10 * 60 * SECOND),
       '1750ms',
-      'Time without heartbeats after which a broker counts as dead, and other brokers take over its shards. At least 3 × `pulseMs`.',
+      'Time without heartbeats after which a broker counts as dead, and other brokers take over its shards. A broker whose heartbeats have recently been late gets up to 3.5 s more. At least 3 × `pulseMs`.',
     ),
   }).superRefine((cluster, check) => {
     if (cluster.deadAfterMs >= 3 * cluster.pulseMs) return;

@@ -8,6 +8,7 @@ import { secureContext } from '../tls/certificates.ts';
 import { closeUntrusted } from '../tls/close-untrusted.ts';
 import type { TlsSource } from '../tls/reloader.ts';
 import type { Admission } from './admission.ts';
+import type { HandshakeQueue } from './handshake-queue.ts';
 import type { LimitReporter } from './limit-reporter.ts';
 
 /** Settings of a {@link Listener}. */
@@ -16,8 +17,6 @@ export interface ListenerOptions {
   readonly maxConnections: number;
   readonly handshakeTimeoutMs: number;
   readonly tls?: TlsSource | undefined;
-  /** Called for each accepted connection, before its handshake. */
-  readonly onAccept?: () => void;
 }
 
 /** Accepts TCP connections for the gRPC port, limits their number, and terminates TLS. */
@@ -25,6 +24,7 @@ export class Listener {
   readonly #options: ListenerOptions;
   readonly #reporter: LimitReporter;
   readonly #admission: Admission;
+  readonly #handshakes: HandshakeQueue;
   readonly #serve: (socket: Socket) => void;
   readonly #tlsServer: TlsServer | undefined;
   readonly #servers: Server[] = [];
@@ -34,11 +34,13 @@ export class Listener {
     options: ListenerOptions,
     reporter: LimitReporter,
     admission: Admission,
+    handshakes: HandshakeQueue,
     serve: (socket: Socket) => void,
   ) {
     this.#options = options;
     this.#reporter = reporter;
     this.#admission = admission;
+    this.#handshakes = handshakes;
     this.#serve = serve;
     this.#tlsServer = options.tls && this.#createTlsServer(options.tls);
   }
@@ -88,13 +90,14 @@ export class Listener {
     server.on('connection', (socket: Socket) => {
       // An unhandled error event would end the process.
       socket.on('error', () => {});
-      this.#options.onAccept?.();
-      this.#admission.admit(socket.remoteAddress, () => {
-        // Starts the reads that pauseOnConnect held back.
-        socket.read(0);
-        if (this.#tlsServer) this.#tlsServer.emit('connection', socket);
-        else this.#serve(socket);
-      });
+      this.#handshakes.add(socket, () =>
+        this.#admission.admit(socket.remoteAddress, () => {
+          // Starts the reads that pauseOnConnect held back.
+          socket.read(0);
+          if (this.#tlsServer) this.#tlsServer.emit('connection', socket);
+          else this.#serve(socket);
+        }),
+      );
     });
     return new Promise((resolve, reject) => {
       server.once('error', reject);

@@ -13,6 +13,7 @@ import type { Method } from './call.ts';
 import { ServerCall } from './call.ts';
 import type { Connection, ConnectionLimits } from './connections.ts';
 import { Connections } from './connections.ts';
+import { HandshakeQueue } from './handshake-queue.ts';
 import type { GrpcCounters } from './limit-reporter.ts';
 import { LimitReporter } from './limit-reporter.ts';
 import type { ListenerOptions } from './listener.ts';
@@ -49,6 +50,8 @@ export interface GrpcParts {
   readonly counts: GrpcCounters;
   /** Called for each new call, with its method: `/package.Service/Method`. */
   readonly onCall?: (path: string, stream: ServerHttp2Stream) => void;
+  /** Called in each iteration of the event loop that works off new connections. */
+  readonly onAccept?: () => void;
 }
 
 const MIN_SWEEP_MS = 20;
@@ -73,7 +76,7 @@ export class GrpcServer {
 
   constructor(
     services: readonly Service[],
-    { clock, logger, counts, onCall }: GrpcParts,
+    { clock, logger, counts, onCall, onAccept = (): void => {} }: GrpcParts,
     options: GrpcOptions,
   ) {
     const reporter = new LimitReporter(clock, logger, counts);
@@ -100,7 +103,8 @@ export class GrpcServer {
     // The listener terminates TLS. grpc-js still finds the client's certificate on the socket.
     const injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure());
     widenConnections(this.#server);
-    this.#listener = new Listener(options, reporter, admission, (socket) => {
+    const handshakes = new HandshakeQueue(clock, onAccept);
+    this.#listener = new Listener(options, reporter, admission, handshakes, (socket) => {
       if (this.#closing) return void socket.destroy();
       this.#connections.add(socket);
       injector.injectConnection(socket);

@@ -101,7 +101,8 @@ export class Node {
     this.broker = new Broker({
       ...options.broker,
       cluster: this.cluster,
-      links: (gateway, owner) => new Links(parts, { edge: gateway, owner }),
+      links: (gateway, owner) =>
+        new Links({ ...parts, isLive: (peer) => this.cluster.isLive(peer) }, { edge: gateway, owner }),
       peers: new BusPeers({ ...parts, level: () => this.cluster.level }),
       history: options.history?.(processClock.steady),
       log: this.log,

@@ -21,5 +21,28 @@ test.each([
     if (backlog.isBehind) behindUntilMs = ms;
   }
   expect(behindUntilMs).toBe(expectedMs);
-  expect(backlog.isAccepting).toBe(false);
+  expect(backlog.hasPriority).toBe(false);
 });
+
+test.each([
+  [1, [0, 32, 64]],
+  [150, [0, 4, 7]],
+  [500, [0, 2, 3]],
+])(
+  'with iterations of %i ms, other work gets its turns between these connections',
+  (iterationMs, expected) => {
+    const time = new VirtualClock();
+    const clock = new ProcessClock(time);
+    const backlog = new AcceptBacklog(clock);
+    const turns: number[] = [];
+    clock.slowDown(() => iterationMs);
+    for (let index = 0; index < 100; index++) {
+      clock.accept(() => {
+        backlog.accepted();
+        if (!backlog.hasPriority) turns.push(index);
+      });
+    }
+    time.advance(100 * iterationMs);
+    expect(turns.slice(0, 3)).toEqual(expected);
+  },
+);
