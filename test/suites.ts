@@ -44,7 +44,7 @@ export const SUITES = {
     'test/operator/plan/convergence.test.ts',
     'test/operator/plan/pools/obstacles.test.ts',
   ],
-  'test-releases': ['test/release/', 'test/chaos/steps.test.ts'],
+  'test-releases': ['test/release/', 'test/chaos/overload.test.ts', 'test/chaos/steps.test.ts'],
   // Suites that take minutes, or need an idle machine or a Prometheus.
   e2e: [
     'test/e2e/',
@@ -62,6 +62,7 @@ export const SUITES = {
 
 /** CI runs a short form of these files, and `make e2e` the full form: see support/full-form.ts. */
 export const TWO_FORMS = [
+  'test/chaos/overload.test.ts',
   'test/conformance/sdk/answerers.test.ts',
   'test/conformance/sdk/outages.test.ts',
   'test/integration/admin/backup-bucket.test.ts',

@@ -23,6 +23,7 @@ const MANUAL_READERS =
 
 /** The number of parts of each file that is too long for one unit. */
 const PARTS: Readonly<Record<string, number>> = {
+  'test/chaos/overload.test.ts': 3,
   'test/e2e/conformance.test.ts': 2,
   'test/e2e/erasure.test.ts': 2,
   'test/e2e/install.test.ts': 3,
