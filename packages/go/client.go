@@ -152,6 +152,7 @@ func (c *Client) Close() error {
 	s := c.session
 	s.mu.Lock()
 	s.closing = true
+	s.link.send(&pb.ClientFrame{FlushAcks: true})
 	for _, each := range s.attachments {
 		// Keep the reply mailbox, because finishing handlers may still make requests.
 		if each != c.inbox.replies {

@@ -201,6 +201,7 @@ func (s *session) sendHello(l *link) {
 		ReadsJournals:       true,
 		ReplayVersion:       replayVersion,
 		FailsOverQuickly:    true,
+		SettleAcksMayWait:   !s.closing,
 	}
 	if s.id != "" {
 		hello.InFlight = s.leases()

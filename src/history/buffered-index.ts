@@ -15,7 +15,7 @@ const MAX_BUFFERED = { count: 32_768, bytes: 16 * 1024 * 1024 };
 /** Limits one transaction, because writes of task records wait for it. */
 const MAX_TRANSACTION = { count: 4096, bytes: 2 * 1024 * 1024 };
 /** How long summaries are collected for one transaction if no query waits for them, in milliseconds. */
-const COLLECT_MS = { durable: 200, volatile: 60_000 };
+const COLLECT_MS = { durable: 1000, volatile: 60_000 };
 const RETRY_MS = 1000;
 /** How long after a task's end its summary may arrive, in milliseconds. The end is committed to the log first. */
 const COMMIT_LAG_MS = 5000;

@@ -307,8 +307,11 @@ type Hello struct {
 	// The client asks another broker about a silent one, and resumes elsewhere within seven seconds of a missing heartbeat.
 	// So its tasks are redelivered sooner if it fails together with its broker. Only for a new session.
 	FailsOverQuickly bool `protobuf:"varint,9,opt,name=fails_over_quickly,json=failsOverQuickly,proto3" json:"fails_over_quickly,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Nothing waits for the acks of settlements. So the broker may hold a `SettleAck` without `refused` and `exhausted` until
+	// its next frame, such as the answer to a heartbeat. That ends with `ClientFrame.flush_acks`, or with a `GoAway`.
+	SettleAcksMayWait bool `protobuf:"varint,10,opt,name=settle_acks_may_wait,json=settleAcksMayWait,proto3" json:"settle_acks_may_wait,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
@@ -400,6 +403,13 @@ func (x *Hello) GetReplayVersion() uint32 {
 func (x *Hello) GetFailsOverQuickly() bool {
 	if x != nil {
 		return x.FailsOverQuickly
+	}
+	return false
+}
+
+func (x *Hello) GetSettleAcksMayWait() bool {
+	if x != nil {
+		return x.SettleAcksMayWait
 	}
 	return false
 }
@@ -2302,8 +2312,8 @@ type Heartbeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of leases that the client holds and has not settled.
 	InFlight uint32 `protobuf:"varint,1,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
-	// The XOR of the first four 32-bit words (little-endian) of all those leases. If the broker's count or hash differs
-	// twice in a row, it requests the full list.
+	// The XOR of the first four 32-bit words (little-endian) of all those leases. The broker requests the full list if its
+	// count or hash differs in the same way twice in a row, or in any way ten times in a row.
 	Hash          uint32 `protobuf:"fixed32,2,opt,name=hash,proto3" json:"hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2412,8 +2422,10 @@ type ClientFrame struct {
 	Heartbeat *Heartbeat             `protobuf:"bytes,10,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
 	InFlight  *InFlight              `protobuf:"bytes,11,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
 	// Ends the session permanently: its leases are released and its attachments removed.
-	Goodbye       bool          `protobuf:"varint,12,opt,name=goodbye,proto3" json:"goodbye,omitempty"`
-	Write         []*WriteBatch `protobuf:"bytes,13,rep,name=write,proto3" json:"write,omitempty"`
+	Goodbye bool          `protobuf:"varint,12,opt,name=goodbye,proto3" json:"goodbye,omitempty"`
+	Write   []*WriteBatch `protobuf:"bytes,13,rep,name=write,proto3" json:"write,omitempty"`
+	// Ends `Hello.settle_acks_may_wait` for this connection: the broker sends the held acks, and all later ones at once.
+	FlushAcks     bool `protobuf:"varint,14,opt,name=flush_acks,json=flushAcks,proto3" json:"flush_acks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2537,6 +2549,13 @@ func (x *ClientFrame) GetWrite() []*WriteBatch {
 		return x.Write
 	}
 	return nil
+}
+
+func (x *ClientFrame) GetFlushAcks() bool {
+	if x != nil {
+		return x.FlushAcks
+	}
+	return false
 }
 
 // The response to `Hello`.
@@ -3281,7 +3300,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x14\n" +
 	"\x05field\x18\x04 \x01(\tR\x05field\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\tR\x05limit\x12$\n" +
-	"\x0eretry_after_ms\x18\x06 \x01(\rR\fretryAfterMs\"\xda\x02\n" +
+	"\x0eretry_after_ms\x18\x06 \x01(\rR\fretryAfterMs\"\x8b\x03\n" +
 	"\x05Hello\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12 \n" +
@@ -3292,7 +3311,9 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x12reads_payload_refs\x18\x06 \x01(\bR\x10readsPayloadRefs\x12%\n" +
 	"\x0ereads_journals\x18\a \x01(\bR\rreadsJournals\x12%\n" +
 	"\x0ereplay_version\x18\b \x01(\rR\rreplayVersion\x12,\n" +
-	"\x12fails_over_quickly\x18\t \x01(\bR\x10failsOverQuickly\"\xa2\x01\n" +
+	"\x12fails_over_quickly\x18\t \x01(\bR\x10failsOverQuickly\x12/\n" +
+	"\x14settle_acks_may_wait\x18\n" +
+	" \x01(\bR\x11settleAcksMayWait\"\xa2\x01\n" +
 	"\x06Attach\x12\x1e\n" +
 	"\n" +
 	"attachment\x18\x01 \x01(\rR\n" +
@@ -3461,7 +3482,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\tin_flight\x18\x01 \x01(\rR\binFlight\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\aR\x04hash\"\"\n" +
 	"\bInFlight\x12\x16\n" +
-	"\x06leases\x18\x01 \x03(\fR\x06leases\"\xe5\x04\n" +
+	"\x06leases\x18\x01 \x03(\fR\x06leases\"\x84\x05\n" +
 	"\vClientFrame\x12(\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.agenthub.v1.HelloR\x05hello\x12+\n" +
 	"\x06attach\x18\x02 \x03(\v2\x13.agenthub.v1.AttachR\x06attach\x12+\n" +
@@ -3476,7 +3497,9 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	" \x01(\v2\x16.agenthub.v1.HeartbeatR\theartbeat\x122\n" +
 	"\tin_flight\x18\v \x01(\v2\x15.agenthub.v1.InFlightR\binFlight\x12\x18\n" +
 	"\agoodbye\x18\f \x01(\bR\agoodbye\x12-\n" +
-	"\x05write\x18\r \x03(\v2\x17.agenthub.v1.WriteBatchR\x05write\"\xf1\x02\n" +
+	"\x05write\x18\r \x03(\v2\x17.agenthub.v1.WriteBatchR\x05write\x12\x1d\n" +
+	"\n" +
+	"flush_acks\x18\x0e \x01(\bR\tflushAcks\"\xf1\x02\n" +
 	"\aWelcome\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12\x18\n" +

@@ -9,8 +9,8 @@ import type { BindingTable } from './binding-table.ts';
 
 /** The maximum number of direct bindings in a session. The results from further shards take the outbox. */
 const MAX_BINDINGS = 256;
-/** A direct binding is removed after this many heartbeat intervals without a task for its shard. */
-const MAX_IDLE_INTERVALS = 6;
+/** A direct binding is removed after this many heartbeat intervals without a task for its shard. That outlasts most model calls. */
+const MAX_IDLE_INTERVALS = 40;
 
 const REPLY = replyMailbox('');
 const NO_BINDINGS: readonly Binding[] = [];

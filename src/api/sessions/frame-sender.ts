@@ -15,6 +15,8 @@ import type { FramePool } from './frame-pool.ts';
  */
 const FRAME_BYTES = 256 * 1024;
 const MAX_FRAME_BYTES = 1024 * 1024;
+/** How many acks may wait for a frame. The client keeps their settlements meanwhile. */
+const MAX_HELD_ACKS = 16;
 
 /** The reason for closing a connection that was replaced by a later one. */
 export const RESUMED = 'the session was resumed by a later connection';
@@ -48,6 +50,8 @@ export class FrameSender {
   private scheduled = false;
   /** The number of copies in the next frame. */
   private copies = 0;
+  /** The settled batches whose acks wait for the next frame. Undefined if the client waits for its acks. */
+  private heldAcks: number[] | undefined;
   private readonly copiesDropped: Pick<Counter, 'add'>;
 
   constructor(clock: Clock, names: NamespaceMapper, pool: FramePool, copiesDropped: Pick<Counter, 'add'>) {
@@ -73,10 +77,11 @@ export class FrameSender {
   }
 
   /** Switches to a new connection, and drops what was not sent on the previous one. */
-  connect(transport: Transport): void {
+  connect(transport: Transport, acksMayWait = false): void {
     this.transport?.end(new HubError('aborted', RESUMED));
     this.transport = transport;
     this.writable = true;
+    this.heldAcks = acksMayWait ? [] : undefined;
     this.discard();
   }
 
@@ -89,6 +94,7 @@ export class FrameSender {
   /** Closes the connection. Pending data is sent first, unless the connection is still busy. */
   close(error?: HubError): void {
     const { transport } = this;
+    this.flushAcks();
     if (this.writable && this.frame?.length) {
       transport?.write(this.frame.written());
       this.copies = 0;
@@ -126,8 +132,19 @@ export class FrameSender {
 
   /** Acknowledges a batch of settlements that were all accepted. */
   settled(batch: number): void {
+    const { heldAcks } = this;
+    if (heldAcks && heldAcks.length < MAX_HELD_ACKS) return void heldAcks.push(batch);
     this.next().settled(batch);
     this.schedule();
+  }
+
+  /** Sends the held acks, and holds no more on this connection. */
+  flushAcks(): void {
+    if (this.heldAcks?.length) {
+      this.next();
+      this.schedule();
+    }
+    this.heldAcks = undefined;
   }
 
   deliver(delivery: Delivery): void {
@@ -140,7 +157,9 @@ export class FrameSender {
   }
 
   private next(): ServerFrameWriter {
-    return (this.frame ??= this.pool.acquire());
+    const frame = (this.frame ??= this.pool.acquire());
+    if (this.heldAcks?.length) for (const batch of this.heldAcks.splice(0)) frame.settled(batch);
+    return frame;
   }
 
   /** Counts the copies in a frame that will never be sent. */

@@ -1,5 +1,5 @@
-/** How many consecutive heartbeats must disagree. Leases in flight can explain one mismatch, but not two. */
-const MISMATCHES = 2;
+/** A busy session has other leases in transit at each heartbeat. They can hide a lasting difference for this many heartbeats. */
+const MAX_MISMATCHES = 10;
 
 /**
  * The leases that a session holds, reduced to a count and a hash. That is enough to notice when client and broker
@@ -9,6 +9,9 @@ export class LeaseDigest {
   count = 0;
   private bits = 0;
   private mismatches = 0;
+  /** How the client's count and hash have differed in the last comparison. */
+  private countDifference = 0;
+  private hashDifference = 0;
 
   /** The hashes of all leases, combined with XOR. */
   get hash(): number {
@@ -25,10 +28,18 @@ export class LeaseDigest {
     this.bits ^= hash;
   }
 
-  /** Compares with the client's digest. Returns true if the client should be asked to list its leases. */
+  /**
+   * Compares with the client's digest. Returns true if the client should be asked to list its leases. Leases in transit
+   * explain a difference, but not the same difference twice.
+   */
   disagrees(count: number, hash: number): boolean {
-    this.mismatches = count === this.count && hash === this.hash ? 0 : this.mismatches + 1;
-    if (this.mismatches < MISMATCHES) return false;
+    const countDifference = count - this.count;
+    const hashDifference = hash ^ this.bits;
+    const isRepeated = countDifference === this.countDifference && hashDifference === this.hashDifference;
+    this.countDifference = countDifference;
+    this.hashDifference = hashDifference;
+    this.mismatches = countDifference === 0 && hashDifference === 0 ? 0 : this.mismatches + 1;
+    if (this.mismatches < (isRepeated ? 2 : MAX_MISMATCHES)) return false;
     this.mismatches = 0;
     return true;
   }

@@ -255,7 +255,7 @@ export class Session implements LocalSession, ClientFrameVisitor {
     const { options, broker, sender } = this;
     const { settings } = options;
     this.auth.renew(caller);
-    sender.connect(transport);
+    sender.connect(transport, hello.settleAcksMayWait);
     this.dropHold();
     this.opening = { hasHello: false, attachments: new Set(), isComplete: hello.attachmentsComplete };
     this.blocked.clear();
@@ -357,6 +357,8 @@ export class Session implements LocalSession, ClientFrameVisitor {
 
   /** Asks the client to reconnect: to `address`, or to any broker if that is empty. */
   goAway(reason: string, deadlineMs: number, draining: boolean, address = ''): void {
+    // The client may wait for its acks before it leaves.
+    this.flushAcks();
     const send = (): void =>
       this.sender.send({ goAway: { reason, address, deadlineMs: Math.ceil(deadlineMs), draining } });
     if (!draining || !this.listens) {
@@ -690,6 +692,10 @@ export class Session implements LocalSession, ClientFrameVisitor {
 
   inFlight({ leases }: InFlight): void {
     this.leases.listed(leases);
+  }
+
+  flushAcks(): void {
+    this.sender.flushAcks();
   }
 
   goodbye(): void {

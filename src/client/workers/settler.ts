@@ -4,7 +4,7 @@ import { truncateMessage, HubError } from '../../std/errors.ts';
 import type { Suspension, TaskOutput } from '../../wire/native/frames/client-batch.ts';
 import { SettleWriter } from '../../wire/native/frames/client-batch.ts';
 import type { ClientFrameVisitor, Ranges } from '../../wire/native/frames/client-frame.ts';
-import { ClientFrameReader, SettlementScan } from '../../wire/native/frames/client-frame.ts';
+import { ClientFrameReader, encodeFrame, SettlementScan } from '../../wire/native/frames/client-frame.ts';
 import type { SettleAck } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { errorOfRefusal } from '../../wire/native/status.ts';
 import { clampMs } from '../checks.ts';
@@ -16,6 +16,7 @@ import type { LeaseUpdates } from './lease-updates.ts';
 import type { SendBuffer } from '../connection/send-buffer.ts';
 
 const RETRY_MS = 200;
+const FLUSH_ACKS = encodeFrame({ flushAcks: true });
 
 /** A settlement that the broker has refused temporarily. */
 interface Retry {
@@ -54,6 +55,8 @@ export class Settler {
   limit = 1000;
   /** The largest result, in bytes. */
   taskBytes = Infinity;
+  /** Whether the broker may delay its acks. That ends for good when a caller first waits for one. */
+  acksMayWait = true;
 
   constructor(
     sendBuffer: SendBuffer,
@@ -186,6 +189,8 @@ export class Settler {
 
   /** Called when a new connection is ready: sends all unacknowledged batches again. */
   onConnected(): void {
+    // The hello may have been sent before a caller began to wait.
+    if (this.waiting.length > 0) this.sendBuffer.add(FLUSH_ACKS);
     for (const part of this.unacknowledged.values()) this.sendBuffer.add(part);
     if (this.opened) this.sendBuffer.scheduleFlush();
   }
@@ -239,6 +244,8 @@ export class Settler {
    */
   whenAcknowledged(): Promise<void> {
     if (this.idle) return Promise.resolve();
+    this.acksMayWait = false;
+    this.sendBuffer.add(FLUSH_ACKS);
     return new Promise((resolve) => this.waiting.push({ upTo: this.batch, resolve }));
   }
 

@@ -138,6 +138,7 @@ class Session:
             self._grace_end = time.monotonic() + grace_s
             self.grace.begin(time.monotonic(), grace_s)
             self.closing = True
+            self.link.send_frame(flush_acks=True)
             self._hooks.closing()
         if running_loop():
             threading.Thread(target=self.close, args=[grace_s]).start()
@@ -353,6 +354,7 @@ class Session:
             reads_journals=True,
             replay_version=REPLAY_VERSION,
             fails_over_quickly=True,
+            settle_acks_may_wait=not self.closing,
         )
         attachments = [each for each in self.attachments.values() if not self._own_requester.delays(each)]
         self.link.send_frame(hello=hello, attach=[self._stand_ins.get(each.attachment, each) for each in attachments])

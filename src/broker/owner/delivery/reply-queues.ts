@@ -60,12 +60,13 @@ export class ReplyQueues {
     return this.queues.get(this.options.state.mailboxes.name(mailbox)) ?? NO_QUEUES;
   }
 
-  /** All reply queues. Stops tracking those that no longer exist. */
+  /** All reply queues that have results. Stops tracking the others, of which there is one for each session. */
   *all(): Generator<number> {
     const { mailboxes } = this.options.state;
     for (const [base, queues] of this.queues) {
       for (const queue of queues) {
-        if (mailboxes.has(queue) && mailboxes.isReplyQueue(queue) && baseOf(mailboxes.name(queue)) === base)
+        const hasResults = mailboxes.has(queue) && mailboxes.queued[queue]! + mailboxes.leased[queue]! > 0;
+        if (hasResults && mailboxes.isReplyQueue(queue) && baseOf(mailboxes.name(queue)) === base)
           yield queue;
         else {
           queues.delete(queue);

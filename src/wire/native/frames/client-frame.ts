@@ -45,6 +45,7 @@ const Field = {
   inFlight: 11,
   goodbye: 12,
   write: 13,
+  flushAcks: 14,
 } as const;
 
 /**
@@ -120,6 +121,7 @@ export interface ClientFrameVisitor {
   heartbeat(heartbeat: Heartbeat): void;
   inFlight(inFlight: InFlight): void;
   goodbye(): void;
+  flushAcks(): void;
 }
 
 /** Reads serialized `agenthub.v1.ClientFrame`s. Batches are scanned; everything else is rare, and decoded. */
@@ -135,11 +137,12 @@ export class ClientFrameReader {
     let parts = 0;
     while (frame.next()) {
       if (++parts > MAX_ITEMS) throw malformed(`there are more than ${MAX_ITEMS} parts in a frame`);
-      if (frame.field === Field.goodbye) {
-        if (frame.wireType === 0 && frame.value !== 0) visitor.goodbye();
+      if (frame.field === Field.goodbye || frame.field === Field.flushAcks) {
+        if (frame.wireType === 0 && frame.value !== 0)
+          visitor[frame.field === Field.goodbye ? 'goodbye' : 'flushAcks']();
         continue;
       }
-      if (frame.field > Field.write) continue;
+      if (frame.field > Field.flushAcks) continue;
       frame.expectBytes(`frame field ${frame.field}`);
       switch (frame.field) {
         case Field.publish:

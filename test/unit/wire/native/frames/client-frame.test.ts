@@ -88,6 +88,7 @@ const frame: fc.Arbitrary<ClientFrame> = fc
       heartbeat: fc.record({ inFlight: uint32, hash: uint32 }),
       inFlight: fc.record({ leases: few(lease) }),
       goodbye: fc.boolean(),
+      flushAcks: fc.boolean(),
     },
     { requiredKeys: [] },
   )
@@ -157,6 +158,10 @@ class Collector implements ClientFrameVisitor {
   inFlight(message: NonNullable<ClientFrame['inFlight']>): void {
     this.frame.inFlight = message;
   }
+  flushAcks(): void {
+    this.frame.flushAcks = true;
+  }
+
   goodbye(): void {
     this.frame.goodbye = true;
   }
