@@ -111,7 +111,7 @@ async function survive(
   await waitFor(() => finishers.has(VICTIM));
   await allAreAnswered();
 
-  for (const fleet of holders) fleet.signal('SIGINT');
+  for (const fleet of holders) fleet.signal('SIGALRM');
   await waitFor(
     () => holders.every(({ stdout }) => stdout.includes(Line.finished)),
     () => finishers.size > agents.length,

@@ -1,6 +1,6 @@
 /**
  * Agents that each have a connection, answer requests, and hold a long task: see ../protocol.ts. SIGUSR2 begins the next
- * round, and the agents send requests from the first round on. SIGINT ends the requests, and then the long tasks.
+ * round, and the agents send requests from the first round on. SIGALRM ends the requests, and then the long tasks.
  */
 import { randomInt, randomUUID } from 'node:crypto';
 import type * as Sdk from '../../../../src/client/index.ts';
@@ -28,7 +28,7 @@ process.on('SIGUSR2', () => {
     Array.from({ length: REQUESTS_PER_AGENT }, () => sendRequests(hub, names[index]!)),
   );
 });
-process.on('SIGINT', () => void finish());
+process.on('SIGALRM', () => void finish());
 process.stdout.write(Line.ready);
 
 async function startAgent(name: string, index: number): Promise<Sdk.Hub> {
