@@ -90,6 +90,7 @@ async function survive(
   await Promise.all([...agents, VICTIM].map((agent) => hub.work(longMailbox(agent), takeOver(agent))));
 
   const fleets = [...holders, ...(IS_FULL_FORM ? [own(await GoFleet.start(cluster, AGENTS_PER_SDK))] : [])];
+  await Promise.all(fleets.map((fleet) => fleet.waitForOutput(Line.ready)));
   const problems = (): string[] => [
     ...fleets.flatMap((fleet) => fleet.problems),
     ...taken.filter((agent) => agent !== VICTIM).map((agent) => `the rival got the long task of ${agent}`),
