@@ -4,6 +4,8 @@ import type { Clock } from './clock.ts';
 const QUANTUM = 64 * 1024;
 /** The work per event-loop iteration, in bytes. After that, new input is read. */
 const BYTES_PER_TICK = 1024 * 1024;
+/** The same in milliseconds, for a slow process. A new session needs several iterations. */
+const MS_PER_TICK = 200;
 /** The fixed cost of each action, in bytes. */
 const ACTION_OVERHEAD = 256;
 /** How often to check whether there still is congestion, in milliseconds. */
@@ -118,7 +120,8 @@ export class FairQueue {
   }
 
   private runTick(): void {
-    const { congested } = this.options;
+    const { clock, congested } = this.options;
+    const endAt = clock.elapsed() + MS_PER_TICK;
     let actionsLeft = this.actionsPerTick;
     this.left = BYTES_PER_TICK;
     this.immediate = 0;
@@ -130,7 +133,7 @@ export class FairQueue {
       for (;;) {
         const next = queue.waiting[queue.done];
         if (!next || next.cost > queue.credit) break;
-        this.isOverloaded = actionsLeft-- === 0;
+        this.isOverloaded = actionsLeft-- === 0 || clock.elapsed() > endAt;
         if (this.isOverloaded || this.left <= 0 || congested()) return;
         queue.done++;
         queue.credit -= next.cost;

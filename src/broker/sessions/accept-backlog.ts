@@ -5,9 +5,17 @@ import type { Clock } from '../../std/clock.ts';
 const MAX_WAIT_MS = 250;
 /** How long a client whose attempt has failed may pause before its next attempt, in its SDK or in TCP. */
 const RETRY_MS = 5000;
-/** While connections wait, other work gets a turn after this many iterations, or after this time if they are slow. */
+/**
+ * While connections wait, other work gets a turn after this many iterations, if they have taken as long as its last turn.
+ * It always gets a turn after `MAX_PRIORITY_MS`.
+ */
 const TURN_ITERATIONS = 32;
-const TURN_MS = 400;
+const MAX_PRIORITY_MS = 400;
+/**
+ * With `--workers`, the supervisor passes the next connection only after this process has confirmed the last one. A busy
+ * process waits this long for that connection, because it would otherwise get one for each turn of its other work.
+ */
+const HANDOVER_MS = 5;
 
 /**
  * Tells whether new connections are waiting for this broker.
@@ -20,9 +28,12 @@ export class AcceptBacklog {
   /** When the first connection was accepted after the queue was last empty. Undefined while the queue is empty. */
   private since: number | undefined;
   private hasAccepted = false;
-  /** The iterations since other work has had its turn, and when that was. */
+  /** The end of the last iteration that has accepted a connection. */
+  private acceptedAt = 0;
+  /** The iterations since other work has had its turn, when that turn began or ended, and how long it took. */
   private iterations = 0;
   private turnAt = 0;
+  private turnMs = 0;
   private behindAt = -Infinity;
 
   constructor(clock: Clock) {
@@ -57,13 +68,23 @@ export class AcceptBacklog {
     this.clock.soon(() => {
       const now = this.clock.elapsed();
       if (now - since > MAX_WAIT_MS) this.behindAt = now;
-      if (++this.iterations === TURN_ITERATIONS || now - this.turnAt > TURN_MS) {
-        this.iterations = 0;
-        this.turnAt = now;
-      }
-      if (this.hasAccepted) this.checkAfterIteration(since);
-      else this.since = undefined;
+      this.countIteration(now);
+      if (this.hasAccepted) this.acceptedAt = now;
+      const mayBeWaiting = this.hasAccepted || now - this.acceptedAt < Math.min(HANDOVER_MS, this.turnMs);
       this.hasAccepted = false;
+      if (mayBeWaiting) this.checkAfterIteration(since);
+      else this.since = undefined;
     });
+  }
+
+  private countIteration(now: number): void {
+    const ms = now - this.turnAt;
+    if (this.iterations++ === 0) {
+      this.turnMs = ms;
+      this.turnAt = now;
+    } else if (ms > MAX_PRIORITY_MS || (this.iterations >= TURN_ITERATIONS && ms >= this.turnMs)) {
+      this.iterations = 0;
+      this.turnAt = now;
+    }
   }
 }

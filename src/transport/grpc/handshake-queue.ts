@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import type { Clock } from '../../std/clock.ts';
 
-/** While connections keep arriving, one of this many iterations of the event loop still starts a handshake. */
+/** While connections keep arriving, one of this many iterations of the event loop still starts a handshake: the oldest. */
 const MAX_SKIPPED_ITERATIONS = 8;
 
 /** A connection that waits for its handshake. */
@@ -45,15 +45,16 @@ export class HandshakeQueue {
     this.#clock.soon(() => {
       const hasArrived = this.#hasArrived;
       this.#hasArrived = this.#isScheduled = false;
-      if (!hasArrived || ++this.#skipped === MAX_SKIPPED_ITERATIONS) this.#startNewest();
+      if (!hasArrived) this.#startNext(() => this.#waiting.pop());
+      else if (++this.#skipped === MAX_SKIPPED_ITERATIONS) this.#startNext(() => this.#waiting.shift());
       if (hasArrived || this.#waiting.length > 0) this.#schedule();
     });
   }
 
-  #startNewest(): void {
+  #startNext(take: () => Waiting | undefined): void {
     this.#skipped = 0;
-    let next = this.#waiting.pop();
-    while (next?.socket.readable === false) next = this.#waiting.pop();
+    let next = take();
+    while (next?.socket.readable === false) next = take();
     if (!next) return;
     this.#onProgress();
     next.start();

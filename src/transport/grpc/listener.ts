@@ -92,6 +92,8 @@ export class Listener {
       socket.on('error', () => {});
       this.#handshakes.add(socket, () =>
         this.#admission.admit(socket.remoteAddress, () => {
+          // A socket that has waited for its handshake is being read, and so may have closed.
+          if (socket.destroyed) return;
           // Starts the reads that pauseOnConnect held back.
           socket.read(0);
           if (this.#tlsServer) this.#tlsServer.emit('connection', socket);

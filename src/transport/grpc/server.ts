@@ -3,6 +3,7 @@ import type { ServerInterceptor, ServerOptions, ServiceDefinition } from '@grpc/
 import { Server, ServerCredentials, ServerInterceptingCall } from '@grpc/grpc-js';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { Logger } from '../../std/logger.ts';
+import { systemClock } from '../../std/system.ts';
 import { identityMethod } from '../../wire/native/service.ts';
 import { Admission } from './admission.ts';
 import type { BudgetContext, CallTurns } from './call-budget.ts';
@@ -103,7 +104,8 @@ export class GrpcServer {
     // The listener terminates TLS. grpc-js still finds the client's certificate on the socket.
     const injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure());
     widenConnections(this.#server);
-    const handshakes = new HandshakeQueue(clock, onAccept);
+    // The queue counts the iterations of the real event loop, whatever the clock is.
+    const handshakes = new HandshakeQueue(systemClock, onAccept);
     this.#listener = new Listener(options, reporter, admission, handshakes, (socket) => {
       if (this.#closing) return void socket.destroy();
       this.#connections.add(socket);

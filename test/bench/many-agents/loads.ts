@@ -24,7 +24,7 @@ export function agentsOf({ quick }: Pick<Rig, 'quick'>): number {
 /** The loads, in their order. The first also warms up the server. */
 export function loadsOf(agents: number, saturationMs: number): Record<LoadName, Load> {
   return {
-    saturation: { inFlight: agents, rampMs: 1000, warmMs: 5000, measureMs: saturationMs },
+    saturation: { inFlight: agents, rampMs: 1000, warmMs: 12_000, measureMs: saturationMs },
     steady: { perSecond: STEADY_RATE, rampMs: 0, warmMs: 2000, measureMs: MEASURE_MS },
     slow: {
       inFlight: agents * SLOW.inFlightPerAgent,

@@ -26,8 +26,8 @@ test.each([
 
 test.each([
   [1, [0, 32, 64]],
-  [150, [0, 4, 7]],
-  [500, [0, 2, 3]],
+  [150, [0, 4, 8]],
+  [500, [0, 2, 4]],
 ])(
   'with iterations of %i ms, other work gets its turns between these connections',
   (iterationMs, expected) => {

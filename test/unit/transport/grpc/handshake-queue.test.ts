@@ -34,7 +34,11 @@ test.each([
   ['accepting comes before handshakes', 'cccc', [0]],
   ['an iteration starts one handshake, for the newest connection', 'cccc..', [0, 3, 2]],
   ['a new connection overtakes those that wait', 'cccc.c...', [0, 3, 4, 2, 1]],
-  ['every eighth iteration starts a handshake while connections keep arriving', 'c'.repeat(17), [0, 7, 15]],
+  [
+    'every eighth iteration starts the oldest handshake while connections keep arriving',
+    'c'.repeat(17),
+    [0, 1, 2],
+  ],
   ['a connection after a burst starts at once', 'ccc..c', [0, 2, 1, 3]],
 ])('%s', (_, iterations, expected) => {
   expect(new Loop().run(iterations).started).toEqual(expected);

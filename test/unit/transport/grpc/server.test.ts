@@ -321,6 +321,8 @@ describe('callers without credentials', () => {
   async function start(options = {}) {
     const clock = new VirtualClock();
     const echo = await EchoService.start({ hasCredentials: true, ...options }, { clock });
+    // Otherwise the next connection would wait for its handshake.
+    await once(echo.client, 'remoteSettings');
     const statuses: (number | undefined)[] = [];
     return {
       clock,
