@@ -43,6 +43,22 @@ func TestWorkerWithDoneContextDoesNotAttach(t *testing.T) {
 	}
 }
 
+func TestCloseAsksForAcksInsteadOfWaitingForAHeartbeat(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, "--session-heartbeat-ms", "10m", "--session-timeout-ms", "1h")
+	worker, asker := connectAgent(t, b.address, "worker"), connectAgent(t, b.address, "asker")
+	t.Cleanup(worker.abort)
+	// Close waits for the ack of a result until the grace period ends.
+	go worker.Work(t.Context(), "worker", echo, &WorkOptions{Grace: time.Hour})
+	mustRequest(t, asker, TaskInput{To: "worker"})
+	go worker.Close()
+	select {
+	case <-worker.session.terminated:
+	case <-time.After(30 * time.Second):
+		t.Error("Close still waits for the ack")
+	}
+}
+
 func deliveryFrame(attachment uint32, lease byte) *pb.ServerFrame {
 	return &pb.ServerFrame{Delivery: []*pb.Delivery{{Attachment: attachment, Lease: leaseOf(lease), Task: &pb.Task{}}}}
 }

@@ -130,10 +130,10 @@ export class FrameSender {
     this.schedule();
   }
 
-  /** Acknowledges a batch of settlements that were all accepted. */
+  /** Acknowledges a batch of settlements that were all accepted. The ack may wait for a frame, if none is pending. */
   settled(batch: number): void {
     const { heldAcks } = this;
-    if (heldAcks && heldAcks.length < MAX_HELD_ACKS) return void heldAcks.push(batch);
+    if (!this.frame && heldAcks && heldAcks.length < MAX_HELD_ACKS) return void heldAcks.push(batch);
     this.next().settled(batch);
     this.schedule();
   }

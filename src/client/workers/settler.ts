@@ -190,7 +190,7 @@ export class Settler {
   /** Called when a new connection is ready: sends all unacknowledged batches again. */
   onConnected(): void {
     // The hello may have been sent before a caller began to wait.
-    if (this.waiting.length > 0) this.sendBuffer.add(FLUSH_ACKS);
+    if (!this.acksMayWait) this.sendBuffer.add(FLUSH_ACKS);
     for (const part of this.unacknowledged.values()) this.sendBuffer.add(part);
     if (this.opened) this.sendBuffer.scheduleFlush();
   }
@@ -244,8 +244,8 @@ export class Settler {
    */
   whenAcknowledged(): Promise<void> {
     if (this.idle) return Promise.resolve();
+    if (this.acksMayWait) this.sendBuffer.add(FLUSH_ACKS);
     this.acksMayWait = false;
-    this.sendBuffer.add(FLUSH_ACKS);
     return new Promise((resolve) => this.waiting.push({ upTo: this.batch, resolve }));
   }
 

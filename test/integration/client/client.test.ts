@@ -586,6 +586,15 @@ describe('connection failures', () => {
 });
 
 describe('closing a worker', () => {
+  test('a worker and a requester ask for the acks of their settlements, instead of waiting for a heartbeat', async () => {
+    const broker = await start({ session: { heartbeatMs: '10m', timeoutMs: '1h' } });
+    const [workerHub, requester] = [await hubOf(broker), await hubOf(broker, { agent: 'planner' })];
+    const worker = await workerHub.work('type:job', () => 'done');
+    expect((await requester.request({ capability: 'job' })).text()).toBe('done');
+    await expect(worker.close()).resolves.toBeUndefined();
+    await expect(requester.close({ graceMs: 3_600_000 })).resolves.toBeUndefined();
+  });
+
   test('a closing worker finishes its running tasks, and leaves the rest to other workers', async () => {
     const broker = await start();
     const first = await hubOf(broker);

@@ -48,7 +48,7 @@ function setUp(options: Partial<BufferedIndexOptions> = {}) {
 test('batches and gaps that arrive close together are written in one transaction', async () => {
   const { index, database, advance } = setUp();
   index.add(batch(1), 1);
-  await advance(100);
+  await advance(900);
   index.add(batch(2), 1);
   index.skip(1, 10, 20);
   index.skip(1, 20, 30);
@@ -96,7 +96,7 @@ test('a lookup waits for all batches that were added before it, and for no later
 test('a search waits for a gap that was marked while an earlier write was running', async () => {
   const { index, database, clock, advance } = setUp();
   index.add(batch(1), 1);
-  clock.advance(200);
+  clock.advance(1000);
   index.skip(1, 10, 20);
   const gapsWhenSearched = index
     .search('', create(SearchTasksRequestSchema))

@@ -324,12 +324,14 @@ describe.each(['the owner of the tasks', 'another broker'] as const)(
       request(mailboxes);
       world.clock.advance(100);
       settle(requester, requester.deliveries);
-      const counts = [[...session.bindings()].length];
-      for (let interval = 0; interval < 8; interval++) {
-        requester.send({ heartbeat: {} });
-        session.checkAlive(world.clock.now());
-      }
-      expect([...counts, [...session.bindings()].length]).toEqual([4, 1]);
+      const bindingsAfter = (intervals: number): number => {
+        for (let interval = 0; interval < intervals; interval++) {
+          requester.send({ heartbeat: {} });
+          session.checkAlive(world.clock.now());
+        }
+        return [...session.bindings()].length;
+      };
+      expect([bindingsAfter(38), bindingsAfter(4)]).toEqual([4, 1]);
     });
   },
 );

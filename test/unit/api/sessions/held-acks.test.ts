@@ -1,0 +1,104 @@
+import { describe, expect, test } from '@jest/globals';
+import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
+import type { SimClient } from '../../../support/sim/fakes/sim-brokers.ts';
+import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';
+
+const ATTACH = [{ attachment: 1, mailbox: 'clerk', window: 20 }];
+const COMPLETED = { case: 'completed', value: {} } as const;
+const FAILED = { case: 'failed', value: { error: 'no', retryable: true } } as const;
+
+const ackedBatches = ({ settleAcks }: SimClient) => settleAcks.map(({ batch }) => Number(batch));
+
+describe.each(['the owner', 'another broker'])('a worker at %s', (where) => {
+  /** The worker holds 20 tasks, and has completed the first in batch 0. */
+  function setUp(settleAcksMayWait = true) {
+    const world = new SimBrokers(4, { level: FEATURE_LEVEL });
+    world.start('a', 'b');
+    const owner = world.ownerOf('clerk');
+    const gateway = where === 'the owner' ? owner : world.otherThan(owner);
+    const worker = gateway.connect({ hello: { incarnation: 1, settleAcksMayWait }, attach: ATTACH });
+    const send = (frame: Parameters<SimClient['send']>[0], client = worker) => {
+      client.send(frame);
+      world.clock.advance(100);
+    };
+    const tasks = Array.from({ length: 20 }, () => ({ to: 'clerk', maxAttempts: 1 }));
+    send({ publish: [{ batch: 1n, tasks }] }, owner.connect({ hello: { incarnation: 1 } }));
+    world.until(() => worker.deliveries.length === 20);
+    const settlement = (index: number, verdict: typeof COMPLETED | typeof FAILED = COMPLETED) => ({
+      settle: [{ batch: BigInt(index), settlements: [{ lease: worker.deliveries[index].lease, verdict }] }],
+    });
+    send(settlement(0));
+    const session = gateway.broker.sessions.getLocal(worker.welcome!.sessionId)!;
+    return { world, gateway, worker, session, send, settlement };
+  }
+
+  test('gets an ack at once, unless its hello allows a delay', () => {
+    expect(ackedBatches(setUp(false).worker)).toEqual([0]);
+  });
+
+  test('gets a held ack with the next frame', () => {
+    const { worker, send } = setUp();
+    expect(ackedBatches(worker)).toEqual([]);
+    send({ heartbeat: {} });
+    expect(worker.received.at(-1)).toMatchObject({ heartbeat: { inFlight: 19 }, settleAck: [{ batch: 0n }] });
+  });
+
+  test('gets an ack with a frame that waits to be sent', () => {
+    const { worker, send } = setUp();
+    send({ heartbeat: {} });
+    worker.send({ heartbeat: {} });
+    send({ settle: [{ batch: 1n, settlements: [] }] });
+    expect(ackedBatches(worker)).toEqual([0, 1]);
+  });
+
+  test('has at most 16 held acks', () => {
+    const { worker, send, settlement } = setUp();
+    for (let index = 1; index < 16; index++) send(settlement(index));
+    expect(ackedBatches(worker)).toEqual([]);
+    send(settlement(16));
+    expect(ackedBatches(worker)).toHaveLength(17);
+  });
+
+  test('gets a refusal at once', () => {
+    const { worker, send } = setUp();
+    send({ settle: [{ batch: 1n, settlements: [{ lease: new Uint8Array(24) }] }] });
+    expect(worker.settleAcks).toMatchObject([{ batch: 0n }, { batch: 1n, refused: [{ index: 0 }] }]);
+  });
+
+  test('learns at once that a failure has used the last attempt', () => {
+    const { worker, send, settlement } = setUp();
+    send(settlement(1, FAILED));
+    expect(worker.settleAcks).toMatchObject([{ batch: 0n }, { batch: 1n, exhausted: [0] }]);
+  });
+
+  test.each(['flush_acks', 'a GoAway'])('gets all acks at once after %s', (cause) => {
+    const { world, worker, session, send, settlement } = setUp();
+    if (cause === 'flush_acks') worker.send({ flushAcks: true });
+    else session.goAway('draining', 10_000, true, '');
+    world.clock.advance(100);
+    expect(ackedBatches(worker)).toEqual([0]);
+    send(settlement(1));
+    expect(ackedBatches(worker)).toEqual([0, 1]);
+  });
+
+  test('gets the held acks before the broker closes the connection', () => {
+    const { worker, send } = setUp();
+    send({ goodbye: true });
+    expect([ackedBatches(worker), worker.ended]).toEqual([[0], true]);
+  });
+
+  test('loses the held acks with its connection, and its repeated settlement changes nothing', () => {
+    const { gateway, worker, send, settlement } = setUp();
+    worker.disconnect();
+    const inFlight = worker.deliveries.map(({ lease }) => lease);
+    const hello = { incarnation: 2, sessionId: worker.welcome!.sessionId, inFlight, settleAcksMayWait: true };
+    const resumed = gateway.connect({ hello, attach: ATTACH });
+    send({ heartbeat: {} }, resumed);
+    expect(ackedBatches(resumed)).toEqual([]);
+    send(settlement(0), resumed);
+    send({ heartbeat: {} }, resumed);
+    expect(ackedBatches(resumed)).toEqual([0]);
+    expect(resumed.settleAcks[0].refused.filter(({ retryAfterMs }) => retryAfterMs > 0)).toEqual([]);
+    expect([resumed.lastHeartbeat?.inFlight, resumed.deliveries]).toEqual([19, []]);
+  });
+});
