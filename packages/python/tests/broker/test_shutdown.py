@@ -5,8 +5,9 @@ import threading
 import pytest
 from waiting import TIMEOUT_S, state_of, until
 
-from agenthub import PermanentError, RetryLater
-from agenthub._connection import session
+from agenthub import Hub, PermanentError, RetryLater
+from agenthub._connection import link, session
+from agenthub.testing import LocalBroker
 
 
 def begin_close(closable, grace_s):
@@ -41,6 +42,22 @@ def test_leaving_the_with_block_keeps_the_grace_period_of_an_earlier_close(hub, 
         begin_close(other, grace_s)
         proceed.set()
     assert state_of(hub, mailbox, "a") == "succeeded"
+
+
+def test_closing_asks_for_the_acks_of_settlements_instead_of_waiting_for_a_heartbeat(mailbox, monkeypatch):
+    monkeypatch.setattr(link, "FIRST_HEARTBEAT_S", 600)
+    flags = ["--session-heartbeat-ms=10m", "--session-timeout-ms=1h"]
+    with LocalBroker(flags=flags) as broker, Hub(broker.address) as hub:
+        other = Hub(broker.address)
+        _, proceed = start_task(hub, other, mailbox, lambda job: None)
+        proceed.set()
+        until(lambda: state_of(hub, mailbox, "a") == "succeeded")
+        closing = threading.Thread(target=other.close, args=[math.inf], daemon=True)
+        closing.start()
+        closing.join(TIMEOUT_S)
+        is_waiting = closing.is_alive()
+        other.close(0)
+    assert not is_waiting
 
 
 def test_a_second_close_can_shorten_the_grace_period(hub, other, mailbox):
