@@ -1,3 +1,4 @@
+import { join } from 'node:path';
 import { Child } from '../child.ts';
 import { processorTime } from '../cpu-steal.ts';
 import { cpuOf } from '../processes.ts';

@@ -32,7 +32,7 @@ interface Pair {
 export function runOverload(seed: number, trace: (line: string) => void = () => {}): void {
   const random = new SeededRandom(seed);
   const clock = new VirtualClock({ random: () => random.float() });
-  const declaredDead = new Set<unknown>();
+  const declaredDead = new Set<string>();
   const logger: Logger = {
     ...silent,
     warn(fields, message) {
