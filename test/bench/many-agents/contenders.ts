@@ -42,8 +42,8 @@ type QueueKind = keyof typeof QUEUES;
 /** The rows of the page. RabbitMQ has its fastest configuration with stored answers, and its fastest of all. */
 export const CONTENDERS: readonly Contender[] = [
   { name: AGENTHUB, start: agentHub(), client: { system: 'agenthub' }, loads: ALL_LOADS, isHeadline: true },
-  onRabbitMq('classic queues', true),
-  onRabbitMq('classic queues', false),
+  onRabbitMq('quorum queues', true),
+  onRabbitMq('quorum queues', false),
   {
     name: BARE,
     start: bareRelay,

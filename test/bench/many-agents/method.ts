@@ -4,7 +4,7 @@ import { HEADLINE_MS } from '../rounds.ts';
 import { CONCURRENCY, SIZE } from './agents.ts';
 import { loadsOf, MEASURE_MS, SLOW, STEADY_RATE } from './loads.ts';
 
-const CLASSIC_POWER = 'Both may be lost, because the confirm of a classic queue does not promise a flush.';
+const ANSWER_LOST = 'The request is kept. An answer in transit is lost.';
 
 /** What each contender promises, as configured here. */
 const PROMISES = grid(
@@ -16,8 +16,8 @@ const PROMISES = grid(
       'Both are kept, also if one NATS server is lost.',
       'About the last second may be lost if the NATS servers fail together.',
     ],
-    ['RabbitMQ, stored answers', 'Both are kept.', CLASSIC_POWER],
-    ['RabbitMQ, direct reply-to', 'The request is kept. An answer in transit is lost.', CLASSIC_POWER],
+    ['RabbitMQ, stored answers', 'Both are kept.', 'Both are kept.'],
+    ['RabbitMQ, direct reply-to', ANSWER_LOST, ANSWER_LOST],
     ['bare grpc-js', 'Both are lost.', 'Both are lost.'],
   ],
 );
@@ -47,8 +47,8 @@ The agents need a part of the machine, so a server that can use several cores wo
   included. The history's indexer does not run.
 - **RabbitMQ** (\`amqp091-go\`): each agent has one channel and one durable queue. Requests are persistent, with asynchronous confirms.
   A request ends when its confirm and its answer have arrived. A _stored answer_ goes to the requester's queue, and its confirm precedes the
-  acknowledgement of the request. _Direct reply-to_ does not store the answer. Classic queues use version 2 of their storage, unless the row
-  names another. Newer versions of RabbitMQ than Debian's were not measured.
+  acknowledgement of the request. _Direct reply-to_ does not store the answer. Quorum queues were faster than classic queues
+  with either version of their storage. Newer versions of RabbitMQ than Debian's were not measured.
 - **Bare grpc-js** is the limit of AgentHub's transport. The relay forwards each request and each answer to the stream of its receiver, and
   returns a heartbeat of each agent every 3 s. It checks, acknowledges and stores nothing.
 
