@@ -63,7 +63,8 @@ describe('a broker that was removed many times', () => {
     const [, b] = world.join('a', 'b');
     for (let pause = 0; pause < 8; pause++) {
       b!.life.pause();
-      world.clock.advance(3000);
+      // Its earlier pauses give it more time.
+      world.clock.advance(pause === 0 ? 3000 : 6000);
       expect(world.counts).toEqual({ a: 4 });
       b!.life.resume();
       expect(world.until(() => world.counts.b === 2)).toBeLessThan(1000);

@@ -99,6 +99,10 @@ export class ProcessClock implements Clock {
     this.isDead = true;
   }
 
+  get isSlow(): boolean {
+    return this.loop !== undefined;
+  }
+
   get paused(): boolean {
     return this.held !== undefined;
   }

@@ -72,7 +72,8 @@ export class ReleasedWorker {
     const atBroker = (run: () => void): void =>
       unaccepted ? void unaccepted.push(run) : node.processClock.steady.soon(run);
     node.processClock.accept(() => {
-      node.broker.acceptBacklog.accepted();
+      // Otherwise iterations take no time, and no connection waits.
+      if (node.processClock.isSlow) node.broker.acceptBacklog.accepted();
       if (!node.accept(connection)) return atClient(() => this.connect());
       const received = unaccepted!;
       unaccepted = undefined;

@@ -12,6 +12,8 @@ const MEANWHILE = [
 ] as const;
 const ENDS = ['stops', 'is killed and replaced', 'is killed'] as const;
 const PROMPT_MS = 3000;
+/** How much later a broker counts as dead if it has recently paused. */
+const ALLOWANCE_MS = 3500;
 
 /**
  * Runs a seed in which the last broker that limits the feature level fails and returns. The level must not rise until
@@ -66,6 +68,6 @@ export function runUpgrade(seed: number, trace: (line: string) => void = () => {
   else old.kill();
   if (end === 'is killed and replaced') start('old');
   if (end === 'is killed') expectLevel(1, LEVEL_HOLD_MS);
-  expectLevel(2, PROMPT_MS);
+  expectLevel(2, PROMPT_MS + (fault === 'pauses' && end !== 'stops' ? ALLOWANCE_MS : 0));
   if (store.entries.has(`member.${old.id}`)) throw new InvariantViolation("the old broker's document stays");
 }
