@@ -380,7 +380,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         return checkpoint && { ...checkpoint, sequence: Infinity };
       }),
     simulation: 'worlds',
-    hint: 2,
+    hint: 3,
   },
   'leases are never written': {
     plant: () => replace(LogWriter, 'lease', () => undefined),
@@ -390,7 +390,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a late resume is logged as a new delivery': {
     plant: () => replace(StateMachine, 'lease', (_, original, args) => original(...args.slice(0, 4), false)),
     simulation: 'worlds',
-    hint: 46,
+    hint: 5,
   },
   'a late resume reclaims a task that its session had released': {
     plant: () =>
@@ -399,7 +399,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         self.tasks.flags[args[0]]! |= Flag.lost;
       }),
     simulation: 'worlds',
-    hint: 2,
+    hint: 20,
   },
   'a worker gets all suspects at once': {
     plant: () => replace(PoisonDetector, 'accepts', () => true),

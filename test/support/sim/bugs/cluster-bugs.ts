@@ -91,7 +91,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
       );
     },
     simulation: 'clusters',
-    hint: 12,
+    hint: 16,
     plan: only(
       { pause: 3, isolation: 1, partition: 1 },
       { logMs: 20, garbageBytes: 256, maintenanceMs: 100 },
@@ -103,7 +103,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         passed(),
       ),
     simulation: 'clusters',
-    hint: 5,
+    hint: 22,
     plan: only(
       { crash: 1 },
       {
@@ -148,7 +148,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'leases are forgotten when their shard moves': {
     plant: () => replace(RelayedLeases, 'inShard', () => []),
     simulation: 'clusters',
-    hint: 1,
+    hint: 6,
   },
   'leases of local sessions are forgotten when their owner is replaced': {
     plant: () => replace(RelayClient, 'adoptLease', () => undefined),
@@ -176,7 +176,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         replace(RelayClient, 'reintroduce', () => undefined),
       ),
     simulation: 'clusters',
-    hint: 1,
+    hint: 22,
     plan: only(
       { cut: 3, partition: 2, noise: 1 },
       { faultPhaseMs: 6000, faultMs: 100, latencyMs: 20, affinity: 'stay' },
@@ -192,7 +192,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
     plant: () =>
       replace(OutboxWriter, 'nextNumber', (_, original, [destination]) => original(destination, 0)),
     simulation: 'clusters',
-    hint: 30,
+    hint: 3,
     plan: LOST_TAILS,
   },
   'the log is truncated before the records that replace it are flushed': {
@@ -222,7 +222,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 2,
+    hint: 1,
     plan: only({ partition: 1, pause: 1 }),
   },
   'a gap in the frames of a link is not detected': {
@@ -240,7 +240,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 20,
+    hint: 1,
   },
   'a settlement is not sent again after its link broke': {
     plant: () => {
@@ -325,7 +325,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 2,
+    hint: 35,
     plan: only({ 'stale reads': 3, 'lost answers': 1, crash: 1, move: 3 }, { faultPhaseMs: 3000 }),
   },
   'a broker keeps outdated placement rules': {
@@ -387,7 +387,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'an owner that was suspended delivers from its stale state': {
     plant: () => replace(OwnershipCheck, 'confirmed', () => true),
     simulation: 'clusters',
-    hint: 4,
+    hint: 15,
     plan: only({ pause: 1 }),
   },
 };

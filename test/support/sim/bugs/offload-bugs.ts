@@ -131,7 +131,7 @@ export const OFFLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a pack is deleted although a pending task record needs it': {
     plant: () => replace(PendingRecords, 'set', (_, original, [record, batch]) => original(record, batch)),
     simulation: 'offloading',
-    hint: 1,
+    hint: 7,
     symptom: MISSING_PACK,
   },
   'a former owner deletes the packs of its successor': {

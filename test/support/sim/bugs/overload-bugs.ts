@@ -17,14 +17,14 @@ export const OVERLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
         'isHeartbeatDue',
         (self) => (self.checks = (self.checks ?? -1) + 1) % 4 === 0,
       ),
-    hint: 2,
+    hint: 6,
     simulation: 'overload',
     symptom: /counts as dead/,
   },
   'a broker counts as cut off when it reads its own heartbeats late': {
     plant: () =>
       replace<FailureDetector>(FailureDetector, 'isCutOff', (self) => self.reachableSince === Infinity),
-    hint: 2,
+    hint: 6,
     simulation: 'overload',
     symptom: /it is cut off|dead worker has not moved/,
   },

@@ -8,12 +8,12 @@ export const OWNER_FAILURE_BUGS: Readonly<Record<string, PlantedBug>> = {
   'an owner skips the rest of a record after any exception': {
     plant: () => replace(StateMachine, 'unreadableOrThrow', () => undefined),
     simulation: 'failing-owners',
-    hint: 2,
+    hint: 3,
     symptom: /the broker's state/,
   },
   'a failed owner is not replaced': {
     plant: () => replace(ShardManager, 'recover', () => undefined),
     simulation: 'failing-owners',
-    hint: 2,
+    hint: 6,
   },
 };

@@ -76,7 +76,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a migration leaves a gap in the events': {
     plant: () => loseFirstEventIn(Migrator, 'step'),
     simulation: 'cluster-streams',
-    hint: 5,
+    hint: 1,
     symptom: /event \d+ is|lost/,
   },
   'an acknowledged input is not stored': {
