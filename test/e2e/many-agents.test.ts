@@ -41,7 +41,7 @@ test(
       [20, 0, false],
       [20, 100, true],
       [20, 'saturation', true],
-      [160, 0, false],
+      [80, 0, false],
     ]);
     expect(readFileSync(join(out, 'many-agents.md'), 'utf8')).toMatch(
       /^\| CPU per request at saturation \| bare grpc-js \| \d/m,

@@ -5,7 +5,7 @@ import { HubError, toHubError } from '../../std/errors.ts';
 import { ANONYMOUS } from '../../auth/policy/principal.ts';
 import { newSessionId } from '../../broker/sessions/session-id.ts';
 import { QUICK_FAILOVER_LEVEL } from '../../wire/feature-level.ts';
-import { ClientFrameReader } from '../../wire/native/frames/client-frame.ts';
+import { ClientFrameReader, isHeartbeat } from '../../wire/native/frames/client-frame.ts';
 import type { Hello } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { ClientFrameSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Caller } from '../../auth/access-control.ts';
@@ -60,12 +60,20 @@ export class SessionAcceptor {
 
   /** Accepts a connection from an authenticated caller. Frames for the client are written to `transport`. */
   accept(transport: Transport, caller: Caller): Connection {
-    const { clock } = this.options;
+    const { clock, settings } = this.options;
     const reader = new ClientFrameReader();
     const { fairQueue } = this.options.quotas;
     let session: Session | undefined;
     let waiting = 0;
     let waitingFrames = 0;
+    let heartbeatAt = -Infinity;
+    /** A client whose heartbeat is answered late opens connections to ask about the broker, which would add to the load. */
+    const isUrgent = (frame: Buffer): boolean => {
+      if (waitingFrames > 0 || !isHeartbeat(frame)) return false;
+      const previous = heartbeatAt;
+      heartbeatAt = clock.elapsed();
+      return heartbeatAt - previous > settings.heartbeatMs / 2;
+    };
     const read = (frame: Buffer): void => {
       try {
         const first = session === undefined;
@@ -94,7 +102,7 @@ export class SessionAcceptor {
     };
     return {
       receive: (frame) => {
-        if (session === undefined || fairQueue.tryImmediately()) return read(frame);
+        if (session === undefined || fairQueue.tryImmediately() || isUrgent(frame)) return read(frame);
         session.frameReceived(clock.now());
         enqueue(session, frame.length, () => read(frame));
       },

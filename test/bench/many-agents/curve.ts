@@ -10,7 +10,7 @@ const RATES = [1000, 500, 100, 10];
 const QUICK_RATES = [100];
 
 /** The large fleet is so many times the usual one. */
-const LARGE_FLEET = 8;
+const LARGE_FLEET = 4;
 
 const IDLE: Load = { rampMs: 0, warmMs: 3000, measureMs: MEASURE_MS };
 

@@ -124,6 +124,11 @@ export interface ClientFrameVisitor {
   flushAcks(): void;
 }
 
+/** Whether a serialized `agenthub.v1.ClientFrame` has a heartbeat and nothing else. */
+export function isHeartbeat(frame: Uint8Array): boolean {
+  return frame[0] === ((Field.heartbeat << 3) | 2) && frame.length < 128 && frame[1] === frame.length - 2;
+}
+
 /** Reads serialized `agenthub.v1.ClientFrame`s. Batches are scanned; everything else is rare, and decoded. */
 export class ClientFrameReader {
   private readonly frame = new Scanner();

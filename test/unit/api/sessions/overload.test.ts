@@ -34,8 +34,17 @@ test.each([
 ])('in overload, a connection with %i waiting frames is read: %s', (frames, isRead) => {
   const { other, overload } = start();
   overload();
-  sendHeartbeats(other, frames);
+  for (let id = 1; id <= frames; id++) other.send(publish(id));
   expect(other.isBeingRead).toBe(isRead);
+});
+
+test('in overload, a heartbeat does not wait, unless its client sends too many', () => {
+  const { other, overload } = start();
+  overload();
+  sendHeartbeats(other, 2);
+  expect(other.isBeingRead).toBe(true);
+  sendHeartbeats(other, 1);
+  expect(other.isBeingRead).toBe(false);
 });
 
 test('paused connections are read again when their frames have been handled', () => {
