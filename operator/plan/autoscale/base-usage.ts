@@ -20,7 +20,7 @@ const MIN_LOAD_BYTES = 16 * MIB;
 /** CPU seconds at a low rate, when nothing is batched: for a unit of `work`, and for an arriving task or result. */
 const WORK_COST = 25e-6;
 const ARRIVAL_COST = 0.002;
-/** The cost of an idle agent with its own connection; see docs/benchmarks/many-agents.md. */
+/** The least that an idle agent with its own connection costs; see docs/benchmarks/many-agents.md. */
 const CONNECTION_CORES = 45e-6;
 const CONNECTION_BYTES = 64 * KIB;
 const AGENT_BYTES = KIB;

@@ -23,7 +23,7 @@ import { requireReady } from './readiness.ts';
 const MAX_BACKLOG_BYTES = 1024 * 1024;
 /**
  * An overloaded broker also pauses a connection with this many frames in the fair queue. So the connections take turns,
- * and the heartbeat of an idle client does not wait behind the backlogs of all others.
+ * and a client with one frame does not wait behind the backlogs of all others.
  */
 const MAX_OVERLOAD_FRAMES = 2;
 
