@@ -35,9 +35,14 @@ export class Deployment implements Mutation {
     // The broker may keep a held task until another worker starts, but here one worker stands for all.
     if (held !== '') Object.assign(verdict.value, { held: '', afterMs: 1 });
     else if (suspension?.idle?.event?.quietMs !== 0) return;
-    if (this.mode === 'rollback' && this.isDeployed ? held !== '' : this.random.chance(0.7)) {
+    this.chooseCode(held !== '');
+  };
+
+  /** Chooses the code of the next run. */
+  chooseCode(isHeld = false): void {
+    if (this.mode === 'rollback' && this.isDeployed ? isHeld : this.random.chance(0.7)) {
       this.codes.reverse();
       this.isDeployed = true;
     }
-  };
+  }
 }

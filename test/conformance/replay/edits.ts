@@ -21,6 +21,9 @@ export const EDITS = {
   insert: (first, rest) => [plainStep('inserted'), first, ...rest],
   remove: (_first, rest) => rest,
   reorder: (first, [second, ...rest]) => second && [second, first, ...rest],
+  // `fails` is part of the payload.
+  'reword a sub-task': (first, rest) =>
+    first.do === 'request' ? [{ ...first, fails: !first.fails }, ...rest] : undefined,
 } satisfies Record<string, Edit>;
 
 /** The path that an instruction had before an edit. */

@@ -41,11 +41,14 @@ const HANDLER: Place = {
 
 type Choice<T> = readonly [weight: number | false, draw: () => T];
 
-/** The same seed and dialect give the same program. Every 50th seed has a long back-off. */
-export function randomProgram(seed: number, { needsKeys, canCancel }: Dialect): Program {
+/** The same seed and dialect give the same program. By default, every 50th seed may have a long back-off. */
+export function randomProgram(
+  seed: number,
+  { needsKeys, canCancel }: Dialect,
+  longBackoffs = seed % 50 === 0 ? 1 : 0,
+): Program {
   const random = new SeededRandom(seed);
   const hasKeys = needsKeys || seed % 3 === 0;
-  let longBackoffs = seed % 50 === 0 ? 1 : 0;
   let calls = 0;
 
   const choose = <T>(...choices: Choice<T>[]): T => {

@@ -1,3 +1,4 @@
+import type { Clock } from '../../../src/std/clock.ts';
 import type {
   ClientFrame,
   Delivery,
@@ -20,6 +21,18 @@ export interface Mutation {
   readonly settlement?: (settlement: Settlement) => void;
   /** The worker is told that a lost write was stored. */
   readonly acknowledgesLosses?: boolean;
+}
+
+/** Applies both mutations, in this order. */
+export function combined(first: Mutation, second: Mutation): Mutation {
+  const both = <Args extends unknown[]>(a?: (...args: Args) => void, b?: (...args: Args) => void) =>
+    a && b ? (...args: Args): void => (a(...args), b(...args)) : (a ?? b);
+  return {
+    delivery: both(first.delivery, second.delivery),
+    write: both(first.write, second.write),
+    settlement: both(first.settlement, second.settlement),
+    acknowledgesLosses: first.acknowledgesLosses ?? second.acknowledgesLosses,
+  };
 }
 
 /** The messages between the workers of one task and the broker. A *point* is a write or a settlement, counted from 1. */
@@ -45,6 +58,11 @@ export class Interrupter implements Interceptor {
   readonly tasks = new Map<string, Traffic>();
   private readonly leases = new Map<string, { readonly traffic: Traffic; isLost: boolean }>();
   private readonly falselyAcknowledged = new Set<bigint>();
+  private readonly clock: Clock;
+
+  constructor(clock: Clock) {
+    this.clock = clock;
+  }
 
   fromBroker(frame: ServerFrame, link: Link): void {
     for (const delivery of frame.delivery) {
@@ -75,7 +93,7 @@ export class Interrupter implements Interceptor {
       return lost && !this.falselyAcknowledged.has(batch);
     });
     link.toBroker({ ...frame, write: frame.write.filter((batch) => !delayed.includes(batch)) });
-    if (delayed.length > 0) setTimeout(() => link.toBroker({ write: delayed }), UNNOTICED_MS);
+    if (delayed.length > 0) this.clock.after(UNNOTICED_MS, () => link.toBroker({ write: delayed }));
   }
 
   /** A lost message stays in its batch, with a lease that the broker refuses. */
@@ -85,7 +103,7 @@ export class Interrupter implements Interceptor {
     if (run && !run.isLost && run.traffic.isInterruptedAt(++run.traffic.points)) {
       run.isLost = true;
       run.traffic.interruptions++;
-      setTimeout(() => endAttempt(lease, link), UNNOTICED_MS);
+      this.clock.after(UNNOTICED_MS, () => endAttempt(lease, link));
     }
     if (run?.isLost) message.lease = ofNoTask(lease);
     return run;

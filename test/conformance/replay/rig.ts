@@ -1,62 +1,57 @@
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { createInterface } from 'node:readline';
-import { setTimeout as delay } from 'node:timers/promises';
-import type { ReceivedTask } from '../../../src/client/index.ts';
-import { connect, PermanentError } from '../../../src/client/index.ts';
-import { silent } from '../../../src/std/logger.ts';
-import type { Command } from '../sdk/driver.ts';
+import type { ReceivedTask, TaskContext } from '../../../src/client/index.ts';
+import { PermanentError } from '../../../src/client/index.ts';
+import { sleep } from '../../../src/std/clock.ts';
+import { unless } from '../../../src/std/errors.ts';
 import type { Mutation } from './interrupter.ts';
 import { Interrupter } from './interrupter.ts';
 import type { Note, Program } from './program.ts';
-import { startSessionProxy } from './session-proxy.ts';
-import type { Plan } from './trial.ts';
+import type { Caller, Plan } from './trial.ts';
 import { Trial } from './trial.ts';
 
-const MAILBOX = 'programs';
+/** The mailbox of the interpreter. */
+export const MAILBOX = 'programs';
 const CONCURRENT_TASKS = 12;
 
-export type Rig = Awaited<ReturnType<typeof startRig>>;
+/** Everything around an interpreter: the callers of its tasks, and the worker of their sub-tasks. */
+export class Rig {
+  /** The session of the interpreter must pass through this. */
+  readonly interrupter: Interrupter;
+  private readonly caller: Caller;
+  private readonly trials = new Map<string, Trial>();
+  private tasks = 0;
+  private failure: string | undefined;
 
-/** Connects an interpreter, a worker for its sub-tasks, and a caller to the broker at `127.0.0.1:port`. */
-export async function startRig(port: number, { program: file, args, env = {} }: Command) {
-  const trials = new Map<string, Trial>();
-  const interrupter = new Interrupter();
-  const proxy = await startSessionProxy(port, interrupter);
-  const hub = await connect({ address: `127.0.0.1:${port}`, logger: silent });
-  await hub.work('children', runSubtask, { concurrency: 100 });
-  const worker = spawn(file, [...args, proxy.address, MAILBOX], { env });
-  let log = '';
-  let tasks = 0;
-  worker.stderr.setEncoding('utf8').on('data', (text: string) => (log = (log + text).slice(-4000)));
-  createInterface(worker.stdout).on('line', (line) => record(JSON.parse(line) as Note));
-  const closed = once(worker, 'close').then(() => {
-    for (const trial of trials.values()) trial.fail(`the worker has exited: ${log}`);
-  });
-
-  function record(note: Note): void {
-    trials.get(note.task)?.note(note);
+  constructor(caller: Caller) {
+    this.caller = caller;
+    this.interrupter = new Interrupter(caller.clock);
   }
 
-  async function runSubtask(child: ReceivedTask): Promise<string> {
-    const { fails, ...call } = child.json() as Pick<Note, 'task' | 'path' | 'facts'> & { fails: boolean };
-    const { run, scope = '' } = child.headers;
-    record({ ...call, kind: 'subtask', run: Number(run), scope, value: child.id });
-    await delay((7 * (tasks + call.path.length)) % 30);
-    const trial = trials.get(call.task);
-    const hasRecovered = trial?.plan.deadLetters?.recovers && trial.traffic.replays > 0;
-    if (fails && !hasRecovered) throw new PermanentError(`${call.path}@child`);
-    return `${call.path}@child`;
+  async start(): Promise<void> {
+    await this.caller.hub.work('children', (child, context) => this.runSubtask(child, context), {
+      concurrency: 100,
+    });
   }
 
-  async function run(plan: Plan): Promise<Trial> {
-    if ((worker.exitCode ?? worker.signalCode) !== null) throw new Error(`the worker has exited: ${log}`);
-    const id = `task-${++tasks}`;
-    const trial = new Trial(hub, { mailbox: MAILBOX, id }, plan);
-    trials.set(id, trial);
-    interrupter.tasks.set(id, trial.traffic);
+  /** Call with each note of the interpreter. */
+  record(note: Note): void {
+    this.trials.get(note.task)?.note(note);
+  }
+
+  /** Fails the running trials, and all later ones. */
+  fail(reason: string): void {
+    this.failure = reason;
+    for (const trial of this.trials.values()) trial.fail(reason);
+  }
+
+  /** Runs one task to its end. */
+  async run(plan: Plan): Promise<Trial> {
+    if (this.failure !== undefined) throw new Error(this.failure);
+    const id = `task-${++this.tasks}`;
+    const trial = new Trial(this.caller, { mailbox: MAILBOX, id }, plan);
+    this.trials.set(id, trial);
+    this.interrupter.tasks.set(id, trial.traffic);
     await trial.run();
-    trials.delete(id);
+    this.trials.delete(id);
     return trial;
   }
 
@@ -64,29 +59,42 @@ export async function startRig(port: number, { program: file, args, env = {} }: 
    * Runs a program undisturbed, with five interruptions at short intervals, and with one interruption at each
    * point in turn. Stops early when `isEnough` holds for a trial.
    */
-  async function runAtAllPoints(
+  async runAtAllPoints(
     program: Program,
     mutation: Mutation = {},
     isEnough = ({ violations }: Trial): boolean => violations.length > 0,
   ): Promise<Trial[]> {
-    const ended = [await run({ program, mutation, points: [] })];
+    const ended = [await this.run({ program, mutation, points: [] })];
     const every = Array.from({ length: ended[0]!.traffic.points }, (_, index) => index + 1);
     const repeated = [2, 3, 5].map((gap) => every.slice(0, 5).map((point) => gap * point));
     const queue = [...repeated, ...every.map((point) => [point])];
     const work = async (): Promise<void> => {
       while (queue.length > 0 && !ended.some(isEnough))
-        ended.push(await run({ program, mutation, points: queue.shift()! }));
+        ended.push(await this.run({ program, mutation, points: queue.shift()! }));
     };
     await Promise.all(Array.from({ length: CONCURRENT_TASKS }, work));
     return ended;
   }
 
-  async function close(): Promise<void> {
-    worker.kill('SIGKILL');
-    await closed;
-    proxy.close();
-    await hub.close();
+  private async runSubtask(child: ReceivedTask, context: TaskContext): Promise<string> {
+    const { hub, clock } = this.caller;
+    const { fails, ...call } = child.json() as Pick<Note, 'task' | 'path' | 'facts'> & { fails: boolean };
+    const { run, scope = '' } = child.headers;
+    const trial = this.trials.get(call.task);
+    const wait = trial?.plan.subtasks;
+    const answer = () =>
+      unless(['precondition', 'not_found'], hub.answer({ mailbox: 'children', id: child.id }, 'yes'));
+    const arrive = (): void => {
+      this.record({ ...call, kind: 'subtask', run: Number(run), scope, value: child.id });
+      if (wait?.do === 'ask') clock.after(wait.ms, () => void answer());
+    };
+    if (wait) {
+      await context.step('arrive', arrive);
+      await (wait.do === 'ask' ? context.ask('approve?') : context.sleep(wait.ms));
+    } else arrive();
+    await sleep(clock, (7 * (this.tasks + call.path.length)) % 30);
+    const hasRecovered = trial?.plan.deadLetters?.recovers && trial.traffic.replays > 0;
+    if (fails && !hasRecovered) throw new PermanentError(`${call.path}@child`);
+    return `${call.path}@child`;
   }
-
-  return { run, runAtAllPoints, close };
 }

@@ -1,5 +1,5 @@
+import assert from 'node:assert/strict';
 import { create } from '@bufbuild/protobuf';
-import { expect } from '@jest/globals';
 import { FailedSchema } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Mutation } from './interrupter.ts';
 import type { Program } from './program.ts';
@@ -43,6 +43,9 @@ export async function checkStepReplay(rig: Rig, { hasKeys, body }: Program): Pro
   const { notes, replays } = trial.evidence;
   const executions = new Set(notes.map(({ scope }) => scope));
   const results = notes.flatMap(({ kind, value }) => (kind === 'fact' && value.match(/\S+@\d+:\d+/g)) || []);
-  expect(replays).toHaveLength(1);
-  expect(results.filter((result) => !executions.has(result))).toEqual([]);
+  assert.equal(replays.length, 1);
+  assert.deepEqual(
+    results.filter((result) => !executions.has(result)),
+    [],
+  );
 }

@@ -5,9 +5,9 @@ import { FAILING_HANDLERS, whenCallRunsAgain } from './failing-handlers.ts';
 import { randomProgram } from './generator.ts';
 import { INTERPRETERS } from './interpreters.ts';
 import { PLANTED_BUGS } from './planted-bugs.ts';
+import { startRig } from './process-rig.ts';
 import { plainStep } from './program.ts';
 import type { Rig } from './rig.ts';
-import { startRig } from './rig.ts';
 import { ASKING_STEP, checkStepReplay, KEPT_CLEANUP } from './step-replay.ts';
 import type { Trial } from './trial.ts';
 import { checkRules } from './trial.ts';
@@ -29,15 +29,16 @@ export function describeRandomHandlers(seeds: string, plantsBugsIn: (interpreter
   describe.each(Object.entries(INTERPRETERS))('%s', (name, interpreter) => {
     let broker: TestBroker;
     let rig: Rig;
+    let close: () => Promise<void>;
 
     beforeAll(async () => {
       broker = new TestBroker({ delivery: { backoffInitialMs: '1ms', backoffMaxMs: '5ms' } });
       await broker.start();
-      rig = await startRig(broker.embedded.grpcPort, await interpreter.prepare(broker.dir));
+      ({ rig, close } = await startRig(broker.embedded.grpcPort, await interpreter.prepare(broker.dir)));
     }, TIMEOUT_MS);
 
     afterAll(async () => {
-      await rig.close();
+      await close();
       await broker.remove();
     });
 

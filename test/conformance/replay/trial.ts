@@ -1,17 +1,24 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { Hub, StreamEvent, TaskRef } from '../../../src/client/index.ts';
 import { Admin, HubError } from '../../../src/client/index.ts';
+import type { Clock } from '../../../src/std/clock.ts';
+import { sleep } from '../../../src/std/clock.ts';
 import { unless } from '../../../src/std/errors.ts';
 import { replayFromStep } from '../../support/clients/step-replay.ts';
-import { until } from '../../support/inbox.ts';
 import type { Mutation, Traffic } from './interrupter.ts';
 import type { Evidence } from './oracle.ts';
 import { judge, RULES_FOR_EDITS } from './oracle.ts';
 import type { Note, Program } from './program.ts';
 
-/** Only ends tasks that hang. */
-const LIMIT_MS = 120_000;
+const POLL_MS = 5;
+
+/** The caller's connection and clock. */
+export interface Caller {
+  readonly hub: Hub;
+  readonly clock: Clock;
+  /** Only ends tasks that hang. */
+  readonly limitMs: number;
+}
 
 /** What happens to one task. */
 export interface Plan {
@@ -23,6 +30,8 @@ export interface Plan {
   readonly edited?: Program;
   /** The caller ends a sleep that is all that the task waits for. */
   readonly wakes?: boolean;
+  /** Each sub-task sleeps that long, or asks a clerk who answers that late. Default: sub-tasks end within 30 ms. */
+  readonly subtasks?: { readonly do: 'ask' | 'sleep'; readonly ms: number } | undefined;
   /** Lets the task become a dead letter, and replays it. With `recovers`, no sub-task fails after a replay. */
   readonly deadLetters?: {
     readonly maxAttempts: number;
@@ -41,6 +50,8 @@ export class Trial {
   readonly evidence: Evidence;
   violations: string[] = [];
   private readonly hub: Hub;
+  private readonly clock: Clock;
+  private readonly limitMs: number;
   private readonly stop = new AbortController();
   private readonly inputs = new Map<string, Promise<void>>();
   private committedChunks = 0;
@@ -50,9 +61,11 @@ export class Trial {
   private readonly keptCleanups: Note[] = [];
   private lastNumber = 0;
 
-  constructor(hub: Hub, task: TaskRef, plan: Plan) {
+  constructor({ hub, clock, limitMs }: Caller, task: TaskRef, plan: Plan) {
     const { program, points, mutation, edited, deadLetters } = plan;
     this.hub = hub;
+    this.clock = clock;
+    this.limitMs = limitMs;
     this.task = task;
     this.plan = plan;
     this.evidence = {
@@ -77,19 +90,19 @@ export class Trial {
   async run(): Promise<void> {
     const { hub, task, evidence } = this;
     const { signal } = this.stop;
-    const timer = setTimeout(() => this.fail('it does not end'), LIMIT_MS);
+    const timer = this.clock.after(this.limitMs, () => this.fail('it does not end'));
     try {
       const { maxAttempts = 50, fromStep } = this.plan.deadLetters ?? {};
       const input = { to: task.mailbox, id: task.id, payload: evidence.program, maxAttempts };
       for await (const event of hub.stream(input, { signal })) this.read(event);
       while (evidence.lastRun === 0 && !signal.aborted)
         await (fromStep ? this.replayFrom(fromStep) : this.replay());
-      await until(() => signal.aborted || this.isComplete());
+      while (!signal.aborted && !this.isComplete()) await sleep(this.clock, POLL_MS);
     } catch (error) {
       if (!signal.aborted) throw error;
       await hub.cancel(task);
     } finally {
-      clearTimeout(timer);
+      timer.cancel();
     }
     await Promise.all(this.inputs.values());
     const { replayWarnings } = (await hub.getTask({ ...task, includeHistory: true }))!;
@@ -184,7 +197,7 @@ export class Trial {
 
   private send(id: string, text: string, address: { name: string } | { question: number }): void {
     const send = async (): Promise<void> => {
-      await delay((7 * this.evidence.notes.length) % 40);
+      await sleep(this.clock, (7 * this.evidence.notes.length) % 40);
       await this.hub.answer(this.task, text, address).catch((error: unknown) => {
         const isLate = error instanceof HubError && ['precondition', 'not_found'].includes(error.code);
         if (isLate) this.inputs.delete(id);

@@ -1,4 +1,4 @@
-import { expect } from '@jest/globals';
+import assert from 'node:assert/strict';
 import type { Hub, TaskRef } from '../../../src/client/index.ts';
 import { Admin } from '../../../src/client/index.ts';
 
@@ -6,11 +6,9 @@ import { Admin } from '../../../src/client/index.ts';
 export async function replayFromStep(hub: Hub, { mailbox, id }: TaskRef, step: string, budget = 0n) {
   const request = { mailbox, taskIds: [id], step, budget };
   const { tasks, skipped } = await hub.call(Admin.method.replayFromStep, request);
-  expect(skipped).toEqual([]);
+  assert.deepEqual(skipped, []);
   const confirmations = [tasks[0]!.confirmation];
-  expect(await hub.call(Admin.method.replayFromStep, { ...request, confirmations })).toMatchObject({
-    tasks,
-    skipped,
-  });
+  const replayed = await hub.call(Admin.method.replayFromStep, { ...request, confirmations });
+  assert.deepEqual([replayed.tasks, replayed.skipped], [tasks, skipped]);
   return tasks[0]!;
 }

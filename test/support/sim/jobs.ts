@@ -19,14 +19,22 @@ export async function runSeeds(name: keyof typeof SIMULATIONS, first: number, la
   const runSeed = await load(name);
   for (let seed = first; seed <= last; seed++) {
     try {
-      runSeed(seed);
+      await runSeed(seed);
     } catch (error) {
       const replay = `seed ${seed}: replay it with make sim SEED=${seed} SIM=${name}`;
-      throw new Error(`${replay}\n${(error as Error).message}\n${lastEvents(runSeed, seed)}`, {
+      throw new Error(`${replay}\n${(error as Error).message}\n${await lastEvents(runSeed, seed)}`, {
         cause: error,
       });
     }
   }
+}
+
+/** The events of one seed. */
+export async function traceOf(name: keyof typeof SIMULATIONS, seed: number): Promise<string[]> {
+  const lines: string[] = [];
+  const runSeed = await load(name);
+  await runSeed(seed, (line) => lines.push(line));
+  return lines;
 }
 
 /** Plants a bug, and returns the first seed that shows its symptom. Throws if that seed also fails without the bug. */
@@ -40,12 +48,12 @@ export async function detectBug(
   const remove = plant();
   let found: number | undefined;
   try {
-    found = [...seeds].find((seed) => symptom.test(violationOf(runSeed, seed)));
+    for (const seed of seeds) found ??= symptom.test(await violationOf(runSeed, seed)) ? seed : undefined;
   } finally {
     remove();
   }
   const control = JSON.stringify([simulation, plan, found]);
-  if (found !== undefined && !passedControls.has(control)) runSeed(found);
+  if (found !== undefined && !passedControls.has(control)) await runSeed(found);
   passedControls.add(control);
   return found;
 }
@@ -68,9 +76,9 @@ function load(name: keyof typeof SIMULATIONS, plan?: Partial<ClusterPlan>): Prom
 }
 
 /** The message of the invariant that a seed violates; empty if the seed passes. */
-function violationOf(runSeed: RunSeed, seed: number): string {
+async function violationOf(runSeed: RunSeed, seed: number): Promise<string> {
   try {
-    runSeed(seed);
+    await runSeed(seed);
     return '';
   } catch (error) {
     // Other errors come from the planted code itself, which may be outdated.
@@ -80,10 +88,10 @@ function violationOf(runSeed: RunSeed, seed: number): string {
 }
 
 /** The last events before the failure, from a second run of the same seed. */
-function lastEvents(runSeed: RunSeed, seed: number): string {
+async function lastEvents(runSeed: RunSeed, seed: number): Promise<string> {
   const lines: string[] = [];
   try {
-    runSeed(seed, (line) => lines.push(line));
+    await runSeed(seed, (line) => lines.push(line));
     return 'a second run passed: the simulation is not deterministic';
   } catch {
     return lines.slice(-TRACE_LINES).join('\n');

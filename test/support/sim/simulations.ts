@@ -3,7 +3,7 @@ import { FAULTS } from './worlds/cluster-plan.ts';
 import type { ClusterWorldOptions } from './worlds/cluster-world.ts';
 
 /** Runs one seed. `trace` gets a line for every event. @throws InvariantViolation */
-export type RunSeed = (seed: number, trace?: (line: string) => void) => void;
+export type RunSeed = (seed: number, trace?: (line: string) => void) => void | Promise<void>;
 
 /** A simulation that is run with many seeds. */
 export interface Simulation {
@@ -261,6 +261,16 @@ export const SIMULATIONS = {
       const { runClusterMixed } = await import('./worlds/mixed-worlds.ts');
       return (seed, trace) => runClusterMixed(seed, trace, 2);
     },
+  },
+  handlers: {
+    title: 'random handlers in the TypeScript SDK, with crashes, restarts, edits and replays',
+    seeds: { short: 300, long: 10_000 },
+    load: async () => (await import('./handlers/scenarios.ts')).runHandler,
+  },
+  'handler-points': {
+    title: 'random handlers in the TypeScript SDK, interrupted at each write and settlement in turn',
+    seeds: { short: 10, long: 500 },
+    load: async () => (await import('./handlers/scenarios.ts')).runHandlerAtAllPoints,
   },
   answerers: {
     title: 'one broker with faults, whose waits have answerers and get the inputs of strangers',
