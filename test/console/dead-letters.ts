@@ -97,10 +97,12 @@ export function testDeadLetters(fixture: ConsoleFixture): void {
     await expectTexts(page.getByRole('button', { name: /^(Replay|Run again)$/ }), [' Replay', ' Run again']);
     await press(page, 'Replay');
     await page.getByLabel('Start from').selectOption({ label: '2. model: succeeded' });
+    await expectText(page.getByRole('dialog').getByRole('alert'), 'if its name or key depends');
+    await page.getByRole('dialog').getByRole('checkbox').check();
     await confirm(page, {
       title: 'Replay 1 dead letter?',
       says: `a: ${repeated}`,
-      verb: 'Replay 1 task',
+      verb: 'Replay anyway',
       outcome: 'Replayed 1 task.',
     });
     await expectText(named(page, 'region', 'Status'), 'succeeded');
@@ -114,11 +116,12 @@ export function testDeadLetters(fixture: ConsoleFixture): void {
     await page.getByLabel('Start from').selectOption({ label: '1. model: succeeded' });
     await expectText(page.getByRole('dialog'), 'Skips 2 tasks');
     expect(await named(page, 'button', 'Replay 0 tasks').isDisabled()).toBe(true);
-    await page.getByLabel('Start from').selectOption({ label: '2. model: succeeded' });
+    await page.getByLabel('Start from').selectOption({ label: 'The last model call of each task' });
+    await page.getByRole('dialog').getByRole('checkbox').check();
     await confirm(page, {
       title: 'Replay 2 dead letters?',
       says: repeated,
-      verb: 'Replay 2 tasks',
+      verb: 'Replay anyway',
       outcome: 'Replayed 2 tasks.',
     });
     for (const id of ['b', 'c']) await own.expectTask({ mailbox: 'flaky', id }, { result: { text: '40' } });

@@ -970,8 +970,8 @@ func (x *ReplayDeadLettersResponse) GetSkippedReruns() uint64 {
 
 type ReplayFromStepRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// These five are as in `ReplayDeadLettersRequest`. Without `task_ids`, a task is skipped if a later or inner step has
-	// succeeded, or if it has one of `StepReplay.cautions` other than its age.
+	// These five are as in `ReplayDeadLettersRequest`. Without `task_ids`, a task is skipped if its journal shows a risk,
+	// such as a discarded response that has called a tool. A listed task may still have `StepReplay.cautions`.
 	Mailbox string   `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	TaskIds []string `protobuf:"bytes,2,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
 	Group   string   `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`

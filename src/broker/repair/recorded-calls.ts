@@ -2,6 +2,8 @@
 import type { HandOver, Step, StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState, WaitEnd, WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Discard } from '../owner/streams/entry-events.ts';
+import type { ModelResponse } from './response-formats.ts';
+import { isModelStep, ResponseReader } from './response-reader.ts';
 
 /** The discards share one log record with the replay. Each takes about `EVENT_BYTES` besides its texts. */
 const MAX_DISCARD_BYTES = 128 * 1024;
@@ -24,6 +26,8 @@ export interface RecordedCall {
   succeeded: boolean;
   /** A failed step that every replay runs again. */
   isDiscarded?: boolean;
+  /** Set for an adapter's model call that has succeeded. */
+  readonly response?: ModelResponse | undefined;
 }
 
 /** The effect of a replay from a step. */
@@ -58,6 +62,7 @@ export class RecordedCalls {
   private readonly savers = new Set<string>();
   /** The event numbers of the cancellations of calls without an outcome, by the ids of the calls. */
   private readonly cancellations = new Map<string, number>();
+  private readonly responses = new ResponseReader();
   private readonly isOrdered: boolean;
   private usesSuspend = false;
   private lastQuestion = '';
@@ -72,6 +77,7 @@ export class RecordedCalls {
     const { event } = stored;
     this.count++;
     if (event.case === 'step') this.addStep(event.value);
+    else if (event.case === 'stepPart') this.responses.addPart(event.value);
     else if (event.case === 'question' && event.value.step === '') this.usesSuspend = true;
     else if (this.isOrdered) this.addOrdered(stored);
     else this.addSequential(stored);
@@ -105,7 +111,9 @@ export class RecordedCalls {
     const others = all
       .filter((call) => call !== chosen && (call.kind === 'step' || call.kind === 'question'))
       .filter((call) => dropped.has(call) || failed.has(call.id) || call.isDiscarded);
-    const succeeded = others.filter((call) => call.kind === 'step' && call.succeeded);
+    const succeeded = others.filter(
+      (call) => call.kind === 'step' && call.succeeded && mayHaveEffect(call, chosen),
+    );
     return {
       repeated: [chosen, ...others],
       discards,
@@ -118,8 +126,8 @@ export class RecordedCalls {
   }
 
   /** A step around the chosen one keeps its key, so it does not count. */
-  private isInUnfinishedStep({ id }: RecordedCall, chosen: RecordedCall): boolean {
-    const prefix = id.slice(0, id.lastIndexOf('/') + 1);
+  private isInUnfinishedStep(call: RecordedCall, chosen: RecordedCall): boolean {
+    const prefix = scopeOf(call);
     return !chosen.id.startsWith(prefix) && this.calls.get(prefix.slice(0, -1))?.kind !== 'step';
   }
 
@@ -131,7 +139,9 @@ export class RecordedCalls {
     const steps = [...this.calls.values()].filter(({ kind }) => kind === 'step');
     const matches = steps.filter(({ id, name, key }) => [id, name, key && `${name}:${key}`].includes(step));
     if (matches.length === 1) return matches[0]!;
-    const last = steps.findLast(({ name }) => step === `${name}#last`);
+    const last = steps.findLast(({ name }) =>
+      step === 'model#last' ? isModelStep(name) : step === `${name}#last`,
+    );
     if (last) return last;
     if (steps.length === 0) return 'it has no recorded steps';
     const given = JSON.stringify(step);
@@ -140,12 +150,19 @@ export class RecordedCalls {
       : `${given} matches ${matches.length} steps; give <name>#last, <name>:<key>, or one of their ids, oldest first: ${listOf(matches.map(({ id }) => id))}`;
   }
 
-  private addStep({ id, name, key, state, subtask, savesState }: Step): void {
+  private addStep(step: Step): void {
+    const { id, name, key, state, subtask, savesState } = step;
     const call = this.calls.get(id);
     if (savesState) this.savers.add(id);
     if (state !== StepState.DISCARDED) {
       if (subtask) this.record(id, 'other');
-      else this.record(id, 'step', { name, key, succeeded: state === StepState.SUCCEEDED });
+      else
+        this.record(id, 'step', {
+          name,
+          key,
+          succeeded: state === StepState.SUCCEEDED,
+          response: this.responses.read(step),
+        });
     } else if (call?.kind !== 'step' || call.isDiscarded) this.calls.delete(id);
     else if (!call.succeeded) call.isDiscarded = true;
     else if (name !== '') this.calls.delete(id);
@@ -202,17 +219,32 @@ function risksOf(
   all: readonly RecordedCall[],
   dropped: ReadonlySet<RecordedCall>,
 ): string[] {
+  // A response is stored before its tools start, so this also covers a tool that has paid and has left no record.
+  const callers = [...dropped].filter(({ response }) => response?.callsTool);
   // Example: a model's id of a tool call is the key of `pay`, which has paid and has then failed. The next id will differ.
   // The chosen step's own key can't depend on its result.
   const keyed = [...dropped].filter(
-    (call) => call.key !== '' && call.key !== chosen.key && !isInside(chosen, call),
+    (call) =>
+      call.key !== '' && call.key !== chosen.key && !isInside(chosen, call) && mayHaveEffect(call, chosen),
   );
   const kept = all.filter((call) => !dropped.has(call) && outcomeNumberOf(call) >= first.number);
   return [
+    callers.length > 0 &&
+      `${namesOf(callers)} has called a tool, which a new response may call again with a new idempotency key`,
     keyed.length > 0 &&
       `steps with a key, such as tools, may repeat their effects with new idempotency keys: ${namesOf(keyed)}`,
     kept.length > 0 && `it keeps ${listOf(kept.map(describe))}, which may not fit the new results`,
   ].filter((risk) => risk !== false);
+}
+
+/** A response acts only through its tools, and the checks of the chosen response belong to that response. */
+function mayHaveEffect(call: RecordedCall, chosen: RecordedCall): boolean {
+  return !call.response && !(scopeOf(call) === scopeOf(chosen) && chosen.response?.isCheck?.(call));
+}
+
+/** The id of the step around the call with a `/`, or ''. */
+function scopeOf({ id }: RecordedCall): string {
+  return id.slice(0, id.lastIndexOf('/') + 1);
 }
 
 /** The event with the outcome that a replay gets, or 0. An open sleep may have elapsed, and then wins a race. */

@@ -24,6 +24,10 @@ import { MAX_CALLS, MAX_TASKS, truncated } from './step-replay-messages.ts';
 /** How many journals are read at a time. */
 const BATCH_SIZE = 32;
 const CHANGED = 'it has changed, or the confirmation is for another step; list it again';
+const INTERRUPTED =
+  'a step that is not listed may have been interrupted after its effect, and may repeat it with a new idempotency key';
+const NEW_KEYS =
+  'a later step, listed or not, may repeat its effect with a new idempotency key if its name or key depends on a discarded result, such as the id of a tool call';
 
 type ReplayBroker = Pick<Broker, 'servedHere' | 'replaySurvey'>;
 
@@ -172,15 +176,15 @@ export class StepReplayCall {
 }
 
 /** What the confirmation accepts. A selection without ids skips a task that has a risk. */
-function risksOf(owner: Owner, slot: number, { ofSubtask, risks, hasUnfinishedCall }: Finding): string[] {
+function risksOf(owner: Owner, slot: number, finding: Finding): string[] {
+  const { ofSubtask, risks, repeated } = finding;
   const { streams, trees } = owner;
   return [
     streams.cleanups.confirmationOf(slot),
     ofSubtask,
     ...risks,
-    hasUnfinishedCall || wasInterrupted(owner, slot)
-      ? 'a step that is not listed may have been interrupted after its effect, and may repeat it with a new idempotency key'
-      : '',
+    // An adapter's response says whether a tool may have started.
+    !repeated[0]!.response && wasInterrupted(owner, slot, finding) ? INTERRUPTED : '',
     streams.cleanups.of(slot).some(({ isPublished }) => !isPublished)
       ? 'its cleanups stay registered, and their payloads may have a discarded result'
       : '',
@@ -191,10 +195,10 @@ function risksOf(owner: Owner, slot: number, { ofSubtask, risks, hasUnfinishedCa
 }
 
 /** Whether an outcome was not stored, or the task has ended without a report of its handler. An expiry may follow a crash. */
-function wasInterrupted({ state, streams }: Owner, slot: number): boolean {
+function wasInterrupted({ state, streams }: Owner, slot: number, finding: Finding): boolean {
   const { reason } = state.deadLetters.get(slot)!;
   const journal = streams.events.journalOf(slot);
-  if (journal.warnings?.some(isUnstored)) return true;
+  if (finding.hasUnfinishedCall || journal.warnings?.some(isUnstored)) return true;
   return reason === 'attempts' ? journal.wasInterrupted === true : reason !== 'rejected';
 }
 
@@ -208,12 +212,17 @@ function confirmationOf(owner: Owner, slot: number, finding: Finding): string {
 
 function describe(owner: Owner, slot: number, finding: Finding, now: number): pb.StepReplay {
   const { repeated } = finding;
-  const cautions = [...risksOf(owner, slot, finding), owner.trees.writer.lateWarningOf(slot, now)];
+  const cautions = new Set([
+    ...risksOf(owner, slot, finding),
+    wasInterrupted(owner, slot, finding) ? INTERRUPTED : '',
+    repeated.some(({ kind, response }) => kind === 'step' && !response) ? NEW_KEYS : '',
+    owner.trees.writer.lateWarningOf(slot, now),
+  ]);
   return create(StepReplaySchema, {
     taskId: fieldsOf(owner.state, slot).id,
     calls: repeated.slice(0, MAX_CALLS).map((call) => ({ ...call, isQuestion: call.kind === 'question' })),
     callCount: repeated.length,
-    cautions: cautions.filter(Boolean),
+    cautions: [...cautions].filter(Boolean),
     confirmation: confirmationOf(owner, slot, finding),
   });
 }

@@ -1,8 +1,8 @@
-import { expect, test } from '@jest/globals';
-import { isStepCount, streamText } from 'ai';
+import { describe, expect, test } from '@jest/globals';
+import { generateText, isStepCount, Output, streamText } from 'ai';
 import { z } from 'zod';
 import { durable } from '../../../src/client/ai-sdk/index.ts';
-import { PermanentError } from '../../../src/client/index.ts';
+import { Admin, PermanentError } from '../../../src/client/index.ts';
 import { replayFromStep } from '../../support/clients/step-replay.ts';
 import { toolOf } from '../../support/frameworks/ai-sdk/helpers.ts';
 import { call, scriptedModel } from '../../support/frameworks/scripted-model.ts';
@@ -45,4 +45,61 @@ test('a replay from the second model call uses new instructions, and asks again 
     text: 'Paying 40. Paying 400. Done 400.',
   });
   expect(effects).toEqual([40, 400]);
+});
+
+describe.each([
+  ['generateText', generateText, undefined],
+  ['streamText with an id', streamText, 'clerk'],
+])('a group replay of %s', (_title, generate, id) => {
+  const reject = () => Promise.reject(new PermanentError('the answer is wrong'));
+
+  /** The budget stops the tool `pay` after its payment, so its step has no record. */
+  async function groupAfter(turns, { step = 'model#last', next = reject, output } = {}) {
+    await scene.publish({ budget: 10_000, maxAttempts: 1 });
+    await scene.work(
+      async (context) => {
+        const pay = toolOf(() => context.step('write-receipt', () => 'Paid.', { cost: 1_000_000 }));
+        const settings = {
+          id,
+          model: scriptedModel(...turns),
+          prompt: 'Pay.',
+          tools: { pay, look: toolOf(() => 1) },
+          output,
+        };
+        await context.step('scan', () => 1);
+        const result = await generate(
+          durable(context, { ...settings, stopWhen: isStepCount(9), onError() {} }),
+        );
+        await result.output;
+        await next(context);
+      },
+      { defaults: '0.5' },
+    );
+    await scene.untilState('dead');
+    return scene.hub.call(Admin.method.replayFromStep, { mailbox: scene.task.mailbox, step });
+  }
+
+  test.each(['model#last', 'scan'])('from %s keeps a response that has called a tool', async (step) => {
+    const { skipped } = await groupAfter([[call('pay', {}, 'a')]], { step });
+    expect(skipped).toMatchObject([{ reason: expect.stringContaining('has called a tool') }]);
+  });
+
+  test('repeats a long answer and its schema', async () => {
+    const output = Output.object({ schema: z.object({ euros: z.number().default(40) }) });
+    const answer = JSON.stringify({ text: 'x'.repeat(1_100_000) });
+    const { tasks } = await groupAfter([[call('look', {}, 'a')], [answer]], { output });
+    expect(tasks).toMatchObject([{ calls: [{}, { name: 'output' }] }]);
+  });
+
+  test("repeats an answer with a caution if a step of the handler's own has no record", async () => {
+    const next = (context) => context.step('save', () => reject, { key: 'invoice' });
+    const { tasks } = await groupAfter([['Prose.']], { next });
+    expect(tasks).toMatchObject([{ cautions: [expect.stringContaining('may have been interrupted')] }]);
+  });
+
+  test("skips a task if a step of the handler's own has a key", async () => {
+    const next = (context) => context.step('output', reject, { key: 'from-the-answer' });
+    const { skipped } = await groupAfter([['Prose.']], { next });
+    expect(skipped).toMatchObject([{ reason: expect.stringContaining('idempotency keys: "output"') }]);
+  });
 });

@@ -92,6 +92,7 @@ describe('dead replay --from', () => {
     const { code, stdout, stderr } = await cli('dead replay many --all --from model --confirm -o json');
     expect([code, JSON.parse(stdout)]).toEqual([0, { mailbox: 'many', replayed: 2, skipped: 1 }]);
     expect(stderr).toContain('skipped paid: ');
+    expect(stderr).toMatch(/tasks a, b: .* if its name or key depends/);
     expect(await dead()).toEqual(['paid']);
   });
 
@@ -120,6 +121,7 @@ test('over HTTP, posting a plan replays its tasks from the step, once', async ()
           { name: 'model', succeeded: true },
           { name: 'save', succeeded: false },
         ],
+        cautions: [expect.stringContaining('if its name or key depends')],
       },
     ],
     skipped: [{ id: 'paid' }],

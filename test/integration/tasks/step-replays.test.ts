@@ -20,6 +20,7 @@ const nats = new NatsFixtures();
 
 const MAILBOX = 'type:invoice';
 const INTERRUPTED = expect.stringContaining('may have been interrupted');
+const NEW_KEYS = expect.stringContaining('if its name or key depends');
 const addressOf = (broker) => `127.0.0.1:${broker.embedded.grpcPort}`;
 const hubOf = (broker, more = {}) => connect({ address: addressOf(broker), env: {}, logger: false, ...more });
 const reject = () => Promise.reject(new PermanentError('no JSON'));
@@ -85,7 +86,7 @@ describe('a replay from a step', () => {
     euros = 400;
     const listed = await replayFromStep(scene.hub, scene.task, 'model');
     expect(namesOf(listed)).toEqual(['model', 'inner', '?', 'pay']);
-    expect(listed.cautions).toEqual([expect.stringContaining('keeps the input "account"')]);
+    expect(listed.cautions).toEqual([expect.stringContaining('keeps the input "account"'), NEW_KEYS]);
     await scene.answer('no');
     expect(await scene.ending()).toMatchObject(success([400, 'DE1', 'no']));
     expect([calls, keys.size]).toEqual([['scan', 'added'], 1]);
@@ -320,7 +321,7 @@ describe('a dead letter that was run again', () => {
       async () => (await broker.call(Broker.method.publish, { tasks: [filler] })).ack.refused.length > 0,
     );
     await expect(rerun(broker, 'a')).rejects.toThrow('RESOURCE_EXHAUSTED');
-    expect((await replayFromStep(hub, { mailbox: MAILBOX, id: 'a' }, 'model')).cautions).toEqual([]);
+    expect((await replayFromStep(hub, { mailbox: MAILBOX, id: 'a' }, 'model')).cautions).toEqual([NEW_KEYS]);
   });
 });
 

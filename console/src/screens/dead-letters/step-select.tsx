@@ -56,7 +56,9 @@ export function StepSelect({ selection: { mailbox, query }, value, onChange }: S
 function choicesOf(listed: readonly Step[], isGroup: boolean): { step: string; label: string }[] {
   const lastTries = new Map(listed.filter(({ kind }) => kind === 'step').map((step) => [step.id, step]));
   const steps = [...lastTries.values()];
-  const repeated = [...Map.groupBy(steps, ({ name = '' }) => name)].filter(([, same]) => same.length > 1);
+  const repeated = [...Map.groupBy(steps, ({ name = '' }) => name)].filter(
+    ([name, same]) => same.length > 1 && name !== 'model',
+  );
   const choices = steps.map(({ id, name = id, key, state }, index) => ({
     step: steps.some((other) => other.name === name && other.id !== id) ? id : name,
     label: `${index + 1}. ${name}${key ? ` (${key})` : ''}: ${state}`,
@@ -65,5 +67,7 @@ function choicesOf(listed: readonly Step[], isGroup: boolean): { step: string; l
     step: `${name}#last`,
     label: `The last ${name} of each task`,
   }));
+  if (steps.some(({ name = '' }) => /^model($|:)/.test(name)))
+    lastOnes.unshift({ step: 'model#last', label: 'The last model call of each task' });
   return isGroup ? [...choices, ...lastOnes] : choices;
 }

@@ -1,11 +1,16 @@
-"""Compares the replay of an agent from its first model call with a new task."""
+"""Replays the dead letters of agents from a step."""
 
-from agenthub import PermanentError
+import asyncio
+
+import pytest
+
+from agenthub import PermanentError, TaskFailedError, current_job
 from agenthub.v1.admin_pb2 import ReplayFromStepRequest
 
 
 def from_step(hub, mailbox, task_id, step, confirmations=()):
-    request = ReplayFromStepRequest(mailbox=mailbox, task_ids=[task_id], step=step, confirmations=confirmations)
+    task_ids = [task_id] if task_id else []
+    request = ReplayFromStepRequest(mailbox=mailbox, task_ids=task_ids, step=step, confirmations=confirmations)
     return hub._link.call(lambda: hub._link.admin.ReplayFromStep, request)
 
 
@@ -39,3 +44,30 @@ def assert_repaired(hub, mailbox, run_agent, expected):
     for end, questions in (finish("old", failure.number), finish("new")):
         assert (end.result.error, end.result.json(), questions) == ("", expected, [{"euros": 400}])
     assert not hub.get_task(mailbox, "old", include_history=True).result().replay_warnings
+
+
+async def pay_over_budget(euros: int = 40) -> str:
+    """A tool whose step gets no record, because the budget stops the tool after its payment."""
+    return await current_job().step("write-receipt", lambda: "Paid.", cost=1_000_000)
+
+
+def assert_group(hub, mailbox, run_agent, *, skips=""):
+    """Fails a task in or after the coroutine `run_agent()`. A group lists it, or gives the reason `skips`."""
+
+    async def handler(task, job):
+        await run_agent()
+        raise PermanentError("the answer is wrong")
+
+    async def fail():
+        hub.work(mailbox, handler, defaults="0.5")
+        await hub.request(mailbox, max_attempts=1, budget=10_000)
+
+    with pytest.raises(TaskFailedError, match=r"budget|the answer is wrong|tripwire"):
+        asyncio.run(fail())
+    group = from_step(hub, mailbox, None, "model#last")
+    if skips:
+        assert [skips in each.reason for each in group.skipped] == [True], group
+    else:
+        assert not group.skipped
+        [listed] = group.tasks
+        assert bool(listed.cautions) == (len(listed.calls) > 1), listed

@@ -38,8 +38,7 @@ export async function replayFromStep(
     .call(Admin.method.replayFromStep, { ...request, taskIds: [...new Set(ids)] })
     .catch(explainOldBroker('--from'));
   if (plan.tasks.length > 0) showPlan(output.json ? new Output(cli.terminal.stderr, false) : output, plan);
-  for (const { taskId, cautions } of plan.tasks)
-    for (const caution of cautions) warn(cli.terminal.stderr, `task ${taskId}: ${caution}`);
+  warnOfCautions(cli, plan);
   warnOfSkipped(cli, plan);
   if (plan.tasks.length === 0) {
     if (plan.skippedCount > 0n) throw new HubError('precondition', 'nothing was replayed');
@@ -85,6 +84,14 @@ function rowsOf({ taskId, calls, callCount }: StepReplay): string[][] {
 function cellsOf({ id, name, key, isQuestion, succeeded }: RepeatedCall): string[] {
   if (isQuestion) return ['a question', succeeded ? 'answered' : 'not answered'];
   return [`${name || id}${key && ` (${key})`}`, succeeded ? 'succeeded' : 'failed'];
+}
+
+/** Tasks with the same caution share a line. */
+function warnOfCautions({ terminal }: Cli, { tasks }: ReplayFromStepResponse): void {
+  for (const caution of new Set(tasks.flatMap(({ cautions }) => cautions))) {
+    const ids = tasks.filter(({ cautions }) => cautions.includes(caution)).map(({ taskId }) => taskId);
+    warn(terminal.stderr, `${ids.length > 1 ? 'tasks' : 'task'} ${ids.join(', ')}: ${caution}`);
+  }
 }
 
 function warnOfSkipped({ terminal }: Cli, { skipped, skippedCount }: ReplayFromStepResponse): void {

@@ -13,6 +13,7 @@ from agenthub.frameworks._shared import ModelUsage, refuse, warn, was_kept_by_st
 from agenthub.frameworks.pydantic_ai._decisions import repeat_stop
 from agenthub.frameworks.pydantic_ai._events import Events, dump_events, expanded, streamed_events
 from agenthub.frameworks.pydantic_ai._failures import is_hopeless
+from agenthub.frameworks.pydantic_ai._outputs import plain_output_tools
 from agenthub.frameworks.pydantic_ai._run import EXTRAS, MODEL_CALL, Run
 from agenthub.frameworks.pydantic_ai._side_requests import in_side_request, is_side_request, note_phase, setting
 from agenthub.frameworks.pydantic_ai._timeouts import step_with_recorded_timeout
@@ -61,6 +62,8 @@ async def model_step(
             "opening": opening,
             "system": [part.content for part in prompts],
         }
+        if params.model_request_parameters.output_tools:
+            extras["output_tools"] = plain_output_tools(params.run_context)
         if held := not is_side and run.showing.held:
             extras["held"] = held | {"finish": getattr(result, "response", result).finish_reason}
         if events and isinstance(result, ModelResponse):

@@ -41,6 +41,18 @@ def output_functions(output_type: object) -> list[object]:
     return [output_type]
 
 
+def plain_output_tools(ctx: RunContext[Any]) -> list[str]:
+    """The output tools that only carry the answer. A group replay may discard a response that calls no other tool."""
+    tools = (ctx.tool_manager and ctx.tool_manager.tools) or {}
+    # Pydantic AI has no public way to tell. If these attributes are renamed, every tool counts as a function.
+    processors = {name: getattr(tool.toolset, "processors", {}).get(name) for name, tool in tools.items() if tool.tool_def.kind == "output"}
+    return [
+        name
+        for name, each in processors.items()
+        if not getattr(each, "_function_schema", True) and not getattr(each, "_choice_values", True)
+    ]
+
+
 def place_of(ctx: RunContext[Any], output: OutputContext) -> str:
     return f"{ctx.run_step}/{output.tool_call.tool_call_id if output.tool_call else 'text'}"
 

@@ -1,10 +1,11 @@
 import asyncio
 
 import pytest
-from pydantic_ai import Agent, RunContext
+from pydantic_ai import Agent, RunContext, TextOutput, ToolOutput
 from pydantic_ai.messages import ModelResponse, TextPart, ToolCallPart
 from pydantic_ai.models.function import FunctionModel
-from repairing import assert_repaired, from_step
+from repairing import assert_group, assert_repaired, from_step, pay_over_budget
+from scripted import Script, call, durable
 
 from agenthub import PermanentError, TaskFailedError
 from agenthub.frameworks.pydantic_ai import AgentHubDurability
@@ -106,3 +107,45 @@ def test_a_replay_from_the_model_names_the_risk_of_a_tool_whose_result_was_not_s
         hub.request(mailbox, id="a", max_attempts=1).result()
     [listed] = from_step(hub, mailbox, "a", "model").tasks
     assert "idempotency key" in "".join(listed.cautions)
+
+
+PAY, ANSWER = call("pay_over_budget", "a"), call("answer", "b", response=40)
+
+
+def send(text: str) -> str:
+    return text
+
+
+@pytest.mark.parametrize("name", [None, "clerk"])
+@pytest.mark.parametrize(
+    ("response", "output_type", "skips"),
+    [
+        ([PAY], str, "called a tool"),
+        ([PAY, ANSWER], ToolOutput(int, name="answer"), "called a tool"),
+        ([call("final_result", "a", euros=40)], pay_over_budget, "called a tool"),
+        (["Prose."], TextOutput(send), 'finished steps: "output"'),
+        ([ANSWER], ToolOutput(int, name="answer"), ""),
+        (["Prose."], str, ""),
+    ],
+)
+def test_a_group_keeps_a_response_that_has_called_a_tool(hub, mailbox, name, response, output_type, skips):
+    agent = durable(Script(response), name=name, tools=[pay_over_budget], end_strategy="exhaustive")
+    assert_group(hub, mailbox, lambda: agent.run("Pay.", output_type=output_type), skips=skips)
+
+
+@pytest.mark.parametrize(("output_type", "refuses"), [(int, False), (int, True), (str, True)])
+def test_a_group_repeats_an_output_validator(hub, mailbox, output_type, refuses):
+    response = "40" if output_type is str else call("final_result", "a", response=40)
+    agent = durable(Script([response]), name="clerk", output_type=output_type)
+
+    @agent.output_validator
+    def check(euros):
+        if refuses:
+            raise PermanentError("the answer is wrong")
+        return euros
+
+    async def stream():
+        async with agent.run_stream("Pay.") as result:
+            await result.get_output()
+
+    assert_group(hub, mailbox, stream)

@@ -502,8 +502,8 @@ export const ReplayDeadLettersResponseSchema: GenMessage<ReplayDeadLettersRespon
  */
 export type ReplayFromStepRequest = Message<"agenthub.v1.ReplayFromStepRequest"> & {
   /**
-   * These five are as in `ReplayDeadLettersRequest`. Without `task_ids`, a task is skipped if a later or inner step has
-   * succeeded, or if it has one of `StepReplay.cautions` other than its age.
+   * These five are as in `ReplayDeadLettersRequest`. Without `task_ids`, a task is skipped if its journal shows a risk,
+   * such as a discarded response that has called a tool. A listed task may still have `StepReplay.cautions`.
    *
    * @generated from field: string mailbox = 1;
    */
