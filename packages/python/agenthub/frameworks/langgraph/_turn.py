@@ -27,6 +27,7 @@ from agenthub.frameworks.langchain._texts import NodeTexts
 from agenthub.frameworks.langchain._transforms import Transformers
 from agenthub.frameworks.langgraph._checkpoints import Graph, responses_in
 from agenthub.frameworks.langgraph._refusals import Refusals, with_answer
+from agenthub.frameworks.langgraph._remaining_steps import with_used_steps
 from agenthub.frameworks.langgraph._requests import NO_SUBGRAPHS, control_streams
 from agenthub.frameworks.langgraph._showing import OpenCalls, StepOutput, TurnOutput
 
@@ -66,6 +67,7 @@ class Turn:
         transformers = Transformers(getattr(graph, "stream_transformers", ()))
         self.output = TurnOutput(Listener(self._job, self._options, node_texts=texts).output, transformers)
         self._rounds = 0
+        self._has_answer = False
         self._refusals: Refusals = []
         self._writes: list[Any] = []
         self._store = observed(graph.store, self._writes.append)
@@ -79,6 +81,7 @@ class Turn:
         self._rounds = 0 if "interrupt" in position or position["nodes"] == [START] else self._rounds + 1
         name = f"node:{'+'.join(dict.fromkeys(position['nodes']))}"[:60]
         if "interrupt" in position:
+            self._has_answer = True
             self._refusals = with_answer(self._refusals, position["interrupt"]["value"], answer)
         reached: Position = await self._run.model(
             name, lambda: self._try(position, answer), key, is_permanent=is_final, watch=False, has_state=True
@@ -213,7 +216,9 @@ class Turn:
     async def _start(self, input: Any, position: Position, emit: Emit) -> Position:
         self._texts.clear()
         control_streams()
-        events = self._graph.astream(
+        # LangGraph counts from the input, which takes one step itself, or from the last answer.
+        used = self._rounds + (not self._has_answer) if input is None else 0
+        events = with_used_steps(self._graph, used).astream(
             input,
             self._config,
             context=self._context,

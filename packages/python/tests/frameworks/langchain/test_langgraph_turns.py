@@ -10,7 +10,8 @@ from langchain.agents.middleware import HumanInTheLoopMiddleware
 from langchain_core.messages import HumanMessage, ToolMessage
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.func import entrypoint, task
-from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.graph import END, START, MessagesState, StateGraph
+from langgraph.managed import IsLastStep, RemainingSteps
 from langgraph.types import interrupt
 from pydantic import AfterValidator
 from scripted import TOKENS, asking, call, model_of, reply, run
@@ -364,6 +365,27 @@ def test_concurrent_graphs_have_their_own_steps(hub):
         return [texts_of(state) for state in states]
 
     assert run(hub, handler).value == [["Hello", "a"], ["Hello", "b"]]
+
+
+class Countdown(MessagesState):
+    remaining_steps: RemainingSteps
+    is_last_step: IsLastStep
+
+
+@pytest.mark.parametrize("failing", [None, 1, 2, 3])
+@pytest.mark.parametrize(("asks", "expected"), [(False, "321"), (True, "354321")])
+def test_the_remaining_steps_count_down_across_a_retry(hub, failing, asks, expected):
+    def node(state):
+        if asks and len(state["messages"]) == 2:
+            interrupt("Sure?")
+        if len(state["messages"]) == failing and errors:
+            raise errors.pop()
+        return {"messages": [HumanMessage(str(state["remaining_steps"]))]}
+
+    errors, graph = [ConnectionError()], StateGraph(Countdown).add_node(node).add_edge(START, "node")
+    graph.add_conditional_edges("node", lambda state: END if state["is_last_step"] else "node")
+    handler = handler_of(graph.compile(InMemorySaver()), config={"recursion_limit": 4})
+    assert run(hub, handler).value == ["Hello", *expected]
 
 
 def test_the_recursion_limit_applies(hub):
