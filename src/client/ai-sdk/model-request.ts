@@ -3,19 +3,14 @@ import { InvalidResponseDataError } from 'ai';
 import { systemClock } from '../../std/system.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 import { defaultsOf } from '../steps/handler-options.ts';
-import {
-  askingForUsage,
-  asPlainResponse,
-  hasMiddleware,
-  isStreamRefused,
-  streamsAlike,
-} from './forced-streams.ts';
+import { askingForUsage, asPlainResponse, isStreamRefused, streamsAlike } from './forced-streams.ts';
 import { streamOf } from './output/chunks.ts';
 import type { StepOutput } from './output/step-output.ts';
 import type { ModelCall, ModelResponse, ModelStream, StreamPart } from './response.ts';
 import { cutStream, FINISH_ADVICE, ResponseBuilder } from './response.ts';
 import { withRetries } from './retries.ts';
 import type { Agent } from './steps.ts';
+import { mayAddRawChunks, watchingDoneLine } from './stream-ends.ts';
 
 /** Gets the stream of a model call that is not recorded. */
 export interface Listener {
@@ -86,7 +81,10 @@ export class ModelRequest {
     const abortSignal = AbortSignal.any([signal, stall.signal]);
     const addsRaw = requiresFinishReason === undefined && !params.includeRawChunks && mayAddRawChunks(model);
     const request = { ...params, abortSignal, ...(addsRaw && { includeRawChunks: true }) };
-    const opened = await withRetries(maxRetries, signal, () => model.doStream(request));
+    let isDone = false;
+    const watched =
+      requiresFinishReason === undefined ? watchingDoneLine(model, () => (isDone = true)) : model;
+    const opened = await withRetries(maxRetries, signal, () => watched.doStream(request));
     scope.signal.throwIfAborted();
     listener?.onOpen(opened);
     const builder = new ResponseBuilder();
@@ -109,7 +107,7 @@ export class ModelRequest {
       listener?.onPart(part);
       if (output && this.hasOutput) await output.add(part);
     }
-    const built = builder.build({ requiresFinishReason });
+    const built = builder.build({ requiresFinishReason: !isDone && requiresFinishReason });
     return { ...built, request: opened.request ?? {}, response: { ...built.response, ...opened.response } };
   }
 
@@ -142,14 +140,6 @@ export class ModelRequest {
       reader.cancel().catch(() => {});
     }
   }
-}
-
-/**
- * Only raw chunks show whether the usage marks the end of a Chat Completions stream. They would change the request to the
- * AI Gateway, and a middleware that falls back before the first part would count them as output.
- */
-function mayAddRawChunks(model: ModelCall['model']): boolean {
-  return model.provider.endsWith('.chat') && !hasMiddleware(model);
 }
 
 function isMissingEnd(error: unknown): error is Error {

@@ -3,6 +3,7 @@ import { AISDKError, createIdGenerator } from 'ai';
 import { isError, messageOf } from '../../std/errors.ts';
 import type { RunningStep } from '../steps/context.ts';
 import { hasTimedOut } from './aborts.ts';
+import { reportedError } from './finish-reasons.ts';
 import { hasMiddleware } from './forced-streams.ts';
 import { rejectionOf, violationOf } from './invalid-responses.ts';
 import type { Listener } from './model-request.ts';
@@ -104,6 +105,8 @@ export async function modelStep(
     if (!response) return toStored(parts);
     headers = response.response?.headers;
     reportCost(agent, call.model.modelId, response.usage);
+    const failure = reportedError(response);
+    if (failure) throw failure;
     checkUsage(agent, call.model.modelId, response.usage);
     return toStored(kept(response, include, listener && isOrdered ? parts : undefined), {
       isLegacy: !isOrdered,

@@ -38,7 +38,7 @@ export interface DurableOptions {
   readonly stallTimeoutMs?: number | undefined;
   /**
    * Whether a stream without a finish reason counts as cut. Default: true. Without `defaults: '0.5'`,
-   * the usage at the end of a Chat Completions stream is enough too.
+   * the usage at the end of the stream is enough too, and so is `[DONE]`.
    */
   readonly requiresFinishReason?: boolean | undefined;
   /**

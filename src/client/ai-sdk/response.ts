@@ -13,6 +13,9 @@ type Progress = Extract<StreamPart, { type: `tool-input-${string}` | 'ping' | 'r
 type Block = Extract<ModelResponse['content'][number], { type: 'text' | 'reasoning' }>;
 type BlockPart = Extract<StreamPart, { type: `${Block['type']}-${'start' | 'delta' | 'end'}` }>;
 
+/** Chat Completions and Bedrock send these fields last. */
+const FINAL_COUNTS = ['completion_tokens', 'outputTokens'];
+
 export const FINISH_ADVICE =
   'If the server never sends a finish reason, pass requiresFinishReason: false to durable()';
 
@@ -33,7 +36,8 @@ export class ResponseBuilder {
     else if (part.type === 'response-metadata') this.addMetadata(part);
     else if (part.type === 'finish') this.finish = part;
     else if (part.type === 'raw')
-      this.repeatsUsage ??= isObject(part.rawValue) && isObject(part.rawValue['usage']);
+      this.repeatsUsage ??=
+        isObject(part.rawValue) && isObject(part.rawValue['usage'] ?? part.rawValue['usageMetadata']);
     else if (isOfBlock(part)) this.addToBlock(part);
     else if (!isProgress(part)) this.content.push(part);
   }
@@ -46,9 +50,13 @@ export class ResponseBuilder {
     return { content: this.content, warnings: this.warnings, response: this.metadata, ...finish };
   }
 
-  /** Only Chat Completions sends its usage last. Anthropic and Google send theirs from the beginning. */
+  /** The usage marks the end, unless the server sends it from the beginning, as Gemini does. */
   private get endsWithUsage(): boolean {
-    return !this.repeatsUsage && this.finish?.usage.raw?.['completion_tokens'] !== undefined;
+    if (this.repeatsUsage || this.finish?.usage.outputTokens.total === undefined) return false;
+    const { finishReason, usage } = this.finish;
+    const isLast =
+      this.repeatsUsage === false || FINAL_COUNTS.some((name) => usage.raw?.[name] !== undefined);
+    return isLast || finishReason.unified !== 'interrupted';
   }
 
   private addMetadata({ id, timestamp, modelId }: Metadata): void {

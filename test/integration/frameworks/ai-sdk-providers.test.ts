@@ -207,3 +207,62 @@ test.each([
     expect(await runTask(agent, options, {}, defaults)).toMatchObject({ result: [{ text }], text });
   },
 );
+
+const chat = FORMATS['OpenAI Chat Completions'];
+
+describe.each([
+  ['a stream of generateText', generateText, undefined],
+  ['a plain response', generateText, '0.5'],
+  ['streamText', streamText, '0.5'],
+])('a failure in the finish reason of %s', (_way, begin, defaults) => {
+  test.each([
+    ['OpenAI-compatible', 'abort', 1],
+    ['OpenAI Chat Completions', 'insufficient_system_resource', 1],
+    ['OpenAI Responses', 'failed', expect.any(Number)],
+    ['Anthropic', 'schema_enforcement_failed', 2],
+    ['Google', 'MALFORMED_RESPONSE', 2],
+    ['Bedrock', 'malformed_tool_use', 2],
+  ])('is requested again: %s, %s', async (provider, end, attempts) => {
+    const agent = await agentOf(FORMATS[provider], begin, { ...PAYMENTS, end });
+    const to = `type:${randomUUID()}`;
+    await hub.work(to, (_task, context) => agent.run((settings) => durable(context, settings)), { defaults });
+    const result = await hub.request({ to, backoffMs: 1 });
+    expect([result.json(), result.attempts, agent.paid]).toMatchObject([
+      [{ text: WHOLE.text }],
+      attempts,
+      [],
+    ]);
+  });
+});
+
+test.each([
+  [
+    'message_stop',
+    FORMATS.Anthropic,
+    ({ content, end }) => [...content, { ...end[0], delta: { stop_reason: null } }, end[1]],
+  ],
+  ["Bedrock's usage", FORMATS.Bedrock, ({ content, end }) => [...content, end[1]]],
+  [
+    "Gemini's only usage",
+    FORMATS.Google,
+    ({ content: [{ candidates, usageMetadata }] }) => [{ candidates }, { usageMetadata }],
+  ],
+  [
+    '[DONE]',
+    { ...chat, encode: (event) => (event ? chat.encode(event) : 'data: [DONE]\n\n') },
+    ({ content }) => [...content, null],
+  ],
+])('without the recommended defaults, %s replaces the finish reason', async (_end, format, eventsOf) => {
+  const stream = (answer, request) => {
+    const events = format.stream(answer, request);
+    return answer.text === 'First' ? { content: eventsOf(events), end: [] } : events;
+  };
+  for (const [begin, defaults, text] of [
+    [generateText, undefined, 'First'],
+    [streamText, undefined, 'First'],
+    [streamText, '0.5', WHOLE.text],
+  ]) {
+    const agent = await agentOf({ ...format, stream }, begin, { text: 'First' });
+    expect(await runTask(agent, {}, {}, defaults)).toMatchObject({ result: [{ text }], text });
+  }
+});

@@ -11,7 +11,8 @@ import type { LanguageModel } from 'ai';
 export interface Answer {
   readonly text: string;
   readonly calls: readonly { id: string; name: string; input: object }[];
-  readonly end: 'stop' | 'tools' | 'blocked';
+  /** `stop`, `tools`, `blocked`, or a finish reason of the provider. */
+  readonly end: string;
 }
 
 export interface Format {
@@ -39,7 +40,10 @@ function chatCompletions(model: Format['model']): Format {
     model,
     encode,
     plain: ({ text, calls, end }) => ({
-      ...choice({ message: { content: text, tool_calls: calls.map(callOf) }, finish_reason: reasons[end] }),
+      ...choice({
+        message: { content: text, tool_calls: calls.map(callOf) },
+        finish_reason: reasons[end] ?? end,
+      }),
       usage,
     }),
     stream: ({ text, calls, end }, { stream_options }) => ({
@@ -47,7 +51,7 @@ function chatCompletions(model: Format['model']): Format {
         choice({ delta }),
       ),
       end: [
-        choice({ delta: {}, finish_reason: reasons[end] }),
+        choice({ delta: {}, finish_reason: reasons[end] ?? end }),
         ...(stream_options?.include_usage ? [{ choices: [], usage }] : []),
       ],
       overload: { error: { message: 'Busy', type: 'server_error' } },
@@ -58,6 +62,7 @@ function chatCompletions(model: Format['model']): Format {
 function responses(): Format {
   const plain = ({ text, calls, end }) => ({
     id: 'response',
+    status: { blocked: 'incomplete', failed: 'failed' }[end] ?? 'completed',
     created_at: 1,
     model: 'gpt-4o',
     output: [
@@ -93,7 +98,8 @@ function responses(): Format {
       ]),
       end: [
         {
-          type: `response.${answer.end === 'blocked' ? 'incomplete' : 'completed'}`,
+          type: `response.${plain(answer).status}`,
+          sequence_number: 9,
           response: plain(answer),
         },
       ],
@@ -120,7 +126,7 @@ function anthropic(): Format {
     plain: ({ text, calls, end }) => ({
       type: 'message',
       content: [{ type: 'text', text }, ...calls.map((call) => ({ type: 'tool_use', ...call }))],
-      stop_reason: reasons[end],
+      stop_reason: reasons[end] ?? end,
       usage,
     }),
     stream: ({ text, calls, end }) => ({
@@ -135,13 +141,17 @@ function anthropic(): Format {
           ),
         ),
       ],
-      end: [{ type: 'message_delta', delta: { stop_reason: reasons[end] }, usage }, { type: 'message_stop' }],
+      end: [
+        { type: 'message_delta', delta: { stop_reason: reasons[end] ?? end }, usage },
+        { type: 'message_stop' },
+      ],
       overload: { type: 'error', error: { type: 'overloaded_error', message: 'Busy' } },
     }),
   };
 }
 
 function google(): Format {
+  const reasons = { stop: 'STOP', tools: 'STOP', blocked: 'SAFETY' };
   const usageMetadata = { promptTokenCount: 10, candidatesTokenCount: 2 };
   const candidate = (fields) => ({ candidates: [fields], usageMetadata });
   const contentOf = ({ text, calls }) => ({
@@ -155,11 +165,11 @@ function google(): Format {
       candidate(
         answer.end === 'blocked'
           ? { finishReason: 'SAFETY' }
-          : { content: contentOf(answer), finishReason: 'STOP' },
+          : { content: contentOf(answer), finishReason: reasons[answer.end] ?? answer.end },
       ),
     stream: (answer) => ({
       content: [candidate({ content: contentOf(answer) })],
-      end: [candidate({ finishReason: answer.end === 'blocked' ? 'SAFETY' : 'STOP' })],
+      end: [candidate({ finishReason: reasons[answer.end] ?? answer.end })],
       overload: { error: { code: 503, status: 'UNAVAILABLE', message: 'Busy' } },
     }),
   };
@@ -188,7 +198,7 @@ function bedrock(): Format {
         { text },
         ...calls.map(({ id, ...call }) => ({ toolUse: { toolUseId: id, ...call } })),
       ];
-      return { output: { message: { role: 'assistant', content } }, stopReason: reasons[end], usage };
+      return { output: { message: { role: 'assistant', content } }, stopReason: reasons[end] ?? end, usage };
     },
     stream: ({ text, calls, end }) => ({
       content: [
@@ -198,7 +208,7 @@ function bedrock(): Format {
         ),
       ],
       end: [
-        { type: 'messageStop', stopReason: reasons[end] },
+        { type: 'messageStop', stopReason: reasons[end] ?? end },
         { type: 'metadata', usage },
       ],
       overload: { type: 'throttlingException', kind: 'exception', message: 'Busy' },
