@@ -86,7 +86,10 @@ class Options:
         try:
             cost = whole_cost(self.cost(model, usage) if self.cost else usage.input_tokens + usage.output_tokens)
         except Exception as error:
-            raise refuse(job, f"the function `cost` has failed for the model {model!r}: {error!r}") from error
+            # Release 0.4.0 has not called the function for a response without usage, so the function may rely on `raw`.
+            if usage != ModelUsage(0, 0):
+                raise refuse(job, f"the function `cost` has failed for the model {model!r}: {error!r}") from error
+            cost = 0
         if not (cost or usage.input_tokens or usage.output_tokens) and run_of(job).has_budget:
             problem = f"the model {model!r} has reported no usage, so its calls don't count against the budget"
             advice = "make the provider report usage, or return an estimate from the option `cost`"
