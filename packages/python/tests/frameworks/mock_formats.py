@@ -69,7 +69,9 @@ def response(reply, name, body):
     for call in reply.calls:
         ids = {"id": f"fc_{call.id}", "call_id": call.id}
         output.append({"type": "function_call", "name": call.name, "arguments": call.arguments} | ids | done)
-    if reason := reply.reason("", "", "max_output_tokens", "content_filter"):
+    if reply.finish == "cancelled":
+        done = {"status": reply.finish}
+    elif reason := reply.reason("", "", "max_output_tokens", "content_filter"):
         done = {"status": "incomplete", "incomplete_details": {"reason": reason}}
     head = {"id": f"resp_{name}", "object": "response", "created_at": 1, "model": body["model"]}
     settings = {"parallel_tool_calls": True, "tool_choice": "auto", "tools": []}
@@ -87,7 +89,8 @@ def response_events(reply, name, body):
         events.append(("output_item.done", place | {"item": item}))
     if reply.overloaded:
         whole |= {"status": "failed", "error": OVERLOADED}
-    events = events[:-1] if reply.cut or reply.stall else [*events, (whole["status"], {"response": whole})]
+    last = whole["status"].replace("cancelled", "completed")
+    events = events[:-1] if reply.cut or reply.stall else [*events, (last, {"response": whole})]
     return [{"type": f"response.{kind}", "sequence_number": n} | fields for n, (kind, fields) in enumerate(events)]
 
 

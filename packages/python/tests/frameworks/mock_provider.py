@@ -36,8 +36,8 @@ class Reply:
     text: str = ""
     calls: list | tuple = ()
     reasoning: str = ""
-    finish: str = ""
-    """One of "length", "content_filter" and "blocked_prompt"."""
+    finish: str | None = ""
+    """One of "length", "content_filter" and "blocked_prompt". Any other reason is sent unchanged."""
     cut: bool = False
     stall: bool = False
     done: bool = False
@@ -60,7 +60,7 @@ class Reply:
     def reason(self, stop, calls, length, blocked):
         """The finish reason, among those of a format."""
         reasons = {"stop": stop, "length": length, "content_filter": blocked, "blocked_prompt": blocked}
-        return reasons[self.finish] if self.finish else calls if self.calls else stop
+        return reasons.get(self.finish, self.finish) if self.finish != "" else calls if self.calls else stop
 
 
 @dataclass(frozen=True)
@@ -69,6 +69,17 @@ class HttpError:
     headers: dict = field(default_factory=dict)
     code: str | None = None
     message: str = ""
+
+
+FAILURES = [
+    ("chat", "abort", 1),
+    ("chat", "malformed_function_call", 2),
+    ("responses", "cancelled", 2),
+    ("anthropic", "schema_enforcement_failed", 2),
+    ("google", "MALFORMED_FUNCTION_CALL", 2),
+    ("bedrock", "malformed_model_output", 2),
+]
+"""An API, a finish reason that reports a failure, and the attempt that repeats the call."""
 
 
 class Request:

@@ -7,7 +7,7 @@ from functools import partial
 
 import differential
 import pytest
-from mock_provider import Call, HttpError, Reply, turns
+from mock_provider import FAILURES, Call, HttpError, Reply, turns
 from waiting import TIMEOUT_S
 
 from agenthub import Hub, LogFilter
@@ -121,6 +121,13 @@ class ProviderSuite:
         seen = task(api, lambda request: ANSWER if request.repeats else OUTAGES[failure])
         assert (seen.output, seen.ended.attempts) == (ANSWER, 1), seen.ended.error
         assert seen.result[0] == ANSWER
+
+    @pytest.mark.parametrize("defaults", [None, "0.5"])
+    @pytest.mark.parametrize(("api", "reason", "attempts"), FAILURES)
+    def test_a_reported_failure_is_requested_again(self, task, api, reason, attempts, defaults):
+        failed = Reply("The refund of 4", REFUNDS, finish=reason)
+        seen = task(api, lambda request: ANSWER if request.repeats or request.turn else failed, defaults=defaults)
+        assert (seen.output, seen.effects, seen.ended.attempts) == (ANSWER, [], attempts), seen.ended.error
 
     def test_a_request_above_the_rate_limit_is_no_outage(self, task):
         error = HttpError(429, code="rate_limit_exceeded", message="Request too large for gpt-4o on tokens per min")

@@ -19,6 +19,7 @@ from agenthub._steps.outages import mark_origin
 from agenthub._tasks.failures import chain_of
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared import ModelUsage, Options, Output, StreamStalled, note_chunk, note_stream_end, parts
+from agenthub.frameworks.langchain._finish_reasons import guard_caches, reported_error
 from agenthub.frameworks.langchain._parts import OWN_OUTPUT, content_chunks, reasoning_of
 from agenthub.frameworks.langchain._streams import Stream
 from agenthub.frameworks.langchain._texts import NodeTexts, Text, streaming_node
@@ -48,6 +49,7 @@ class Listener(BaseCallbackHandler):
     raise_error = True
 
     def __init__(self, job: Job, options: Options, *, node_texts: NodeTexts | None = None) -> None:
+        guard_caches()
         outer = current_listener.get()
         self.job = job
         self.outer: Listener | None = outer
@@ -128,10 +130,11 @@ class Listener(BaseCallbackHandler):
         if isinstance(message := getattr(chunk, "message", None), AIMessageChunk):
             call.stream.chunks.append(message)
             # In `on_llm_end`, the model's cache would already have half an answer.
-            if call.stream.is_cut():
+            error = reported_error(*call.stream.chunks) if message.chunk_position else None
+            if error or call.stream.is_cut():
                 if usage := call.stream.usage():
                     self._report(call.model, usage)
-                raise IncompleteStreamError(CUT_STREAM)
+                raise error or IncompleteStreamError(CUT_STREAM)
         call.is_streamed = True
         if TAG_NOSTREAM in (tags or ()) or not chunk or call.own_output == "none":
             return
@@ -168,6 +171,12 @@ class Listener(BaseCallbackHandler):
                         message.content, message.tool_calls = message.content[:0], []
                         self._drop_text(call)
                     call.stream.complete(message)
+            if error := reported_error(message):
+                # Only a turn has emitted a plain response at this point.
+                if call.is_streamed or self.turn:
+                    self._drop_text(call)
+                self._errors.append(error)
+                raise error
 
     def _report(self, model: str, usage: Any) -> None:
         counts = usage or {}

@@ -7,6 +7,7 @@ import agents
 
 from agenthub.frameworks._shared import note_chunk
 from agenthub.frameworks._shared.stream_ends import StreamEnd, are_done
+from agenthub.frameworks.openai_agents._finish_reasons import native_reason, note_reason
 from agenthub.frameworks.openai_agents._proxies import Proxy
 
 LITELLM_GOOGLE = "gemini", "vertex_ai_beta"
@@ -25,6 +26,9 @@ class CheckedChunks(Proxy):
             is_usage = not chunk.choices and getattr(chunk, "usage", None) is not None
             if reason := next(filter(None, (choice.finish_reason for choice in chunk.choices or ())), None):
                 self._on_reason(reason)
+                if not self._ends:
+                    received = getattr(self.wrapped, "received_finish_reason", None)
+                    note_reason(native_reason(chunk.choices[0]) or received or reason)
             # A plain request to Google returns nothing of a blocked answer, which the SDK reports as this refusal.
             if reason == "content_filter" and getattr(self.wrapped, "custom_llm_provider", None) in LITELLM_GOOGLE:
                 chunk.choices[0].delta.refusal = "Response withheld by the provider's content filter."

@@ -18,6 +18,7 @@ from agenthub.frameworks._shared.stream_ends import watch_next_streams
 from agenthub.frameworks.openai_agents._approvals import keep_questions
 from agenthub.frameworks.openai_agents._chat_chunks import CheckedChunks
 from agenthub.frameworks.openai_agents._events import EXTRAS, Json, append_event, derived_events, json_of, stored_events
+from agenthub.frameworks.openai_agents._finish_reasons import checking_finish_reason, observed_get_response
 from agenthub.frameworks.openai_agents._internals import (
     RESPONSE_DETAILS,
     TURN_DETAILS,
@@ -97,7 +98,8 @@ class ModelCall:
         self._events, self._held, self._has_begun, self._has_reported = [], [], False, False
         self._blocks = self._recording.output.target.blocks()
         try:
-            response, extras = await self._respond_in_time()
+            with checking_finish_reason():
+                response, extras = await self._respond_in_time()
         except Exception as error:
             # The SDK does not retry a stream after such an event, so a later run needs one too.
             if begun := self._first_event():
@@ -171,7 +173,7 @@ class ModelCall:
         return json_of(last.response.model_copy(update={"output": last.response.output or items})), details_of(last)
 
     async def _get_whole(self) -> tuple[Json, Json]:
-        whole: ModelResponse = await self._model.get_response(**self._request)
+        whole: ModelResponse = await observed_get_response(self._model)(**self._request)
         self._report(whole.usage)
         usage = USAGE.dump_python(whole.usage, mode="json")
         response = {

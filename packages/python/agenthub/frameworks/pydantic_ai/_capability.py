@@ -66,6 +66,7 @@ from agenthub.frameworks.pydantic_ai._binding import (
     is_wrapped,
 )
 from agenthub.frameworks.pydantic_ai._failures import judge
+from agenthub.frameworks.pydantic_ai._finish_reasons import check_empty_output
 from agenthub.frameworks.pydantic_ai._hook_decisions import HookDecisions
 from agenthub.frameworks.pydantic_ai._names import UNNAMED
 from agenthub.frameworks.pydantic_ai._outputs import may_vary, output_functions, processed, validated
@@ -297,6 +298,8 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         output: Any,
         handler: WrapOutputProcessHandler,
     ) -> Any:
+        if self._run and output is None and not ctx.partial_output:
+            check_empty_output(self._run, ctx.messages[-1])
         has_code = output_context.has_function or self._validators.may_exist
         if not self._run or ctx.partial_output or not (has_code or may_vary(output_context)):
             return await handler(output)

@@ -13,6 +13,7 @@ from agenthub.frameworks._shared import ModelUsage, refuse, warn, was_kept_by_st
 from agenthub.frameworks.pydantic_ai._decisions import repeat_stop
 from agenthub.frameworks.pydantic_ai._events import Events, dump_events, expanded, streamed_events
 from agenthub.frameworks.pydantic_ai._failures import is_hopeless
+from agenthub.frameworks.pydantic_ai._finish_reasons import check_finish_reason
 from agenthub.frameworks.pydantic_ai._outputs import plain_output_tools
 from agenthub.frameworks.pydantic_ai._run import EXTRAS, MODEL_CALL, Run
 from agenthub.frameworks.pydantic_ai._side_requests import in_side_request, is_side_request, note_phase, setting
@@ -56,6 +57,8 @@ async def model_step(
         with setting(streamed_events, events if is_streamed else None), setting(in_side_request, is_side):
             result = await execute(params)
         report_cost(run, result)
+        allows_text = params.model_request_parameters.allow_text_output
+        check_finish_reason(getattr(result, "response", result), allows_text=allows_text)
         payload: Any = operation.result_codec.dump(result)
         extras: dict[str, object] = {
             "results": results,

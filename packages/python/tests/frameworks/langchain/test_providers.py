@@ -12,7 +12,7 @@ from langchain_core.caches import InMemoryCache
 from langchain_google_genai import ChatGoogleGenerativeAI
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.graph import START, MessagesState, StateGraph
-from mock_provider import Call, Reply, turns
+from mock_provider import Call, HttpError, Reply, turns
 from plain_or_durable import TLS, chat, last_text
 from provider_suite import ANSWER, ProviderSuite, all_apis, refund_of
 from scripted import asking, run
@@ -86,6 +86,51 @@ def test_a_deep_agent_and_its_sub_agent_send_the_same_requests(compare, api):
 def test_a_cut_stream_is_not_cached(hub, provider):
     provider.reset(lambda request: ANSWER if request.repeats else Reply("The refund of 4", cut=True))
     agent = create_agent(chat(provider, cache=InMemoryCache()), middleware=durable())
+    assert run(hub, lambda task, job: last_text(agent.invoke(asking()))).value == ANSWER
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("stream", ["always", "auto"])
+def test_a_reported_failure_is_not_cached(hub, provider, stream):
+    provider.reset(lambda request: ANSWER if request.repeats else Reply("The refund of 4", finish="abort"))
+    agent = create_agent(chat(provider, cache=InMemoryCache()), middleware=durable(stream=stream))
+    assert [run(hub, lambda task, job: last_text(agent.invoke(asking()))).value for _ in "12"] == [ANSWER] * 2
+    assert len(provider.requests) == 2
+
+
+def turn_with(node, **options):
+    graph = StateGraph(MessagesState).add_node("node", node).add_edge(START, "node").compile(InMemorySaver())
+
+    async def handler(task, job):
+        return last_text(await run_turn(graph, asking(), **options))
+
+    return handler
+
+
+@pytest.mark.parametrize("stream", ["always", "auto"])
+def test_a_fallback_replaces_the_text_of_a_reported_failure(hub, provider, stream):
+    provider.reset(lambda request: ANSWER if request.repeats else Reply("The refund of 4", finish="abort"))
+    model = chat(provider).with_fallbacks([chat(provider)])
+    seen = run(hub, turn_with(lambda state: {"messages": [model.invoke("Hello")]}, stream=stream))
+    assert (seen.value, seen.text) == (ANSWER, ANSWER)
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_turn_works_with_a_server_that_refuses_stream_options(hub, provider, is_async):
+    async def node(state):
+        return {"messages": [await model.ainvoke("Hello")]}
+
+    model, refusal = chat(provider, stream_usage=None), HttpError(422, message="Unknown field stream_options")
+    provider.reset(lambda request: refusal if "stream_options" in request.body else ANSWER)
+    seen = run(hub, turn_with(node if is_async else lambda state: {"messages": [model.invoke("Hello")]}))
+    assert (seen.value, seen.text) == (ANSWER, ANSWER)
+
+
+@pytest.mark.short
+def test_a_cost_function_may_rely_on_the_raw_usage(hub, provider):
+    provider.reset(turns(Reply(ANSWER, usage=False)))
+    agent = create_agent(chat(provider), middleware=durable(cost=lambda _, usage: usage.raw["total_tokens"]))
     assert run(hub, lambda task, job: last_text(agent.invoke(asking()))).value == ANSWER
 
 

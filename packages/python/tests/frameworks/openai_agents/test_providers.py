@@ -3,9 +3,9 @@
 import agents
 import pytest
 from agents.extensions.models.any_llm_model import AnyLLMModel
-from mock_provider import Reply, turns
+from mock_provider import FAILURES, Reply, turns
 from programs import agent_of, runner_of
-from provider_suite import ProviderSuite, refund_of
+from provider_suite import ANSWER, ProviderSuite, refund_of
 
 PREFIXES = {"anthropic": "anthropic", "google": "gemini", "bedrock": "bedrock"}
 AWS = {"ACCESS_KEY_ID": "unused", "SECRET_ACCESS_KEY": "unused", "DEFAULT_REGION": "us-east-1", "MAX_ATTEMPTS": "1"}
@@ -51,3 +51,11 @@ class TestProviders(ProviderSuite):
         tokens = []
         seen = task(api, turns(Reply(finish="length")), stream=stream, cost=cost)
         assert (len(seen.requests), tokens) == (2, [5, 5])
+
+    @pytest.mark.short
+    @pytest.mark.parametrize("options", [{}, {"defaults": "0.5"}, {"requires_finish_reason": False}])
+    @pytest.mark.parametrize(("api", "reason", "attempts"), [each for each in FAILURES if each[0] not in PREFIXES])
+    def test_a_reported_failure_is_requested_again(self, task, api, reason, attempts, options):
+        """any-llm drops the reasons of the other APIs."""
+        seen = task(api, lambda request: ANSWER if request.repeats else Reply("Half", finish=reason), **options)
+        assert (seen.output, seen.ended.attempts) == (ANSWER, attempts), seen.ended.error

@@ -2,7 +2,7 @@
 
 import pytest
 from clients import MODELS, bedrock_client
-from mock_provider import Call, HttpError, Reply, turns
+from mock_provider import FAILURES, Call, HttpError, Reply, turns
 from programs import agent_of, pay_tool, report
 from pydantic_ai import Agent
 from pydantic_ai.exceptions import ContentFilterError
@@ -73,6 +73,24 @@ def test_an_outage_leaves_no_part_of_an_answer(run, provider, api, fault):
     ended = run(answering(durable(MODELS[api](provider))))
     assert (ended.output, ended.text, ended.result.attempts) == ("All of it.", "All of it.", 1)
     assert [each.repeats for each in provider.requests] == [0, 1]
+
+
+@each_default
+@pytest.mark.parametrize(("api", "reason"), [each[:2] for each in FAILURES])
+@pytest.mark.parametrize("text", [pytest.param("Half", marks=pytest.mark.short), ""])
+def test_a_reported_failure_is_no_result(run, provider, api, reason, text, defaults):
+    replies = iter([Reply(text, finish=reason), "All of it."])
+    provider.reset(lambda request: next(replies))
+    ended = run(answering(durable(MODELS[api](provider), output_type=str | None)), defaults={"defaults": defaults})
+    assert ended.output == "All of it."
+    # Pydantic AI itself retries Anthropic's failure, so the streamed text stays, as after any `ModelRetry`.
+    assert ended.text == ended.output or api == "anthropic"
+
+
+def test_the_agent_itself_retries_a_reported_failure_without_output(run, provider):
+    replies = iter([Reply(finish="MALFORMED_FUNCTION_CALL"), "Done."])
+    provider.reset(lambda request: next(replies))
+    assert run(answering(durable(MODELS["google"](provider))), max_attempts=1).output == "Done."
 
 
 @each_api
