@@ -45,7 +45,11 @@ def plain_output_tools(ctx: RunContext[Any]) -> list[str]:
     """The output tools that only carry the answer. A group replay may discard a response that calls no other tool."""
     tools = (ctx.tool_manager and ctx.tool_manager.tools) or {}
     # Pydantic AI has no public way to tell. If these attributes are renamed, every tool counts as a function.
-    processors = {name: getattr(tool.toolset, "processors", {}).get(name) for name, tool in tools.items() if tool.tool_def.kind == "output"}
+    processors = {
+        name: getattr(tool.toolset, "processors", {}).get(name)
+        for name, tool in tools.items()
+        if tool.tool_def.kind == "output"
+    }
     return [
         name
         for name, each in processors.items()
