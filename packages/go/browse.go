@@ -61,7 +61,7 @@ type TaskInfo struct {
 	Record *TaskRecord
 	// HasSteps is true if the task is unfinished or a dead letter, and has steps; see [Client.Steps].
 	HasSteps bool
-	// Hold is set while a changed handler can't continue the task.
+	// Hold is set while the task is held, because its handler does not repeat its earlier calls.
 	Hold *TaskHold
 
 	// Pointers, so that a TaskInfo stays comparable.

@@ -10,6 +10,8 @@ const catchUpDelay = 250 * time.Millisecond
 type catchUp struct {
 	// How many more outcomes the scope must get before it may make a new call.
 	missing int
+	// See scopePosition.calls.
+	idleCalls int
 	// Example: two people must approve. The new code asks only one, so it must not pay after the other has refused.
 	unasked map[string]bool
 	// The scope has got an outcome that it had not got at the suspension.
@@ -20,12 +22,26 @@ type catchUp struct {
 
 func newCatchUp(scope string, journal *journal) catchUp {
 	if position, ok := journal.progress.positions[scope]; ok && !journal.hasOwnState {
-		return catchUp{missing: position + 1, unasked: journal.progress.answeredIn(scope)}
+		return catchUp{missing: position.handed + 1, idleCalls: position.calls, unasked: journal.progress.answeredIn(scope)}
 	}
 	return catchUp{}
 }
 
 func (u *catchUp) isDone() bool { return (u.missing <= 0 && len(u.unasked) == 0) || u.hasDiverged }
+
+// isBehind reports whether a return after so many calls would omit a call, or the reaction to a wait.
+func (u *catchUp) isBehind(calls int) bool {
+	return !u.isDone() && (u.idleCalls == 0 || calls < u.idleCalls)
+}
+
+// called applies a call that follows so many others.
+func (u *catchUp) called(id string, earlierCalls int) {
+	delete(u.unasked, id)
+	// An idle parent may have been doing its own I/O beside its requests, so its next call needs no further outcome.
+	if u.idleCalls > 0 && earlierCalls >= u.idleCalls {
+		u.missing = 0
+	}
+}
 
 // handed applies an outcome that the scope gets.
 func (u *catchUp) handed(c *scopeCall, journal *journal) {

@@ -164,3 +164,11 @@ func (c *scopeCall) diverged(holds bool) {
 		j.warn(warningOfDivergence(describeKeyedCall(c.name)))
 	}
 }
+
+// checkReturn warns if the scope has returned before it has caught up. That holds no task, because a handler may leave a
+// cancelled order.
+func (s *scope) checkReturn() {
+	if s.catchUp.isBehind(s.order.calls) && !s.isCancelled() && s.fault == nil && !s.job.isHeld() && s.job.badResult == nil {
+		s.job.warn(warningOfEarlyReturn(s.name()))
+	}
+}

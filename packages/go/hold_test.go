@@ -255,7 +255,7 @@ func TestHoldLetsARunningBodyFinishAndWithdrawsNoWait(t *testing.T) {
 		journal := task.job.journal
 		return fmt.Sprintf("%d step, %d waits, %d entries", len(journal.steps), len(journal.opened), len(journal.scopes[""].entries)), nil
 	})
-	d.expect("1 step, 2 waits, 0 entries", "held")
+	d.expect("1 step, 2 waits, 0 entries", "held", "early_return")
 	d.expectEvents("body")
 }
 

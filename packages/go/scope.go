@@ -243,6 +243,7 @@ func (s *scope) close(err error) {
 	if !j.suspended && s.fault != errWaitAbandoned && j.output.ctx.Err() == nil && !j.output.ended && !s.outer.within((*scope).hasTimedOut) {
 		if err == nil {
 			s.checkReaction(nil)
+			s.checkReturn()
 			if s.isReordered && (s.order.hasUncalled() || len(s.unrepeated) > 0) {
 				s.warnOfOrder()
 			}

@@ -122,7 +122,7 @@ func (c *scopeCall) admit() (err error) {
 		}
 	}
 	put(&s.calls, c.id, c)
-	delete(s.catchUp.unasked, c.id)
+	s.catchUp.called(c.id, s.order.calls)
 	delete(s.unrepeated, c.id)
 	if c.kind == callStep {
 		put(&s.running, c.id, c)

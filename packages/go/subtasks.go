@@ -82,7 +82,10 @@ func (c *scopeCall) request(ctx context.Context, child *pb.Task, options Request
 	ctx, cancel := j.callContext(ctx, waits)
 	defer cancel()
 	result, err = j.client.request(ctx, child, true, options, func(ctx, ackCtx context.Context, child *pb.Task) Receipt {
-		defer j.update(func() { c.isPublished = true })
+		defer j.update(func() {
+			c.isPublished = true
+			j.watchSubtasks(waits)
+		})
 		return c.publishChild(ctx, ackCtx, child, nil)
 	})
 	if j.update(func() { c.hasResult = true }); result.isAutoUpload() {

@@ -12,7 +12,7 @@ import (
 
 // ReplayWarning says that a run of a handler may differ from an earlier one, so the result of its task may be wrong.
 type ReplayWarning struct {
-	// Kind is changed, keys, discarded, unrecorded, unstored, receive, late, diverged or held. Later releases may add kinds.
+	// Kind is changed, keys, discarded, unrecorded, unstored, receive, late, diverged, early_return or held. Later releases may add kinds.
 	Kind string
 	// Message says what has happened, and what to change.
 	Message string
@@ -74,7 +74,11 @@ func describeKeyedCall(call stepName) string {
 
 const isNewCall = "is new to this task, and the handler has not repeated all calls up to its last wait"
 
-const waysOut = "roll back the handler, branch on task.Version, or accept the change with OnChange: agenthub.Continue"
+const ifUnchanged = "if the code has not changed, it reads the clock or a database outside a step, or loops in a varying order: " +
+	"put such reads into steps, and sort the items"
+
+const waysOut = ifUnchanged + "; only if the code has changed, " +
+	"roll back the handler, branch on task.Version, or accept the change with OnChange: agenthub.Continue"
 
 func warningOfHold(call string) *pb.ReplayWarning {
 	return newWarning("held", "%s %s, so the call has not started; %s", call, isNewCall, waysOut)
@@ -85,7 +89,13 @@ func warningOfIgnoredAnswer() *pb.ReplayWarning {
 }
 
 func warningOfDivergence(call string) *pb.ReplayWarning {
-	return newWarning("diverged", "%s %s, so the call may repeat an effect; OnChange: agenthub.Hold stops such calls", call, isNewCall)
+	return newWarning("diverged", "%s %s, so the call may repeat an effect; OnChange: agenthub.Hold stops such calls; %s",
+		call, isNewCall, ifUnchanged)
+}
+
+func warningOfEarlyReturn(scope string) *pb.ReplayWarning {
+	return newWarning("early_return", "%s has returned without repeating its calls up to its last wait, so the work after that wait "+
+		"may be missing; put each decision into a step, because a check outside a step sees the task's own earlier effects", scope)
 }
 
 func warningOfVersion(task, worker int) *pb.ReplayWarning {

@@ -144,6 +144,7 @@ export class Metrics {
     'output',
     'held',
     'diverged',
+    'early_return',
     'unstored',
   ]);
   readonly streamBytes = new Counter();

@@ -185,7 +185,7 @@ export const agents: Dashboard = dashboard({
         timeSeries(
           'Held tasks',
           'short',
-          'A changed handler can not continue them. `agenthub task list --held` shows them.',
+          'Their handler has changed, or decides outside a step. `agenthub task list --held` shows them.',
           byMailbox(series('agenthub_mailbox_held_tasks')),
         ).span(12),
         timeSeries(

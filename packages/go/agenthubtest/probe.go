@@ -172,7 +172,7 @@ func (p *probe) writing(task taskKey, write *pb.Write) {
 			kind := entry.Warning.Kind
 			warning := Finding{Kind: kind, Message: fmt.Sprintf("%s: %s: %s", task.mailbox, kind, entry.Warning.Message)}
 			// A refused answer is no fault of the handler, and the settlement reports a hold.
-			if kind != "input" && kind != "held" && !slices.Contains(p.warnings, warning) {
+			if kind != "input" && kind != "held" && kind != "early_return" && !slices.Contains(p.warnings, warning) {
 				p.warnings = append(p.warnings, warning)
 			}
 		}

@@ -1213,7 +1213,10 @@ type TaskWait struct {
 	// in a row. Empty if the caller may not read the mailbox.
 	SetAside []string `protobuf:"bytes,15,rep,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
 	// How many workers have credit, but don't get the task now, because they have failed, or have not completed a task yet.
-	Avoided       uint32 `protobuf:"varint,16,opt,name=avoided,proto3" json:"avoided,omitempty"`
+	Avoided uint32 `protobuf:"varint,16,opt,name=avoided,proto3" json:"avoided,omitempty"`
+	// Its handler waits for an answer or an input, or sleeps; or `chain` leads through sub-tasks to such a task. A delay
+	// between the tries of a step does not count.
+	HandlerWaits  bool `protobuf:"varint,17,opt,name=handler_waits,json=handlerWaits,proto3" json:"handler_waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1358,6 +1361,13 @@ func (x *TaskWait) GetAvoided() uint32 {
 		return x.Avoided
 	}
 	return 0
+}
+
+func (x *TaskWait) GetHandlerWaits() bool {
+	if x != nil {
+		return x.HandlerWaits
+	}
+	return false
 }
 
 // A task that another one waits for.
@@ -4060,7 +4070,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x04cost\x18\v \x01(\x04R\x04cost\x12#\n" +
 	"\rcost_reported\x18\f \x01(\bR\fcostReported\x12\x1d\n" +
 	"\n" +
-	"total_cost\x18\r \x01(\x04R\ttotalCost\"\xdb\x03\n" +
+	"total_cost\x18\r \x01(\x04R\ttotalCost\"\x80\x04\n" +
 	"\bTaskWait\x12,\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x16.agenthub.v1.WaitCauseR\x05cause\x12\x16\n" +
 	"\x06broker\x18\x02 \x01(\tR\x06broker\x12\x14\n" +
@@ -4080,7 +4090,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x05chain\x18\r \x03(\v2\x15.agenthub.v1.WaitStepR\x05chain\x12\x14\n" +
 	"\x05cycle\x18\x0e \x01(\bR\x05cycle\x12\x1b\n" +
 	"\tset_aside\x18\x0f \x03(\tR\bsetAside\x12\x18\n" +
-	"\aavoided\x18\x10 \x01(\rR\aavoided\"k\n" +
+	"\aavoided\x18\x10 \x01(\rR\aavoided\x12#\n" +
+	"\rhandler_waits\x18\x11 \x01(\bR\fhandlerWaits\"k\n" +
 	"\bWaitStep\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12,\n" +

@@ -1106,6 +1106,9 @@ func (x *StepError) GetNeedsConfirmation() bool {
 
 // The SDK has given the handler the outcome of a call that overlapped another call of its scope, or that was cancelled.
 // Later runs keep the order of these events.
+//
+// An id that consists of `idle/` and the id of a scope names no call. It records the position of that scope while the
+// handler only awaits sub-tasks, one of which has `TaskWait.handler_waits`. The event of the handler is the last one.
 type HandOver struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The id of the call. It begins with the id of its scope, like `Step.id`.
@@ -1513,7 +1516,8 @@ func (x *ScopePosition) GetPosition() uint32 {
 // A run of the handler may differ from an earlier one.
 type ReplayWarning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// `changed`, `keys`, `discarded`, `unrecorded`, `receive`, `late`, `diverged` or `held`. At most 32 bytes.
+	// `changed`, `keys`, `discarded`, `unrecorded`, `receive`, `late`, `diverged`, `early_return` or `held`. At most
+	// 32 bytes.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// What has happened, and what to change. Truncated to 512 bytes.
 	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`

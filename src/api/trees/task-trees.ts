@@ -88,12 +88,12 @@ export class TaskTrees {
   /** Adds `chain` and `cycle` to the wait of a visible task, and hides the tasks and workers that are not visible. */
   async explain(id: string, wait: pb.TaskWait, caller: Caller): Promise<void> {
     const { broker } = this.deps;
-    const { mailbox, cause, blockedBy } = wait;
+    const { mailbox, cause, blockedBy, handlerWaits } = wait;
     // Older brokers don't report the mailbox.
     if (mailbox === '') return;
     const permissions = caller.currentPermissions();
     const graph = new VisibleWaitGraph(new TreeInspector(broker, caller.names), permissions);
-    const task = { mailbox, id, cause, blockedBy };
+    const task = { mailbox, id, cause, blockedBy, handlerWaits };
     const mayRead = permissions.may({ verb: 'read', resource: mailbox });
     const mayHideHolder = blockedBy !== '' && !mayRead;
     if (!mayRead) wait.setAside = [];
@@ -105,6 +105,8 @@ export class TaskTrees {
         create(WaitStepSchema, { mailbox: step.mailbox, taskId: step.id, cause: step.cause }),
       );
       wait.cycle = cycle;
+      const firstWaiter = [task, ...chain].find((one) => one.cause !== WaitCause.SUBTASKS);
+      wait.handlerWaits = firstWaiter?.handlerWaits ?? false;
     } catch (error) {
       // The task's own wait is still useful while another shard is unavailable.
       if (!retryable(error)) throw error;

@@ -34,7 +34,9 @@ export class VisibleWaitGraph implements WaitGraph {
       maySeeDetails(this.permissions, view) ||
       (await this.shareTree(name, waiter));
     if (!isVisible) return undefined;
-    return { ...name, cause: wait?.cause ?? view.waitsFor, blockedBy: wait?.blockedBy ?? '' };
+    const cause = wait?.cause ?? view.waitsFor;
+    const handlerWaits = wait?.handlerWaits ?? cause === WaitCause.INPUT;
+    return { ...name, cause, blockedBy: wait?.blockedBy ?? '', handlerWaits };
   }
 
   private async shareTree(one: TaskName, other: TaskName): Promise<boolean> {

@@ -1,6 +1,7 @@
 /** Decides what a replay from a step discards. Pure. */
 import type { HandOver, Step, StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState, WaitEnd, WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { IDLE_PREFIX } from '../../wire/native/streams/idle-position.ts';
 import type { Discard } from '../owner/streams/entry-events.ts';
 import type { ModelResponse } from './response-formats.ts';
 import { isModelStep, ResponseReader } from './response-reader.ts';
@@ -176,11 +177,12 @@ export class RecordedCalls {
       if (event.value.end === WaitEnd.WITHDRAWN) this.record(event.value.id, 'other');
       else this.ended(event.value.id, event.value.inputNumbers.length > 0);
     } else if (event.case === 'suspended') {
-      for (const { scope } of event.value.scopes) if (scope !== '') this.mentioned(scope);
+      for (const { scope } of event.value.scopes) this.mentioned(scope);
     } else if (event.case === 'handOver') this.addHandOver(event.value);
   }
 
   private addHandOver({ id, cancelledAfterMs }: HandOver): void {
+    if (id.startsWith(IDLE_PREFIX)) return this.mentioned(id.slice(IDLE_PREFIX.length));
     const kind = this.calls.get(id)?.kind ?? 'unfinished';
     if (cancelledAfterMs !== undefined && kind === 'unfinished') this.cancellations.set(id, this.count);
     // A discard frees the later order of its own scope. The body of a later step may have no other call to discard.
@@ -203,7 +205,7 @@ export class RecordedCalls {
   }
 
   private mentioned(id: string): void {
-    if (!this.calls.has(id)) this.record(id, 'unfinished');
+    if (id !== '' && !this.calls.has(id)) this.record(id, 'unfinished');
   }
 
   private record(id: string, kind: RecordedCall['kind'], fields: Partial<RecordedCall> = {}): void {

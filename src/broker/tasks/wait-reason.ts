@@ -3,6 +3,7 @@ import { bareName } from '../../core/namespace.ts';
 import { replayVersionOf } from '../../core/shard/journal-summary.ts';
 import { acceptsType } from '../../core/shard/subscription.ts';
 import { Flag, State } from '../../core/shard/task-table.ts';
+import { openWaits } from '../../core/shard/task-waits.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import type { TaskWaitSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -34,6 +35,7 @@ export function waitOf(owner: OwnerView, slot: number, now: number): Wait | unde
     const timeoutAt = timeoutOf(state, slot);
     return {
       cause: WaitCause.INPUT,
+      handlerWaits: true,
       mailbox,
       ...(timeoutAt < Infinity && { untilMs: milliseconds(timeoutAt) }),
     };
@@ -58,6 +60,7 @@ export function waitOf(owner: OwnerView, slot: number, now: number): Wait | unde
   const setAside = owner.delivery.chooser.setAsideFor(slot, tasks.mailbox[slot]!, now);
   return {
     cause,
+    handlerWaits: cause === WaitCause.SLEEP && !isRetryDelay(owner, slot),
     mailbox,
     error,
     ahead: ready.has(slot) ? ready.ahead(slot, MAX_AHEAD) : 0,
@@ -111,6 +114,11 @@ export function causeOf(owner: OwnerView, slot: number, now: number): WaitCause 
   const tiers = owner.delivery.chooser.tiers(slot, tasks.mailbox[slot]!, now);
   if (!tiers.some((tier) => tier === undefined || free.some(tier))) return WaitCause.CREDIT;
   return owner.deliveryBlocked ? WaitCause.LOG : WaitCause.TURN;
+}
+
+function isRetryDelay({ state }: OwnerView, slot: number): boolean {
+  const waits = openWaits(state.streams.get(slot)!.journal);
+  return waits.length > 0 && waits.every(({ kind }) => kind === 'retry');
 }
 
 function canContinue({ state }: OwnerView, slot: number, { sink }: Consumer): boolean {

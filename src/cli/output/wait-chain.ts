@@ -26,7 +26,7 @@ const PREDICATES: Readonly<Record<TaskCause, string>> = {
   'old-workers': 'has no worker whose SDK supports its journal',
   'step-cost': 'has a step that waits for a cost limit',
   outage: 'waits for an unavailable service',
-  held: 'is held, because its handler has changed',
+  held: 'is held, because its handler has changed or decides outside a step',
   unknown: 'has not ended',
 };
 

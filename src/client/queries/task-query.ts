@@ -151,7 +151,7 @@ export class TaskInfo {
   readonly subtaskQuestions: readonly SubtaskQuestionEvent[];
   /** Whether it has steps. False once it has ended, unless it is a dead letter. */
   readonly hasSteps: boolean;
-  /** Set while a changed handler can't continue it. The reason is empty if the caller may not read its events. */
+  /** Set while its handler does not repeat its earlier calls. The reason is empty if the caller may not read its events. */
   readonly hold: { readonly reason: string; readonly sinceMs: number } | undefined;
   /** Where a run of its handler may have differed from an earlier one. For an ended task, set `includeHistory`. */
   readonly replayWarnings: readonly ReplayWarning[];

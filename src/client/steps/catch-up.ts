@@ -15,6 +15,7 @@ export class CatchUp {
   /** Resolves when the last new call has waited for the other branches. */
   delay: Promise<unknown> | undefined;
   private count = 0;
+  private callCount = 0;
   private laterCount = 0;
   private readonly laterCalls: ReadonlySet<string>;
   private isPast = false;
@@ -27,6 +28,11 @@ export class CatchUp {
     this.laterCalls = progress.laterCalls;
     this.unasked = progress.answeredIn(scope);
     this.suspension = suspension;
+  }
+
+  /** Whether a return of the scope would omit a call, or the reaction to a wait. */
+  get isBehind(): boolean {
+    return !this.isDone && this.callCount < (this.suspension.calls ?? Infinity);
   }
 
   /** Resolves when the scope has caught up, or gets no more outcomes. */
@@ -49,8 +55,12 @@ export class CatchUp {
   }
 
   /** Call at each call of the scope. */
-  called(id: string): void {
-    if (this.unasked.delete(id)) this.finishIfComplete();
+  called({ id, isAside }: Call): void {
+    if (!isAside) this.callCount++;
+    // An idle parent may have been doing its own I/O beside its requests, so its next call needs no further outcome.
+    this.isPast ||= this.callCount > (this.suspension.calls ?? Infinity);
+    this.unasked.delete(id);
+    this.finishIfComplete();
   }
 
   /** Call for a request with callbacks. They may have asked questions, which later runs don't repeat. */

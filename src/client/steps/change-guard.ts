@@ -1,5 +1,6 @@
 import { sleep } from '../../std/clock.ts';
 import type { CallName } from './call-name.ts';
+import { CatchUp } from './catch-up.ts';
 import type { OnChange } from './handler-options.ts';
 import { onChangeFor } from './handler-options.ts';
 import type { Call, Outcome } from './order/call.ts';
@@ -30,6 +31,19 @@ export class ChangeGuard {
       deps.logger.error({ err: error, task: host.taskId }, "onChange has failed, so it counts as 'hold'");
     }
     return this.onChange === 'hold';
+  }
+
+  /** Undefined if the scope may make any call. */
+  newCatchUp({ id }: Scope): CatchUp | undefined {
+    const { progress } = this.run.journal;
+    const suspension = this.run.host.resumesByItself ? undefined : progress.suspensionOf(id);
+    return suspension && new CatchUp(suspension, progress, id);
+  }
+
+  /** Warns if the scope returns before it has caught up. That holds no task, because a handler may leave a cancelled order. */
+  checkReturn(scope: Scope): void {
+    if (!scope.isClosed && (scope.catchUp ?? this.newCatchUp(scope))?.isBehind)
+      this.run.recorder.warn(WARNINGS.earlyReturn(scope.name));
   }
 
   /** Whether the journal lacks the call, although its scope has not caught up. Only the broker knows all sub-tasks. */

@@ -6,9 +6,9 @@ import { TaskSuspended, unrecordedErrors } from '../failures.ts';
 import type { SizedContent } from '../workers/lease-writer.ts';
 import type { CallName, Method } from './call-name.ts';
 import { kindOf } from './call-name.ts';
-import { CatchUp } from './catch-up.ts';
 import { ChangeGuard } from './change-guard.ts';
 import type { RunDependencies, RunHost, Thrown } from './host.ts';
+import { IdleParent } from './idle-parent.ts';
 import type { Journal } from './journal.ts';
 import { endsMuting } from './journal/muting.ts';
 import type { Outcome } from './order/call.ts';
@@ -40,6 +40,7 @@ export class OrderedRun extends Run {
   readonly waits: OpenWaits;
   readonly suspender: Suspender;
   readonly changes = new ChangeGuard(this);
+  readonly idleParent = new IdleParent(this);
   /** True until the handler makes a new call, or gets an outcome after which no earlier run has continued. */
   isReplaying = this.journal.progressNumber > 0 && !this.host.resumesByItself;
   private unwinding: Unwinding | undefined;
@@ -155,6 +156,7 @@ export class OrderedRun extends Run {
   }
 
   override async end(thrown: Thrown | undefined): Promise<void> {
+    this.idleParent.stop();
     await super.end(thrown);
     this.suspender.stop();
   }
@@ -165,7 +167,10 @@ export class OrderedRun extends Run {
 
   protected closeCalls(scope: Scope, thrown: Thrown | undefined): Promise<void> | undefined {
     this.unwinding?.ended(scope, thrown);
-    if (thrown === undefined) this.checkBranch(scope, '');
+    if (thrown === undefined) {
+      this.checkBranch(scope, '');
+      if (!this.isSuspended && !this.stopped && !this.fatal) this.changes.checkReturn(scope);
+    }
     scope.isClosed = true;
     scope.scheduler?.close(thrown === undefined);
     // A body that has ended beside a held call must not be recorded as if that call had run.
@@ -210,7 +215,7 @@ export class OrderedRun extends Run {
     scope.failures.called(call.method, call.name, scheduler.pending.size === 0);
     scope.failures.identified(call, scheduler.pending.size === 0);
     scheduler.add(call);
-    scope.catchUp?.called(call.id);
+    scope.catchUp?.called(call);
     if (record === undefined && call.kind !== 'subtask' && call.entry === undefined)
       this.checkBranch(scope, call.id);
     scope.branch = undefined;
@@ -231,8 +236,7 @@ export class OrderedRun extends Run {
   }
 
   private schedulerOf(scope: Scope): Scheduler {
-    const suspension = this.host.resumesByItself ? undefined : this.journal.progress.suspensionOf(scope.id);
-    scope.catchUp = suspension && new CatchUp(suspension, this.journal.progress, scope.id);
+    scope.catchUp = this.changes.newCatchUp(scope);
     return new Scheduler({
       clock: this.deps.clock,
       recorder: this.recorder,
@@ -306,6 +310,7 @@ export class OrderedRun extends Run {
   }
 
   private beginEnding(): void {
+    this.idleParent.stop();
     this.suspender.stop();
     for (const scope of this.root.tree) this.guardOf(scope).addBranches(scope.scheduler?.pending.size ?? 0);
   }

@@ -161,6 +161,7 @@ async function sendRequest(
   expectExisting(site, prepared);
   const onAccepted = ({ id }: TaskHandle): void => {
     call.awaitedId = id;
+    run.idleParent.start();
     scheduler.setActive(
       call,
       (timeoutMs ?? onQuestion ?? onProgress) !== undefined || (!!signal && hasTimer(signal)),

@@ -3,7 +3,7 @@ import type { CallName } from './call-name.ts';
 
 /** Says that a run of a handler may differ from an earlier one. */
 export interface ReplayWarning {
-  /** `changed`, `keys`, `discarded`, `unrecorded`, `unstored`, `receive`, `late`, `diverged` or `held`. Later releases may add kinds. */
+  /** `changed`, `keys`, `discarded`, `unrecorded`, `unstored`, `receive`, `late`, `diverged`, `early_return` or `held`. Later releases may add kinds. */
   readonly kind: string;
   /** What has happened, and what to change. */
   readonly message: string;
@@ -20,7 +20,11 @@ export function describeKeyedCall(call: CallName): string {
   return describeCall(call) + (hasKey ? ` with the key ${JSON.stringify(call.key)}` : '');
 }
 
+const IF_UNCHANGED =
+  'if the code has not changed, it reads the clock or a database outside a step, or loops in a varying order: ' +
+  'put such reads into steps, and sort the items';
 const WAYS_OUT =
+  `${IF_UNCHANGED}; only if the code has changed, ` +
   "roll back the handler, branch on context.version, or accept the change with onChange: 'continue'";
 const IS_NEW = 'is new to this task, and the handler has not repeated all calls up to its last wait';
 
@@ -36,7 +40,14 @@ export const WARNINGS = {
   }),
   diverged: (call: string) => ({
     kind: 'diverged',
-    message: `${call} ${IS_NEW}, so the call may repeat an effect; onChange: 'hold' stops such calls`,
+    message: `${call} ${IS_NEW}, so the call may repeat an effect; onChange: 'hold' stops such calls; ${IF_UNCHANGED}`,
+  }),
+  earlyReturn: (step: string) => ({
+    kind: 'early_return',
+    message:
+      `${step === '' ? 'the handler' : describeCall({ method: 'step', name: step })} has returned without repeating ` +
+      'its calls up to its last wait, so the work after that wait may be missing; ' +
+      "put each decision into a step, because a check outside a step sees the task's own earlier effects",
   }),
   changedOrder: () => ({
     kind: 'changed',

@@ -73,7 +73,7 @@ export const WAIT_METRICS = {
     type: 'gauge',
     labels: MAILBOX,
     unit: 'tasks',
-    help: 'Tasks that are held because a changed handler can not continue them, including those in a trial run.',
+    help: 'Tasks that are held because their handler has changed or decides outside a step, including those in a trial run.',
   },
   setAsideWorkers: {
     name: 'agenthub_mailbox_set_aside_workers',

@@ -46,7 +46,11 @@ export function Status({ task }: { readonly task: Task }): ReactNode {
         <>
           <p>
             <strong>The task is held:</strong>{' '}
-            <UserText text={hold.reason ?? "a changed handler can't continue it"} />
+            <UserText text={hold.reason ?? 'its handler does not repeat its earlier calls'} />
+          </p>
+          <p>
+            If the code has not changed, it reads the clock or a database outside a step, or loops in a
+            varying order. Put such reads into steps, and sort the items. Only if the code has changed:
           </p>
           <ol aria-label="Ways to continue the task">
             <li>Roll back: start a worker with the code that has begun the task.</li>

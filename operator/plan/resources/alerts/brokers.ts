@@ -290,7 +290,7 @@ export const BROKER_ALERTS: readonly Alert[] = [
       `max by (namespace, service, job, exported_namespace, mailbox) (max_over_time(${select('agenthub_mailbox_held_tasks')}[5m])) > 0`,
     for: '15m',
     severity: 'warning',
-    summary: 'A changed handler can not continue its tasks',
+    summary: 'A handler has changed, or decides outside a step, so its tasks are held',
     description:
       'The mailbox {{ $labels.mailbox }} of the namespace {{ or $labels.exported_namespace $labels.namespace }} has held tasks. `agenthub task list --held` shows them.',
   },

@@ -83,7 +83,7 @@ class TaskInfo:
     replay_warnings: tuple[ReplayWarning, ...] = ()
     """Why runs of its handler may differ. For a task that has ended, they need `include_history`."""
     hold: TaskHold | None = None
-    """Set while a changed handler can't continue the task."""
+    """Set while the task is held, because its handler does not repeat its earlier calls."""
 
 
 @dataclass(frozen=True)

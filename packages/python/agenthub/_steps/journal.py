@@ -11,7 +11,7 @@ from agenthub._steps.entries import Entries
 from agenthub._steps.ids import scope_of, with_outer_ids
 from agenthub._steps.muting import Chunks, Mark, VisibleChunks, after, count_of
 from agenthub._steps.parts import ResultParts
-from agenthub._steps.progress import Progress
+from agenthub._steps.progress import IDLE_PREFIX, Progress
 from agenthub._steps.wait_records import WaitRecords
 from agenthub.v1 import stream_pb2, task_pb2
 
@@ -154,12 +154,14 @@ class Journal:
                 self.waits[event.wait.step] = self.wait_records.inputs.get(event.wait.input_number)
             case "wait_opened":
                 self._numbers[event.wait_opened.id] = number
-                self.progress.add_call(event.wait_opened.id)
+                self.progress.open_wait(event.wait_opened)
                 self._note_record(event.wait_opened)
                 self.wait_records.open(event.wait_opened)
             case "wait_ended":
                 self.progress.end_wait(event.wait_ended)
                 self.wait_records.end(number, event.wait_ended)
+            case "hand_over" if event.hand_over.id.startswith(IDLE_PREFIX):
+                self.progress.add_idle_position(number, event.hand_over)
             case "hand_over":
                 self._add_hand_over(event.hand_over)
             case "suspended":

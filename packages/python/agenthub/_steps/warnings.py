@@ -35,7 +35,14 @@ HELD_FOR_LEVEL = ReplayWarning(
     "held",
     "the option version needs feature level 6; upgrade all brokers, and raise cluster.featureLevel if it is set",
 )
-WAYS_OUT = 'roll back the handler, branch on job.version, or accept the change with on_change="continue"'
+IF_UNCHANGED = (
+    "if the code has not changed, it reads the clock or a database outside a step, or loops in a varying order: put "
+    "such reads into steps, and sort the items"
+)
+WAYS_OUT = (
+    f"{IF_UNCHANGED}; only if the code has changed, roll back the handler, branch on job.version, or accept the change "
+    'with on_change="continue"'
+)
 IGNORED_ANSWER = ReplayWarning(
     "held", f"the task has an answer to a question that the handler does not ask; {WAYS_OUT}"
 )
@@ -54,7 +61,17 @@ def held(call: str) -> ReplayWarning:
 
 def diverged(call: str) -> ReplayWarning:
     return ReplayWarning(
-        "diverged", f'{call} {IS_NEW}, so the call may repeat an effect; on_change="hold" stops such calls'
+        "diverged",
+        f'{call} {IS_NEW}, so the call may repeat an effect; on_change="hold" stops such calls; {IF_UNCHANGED}',
+    )
+
+
+def early_return(step: str) -> ReplayWarning:
+    return ReplayWarning(
+        "early_return",
+        f"{describe_call('step', step) if step else 'the handler'} has returned without repeating its calls up to its "
+        "last wait, so the work after that wait may be missing; put each decision into a step, because a check outside "
+        "a step sees the task's own earlier effects",
     )
 
 

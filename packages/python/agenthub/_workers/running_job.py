@@ -113,7 +113,7 @@ class RunningJob(Job):
         """Called as soon as the handler has ended, so that its other branches get no more recorded outcomes."""
         if run := self._run:
             if has_returned and not run.root.has_ended:
-                run.note_return(self._owner)
+                run.note_return(run.root)
             run.end()
 
     def begin_settling(self) -> bool:

@@ -109,7 +109,11 @@ class Probe:
                 case "withdraw_wait":
                     self.waits[task].withdrawn(entry.withdraw_wait)
                 # A refused answer is no fault of the handler, and the settlement reports a hold.
-                case "warning" if (kind := entry.warning.kind) not in ("input", "held") and task not in self._leftovers:
+                case "warning" if (kind := entry.warning.kind) not in (
+                    "input",
+                    "held",
+                    "early_return",
+                ) and task not in self._leftovers:
                     self.timeline.warnings[f"{task.mailbox}: {kind}: {entry.warning.message}"] = kind
         if task == self.root:
             self._add_to_timeline(write)

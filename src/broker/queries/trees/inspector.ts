@@ -41,7 +41,8 @@ export class TreeInspector {
   async inspect(name: TaskName): Promise<GetTaskResponse> {
     const response = await this.get(name, {});
     const { state, waitsFor } = response.task ?? {};
-    const needsWait = state === TaskState.RUNNING || waitsFor === WaitCause.SERIAL_KEY;
+    const needsWait =
+      state === TaskState.RUNNING || waitsFor === WaitCause.SERIAL_KEY || waitsFor === WaitCause.SLEEP;
     return needsWait ? this.get(name, { explain: true }) : response;
   }
 

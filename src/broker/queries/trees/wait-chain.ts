@@ -10,6 +10,8 @@ export interface WaitingTask extends TaskName {
   readonly cause: WaitCause;
   /** With `SERIAL_KEY`: the id of the task in the same mailbox that has the key, or ''. */
   readonly blockedBy: string;
+  /** See `agenthub.v1.TaskWait.handler_waits`. */
+  readonly handlerWaits?: boolean;
 }
 
 /** The tasks that wait for each other. */

@@ -29,7 +29,7 @@ export function addTaskList(task: Command, cli: Cli): void {
       'only tasks in these states; succeeded and cancelled tasks are listed only if their results are kept',
       [...UNFINISHED_NAMES, 'dead', 'succeeded', 'cancelled'],
     )
-    .option('--held', "only tasks that a changed handler can't continue")
+    .option('--held', 'only held tasks, whose handler has changed or decides outside a step')
     .option('--type <type>', 'only tasks of this type')
     .option('--requester <agent>', 'only tasks of this requester')
     .option('--limit <number>', 'maximum number of rows', integerParser(1), 100)

@@ -96,8 +96,9 @@ export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: num
   // The worker's reason names the ways out.
   const reason =
     info.hold.reason.replace(/\s+/g, ' ') ||
-    "a changed handler can't continue it; roll back, branch on the version, or accept the change";
-  return `it is held: ${reason} (docs/guides/deploying.md). For now, ${explainWait(info, wait, now)}`;
+    'its handler does not repeat its earlier calls; if the code has not changed, read the clock and databases in steps, and ' +
+      'sort the items of loops; only if the code has changed, roll back, branch on the version, or accept the change';
+  return `it is held: ${reason} (docs/guides/deploying.md#held-tasks). For now, ${explainWait(info, wait, now)}`;
 }
 
 function explainWait(info: TaskInfo, wait: TaskWait, now: number): string {

@@ -10,7 +10,8 @@ const RANK = { entry: -(2 ** 41), cancelled: -(2 ** 40), live: 2 ** 40 };
 export class Order {
   /** The number of outcomes that the scope has got, without unrecorded errors. */
   handed = 0;
-  private calls = 0;
+  /** The number of calls that the scope has made. */
+  calls = 0;
   private readonly entries: readonly Entry[];
   /** The index of the next entry. */
   private cursor = 0;

@@ -72,7 +72,7 @@ export const taskSchema = z
       .object({ reason: z.string().optional(), since: timeSchema.optional() })
       .optional()
       .describe(
-        "The task is held, because a changed handler can't continue it. The reason needs access to its events.",
+        'The task is held, because its handler has changed or decides outside a step. The reason needs access to its events.',
       ),
     replayWarnings: z
       .array(z.object({ kind: z.string(), message: z.string() }))

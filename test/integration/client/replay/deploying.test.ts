@@ -133,7 +133,7 @@ describe('the guide', () => {
       waits(step('charge', '', { result: z.number() })),
       'charge',
     ],
-    'rename a step that has finished since the last suspension, or without any suspension': [
+    'rename a step that has finished since the last wait, or without any wait': [
       inOrder(charge, later),
       renamed,
       'charge, charge',
@@ -194,7 +194,8 @@ describe('the guide', () => {
     const worker = await deploy(before, after);
     if (isHeld) await heldBy(worker).then(() => scene.work(before, HOLD));
     const outcome = result.startsWith('fails') ? 'failed' : 'succeeded';
-    expect(await scene.ending()).toMatchObject({ outcome, attempts: 1, warnings: isHeld ? ['held'] : [] });
+    const warnings = isHeld ? ['held'] : (/early_return/.exec(result) ?? []);
+    expect(await scene.ending()).toMatchObject({ outcome, attempts: 1, warnings: [...warnings] });
     expect(effects.join(', ')).toBe(expected);
   });
 });
@@ -215,19 +216,19 @@ describe('a hold', () => {
     ({ publish }) =>
       publish({ to: 'type:nobody', payload });
 
-  test.each<[string, Code, Code]>([
+  test.each<[string, Code, Code, ...string[]]>([
     ['catch', waits(charge), swallows(renamed)],
     ['catch inside a step', inStep(waits(charge)), inStep(swallows(renamed))],
     ['catch around a sub-task', waits(bill('charge')), swallows(bill('other'))],
     ['a return without await', waits(charge), ignores(renamed)],
     ['a return without await inside a step', inStep(waits(charge)), inStep(ignores(renamed))],
-    ['a publish without await', waits(charge, publishes('a')), ignores(publishes('b'))],
+    ['a publish without await', waits(charge, publishes('a')), ignores(publishes('b')), 'early_return'],
     ['a race', waits(charge), (context) => Promise.race([renamed(context), ask(context)])],
-  ])('is not swallowed by %s', async (_, before, after) => {
+  ])('is not swallowed by %s', async (_, before, after, ...warnings) => {
     await heldBy(await deploy(before, after));
     await scene.work(before, HOLD);
     expect([await scene.ending(), effects]).toMatchObject([
-      { attempts: 1, warnings: ['held'] },
+      { attempts: 1, warnings: [...warnings, 'held'] },
       ['charge', 'ship'],
     ]);
   });
@@ -335,7 +336,10 @@ describe('onChange', () => {
       inOrder(ask, ({ publish }) => void publish({ to: scene.child, payload: 'mail' }, { detached: true })),
       {},
     );
-    expect(await scene.ending()).toMatchObject({ outcome: 'succeeded', warnings: ['diverged'] });
+    expect(await scene.ending()).toMatchObject({
+      outcome: 'succeeded',
+      warnings: ['early_return', 'diverged'],
+    });
     await until(() => effects.includes('mail'));
   });
 

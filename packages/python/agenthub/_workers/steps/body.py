@@ -49,7 +49,7 @@ async def call_in_scope(run: Run, runner: Runner, scope: Scope, function: Callab
         raise
     finally:
         current_scope.reset(token)
-    run.note_return(scope.owner)
+    run.note_return(scope)
     await end_scope(run, runner, scope)
     scope.check_awaited()
     if scope.has_calls:

@@ -33,6 +33,11 @@ class CatchUp:
         self._is_past |= count - self._later_count > self._suspension.position
         self._finish_if_complete()
 
+    def calling(self, earlier_calls: int) -> None:
+        """An idle parent may have been doing its own I/O beside its requests, so its next call needs no outcome."""
+        self._is_past |= earlier_calls >= self._suspension.calls
+        self._finish_if_complete()
+
     def called(self, call_id: str) -> None:
         self._unasked.discard(call_id)
         self._finish_if_complete()

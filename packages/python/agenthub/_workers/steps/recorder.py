@@ -101,6 +101,10 @@ class Recorder:
             self.journal.add(stream_pb2.StreamEvent(hand_over=entry))
         self._before_effects(lambda: self._add_entries(session_pb2.JournalEntry(hand_over=entry)))
 
+    def idle_positions(self, positions: list[stream_pb2.HandOver]) -> None:
+        self.begin_call(is_subtask=False)
+        self._add_entries(*(session_pb2.JournalEntry(hand_over=each) for each in positions))
+
     def open_wait(self, opened: stream_pb2.WaitOpened) -> HubFuture[None]:
         self.journal.add(stream_pb2.StreamEvent(wait_opened=opened))
         return self._output.add_entries(session_pb2.JournalEntry(open_wait=opened))

@@ -23,10 +23,10 @@ from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._tasks.tracing import Span, Traces
 from agenthub._workers.contents import checked_content
 from agenthub._workers.output import READY, Output, wait_unless_on_loop
-from agenthub._workers.steps.branches import Branch
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.change_guard import ChangeGuard
 from agenthub._workers.steps.hold import Hold
+from agenthub._workers.steps.idle_parent import IdleParent
 from agenthub._workers.steps.idling import Idle, Idling
 from agenthub._workers.steps.journal_load import load_journal
 from agenthub._workers.steps.lease_calls import LeaseCalls
@@ -107,6 +107,7 @@ class Run:
         self.gate = StepGate(shared, options.session, options.grace, self.delivery.lease, self.aborted)
         self.ends = WaitEnds(shared, self.calls, options.threads, self.delivery.task.continuation.journal.event_count)
         self.idling: Idling = Idling(self.root, output, self.ends, self._unwind)
+        self.idle_parent = IdleParent(self.root, self.link, options.threads, options.handler)
         self.unwinding: Unwinding | None = None
         """Set once the handler gets `Suspended`."""
         # Why the task fails, whatever the handler does.
@@ -251,11 +252,14 @@ class Run:
             with self.lock:
                 self.unwinding.note_signal()
 
-    def note_return(self, branch: Branch | None) -> None:
+    def note_return(self, scope: Scope) -> None:
         """Called when the handler or the function of a step has returned normally."""
         if self.unwinding:
             with self.lock:
-                self.unwinding.note_progress(branch)
+                self.unwinding.note_progress(scope.owner)
+        elif self.journal.progress.suspension_of(scope.id) and self.suspension is None and self.can_record:
+            with self.lock:
+                scope.check_return()
 
     def fail(self, message: str) -> StepMisuse:
         """Returns an error that fails the task even if the handler catches it, so that no paid call is repeated."""
@@ -334,6 +338,7 @@ class Run:
             root = self.root
             root.close()
             self.idling.stop()
+            self.idle_parent.stop()
             self.ends.on_end = None
             if self.unwinding:
                 self.unwinding.end()
@@ -389,6 +394,7 @@ class Run:
 
     def _end_waits(self, error: Callable[[], BaseException]) -> None:
         self.idling.stop()
+        self.idle_parent.stop()
         self.ends.on_end = None
         self.ends.waiting.clear()
         for scope in self.root.with_inner():

@@ -159,6 +159,8 @@ class Scope:
         recorder = self.shared.recorder
         if not recorder.has_begun:
             recorder.begin_call(is_subtask=call.is_subtask)
+        if self.catch_up:
+            self.catch_up.calling(self.turns.order.calls)
         if record:
             call.is_concurrent, call.was_alone = record.is_concurrent, not record.is_concurrent
         elif self.catch_up and not self.catch_up.is_done and not self._expects(call):
@@ -314,6 +316,15 @@ class Scope:
         for scope in (self, *self.ancestors):
             scope.cost = min((scope.cost or 0) + cost, MAX_COST)
 
+    def check_return(self) -> None:
+        """Warns if the function returns before it has caught up. No hold: a handler may leave a cancelled order."""
+        recorder = self.shared.recorder
+        suspension = recorder.journal.progress.suspension_of(self.id)
+        if not suspension or self.omits_calls or self.is_abandoned or self._may_differ():
+            return
+        if not self.catch_up or not (self.catch_up.is_done or self.turns.order.calls >= suspension.calls):
+            recorder.warn(warnings.early_return(self.name))
+
     def check_awaited(self) -> None:
         """Raises StepMisuse if the scope has returned without running one of its calls."""
         for call in list(self.unawaited.values()):
@@ -329,10 +340,13 @@ class Scope:
         return 0 < record_number < journal.progress_number and call_id != journal.last_id
 
     def _expects(self, call: Call) -> bool:
+        return self._may_differ() or call.id in self.shared.recorder.journal.progress.calls
+
+    def _may_differ(self) -> bool:
         """A cancelled step, such as the loser of a race, may clean up before it has caught up."""
         is_cancelled = bool(self.id and self.owner and is_cancelling(self.owner))
         is_exempt = any(each.omits_calls for each in self.ancestors[-1:])
-        return is_cancelled or is_exempt or call.id in self.shared.recorder.journal.progress.calls
+        return is_cancelled or is_exempt
 
     def _is_last(self, call: Call) -> bool:
         """Whether no other branch is left. A thread between two of its calls can't be seen."""

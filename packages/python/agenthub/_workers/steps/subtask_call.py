@@ -117,6 +117,7 @@ class SubtaskCall:
         with self._run.lock:
             self.call.name, self.call.has_started = child.id, True
             self._run.idling.note_activity()
+            self._run.idle_parent.start()
 
     def end(self, error: BaseException | None, complete: Callable[[], None]) -> None:
         """Calls `complete` with the lock held when the handler may get the outcome."""

@@ -9,13 +9,14 @@ from functools import partial
 
 import pytest
 from replaying import HOUR_S, forever, race
-from waiting import TIMEOUT_S
+from waiting import TIMEOUT_S, until
 
 from agenthub import App, Hub, PermanentError, RetryLater, StepError
 from agenthub._base.futures import running_future
 from agenthub._workers.step_methods import adapter_step
 from agenthub._workers.steps import hold, turns
 from agenthub._workers.steps.step import Step
+from agenthub.v1.broker_pb2 import ReadJournalRequest
 from agenthub.v1.session_pb2 import Settlement, Write
 
 RECOMMENDED = {"defaults": "0.5"}
@@ -262,7 +263,8 @@ def test_a_changed_subtask_is_held_even_if_nobody_waits_for_it(deploy, hub, mail
         return
     for changed in lambda task, job: send(job, "new").result(), lambda task, job: send(job, "new") and None:
         assert deploy.held_by(changed).startswith(f'{method}("{mailbox}-child") is new')
-    assert deploy.finish(partial(handler, "old")) == ["held"]
+    # The second handler may return before the broker has refused its sub-task.
+    assert deploy.finish(partial(handler, "old")) in (["held"], ["held", "early_return"])
 
 
 @pytest.mark.parametrize("suspends", [False, True])
@@ -428,3 +430,97 @@ def test_an_invalid_option_is_refused_at_every_level(address, hub, mailbox, effe
         for value in values:
             with pytest.raises(TypeError, match=f"{name} must be"):
                 create(**{name: value})
+
+
+def in_handler(handler):
+    return handler
+
+
+def in_step(handler):
+    return lambda task, job: job.step("tool", lambda: handler(task, job))
+
+
+@pytest.mark.parametrize("scope", [in_handler, in_step])
+def test_a_return_before_the_last_wait_gives_a_warning(deploy, effects, scope):
+    def guarded(task, job):
+        if not effects:
+            checkout(effects)(task, job)
+
+    deploy.begin(scope(guarded))
+    assert deploy.finish(scope(guarded)) == ["early_return"]
+
+
+def test_a_coroutine_that_returns_before_the_last_wait_gets_the_warning_too(deploy, effects):
+    async def guarded(task, job):
+        await job.step("charge", effects.does("charge"))
+
+    deploy.begin(checkout(effects))
+    assert deploy.finish(guarded) == ["early_return"]
+
+
+def test_a_delay_between_tries_is_no_wait(deploy, hub, mailbox, effects, monkeypatch):
+    def invoice(name, *, is_fixed):
+        def handler(task, job):
+            checkout(effects, name)(task, job)
+            if is_fixed:
+                job.step("convert", effects.does("convert"))
+            job.step("save", lambda: 1 / is_fixed)
+
+        return handler
+
+    monkeypatch.setattr(Step, "_retry_delay_ms", lambda *_: HOUR_S * 1000)
+    deploy.begin(invoice("charge", is_fixed=False))
+    assert deploy.run(invoice("charge", is_fixed=False)).released.HasField("suspension")
+    hub.wake(mailbox, "a").result(TIMEOUT_S)
+    assert deploy.held_by(invoice("pay", is_fixed=True))
+    assert deploy.finish(invoice("charge", is_fixed=True)) == ["held"]
+    assert effects == {"charge": 1, "ship": 1, "convert": 1}
+
+
+@pytest.fixture
+def run_until_idle(hub, mailbox, effects):
+    """Stops the worker of a parent while its child asks."""
+
+    def is_idle():
+        page = hub._link.call(lambda: hub._link.broker.ReadJournal, ReadJournalRequest(mailbox=mailbox, task_id="a"))
+        return any(event.hand_over.id == "idle/" for event in page.events)
+
+    def run(handler):
+        with Hub(hub._link.route.address, connect_timeout_s=TIMEOUT_S) as old:
+            old.work(mailbox, handler, **RECOMMENDED)
+            try:
+                until(is_idle)
+            finally:
+                old.close(0)
+
+    hub.work(f"{mailbox}-billing", lambda task, job: effects.does("charge")())
+    hub.work(f"{mailbox}-review", lambda task, job: job.ask("Ship?"))
+    return run
+
+
+@pytest.mark.parametrize("scope", [in_handler, in_step])
+def test_a_parent_whose_child_asks_is_held_after_a_change(deploy, run_until_idle, hub, mailbox, effects, scope):
+    def parent(charge, review):
+        def handler(task, job):
+            job.request(f"{mailbox}-billing", charge).result()
+            job.request(f"{mailbox}-review", review).result()
+
+        return scope(handler)
+
+    run_until_idle(parent("40", "order"))
+    hub.answer(mailbox, "a", True).result(TIMEOUT_S)
+    assert deploy.held_by(parent("40 EUR", "order")).startswith(f'request("{mailbox}-billing")')
+    assert deploy.held_by(parent("40", "the order")).startswith(f'request("{mailbox}-review")')
+    assert set(deploy.finish(parent("40", "order"))) == {"held"}
+    assert effects == {"charge": 1}
+
+
+@pytest.mark.parametrize("then", [lambda job: job.step("notify", lambda: None), lambda job: None])
+def test_a_parent_continues_after_its_own_work_beside_a_waiting_child(deploy, run_until_idle, mailbox, then):
+    def parent(task, job, work=lambda job: None):
+        job.request(f"{mailbox}-review")
+        work(job)
+        then(job)
+
+    run_until_idle(lambda task, job: parent(task, job, lambda job: job.aborted.wait(TIMEOUT_S)))
+    assert deploy.finish(parent) == []

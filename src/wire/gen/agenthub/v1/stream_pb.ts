@@ -503,6 +503,9 @@ export const StepErrorSchema: GenMessage<StepError> = /*@__PURE__*/
  * The SDK has given the handler the outcome of a call that overlapped another call of its scope, or that was cancelled.
  * Later runs keep the order of these events.
  *
+ * An id that consists of `idle/` and the id of a scope names no call. It records the position of that scope while the
+ * handler only awaits sub-tasks, one of which has `TaskWait.handler_waits`. The event of the handler is the last one.
+ *
  * @generated from message agenthub.v1.HandOver
  */
 export type HandOver = Message<"agenthub.v1.HandOver"> & {
@@ -741,7 +744,8 @@ export const ScopePositionSchema: GenMessage<ScopePosition> = /*@__PURE__*/
  */
 export type ReplayWarning = Message<"agenthub.v1.ReplayWarning"> & {
   /**
-   * `changed`, `keys`, `discarded`, `unrecorded`, `receive`, `late`, `diverged` or `held`. At most 32 bytes.
+   * `changed`, `keys`, `discarded`, `unrecorded`, `receive`, `late`, `diverged`, `early_return` or `held`. At most
+   * 32 bytes.
    *
    * @generated from field: string kind = 1;
    */
