@@ -26,6 +26,7 @@ export interface RunObserver {
     step: { readonly name: string; readonly schema: unknown },
     returned: unknown,
     stored: unknown,
+    options: HandlerOptions,
   ): void;
   /** Whether the waits of an idle task end without a suspension. */
   keepsWorker(taskId: string, waitIds: readonly string[]): boolean;

@@ -202,7 +202,7 @@ export class StepTry {
       return this.run.fail(error);
     }
     if (this.step.role === undefined)
-      this.run.deps.observer?.stepReturned(this.run.host.taskId, this.step, returned, value);
+      this.run.deps.observer?.stepReturned(this.run.host.taskId, this.step, returned, value, this.run.deps);
     await this.record(scope, { state: StepState.SUCCEEDED, result });
     return { kind: 'value', value };
   }

@@ -80,11 +80,18 @@ export class Probe implements RunObserver {
     }
   }
 
-  readonly stepReturned: RunObserver['stepReturned'] = (taskId, { name, schema }, returned, stored) => {
+  readonly stepReturned: RunObserver['stepReturned'] = (
+    taskId,
+    { name, schema },
+    returned,
+    stored,
+    options,
+  ) => {
     if (taskId !== this.root.id) return;
     // A schema selects and converts properties on purpose.
+    const refusesLoss = options.defaults !== undefined && schema === undefined;
     for (const { text, isLoss } of resultChanges(returned, stored))
-      this.timeline.resultChanges.set(`step '${name}': ${text}`, isLoss && schema === undefined);
+      this.timeline.resultChanges.set(`step '${name}': ${text}`, isLoss && refusesLoss);
   };
 
   keepsWorker(taskId: string, waitIds: readonly string[]): boolean {

@@ -188,7 +188,7 @@ describe('checkReplay finds', () => {
 });
 
 describe('a result that changes by being stored', () => {
-  test('fails the replay check if content is lost', async () => {
+  test('fails the replay check if content is lost, but only with the recommended defaults', async () => {
     class Quote {
       readonly order = 'A-17';
       readonly #cents = 4000;
@@ -196,16 +196,21 @@ describe('a result that changes by being stored', () => {
         return this.#cents;
       }
     }
-    await expect(check((_task, { step }) => step('price', () => [new Quote()]))).rejects.toThrow(
+    const handler: Handler = (_task, { step }) => step('price', () => [new Quote()]);
+    expect((await check(handler)).changedResults).toContain("step 'price': result[0].cents is lost");
+    await expect(check(handler, { defaults: '0.5' })).rejects.toThrow(
       "a result changes by being stored:\n  step 'price': result[0].cents is lost\n",
     );
   });
 
   test('is only listed after a documented conversion', async () => {
-    const { changedResults } = await check(async (_task, { step }) => {
-      await step('load', () => ({ at: new Date(0), note: undefined, same: [{ a: 1 }], close() {} }));
-      await step('read', () => Buffer.from('hi'));
-    });
+    const { changedResults } = await check(
+      async (_task, { step }) => {
+        await step('load', () => ({ at: new Date(0), note: undefined, same: [{ a: 1 }], close() {} }));
+        await step('read', () => Buffer.from('hi'));
+      },
+      { defaults: '0.5' },
+    );
     expect(changedResults).toEqual([
       "step 'load': result.at changes from Date to '1970-01-01T00:00:00.000Z'",
       "step 'load': result.close is lost",
