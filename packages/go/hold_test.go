@@ -433,7 +433,10 @@ func TestTaskOfAWorkerWithoutAVersionHasVersion0(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := newDeployment(t)
-			d.change(begin, WorkOptions{Version: 1}, versionOf)
+			d.change(begin, WorkOptions{Version: 1}, func(ctx context.Context, task *Task) (any, error) {
+				begin(ctx, task)
+				return versionOf(ctx, task)
+			})
 			d.expect("0")
 		})
 	}

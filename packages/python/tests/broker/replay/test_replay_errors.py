@@ -217,7 +217,7 @@ def test_another_reaction_to_a_recorded_error_gets_a_warning(run, effects, later
             job.step(reaction, int)
             job.sleep(0)
 
-    value_of(run(handler), "changed", *["diverged"] * bool(later))
+    value_of(run(handler), *(["changed", "diverged"] if later else ["early_return", "changed"]))
 
 
 def test_a_cancellation_of_something_else_is_an_error_of_the_step(run, effects):

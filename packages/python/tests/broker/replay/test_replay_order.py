@@ -330,4 +330,4 @@ def test_a_timeout_of_asyncio_wait_warns_if_it_precedes_recorded_results(run, ti
         await job.sleep(0.001)
         return len(done)
 
-    value_of(run(handler), "unrecorded")
+    value_of(run(handler), "unrecorded", "early_return")
