@@ -52,9 +52,9 @@ test.each(RELEASES.filter(({ level }) => level >= 5))(
     await run(CURRENT, upgraded, 'restore', '--once');
     expect(await tasksAt(upgraded)).toEqual(['first', 'second']);
 
-    const [, ofCopy] = await s3.keys(release.version);
+    const [ofOrigin, ofCopy] = await s3.keys(release.version);
     await run(CURRENT, upgraded, 'backup', '--keep', '1');
-    expect(await s3.keys(release.version)).toEqual([expect.not.stringContaining(ofCopy!)]);
+    expect(await s3.keys(release.version)).toEqual([ofOrigin, expect.not.stringContaining(ofCopy!)]);
   },
   TIMEOUT_MS,
 );

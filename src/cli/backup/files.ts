@@ -5,8 +5,9 @@ import { dirname, join } from 'node:path';
 import { HubError, messageOf } from '../../std/errors.ts';
 import { renameFile, syncFolder } from '../../std/files.ts';
 import type { Screen } from '../../std/terminal.ts';
-import { warn } from '../output/output.ts';
 import { originsOf } from './origin.ts';
+import type { Retention } from './retention.ts';
+import { warnOfForeignBackups } from './retention.ts';
 import type { BackupReader, BackupStorage } from './storage.ts';
 import { backupName, clusterIdIn, newestFirst } from './storage.ts';
 
@@ -18,7 +19,7 @@ export function fileStorage(screen: Screen): BackupStorage {
   return {
     prepare: prepareFolder,
     write: writeAtomically,
-    prune: (written, keep) => prune(written, keep, screen),
+    prune: (written, retention) => prune(written, retention, screen),
     list,
     open: openFile,
     [Symbol.dispose]() {},
@@ -50,29 +51,24 @@ async function prepareFolder(folder: string, now: number): Promise<string> {
   return join(folder, backupName(now));
 }
 
-/**
- * Keeps `keep` backups of the store of `written` and of the stores that were restored into it: `written`, even if the clock
- * was set back, and the newest others.
- */
-async function prune(written: string, keep: number | undefined, screen: Screen): Promise<void> {
+/** Keeps `keep` backups of the store of `written`: `written`, even if the clock was set back, and the newest others. */
+async function prune(written: string, retention: Retention, screen: Screen): Promise<void> {
+  const { keep, prunePredecessors } = retention;
   if (keep === undefined) return;
   // A name with a cluster id is a copy from a bucket.
   const others = (await list(dirname(written))).filter(
     (path) => path !== written && clusterIdIn(path) === '',
   );
   const lineage = await originsOf({ open: openFile }, written);
+  const stores = prunePredecessors ? lineage : lineage.slice(0, 1);
   const own: string[] = [];
   const foreign: string[] = [];
   for (const path of others) {
     const [store] = await originsOf({ open: openFile }, path);
-    (store !== undefined && lineage.includes(store) ? own : foreign).push(path);
+    (store !== undefined && stores.includes(store) ? own : foreign).push(path);
   }
   for (const path of own.slice(keep - 1)) await rm(path, { force: true });
-  if (foreign.length > 0)
-    warn(
-      screen,
-      `${dirname(written)} has backups of other clusters or of unknown origin (${foreign.length}), which --keep never deletes; the newest is ${foreign[0]!}`,
-    );
+  warnOfForeignBackups(screen, dirname(written), foreign, retention);
 }
 
 /** Turns an error of the file system into one for the user. Other errors are unchanged. */

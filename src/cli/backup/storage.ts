@@ -1,11 +1,13 @@
+import type { Retention } from './retention.ts';
+
 /** Where backups are kept: the file system or a bucket. A path is a file name or an `s3://` URL. */
 export interface BackupStorage extends Disposable {
   /** Returns the path for a new backup of a cluster in a folder. */
   prepare(folder: string, now: number, clusterId: string): Promise<string>;
   /** Writes a backup, which appears under its path only when it is complete. */
   write(path: string, chunks: AsyncIterable<Buffer>): Promise<void>;
-  /** Cleans up the folder after a successful backup. Without `keep`, all backups stay. */
-  prune(written: string, keep: number | undefined): Promise<void>;
+  /** Cleans up the folder after a successful backup. */
+  prune(written: string, retention: Retention): Promise<void>;
   /** The paths of the backups in a folder, newest first. */
   list(folder: string): Promise<string[]>;
   open(path: string): Promise<BackupReader>;

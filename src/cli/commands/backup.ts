@@ -7,6 +7,7 @@ import { fileError } from '../backup/files.ts';
 import { encodeBackup } from '../backup/format.ts';
 import type { StorageFlags } from '../backup/open-storage.ts';
 import { openStorage, VIRTUAL_HOSTS_OPTION } from '../backup/open-storage.ts';
+import type { Retention } from '../backup/retention.ts';
 import { Retries } from '../backup/retries.ts';
 import { Tally } from '../backup/tally.ts';
 import type { Cli } from '../cli.ts';
@@ -16,9 +17,7 @@ import { count } from '../output/format.ts';
 import { integerParser } from '../options.ts';
 import { Output, warn } from '../output/output.ts';
 
-interface Flags extends StorageFlags {
-  readonly keep?: number;
-}
+type Flags = StorageFlags & Retention;
 
 /** `agenthub backup` */
 export function addBackup(program: Command, cli: Cli): void {
@@ -34,6 +33,10 @@ export function addBackup(program: Command, cli: Cli): void {
       '--keep <n>',
       'then delete all but the newest n backups of this cluster in --dir',
       integerParser(1),
+    )
+    .option(
+      '--prune-predecessors',
+      'let --keep also delete the backups of the clusters that this one was restored from',
     )
     .option(...VIRTUAL_HOSTS_OPTION)
     .examples(
@@ -54,6 +57,8 @@ async function run(cli: Cli, command: Command, file: string | undefined, flags: 
   const { stdout, stderr } = cli.terminal;
   checkArguments(file, dir, stdout);
   if (keep !== undefined && dir === undefined) throw new HubError('invalid', '--keep needs --dir');
+  if (flags.prunePredecessors && keep === undefined)
+    throw new HubError('invalid', '--prune-predecessors needs --keep');
   using interruption = cli.terminal.untilInterrupted();
   using storage = await openStorage(cli, file ?? dir!, flags, interruption.signal);
   using source = cli.caller(command);
@@ -78,7 +83,7 @@ async function run(cli: Cli, command: Command, file: string | undefined, flags: 
     throw new BadOutcome(
       `the backup has everything except damaged data (${count(damaged)}); purge the damaged tasks`,
     );
-  if (dir !== undefined) await storage.prune(path, keep);
+  if (dir !== undefined) await storage.prune(path, flags);
 }
 
 function warningsOf(firstPage: readonly BackupItem[]): string[] {

@@ -20,6 +20,7 @@ import { s3Front } from '../../support/s3/front.ts';
 import { BUCKET, S3_KEY, S3_READ_KEY, S3Server } from '../../support/s3/server.ts';
 
 const NO_KEY = { AWS_ACCESS_KEY_ID: '', AWS_SECRET_ACCESS_KEY: '' };
+const PRUNE = '--prune-predecessors';
 const dir = mkdtempSync(join(tmpdir(), 'agenthub-bucket-'));
 const pool = brokers();
 let s3: S3Server;
@@ -51,8 +52,8 @@ const hubOf = (broker: TestBroker) => connect({ address: addressOf(broker), agen
 const sizeOf = ({ broker }: TestBroker) =>
   broker.owners.reduce((sum, { state }) => sum + state.tasks.count, 0);
 const failure = (code: number, message: string) => ({ code, stderr: expect.stringContaining(message) });
-const backUp = (env = {}, keep = 1, broker = source) =>
-  cli(broker, ['backup', '--dir', urlOf(folder), '--keep', `${keep}`], env);
+const backUp = (env = {}, keep = 1, broker = source, ...flags: string[]) =>
+  cli(broker, ['backup', '--dir', urlOf(folder), '--keep', `${keep}`, ...flags], env);
 const restoreOnce = (broker: TestBroker, env = {}) =>
   cli(broker, ['restore', '--once', '--dir', urlOf(folder)], env);
 
@@ -137,20 +138,28 @@ describe('a cluster that was restored from the folder', () => {
   let successor: TestBroker;
   beforeEach(async () => void keyOf(await restoreOnce((successor = await pool.start()))));
 
-  test("has the latest backup, and expires only its predecessors' backups", async () => {
-    const second = await backUp({}, 2, successor);
+  test("leaves the original's backups, and names them", async () => {
+    keyOf(await backUp({}, 1, successor));
+    const own = await backUp({}, 1, successor);
+    expect(await s3.keys(folder)).toEqual([good, keyOf(own)]);
+    expect(own.stderr).toContain(`which --keep has left: ${good.slice(folder.length + 1)};`);
+    expect(keyOf(await restoreOnce(await pool.start()))).toBe(keyOf(own));
+  });
+
+  test("has the latest backup, and on request expires only its predecessors' backups", async () => {
+    const second = await backUp({}, 2, successor, PRUNE);
     expect([second.stderr, await s3.keys(folder)]).toEqual(['', [good, keyOf(second)]]);
     const third = await pool.start();
     expect([keyOf(await restoreOnce(third)), sizeOf(third)]).toEqual([keyOf(second), 1]);
     const unrelated = keyOf(await backUp({}, 1, await pool.start()));
-    const own = keyOf(await backUp({}, 2, third));
+    const own = keyOf(await backUp({}, 2, third, PRUNE));
     expect(await s3.keys(folder)).toEqual([keyOf(second), unrelated, own]);
   });
 
   test('does not replace an original that still takes backups', async () => {
     const older = keyOf(await backUp({}, 2, successor));
     const original = keyOf(await backUp({}, 2));
-    const newer = keyOf(await backUp({}, 2, successor));
+    const newer = keyOf(await backUp({}, 2, successor, PRUNE));
     expect(await s3.keys(folder)).toEqual([good, older, original, newer]);
     expect(await restoreOnce(await pool.start())).toMatchObject(
       failure(5, `${urlOf(newer)}, ${urlOf(original)}`),
@@ -162,7 +171,7 @@ describe('a cluster that was restored from the folder', () => {
       intercept: ({ headers }, response) => headers.range && response.writeHead(403).end(),
     });
     keyOf(await backUp({}, 2, successor));
-    const own = await backUp({ AWS_ENDPOINT_URL: front.url }, 1, successor);
+    const own = await backUp({ AWS_ENDPOINT_URL: front.url }, 1, successor, PRUNE);
     expect(own.stderr).toContain('s3:GetObject');
     expect(await s3.keys(folder)).toEqual([good, keyOf(own)]);
   });
@@ -188,6 +197,19 @@ test('the region is that of the variable, of the profile, or us-east-1', async (
   for (const env of [{ ...profile, AWS_REGION: 'eu-north-1' }, profile, {}])
     keyOf(await backUp({ ...env, AWS_ENDPOINT_URL: front.url }));
   expect([...regions]).toEqual(['eu-north-1', 'eu-west-3', 'us-east-1']);
+});
+
+test("a server that refuses the profile's region gets us-east-1, unless a variable names the region", async () => {
+  using front = await s3Front(s3, {
+    intercept: ({ headers }, response) =>
+      !headers.authorization!.includes('/us-east-1/') &&
+      response.writeHead(400).end('<Error><Code>AuthorizationHeaderMalformed</Code></Error>'),
+  });
+  const AWS_CONFIG_FILE = fileWith('config', '[default]\nregion = eu-west-3\n');
+  const env = { AWS_CONFIG_FILE, AWS_ENDPOINT_URL: front.url };
+  const key = keyOf(await backUp(env));
+  expect(keyOf(await cli(await pool.start(), ['restore', urlOf(key)], env))).toBe(key);
+  expect((await backUp({ ...env, AWS_REGION: 'eu-west-3' })).stderr).toContain('the region is wrong');
 });
 
 test('a loss that only the operator has noticed costs no backup', async () => {
@@ -234,7 +256,7 @@ longTest('an older copy costs no backup, nor does an empty store that no broker 
     rmSync(notes);
   });
   const unaware = await backUp({}, 1, broker);
-  expect(unaware.stderr).toContain('has backups of other clusters (2)');
+  expect(unaware.stderr).toContain('has backups of other clusters or of unknown origin (2)');
   expect(await s3.keys(folder)).toEqual([good, last, keyOf(unaware)]);
 });
 

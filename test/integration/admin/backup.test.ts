@@ -314,11 +314,11 @@ test('--dir keeps the newest backups and other files, and restores the newest ba
   expect(JSON.parse((await cli(target, 'restore', '--dir', folder)).stdout).tasks).toBe(3);
 });
 
-test('--dir keeps the backups of a replaced store until its successor has restored one', async () => {
+test('--dir keeps the backups of a replaced store until its successor has restored one, and is told to prune them', async () => {
   const [former, successor, target] = [await start(), await start(), await start()];
   const folder = join(dir, 'replaced');
-  const backUp = async (broker: TestBroker) => {
-    const { stdout, stderr } = await cli(broker, 'backup', '--dir', folder, '--keep', '1');
+  const backUp = async (broker: TestBroker, ...flags: string[]) => {
+    const { stdout, stderr } = await cli(broker, 'backup', '--dir', folder, '--keep', '1', ...flags);
     return { file: JSON.parse(stdout).file, stderr };
   };
   await (await hubOf(former)).publish({ to: 'clerk' });
@@ -326,13 +326,15 @@ test('--dir keeps the backups of a replaced store until its successor has restor
   const unreadable = join(folder, 'agenthub-20200101T000000.000Z.backup');
   writeFileSync(unreadable, 'encrypted');
   const empty = await backUp(successor);
-  expect(empty.stderr).toContain(`(2), which --keep never deletes; the newest is ${good.file}`);
   expect(await cli(target, 'restore', '--dir', folder)).toMatchObject({
     code: 5,
     stderr: expect.stringContaining(`${empty.file}, ${good.file}`),
   });
   await cli(successor, 'restore', good.file);
-  const { file } = await backUp(successor);
+  const { stderr } = await backUp(successor);
+  expect(readdirSync(folder)).toContain(basename(good.file));
+  expect(stderr).toContain(`(2), which --keep has left: ${basename(good.file)}, ${basename(unreadable)};`);
+  const { file } = await backUp(successor, '--prune-predecessors');
   expect(readdirSync(folder).sort()).toEqual([unreadable, file].map((path) => basename(path)));
   expect(JSON.parse((await cli(target, 'restore', '--dir', folder)).stdout)).toMatchObject({
     file,
@@ -358,6 +360,7 @@ test('wrong arguments and malformed items are refused with their cause', async (
     ['specify either', 'backup'],
     ['specify either', 'restore', 'file', '--dir', dir],
     ['--keep needs --dir', 'backup', '-', '--keep', '1'],
+    ['--prune-predecessors needs --keep', 'backup', '-', '--prune-predecessors'],
     ['is a folder', 'backup', dir],
     ['is a folder', 'restore', dir],
     ["can't be written: ENOENT", 'backup', join(dir, 'no', 'file')],

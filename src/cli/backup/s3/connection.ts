@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { getCACertificates } from 'node:tls';
-import { S3 } from '@aws-sdk/client-s3';
+import { S3, S3ServiceException } from '@aws-sdk/client-s3';
 import { loadConfig, NODE_REGION_CONFIG_FILE_OPTIONS, NODE_REGION_CONFIG_OPTIONS } from '@smithy/core/config';
 import { HubError } from '../../../std/errors.ts';
 import type { Terminal } from '../../terminal.ts';
@@ -8,6 +8,7 @@ import { s3Error } from './errors.ts';
 
 /** How often a request is sent before it fails. */
 export const MAX_ATTEMPTS = 5;
+const DEFAULT_REGION = 'us-east-1';
 const CONNECT_MS = 10_000;
 /** How long a connection may be silent, in milliseconds. */
 const SILENCE_MS = 60_000;
@@ -22,6 +23,9 @@ export function objectAt(url: string): { readonly Bucket: string; readonly Key: 
 export class S3Connection {
   readonly client: S3;
   readonly #signal: AbortSignal;
+  /** Undefined if a variable names the region, or if the server has refused that of the profile. */
+  #profileRegion: (() => Promise<string>) | undefined;
+  #hasSucceeded = false;
 
   constructor(env: Terminal['env'], url: string, virtualHosts: boolean, signal: AbortSignal) {
     const first = (...names: string[]): string | undefined => names.map((name) => env[name]).find(Boolean);
@@ -29,10 +33,12 @@ export class S3Connection {
     if (endpoint !== undefined) checkEndpoint(endpoint, objectAt(url).Bucket);
     checkWhiteSpace(env);
     const caFile = first('AWS_CA_BUNDLE');
+    const region = first('AWS_REGION', 'AWS_DEFAULT_REGION');
+    this.#profileRegion = region === undefined ? regionOfProfile() : undefined;
     this.#signal = signal;
     this.client = new S3({
       ...(endpoint === undefined ? {} : { endpoint, forcePathStyle: !virtualHosts }),
-      region: first('AWS_REGION', 'AWS_DEFAULT_REGION') ?? regionOfProfile(),
+      region: region ?? (async () => (await this.#profileRegion?.()) ?? DEFAULT_REGION),
       followRegionRedirects: true,
       maxAttempts: MAX_ATTEMPTS,
       // Not all servers know the SDK's default checksums. Uploads have Content-MD5, and backups have their own checksums.
@@ -53,17 +59,30 @@ export class S3Connection {
     send: (client: S3, options: { abortSignal: AbortSignal }) => Promise<T>,
   ): Promise<T> {
     try {
-      return await send(this.client, { abortSignal: this.#signal });
+      const result = await send(this.client, { abortSignal: this.#signal });
+      this.#hasSucceeded = true;
+      return result;
     } catch (cause) {
       if (this.#signal.aborted) throw new HubError('cancelled', `${what}: interrupted by a signal`);
-      throw s3Error(cause, what);
+      if (!(await this.#mayHaveRefusedRegion(cause))) throw s3Error(cause, what);
+      this.#profileRegion = undefined;
+      return this.call(what, send);
     }
+  }
+
+  /** A profile's region may be meant for AWS, while the endpoint is another server. The error codes of such servers differ. */
+  async #mayHaveRefusedRegion(cause: unknown): Promise<boolean> {
+    if (this.#hasSucceeded || !this.#profileRegion || !(cause instanceof S3ServiceException)) return false;
+    return cause.$metadata.httpStatusCode === 400 && (await this.#profileRegion()) !== DEFAULT_REGION;
   }
 }
 
 /** The SDK's own default would ask the machine's metadata service, and then fail. */
 function regionOfProfile(): () => Promise<string> {
-  return loadConfig({ ...NODE_REGION_CONFIG_OPTIONS, default: 'us-east-1' }, NODE_REGION_CONFIG_FILE_OPTIONS);
+  return loadConfig(
+    { ...NODE_REGION_CONFIG_OPTIONS, default: DEFAULT_REGION },
+    NODE_REGION_CONFIG_FILE_OPTIONS,
+  );
 }
 
 /** Some servers need a path in the endpoint, so only the bucket is refused there. */

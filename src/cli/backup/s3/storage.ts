@@ -4,6 +4,8 @@ import type { Screen } from '../../../std/terminal.ts';
 import { BadOutcome } from '../../failure.ts';
 import { warn } from '../../output/output.ts';
 import { backupsOfPredecessors } from '../origin.ts';
+import type { Retention } from '../retention.ts';
+import { warnOfForeignBackups } from '../retention.ts';
 import type { BackupReader, BackupStorage } from '../storage.ts';
 import { backupName, clusterIdIn, newestFirst } from '../storage.ts';
 import type { S3Connection } from './connection.ts';
@@ -31,7 +33,8 @@ export class S3Storage implements BackupStorage {
     return upload(this.#connection, checkObject(url), chunks);
   }
 
-  async prune(written: string, keep: number | undefined): Promise<void> {
+  async prune(written: string, retention: Retention): Promise<void> {
+    const { keep, prunePredecessors } = retention;
     await this.#abortUploads(written).catch((error: unknown) => warn(this.#screen, messageOf(error)));
     if (keep === undefined) return;
     try {
@@ -39,13 +42,9 @@ export class S3Storage implements BackupStorage {
         throw new Error('brokers before release 0.4.0 have no id that marks their backups');
       const all = await this.list(folderOf(written));
       if (!all.includes(written)) throw new Error('the server does not list the new backup');
-      const inherited = new Set(await backupsOfPredecessors(this, all, written));
+      const inherited = new Set(prunePredecessors ? await backupsOfPredecessors(this, all, written) : []);
       const others = all.filter((url) => clusterIdIn(url) !== clusterIdIn(written) && !inherited.has(url));
-      if (others.length > 0)
-        warn(
-          this.#screen,
-          `${folderOf(written)} has backups of other clusters (${others.length}), which --keep leaves; it needs s3:GetObject to recognize a cluster that this one has replaced`,
-        );
+      warnOfForeignBackups(this.#screen, folderOf(written), others, retention);
       for (const url of all.filter((each) => precedes(each, written) || inherited.has(each)).slice(keep - 1))
         await this.#connection.call(`${url} can't be deleted`, (s3, options) =>
           s3.deleteObject(objectAt(url), options),
