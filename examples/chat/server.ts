@@ -9,6 +9,7 @@ import { connect } from '../../src/client/index.ts';
 const chat = chatHandler(connect, {
   to: 'type:chat',
   parts: true,
+  shorten: true,
   // A real back end returns the id of the user who has signed in, from the request's cookie or token.
   user: () => 'demo',
 });

@@ -15,5 +15,8 @@ export const CHAT_ID_HEADER = 'agenthub-chat-id';
 /** Has the id of the turn that was unfinished when a route with the option `parts` published this one. */
 export const PREVIOUS_HEADER = 'agenthub-chat-previous';
 
-/** Is `1` on a turn whose payload repeats the earlier messages of its chat, so that the history need not keep all of it. */
+/**
+ * The bytes of a turn's payload that the history omits, as `<start>-<end>` with an exclusive end. Routes of release 0.5.0 send
+ * `1` without being asked to shorten, so that value has no effect.
+ */
 export const TRANSCRIPT_HEADER = 'agenthub-chat-transcript';

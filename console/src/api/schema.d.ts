@@ -789,7 +789,7 @@ export interface components {
                 path: string;
             };
             contentType?: string;
-            /** @description The history has only the beginning of the content, or none of it. */
+            /** @description The history has only a part of the content, or none of it. */
             truncated?: boolean;
             /** @description The id of the innermost step that has emitted the chunk. */
             step?: string;
@@ -814,7 +814,7 @@ export interface components {
                 path: string;
             };
             contentType?: string;
-            /** @description The history has only the beginning of the content, or none of it. */
+            /** @description The history has only a part of the content, or none of it. */
             truncated?: boolean;
             /** Format: date-time */
             at?: string;
@@ -855,7 +855,7 @@ export interface components {
                 path: string;
             };
             contentType?: string;
-            /** @description The history has only the beginning of the content, or none of it. */
+            /** @description The history has only a part of the content, or none of it. */
             truncated?: boolean;
             /** Format: date-time */
             at?: string;
@@ -899,7 +899,7 @@ export interface components {
                 path: string;
             };
             contentType?: string;
-            /** @description The history has only the beginning of the content, or none of it. */
+            /** @description The history has only a part of the content, or none of it. */
             truncated?: boolean;
         };
         /** @description A step has ended. */
@@ -973,7 +973,7 @@ export interface components {
                 path: string;
             };
             contentType?: string;
-            /** @description The history has only the beginning of the content, or none of it. */
+            /** @description The history has only a part of the content, or none of it. */
             truncated?: boolean;
             /** Format: date-time */
             at?: string;
@@ -999,7 +999,7 @@ export interface components {
                 path: string;
             };
             contentType?: string;
-            /** @description The history has only the beginning of the content, or none of it. */
+            /** @description The history has only a part of the content, or none of it. */
             truncated?: boolean;
             /** Format: date-time */
             at?: string;
@@ -1145,7 +1145,7 @@ export interface components {
                     path: string;
                 };
                 contentType?: string;
-                /** @description The history has only the beginning of the content, or none of it. */
+                /** @description The history has only a part of the content, or none of it. */
                 truncated?: boolean;
                 /** Format: date-time */
                 at?: string;
@@ -1187,7 +1187,7 @@ export interface components {
                     path: string;
                 };
                 contentType?: string;
-                /** @description The history has only the beginning of the content, or none of it. */
+                /** @description The history has only a part of the content, or none of it. */
                 truncated?: boolean;
                 /** Format: date-time */
                 at?: string;
@@ -1946,7 +1946,7 @@ export interface operations {
                                 path: string;
                             };
                             contentType?: string;
-                            /** @description The history has only the beginning of the content, or none of it. */
+                            /** @description The history has only a part of the content, or none of it. */
                             truncated?: boolean;
                             /** Format: date-time */
                             at?: string;
@@ -1988,7 +1988,7 @@ export interface operations {
                                 path: string;
                             };
                             contentType?: string;
-                            /** @description The history has only the beginning of the content, or none of it. */
+                            /** @description The history has only a part of the content, or none of it. */
                             truncated?: boolean;
                             /** Format: date-time */
                             at?: string;

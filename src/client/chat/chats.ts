@@ -22,7 +22,7 @@ import type { Continuation, NewTurn } from './request.ts';
 import { ARRIVAL_HEADER, ChatTasks, hasCode } from './tasks.ts';
 import { TextReply } from './text-reply.ts';
 import type { Turn } from './turn.ts';
-import { encodeTurn } from './turn.ts';
+import { encodeTurn, rangeOfEarlierMessages } from './turn.ts';
 
 /** What a response streams. */
 export interface Answer {
@@ -124,19 +124,20 @@ export class Chats {
   }
 
   private ownHeaders({ chatId, uiMessages }: Turn): Record<string, string> {
-    const { parts, payload, resume } = this.options;
+    const { parts, resume } = this.options;
     const last = uiMessages.at(-1);
     return {
       ...(parts && { [OUTPUT_HEADER]: PARTS, [CHAT_ID_HEADER]: chatId }),
-      ...(parts && !payload && uiMessages.length > 1 && { [TRANSCRIPT_HEADER]: '1' }),
       ...(resume === 'unfinished' && last?.role === 'user' && { [MESSAGE_HEADER]: idOf([last.id]) }),
     };
   }
 
   private async publishTurn(post: NewTurn, task: TaskInput): Promise<string> {
     const [payload, contentType] = [encodeTurn(post.turn), 'application/json'];
+    const range = this.options.shorten && rangeOfEarlierMessages(post.turn);
+    const headers = { ...task.headers, ...(range && { [TRANSCRIPT_HEADER]: range }) };
     try {
-      return await this.tasks.publish(post, { ...task, payload, contentType });
+      return await this.tasks.publish(post, { ...task, headers, payload, contentType });
     } catch (error) {
       if (!hasCode(error, 'invalid') || error.limit !== 'limits.taskBytes') throw error;
       return this.tasks.publish(post, { ...task, payload: upload(payload), contentType });

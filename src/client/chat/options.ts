@@ -47,6 +47,11 @@ export interface ChatOptions<Ui = UiMessage> {
    * the results of its own tools. Default: false, for only text and approvals.
    */
   readonly parts?: boolean | undefined;
+  /**
+   * Whether the history omits the messages before the user's last one from an ended turn above 16 KiB. Such a turn can't be run
+   * again. Applies only with `parts` and without `payload`. Default: false.
+   */
+  readonly shorten?: boolean | undefined;
   /** Returns the payload of a turn's task. Default: the text of the new message; with `parts`, the turn for `readTurn`. */
   readonly payload?: ((turn: Turn<Ui>) => Payload | Promise<Payload>) | undefined;
   /** Further fields of each task, such as `budget`, or a function that returns them for a turn. */
@@ -67,6 +72,7 @@ const NAMES = optionNames<ChatOptions>({
   to: true,
   user: true,
   parts: true,
+  shorten: true,
   payload: true,
   fields: true,
   ifBusy: true,
@@ -85,6 +91,7 @@ export function checkOptions(options: ChatOptions): void {
   if (payload !== undefined) checkHandler(payload, 'payload');
   if (errorText !== undefined) checkHandler(errorText, 'errorText');
   checkChoice(parts, 'parts', [true, false]);
+  checkChoice(options.shorten, 'shorten', [true, false]);
   checkChoice(ifBusy, 'ifBusy', ['interrupt', 'queue']);
   checkChoice(resume, 'resume', ['latest', 'unfinished']);
   count(maxBodyBytes, 'maxBodyBytes', 1);

@@ -54,6 +54,15 @@ export function encodeTurn({ user, chatId, uiMessages, body }: Turn): Buffer {
   return Buffer.from(JSON.stringify({ user, chatId, uiMessages, body }));
 }
 
+/** Where {@link encodeTurn} puts the messages before the user's last one, as `<start>-<end>` in bytes. Undefined if there are none. */
+export function rangeOfEarlierMessages({ user, chatId, uiMessages }: Turn): string | undefined {
+  const count = uiMessages.findLastIndex(({ role }) => role === 'user');
+  if (count <= 0) return undefined;
+  const endOf = (messages: UiMessage[]): number =>
+    Buffer.byteLength(JSON.stringify({ user, chatId, uiMessages: messages })) - ']}'.length;
+  return `${endOf([])}-${endOf(uiMessages.slice(0, count)) + ','.length}`;
+}
+
 /**
  * Reads the turn that a route with `parts` and without `payload` has published. A large turn is downloaded.
  *

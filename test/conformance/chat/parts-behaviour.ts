@@ -27,7 +27,7 @@ const message = (parts: unknown[], role = 'user', id = 'm1') => ({ id, role, par
 const text = (value: string) => ({ type: 'text', text: value });
 
 /**
- * The header `x-options` has the route's `parts`, `ifBusy` and `resume` as JSON. With `perUser`, `fields` returns the user as
+ * The header `x-options` has the route's `parts`, `shorten`, `ifBusy` and `resume` as JSON. With `perUser`, `fields` returns the user as
  * the fairness key, and the body's `budget`. With `lookUp`, `payload` first requests a task from `<mailbox>-look-up`, and then
  * returns the turn's text.
  */
@@ -140,18 +140,25 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
     expect((await reloaded(page)).lastMessage).toEqual(expected);
   });
 
-  test('the history keeps a long message once, and the answers of all turns', async () => {
-    const turns = await recordTurns();
-    const page = pageOf();
-    const long = 'x'.repeat(50_000);
-    for (const one of [long, 'More']) await page.sendMessage({ text: one });
-    const storedBytes = async ({ task: { id } }) =>
-      (await hub.getTask({ mailbox, id, includeHistory: true })).record.task.size;
-    await until(async () => (await storedBytes(turns[1])) === 16_384);
-    expect(await storedBytes(turns[0])).toBe(turns[0].task.size);
-    expect(turns[1].messages.map(({ content }) => content)).toEqual([long, 'Hello', 'More']);
-    expect((await reloaded(page)).lastMessage).toEqual(page.lastMessage);
-  });
+  test.each([{}, { shorten: true }])(
+    'the history keeps the new message whole, and the earlier ones unless told otherwise: %j',
+    async (given) => {
+      options = { parts: true, ...given };
+      const turns = await recordTurns();
+      const page = pageOf();
+      const [first, second] = ['ä"😀'.repeat(8_000), 'ö'.repeat(20_000)];
+      for (const one of [first, second]) await page.sendMessage({ text: one });
+      const textsOf = ({ messages }) => messages.map(({ content }) => content);
+      const storedTexts = async ({ task: { id } }) =>
+        textsOf(await readTurn((await hub.getTask({ mailbox, id, includeHistory: true })).record.task));
+      const all = [first, 'Hello', second];
+      expect(textsOf(turns[1])).toEqual(all);
+      if (given.shorten) await until(async () => (await storedTexts(turns[1])).length === 1);
+      expect(await storedTexts(turns[0])).toEqual([first]);
+      expect(await storedTexts(turns[1])).toEqual(given.shorten ? [second] : all);
+      expect((await reloaded(page)).lastMessage).toEqual(page.lastMessage);
+    },
+  );
 
   test('without the option, the page gets only text, and a task does not ask for parts', async () => {
     options = {};

@@ -13,6 +13,7 @@ import { until } from '../../support/inbox.ts';
 const mailbox = 'type:chat';
 const url = `data:image/png;base64,${randomBytes(150_000).toString('base64')}`;
 const PHOTO = { id: 'photo', role: 'user', parts: [{ type: 'file', mediaType: 'image/png', url }] };
+const SHORTEN = { shorten: true };
 
 const { start } = brokers();
 const hubs = [];
@@ -61,7 +62,7 @@ test('a message reads no task of another chat', async () => {
 test("a chat with a photo does not evict another user's answer", async () => {
   const { pageOf, send } = await setUp({ history: { maxBytes: '2MiB' } });
   await pageOf('bob').sendMessage({ text: 'Hi' });
-  const page = pageOf('ann', [PHOTO]);
+  const page = pageOf('ann', [PHOTO], SHORTEN);
   for (let turn = 0; turn < 12; turn++) await page.sendMessage({ text: 'Hi' });
   await send(page);
   const reloaded = pageOf('bob');
@@ -69,13 +70,27 @@ test("a chat with a photo does not evict another user's answer", async () => {
   expect(reloaded.answer).toEqual(['Hello']);
 });
 
+test.each([
+  ['without the option shorten', {}],
+  ['from a back end of release 0.5.0', { 'agenthub-chat-transcript': '1' }],
+  ['with a range beyond its payload', { 'agenthub-chat-transcript': '9-999999' }],
+  ['with a reversed range', { 'agenthub-chat-transcript': '99-9' }],
+])('an ended turn %s runs again with its whole conversation', async (_, headers) => {
+  const { broker, turns, pageOf, send } = await setUp();
+  const { id, uiMessages } = await send(pageOf('ann', [PHOTO], { fields: { headers } }));
+  const http = new HttpClient(broker.embedded.httpPort);
+  expect((await http.post(`/v1/mailboxes/${mailbox}/tasks/${id}/rerun`)).status).toBeLessThan(300);
+  await until(() => turns.length === 2);
+  expect(turns[1].uiMessages).toEqual(uiMessages);
+});
+
 test('no reader takes a truncated turn for a whole one', async () => {
   const { broker, hub, turns, pageOf, send } = await setUp();
   const http = new HttpClient(broker.embedded.httpPort);
   const pathOf = ({ id }) => `/v1/mailboxes/${mailbox}/tasks/${id}`;
-  await pageOf('bob', [PHOTO]).sendMessage({ text: 'Fail' });
-  await pageOf('cyd', [PHOTO], { payload: (turn) => turn }).sendMessage({ text: 'Hi' });
-  const turn = await send(pageOf('ann', [PHOTO]));
+  await pageOf('bob', [PHOTO], SHORTEN).sendMessage({ text: 'Fail' });
+  await pageOf('cyd', [PHOTO], { ...SHORTEN, payload: (turn) => turn }).sendMessage({ text: 'Hi' });
+  const turn = await send(pageOf('ann', [PHOTO], SHORTEN));
 
   expect((await http.get(`${pathOf(turn)}?payload=true`)).json.payload.truncated).toBe(true);
   expect((await http.get(`${pathOf(turn)}/payload`)).status).toBe(404);

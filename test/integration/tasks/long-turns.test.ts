@@ -39,7 +39,7 @@ class App {
     this.broker = broker;
     this.hub = await connect({ address: addressOf(broker), namespace, env: {}, logger: false });
     hubs.push(this.hub);
-    await this.hub.work(mailbox, (task, context) => this.handle(task, context));
+    await this.hub.work(mailbox, (task, context) => this.handle(task, context), { defaults: '0.5' });
     return this;
   }
 
@@ -61,7 +61,13 @@ class App {
   }
 
   send(chat: string) {
-    const route = chatHandler(this.hub, { to: mailbox, user: () => 'ann', parts: true, logger: silent });
+    const route = chatHandler(this.hub, {
+      to: mailbox,
+      user: () => 'ann',
+      parts: true,
+      shorten: true,
+      logger: silent,
+    });
     return new Page((to, init) => route(new Request(to, init)), chat, [PHOTO]).sendMessage({ text: chat });
   }
 
@@ -106,7 +112,9 @@ class App {
       text: stream.text,
       outputCopies: events.filter(({ kind }) => kind === 'attempt').length,
       patches: steps.filter(({ result }) => result?.text().includes('"delta"')).length,
-      payloadBytes: record.task.payload.length,
+      storedParts: JSON.parse(Buffer.from(record.task.payload).toString()).uiMessages.flatMap(
+        ({ parts }) => parts,
+      ),
     };
   }
 }
@@ -122,14 +130,14 @@ beforeAll(async () => {
 /** A new owner does not know of the outage, so its first run stores the output once more. */
 const atNewOwner = () => ({ ...undisturbed, second: { ...undisturbed.second, outputCopies: 2 } });
 
-test('an undisturbed turn stores patches, its output once, and the start of its conversation', () => {
+test('an undisturbed turn stores patches, its output once, and only its new message', () => {
   expect(undisturbed.second).toEqual({
     notes: [5, 6, 7, 8],
     hasPhoto: true,
     text: 'Note a. Note b. Note c. Note d. Done',
     outputCopies: 1,
     patches: 3,
-    payloadBytes: 16_384,
+    storedParts: [{ type: 'text', text: 'second' }],
   });
 });
 

@@ -24,11 +24,11 @@ from agenthub.chat._reply import FAILED, Reply
 from agenthub.chat._request import Continuation, NewTurn, id_of
 from agenthub.chat._tasks import ARRIVAL_HEADER, ChatTasks
 from agenthub.chat._text_reply import TextReply
-from agenthub.chat._turn import Turn, encode_turn
+from agenthub.chat._turn import Turn, encode_turn, range_of_earlier_messages
 
 # Has a hash of the id of the message that a turn answers.
 MESSAGE_HEADER = "agenthub-chat-message"
-# Is "1" on a turn whose payload repeats the earlier messages of its chat, so that the history need not keep all of it.
+# Has the range of bytes of a turn's payload that the history omits.
 TRANSCRIPT_HEADER = "agenthub-chat-transcript"
 # A full mailbox delays a note.
 NOTE_TIMEOUT_S = 1
@@ -130,14 +130,14 @@ class Chats:
 
     def _own_headers(self, turn: Turn) -> dict[str, str]:
         headers = {OUTPUT_HEADER: PARTS, CHAT_ID_HEADER: turn.chat_id} if self._options.parts else {}
-        if self._options.parts and not self._options.payload and len(turn.ui_messages) > 1:
-            headers[TRANSCRIPT_HEADER] = "1"
         if self._options.resume == "unfinished" and turn.ui_messages and turn.ui_messages[-1]["role"] == "user":
             headers[MESSAGE_HEADER] = id_of(turn.ui_messages[-1]["id"])
         return headers
 
     async def _publish_turn(self, post: NewTurn, fields: TaskFields) -> str:
         payload, fields = encode_turn(post.turn), fields | TaskFields(content_type="application/json")
+        if self._options.shorten and (earlier := range_of_earlier_messages(post.turn)):
+            fields["headers"] = {**(fields["headers"] or {}), TRANSCRIPT_HEADER: earlier}
         try:
             return await self.tasks.publish(post, payload, fields)
         except HubError as error:

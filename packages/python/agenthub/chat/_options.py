@@ -27,6 +27,7 @@ class ChatOptions:
     mailbox: str
     user: Callable[[Scope], object]
     parts: bool
+    shorten: bool
     payload: Callable[[Turn], object] | None
     fields: TaskFields | FieldsOf
     if_busy: IfBusy
@@ -41,8 +42,9 @@ class ChatOptions:
         for name, function in (("payload", self.payload), ("error_text", self.error_text)):
             if function is not None:
                 check_function(function, name)
-        if not isinstance(self.parts, bool):
-            raise invalid("parts", "True or False", self.parts)
+        for name, flag in (("parts", self.parts), ("shorten", self.shorten)):
+            if not isinstance(flag, bool):
+                raise invalid(name, "True or False", flag)
         check_choice(self.if_busy, "if_busy", get_args(IfBusy))
         check_choice(self.resume, "resume", get_args(Resume))
         if not isinstance(self.max_body_bytes, int) or self.max_body_bytes < 1:

@@ -47,6 +47,9 @@ class ChatRoute:
     With `parts`, the page gets all parts of an answer, such as reasoning, tool results and data, and may send
     attachments and the results of its own tools. Without it, there are only text and approvals.
 
+    With `shorten`, the history omits the messages before the user's last one from an ended turn above 16 KiB. Such a
+    turn can't be run again. The option applies only with `parts` and without `payload`.
+
     `payload(turn)` returns the payload of a turn's task. The default is the text of the new message; with `parts`, it is
     the turn for `read_turn`. `fields` are further fields of each task, such as `budget`, or a function that returns them
     for a turn. `user`, `payload` and `fields` run on the event loop, and may be async. Their exceptions reach the web
@@ -67,6 +70,7 @@ class ChatRoute:
         *,
         user: Callable[[Scope], str | None | Awaitable[str | None]],
         parts: bool = False,
+        shorten: bool = False,
         payload: Callable[[Turn], object] | None = None,
         fields: TaskFields | FieldsOf | None = None,
         if_busy: IfBusy = "interrupt",
@@ -79,7 +83,7 @@ class ChatRoute:
             max_body_bytes = MAX_BODY_BYTES_WITH_PARTS if parts else MAX_BODY_BYTES
         self._hub = hub
         self._options = ChatOptions(
-            mailbox, user, parts, payload, copy.copy(fields or {}), if_busy, resume, error_text, max_body_bytes
+            mailbox, user, parts, shorten, payload, copy.copy(fields or {}), if_busy, resume, error_text, max_body_bytes
         )
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:

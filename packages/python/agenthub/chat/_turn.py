@@ -63,6 +63,16 @@ def encode_turn(turn: Turn) -> bytes:
     return stringify({"user": turn.user, "chatId": turn.chat_id, "uiMessages": turn.ui_messages, "body": turn.body})
 
 
+def range_of_earlier_messages(turn: Turn) -> str | None:
+    """Where `encode_turn` puts the messages before the user's last one, as `<start>-<end>` in bytes."""
+
+    def end_of(messages: list[UiMessage]) -> int:
+        return len(stringify({"user": turn.user, "chatId": turn.chat_id, "uiMessages": messages})) - len("]}")
+
+    count = max((index for index, each in enumerate(turn.ui_messages) if each["role"] == "user"), default=0)
+    return f"{end_of([])}-{end_of(turn.ui_messages[:count]) + len(',')}" if count else None
+
+
 def read_turn(task: Task) -> HubFuture[Turn]:
     """Reads the turn that a route with `parts` and without `payload` has published. A large turn is downloaded.
 

@@ -25,10 +25,7 @@ export const contentSchema = z
       .optional()
       .describe('A payload or a result that is too large for a document.'),
     contentType: z.string().optional(),
-    truncated: z
-      .boolean()
-      .optional()
-      .describe('The history has only the beginning of the content, or none of it.'),
+    truncated: z.boolean().optional().describe('The history has only a part of the content, or none of it.'),
   })
   .openapi('Content', { description: 'Exactly one of `text`, `json`, `data` and `large` is set.' });
 

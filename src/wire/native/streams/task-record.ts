@@ -32,7 +32,7 @@ const RecordField = {
 const ResultField = { requester: 4, payload: 7, error: 9, finishedAt: 11, headers: 12 } as const;
 
 /** How many bytes of headers a truncated task or result keeps, and as many of its other fields. */
-export const MAX_METADATA_BYTES = 16 * 1024;
+const MAX_METADATA_BYTES = 16 * 1024;
 
 const NO_EVENTS = { events: new Uint8Array(0), sealed: undefined };
 
