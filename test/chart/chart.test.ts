@@ -147,6 +147,21 @@ describe('the chart', () => {
     for (const map of maps) await send(map);
   });
 
+  test.each([
+    ['0.4.0', 'agenthub-tasks.json', 1],
+    ['0.5.0', 'agenthub-agents.json', 6],
+  ])('keeps the dashboards in the ConfigMaps of release %s', async (_, file, count) => {
+    const metadata = { name: `kept-${count}-dashboards` };
+    await send({ apiVersion: 'v1', kind: 'ConfigMap', metadata, data: { [file]: '{}' } }, false);
+    const maps = await render(
+      ...['--set', `dashboards.enabled=true,fullnameOverride=kept-${count}`],
+      ...['--dry-run=server', '--take-ownership', '--kubeconfig', server.kubeconfig()],
+      ...['--show-only', 'templates/dashboards.yaml'],
+    );
+    expect([maps[0]!.metadata.name, maps.length]).toEqual([metadata.name, count]);
+    expect(maps.flatMap((map) => Object.keys(map['data']))).toHaveLength(6);
+  });
+
   test('renders dashboards for a Grafana that does not select them by label', async () => {
     const values = 'dashboards.enabled=true,dashboards.labels.grafana_dashboard=null';
     expect(find(await render('--set', values), 'ConfigMap').metadata.name).toBe('hub-dashboards');

@@ -1,13 +1,18 @@
 {{- define "agenthub.object.dashboards" }}
 {{- /* One ConfigMap each, because kubectl apply takes 256 KiB. The first has the name of the ConfigMap in which release 0.4.0
 has all dashboards, so that kubectl apply leaves no outdated copies. */}}
+{{- $name := printf "%s-dashboards" (include "agenthub.name" . | trunc 40 | trimSuffix "-") }}
+{{- /* An installed ConfigMap with all dashboards keeps them, because Grafana may mount it by its name. */}}
+{{- $installed := lookup "v1" "ConfigMap" (.Values.dashboards.namespace | default (include "agenthub.namespace" .)) $name }}
+{{- $isCombined := hasKey ($installed.data | default dict) "agenthub-tasks.json" }}
 {{- range $path, $_ := .Files.Glob "dashboards/*.json" }}
 {{- $suffix := base $path | trimPrefix "agenthub" | trimSuffix ".json" | trimSuffix "-agents" }}
+{{- if not (and $isCombined $suffix) }}
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "agenthub.name" $ | trunc 40 | trimSuffix "-" }}-dashboards{{ $suffix }}
+  name: {{ $name }}{{ $suffix }}
   {{- with $.Values.dashboards.namespace }}
   namespace: {{ . | quote }}
   {{- end }}
@@ -21,6 +26,7 @@ metadata:
     {{- toYaml . | nindent 4 }}
   {{- end }}
 data:
+{{- end }}
   {{ base $path }}: |-
     {{- $.Files.Get $path | nindent 4 }}
 {{- end }}
