@@ -2,11 +2,13 @@
 import type { ModelMessage } from 'ai';
 import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
 import { shared } from '../brand.ts';
+import { defaultsOf } from '../steps/handler-options.ts';
 import type { Scope } from '../steps/scope.ts';
 import { idOf } from '../workers/subtask-ids.ts';
 import type { TappedTurn } from './output/tapped-turn.ts';
 import type { RunInput } from './run-inputs.ts';
 import { HASH_DIGITS, inputOf, runsWithInput, sampledContexts } from './run-inputs.ts';
+import { isHashable } from './samples.ts';
 import type { Contexts } from './state.ts';
 import { fingerprintOf } from './state-values.ts';
 import type { Agent } from './steps.ts';
@@ -15,6 +17,7 @@ import { withoutTimes } from './times.ts';
 
 /** Runs that were cut off in their first call have no record, so the search for records passes this many gaps. */
 const MAX_GAP = 64;
+const USUAL_HASHES = 3;
 const KEY_ADVICE = 'give each run its own key: durable(context, settings, { key })';
 
 /** What tells a run apart from others. */
@@ -22,13 +25,18 @@ interface Start {
   readonly prompt: unknown;
   readonly messages: readonly ModelMessage[];
   readonly contexts: Contexts;
+  /** Set if `contexts` has samples, and the whole contexts count too. */
+  readonly wholeContexts?: Contexts | undefined;
   /** What no hash covers: its tools' functions, and the large values of its contexts. */
   readonly unread: readonly unknown[];
 }
 
 /** What the first model step of a run stores, so that later executions find the run. */
 export interface RunHashes {
-  /** The hashes of its prompt: with its contexts, with those but without times, and alone. */
+  /**
+   * The hashes of its prompt: with its contexts, with those but without times, and alone. Large contexts may have the first
+   * two twice: whole, for release 0.4.0, and as samples, for release 0.5.0.
+   */
   readonly identity: readonly string[];
   readonly input: RunInput;
 }
@@ -148,6 +156,7 @@ class Runs {
   private readonly twins = new Map<string, Pick<Start, 'unread'> & { readonly number: number }>();
   private firstFree = 1;
   private searched = 0;
+  private hasWholeHashes = false;
 
   constructor(agent: Agent) {
     this.agent = agent;
@@ -158,17 +167,25 @@ class Runs {
     this.search();
     if (this.byNumber.values().some(({ input }) => input === undefined)) return start;
     const { contexts, skipped } = sampledContexts(start.contexts);
-    return { ...start, contexts, unread: [...start.unread, ...skipped] };
+    const readsWhole =
+      this.hasWholeHashes || !defaultsOf(this.agent.job.currentRun.deps, true).samplesContexts;
+    const wholeContexts =
+      skipped.length > 0 && readsWhole && isHashable(start.contexts) ? start.contexts : undefined;
+    const unread = wholeContexts && this.hasWholeHashes ? start.unread : [...start.unread, ...skipped];
+    return { ...start, contexts, wholeContexts, unread };
   }
 
   /** Equal prompts are counted, so that a run without a record does not take the record of a later one. */
-  identify({ prompt, messages, contexts }: Start): RunHashes {
+  identify({ prompt, messages, contexts, wholeContexts }: Start): RunHashes {
     const ofPrompt = fingerprintOf(prompt);
     const { host, deps } = this.agent.job.currentRun;
     const removeTimes = (text: string): string =>
       withoutTimes(text, host.origin.acceptedAtMs, deps.clock.now());
-    const timeless = fingerprintOf([prompt, contexts], removeTimes);
-    const identity = [fingerprintOf([ofPrompt, contexts]), timeless, ofPrompt].map((hash) => {
+    const withContexts = (wholeContexts ? [wholeContexts, contexts] : [contexts]).flatMap((each) => [
+      fingerprintOf([ofPrompt, each]),
+      fingerprintOf([prompt, each], removeTimes),
+    ]);
+    const identity = [...withContexts, ofPrompt].map((hash) => {
       const occurrence = (this.occurrences.get(hash) ?? 0) + 1;
       this.occurrences.set(hash, occurrence);
       return `${hash.slice(0, HASH_DIGITS)}#${occurrence}`;
@@ -199,7 +216,7 @@ class Runs {
         `a run gets the recorded responses to another prompt or context; read what these depend on in a step, or ${KEY_ADVICE}`,
         'changed',
       );
-    const hash = hashOf(identity);
+    const hash = hashOf(this.hasWholeHashes ? identity : identity.slice(-USUAL_HASHES));
     const twin = this.twins.get(hash);
     if (
       twin?.unread.some((one, at) => one !== unread[at]) &&
@@ -217,8 +234,10 @@ class Runs {
 
   /** With `state: false`, a context may have a cache. So a prompt that only one run had is enough to recognize that run. */
   private decisive(identity: readonly string[]): readonly string[] {
-    const isPromptUnique = !this.recorded.has(`${hashOf(identity.slice(2))}#2`);
-    return this.agent.options.state === false && isPromptUnique ? identity : identity.slice(0, 2);
+    const isPromptUnique = !this.recorded.has(`${hashOf(identity.slice(-1))}#2`);
+    return this.agent.options.state === false && isPromptUnique
+      ? identity
+      : identity.slice(0, this.hasWholeHashes ? 2 : -1);
   }
 
   private unclaimedWith(input: RunInput): RecordedRun[] {
@@ -236,6 +255,7 @@ class Runs {
       if (record === undefined) continue;
       end = number + MAX_GAP;
       const { identity = [], input }: Partial<RunHashes> = notesOf(record);
+      this.hasWholeHashes ||= identity.length > USUAL_HASHES;
       for (const hash of identity) if (!this.recorded.has(hash)) this.recorded.set(hash, number);
       this.byNumber.set(number, { number, hash: hashOf(identity), input, isConcurrent: record.concurrent });
     }

@@ -8,9 +8,11 @@ const MAX_VALUES = 5_000;
 const MAX_ITEMS = 1_000;
 const BYTES_PER_VALUE = 100;
 const EXCERPT_ITEMS = 8;
+/** As text, these are 16 MB. */
+const MAX_HASHED_VALUES = 160_000;
 
 /** JavaScript can't count the keys of an object without listing them all, so that happens only once. */
-const wideObjects = new WeakSet<object>();
+const wideSizes = new WeakMap<object, number>();
 
 /** The beginning of a value, in breadth-first order. */
 export interface Sample {
@@ -21,13 +23,13 @@ export interface Sample {
 }
 
 /** Example: of `{ index, user }`, the sample has the whole user, and only the size of a large index. */
-export function sampleOf(root: unknown): Sample {
+export function sampleOf(root: unknown, maxValues = MAX_VALUES, maxItems = MAX_ITEMS): Sample {
   const sample: Sample = { parts: [], skipped: [] };
   const seen = new Set<unknown>();
-  let room = MAX_VALUES;
+  let room = maxValues;
   const visit = (value: unknown): unknown[] => {
-    const size = seen.has(value) ? 0 : sizeOf(value);
-    const fits = size <= Math.min(room, MAX_ITEMS);
+    const size = seen.has(value) ? 0 : sizeOf(value, maxItems);
+    const fits = size <= Math.min(room, maxItems);
     sample.parts.push(fits && !hasParts(value) ? value : size);
     if (fits) room -= size;
     else {
@@ -42,9 +44,14 @@ export function sampleOf(root: unknown): Sample {
   return sample;
 }
 
+/** Whether the value is small enough to be hashed completely at the start of each run of an agent. */
+export function isHashable(value: unknown): boolean {
+  return sampleOf(value, MAX_HASHED_VALUES, MAX_HASHED_VALUES).skipped.length === 0;
+}
+
 /** Whether no sample has the items of this value. */
 export function isLarge(value: unknown): boolean {
-  return sizeOf(value) > MAX_ITEMS;
+  return sizeOf(value, MAX_ITEMS) > MAX_ITEMS;
 }
 
 /** Evenly spaced scalars of a list or a text, which tell two embeddings apart. */
@@ -57,16 +64,15 @@ function excerptOf(value: unknown): string {
   }).join();
 }
 
-function sizeOf(value: unknown): number {
+function sizeOf(value: unknown, maxItems: number): number {
   if (typeof value === 'string') return Math.floor(value.length / BYTES_PER_VALUE);
   if (!isObject(value)) return 0;
   if (isBinary(value)) return Math.floor(value.byteLength / BYTES_PER_VALUE);
   if (Array.isArray(value)) return value.length;
   if (types.isMap(value) || types.isSet(value)) return value.size;
-  const size = wideObjects.has(value) ? Infinity : Object.keys(value).length;
-  if (size <= MAX_ITEMS) return size;
-  wideObjects.add(value);
-  return Infinity;
+  const size = wideSizes.get(value) ?? Object.keys(value).length;
+  if (size > MAX_ITEMS) wideSizes.set(value, size);
+  return size <= maxItems ? size : Infinity;
 }
 
 function hasParts(value: unknown): value is Record<string, unknown> {

@@ -130,7 +130,7 @@ class Watch {
     if (hasState || !onChange?.())
       warn(
         this.agent.job,
-        `${this.step} has changed its context, but a later run skips that step; declare the fields in the option state of durable()`,
+        `${this.step} has changed its context, but a later run skips that step; declare fields with plain data in the option state of durable(), and keep other data, such as instances of classes, in a database or a file`,
       );
   }
 

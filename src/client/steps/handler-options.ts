@@ -39,6 +39,10 @@ interface Defaults {
   /** Whether a response that stays invalid uses up `maxAttempts`. */
   readonly countsRejections?: true;
   readonly namesWorkers?: true;
+  /** Whether the adapter stores large state as patches, which release 0.4.0 can't read. */
+  readonly patchesState?: true;
+  /** Whether the adapter identifies a run only by a sample of a large context. */
+  readonly samplesContexts?: true;
 }
 
 const RELEASED: Defaults = { retry: false, onChange: 'continue', stream: 'always', hookErrors: 'inferred' };
@@ -51,6 +55,8 @@ const RECOMMENDED = {
     requiresFinishReason: true,
     countsRejections: true,
     namesWorkers: true,
+    patchesState: true,
+    samplesContexts: true,
   },
 } satisfies Record<string, Defaults>;
 

@@ -12,10 +12,10 @@ import { call, scriptedModel } from '../../support/frameworks/scripted-model.ts'
 const { start } = brokers();
 
 /** A line for each step and wait, with the parts by which a later run finds it and checks it. */
-async function stepsOf(program: (context: TaskContext) => Promise<unknown>): Promise<string[]> {
+async function stepsOf(program: (context: TaskContext) => Promise<unknown>, options = {}): Promise<string[]> {
   const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
   await using hub = await connect({ address, env: {}, logger: false });
-  await hub.work('agent', async (_task, context) => void (await program(context)));
+  await hub.work('agent', async (_task, context) => void (await program(context)), options);
   await hub.request({ to: 'agent', id: 'task', retain: true, maxAttempts: 1 }, { onQuestion: () => true });
   return (await hub.steps({ mailbox: 'agent', id: 'task' })).map(({ kind, id, name, key, result }) => {
     if (kind !== 'step') return `${kind} ${id}`;
@@ -111,17 +111,63 @@ test('decisions keep their names and keys', async () => {
 });
 
 test('a large context and a large state keep the forms of release 0.5.0', async () => {
-  const steps = await stepsOf((context) => {
-    const notes = ['a'.repeat(2_000)];
-    const settings = {
-      model: scriptedModel([call('add')], [call('add')], ['Done.']),
-      tools: { add: toolOf(() => notes.push('b')) },
-      runtimeContext: { index: Array.from({ length: 9 }, () => Array(1_000).fill(1)), user: 'Ann' },
-    };
-    return new ToolLoopAgent(durable(context, settings, { state: { notes } })).generate({ prompt });
-  });
+  const steps = await stepsOf(
+    (context) => {
+      const notes = ['a'.repeat(2_000)];
+      const settings = {
+        model: scriptedModel([call('add')], [call('add')], ['Done.']),
+        tools: { add: toolOf(() => notes.push('b')) },
+        runtimeContext: { index: Array.from({ length: 9 }, () => Array(1_000).fill(1)), user: 'Ann' },
+      };
+      return new ToolLoopAgent(durable(context, settings, { state: { notes } })).generate({ prompt });
+    },
+    { defaults: '0.5' },
+  );
   expect([steps[0], steps[3]]).toEqual([
     'model 01447bd677118d34#1 26e6f92fe7aa098e#1 9215bd332d0325c4#1',
     'tool:add call_0#2 {"fields":[{"owner":"state in the format of release 0.5.0","name":"notes","origins":{},"delta":{"base":{"step":"ff4b698503ac4708","index":0},"patch":{"members":[["2",{"value":"b"}]]},"hash":"0d9ea8714ee3f9bf"}}],"beside":[]}',
   ]);
 });
+
+test('without the recommended defaults, a state gets patches only after 32 MiB, also across a wait', async () => {
+  const steps = await stepsOf(async (context) => {
+    const notes = ['a'.repeat(3 * 2 ** 20)];
+    const tools = { add: toolOf(() => notes.push('b')) };
+    for (const question of ['first', 'second']) {
+      const model = scriptedModel(...Array(6).fill([call('add')]), ['Done.']);
+      await new ToolLoopAgent(durable(context, { model, tools }, { state: { notes } })).generate({ prompt });
+      await context.ask(question);
+    }
+  });
+  const arePatches = steps.filter((line) => line.startsWith('tool:')).map((line) => line.includes('"delta"'));
+  expect(arePatches).toEqual([...Array(10).fill(false), true, true]);
+});
+
+test.each([undefined, '0.5'])(
+  'one item of a large context tells runs apart, also if they continue with defaults %s',
+  async (defaults) => {
+    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
+    await using hub = await connect({ address, env: {}, logger: false });
+    const handlerFor = (users: string[]) => async (_task, context) => {
+      const greet = async (user: string) => {
+        const runtimeContext = { rows: Array(2_000).fill('').with(1, user) };
+        return (
+          await generateText(durable(context, { model: scriptedModel([user]), prompt, runtimeContext }))
+        ).text;
+      };
+      const texts = await Promise.all(users.map(greet));
+      await context.ask('OK?');
+      return texts;
+    };
+    const first = await hub.work('agent', handlerFor(['Ann', 'Bob']));
+    async function onQuestion() {
+      await first.close();
+      await hub.work('agent', handlerFor(['Bob', 'Ann']), { defaults });
+      return true;
+    }
+    expect((await hub.request({ to: 'agent', id: 'task' }, { onQuestion })).json()).toEqual(['Bob', 'Ann']);
+    expect(
+      (await hub.getTask({ mailbox: 'agent', id: 'task', includeHistory: true })).replayWarnings,
+    ).toEqual([]);
+  },
+);

@@ -64,12 +64,16 @@ async function run(script: Script, handler: (adapt, context) => unknown, workOpt
 }
 
 /** Fails the first attempt at its end, so that the result comes from the journal. */
-const replayed = (script: Script, handler: (adapt, context) => unknown) =>
-  run(script, async (adapt, context) => {
-    const result = await handler(adapt, context);
-    if (context.attempt === 1) throw new Error('crash');
-    return result;
-  });
+const replayed = (script: Script, handler: (adapt, context) => unknown, workOptions = {}) =>
+  run(
+    script,
+    async (adapt, context) => {
+      const result = await handler(adapt, context);
+      if (context.attempt === 1) throw new Error('crash');
+      return result;
+    },
+    workOptions,
+  );
 
 const consume = (settings) => streamText(settings).consumeStream();
 
@@ -490,7 +494,9 @@ describe('a large context', () => {
       tools: { find: toolOf(() => context.cache.push(1)) },
       toolsContext: { find: context },
     };
-    const { warnings } = await replayed(turns(use('find')), (adapt) => textOf(adapt(settings, options)));
+    const { warnings } = await replayed(turns(use('find')), (adapt) => textOf(adapt(settings, options)), {
+      defaults: '0.5',
+    });
     return { reads, warnings };
   }
 
@@ -501,7 +507,7 @@ describe('a large context', () => {
       await search(200, { state: false }),
     ];
     expect(large.reads).toBeLessThan(2 * small.reads);
-    expect(large.warnings).toContainEqual(expect.stringContaining('has changed its context'));
+    expect(large.warnings).toContainEqual(expect.stringMatching(/has changed its context.*plain data/));
     expect(ignored).toEqual({ reads: large.reads / 2, warnings: [] });
   });
 
@@ -534,22 +540,26 @@ describe.each([
     const states = [];
     const script = ({ prompt: last }) =>
       last === prompt ? { calls } : { calls: [['slowAdd'], ['slowAdd']] };
-    const { steps, warnings } = await replayed(script, async (adapt, { attempt, step }) => {
-      const state = { book: { count: 0, notes: [{ attempt }] } };
-      const add = () => state.book.notes.push({ text: `${++state.book.count}`.padEnd(1_000) });
-      const delegate = () => textOf(adapt({ prompt: 'Inner', tools, stopWhen: isStepCount(1) }));
-      const tools = {
-        add: toolOf(add),
-        slowAdd: toolOf(() => step('fetch', () => 1).then(add)),
-        failingAdd: toolOf(() => Promise.reject(new Error(`${(state.book.count *= 2)}`))),
-        delegate: toolOf(delegate),
-        flaky: toolOf(() =>
-          delegate().then(() => toolStep().attempt > 1 || Promise.reject(new Error('again'))),
-        ),
-      };
-      await textOf(adapt({ tools }, { state }));
-      states.push(state);
-    });
+    const { steps, warnings } = await replayed(
+      script,
+      async (adapt, { attempt, step }) => {
+        const state = { book: { count: 0, notes: [{ attempt }] } };
+        const add = () => state.book.notes.push({ text: `${++state.book.count}`.padEnd(1_000) });
+        const delegate = () => textOf(adapt({ prompt: 'Inner', tools, stopWhen: isStepCount(1) }));
+        const tools = {
+          add: toolOf(add),
+          slowAdd: toolOf(() => step('fetch', () => 1).then(add)),
+          failingAdd: toolOf(() => Promise.reject(new Error(`${(state.book.count *= 2)}`))),
+          delegate: toolOf(delegate),
+          flaky: toolOf(() =>
+            delegate().then(() => toolStep().attempt > 1 || Promise.reject(new Error('again'))),
+          ),
+        };
+        await textOf(adapt({ tools }, { state }));
+        states.push(state);
+      },
+      { defaults: '0.5' },
+    );
     expect(states[0].book.notes.length).toBeGreaterThan(9);
     expect({ state: states[1], warnings }).toEqual({ state: states[0], warnings: [] });
     const sizes = steps.map(({ result }) => result?.text().length ?? 0);
@@ -664,7 +674,7 @@ describe('a replay warning', () => {
       'large values',
       (adapt) =>
         Promise.all(
-          [1, 2].map((row) => textOf(adapt({ runtimeContext: { rows: Array(2_000).fill({ row }) } }))),
+          [1, 2].map((row) => textOf(adapt({ runtimeContext: { rows: Array(200_000).fill({ row }) } }))),
         ),
     ],
     [

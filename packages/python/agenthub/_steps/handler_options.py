@@ -29,10 +29,27 @@ class Defaults:
     hook_errors: HookErrors
     counts_rejections: bool = False
     """Whether a response that stays invalid uses up `max_attempts`."""
+    patches_state: bool = False
+    """Whether adapters store large state as patches, which release 0.4.0 can't read."""
+    samples_deps: bool = False
+    """Whether adapters read only a sample of deps above 1 MB."""
+    requires_whole_rows: bool = False
+    """Whether a SQLModel row that lacks columns is refused as an input, and as the result of a step without a type."""
 
 
 RELEASED = Defaults(None, "continue", "always", "inferred")
-RECOMMENDED = {"0.5": Defaults(Retry(), "hold", "auto", "final", counts_rejections=True)}
+RECOMMENDED = {
+    "0.5": Defaults(
+        Retry(),
+        "hold",
+        "auto",
+        "final",
+        counts_rejections=True,
+        patches_state=True,
+        samples_deps=True,
+        requires_whole_rows=True,
+    )
+}
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,10 +11,12 @@ from agenthub.frameworks._shared.calling import Function, dispatch, resolved
 from agenthub.frameworks._shared.fingerprints import Bindings, input_of, subject_hash
 from agenthub.frameworks._shared.hook_errors import GuardStep
 from agenthub.frameworks._shared.identity import Identity, deps_budget
+from agenthub.frameworks._shared.numbering import DepsHashes
 from agenthub.frameworks._shared.options import Options
 from agenthub.frameworks._shared.refusals import run_of
+from agenthub.frameworks._shared.snapshots import ThoroughSnapshot
 from agenthub.frameworks._shared.stalls import watched
-from agenthub.frameworks._shared.state import state_for
+from agenthub.frameworks._shared.state import fingerprint_of, state_for
 from agenthub.frameworks._shared.steps import FrameworkStep, IsPermanent
 
 Kind = Literal["model", "tool", "decision", "other"]
@@ -45,15 +47,25 @@ class AgentRun(Identity):
     ) -> None:
         self.job, self.options, self._step_errors = job, options, step_errors
         state = self._shared_state = state_for(job, deps, options.state)
-        functions, deps = list(functions), deps_budget(job).shortened(deps)
+        functions, whole, deps = list(functions), deps, deps_budget(job).shortened(deps)
         bindings: Bindings = vars(run_of(job)).setdefault("agent_bindings", Bindings())
-        fingerprint = digest(state.fingerprint if state else "", *map(bindings.hash_of, functions))[:8]
-        fingerprint = f"{subject_hash(state.subject if state else [], functions, deps_budget(job))}.{fingerprint}"
+        subject = subject_hash(state.subject if state else [], functions, deps_budget(job))
+
+        def hash_with(fingerprint: str) -> str:
+            return f"{subject}.{digest(fingerprint, *map(bindings.hash_of, functions))[:8]}"
+
+        def thorough_hash() -> str:
+            if state:
+                return hash_with(state.thorough_fingerprint())
+            return hash_with("" if deps is whole else fingerprint_of([whole], ThoroughSnapshot))
+
+        sampled = hash_with(state.fingerprint if state else "")
+        hashes = DepsHashes(sampled, thorough_hash, run_of(job).defaults.samples_deps)
         given = input_of(
             [prompt if input is None else input, state.subject if state else deps], functions, deps_budget(job)
         )
         prompt = [prompt, None if state else deps]
-        super().__init__(job, agent, prompt, fingerprint, given, key, numbered_in_v1=numbered_in_v1)
+        super().__init__(job, agent, prompt, hashes, given, key, numbered_in_v1=numbered_in_v1)
         self._scope = run_of(job).call_scope()
         self._caller = state.delegate(self._scope.id) if state else None
         # The last response, and the steps that have succeeded since.

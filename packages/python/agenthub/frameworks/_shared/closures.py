@@ -15,7 +15,7 @@ MAX_CHANGES = 8
 PLAIN = *shapes.STANDARD, str, int, float, bool, type(None)
 
 
-def hashes_of(functions: Iterable[object]) -> dict[str, str]:
+def hashes_of(functions: Iterable[object], kind: type[Snapshot] = Snapshot) -> dict[str, str]:
     """By the name of the variable. The objects of libraries change by themselves, so they don't count."""
     variables = {
         name: value
@@ -24,18 +24,18 @@ def hashes_of(functions: Iterable[object]) -> dict[str, str]:
         if type(value) in PLAIN or shapes.is_of_program(type(value).__module__)
     }
     # Many functions may enclose one object.
-    texts = Snapshot({str(id(value)): value for value in variables.values()}, lambda _: False).texts
+    texts = kind({str(id(value)): value for value in variables.values()}, lambda _: False).texts
     return {name: digest(texts[str(id(value))])[:8] for name, value in variables.items()}
 
 
-def changed(before: dict[str, str], functions: Iterable[object]) -> dict[str, str]:
+def changed(before: dict[str, str], functions: Iterable[object], kind: type[Snapshot] = Snapshot) -> dict[str, str]:
     """The earlier hashes of the variables that have changed."""
-    return dict(sorted(before.items() - hashes_of(functions).items())[:MAX_CHANGES]) if before else {}
+    return dict(sorted(before.items() - hashes_of(functions, kind).items())[:MAX_CHANGES]) if before else {}
 
 
-def lost(changes: dict[str, str], functions: Iterable[object]) -> list[str]:
+def lost(changes: dict[str, str], functions: Iterable[object], kind: type[Snapshot] = Snapshot) -> list[str]:
     """The variables that have their earlier values again. One that has outlived the run, such as a test's fake, has not."""
-    return sorted(name for name, _ in changes.items() & hashes_of(functions).items()) if changes else []
+    return sorted(name for name, _ in changes.items() & hashes_of(functions, kind).items()) if changes else []
 
 
 def variables_of(function: Any, depth: int) -> Iterator[tuple[str, object]]:

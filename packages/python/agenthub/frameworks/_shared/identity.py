@@ -15,8 +15,9 @@ from agenthub._workers.steps.scope import current_scope
 from agenthub.frameworks._keys import UniqueKeys, bounded_key, state_of
 from agenthub.frameworks._shared.budgets import Budget
 from agenthub.frameworks._shared.fingerprints import prompt_hash
-from agenthub.frameworks._shared.numbering import Input, Numbering, Start, Swapped
+from agenthub.frameworks._shared.numbering import DepsHashes, Input, Numbering, Start, Swapped
 from agenthub.frameworks._shared.refusals import refuse, run_of, warn
+from agenthub.frameworks._shared.snapshots import ReleasedSnapshot, Snapshot, ThoroughSnapshot
 
 ADVICE = "start each run inside `with agenthub.frameworks.run_key(...)`"
 # A record also names other runs that have no record yet, because a crash may cut off their first steps.
@@ -96,6 +97,12 @@ def has_released_hashes(job: Job) -> bool:
     return bool(vars(run)["has_released_hashes"])
 
 
+def snapshot_types(job: Job) -> tuple[type[Snapshot], type[Snapshot]]:
+    """The type with which this run hashes what a hook changes, and the type that an earlier run may have used."""
+    thorough = ReleasedSnapshot if has_released_hashes(job) else ThoroughSnapshot
+    return (Snapshot, thorough) if run_of(job).defaults.samples_deps else (thorough, Snapshot)
+
+
 def deps_budget(job: Job) -> Budget:
     """For what a run's deps say about its subject."""
     return Budget() if has_released_hashes(job) else Budget(SUBJECT_VALUES)
@@ -105,7 +112,7 @@ class Identity:
     """The keys of one run's steps. The first run of an agent has those of release 0.3.0."""
 
     def __init__(
-        self, job: Job, agent: str, prompt: object, deps: str, input: Input, key: str, *, numbered_in_v1: bool
+        self, job: Job, agent: str, prompt: object, deps: DepsHashes, input: Input, key: str, *, numbered_in_v1: bool
     ) -> None:
         key, runs = joined_key(key), state_of(job, "", ScopeRuns)
         self.is_legacy = not run_of(job).recorder.is_ordered
@@ -116,7 +123,7 @@ class Identity:
         with self._lock:
             series = self._series = runs.series(job, self._name)
             try:
-                self._start = series.numbering.start(hashed, deps, input)
+                self._start = series.numbering.start(hashed, series.numbering.hash_for(hashed, deps), input)
             except Swapped:
                 raise refuse(job, f"{subject} have started in another order than before: {ADVICE}") from None
             series.has_overlapped |= bool(series.running)

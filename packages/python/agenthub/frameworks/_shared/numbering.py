@@ -1,7 +1,7 @@
 """Gives each run of an agent the number that it had in earlier runs of the handler. Pure."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
 
@@ -32,6 +32,14 @@ class Input(NamedTuple):
         return set(self.bound) <= set(other.bound) or set(other.bound) <= set(self.bound)
 
 
+class DepsHashes(NamedTuple):
+    """The two hashes that a `Start` may have. They differ only for large deps."""
+
+    sampled: str
+    thorough: Callable[[], str]
+    prefers_sample: bool
+
+
 class Swapped(Exception):
     """A run with another prompt has taken the number of this one."""
 
@@ -52,6 +60,13 @@ class Numbering:
         """The starts that the journal lacks."""
         self.has_guessed = False
         """Whether a run has taken a number that was recorded for another prompt, or for other deps."""
+
+    def hash_for(self, prompt: str, deps: DepsHashes) -> str:
+        """The hash that an earlier run has recorded, or else the preferred one."""
+        recorded = {each.deps for each in self._by_prompt.get(prompt, [])}
+        if recorded - {deps.sampled} and (thorough := deps.thorough()) in recorded:
+            return thorough
+        return deps.sampled if deps.prefers_sample or deps.sampled in recorded else deps.thorough()
 
     def start(self, prompt: str, deps: str, input: Input | None = None) -> Start:
         """Raises Swapped."""

@@ -67,5 +67,5 @@ async def call_again(job: Job, step_id: str, name: str, hook: Function) -> Any:
 
 
 def warn_of_lost_change(job: Job, name: str, place: str = "memory") -> None:
-    advice = "keep that data in the agent's deps or context, and declare it with `state`"
+    advice = "keep it in a database, or as plain data in the agent's deps or context, and declare it with `state`"
     warn(job, "unrecorded", f"this run lacks what {name!r} has changed in {place}: {advice}")

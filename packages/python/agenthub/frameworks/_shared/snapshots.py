@@ -56,6 +56,7 @@ class Snapshot(Dumper):
     """The fields of an object at one moment. A part that is no data, such as a client, counts by its identity."""
 
     has_budget = True
+    budget_factor = 1
 
     def __init__(self, root: object, is_declared: Callable[[str], bool], max_parts: int = UNDECLARED_PARTS) -> None:
         super().__init__()
@@ -65,7 +66,7 @@ class Snapshot(Dumper):
         """The objects in each field, by their paths."""
         self._opaque: dict[str, dict[str, int]] = {}
         self.max_parts = max_parts
-        item_budgets, text_budgets = field_budgets(max_parts), field_budgets(max_parts)
+        item_budgets, text_budgets = (field_budgets(max_parts * self.budget_factor) for _ in range(2))
         for name, value in self.fields_of(root).items():
             self._field, self._room = name, math.inf if is_declared(name) else max_parts
             is_bounded = self.has_budget and not is_declared(name)
@@ -79,7 +80,7 @@ class Snapshot(Dumper):
         return {name: json.dumps(value) for name, value in self.values.items()}
 
     def fields_of(self, root: object) -> dict[str, Any]:
-        return fields_of(root, self.max_parts if self.has_budget else None)
+        return fields_of(root, self.max_parts * self.budget_factor if self.has_budget else None)
 
     def dump(self, value: Any, path: str = "") -> Any:
         return super().dump(self._text_budget.shortened(value), path)
@@ -140,6 +141,12 @@ class Snapshot(Dumper):
         """Each snapshot makes new lists for the entries of a dictionary such as `{1: "a"}`, although none has moved."""
         outer, _, index = path.rpartition("/")
         return index.isdigit() and isinstance(owner := self.parts[name].get(outer), dict) and known.get(outer) is owner
+
+
+class ThoroughSnapshot(Snapshot):
+    """Reads 16 MB of a field instead of 1 MB. Up to that size, its hashes are those of release 0.4.0."""
+
+    budget_factor = 16
 
 
 class ReleasedSnapshot(Snapshot):

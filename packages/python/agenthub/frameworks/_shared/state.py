@@ -9,17 +9,28 @@ from typing import Any
 from agenthub._base.digests import digest
 from agenthub._steps.notes import Note
 from agenthub._workers.job import Job
+from agenthub.frameworks._shared.budgets import Budget
 from agenthub.frameworks._shared.fingerprints import amounts_of, subject_of
 from agenthub.frameworks._shared.identity import deps_budget, has_released_hashes
 from agenthub.frameworks._shared.options import StateOption
+from agenthub.frameworks._shared.plain_objects import is_readable, parts_in
 from agenthub.frameworks._shared.refusals import refuse, run_of, warn
-from agenthub.frameworks._shared.snapshots import UNDECLARED_PARTS, WHOLE, ReleasedSnapshot, Snapshot, apply_changes
+from agenthub.frameworks._shared.snapshots import (
+    UNDECLARED_PARTS,
+    WHOLE,
+    ReleasedSnapshot,
+    Snapshot,
+    ThoroughSnapshot,
+    apply_changes,
+    fields_of,
+)
 from agenthub.frameworks._shared.state_snapshots import Declaration, StateSnapshot
-from agenthub.frameworks._shared.stored_fields import StoredFields
+from agenthub.frameworks._shared.stored_fields import StoredFields, uses_patches
 
 # How many parts of a field are compared if only a warning depends on them.
 WARNING_PARTS = 250
 SEQUENTIALLY = "run the tools that share this state sequentially, for example by turning parallel tool calls off"
+NO_DATA = "a part of it can't be stored, so keep what changes in a database or a file, or as plain data in `state`"
 
 
 @dataclass(eq=False)
@@ -56,6 +67,15 @@ class State:
         """Tells runs with equal prompts apart."""
         fields = self._base.fields_of(root)
         self.subject = subject_of(fields, deps_budget(job)) + amounts_of(fields, deps_budget(job))
+        self._thorough = self.fingerprint if has_released_hashes(job) else ""
+        if not (self._thorough or run_of(job).defaults.samples_deps):
+            self._thorough = fingerprint_of(root, ThoroughSnapshot)
+
+    def thorough_fingerprint(self) -> str:
+        """Like `fingerprint`, but reads more of large deps. Both describe the deps before the first change."""
+        if not self._thorough and fingerprint_of(self._root, Snapshot) == self.fingerprint:
+            self._thorough = fingerprint_of(self._root, ThoroughSnapshot)
+        return self._thorough or self.fingerprint
 
     def declare(self, option: StateOption) -> None:
         if option is None or isinstance(option, bool):
@@ -139,7 +159,7 @@ class State:
             self._base, version = now, [self._epoch, next(self._count)]
             self._versions |= dict.fromkeys(names, version)
             writer.version, writer.values = version, changes["values"]
-            if run_of(self._job).recorder.is_ordered and run_of(self._job).link.has_hold_level:
+            if uses_patches(run_of(self._job), writer.values):
                 changes["values"] = {
                     name: self._stored.compact(step_id, name, value) for name, value in writer.values.items()
                 }
@@ -217,6 +237,7 @@ class State:
         advice = (
             "make it a data class, or move it out of the state" if is_named else "list the fields to store in `state`"
         )
+        advice = advice if self._has_only_data(name) else NO_DATA
         change = f"a {kind.__name__} in the field {name!r:.80} has changed during a step"
         warn(self._job, "unrecorded", f"{change}, but is not stored, because it may be a client: {advice}")
 
@@ -224,12 +245,23 @@ class State:
         if not self._warns:
             return
         what, option = ("the content", True) if name == WHOLE else (f"the field {name!r:.80}", f"[{name!r:.80}]")
+        advice = f"if it belongs to this task alone, pass `state={option}` to the adapter"
         warn(
             self._job,
             "unrecorded",
             f"{what} of the agent's deps or context has changed during a step, and a later run will lack that change: "
-            f"if it belongs to this task alone, pass `state={option}` to the adapter; for a cache, pass `state=False`",
+            f"{advice if self._has_only_data(name) else NO_DATA}; for a cache, pass `state=False`",
         )
+
+    def _has_only_data(self, name: str) -> bool:
+        """False for a field with a DataFrame, an array or a client."""
+        value = fields_of(self._root, UNDECLARED_PARTS, [name]).get(name)
+        excluded = () if value is self._root else {id(self._root)}
+        return all(map(is_readable, parts_in(value, excluded, Budget(UNDECLARED_PARTS))))
+
+
+def fingerprint_of(root: object, kind: type[Snapshot]) -> str:
+    return digest(*kind(root, lambda _: False).texts.values())[:8]
 
 
 def state_for(job: Job, root: object, option: StateOption) -> State | None:

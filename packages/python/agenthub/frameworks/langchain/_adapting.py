@@ -52,7 +52,7 @@ def warning_of_changes(middleware: Middleware) -> Iterator[None]:
     has_changed = call and watch_attributes(middleware)
     yield
     if call and has_changed and has_changed():
-        advice = "keep that data in the agent's state, or in a context that `state` declares"
+        advice = "keep it as plain data in the agent's state, or in a context that `state` declares"
         warn(call.job, "unrecorded", f"a later run lacks the changes of the attributes of {middleware.name}: {advice}")
 
 

@@ -12,6 +12,7 @@ from agents import RunContextWrapper
 from agenthub._workers.job import Job
 from agenthub.frameworks._keys import bounded_key
 from agenthub.frameworks._shared import dump_value, is_signal, load_value, refuse, warn
+from agenthub.frameworks._shared.identity import snapshot_types
 from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks._shared.repeats import call_again, warn_of_lost_change
 from agenthub.frameworks._shared.steps import next_step_id
@@ -42,7 +43,11 @@ async def decide(
 
     watched, deps = (None, None) if recording.has_state else (callback or function, recording.deps)
     hashes = partial(hashes_of, watched, recording.agent, deps)
+    kind, other_kind = snapshot_types(recording.job)
     has_repeated = False
+
+    def any_hashes() -> set[tuple[str, str]]:
+        return hashes(kind).items() | hashes(other_kind).items()
 
     async def invoke() -> tuple[Any, dict[str, Any]]:
         with counting_usage(own := copy.copy(context)) as usage:
@@ -54,10 +59,10 @@ async def decide(
         await invoke()
 
     async def call() -> dict[str, Any]:
-        before = hashes()
+        before = hashes(kind)
         value, stored = await invoke()
         live.append(value)
-        if changes := dict(sorted(before.items() - hashes().items())):
+        if changes := dict(sorted(before.items() - hashes(kind).items())):
             # Release 0.4.0 reads `has_calls`.
             stored |= {"changes": changes, "has_calls": run_of(recording.job).scope().has_calls}
         return stored | dumped(recording, name, live[-1])
@@ -79,11 +84,11 @@ async def decide(
     add_usage(context, stored)
     if live:
         return live[-1]
-    if "changes" in stored and not has_repeated and (lost := dict(stored["changes"].items() & hashes().items())):
+    if "changes" in stored and not has_repeated and (lost := dict(stored["changes"].items() & any_hashes())):
         # Another call would repeat the changes of declared state.
         if not recording.has_state:
             await call_again(recording.job, step_id, name, repeat)
-        is_lost = recording.has_state or (stored["has_calls"] and lost.items() <= hashes().items())
+        is_lost = recording.has_state or (stored["has_calls"] and lost.items() <= any_hashes())
         if is_lost and recording.options.state is not False:
             warn_of_lost_change(recording.job, name, min(lost))
     if "lacks_info" in stored:

@@ -57,7 +57,7 @@ class RecordedToolset(WrapperToolset[Any]):
         before = None if self.run.options.state is False else snapshot_of(self.wrapped)
         result = await self._dispatch(self.dispatcher.call_tool(name, tool_args, ctx, tool))
         if before and snapshot_of(self.wrapped).changed_since(before):
-            advice = "keep that data in `deps`, and declare it with `state`"
+            advice = "keep it in a database, or as plain data in `deps`, and declare it with `state`"
             warn(self.run.job, "unrecorded", f"a later run lacks what {name!r} has changed in its toolset: {advice}")
         return result
 

@@ -10,9 +10,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from agenthub import Hub
+from agenthub import App, Hub
 from agenthub._connection.link import Link
-from agenthub.frameworks._shared import AgentRun, Options, load_value
+from agenthub.frameworks._shared import AgentRun, Options, load_value, stored_fields
 from agenthub.frameworks._shared.patches import patch_of, patched
 from agenthub.frameworks._shared.stored_fields import StoredFields
 
@@ -23,6 +23,11 @@ def page(title):
 
 def start(job, notes):
     return AgentRun(job, "", "", Options(["notes"]), deps={"notes": notes})
+
+
+def recommended(handler):
+    (app := App()).handler("type:a", defaults="0.5")(handler)
+    return app
 
 
 def records_of(harness, run):
@@ -51,7 +56,7 @@ def test_the_bytes_of_a_call_do_not_grow(harness):
         job.sleep(3600)
         return notes == expected
 
-    run = harness.run(handler, "type:a", crash_after=20)
+    run = harness.run(recommended(handler), "type:a", crash_after=20)
     sizes = list(map(len, records_of(harness, run)))
     assert run.result.json() is True
     assert max(sizes[4:]) < 1.1 * sizes[4]
@@ -84,7 +89,7 @@ def test_failed_nested_and_concurrent_steps_and_the_handlers_own_changes(harness
         return "".join(sorted(map(str.strip, notes)))
 
     runs = itertools.count()
-    assert harness.run(handler, "type:a").result.text() == "0abcdefghijklmnopq"
+    assert harness.run(recommended(handler), "type:a").result.text() == "0abcdefghijklmnopq"
 
 
 def test_a_step_of_a_rejected_response_is_no_base(harness):
@@ -102,7 +107,7 @@ def test_a_step_of_a_rejected_response_is_no_base(harness):
         return len(notes)
 
     tries = itertools.count()
-    assert harness.run(handler, "type:a").result.json() == 2
+    assert harness.run(recommended(handler), "type:a").result.json() == 2
 
 
 @pytest.mark.parametrize("has_level", [True, False])
@@ -115,9 +120,25 @@ def test_patches_need_level_6_and_survive_the_removal_of_their_base_from_the_han
 
     versions = iter(["abc", "c"])
     monkeypatch.setattr(Link, "has_hold_level", has_level)
-    run = harness.run(handler, "type:a", crash_after=3)
+    run = harness.run(recommended(handler), "type:a", crash_after=3)
     assert run.result.json() == ["a", "b", "c"]
     assert (b"state-patch" in records_of(harness, run)[-1]) == has_level
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("crash_after", [None, 2])
+def test_without_the_recommended_defaults_only_a_large_journal_gets_patches(harness, monkeypatch, crash_after):
+    def handler(task, job):
+        run = start(job, notes := [])
+        for title in "abcde":
+            run.tool("add", partial(notes.append, page(title)), title)
+        job.sleep(3600)
+        return "".join(map(str.strip, notes))
+
+    monkeypatch.setattr(stored_fields, "MAX_UNPATCHED_BYTES", 12_000, raising=False)
+    run = harness.run(handler, "type:a", crash_after=crash_after)
+    assert run.result.text() == "abcde"
+    assert [b"state-patch" in each for each in records_of(harness, run)] == [False, False, False, True, True]
 
 
 def test_a_patch_is_refused_without_its_base():

@@ -1,5 +1,6 @@
 """State whose classes come from `site-packages`."""
 
+import array
 import sys
 import threading
 from types import SimpleNamespace
@@ -71,8 +72,8 @@ def test_a_named_field_is_stored_without_its_clients(outcome_of):
     ("state", "attributes", "advice"),
     [
         (True, {}, "list the fields"),
-        (True, {"lock": threading.Lock()}, "list the fields"),
-        (["cart"], {"lock": threading.Lock()}, "make it a data class"),
+        (True, {"lock": threading.Lock()}, "as plain data"),
+        (["cart"], {"lock": threading.Lock()}, "as plain data"),
         (["cart"], {"api_key": "hunter2"}, "make it a data class"),
         (None, {}, "state=['cart']"),
         (None, {"lock": threading.Lock()}, ""),
@@ -88,3 +89,16 @@ def test_a_change_of_a_skipped_object_is_not_stored(outcome_of, state, attribute
 def test_an_object_that_can_no_longer_be_stored_warns(outcome_of):
     tools = [lambda cart: setattr(cart[0], "lock", threading.Lock())]
     assert "a Thing in the field 'cart'" in outcome_of(["cart"], lambda: [Thing()], tools)[1]
+
+
+@pytest.mark.parametrize("state", [None, True])
+def test_a_warning_does_not_advise_to_declare_what_cannot_be_stored(outcome_of, state):
+    def new_frame():
+        return Thing(columns=[array.array("f")])
+
+    def change(cart):
+        (cart[0].columns if state else cart).append(new_frame())
+
+    warnings = outcome_of(state, lambda: [new_frame()], [change])[1]
+    assert "can't be stored" in warnings
+    assert "state=[" not in warnings and "list the fields" not in warnings

@@ -11,7 +11,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from agenthub import App
+from agenthub._steps.handler_options import RECOMMENDED, RELEASED
 from agenthub.frameworks._shared import AgentRun, Options, budgets, fingerprints, identity, snapshots, state
+from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks._shared.values import Dumper
 
 
@@ -61,7 +64,8 @@ def test_ten_times_the_size_is_not_read(harness, reads, kind):
         AgentRun(job, "", "", Options(), deps=LARGE[kind](task.json())).tool("read", dict, "1")
         return dict(reads)
 
-    small, large = (harness.run(handler, "type:a", size).result.json() for size in (1, 10))
+    (app := App()).handler("type:a", defaults="0.5")(handler)
+    small, large = (harness.run(app, "type:a", size).result.json() for size in (1, 10))
     assert large["bytes"] < 2 * small["bytes"]
     assert large["values"] < small["values"] + snapshots.UNDECLARED_PARTS
 
@@ -132,3 +136,23 @@ def test_long_texts_hide_neither_a_small_field_nor_an_object(harness):
         return [deps["user"]["role"], deps["picked"][0] is index[450]]
 
     assert harness.run(handler, "type:a").result.json() == ["admin", True]
+
+
+@pytest.mark.parametrize("wrap", [Deps, str])
+@pytest.mark.parametrize(
+    ("before", "after", "indent"), [(None, None, 100), (None, "0.5", 100), ("0.5", None, 0), ("0.5", "0.5", 0)]
+)
+def test_one_character_of_large_deps_tells_runs_apart(harness, wrap, before, after, indent):
+    """A sample has the first character of a text, but not the one at 100."""
+
+    def handler(task, job):
+        names, defaults = next(deployments)
+        run_of(job).defaults = RECOMMENDED.get(defaults, RELEASED)
+        texts = {name: (" " * indent + name).ljust(2_000_000) for name in names}
+        runs = {name: AgentRun(job, "", "", Options(), deps=wrap(texts[name])) for name in names}
+        results = [runs[name].tool("name", name.upper, runs[name].call_key("1")) for name in "ab"]
+        job.sleep(3600)
+        return results
+
+    deployments = iter([("ab", before), ("ba", after)])
+    assert harness.run(handler, "type:a").result.json() == ["A", "B"]
