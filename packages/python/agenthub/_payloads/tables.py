@@ -5,7 +5,7 @@ import functools
 import json
 import sys
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 from urllib.parse import quote, unquote
 
@@ -17,13 +17,14 @@ T = TypeVar("T")
 SAVED_ROWS = "application/json; rows=saved"
 # Followed by percent-encoded JSON, which has the `unsaved_columns` of each row: {"bill.1":[["note"]],"bill.None":[null]}.
 ROW_STATES = "application/json; row-states="
+REFRESH = "refresh the row after the commit, or set `expire_on_commit=False`"
 
 
 def is_row(value: Any) -> bool:
     return hasattr(type(value), "__sqlmodel_relationships__") and bool(value.model_config.get("table"))
 
 
-def rows_in(value: object) -> Iterator[Any]:
+def rows_in(value: object, parts: Callable[[Any], list[Any]] | None = None) -> Iterator[Any]:
     """The rows in collections, models and data classes, in order. Relationships are not followed."""
     pending: list[Any] = [value] if "sqlmodel" in sys.modules else []
     entered = set()
@@ -35,7 +36,7 @@ def rows_in(value: object) -> Iterator[Any]:
             yield part
         else:
             entered.add(id(part))
-            pending += reversed(parts_of(part))
+            pending += reversed((parts or parts_of)(part))
 
 
 def parts_of(value: Any) -> list[Any]:
@@ -53,15 +54,12 @@ def load_rows(value: T) -> T:
                 if not field.exclude:
                     getattr(row, name)
             except Exception as error:
-                raise ValueError(
-                    f"{type(row).__name__}.{name} is not loaded: "
-                    "refresh the row after the commit, or set `expire_on_commit=False`"
-                ) from error
+                raise ValueError(f"{type(row).__name__}.{name} is not loaded: {REFRESH}") from error
     return value
 
 
-def validate_rows(value: T) -> T:
-    """Validates the rows of an input in place. Raises ValueError."""
+def validate_rows(value: T, *, allows_incomplete: bool = False) -> T:
+    """Validates the rows of an input in place. An allowed incomplete row stays as it was sent. Raises ValueError."""
     for row in rows_in(value):
         fields = fields_of(row)
         given = {
@@ -70,8 +68,20 @@ def validate_rows(value: T) -> T:
             # A key is often declared as `id: int = Field(default=None)`.
             if name in row.model_fields_set and not (each is None and fields[name].default is None)
         }
-        set_columns(row, dict(columns_of(type(row).model_validate(given))))
+        try:
+            set_columns(row, dict(columns_of(type(row).model_validate(given))))
+        except Exception as error:
+            if not (allows_incomplete and is_only_incomplete(row, error)):
+                raise
     return value
+
+
+def is_only_incomplete(row: object, error: Exception) -> bool:
+    """Whether the validation has failed only for missing or null columns."""
+    if hasattr(error, "errors"):
+        return all(each["type"] == "missing" or each["input"] is None for each in error.errors())
+    # A validator that reads such a column may raise anything.
+    return any(field.is_required() and vars(row).get(name) is None for name, field in fields_of(row).items())
 
 
 def restore_rows(value: T) -> T:

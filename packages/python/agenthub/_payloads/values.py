@@ -14,6 +14,7 @@ from pathlib import PurePath
 from typing import Any, TypeVar
 from uuid import UUID
 
+from agenthub._payloads.expired_rows import load_expired_rows
 from agenthub._payloads.models import dump_model, input_key
 from agenthub._payloads.paths import Unencodable, descend
 from agenthub._payloads.upload import Upload
@@ -122,7 +123,7 @@ def simplify(value: Any) -> Any:
     if isinstance(value, (UUID, Decimal, PurePath)):
         return str(value)
     if hasattr(value, "model_dump"):
-        return dump_model(value)
+        return dump_model(load_expired_rows(value))
     if dataclasses.is_dataclass(value):
         return {input_key(value, field.name): getattr(value, field.name) for field in dataclasses.fields(value)}
     if hasattr(value, "tolist"):

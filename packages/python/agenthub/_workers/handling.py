@@ -18,6 +18,7 @@ from agenthub._payloads.schemas import Schema, dump_output, is_json, is_text_typ
 from agenthub._steps.handler_options import NO_OPTIONS, HandlerOptions
 from agenthub._tasks.messages import Task
 from agenthub._workers.annotations import warn_unless_task_expected
+from agenthub._workers.current import running_job
 from agenthub._workers.emitting import emitting, is_async
 from agenthub._workers.job import Job
 from agenthub._workers.running_job import RunningJob
@@ -69,7 +70,9 @@ def input_parser(input: Schema) -> Callable[[Task], object]:
     def parse(task: Task) -> object:
         # The SDKs send a string as text, not as JSON.
         is_text = takes_text and not is_json(task.content_type)
-        parsed = parse_input(model, json.dumps(task.text()).encode() if is_text else task.payload)
+        payload = json.dumps(task.text()).encode() if is_text else task.payload
+        is_strict = isinstance(job := running_job(), RunningJob) and job.defaults.requires_whole_rows
+        parsed = parse_input(model, payload, allows_incomplete_rows=not is_strict)
         return parsed if model is input else parsed.root
 
     return parse

@@ -7,6 +7,7 @@ from agenthub._base.abort import Aborted
 from agenthub._base.logs import LimitedLog
 from agenthub._connection.session import Session
 from agenthub._steps import warnings
+from agenthub._steps.handler_options import Defaults
 from agenthub._steps.outages import EscapedOutage
 from agenthub._workers.job import Job
 from agenthub._workers.output import Output
@@ -51,6 +52,12 @@ class RunningJob(Job):
     def signal(self) -> Aborted:
         """Like `aborted`, without recording that the handler has read it."""
         return self._aborted
+
+    @property
+    def defaults(self) -> Defaults:
+        """Those of the worker. Reading them does not load the journal."""
+        assert self._run_options
+        return self._run_options(self).handler.defaults
 
     @property
     def suspension(self) -> session_pb2.Suspension | None:

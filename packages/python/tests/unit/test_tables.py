@@ -1,18 +1,21 @@
 """SQLModel tables as the types of results, payloads and answers."""
 
 import datetime
+import json
 import uuid
 from dataclasses import dataclass
 from decimal import Decimal
 
 import pytest
 from pydantic import field_serializer, field_validator
+from sqlalchemy.orm import defer
 from sqlalchemy.orm.exc import DetachedInstanceError
 from sqlmodel import Field, Relationship, Session, SQLModel, create_engine
 
 from agenthub import PermanentError
 from agenthub._payloads.schemas import model_of, parse_input
 from agenthub._payloads.tables import check_same_tables
+from agenthub._payloads.values import encode
 from agenthub._steps.codecs import codec_of
 from agenthub.testing._result_changes import result_changes
 from agenthub.v1.task_pb2 import Content
@@ -165,3 +168,34 @@ def test_the_rows_of_payloads_and_answers_are_validated(parse):
     assert parse('{"due": "2030-01-02", "price": 1}').note == ""
     with pytest.raises((PermanentError, ValueError), match="due: Field required; price: Input should be greater"):
         parse('{"price": -1}')
+
+
+class Envelope(SQLModel):
+    model_config = {"extra": "allow"}
+    hidden: Bill | None = Field(default=None, exclude=True)
+
+
+@pytest.mark.parametrize(
+    "wrap",
+    [lambda row: row, lambda row: {"a": [row]}, lambda row: Page(bills=[row]), Found, lambda row: Envelope(extra=row)],
+)
+def test_a_committed_row_without_a_type_is_loaded_or_refused(session, wrap):
+    session.add(bill := Bill(**COLUMNS))
+    session.commit()
+    assert b'"note": "a"' in encode(wrap(bill))[0]
+    with session.begin():
+        bill.note = "b"
+    session.close()
+    with pytest.raises(TypeError, match="refresh the row"):
+        encode(wrap(bill))
+    assert encode(Envelope(hidden=bill))[0] == b"{}"
+
+
+def test_a_row_without_a_type_keeps_its_transaction_and_omits_deferred_columns(session):
+    session.add(bill := Bill(**COLUMNS))
+    session.flush()
+    session.expire(bill, ["note"])
+    assert json.loads(encode(bill)[0])["note"] == "a"
+    session.commit()
+    session.close()
+    assert json.loads(encode(session.get(Bill, 1, options=[defer(Bill.note)]))[0]).keys() == COLUMNS.keys() - {"note"}

@@ -16,6 +16,7 @@ from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 from langgraph.types import Command, Overwrite
 from pydantic import BaseModel, TypeAdapter
 
+from agenthub._payloads.expired_rows import empty_rows
 from agenthub._payloads.tables import restore_rows
 from agenthub._payloads.values import encode
 from agenthub._steps.classes import class_id
@@ -83,7 +84,9 @@ class Results:
     def _serialized(self, value: Any) -> dict[str, Any]:
         """The form of release 0.3.0, and of values that only their own serializer or that of LangGraph can store."""
         if type(value) is not Document and (isinstance(value, BaseModel) or dataclasses.is_dataclass(value)):
-            return {TAG: "object", "class": type(value).__qualname__, "value": json.loads(encode(value, "value")[0])}
+            with empty_rows(allowed=True):
+                fields = json.loads(encode(value, "value")[0])
+            return {TAG: "object", "class": type(value).__qualname__, "value": fields}
         kind, data = self._serializer.dumps_typed([value])
         return {TAG: kind, "value": base64.b64encode(data).decode()}
 

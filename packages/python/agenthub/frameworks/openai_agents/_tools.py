@@ -16,6 +16,7 @@ from agents.tool import invoke_function_tool
 from agents.tool_context import ToolContext
 
 from agenthub._base.logs import log
+from agenthub._payloads.expired_rows import load_tool_rows
 from agenthub._tasks.step_errors import StepError
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared import warn
@@ -93,6 +94,7 @@ class Invoker(Proxy):
             if is_legacy or isinstance(error, StepError) or not error.message.startswith("Invalid JSON input for tool"):
                 raise
             return {"invalid": error.message}
+        load_tool_rows(output)
         if not is_legacy:
             if exact := exact_form(context.tool_call, output):
                 return stored | exact

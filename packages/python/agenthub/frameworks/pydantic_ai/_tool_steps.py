@@ -9,6 +9,7 @@ from pydantic_ai import BinaryContent, ToolReturn
 from pydantic_ai.durable_exec import DurableOperation, DynamicToolsetCallToolParams, ToolsetCallToolParams
 from pydantic_ai.exceptions import SkipToolExecution
 
+from agenthub._payloads.expired_rows import load_tool_rows
 from agenthub.frameworks._shared import dump_value, is_signal, load_value, refuse, warn
 from agenthub.frameworks.pydantic_ai._failures import is_hopeless
 from agenthub.frameworks.pydantic_ai._run import EXTRAS, Run
@@ -46,6 +47,7 @@ async def tool_step(
                 run.lost_usage.add(call_id)
             raise
         live.append(result)
+        load_tool_rows(result)
         payload: Any = operation.result_codec.dump(result)
         extras = stored_usage(before, usage) | ({} if run.is_legacy else exact_values(result))
         return payload | {EXTRAS: extras} if extras else payload
