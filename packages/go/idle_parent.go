@@ -58,7 +58,7 @@ func (j *job) recordIdlePositions(positions map[string]scopePosition) {
 	}
 }
 
-// awaiting describes a handler that only awaits sub-tasks.
+// awaiting describes a handler that only awaits sub-tasks and open waits.
 type awaiting struct {
 	requests  []*scopeCall
 	positions map[string]scopePosition
@@ -80,11 +80,14 @@ func (a *awaiting) survey(s *scope) bool {
 		return false
 	}
 	for _, c := range s.calls {
+		wait := s.job.journal.opened[c.waitID]
 		switch {
 		case c.hasEnded || c.isQueued || c.ctx.Err() != nil:
 			return false
 		case c.kind == callRequest && c.isPublished && !c.hasResult:
 			a.requests = append(a.requests, c)
+		case wait != nil && wait.end == nil:
+			// A step that awaits a sub-task keeps a deadline beside it from suspending the task.
 		case c.body == nil || !a.survey(c.body):
 			return false
 		}

@@ -10,7 +10,7 @@ import type { Run } from './run.ts';
 /** The interval between the lookups of a run doubles, so that slow sub-tasks cost the broker few calls. */
 const LOOKUP_MS = { first: 1_000, max: 30_000 };
 
-/** A handler that only awaits sub-tasks. */
+/** A handler that only awaits sub-tasks and open waits. */
 interface Awaiting {
   readonly requests: readonly Call[];
   /** That of the handler is last. */
@@ -55,7 +55,7 @@ export class IdleParent {
   private async check(): Promise<void> {
     const { deps, recorder } = this.run;
     const [awaiting, turn] = [this.awaiting(), this.checks++];
-    if (awaiting === undefined || awaiting.key === this.recordedKey) return;
+    if (!awaiting?.requests.length || awaiting.key === this.recordedKey) return;
     const { name: mailbox, awaitedId } = awaiting.requests[turn % awaiting.requests.length]!;
     const query = create(GetTaskRequestSchema, { mailbox, taskId: awaitedId!, explain: true });
     // The next check repeats a failed lookup.
@@ -76,9 +76,10 @@ export class IdleParent {
     for (const { id, scheduler, inner, isClosed } of scopes) {
       if (isClosed || !scheduler?.pending.size || scheduler.order.hasOutcomes || scheduler.order.expected)
         return undefined;
-      const accepted = [...scheduler.pending].filter((call) => call.method === 'request' && call.awaitedId);
+      // Open waits count too: a step that awaits a sub-task keeps a deadline beside it from suspending the task.
+      const accepted = [...scheduler.pending].filter((call) => call.awaitedId !== undefined);
       if (accepted.length + (inner?.size ?? 0) < scheduler.pending.size) return undefined;
-      requests.push(...accepted);
+      requests.push(...accepted.filter(({ method }) => method === 'request'));
       positions.push({
         id: IDLE_PREFIX + id,
         position: scheduler.order.handed,

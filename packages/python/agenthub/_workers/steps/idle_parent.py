@@ -80,6 +80,9 @@ class IdleParent:
             if not scope.pending() or scope.turns.is_closed or scope.turns.is_busy:
                 return [], []
             for call in scope.pending():
+                if call.blocked:
+                    # A step that awaits a sub-task keeps a deadline beside it from suspending the task.
+                    continue
                 if call.kind == "request" and call.has_started:
                     requests.append(call)
                 elif call.kind == "step" and call.id in scope.inner:
