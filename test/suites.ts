@@ -11,6 +11,7 @@ export const SUITES = {
   test: [
     'test/unit/',
     'test/sim/core.test.ts',
+    'test/sim/handlers.test.ts',
     // A real broker: requests, steps, `kill -9`, and the protocol of the Go AgentHub
     'test/integration/client/client.test.ts',
     'test/integration/client/replay/errors.test.ts',

@@ -1,10 +1,12 @@
-import type { Delivery, Settlement } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import type { Delivery, Settlement, Write } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import { WaitKind } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import type { SeededRandom } from '../../support/random.ts';
 import type { Mutation } from './interrupter.ts';
 import type { Program } from './program.ts';
 
 /**
- * Chooses the code of each run of one task. The code changes only while the task waits or is held.
+ * Chooses the code of each run of one task. The code changes only while the task waits or is held. It does not change
+ * during a delay between tries, because `hold` does not protect a step that waits for its next try.
  *
  * `rollback`: the new code is deployed at a random wait, and a hold undoes the last deployment. `mixed`: any worker is next.
  */
@@ -12,6 +14,7 @@ export class Deployment implements Mutation {
   private readonly codes: Program[];
   private readonly mode: 'rollback' | 'mixed';
   private readonly random: Pick<SeededRandom, 'chance'>;
+  private readonly retryDelays = new Set<string>();
   private isDeployed = false;
 
   constructor(
@@ -29,12 +32,19 @@ export class Deployment implements Mutation {
     task!.payload = Buffer.from(JSON.stringify(this.codes[0]));
   };
 
+  readonly write = ({ entries }: Write): void => {
+    for (const { entry } of entries)
+      if (entry.case === 'openWait' && entry.value.kind === WaitKind.RETRY)
+        this.retryDelays.add(entry.value.id);
+  };
+
   readonly settlement = ({ verdict }: Settlement): void => {
     if (verdict.case !== 'released') return;
     const { held, suspension } = verdict.value;
     // The broker may keep a held task until another worker starts, but here one worker stands for all.
     if (held !== '') Object.assign(verdict.value, { held: '', afterMs: 1 });
     else if (suspension?.idle?.event?.quietMs !== 0) return;
+    else if (suspension.idle.waits.some((id) => this.retryDelays.has(id))) return;
     this.chooseCode(held !== '');
   };
 

@@ -1,9 +1,11 @@
 import { expect, test } from '@jest/globals';
+import { IDLE_PREFIX } from '../../../src/wire/native/streams/idle-position.ts';
 import { SeededRandom } from '../../support/random.ts';
 import { Deployment } from './deployment.ts';
 import { editable, edited, EDITS } from './edits.ts';
 import { randomProgram } from './generator.ts';
 import type { Mutation } from './interrupter.ts';
+import { combined } from './interrupter.ts';
 import { FORGETS_POSITIONS } from './planted-bugs.ts';
 import type { Block, Program } from './program.ts';
 import { plainStep } from './program.ts';
@@ -27,16 +29,8 @@ export function describeEdits(
     const trials = Object.values(EDITS).flatMap((edit) =>
       (['rollback', 'mixed'] as const).map((mode) => {
         const after = edited(program, edit, random);
-        const { delivery, settlement } = new Deployment(
-          program,
-          after,
-          mode,
-          new SeededRandom(random.below(1e9)),
-        );
-        const mutation: Mutation = {
-          settlement,
-          delivery: (one, run) => (delivery(one), bug.delivery?.(one, run)),
-        };
+        const deployment = new Deployment(program, after, mode, new SeededRandom(random.below(1e9)));
+        const mutation = combined(deployment, bug);
         return rig().run({ program, edited: after, points: [], mutation });
       }),
     );
@@ -102,6 +96,42 @@ export function describeEdits(
       void (task!.payload = Buffer.from(JSON.stringify(run === 1 ? failing : after)));
     const { evidence } = await rig().run({ program, edited: after, points: [], mutation: { delivery } });
     expect(evidence.warnings).toEqual([expect.stringMatching(/^changed: /)]);
+  });
+
+  test('a parent is held if it was edited while its step awaited a clerk, beside a deadline', async () => {
+    const delegate = plainStep('delegate', { body: [{ do: 'request', fails: false }] });
+    const branches: Block[] = [[delegate], [{ do: 'sleep', ms: 3_600_000 }]];
+    const charging = (name: string): Program => ({
+      hasKeys: true,
+      body: [
+        plainStep('charge', { name }),
+        { do: 'race', cancels: false, branches },
+        { do: 'outage' },
+        plainStep('end'),
+      ],
+    });
+    const [program, after] = [charging('charge'), charging('renamed')];
+    const deployment = new Deployment(program, after, 'rollback', { chance: () => true });
+    const idle = new AbortController();
+    const watch: Mutation = {
+      delivery: (_delivery, run) => void (run === 2 && deployment.chooseCode()),
+      write({ entries }) {
+        if (entries.some(({ entry }) => entry.case === 'handOver' && entry.value.id === IDLE_PREFIX))
+          idle.abort();
+      },
+    };
+    const mutation = combined(watch, deployment);
+    const subtasks = { do: 'ask', ms: 20_000 } as const;
+    const trial = await rig().run({
+      program,
+      edited: after,
+      points: [],
+      mutation,
+      subtasks,
+      answerNow: idle.signal,
+    });
+    checkRules([trial]);
+    expect(trial.evidence.warnings).toContainEqual(expect.stringMatching(/^held: /));
   });
 
   if (!plantsBugs) return;

@@ -64,7 +64,8 @@ export function edited(program: Program, edit: Edit, random: SeededRandom): Prog
   return { ...program, body: [...body, program.body.at(-1)!] };
 }
 
-function mapBlocks(block: Block, change: (block: Block) => Block): Block {
+/** Changes each block, the innermost first. */
+export function mapBlocks(block: Block, change: (block: Block) => Block): Block {
   const inner = (one: Block): Block => mapBlocks(one, change);
   return change(
     block.map((op) => ({

@@ -4,7 +4,7 @@ import type { Block, Instruction, Join, Program, Step } from './program.ts';
 
 const HOUR_MS = 3_600_000;
 /** Long enough to free the worker, even after the jitter. */
-const LONG_BACKOFF_MS = 11_000;
+export const LONG_BACKOFF_MS = 11_000;
 const MAX_DEPTH = 3;
 /** After so many calls, a program only completes its open blocks. */
 const CALLS = 9;
@@ -50,6 +50,8 @@ export function randomProgram(
   const random = new SeededRandom(seed);
   const hasKeys = needsKeys || seed % 3 === 0;
   let calls = 0;
+  let mayHaveLosers = false;
+  let pausesBesideLosers = false;
 
   const choose = <T>(...choices: Choice<T>[]): T => {
     const lots = choices.flatMap(([weight, draw]) => Array<() => T>(weight || 0).fill(draw));
@@ -65,19 +67,31 @@ export function randomProgram(
   const block = (place: Place, length: number): Block => Array.from({ length }, () => instruction(place));
 
   function instruction(place: Place): Instruction {
-    const { depth, isInStep, isInBranch, isTimed, mayEmit, mayWait, mayEndAttempt } = place;
+    const { depth, isInStep, isInBranch, isTimed, mayEmit, mayEndAttempt } = place;
     const nests = depth < MAX_DEPTH && calls < CALLS;
     const nested = (): Block => block(inner(place), 1 + random.below(2));
     return choose<Instruction>(
       [6, () => call(place)],
-      [mayEmit && !(hasKeys && isInBranch) && (isInStep ? 12 : 4), () => ({ do: 'emit', varies: !mayWait })],
-      [hasKeys && !isTimed && 2, () => ({ do: 'pause', delaysMs: delays(25) })],
+      [mayEmit && !(hasKeys && isInBranch) && (isInStep ? 12 : 4), () => emit(place)],
+      [hasKeys && !isTimed && 2, pause],
       [mayEndAttempt && (isInBranch ? 4 : 1), () => ({ do: 'outage' })],
       [nests && 6, () => join(place)],
       [nests && 2, () => attempt(place)],
       [nests && depth < 2 && 1, () => ({ do: 'loop', times: 2, body: nested() })],
       [nests && 1, () => ({ do: 'switch', branches: [nested(), nested()] })],
     );
+  }
+
+  function pause(): Instruction {
+    pausesBesideLosers ||= mayHaveLosers;
+    return { do: 'pause', delaysMs: delays(25) };
+  }
+
+  /** Beside the loser of a race, the handler is a branch too. A chunk that follows a branch's own I/O may be repeated. */
+  function emit({ isInStep, mayWait }: Place): Instruction {
+    return pausesBesideLosers && !isInStep
+      ? { do: 'pause', delaysMs: [0] }
+      : { do: 'emit', varies: !mayWait };
   }
 
   function call(place: Place): Instruction {
@@ -140,6 +154,7 @@ export function randomProgram(
         return [{ do: 'receive', name: 'mail', timeoutMs: 0 }];
       return [...block(branch, random.below(2)), call(branch)];
     });
+    mayHaveLosers ||= hasLosers && !place.isInStep;
     return { do: kind, cancels, branches };
   }
 
@@ -157,5 +172,5 @@ export function randomProgram(
   const body: Instruction[] = [];
   while (calls < CALLS - 3) body.push(instruction(HANDLER));
   // The last step makes all facts the arguments of an effect.
-  return { hasKeys, body: [...body, { do: 'emit', varies: false }, step({ ...HANDLER, depth: MAX_DEPTH })] };
+  return { hasKeys, body: [...body, emit(HANDLER), step({ ...HANDLER, depth: MAX_DEPTH })] };
 }

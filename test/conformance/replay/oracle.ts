@@ -13,6 +13,8 @@ export interface Evidence {
   /** Unplanned failures of attempts or of the task. */
   readonly failures: string[];
   readonly replays: ('replay' | 'confirmed replay')[];
+  /** The last run before each replay, except a replay from a step. */
+  readonly deadRuns: number[];
   /** The run that has completed the task; 0 if none has. */
   lastRun: number;
 }
@@ -80,14 +82,16 @@ function hasNoWarning({ warnings, replays }: Evidence): string[] {
   return warnings.filter((warning) => replays.length === 0 || !warning.startsWith('subtask:'));
 }
 
-function* runsOnce({ notes, replays }: Evidence): Iterable<string> {
+function* runsOnce({ notes, replays, deadRuns }: Evidence): Iterable<string> {
   const begun = only(notes, 'begins');
   for (const body of begun) {
     const before = notes.filter(({ path, run }) => path === body.path && run < body.run);
     // The end of an attempt may discard an error that is not final, unless an effect depends on it.
     if (only(before, 'fact').some(({ value }) => !value.startsWith('error')))
       yield `${body.scope} follows the step's outcome`;
-    if (only(before, 'begins').some((other) => tryOf(other) > tryOf(body)))
+    // A replay gives new tries to a step whose final error the handler has not got.
+    const deadRun = deadRuns.findLast((run) => run < body.run) ?? 0;
+    if (only(before, 'begins').some((other) => other.run > deadRun && tryOf(other) > tryOf(body)))
       yield `${body.scope} follows a later try`;
   }
   yield* duplicates(begun.filter(({ path }) => stepAround(path) === '').map(({ scope }) => scope));

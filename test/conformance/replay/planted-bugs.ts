@@ -9,12 +9,12 @@ type Event = StreamEvent['event'];
 
 interface PlantedBug extends Mutation {
   readonly breaks: Rule;
-  /** A seed that detects the bug in TypeScript, which is tried first. */
+  /** A seed that detects the bug in the simulation `handlers`, which is tried first. */
   readonly hint: number;
 }
 
 /** Changes the events that a run gets. Returning false replaces the event by one of an unknown kind. */
-function misread(change: (event: Event, all: readonly Event[]) => unknown): Mutation {
+export function misread(change: (event: Event, all: readonly Event[]) => unknown): Mutation {
   return {
     delivery({ task }) {
       const journal = task?.continuation?.journal;

@@ -5,7 +5,7 @@ import { RULES } from './oracle.ts';
 import { PLANTED_BUGS } from './planted-bugs.ts';
 import { describeRandomHandlers } from './suite.ts';
 
-describeRandomHandlers('1-4', (interpreter) => interpreter === 'TypeScript');
+describeRandomHandlers('1-4', 'short');
 
 test('each rule of the oracle has a planted bug', () => {
   expect(new Set(Object.values(PLANTED_BUGS).map(({ breaks }) => breaks))).toEqual(

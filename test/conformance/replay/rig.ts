@@ -86,7 +86,7 @@ export class Rig {
       unless(['precondition', 'not_found'], hub.answer({ mailbox: 'children', id: child.id }, 'yes'));
     const arrive = (): void => {
       this.record({ ...call, kind: 'subtask', run: Number(run), scope, value: child.id });
-      if (wait?.do === 'ask') clock.after(wait.ms, () => void answer());
+      if (wait?.do === 'ask') void sleep(clock, wait.ms, trial!.plan.answerNow).then(answer);
     };
     if (wait) {
       await context.step('arrive', arrive);

@@ -23,10 +23,15 @@ const range = (first: number, last = first): number[] =>
  * Defines the tests of all interpreters. `HANDLER_SEEDS=17` or `HANDLER_SEEDS=100-200` selects other programs. A seed fixes the
  * program, but not the timing.
  */
-export function describeRandomHandlers(seeds: string, plantsBugsIn: (interpreter: string) => boolean): void {
+export function describeRandomHandlers(seeds: string, form: 'short' | 'full'): void {
   const [first, last] = (process.env['HANDLER_SEEDS'] ?? seeds).split('-').map(Number);
 
-  describe.each(Object.entries(INTERPRETERS))('%s', (name, interpreter) => {
+  // The simulations run further seeds and the planted bugs in TypeScript.
+  const interpreters = Object.entries(INTERPRETERS).filter(
+    ([name]) => form === 'short' || name !== 'TypeScript',
+  );
+
+  describe.each(interpreters)('%s', (_name, interpreter) => {
     let broker: TestBroker;
     let rig: Rig;
     let close: () => Promise<void>;
@@ -81,7 +86,7 @@ export function describeRandomHandlers(seeds: string, plantsBugsIn: (interpreter
       TIMEOUT_MS,
     );
 
-    describeEdits(() => rig, interpreter, range(first!, last), plantsBugsIn(name));
+    describeEdits(() => rig, interpreter, range(first!, last), form === 'full');
 
     test(
       'the call of each failing handler runs again when the table says',
@@ -103,14 +108,14 @@ export function describeRandomHandlers(seeds: string, plantsBugsIn: (interpreter
       expect(observed).toEqual(handlers.map(() => expect.stringMatching(/^confirmed replay/)));
     });
 
-    if (!plantsBugsIn(name)) return;
+    if (form === 'short') return;
     test.each(Object.entries(PLANTED_BUGS))(
       'the oracle detects the planted bug: %s',
       async (_, bug) => {
         const shows = ({ violations }: Trial): boolean =>
           violations.some((one) => one.startsWith(bug.breaks));
         let isDetected = false;
-        for (const seed of [bug.hint, ...range(1, SEEDS_PER_BUG)])
+        for (const seed of range(1, SEEDS_PER_BUG))
           isDetected ||= (await rig.runAtAllPoints(randomProgram(seed, interpreter), bug, shows)).some(shows);
         expect(isDetected).toBe(true);
       },

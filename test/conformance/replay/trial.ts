@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from 'node:util';
 import type { Hub, StreamEvent, TaskRef } from '../../../src/client/index.ts';
 import { Admin, HubError } from '../../../src/client/index.ts';
 import type { Clock } from '../../../src/std/clock.ts';
@@ -31,7 +30,9 @@ export interface Plan {
   /** The caller ends a sleep that is all that the task waits for. */
   readonly wakes?: boolean;
   /** Each sub-task sleeps that long, or asks a clerk who answers that late. Default: sub-tasks end within 30 ms. */
-  readonly subtasks?: { readonly do: 'ask' | 'sleep'; readonly ms: number } | undefined;
+  readonly subtasks?: { readonly do: 'ask' | 'sleep'; readonly ms: number };
+  /** Makes that clerk answer at once. */
+  readonly answerNow?: AbortSignal;
   /** Lets the task become a dead letter, and replays it. With `recovers`, no sub-task fails after a replay. */
   readonly deadLetters?: {
     readonly maxAttempts: number;
@@ -76,6 +77,7 @@ export class Trial {
       warnings: [],
       failures: [],
       replays: [],
+      deadRuns: [],
       lastRun: 0,
     };
     this.traffic = {
@@ -142,6 +144,7 @@ export class Trial {
       hub.call(Admin.method.replayDeadLetters, { mailbox: task.mailbox, taskIds: [task.id], confirm });
     await Promise.all(this.inputs.values());
     this.traffic.replays++;
+    evidence.deadRuns.push(this.traffic.runs);
     const isReplayed = (await unless(['precondition'], replay(false))) !== undefined;
     if (!isReplayed) await replay(true);
     evidence.replays.push(isReplayed ? 'replay' : 'confirmed replay');
@@ -166,8 +169,9 @@ export class Trial {
     const { notes, lastRun, program } = this.evidence;
     const hasArrived = (cleanup: Note): boolean =>
       notes.some(({ kind, path }) => kind === 'subtask' && path === cleanup.path) ||
-      this.keptCleanups.some(({ path, facts }) =>
-        isDeepStrictEqual([...facts, `${path}=registered`], cleanup.facts),
+      this.keptCleanups.some(
+        ({ path, facts }) =>
+          path === cleanup.path && facts.every((fact, index) => fact === cleanup.facts[index]),
       );
     const last = `.${program.body.at(-1)!.label ?? program.body.length - 1}`;
     return (
@@ -208,8 +212,11 @@ export class Trial {
   }
 }
 
+/** Its message is the report of a trial. */
+export class BrokenRule extends Error {}
+
 /** Throws the report of the first trial that has broken a rule. */
 export function checkRules(trials: readonly Trial[]): void {
   const failed = trials.find(({ violations }) => violations.length > 0);
-  if (failed) throw new Error(failed.report());
+  if (failed) throw new BrokenRule(failed.report());
 }

@@ -263,14 +263,25 @@ export const SIMULATIONS = {
     },
   },
   handlers: {
-    title: 'random handlers in the TypeScript SDK, with crashes, restarts, edits and replays',
-    seeds: { short: 300, long: 10_000 },
-    load: async () => (await import('./handlers/scenarios.ts')).runHandler,
+    title: 'random handlers in the TypeScript SDK, with crashes, edits and restarts',
+    seeds: { short: 300, long: 5000 },
+    load: async () => (await import('./handlers/run.ts')).runHandler,
   },
   'handler-points': {
     title: 'random handlers in the TypeScript SDK, interrupted at each write and settlement in turn',
-    seeds: { short: 10, long: 500 },
-    load: async () => (await import('./handlers/scenarios.ts')).runHandlerAtAllPoints,
+    seeds: { short: 10, long: 200 },
+    load: async () => (await import('./handlers/run.ts')).runAllPoints,
+  },
+  'handler-replays': {
+    title: 'random handlers in the TypeScript SDK, whose dead letters are replayed',
+    seeds: { short: 50, long: 2000 },
+    load: async () => (await import('./handlers/run.ts')).runReplays,
+  },
+  'last-waits': {
+    title:
+      'random handlers in the TypeScript SDK that return early, or change between tries or as idle parents',
+    seeds: { short: 100, long: 2000 },
+    load: async () => (await import('./handlers/run.ts')).runLastWaits,
   },
   answerers: {
     title: 'one broker with faults, whose waits have answerers and get the inputs of strangers',

@@ -2,6 +2,7 @@ import { BROKEN_WORKER_BUGS } from './broken-worker-bugs.ts';
 import { BROKER_BUGS } from './broker-bugs.ts';
 import { CLUSTER_BUGS } from './cluster-bugs.ts';
 import { ERASURE_BUGS } from './erasure-bugs.ts';
+import { HANDLER_BUGS } from './handler-bugs.ts';
 import { HOLD_BUGS } from './hold-bugs.ts';
 import { KEY_BUGS } from './key-bugs.ts';
 import { LOAD_BUGS } from './load-bugs.ts';
@@ -45,6 +46,7 @@ export const BUGS = {
   'mixed features': MIXED_BUGS,
   steps: STEP_BUGS,
   'waits and cleanups': WAIT_BUGS,
+  'random handlers': HANDLER_BUGS,
   'shared windows': WINDOW_BUGS,
   erasure: ERASURE_BUGS,
 };

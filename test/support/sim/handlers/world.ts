@@ -1,9 +1,12 @@
 import type { Client } from '../../../../src/api/client.ts';
 import { Hub } from '../../../../src/client/hub.ts';
 import { silent } from '../../../../src/std/logger.ts';
-import type { Note } from '../../../conformance/replay/program.ts';
+import { randomProgram } from '../../../conformance/replay/generator.ts';
+import type { Note, Program } from '../../../conformance/replay/program.ts';
 import { MAILBOX, Rig } from '../../../conformance/replay/rig.ts';
 import type { Interceptor } from '../../../conformance/replay/session-proxy.ts';
+import type { Plan, Trial } from '../../../conformance/replay/trial.ts';
+import { checkRules } from '../../../conformance/replay/trial.ts';
 import { workOnPrograms } from '../../../conformance/replay/typescript/handler.ts';
 import { SeededRandom } from '../../random.ts';
 import { ProcessClock } from '../fakes/process-clock.ts';
@@ -13,9 +16,10 @@ import { SimLink } from './link.ts';
 
 /** Shorter than the sleeps that must lose their races. */
 const TASK_LIMIT_MS = 20 * 60_000;
+const UNREADABLE_FIELDS = /"(lease|payload|stack|events)":("(\\.|[^"])*"|\[[^\]]*\]),?/g;
 
 /** What can happen to the worker. After `stop` and `kill`, a new worker starts. */
-export type WorkerFault = 'stop' | 'kill' | 'disconnect';
+type WorkerFault = 'stop' | 'kill' | 'disconnect';
 
 interface SdkProcess {
   readonly hub: Hub;
@@ -30,6 +34,7 @@ export class HandlerWorld {
   rig!: Rig;
   /** When a handler last did something. */
   lastNoteAt = 0;
+  private readonly seed: number;
   private readonly trace: ((line: string) => void) | undefined;
   private readonly maxLatencyMs: number;
   private broker!: Client;
@@ -38,6 +43,7 @@ export class HandlerWorld {
 
   constructor(seed: number, trace?: (line: string) => void) {
     const start = this.clock.now();
+    this.seed = seed;
     // The generator uses the seed itself.
     this.random = new SeededRandom(~seed);
     this.maxLatencyMs = this.pick([0.2, 2, 10]);
@@ -55,6 +61,18 @@ export class HandlerWorld {
       await this.startWorker();
       await scenario();
     });
+  }
+
+  /** The handler of the seed. With an even seed, up to two of its steps have long delays between their tries. */
+  program({ needsKeys = false } = {}): Program {
+    return randomProgram(this.seed, { needsKeys, canCancel: true }, this.seed % 2 === 0 ? 2 : 0);
+  }
+
+  /** Runs one task. @throws BrokenRule */
+  async check(plan: Pick<Plan, 'program'> & Partial<Plan>): Promise<Trial> {
+    const trial = await this.rig.run({ points: [], mutation: {}, ...plan });
+    checkRules([trial]);
+    return trial;
   }
 
   pick<T>(items: readonly T[]): T {
@@ -95,7 +113,7 @@ export class HandlerWorld {
       clock: this.clock,
       processClock: clock,
       latencyMs: () => random.float() * this.maxLatencyMs * (random.chance(0.02) ? 10 : 1),
-      trace: trace && ((line: string) => trace(`${name} ${line}`)),
+      trace: trace && ((line: string) => trace(`${name} ${line.replace(UNREADABLE_FIELDS, '')}`)),
     };
     const hub = new Hub(
       {

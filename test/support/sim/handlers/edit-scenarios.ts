@@ -1,0 +1,96 @@
+/** What happens to one task of a random handler whose code changes. No effect may get a second key. */
+import type { Timer } from '../../../../src/std/clock.ts';
+import { Deployment } from '../../../conformance/replay/deployment.ts';
+import { editable, edited, EDITS, mapBlocks } from '../../../conformance/replay/edits.ts';
+import { LONG_BACKOFF_MS } from '../../../conformance/replay/generator.ts';
+import type { Mutation } from '../../../conformance/replay/interrupter.ts';
+import { combined } from '../../../conformance/replay/interrupter.ts';
+import type { Instruction, Program } from '../../../conformance/replay/program.ts';
+import { plainStep } from '../../../conformance/replay/program.ts';
+import { BrokenRule } from '../../../conformance/replay/trial.ts';
+import type { HandlerWorld } from './world.ts';
+
+/** A worker looks up the sub-tasks of an idle parent at least every 30 s. */
+const IDLE_MS = 31_000;
+/** Reordered sleeps without keys get each other's durations, so even the loser of a race must end in time. */
+const MAX_SLEEP_MS = 120_000;
+const MODES = ['rollback', 'mixed'] as const;
+
+/** A random edit is deployed while the task is suspended. */
+export async function edit(world: HandlerWorld): Promise<void> {
+  const program = protectedByHold(world.program());
+  const after = edited(program, world.pick(Object.values(EDITS)), world.random);
+  const mutation = new Deployment(program, after, world.pick(MODES), world.random);
+  await world.check({ program, edited: after, mutation });
+}
+
+/** A random edit is also deployed while the task only awaits sub-tasks that wait. The old worker is stopped or killed. */
+export async function idleParent(world: HandlerWorld): Promise<void> {
+  const { clock, random } = world;
+  const { hasKeys, body } = world.program();
+  const parent = body.toSpliced(random.below(body.length), 0, { do: 'request', fails: false });
+  // A handler that has thrown records no position while its other steps finish.
+  const program = protectedByHold({ hasKeys, body: parent }, 'outage');
+  const after = edited(program, world.pick(Object.values(EDITS)), random);
+  const deployment = new Deployment(program, after, world.pick(MODES), random);
+  let restarts = 2;
+  let idleSince: number | undefined;
+  let timer: Timer | undefined;
+  const restartIfIdle = (): void => {
+    if (clock.now() - world.lastNoteAt < IDLE_MS) timer = clock.after(1000, restartIfIdle);
+    else if (restarts-- > 0) {
+      idleSince = world.lastNoteAt;
+      void world.inject(world.pick(['stop', 'kill'] as const));
+    }
+  };
+  const watch: Mutation = {
+    delivery() {
+      // The handler may have continued while its worker was stopping.
+      if (idleSince === world.lastNoteAt) deployment.chooseCode();
+      idleSince = undefined;
+      timer = clock.after(IDLE_MS, restartIfIdle);
+    },
+    settlement: () => timer?.cancel(),
+  };
+  const subtasks = { do: world.pick(['ask', 'sleep'] as const), ms: IDLE_MS + 5000 };
+  await world.check({ program, edited: after, mutation: combined(watch, deployment), subtasks });
+}
+
+/** The new code returns after its first step. The task gets a warning exactly if that code has run. */
+export async function earlyReturn(world: HandlerWorld): Promise<void> {
+  const { hasKeys, body } = editable(world.program());
+  const returning = { hasKeys, body: [plainStep('first')] };
+  const whole = { hasKeys, body: [...returning.body, ...body] };
+  const mutation = new Deployment(whole, returning, 'rollback', world.random);
+  // A trial waits for the last step of its `program`, which both codes must reach.
+  const trial = await world.check({ program: returning, edited: whole, mutation });
+  const { notes, lastRun, warnings } = trial.evidence;
+  const isEarly = notes.every(({ run, path }) => run !== lastRun || path === '.first');
+  if (isEarly !== warnings.some((warning) => warning.startsWith('early_return:')))
+    throw new BrokenRule(`exactly an early return gets a warning: [${warnings.join()}]\n${trial.report()}`);
+}
+
+/** A fix inserts a step while the task waits for the next try of its first step. That holds no task. */
+export async function fixDuringDelay(world: HandlerWorld): Promise<void> {
+  const { hasKeys, body } = editable(world.program());
+  const failing = plainStep('failing', { failures: 1, maxAttempts: 2, backoffMs: LONG_BACKOFF_MS });
+  const program = { hasKeys, body: [failing, ...body] };
+  const fixed = { hasKeys, body: [plainStep('fix'), ...program.body] };
+  const delivery: Mutation['delivery'] = ({ task }, run) => {
+    if (run > 1) task!.payload = Buffer.from(JSON.stringify(fixed));
+  };
+  const settlement: Mutation['settlement'] = ({ verdict }) => {
+    if (verdict.case === 'released' && verdict.value.held !== '') world.rig.fail('a fix is held');
+  };
+  await world.check({ program, edited: fixed, mutation: { delivery, settlement } });
+}
+
+/** Removes the handler's own I/O: while one branch pauses before a renamed step, another branch may pass the last wait. */
+function protectedByHold(program: Program, alsoRemoved?: Instruction['do']): Program {
+  const body = mapBlocks(program.body, (block) =>
+    block
+      .filter((op) => op.do !== 'pause' && op.do !== alsoRemoved)
+      .map((op) => (op.do === 'sleep' ? { ...op, ms: Math.min(op.ms, MAX_SLEEP_MS) } : op)),
+  );
+  return editable({ ...program, body });
+}
