@@ -11,8 +11,8 @@ import type { Agent } from './agent-site.ts';
 import { openSite } from './agent-site.ts';
 import { expectNoReplayWarning, expectReleasedKeys } from './checks.ts';
 
-const UNDISTURBED: readonly Call[] = ['plan', 'orders', 'policy', 'decide', 'refunds', 'answer'];
-const ANSWER = 'The money is on its way.';
+export const UNDISTURBED: readonly Call[] = ['plan', 'orders', 'policy', 'decide', 'refunds', 'answer'];
+export const ANSWER = 'The money is on its way.';
 
 /**
  * Runs one conversation, and kills its worker at each of the `kills`. The first worker has the SDK of the release, and the

@@ -73,7 +73,8 @@ def checkpoints(task, job):
 async def main():
     async with Hub() as hub:
         for handler in rows, patches, hooks, checkpoints:
-            hub.work(handler.__name__, handler)
+            defaults = "0.5" if handler is patches and when == "before" else None
+            hub.work(handler.__name__, handler, defaults=defaults)
         await hub.wait_closed()
 
 

@@ -10,6 +10,8 @@ from agenthub import current_job
 @dataclass
 class Order:
     id: str
+    # Large enough for a patch, which release 0.4.0 can't read.
+    notes: str = "." * 2000
 
 
 @dataclass
@@ -24,6 +26,7 @@ class Case:
 
     async def refund(self, euros):
         """The shop gets the right id only if the state has the order exactly once."""
+        self.orders[0].notes += "refunded"
         return await shop.refund(",".join(each.id for each in self.orders), euros, key=current_job().step_key)
 
 

@@ -9,14 +9,14 @@ import { connect } from '../../../../src/client/index.ts';
 
 const baseURL = process.env['OPENAI_BASE_URL']!;
 const model = createOpenAICompatible({ name: 'openai', baseURL, includeUsage: true })(shop.MODEL);
-const contextSchema = z.custom<{ orders: string[] }>();
+const contextSchema = z.custom<{ orders: { id: string; notes: string }[] }>();
 
 const tools = {
   look_up_order: tool({
     inputSchema: z.object({ order_id: z.string() }),
     contextSchema,
     execute({ order_id }, { context }) {
-      context.orders.push(order_id);
+      context.orders.push({ id: order_id, notes: '.'.repeat(2_000) });
       return shop.lookUpOrder(order_id);
     },
   }),
@@ -28,7 +28,10 @@ const tools = {
   refund: tool({
     inputSchema: z.object({ order_id: z.string(), euros: z.int() }),
     contextSchema,
-    execute: ({ euros }, { context }) => shop.refund(context.orders.join(), euros, toolStep().idempotencyKey),
+    execute({ euros }, { context: { orders } }) {
+      orders[0]!.notes += 'refunded';
+      return shop.refund(orders.map(({ id }) => id).join(), euros, toolStep().idempotencyKey);
+    },
   }),
 };
 
