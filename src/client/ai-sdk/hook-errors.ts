@@ -6,6 +6,7 @@ import { isRecorded } from '../steps/errors.ts';
 import { defaultsOf } from '../steps/handler-options.ts';
 import { diagnose } from '../steps/service-errors.ts';
 import { errorsIn, failureOf } from '../workers/handler-error.ts';
+import { isTransientDatabaseError } from './database-errors.ts';
 import type { DurableOptions } from './options.ts';
 
 /** Replay version 1 can't record a final error. */
@@ -19,5 +20,6 @@ export function hasFinalHooks(job: Job, options: DurableOptions): boolean {
 export function mayBeRefusal(job: Job, error: unknown): boolean {
   if (job.signal.aborted || !isRecorded(error) || failureOf(error).kind !== 'attempt') return false;
   if (errorsIn(error).some((one) => one instanceof StepError || one instanceof HubError)) return false;
+  if (errorsIn(error).some(isTransientDatabaseError)) return false;
   return diagnose(error, job.currentRun.deps.clock.now(), false).kind !== 'outage';
 }

@@ -266,3 +266,28 @@ test.each([
     expect(await runTask(agent, {}, {}, defaults)).toMatchObject({ result: [{ text }], text });
   }
 });
+
+test.each([
+  [{ message: 'Connection terminated unexpectedly' }, 'succeeded'],
+  [{ code: '57P01', severity: 'FATAL' }, 'succeeded'],
+  [{ code: 'PROTOCOL_CONNECTION_LOST' }, 'succeeded'],
+  [{ name: 'MongoServerSelectionError' }, 'succeeded'],
+  [{ name: 'SequelizeDatabaseError', original: { code: 'ECONNRESET' } }, 'succeeded'],
+  [{ code: '23505', severity: 'ERROR' }, 'failed'],
+  [{ code: '40301' }, 'failed'],
+  [{ message: 'blocked: Connection terminated unexpectedly' }, 'failed'],
+])('after the database error %j in a hook, the task has %s', async (fields, outcome) => {
+  const errors = [new Error('Failed query', { cause: Object.assign(new Error('failed'), fields) })];
+  const prepareStep = () => {
+    const error = errors.pop();
+    if (error) throw error;
+  };
+  const agent = await agentOf(chat, generateText);
+  const to = `type:${randomUUID()}`;
+  await hub.work(
+    to,
+    (_task, context) => agent.run((settings) => durable(context, { ...settings, prepareStep })),
+    { defaults: '0.5' },
+  );
+  expect(await hub.request({ to, backoffMs: 1 }).catch(({ result }) => result)).toMatchObject({ outcome });
+});

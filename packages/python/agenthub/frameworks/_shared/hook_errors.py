@@ -11,6 +11,7 @@ from agenthub._steps.service_errors import diagnose, has_outage_class
 from agenthub._tasks.failures import chain_of
 from agenthub._tasks.step_errors import failure_of
 from agenthub._workers.job import Job
+from agenthub.frameworks._shared.database_errors import is_transient_database_error
 from agenthub.frameworks._shared.options import HookErrorsOption
 from agenthub.frameworks._shared.refusals import is_signal, run_of, warn
 from agenthub.frameworks._shared.steps import IsPermanent, next_step_id
@@ -31,7 +32,8 @@ def is_refusal(job: Job, option: HookErrorsOption, is_own: IsOwn, error: Excepti
 
 def may_be_refusal(error: Exception) -> bool:
     """The rule of "final". The text of the error does not count, because it may quote the user."""
-    return is_from_program(error) and not any(map(has_outage_class, chain_of(error)))
+    is_transient = any(has_outage_class(each) or is_transient_database_error(each) for each in chain_of(error))
+    return is_from_program(error) and not is_transient
 
 
 def is_from_program(error: Exception) -> bool:

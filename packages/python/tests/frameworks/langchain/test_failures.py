@@ -158,7 +158,7 @@ def test_a_hook_is_retried_after_an_error_of_native_code(hub, provider, tmp_path
         sqlite3.connect(paths.pop()).close()
 
     paths = [":memory:", tmp_path / "missing" / "database"]
-    assert run(hub, handler_of("invoke", chat(provider), middleware=[load]), warns="hook_errors").value == "done"
+    assert run(hub, handler_of("invoke", chat(provider), middleware=[load])).value == "done"
 
 
 def test_an_invalid_response_is_requested_again(hub, provider):
