@@ -12,7 +12,7 @@ from agenthub.frameworks.openai_agents._items import call_part, fields_of_item
 
 class RunOutput:
     def __init__(self, target: Output, guardrails: int) -> None:
-        self.target, self._guardrails = target, guardrails
+        self.target, self.pending_guardrails = target, guardrails
         self.failed: set[str] = set()
         """The ids of the calls whose result is the text of an error."""
         self._held: list[Chunk] = []
@@ -22,10 +22,10 @@ class RunOutput:
 
     @property
     def is_open(self) -> bool:
-        return self._guardrails <= 0
+        return self.pending_guardrails <= 0
 
     async def note_passed_guardrail(self) -> None:
-        self._guardrails -= 1
+        self.pending_guardrails -= 1
         await self.emit()
 
     async def emit(self, *chunks: Chunk) -> None:

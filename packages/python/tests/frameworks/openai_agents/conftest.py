@@ -20,6 +20,7 @@ def run(address, mailbox):
     """Streams one task of a function without parameters, and answers its questions in order. Returns the stream."""
 
     async def main(function, answers, fields):
+        warns = fields.pop("warns", None)
         async with Hub(address) as hub, asyncio.timeout(TIMEOUT_S):
             hub.work(mailbox, lambda task, job: function(), **fields.pop("defaults", {}))
             stream = hub.stream(mailbox, backoff_ms=1, **fields)
@@ -33,7 +34,7 @@ def run(address, mailbox):
                     # The cost of another step is that of the model calls inside it.
                     stream.cost += event.cost if event.name == "model" else 0
             stream.output = stream.result.text() if stream.result.outcome == "succeeded" else stream.result.error
-            assert_warns(await hub.get_task(mailbox, stream.id, include_history=True))
+            assert_warns(await hub.get_task(mailbox, stream.id, include_history=True), warns)
             return stream
 
     return lambda function, *answers, **fields: asyncio.run(main(function, list(answers), fields))

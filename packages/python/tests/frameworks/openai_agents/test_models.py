@@ -159,7 +159,9 @@ def test_a_consumer_of_the_stream_gets_the_same_text_items_and_usage_in_a_later_
     assert runs[0][::2] == ("One. Two.", 2 * TOKENS)
 
 
-def test_a_check_that_runs_beside_a_stream_stops_it_at_the_same_text_in_a_later_run(run):
+@pytest.mark.short
+@pytest.mark.parametrize("has_step", [False, True])
+def test_a_check_beside_a_replayed_stream_warns_unless_both_are_in_one_step(run, has_step):
     class Writer(agents.Model):
         get_response = None
 
@@ -171,7 +173,7 @@ def test_a_check_that_runs_beside_a_stream_stops_it_at_the_same_text_in_a_later_
                 yield ResponseTextDeltaEvent.construct(type="response.output_text.delta", delta=letter)
             await asyncio.Event().wait()
 
-    async def handler():
+    async def read():
         result, text, check = Runner.run_streamed(Agent("a", model=Writer()), "Hello"), "", None
         async for event in result.stream_events():
             text += event.data.delta if event.type == "raw_response_event" else ""
@@ -180,14 +182,45 @@ def test_a_check_that_runs_beside_a_stream_stops_it_at_the_same_text_in_a_later_
                 check.add_done_callback(lambda _: is_checked.set())
             if check and check.done():
                 result.cancel()
-        texts.append(text)
+        return text
+
+    async def handler():
+        texts.append(await (current_job().step("read", read) if has_step else read()))
         await current_job().ask({})
         if len(texts) == 1:
             raise ConnectionError
 
     texts, is_checked, checker = [], asyncio.Event(), Agent("b", model=model_of("Stop."))
-    run(handler, "")
+    run(handler, "", warns=None if has_step else "inside one step")
     assert texts == ["abcd", "abcd"]
+
+
+def test_an_input_guardrail_beside_a_replayed_stream_gives_no_warning(run):
+    class Writer(agents.Model):
+        get_response = None
+
+        async def stream_response(self, **request):
+            has_begun.set()
+            async for event in model_of("Done.").stream_response(**request):
+                while not results[-1].input_guardrail_results:
+                    await asyncio.sleep(0.001)
+                yield event
+
+    async def guard(*_):
+        await has_begun.wait()
+        return GuardrailFunctionOutput(None, False)
+
+    async def handler():
+        results.append(Runner.run_streamed(agent, "Hello"))
+        async for _ in results[-1].stream_events():
+            pass
+        if len(results) == 1:
+            raise ConnectionError
+        return results[-1].final_output
+
+    results, has_begun = [], asyncio.Event()
+    agent = Agent("a", model=Writer(), input_guardrails=[agents.InputGuardrail(guard)])
+    assert run(handler).output == "Done."
 
 
 def test_structured_output_is_parsed_and_not_emitted(run):
