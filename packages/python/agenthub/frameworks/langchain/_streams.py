@@ -32,6 +32,10 @@ class Stream:
             return False
         if self._ends and (are_done(self._ends) or (len(self.chunks) > 2 and is_only_usage(self.chunks[-2]))):
             return False
+        # Gemini sends its usage in every chunk, but a gateway may send it only at the end.
+        has_early_usage = len(self.chunks) <= 2 or any(each.usage_metadata for each in self.chunks[:-2])
+        if self._provider in GOOGLE and self.usage() and not has_early_usage:
+            return False
         is_checked = bool(self._ends) or self._provider.partition("-")[0] in CHECKED_PROVIDERS
         return is_checked and not any(has_finish(each.response_metadata) for each in reversed(self.chunks))
 

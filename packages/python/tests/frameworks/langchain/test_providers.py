@@ -13,6 +13,7 @@ from langchain_google_genai import ChatGoogleGenerativeAI
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.graph import START, MessagesState, StateGraph
 from mock_provider import Call, HttpError, Reply, turns
+from mock_vendors import Google
 from plain_or_durable import TLS, chat, last_text
 from provider_suite import ANSWER, ProviderSuite, all_apis, refund_of
 from scripted import asking, run
@@ -96,6 +97,18 @@ def test_a_reported_failure_is_not_cached(hub, provider, stream):
     agent = create_agent(chat(provider, cache=InMemoryCache()), middleware=durable(stream=stream))
     assert [run(hub, lambda task, job: last_text(agent.invoke(asking()))).value for _ in "12"] == [ANSWER] * 2
     assert len(provider.requests) == 2
+
+
+def test_the_only_usage_of_a_gemini_stream_replaces_the_finish_reason(hub, provider, monkeypatch):
+    def events(*arguments):
+        *chunks, last = original(*arguments)
+        return [*({"candidates": each["candidates"]} for each in chunks), last]
+
+    original = Google.events
+    monkeypatch.setattr(Google, "events", events)
+    provider.reset(lambda request: "Again." if request.repeats else Reply(ANSWER, finish=None))
+    agent = create_agent(model_of(provider, "google"), middleware=durable())
+    assert run(hub, lambda task, job: last_text(agent.invoke(asking()))).value == ANSWER
 
 
 def turn_with(node, **options):
