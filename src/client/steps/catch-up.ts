@@ -44,10 +44,11 @@ export class CatchUp {
   }
 
   /** Call when the scope gets an outcome. `count` is `Order.handed`, which omits unrecorded errors. */
-  handed({ id, kind, outcome, recordedAt = Infinity }: Call, count: number): void {
+  handed({ id, kind, outcome, entry, recordedAt }: Call, count: number): void {
     const { number, position } = this.suspension;
     this.count = count;
-    this.hasNewOutcome ||= kind !== 'subtask' && recordedAt > number;
+    // A cancelled wait has only its entry.
+    this.hasNewOutcome ||= kind !== 'subtask' && (recordedAt ?? entry?.number ?? Infinity) > number;
     // Example: charge; ask; ship; crash. If the new code omits `charge`, `ship` must not count in its place.
     if (kind !== 'subtask' && this.laterCalls.has(id)) this.laterCount++;
     this.isPast ||= count - this.laterCount + (outcome?.kind === 'unrecorded' ? 1 : 0) > position;

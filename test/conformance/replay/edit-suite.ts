@@ -134,6 +134,24 @@ export function describeEdits(
     expect(trial.evidence.warnings).toContainEqual(expect.stringMatching(/^held: /));
   });
 
+  if (interpreter.canCancel)
+    test('a renamed step beside a question is held, although an earlier race has cancelled a sleep', async () => {
+      const ask: Block = [{ do: 'ask', timeoutMs: 0 }];
+      const deadline: Block = [{ do: 'sleep', ms: 3_600_000 }];
+      const paying = (name: string): Program => ({
+        hasKeys: true,
+        body: [
+          { do: 'race', cancels: true, branches: [[plainStep('quote')], deadline] },
+          plainStep('reserve'),
+          { do: 'all', cancels: false, branches: [[plainStep('pay', { name, body: ask })], ask] },
+          plainStep('end'),
+        ],
+      });
+      const [program, after] = [paying('pay'), paying('renamed')];
+      const mutation = new Deployment(program, after, 'rollback', { chance: () => true });
+      checkRules([await rig().run({ program, edited: after, points: [], mutation })]);
+    });
+
   if (!plantsBugs) return;
   test('an effect gets two keys, if an edited handler need not catch up', async () => {
     const violations = (await runEdited(2, FORGETS_POSITIONS)).flatMap((trial) => trial.violations);

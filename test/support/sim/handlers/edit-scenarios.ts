@@ -14,14 +14,12 @@ import type { HandlerWorld } from './world.ts';
 const IDLE_MS = 31_000;
 /** Reordered sleeps without keys get each other's durations, so even the loser of a race must end in time. */
 const MAX_SLEEP_MS = 120_000;
-const MODES = ['rollback', 'mixed'] as const;
 
 /** A random edit is deployed while the task is suspended. */
 export async function edit(world: HandlerWorld): Promise<void> {
   const program = protectedByHold(world.program());
-  const after = edited(program, world.pick(Object.values(EDITS)), world.random);
-  const mutation = new Deployment(program, after, world.pick(MODES), world.random);
-  await world.check({ program, edited: after, mutation });
+  const { after, deployment } = randomEdit(world, program);
+  await world.check({ program, edited: after, mutation: deployment });
 }
 
 /** A random edit is also deployed while the task only awaits sub-tasks that wait. The old worker is stopped or killed. */
@@ -29,10 +27,9 @@ export async function idleParent(world: HandlerWorld): Promise<void> {
   const { clock, random } = world;
   const { hasKeys, body } = world.program();
   const parent = body.toSpliced(random.below(body.length), 0, { do: 'request', fails: false });
-  // A handler that has thrown records no position while its other steps finish.
-  const program = protectedByHold({ hasKeys, body: parent }, 'outage');
-  const after = edited(program, world.pick(Object.values(EDITS)), random);
-  const deployment = new Deployment(program, after, world.pick(MODES), random);
+  // A run that is ending records no position while its other steps finish. An error ends it, and so does a failed try with output.
+  const program = protectedByHold({ hasKeys, body: parent }, ['outage', 'emit']);
+  const { after, deployment } = randomEdit(world, program);
   let restarts = 2;
   let idleSince: number | undefined;
   let timer: Timer | undefined;
@@ -85,11 +82,20 @@ export async function fixDuringDelay(world: HandlerWorld): Promise<void> {
   await world.check({ program, edited: fixed, mutation: { delivery, settlement } });
 }
 
+function randomEdit(world: HandlerWorld, program: Program): { after: Program; deployment: Deployment } {
+  const change = world.pick(Object.values(EDITS));
+  const after = edited(program, change, world.random);
+  // Positions are counts. If code with fewer calls has passed concurrent waits, the other code reaches its position too early.
+  const mayMix = change !== EDITS.insert && change !== EDITS.remove;
+  const mode = mayMix && world.random.chance(0.7) ? 'mixed' : 'rollback';
+  return { after, deployment: new Deployment(program, after, mode, world.random) };
+}
+
 /** Removes the handler's own I/O: while one branch pauses before a renamed step, another branch may pass the last wait. */
-function protectedByHold(program: Program, alsoRemoved?: Instruction['do']): Program {
+function protectedByHold(program: Program, alsoRemoved: Instruction['do'][] = []): Program {
   const body = mapBlocks(program.body, (block) =>
     block
-      .filter((op) => op.do !== 'pause' && op.do !== alsoRemoved)
+      .filter((op) => op.do !== 'pause' && !alsoRemoved.includes(op.do))
       .map((op) => (op.do === 'sleep' ? { ...op, ms: Math.min(op.ms, MAX_SLEEP_MS) } : op)),
   );
   return editable({ ...program, body });
