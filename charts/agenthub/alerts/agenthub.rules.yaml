@@ -242,7 +242,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A changed handler can not continue its tasks
+          summary: A handler has changed, or decides outside a step, so its tasks are held
           description: The mailbox {{ $labels.mailbox }} of the namespace {{ or $labels.exported_namespace $labels.namespace }} has held tasks. `agenthub task list --held` shows them.
           runbook_url: docs/runbook.md#agenthubtasksheld
       - alert: AgentHubWorkerSetAside

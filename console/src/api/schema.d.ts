@@ -1215,7 +1215,7 @@ export interface components {
              * @enum {boolean}
              */
             hasSteps?: true;
-            /** @description The task is held, because a changed handler can't continue it. The reason needs access to its events. */
+            /** @description The task is held, because its handler has changed or decides outside a step. The reason needs access to its events. */
             hold?: {
                 reason?: string;
                 /** Format: date-time */
@@ -2016,7 +2016,7 @@ export interface operations {
                          * @enum {boolean}
                          */
                         hasSteps?: true;
-                        /** @description The task is held, because a changed handler can't continue it. The reason needs access to its events. */
+                        /** @description The task is held, because its handler has changed or decides outside a step. The reason needs access to its events. */
                         hold?: {
                             reason?: string;
                             /** Format: date-time */
