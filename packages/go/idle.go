@@ -37,8 +37,7 @@ type idleWatch struct {
 	isLoading bool
 	// The run ends as soon as no body runs, so that readers discard the output of a failed try.
 	isRestarting bool
-	// See watchSubtasks.
-	watchesSubtasks bool
+	parent       idleParent
 }
 
 // touch notes that the handler is not quiet.

@@ -9,39 +9,56 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// The interval between the lookups of a run doubles, so that slow sub-tasks cost the broker few calls.
-const firstSubtaskCheck, maxSubtaskCheck = time.Second, 30 * time.Second
+// A round of lookups covers the pending sub-tasks. Rounds double their duration after each request, so that slow sub-tasks cost
+// the broker few calls. Two lookups are never closer than the first duration.
+const firstLookupRound, maxLookupRound = time.Second, 30 * time.Second
 
-// watchSubtasks records the position of a parent whose sub-task waits for an answer or sleeps, until ctx ends. Such a parent is
-// not suspended, but a deployment can change it just as well. A sub-task that is only slow does not count: its parent may
-// request in any order. The caller of a function in this file holds the lock of the session.
-func (j *job) watchSubtasks(ctx context.Context) {
-	if j.idle.watchesSubtasks || j.isVersion1() || j.options.onChange == Continue {
-		return
-	}
-	j.idle.watchesSubtasks = true
-	go func() {
-		var recorded map[string]scopePosition
-		for turn, delay := 0, firstSubtaskCheck; ; turn, delay = turn+1, min(2*delay, maxSubtaskCheck) {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(delay):
-			}
-			j.session.mu.Lock()
-			if found := j.awaiting(); len(found.requests) > 0 && !maps.Equal(found.positions, recorded) &&
-				j.subtaskWaits(ctx, found.requests[turn%len(found.requests)]) && maps.Equal(found.positions, j.awaiting().positions) {
-				recorded = found.positions
-				j.recordIdlePositions(recorded)
-			}
-			j.session.mu.Unlock()
-		}
-	}()
+// idleParent records the position of a parent whose sub-task waits for an answer or sleeps. Such a parent is not suspended, but a
+// deployment can change it just as well. A sub-task that is only slow does not count: its parent may request in any order. The
+// caller of a function in this file holds the lock of the session.
+type idleParent struct {
+	timer    *time.Timer
+	round    time.Duration
+	lookups  int
+	recorded map[string]scopePosition
 }
 
-// subtaskWaits asks the broker, and releases the lock meanwhile. The next check repeats a failed lookup.
+// watchSubtasks follows each request that the broker has accepted. The lookups end with ctx.
+func (j *job) watchSubtasks(ctx context.Context) {
+	if j.isVersion1() || j.options.onChange == Continue {
+		return
+	}
+	p := &j.idle.parent
+	p.round = firstLookupRound
+	if p.timer == nil {
+		p.timer = time.AfterFunc(p.round, func() { j.checkSubtask(ctx) })
+		context.AfterFunc(ctx, func() { p.timer.Stop() })
+	}
+	p.timer.Reset(p.round)
+}
+
+// checkSubtask takes the lock.
+func (j *job) checkSubtask(ctx context.Context) {
+	j.session.mu.Lock()
+	defer j.session.mu.Unlock()
+	p, requests := &j.idle.parent, j.awaiting().requests
+	p.round = min(2*p.round, maxLookupRound)
+	if len(requests) > 0 {
+		request := requests[p.lookups%len(requests)]
+		p.lookups++
+		waits := j.subtaskWaits(ctx, request)
+		if found := j.awaiting(); waits && slices.Contains(found.requests, request) {
+			j.recordIdlePositions(found.positions)
+		}
+	}
+	if ctx.Err() == nil {
+		p.timer.Reset(max(firstLookupRound, p.round/time.Duration(max(len(requests), 1))))
+	}
+}
+
+// subtaskWaits asks the broker, and releases the lock meanwhile. The next round repeats a failed lookup.
 func (j *job) subtaskWaits(ctx context.Context, request *scopeCall) bool {
-	ctx, cancel := context.WithTimeout(ctx, maxSubtaskCheck)
+	ctx, cancel := context.WithTimeout(ctx, maxLookupRound)
 	defer cancel()
 	query := &pb.GetTaskRequest{Mailbox: request.name.mailbox, TaskId: request.name.parts[1], Explain: true}
 	var found *pb.GetTaskResponse
@@ -50,6 +67,7 @@ func (j *job) subtaskWaits(ctx context.Context, request *scopeCall) bool {
 }
 
 func (j *job) recordIdlePositions(positions map[string]scopePosition) {
+	j.idle.parent.recorded = positions
 	j.beginJournal()
 	// The position of the handler, whose ID is empty, must be last.
 	for _, id := range slices.Backward(slices.Sorted(maps.Keys(positions))) {
@@ -68,7 +86,10 @@ type awaiting struct {
 
 // awaiting returns the zero value if the handler does anything else, or if its position is not new.
 func (j *job) awaiting() (found awaiting) {
-	if j.suspended || j.isHeld() || j.output.ctx.Err() != nil || !found.survey(&j.handler) || !found.isNew {
+	if j.suspended || j.isHeld() || j.output.ctx.Err() != nil || !found.survey(&j.handler) {
+		return awaiting{}
+	}
+	if !found.isNew || maps.Equal(found.positions, j.idle.parent.recorded) {
 		return awaiting{}
 	}
 	slices.SortFunc(found.requests, func(a, b *scopeCall) int { return a.calledAt.Compare(b.calledAt) })

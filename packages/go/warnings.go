@@ -75,10 +75,10 @@ func describeKeyedCall(call stepName) string {
 const isNewCall = "is new to this task, and the handler has not repeated all calls up to its last wait"
 
 const ifUnchanged = "if the code has not changed, it reads the clock or a database outside a step, or loops in a varying order: " +
-	"put such reads into steps, and sort the items"
+	"always call each sleep; under a new version, put such reads into steps, and sort the items"
 
 const waysOut = ifUnchanged + "; only if the code has changed, " +
-	"roll back the handler, branch on task.Version, or accept the change with OnChange: agenthub.Continue"
+	"roll back the handler, branch on task.Version, or accept a harmless call with OnChange: agenthub.Continue"
 
 func warningOfHold(call string) *pb.ReplayWarning {
 	return newWarning("held", "%s %s, so the call has not started; %s", call, isNewCall, waysOut)

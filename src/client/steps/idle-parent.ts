@@ -7,8 +7,11 @@ import type { HandOver } from './journal/hand-overs.ts';
 import type { Call } from './order/call.ts';
 import type { Run } from './run.ts';
 
-/** The interval between the lookups of a run doubles, so that slow sub-tasks cost the broker few calls. */
-const LOOKUP_MS = { first: 1_000, max: 30_000 };
+/**
+ * A round of lookups covers the pending sub-tasks. Rounds double their duration after each request, so that slow sub-tasks
+ * cost the broker few calls. Two lookups are never closer than the first duration.
+ */
+const ROUND_MS = { first: 1_000, max: 30_000 };
 
 /** A handler that only awaits sub-tasks and open waits. */
 interface Awaiting {
@@ -26,7 +29,8 @@ interface Awaiting {
 export class IdleParent {
   private readonly run: Run;
   private timer: Timer | undefined;
-  private checks = 0;
+  private roundMs = ROUND_MS.first;
+  private lookups = 0;
   private recordedKey = '';
   private isStopped = false;
 
@@ -38,7 +42,8 @@ export class IdleParent {
   start(): void {
     const { deps } = this.run;
     const mayHold = (deps.onChange ?? defaultsOf(deps, true).onChange) !== 'continue';
-    if (mayHold && this.timer === undefined) this.schedule();
+    this.roundMs = ROUND_MS.first;
+    if (mayHold) this.schedule(1);
   }
 
   stop(): void {
@@ -46,21 +51,31 @@ export class IdleParent {
     this.timer?.cancel();
   }
 
-  private schedule(): void {
+  private schedule(pending: number): void {
+    this.timer?.cancel();
     if (this.isStopped) return;
-    const delayMs = Math.min(LOOKUP_MS.first * 2 ** this.checks, LOOKUP_MS.max);
-    this.timer = this.run.deps.clock.after(delayMs, () => void this.check().then(() => this.schedule()));
+    const delayMs = Math.max(ROUND_MS.first, this.roundMs / pending);
+    this.timer = this.run.deps.clock.after(delayMs, () => void this.check());
   }
 
   private async check(): Promise<void> {
+    this.roundMs = Math.min(2 * this.roundMs, ROUND_MS.max);
+    const requests = this.awaiting()?.requests ?? [];
+    if (requests.length > 0) await this.lookUp(requests[this.lookups++ % requests.length]!);
+    this.schedule(requests.length || 1);
+  }
+
+  private async lookUp(request: Call): Promise<void> {
     const { deps, recorder } = this.run;
-    const [awaiting, turn] = [this.awaiting(), this.checks++];
-    if (!awaiting?.requests.length || awaiting.key === this.recordedKey) return;
-    const { name: mailbox, awaitedId } = awaiting.requests[turn % awaiting.requests.length]!;
-    const query = create(GetTaskRequestSchema, { mailbox, taskId: awaitedId!, explain: true });
-    // The next check repeats a failed lookup.
+    const query = create(GetTaskRequestSchema, {
+      mailbox: request.name,
+      taskId: request.awaitedId!,
+      explain: true,
+    });
+    // The next round repeats a failed lookup.
     const found = await deps.session.call(Broker.method.getTask, query, deps.callMs).catch(() => {});
-    if (!found?.wait?.handlerWaits || this.awaiting()?.key !== awaiting.key) return;
+    const awaiting = found?.wait?.handlerWaits ? this.awaiting() : undefined;
+    if (!awaiting?.requests.includes(request)) return;
     this.recordedKey = awaiting.key;
     recorder.begin();
     for (const value of awaiting.positions) recorder.add({ case: 'handOver', value });
@@ -86,6 +101,7 @@ export class IdleParent {
         calls: scheduler.order.calls,
       });
     }
-    return { requests, positions, key: JSON.stringify(positions) };
+    const key = JSON.stringify(positions);
+    return key === this.recordedKey ? undefined : { requests, positions, key };
   }
 }

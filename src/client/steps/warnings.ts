@@ -22,10 +22,10 @@ export function describeKeyedCall(call: CallName): string {
 
 const IF_UNCHANGED =
   'if the code has not changed, it reads the clock or a database outside a step, or loops in a varying order: ' +
-  'put such reads into steps, and sort the items';
+  'always call each sleep; under a new version, put such reads into steps, and sort the items';
 const WAYS_OUT =
   `${IF_UNCHANGED}; only if the code has changed, ` +
-  "roll back the handler, branch on context.version, or accept the change with onChange: 'continue'";
+  "roll back the handler, branch on context.version, or accept a harmless call with onChange: 'continue'";
 const IS_NEW = 'is new to this task, and the handler has not repeated all calls up to its last wait';
 
 /** The warning for each cause. `call` is from {@link describeCall}. */

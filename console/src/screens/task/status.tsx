@@ -50,7 +50,8 @@ export function Status({ task }: { readonly task: Task }): ReactNode {
           </p>
           <p>
             If the code has not changed, it reads the clock or a database outside a step, or loops in a
-            varying order. Put such reads into steps, and sort the items. Only if the code has changed:
+            varying order. Always call each sleep. Under a new version, put such reads into steps, and sort
+            the items. Only if the code has changed:
           </p>
           <ol aria-label="Ways to continue the task">
             <li>Roll back: start a worker with the code that has begun the task.</li>

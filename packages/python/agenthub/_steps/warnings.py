@@ -36,12 +36,12 @@ HELD_FOR_LEVEL = ReplayWarning(
     "the option version needs feature level 6; upgrade all brokers, and raise cluster.featureLevel if it is set",
 )
 IF_UNCHANGED = (
-    "if the code has not changed, it reads the clock or a database outside a step, or loops in a varying order: put "
-    "such reads into steps, and sort the items"
+    "if the code has not changed, it reads the clock or a database outside a step, or loops in a varying order: "
+    "always call each sleep; under a new version, put such reads into steps, and sort the items"
 )
 WAYS_OUT = (
-    f"{IF_UNCHANGED}; only if the code has changed, roll back the handler, branch on job.version, or accept the change "
-    'with on_change="continue"'
+    f"{IF_UNCHANGED}; only if the code has changed, roll back the handler, branch on job.version, or accept a "
+    'harmless call with on_change="continue"'
 )
 IGNORED_ANSWER = ReplayWarning(
     "held", f"the task has an answer to a question that the handler does not ask; {WAYS_OUT}"

@@ -97,7 +97,7 @@ export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: num
   const reason =
     info.hold.reason.replace(/\s+/g, ' ') ||
     'its handler does not repeat its earlier calls; if the code has not changed, read the clock and databases in steps, and ' +
-      'sort the items of loops; only if the code has changed, roll back, branch on the version, or accept the change';
+      'sort the items of loops; only if the code has changed, roll back, branch on the version, or accept a harmless call';
   return `it is held: ${reason} (docs/guides/deploying.md#held-tasks). For now, ${explainWait(info, wait, now)}`;
 }
 

@@ -18,8 +18,9 @@ from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.scope import Scope
 from agenthub.v1 import broker_pb2, stream_pb2
 
-# The interval between the lookups of a run doubles, so that slow sub-tasks cost the broker few calls.
-FIRST_LOOKUP_S, MAX_LOOKUP_S = 1.0, 30.0
+# A round of lookups covers the pending sub-tasks. Rounds double their duration after each request, so that slow
+# sub-tasks cost the broker few calls. Two lookups are never closer than the first duration.
+FIRST_ROUND_S, MAX_ROUND_S = 1.0, 30.0
 
 
 class IdleParent:
@@ -30,45 +31,48 @@ class IdleParent:
         may_hold = (options.on_change or options.defaults.on_change) != "continue"
         self._is_stopped = not (may_hold and root.shared.recorder.is_ordered)
         self._timer: Timer | None = None
-        self._delay_s = FIRST_LOOKUP_S
+        self._round_s = FIRST_ROUND_S
         self._lookups = 0
         self._recorded: list[stream_pb2.HandOver] = []
 
     def start(self) -> None:
         """Called when the broker has accepted a request."""
-        if not self._timer:
-            self._schedule()
+        self._round_s = FIRST_ROUND_S
+        self._schedule()
 
     def stop(self) -> None:
         self._is_stopped = True
         if self._timer:
             self._timer.cancel()
 
-    def _schedule(self) -> None:
+    def _schedule(self, pending: int = 1) -> None:
+        if self._timer:
+            self._timer.cancel()
         if not self._is_stopped:
-            self._timer = self._threads.timers.at(time.monotonic() + self._delay_s, self._check)
-            self._delay_s = min(2 * self._delay_s, MAX_LOOKUP_S)
+            delay_s = max(FIRST_ROUND_S, self._round_s / pending)
+            self._timer = self._threads.timers.at(time.monotonic() + delay_s, self._check)
 
     def _check(self) -> None:
         with self._root.shared.lock:
-            requests, positions = self._awaiting()
-            if requests and positions != self._recorded:
-                self._threads.run(partial(self._look_up, requests[self._lookups % len(requests)], positions))
+            self._round_s = min(2 * self._round_s, MAX_ROUND_S)
+            if requests := self._awaiting()[0]:
+                self._threads.run(partial(self._look_up, requests[self._lookups % len(requests)]))
                 self._lookups += 1
             else:
                 self._schedule()
 
-    def _look_up(self, request: Call, positions: list[stream_pb2.HandOver]) -> None:
+    def _look_up(self, request: Call) -> None:
         query = broker_pb2.GetTaskRequest(mailbox=request.label[1], task_id=request.name, explain=True)
         waits = False
-        # The next check repeats a failed lookup.
+        # The next round repeats a failed lookup.
         with contextlib.suppress(HubError):
             waits = self._link.call(lambda: self._link.broker.GetTask, query, retry_s=0).wait.handler_waits
         with self._root.shared.lock:
-            if waits and self._awaiting()[1] == positions:
+            requests, positions = self._awaiting()
+            if waits and request in requests:
                 self._recorded = positions
                 self._root.shared.recorder.idle_positions(positions)
-            self._schedule()
+            self._schedule(len(requests) or 1)
 
     def _awaiting(self) -> tuple[list[Call], list[stream_pb2.HandOver]]:
         """The pending requests, and the position of each scope, with that of the handler last.
@@ -91,5 +95,6 @@ class IdleParent:
                     return [], []
             order = scope.turns.order
             positions.append(stream_pb2.HandOver(id=IDLE_PREFIX + scope.id, position=order.handed, calls=order.calls))
-        is_recorded = all(scope.catch_up and not scope.catch_up.is_done for scope in scopes)
-        return ([], []) if is_recorded else (requests, positions[::-1])
+        positions.reverse()
+        is_behind = all(scope.catch_up and not scope.catch_up.is_done for scope in scopes)
+        return ([], []) if is_behind or positions == self._recorded else (requests, positions)
