@@ -11,7 +11,7 @@ const INTRODUCTION = `# Command line
 <!-- Written by tools/generate-cli-docs.ts from src/cli; make generate writes it again. -->
 
 All commands have the form \`agenthub <noun> <verb>\`; in a checkout it is \`./agenthub\`. Results go to standard output,
-everything else to standard error.
+everything else to standard error. [Configuration](configuration.md) lists all flags of \`serve\`.
 
 For programs, \`-o json\` prints one JSON document or, for commands that keep running (\`work\`, \`tail\`,
 \`top\`, \`task follow\`, \`task result --follow\`), a line of JSON for each event. Errors are then JSON, too:

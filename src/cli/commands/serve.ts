@@ -8,6 +8,20 @@ import type { Command } from '../command.ts';
 import { aborted, closed } from '../terminal.ts';
 import { createLogger } from '../../server/logger.ts';
 import { addConfigFlags } from '../options.ts';
+import { shortenHelp } from '../short-help.ts';
+
+const USUAL_FLAGS = {
+  '--port <port>': 'port for agents (gRPC)',
+  '--http-port <port>': 'port of the console, the HTTP API and metrics',
+  '--grpc-host <address>': 'address to listen on; also --http-host',
+  '--auth-tokens-file <path>': 'tokens for agents on other machines',
+  '--data-log <kind>': 'where tasks are stored: file, jetstream or memory',
+  '--data-dir <path>': 'folder for --data-log file',
+  '--nats-servers <list>': 'servers for --data-log jetstream',
+  '--log-level <level>': 'minimum level to log, such as debug',
+  '--config <path>': 'configuration file',
+  '--until-stdin-closes': 'also stop when standard input closes',
+};
 
 /** `agenthub serve` */
 export function addServe(program: Command, cli: Cli): void {
@@ -28,6 +42,7 @@ export function addServe(program: Command, cli: Cli): void {
       ['agenthub serve --config /etc/agenthub.yaml', 'with a configuration file'],
     )
     .action((flags: Record<string, unknown>) => serve(cli, command, flags));
+  shortenHelp(command, USUAL_FLAGS);
   addConfigFlags(command);
 }
 

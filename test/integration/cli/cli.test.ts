@@ -1232,6 +1232,17 @@ describe('errors', () => {
     expect(stderr).toContain('publish');
   });
 
+  test('serve --help fits one screen, and --help-all has all flags', async () => {
+    const flagsIn = (text: string) => text.match(/--[a-z0-9-]+/g)!;
+    const short = await new TestTerminal().run('serve', '--help');
+    const all = await new TestTerminal().run('serve', '--help-all');
+    expect(short.stdout.split('\n').length).toBeLessThanOrEqual(30);
+    expect([short.code, all.code]).toEqual([0, 0]);
+    expect(flagsIn(short.stdout)).toContain('--help-all');
+    expect(flagsIn(all.stdout)).toEqual(expect.arrayContaining([...flagsIn(short.stdout), '--jwt-issuer']));
+    expect((await new TestTerminal().run('serve', '--jwt-isuer', 'a')).stderr).toContain('--jwt-issuer');
+  });
+
   test('--help and --version exit with 0, and the help of a command has examples', async () => {
     expect(await new TestTerminal().run('--version')).toMatchObject({ code: 0, stdout: '0.0.0\n' });
     for (const command of [
