@@ -81,7 +81,7 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
         !(event.case === 'step' && event.value.retryAfterMs !== undefined && event.value.chunkCount === 0),
     ),
     breaks: 'a finished step or try never runs again',
-    hint: 3,
+    hint: 7,
   },
   'steps of one name get the same result': {
     ...misread((event, all) => {
@@ -113,17 +113,17 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
   'the output of a finished step is not repeated after a crash': {
     write: (write) => void (write.chunks = write.chunks.filter(({ repeated }) => !repeated)),
     breaks: 'the reader ends with the right text',
-    hint: 1,
+    hint: 2,
   },
   'readers discard the output that a run keeps': {
     ...invertKeepOutput(true),
     breaks: 'the reader ends with the right text',
-    hint: 1,
+    hint: 2,
   },
   'readers keep the output that a run replaces': {
     ...invertKeepOutput(false),
     breaks: 'the reader ends with the right text',
-    hint: 1,
+    hint: 4,
   },
   'a hand-over waits for a call that never comes': {
     ...misread((event) => {

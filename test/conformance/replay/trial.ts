@@ -10,6 +10,8 @@ import { judge, RULES_FOR_EDITS } from './oracle.ts';
 import type { Note, Program } from './program.ts';
 
 const POLL_MS = 5;
+/** A task that every code holds would run a million times within its limit of virtual time. */
+const MAX_POINTS = 1000;
 
 /** The caller's connection and clock. */
 export interface Caller {
@@ -82,7 +84,10 @@ export class Trial {
     };
     this.traffic = {
       ...{ mutation, runs: 0, replays: 0, points: 0, interruptions: 0 },
-      isInterruptedAt: (point) => points.includes(point),
+      isInterruptedAt: (point) => {
+        if (point === MAX_POINTS) this.fail('it runs again and again');
+        return points.includes(point);
+      },
       failed: (error) => void (error.includes('outage') || deadLetters?.recovers || this.fail(error)),
       held: (reason) => void (edited ?? this.fail(reason)),
     };

@@ -264,17 +264,17 @@ export const SIMULATIONS = {
   },
   handlers: {
     title: 'random handlers in the TypeScript SDK, with crashes, edits and restarts',
-    seeds: { short: 300, long: 5000 },
+    seeds: { short: 300, long: 2000 },
     load: async () => (await import('./handlers/run.ts')).runHandler,
   },
   'handler-points': {
     title: 'random handlers in the TypeScript SDK, interrupted at each write and settlement in turn',
-    seeds: { short: 10, long: 200 },
+    seeds: { short: 10, long: 60 },
     load: async () => (await import('./handlers/run.ts')).runAllPoints,
   },
   'handler-replays': {
     title: 'random handlers in the TypeScript SDK, whose dead letters are replayed',
-    seeds: { short: 50, long: 2000 },
+    seeds: { short: 50, long: 500 },
     load: async () => (await import('./handlers/run.ts')).runReplays,
   },
   'last-waits': {

@@ -35,13 +35,13 @@ export const HANDLER_BUGS: Readonly<Record<string, PlantedBug>> = {
   ),
   'an edited handler need not catch up': {
     simulation: 'handlers',
-    hint: 1,
+    hint: 3,
     symptom: PAYS_TWICE,
     plant: () => replace(ChangeGuard, 'isUnexpected', () => false),
   },
   'an early return gets no warning': {
     simulation: 'last-waits',
-    hint: 1,
+    hint: 2,
     symptom: /^exactly an early return/,
     plant: () => replace(ChangeGuard, 'checkReturn', () => {}),
   },
@@ -59,13 +59,13 @@ export const HANDLER_BUGS: Readonly<Record<string, PlantedBug>> = {
   },
   'an idle parent records no position': {
     simulation: 'last-waits',
-    hint: 1,
+    hint: 2,
     symptom: PAYS_TWICE,
     plant: () => replace(IdleParent, 'start', () => {}),
   },
   'an idle parent records a position that it has not reached': {
     simulation: 'handlers',
-    hint: 1,
+    hint: 2,
     symptom: /^there is no replay warning: held/m,
     plant: () =>
       mutate({

@@ -5,7 +5,7 @@ import { editable, edited, EDITS, mapBlocks } from '../../../conformance/replay/
 import { LONG_BACKOFF_MS } from '../../../conformance/replay/generator.ts';
 import type { Mutation } from '../../../conformance/replay/interrupter.ts';
 import { combined } from '../../../conformance/replay/interrupter.ts';
-import type { Instruction, Program } from '../../../conformance/replay/program.ts';
+import type { Block, Instruction, Program } from '../../../conformance/replay/program.ts';
 import { plainStep } from '../../../conformance/replay/program.ts';
 import { BrokenRule } from '../../../conformance/replay/trial.ts';
 import type { HandlerWorld } from './world.ts';
@@ -27,8 +27,7 @@ export async function idleParent(world: HandlerWorld): Promise<void> {
   const { clock, random } = world;
   const { hasKeys, body } = world.program();
   const parent = body.toSpliced(random.below(body.length), 0, { do: 'request', fails: false });
-  // A run that is ending records no position while its other steps finish. An error ends it, and so does a failed try with output.
-  const program = protectedByHold({ hasKeys, body: parent }, ['outage', 'emit']);
+  const program = protectedByHold({ hasKeys, body: withoutEndingScopes(parent) });
   const { after, deployment } = randomEdit(world, program);
   let restarts = 2;
   let idleSince: number | undefined;
@@ -92,11 +91,26 @@ function randomEdit(world: HandlerWorld, program: Program): { after: Program; de
 }
 
 /** Removes the handler's own I/O: while one branch pauses before a renamed step, another branch may pass the last wait. */
-function protectedByHold(program: Program, alsoRemoved: Instruction['do'][] = []): Program {
-  const body = mapBlocks(program.body, (block) =>
-    block
-      .filter((op) => op.do !== 'pause' && !alsoRemoved.includes(op.do))
-      .map((op) => (op.do === 'sleep' ? { ...op, ms: Math.min(op.ms, MAX_SLEEP_MS) } : op)),
+function protectedByHold({ hasKeys, body }: Program): Program {
+  const shortened = (op: Instruction): Instruction =>
+    op.do === 'sleep' ? { ...op, ms: Math.min(op.ms, MAX_SLEEP_MS) } : op;
+  return editable({ hasKeys, body: mapBlocks(without(body, 'pause'), (block) => block.map(shortened)) });
+}
+
+/**
+ * A parent records no position while a scope is ending, and waits for a step that awaits a sub-task. A scope ends like that after
+ * an outage, after a failed try with output, and when a step returns before its inner step.
+ */
+function withoutEndingScopes(body: Block): Block {
+  const inSteps = (outer: Block, change: (body: Block) => Block): Block =>
+    mapBlocks(outer, (block) =>
+      block.map((op) => (op.do === 'step' ? { ...op, body: change(op.body) } : op)),
+    );
+  return inSteps(without(body, 'outage', 'emit'), (step) =>
+    inSteps(step, (inner) => without(inner, 'request')),
   );
-  return editable({ ...program, body });
+}
+
+function without(body: Block, ...kinds: Instruction['do'][]): Block {
+  return mapBlocks(body, (block) => block.filter((op) => !kinds.includes(op.do)));
 }
