@@ -49,7 +49,7 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
       return event.case !== 'handOver';
     }),
     breaks: 'an effect has one set of arguments',
-    hint: 3,
+    hint: 20,
   },
   'an effect begins before its causes are stored': {
     acknowledgesLosses: true,

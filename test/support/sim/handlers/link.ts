@@ -107,9 +107,8 @@ export class SimLink implements Link {
   readEvents(request: Buffer): EventCall {
     const { broker, processClock, latencyMs } = this.network;
     const stop = new AbortController();
-    const pages = broker
-      .events(fromBinary(ReadEventsRequestSchema, request), stop.signal)
-      [Symbol.asyncIterator]();
+    const events = broker.events(fromBinary(ReadEventsRequestSchema, request), stop.signal);
+    const pages = events[Symbol.asyncIterator]();
     const read = async (): Promise<Buffer | undefined> => {
       const page = await pages.next();
       const bytes = page.done ? undefined : Buffer.from(page.value.bytes);
