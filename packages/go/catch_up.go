@@ -1,10 +1,5 @@
 package agenthub
 
-import "time"
-
-// How long the other goroutines of a scope may take to repeat their next call, while one of them has made a new call.
-const catchUpDelay = 250 * time.Millisecond
-
 // catchUp is the progress of one execution of a scope that was running at the task's last suspension. The zero value has
 // caught up.
 type catchUp struct {

@@ -94,7 +94,7 @@ func (c *scopeCall) awaitQuestions() error {
 		if time.Since(start) > stallDelay {
 			j.hold(warningOfIgnoredAnswer())
 		}
-		j.unlocked(func() { time.Sleep(gateCheckInterval) })
+		j.unlocked(func() { time.Sleep(answerCheckInterval) })
 	}
 	return j.awaitHold()
 }

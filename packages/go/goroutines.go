@@ -43,15 +43,6 @@ func currentBranch() branch {
 	return branch(max(id, 1))
 }
 
-const (
-	// Timers are too coarse for shorter pauses, so these poll.
-	maxPollingPause = 200 * time.Microsecond
-	// The counts of the scheduler are approximate, so they must stay the same for this time.
-	minPause = 20 * time.Microsecond
-	// The longest time beyond a deadline for goroutines that the operating system has not run.
-	maxExtension = 200 * time.Millisecond
-)
-
 // lastingSyscalls estimates how many goroutines stay in a system call, such as a read of standard input. They count as blocked,
 // unlike one that writes a log message. It is nil before the first reading.
 var lastingSyscalls atomic.Pointer[uint64]
@@ -89,7 +80,7 @@ func readScheduler() *scheduler {
 func (s *scheduler) letRun(deadline time.Time, cpu time.Duration) {
 	end := deadline
 	if s.hasCounts {
-		end = end.Add(maxExtension)
+		end = end.Add(maxTurnExtension)
 	}
 	now, begin := s.counts, time.Now()
 	for start, lastBusy := begin, begin; time.Now().Before(deadline) || (time.Now().Before(end) && processCPU()-s.cpu < cpu); {
@@ -97,19 +88,19 @@ func (s *scheduler) letRun(deadline time.Time, cpu time.Duration) {
 		isRunnable := !s.hasCounts || now[1].Value.Uint64() > 0
 		switch {
 		case !isRunnable && now[0].Value.Uint64() <= 1 && now[2].Value.Uint64() <= s.syscalls:
-			if time.Since(lastBusy) >= minPause {
+			if time.Since(lastBusy) >= minTurnPause {
 				return
 			}
 			continue
 		case time.Since(start) > maxPollingPause:
-			time.Sleep(min(time.Until(end), time.Millisecond))
-			start = time.Now().Add(2*minPause - maxPollingPause)
+			time.Sleep(min(time.Until(end), pollingSleep))
+			start = time.Now().Add(2*minTurnPause - maxPollingPause)
 		case isRunnable:
 			runtime.Gosched()
 		}
 		lastBusy = time.Now()
 	}
-	if s.hasCounts && time.Since(begin) > maxTurn {
+	if s.hasCounts && time.Since(begin) > turnPause {
 		lasting := now[2].Value.Uint64()
 		lastingSyscalls.Store(&lasting)
 	}

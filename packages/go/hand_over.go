@@ -13,17 +13,6 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-const (
-	// The pause in which a handler may react to an outcome, or its goroutines may make their calls.
-	maxTurn = 10 * time.Millisecond
-	// On a loaded machine, that pause is extended until the process has had this much CPU time.
-	turnCPU = 30 * time.Millisecond
-	// How long a replay waits for a call that may have depended on a discarded error.
-	optionalCallDelay = 250 * time.Millisecond
-	// How long a replay waits for any other call, before it assumes that the handler has changed.
-	stallDelay = 3 * time.Second
-)
-
 // turn is the time in which a scope reacts to one outcome, and gets no other.
 type turn struct {
 	limit, cpu time.Duration
@@ -37,7 +26,7 @@ type turn struct {
 func (t *turn) await() {
 	for start := time.Now(); t.returnedAt.Load() == nil; runtime.Gosched() {
 		if time.Since(start) > maxPollingPause {
-			time.Sleep(time.Millisecond)
+			time.Sleep(pollingSleep)
 		}
 	}
 	t.before.letRun(t.returnedAt.Load().Add(t.limit), t.cpu)
@@ -90,7 +79,7 @@ func (s *scope) gather() {
 	}
 }
 
-func letGoroutinesRun() { readScheduler().letRun(time.Now().Add(maxTurn), turnCPU) }
+func letGoroutinesRun() { readScheduler().letRun(time.Now().Add(turnPause), turnCPU) }
 
 func (s *scope) advanceAfter(pause, then func()) {
 	go func() {
@@ -193,13 +182,13 @@ func (s *scope) handOver(c *scopeCall) {
 
 // beginTurn shortens the turns while the scope makes no call, so that a large fan-out stays fast in a busy process.
 func (s *scope) beginTurn(c *scopeCall) {
-	limit := maxTurn
+	limit := turnPause
 	if !s.job.recorder.hasJournal || c.cancellation == context.Canceled {
 		limit = maxPollingPause
 	}
 	s.silentTurns++
 	turns := time.Duration(s.silentTurns)
-	c.turn = &turn{limit: max(limit/turns, minPause), cpu: turnCPU / turns, branch: c.branch, before: readScheduler()}
+	c.turn = &turn{limit: max(limit/turns, minTurnPause), cpu: turnCPU / turns, branch: c.branch, before: readScheduler()}
 	s.turn = c.turn
 }
 

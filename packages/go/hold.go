@@ -8,9 +8,6 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// A held task is delivered again after this time, plus up to as much jitter.
-const holdDelay = 2 * time.Second
-
 // isHeld needs the lock of the session, like every function in this file that does not take it.
 func (j *job) isHeld() bool { return j.heldReason != "" }
 
@@ -37,7 +34,7 @@ func (j *job) unwindHeld() {
 		j.waits.cancel(errSuspended)
 	}
 	j.output.notify()
-	go j.awaitUnwinding(minUnwindingTime)
+	go j.awaitUnwinding(unwindingTimeout)
 }
 
 func (s *scope) interruptCalls() {

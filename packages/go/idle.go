@@ -8,24 +8,6 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// How long a handler that only waits must be quiet before its task is suspended.
-const (
-	minQuiet = 10 * time.Millisecond
-	// Only goroutines of the handler wait, so the handler itself may be working.
-	asideQuiet = 100 * time.Millisecond
-	// The waits may have lost a race.
-	loserQuiet = 500 * time.Millisecond
-	// An input that has arrived is on its way.
-	inputQuiet = time.Second
-	// The next run must request each pending sub-task again.
-	quietPerRequest, minRequestQuiet, maxRequestQuiet = 100 * time.Millisecond, time.Second, time.Minute
-	// Readers see a question only after the suspension.
-	quietBeforeQuestion = 250 * time.Millisecond
-)
-
-// How often a run with pending waits looks for what no call reports, such as the cancellation of a running step.
-const idleCheckInterval = 100 * time.Millisecond
-
 // idleWatch decides when a run ends because it only waits. It is guarded by the lock of the session, which the caller of a
 // function in this file holds.
 type idleWatch struct {
@@ -171,7 +153,7 @@ func (d *idleness) neededQuiet(j *job) time.Duration {
 	case count == 0:
 		return quiet
 	case j.open.hasAsked:
-		return max(quiet, quietBeforeQuestion)
+		return max(quiet, questionQuiet)
 	default:
 		return max(quiet, min(max(count*quietPerRequest, minRequestQuiet), maxRequestQuiet))
 	}

@@ -9,10 +9,6 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// A round of lookups covers the pending sub-tasks. Rounds double their duration after each request, so that slow sub-tasks cost
-// the broker few calls. Two lookups are never closer than the first duration.
-const firstLookupRound, maxLookupRound = time.Second, 30 * time.Second
-
 // idleParent records the position of a parent whose sub-task waits for an answer or sleeps. Such a parent is not suspended, but a
 // deployment can change it just as well. A sub-task that is only slow does not count: its parent may request in any order. The
 // caller of a function in this file holds the lock of the session.
@@ -58,7 +54,7 @@ func (j *job) checkSubtask(ctx context.Context) {
 
 // subtaskWaits asks the broker, and releases the lock meanwhile. The next round repeats a failed lookup.
 func (j *job) subtaskWaits(ctx context.Context, request *scopeCall) bool {
-	ctx, cancel := context.WithTimeout(ctx, maxLookupRound)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	query := &pb.GetTaskRequest{Mailbox: request.name.mailbox, TaskId: request.name.parts[1], Explain: true}
 	var found *pb.GetTaskResponse

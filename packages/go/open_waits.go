@@ -48,7 +48,7 @@ func (c *scopeCall) wait(wait *pb.WaitOpened, accept acceptInputs) error {
 		put(&s.namedWaits, name, append(slices.DeleteFunc(s.namedWaits[name], func(other *scopeCall) bool { return other.hasEnded }), c))
 	}
 	if recorded := j.journal.opened[c.id]; recorded != nil && wait.Kind == pb.WaitKind_WAIT_KIND_SLEEP && c.name.key == "" {
-		if wait.GetDurationMs() > 2*recorded.GetDurationMs()+waitMilliseconds(time.Minute) {
+		if wait.GetDurationMs() > changedSleepFactor*recorded.GetDurationMs()+waitMilliseconds(changedSleepMargin) {
 			j.warn(warningOfSleeps(s.name()))
 		}
 	}
@@ -92,8 +92,8 @@ func (c *scopeCall) replacesQuestion() bool {
 		return false
 	}
 	// Another goroutine may be about to ask the answered question.
-	for start := time.Now(); len(s.unasked) > 0 && c.isConcurrent && time.Since(start) < stallDelay && !c.hasEnded; {
-		s.job.unlocked(func() { time.Sleep(maxTurn) })
+	for start := time.Now(); len(s.unasked) > 0 && c.isConcurrent && time.Since(start) < repeatedQuestionDelay && !c.hasEnded; {
+		s.job.unlocked(func() { time.Sleep(repeatedQuestionCheckInterval) })
 	}
 	return len(s.unasked) > 0 && !c.hasEnded
 }
@@ -202,7 +202,7 @@ func (j *job) pollEnds() {
 		} else if err != nil && j.needsEnds() {
 			// After a suspension, the next delivery has the ends anyway.
 			j.unlocked(func() {
-				if sleep(j.output.ctx, time.Second) {
+				if sleep(j.output.ctx, refusedPollPause) {
 					j.log().Warn("the ends of a task's waits can't be read", "error", err)
 				}
 			})

@@ -12,8 +12,6 @@ const (
 	defaultStepAttempts   = 5
 	defaultStepBackoff    = time.Second
 	defaultMaxStepBackoff = time.Minute
-	// A longer delay between two tries frees the worker.
-	maxLocalDelay = 5 * time.Second
 )
 
 // RetryPolicy makes a [Step] try its body again after an error. The handler gets only the last error, which is final; see

@@ -298,7 +298,7 @@ func (c *scopeCall) cancel() error {
 	default:
 		// The handler usually cancels again. Before that, the error could win the select that the call has lost.
 		pending := time.Duration(c.entry.GetCancelledAfterMs()) * time.Millisecond
-		cancelled, stop := context.WithTimeout(c.ctx, min(pending, time.Second)+optionalCallDelay)
+		cancelled, stop := context.WithTimeout(c.ctx, min(pending, maxCancellationDelay)+optionalCallDelay)
 		defer stop()
 		c.await(cancelled, func() bool { return !c.isOrdered() })
 		c.cancellation = context.Canceled

@@ -16,7 +16,6 @@ import (
 )
 
 const (
-	maxRetryAfter = time.Hour
 	// OpenAI's 429 for one request with more tokens than the account may send in a minute.
 	oversizedRequest = "Request too large for"
 	// An error inside a stream has no status, and clients keep its code only in their message.

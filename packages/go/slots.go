@@ -6,9 +6,6 @@ import (
 	"time"
 )
 
-// How long all slots of a worker may be blocked by [Client.Request] before that is logged.
-var blockedWarningDelay = 5 * time.Second
-
 // slotPool limits the running handlers of a worker. Its lock may be taken while that of the session is held.
 type slotPool struct {
 	size int

@@ -6,8 +6,6 @@ import (
 	"time"
 )
 
-const gateCheckInterval = 50 * time.Millisecond
-
 // stepGate blocks the steps that a stopping worker may not finish, and requeues the task when its running steps have ended.
 // It is guarded by the lock of the session, which the caller of a function in this file holds.
 type stepGate struct {

@@ -12,10 +12,6 @@ import (
 )
 
 const (
-	// A goroutine that acts within this time after the error of a wait is assumed to react to that error.
-	reactionTime = 50 * time.Millisecond
-	// How long the settlement waits at least for a handler whose goroutines have got that error.
-	minUnwindingTime = 10 * time.Second
 	// How often a run is repeated at one position, because the handler was still working.
 	maxPrematureSuspensions = 2
 	// A goroutine loops if it makes so many calls after the suspension, or repeats a wait so often.
@@ -66,7 +62,7 @@ func (j *job) suspend(found *idleness) {
 		j.waits.cancel(errSuspended)
 	}
 	if j.idle.hasConcurrentWait || j.idle.isRestarting {
-		go j.awaitUnwinding(max(minUnwindingTime, 2*found.quiet))
+		go j.awaitUnwinding(max(unwindingTimeout, unwindingQuietFactor*found.quiet))
 	}
 }
 
@@ -156,7 +152,8 @@ func (j *job) notePremature() {
 	case s.mistakes >= maxPrematureSuspensions || j.output.ended:
 		j.warn(warningOfLateCall())
 	default:
-		j.wait.Idle.Event.QuietMs = milliseconds(2*(s.quiet+time.Since(s.at)) + time.Second)
+		worked := s.quiet + time.Since(s.at)
+		j.wait.Idle.Event.QuietMs = milliseconds(prematureQuietFactor*worked + prematureQuietMargin)
 	}
 }
 

@@ -15,11 +15,7 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-const (
-	// The longest sleep or timeout.
-	maxWait        = 3650 * 24 * time.Hour
-	maxSchemaBytes = 32 << 10
-)
+const maxSchemaBytes = 32 << 10
 
 // ErrAnswerTimeout is returned by [Ask] and [Receive] if no answer has arrived within the timeout. If the handler returns it,
 // the task fails permanently, because a retry would get the same timeout.

@@ -3,9 +3,7 @@ import type { Clock } from '../../std/clock.ts';
 import { withTimeout } from '../../std/timeout.ts';
 import type { Progress, SuspendedAt } from './journal/progress.ts';
 import type { Call } from './order/call.ts';
-
-/** How long the other branches of a scope may take for their next outcome, after one branch has got its answer. */
-const CATCH_UP_MS = 250;
+import { CATCH_UP_DELAY_MS } from './time-limits.ts';
 
 /** The progress of one execution of a scope that was running at the task's last suspension. */
 export class CatchUp {
@@ -39,7 +37,7 @@ export class CatchUp {
   async waitForBranches(clock: Clock): Promise<void> {
     for (let count = -1; count < this.count && !this.isDone;) {
       ({ count } = this);
-      await withTimeout(clock, CATCH_UP_MS, this.done.promise);
+      await withTimeout(clock, CATCH_UP_DELAY_MS, this.done.promise);
     }
   }
 

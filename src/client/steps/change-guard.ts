@@ -4,13 +4,11 @@ import { CatchUp } from './catch-up.ts';
 import type { OnChange } from './handler-options.ts';
 import { onChangeFor } from './handler-options.ts';
 import type { Call, Outcome } from './order/call.ts';
-import { STALL_MS } from './order/scheduler.ts';
 import type { Run } from './run.ts';
 import { never } from './run.ts';
 import type { Scope } from './scope.ts';
+import { ANSWER_CHECK_INTERVAL_MS, STALL_DELAY_MS } from './time-limits.ts';
 import { describeKeyedCall, WARNINGS } from './warnings.ts';
-
-const CHECK_MS = 10;
 
 /** Applies the option `onChange` to the calls of one run. */
 export class ChangeGuard {
@@ -79,9 +77,13 @@ export class ChangeGuard {
   /** Waits until the scope asks those questions, and holds the task if it does not. */
   async awaitQuestions(scope: Scope, call: Call): Promise<void> {
     const { deps, host } = this.run;
-    for (let ms = 0; this.overtakesAnswer(scope, call) && scope.scheduler!.isOpen(call); ms += CHECK_MS) {
-      if (ms >= STALL_MS) return this.run.hold(WARNINGS.ignoredAnswer());
-      await sleep(deps.clock, CHECK_MS, host.signal());
+    for (
+      let ms = 0;
+      this.overtakesAnswer(scope, call) && scope.scheduler!.isOpen(call);
+      ms += ANSWER_CHECK_INTERVAL_MS
+    ) {
+      if (ms >= STALL_DELAY_MS) return this.run.hold(WARNINGS.ignoredAnswer());
+      await sleep(deps.clock, ANSWER_CHECK_INTERVAL_MS, host.signal());
     }
   }
 

@@ -6,12 +6,7 @@ import { defaultsOf } from './handler-options.ts';
 import type { HandOver } from './journal/hand-overs.ts';
 import type { Call } from './order/call.ts';
 import type { Run } from './run.ts';
-
-/**
- * A round of lookups covers the pending sub-tasks. Rounds double their duration after each request, so that slow sub-tasks
- * cost the broker few calls. Two lookups are never closer than the first duration.
- */
-const ROUND_MS = { first: 1_000, max: 30_000 };
+import { FIRST_LOOKUP_ROUND_MS, MAX_LOOKUP_ROUND_MS } from './time-limits.ts';
 
 /** A handler that only awaits sub-tasks and open waits. */
 interface Awaiting {
@@ -29,7 +24,7 @@ interface Awaiting {
 export class IdleParent {
   private readonly run: Run;
   private timer: Timer | undefined;
-  private roundMs = ROUND_MS.first;
+  private roundMs = FIRST_LOOKUP_ROUND_MS;
   private lookups = 0;
   private recordedKey = '';
   private isStopped = false;
@@ -42,7 +37,7 @@ export class IdleParent {
   start(): void {
     const { deps } = this.run;
     const mayHold = (deps.onChange ?? defaultsOf(deps, true).onChange) !== 'continue';
-    this.roundMs = ROUND_MS.first;
+    this.roundMs = FIRST_LOOKUP_ROUND_MS;
     if (mayHold) this.schedule(1);
   }
 
@@ -54,12 +49,12 @@ export class IdleParent {
   private schedule(pending: number): void {
     this.timer?.cancel();
     if (this.isStopped) return;
-    const delayMs = Math.max(ROUND_MS.first, this.roundMs / pending);
+    const delayMs = Math.max(FIRST_LOOKUP_ROUND_MS, this.roundMs / pending);
     this.timer = this.run.deps.clock.after(delayMs, () => void this.check());
   }
 
   private async check(): Promise<void> {
-    this.roundMs = Math.min(2 * this.roundMs, ROUND_MS.max);
+    this.roundMs = Math.min(2 * this.roundMs, MAX_LOOKUP_ROUND_MS);
     const requests = this.awaiting()?.requests ?? [];
     if (requests.length > 0) await this.lookUp(requests[this.lookups++ % requests.length]!);
     this.schedule(requests.length || 1);

@@ -16,10 +16,9 @@ import type { StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Delivery } from '../connection/delivery.ts';
 import type { StreamDependencies } from '../events/event-reader.ts';
 import { isTransient } from '../failures.ts';
+import { LEASE_CALL_TIMEOUT_MS, MAX_LEASE_CALL_PAUSE_MS, MIN_LEASE_CALL_PAUSE_MS } from './time-limits.ts';
 
-const RETRY = { initialMs: 50, maxMs: 2_000 };
-/** Longer than a broker holds a reservation that waits for a throttle, whatever the connection's `callMs`. */
-const CALL_MS = 30_000;
+const RETRY = { initialMs: MIN_LEASE_CALL_PAUSE_MS, maxMs: MAX_LEASE_CALL_PAUSE_MS };
 /** Failures in a row after which a warning is logged. Fewer are normal when a shard moves. */
 const WARNING_FAILURES = 8;
 
@@ -43,7 +42,7 @@ export function readPage(
   const { mailbox, taskId } = task;
   return callUntilAborted(task, deps, async (lease) => {
     const request = create(ReadJournalRequestSchema, { mailbox, taskId, lease, after, omitOutput });
-    const { events } = await deps.session.call(Broker.method.readJournal, request, CALL_MS);
+    const { events } = await deps.session.call(Broker.method.readJournal, request, LEASE_CALL_TIMEOUT_MS);
     if (events.length === 0) throw new HubError('unavailable', 'the journal is incomplete');
     return events;
   });
@@ -57,7 +56,7 @@ export function readWaitEnds(
 ): Promise<ReadWaitEndsResponse> {
   return callUntilAborted(task, deps, (lease) => {
     const request = create(ReadWaitEndsRequestSchema, { mailbox: task.mailbox, lease, after });
-    return deps.session.call(Broker.method.readWaitEnds, request, CALL_MS);
+    return deps.session.call(Broker.method.readWaitEnds, request, LEASE_CALL_TIMEOUT_MS);
   });
 }
 
@@ -70,7 +69,7 @@ export async function reserveCost(
 ): Promise<void> {
   const reserve = (lease: HeldLease): Promise<{ readonly reserved: boolean }> => {
     const request = create(ReserveCostRequestSchema, { mailbox: task.mailbox, lease, step, cost });
-    return deps.session.call(Broker.method.reserveCost, request, CALL_MS);
+    return deps.session.call(Broker.method.reserveCost, request, LEASE_CALL_TIMEOUT_MS);
   };
   while (!(await callUntilAborted(task, deps, reserve)).reserved);
 }

@@ -2,6 +2,7 @@
 import { backoff } from '../../std/backoff.ts';
 import { messageOf } from '../../std/errors.ts';
 import { checkOptionNames, checkTimeout, clampMs, count, invalidField, optionNames } from '../checks.ts';
+import { MAX_LOCAL_DELAY_MS } from './time-limits.ts';
 
 /** How often a step is tried, and how long it waits between its tries. */
 export interface RetryOptions {
@@ -34,9 +35,6 @@ export interface StepDefaults {
 
 /** Validated {@link RetryOptions}. */
 export type RetryPolicy = Readonly<Record<keyof RetryOptions, number>>;
-
-/** A longer delay is a wait, which frees the worker. */
-export const MAX_LOCAL_DELAY_MS = 5_000;
 
 const RETRY_NAMES = optionNames<RetryOptions>({
   maxAttempts: true,

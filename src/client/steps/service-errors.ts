@@ -1,5 +1,6 @@
 /** Recognizes the errors of HTTP clients, model providers and frameworks, without importing them. Pure. */
 import { hiddenCauses } from '../failures.ts';
+import { MAX_RETRY_AFTER_MS } from './time-limits.ts';
 
 /** After an `outage`, the same request may succeed later. A `hopeless` request would be refused again. */
 export interface Diagnosis {
@@ -12,7 +13,6 @@ export interface Diagnosis {
 export const OTHER: Diagnosis = { kind: 'other', retryAfterMs: 0 };
 const HOPELESS: Diagnosis = { kind: 'hopeless', retryAfterMs: 0 };
 const HOPELESS_STATUSES = [400, 404, 413, 422];
-const MAX_RETRY_AFTER_MS = 3_600_000;
 const MAX_ERRORS = 100;
 
 /** With `Connection: close`, `fetch` reports a cut body as an error of its parser, without a code. */

@@ -4,8 +4,7 @@ import type { RunHost } from './host.ts';
 import type { Journal } from './journal.ts';
 import type { Recorder } from './recorder.ts';
 import type { Scope } from './scope.ts';
-
-const CHECK_MS = 50;
+import { GATE_CHECK_INTERVAL_MS } from './time-limits.ts';
 
 /** Blocks the steps that a stopping worker may not finish, and requeues the task when its running steps have ended. */
 export class StepGate {
@@ -43,7 +42,8 @@ export class StepGate {
 
   /** Rejects when the task is aborted. */
   block(outer: Scope): Promise<never> {
-    if (this.blocked === undefined && !this.isClosed) this.whenIdle(CHECK_MS, this.host.requeue);
+    if (this.blocked === undefined && !this.isClosed)
+      this.whenIdle(GATE_CHECK_INTERVAL_MS, this.host.requeue);
     this.blocked ??= new Set();
     for (let scope: Scope | undefined = outer; scope; scope = scope.outer) this.blocked.add(scope);
     return unlessAborted(new Promise<never>(() => {}), this.host.signal());
@@ -78,7 +78,7 @@ export class StepGate {
     this.clock.after(afterMs, () => {
       if (this.host.signal().aborted || !this.host.delivery.held) return;
       const isWorking = [...this.running.keys()].some((body) => !this.blocksStepIn(body) && !body.isBlocked);
-      if (isWorking || this.recorder.unacknowledged) this.whenIdle(CHECK_MS, onIdle);
+      if (isWorking || this.recorder.unacknowledged) this.whenIdle(GATE_CHECK_INTERVAL_MS, onIdle);
       else onIdle();
     });
   }

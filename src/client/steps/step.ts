@@ -15,7 +15,7 @@ import type { Outcome } from './order/call.ts';
 import type { CallSite } from './ordered-run.ts';
 import { OrderedRun } from './ordered-run.ts';
 import { ROLE } from './outages.ts';
-import { MAX_LOCAL_DELAY_MS, retryPolicyOf, timeoutOf } from './retry-policy.ts';
+import { retryPolicyOf, timeoutOf } from './retry-policy.ts';
 import type { Run } from './run.ts';
 import { never } from './run.ts';
 import type { Scope } from './scope.ts';
@@ -23,6 +23,7 @@ import type { SequentialRun } from './sequential-run.ts';
 import { retryIdOf } from './step-ids.ts';
 import type { GivenStep, TryOutcome } from './step-try.ts';
 import { StepTry } from './step-try.ts';
+import { MAX_LOCAL_DELAY_MS } from './time-limits.ts';
 import { decodeResult, requiredName, shortName } from './values.ts';
 
 /** Deeper ids would exceed the broker's limit. */

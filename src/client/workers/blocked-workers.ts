@@ -1,9 +1,8 @@
 import type { Clock, Timer } from '../../std/clock.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Logger } from '../logger.ts';
+import { BLOCKED_CHECK_INTERVAL_MS, BLOCKED_WARNING_DELAY_MS } from '../steps/time-limits.ts';
 
-const BLOCKED_MS = 5_000;
-const CHECK_MS = 1_000;
 const WARNING =
   'all slots of a worker seem to be taken by handlers that wait for hub.request(), which deadlocks if those tasks ' +
   'need this worker; use context.request(), which frees the slot while it waits';
@@ -49,7 +48,7 @@ export class BlockedWorkers {
     if (this.workers.size === 0) return request;
     const number = ++this.requestCount;
     this.pending.set(number, this.clock.elapsed());
-    this.timer ??= this.clock.after(BLOCKED_MS, () => this.check());
+    this.timer ??= this.clock.after(BLOCKED_WARNING_DELAY_MS, () => this.check());
     return request.finally(() => {
       this.pending.delete(number);
       if (this.pending.size > 0) return;
@@ -59,8 +58,8 @@ export class BlockedWorkers {
   }
 
   private check(): void {
-    this.timer = this.clock.after(CHECK_MS, () => this.check());
-    const limit = this.clock.elapsed() - BLOCKED_MS;
+    this.timer = this.clock.after(BLOCKED_CHECK_INTERVAL_MS, () => this.check());
+    const limit = this.clock.elapsed() - BLOCKED_WARNING_DELAY_MS;
     let oldRequests: number[] | undefined;
     for (const worker of this.workers) {
       const counts = worker.requestCountsIfFull().sort(descending);

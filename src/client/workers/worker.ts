@@ -6,6 +6,7 @@ import type { TaskOutput } from '../../wire/native/frames/client-batch.ts';
 import { mayHaveBudget } from '../../wire/native/tasks/task-parent.ts';
 import { TaskReader } from '../../wire/native/tasks/task.ts';
 import type { Attachment } from '../connection/attachments.ts';
+import { HOLD_DELAY_MS } from '../steps/time-limits.ts';
 import type { BlockedWorkers, ObservedWorker } from './blocked-workers.ts';
 import type { CardOptions } from '../queries/card.ts';
 import { count, optionNames } from '../checks.ts';
@@ -109,8 +110,6 @@ export interface Worker {
 
 const CONCURRENCY = 10;
 const GRACE_MS = 30_000;
-/** A held task is delivered again after this time, plus up to as much jitter. */
-const HOLD_DELAY_MS = 2_000;
 const CLOSING = 'the worker is closing';
 /** If no handler has started for this long, prefetched tasks are requeued for other workers. */
 const STALLED_MS = 250;

@@ -5,9 +5,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from agenthub._base.arguments import MAX_UINT32, invalid
-
-# A longer delay frees the worker.
-MAX_LOCAL_DELAY_MS = 5000
+from agenthub._steps import time_limits
 
 
 @dataclass(frozen=True)
@@ -47,7 +45,9 @@ def delay_ms(retry: Retry, failures: int, random: float) -> int:
     """
     longest_s = min(retry.backoff_s * 2.0 ** min(failures - 1, 64), max(retry.max_backoff_s, retry.backoff_s))
     longest_ms = round(longest_s * 1000)
-    shortest_ms = max(longest_ms / 2, MAX_LOCAL_DELAY_MS + 1 if longest_ms > MAX_LOCAL_DELAY_MS else 0)
+    shortest_ms = max(
+        longest_ms / 2, time_limits.MAX_LOCAL_DELAY_MS + 1 if longest_ms > time_limits.MAX_LOCAL_DELAY_MS else 0
+    )
     return round(shortest_ms + (longest_ms - shortest_ms) * random)
 
 

@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from email.utils import mktime_tz, parsedate_tz
 from typing import Any, Literal
 
+from agenthub._steps import time_limits
 from agenthub._tasks.failures import Ancestors, inner_errors
 from agenthub._tasks.step_errors import StepError
 
 HOPELESS_STATUSES = 400, 404, 413, 422
-MAX_RETRY_AFTER_MS = 3_600_000
 
 # These match the name of a class, or of one of its bases.
 OUTAGE_CLASS = re.compile(
@@ -95,7 +95,7 @@ def diagnosis_of(error: BaseException, now_s: float, ancestors: Ancestors) -> Di
         return OTHER
     if status in (0, 429) and OVERSIZED in text:
         return HOPELESS
-    outage = Diagnosis("outage", round(min(max(requested_ms(error, text, now_s), 0), MAX_RETRY_AFTER_MS)))
+    outage = Diagnosis("outage", round(min(max(requested_ms(error, text, now_s), 0), time_limits.MAX_RETRY_AFTER_MS)))
     if has_outage_status(error):
         return outage
     if status:

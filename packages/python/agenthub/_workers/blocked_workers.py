@@ -7,10 +7,8 @@ from agenthub._base.futures import on_done
 from agenthub._base.logs import log
 from agenthub._connection.session import Session
 from agenthub._requests.request import Request
+from agenthub._steps import time_limits
 from agenthub._workers.workers import Workers
-
-# How long the handlers must have waited, in seconds.
-BLOCKED_S = 5.0
 
 
 class BlockedWorkers:
@@ -37,12 +35,12 @@ class BlockedWorkers:
             del self._requests[request]
 
     def _schedule(self) -> None:
-        self._session.later(int(BLOCKED_S * 1000 / 5), self._check)
+        self._session.later(int(time_limits.BLOCKED_CHECK_INTERVAL_S * 1000), self._check)
         self._is_scheduled = True
 
     def _check(self) -> None:
         self._is_scheduled = False
-        before = time.monotonic() - BLOCKED_S
+        before = time.monotonic() - time_limits.BLOCKED_WARNING_DELAY_S
         waiting = {handler for handler, since in self._requests.values() if since <= before}
         for number, worker in self._workers.by_attachment.items():
             # A handler of results has no `job.request`.

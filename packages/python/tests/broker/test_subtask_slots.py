@@ -10,7 +10,7 @@ import pytest
 from waiting import TIMEOUT_S, state_of, until
 
 from agenthub._connection.outbox import RESOURCE_EXHAUSTED, Outbox
-from agenthub._workers import blocked_workers
+from agenthub._steps import time_limits
 
 
 class Gauge:
@@ -185,7 +185,8 @@ def test_a_closing_worker_requeues_a_waiting_parent_and_leaves_its_child(hub, ot
 
 
 def test_only_a_worker_whose_slots_all_wait_for_hub_requests_is_warned_and_only_once(hub, mailbox, monkeypatch, caplog):
-    monkeypatch.setattr(blocked_workers, "BLOCKED_S", 0.05)
+    monkeypatch.setattr(time_limits, "BLOCKED_WARNING_DELAY_S", 0.05)
+    monkeypatch.setattr(time_limits, "BLOCKED_CHECK_INTERVAL_S", 0.01)
     child = f"{mailbox}-child"
 
     def warnings():

@@ -96,9 +96,9 @@ def test_it_survives_a_syntax_error_and_a_killed_worker(dev, source, mailbox, tm
 
 ASKING = """
 from agenthub import App
-from agenthub._workers.steps import hold
+from agenthub._steps import time_limits
 
-hold.HOLD_DELAY_MS = 1
+time_limits.HOLD_DELAY_MS = 1
 app = App(defaults="0.5", namespace="acme")
 
 @app.handler("type:shop")

@@ -1,15 +1,12 @@
 import type { Clock, Timer } from '../../../std/clock.ts';
 import type { Entry } from '../journal/hand-overs.ts';
 import type { Recorder } from '../recorder.ts';
+import { OPTIONAL_CALL_DELAY_MS, STALL_DELAY_MS } from '../time-limits.ts';
 import { WARNINGS } from '../warnings.ts';
 import { Batches } from './batches.ts';
 import type { Call, Outcome } from './call.ts';
 import { Hazards } from './hazards.ts';
 import { Order } from './order.ts';
-
-/** How long a scope may take to make the call of a recorded hand-over, and of an optional one. */
-export const STALL_MS = 3_000;
-const OPTIONAL_MS = 250;
 
 /** What a {@link Scheduler} needs of its run and its scope. */
 export interface SchedulerOptions {
@@ -278,7 +275,8 @@ export class Scheduler {
     const { expected } = this.order;
     if (expected === undefined || this.pending.size === 0) return;
     const { clock, quietMs } = this.options;
-    this.stall ??= clock.after(expected.isOptional ? OPTIONAL_MS : Math.max(STALL_MS, quietMs), () => {
+    const delayMs = expected.isOptional ? OPTIONAL_CALL_DELAY_MS : Math.max(STALL_DELAY_MS, quietMs);
+    this.stall ??= clock.after(delayMs, () => {
       this.stall = undefined;
       if (!expected.isOptional && this.hasRunningSteps) return this.watchForStall();
       if (!expected.isOptional) this.reordered(expected);

@@ -2,14 +2,15 @@
 import { WaitKind } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Journal } from '../journal.ts';
 import type { Scope } from '../scope.ts';
-
-const QUIET_MS = 10;
-/** If the awaited waits may be the abandoned losers of a race, while the handler does its own I/O. */
-const LOSER_QUIET_MS = 500;
-/** If the broker is about to report an end. */
-const INPUT_QUIET_MS = 2_000;
-/** Each run requests all pending sub-tasks again, so a suspension must be worth that. */
-const REQUESTS_MS = { each: 100, min: 1_000, max: 60_000, withQuestion: 250 };
+import {
+  INPUT_QUIET_MS,
+  LOSER_QUIET_MS,
+  MAX_REQUEST_QUIET_MS,
+  MIN_QUIET_MS,
+  MIN_REQUEST_QUIET_MS,
+  QUESTION_QUIET_MS,
+  QUIET_PER_REQUEST_MS,
+} from '../time-limits.ts';
 
 interface Position {
   readonly scope: string;
@@ -45,18 +46,19 @@ export function idleOf({ tree }: Scope, journal: Journal, hasAsked: boolean): Id
       kind === WaitKind.RECEIVE && (durationMs === 0n || journal.waits.hasEarlyInput(inputName)),
   );
   const quietMs = Math.max(
-    isSure ? QUIET_MS : Math.max(LOSER_QUIET_MS, journal.quietMs),
+    isSure ? MIN_QUIET_MS : Math.max(LOSER_QUIET_MS, journal.quietMs),
     isImminent ? INPUT_QUIET_MS : 0,
     quietForRequests(subtasks.length, hasAsked),
   );
-  const isSleeping = quietMs === QUIET_MS && opened.length === 1 && opened[0]!.question === undefined;
+  const suspendsSoon = isSure && !isImminent && subtasks.length === 0;
+  const isSleeping = suspendsSoon && opened.length === 1 && opened[0]!.question === undefined;
   return { waits, subtasks, scopes, quietMs, prematureCount, isSleeping };
 }
 
 function quietForRequests(count: number, hasAsked: boolean): number {
-  const { each, min, max, withQuestion } = REQUESTS_MS;
   if (count === 0) return 0;
-  return hasAsked ? withQuestion : Math.min(max, Math.max(min, count * each));
+  if (hasAsked) return QUESTION_QUIET_MS;
+  return Math.min(MAX_REQUEST_QUIET_MS, Math.max(MIN_REQUEST_QUIET_MS, count * QUIET_PER_REQUEST_MS));
 }
 
 function keyOf(scopes: readonly Position[]): string {

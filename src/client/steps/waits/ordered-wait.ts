@@ -11,6 +11,7 @@ import type { Outcome } from '../order/call.ts';
 import { cancellationBy, recordedSignalOf } from '../order/cancellation.ts';
 import type { CallSite, OrderedRun } from '../ordered-run.ts';
 import { never } from '../run.ts';
+import { CHANGED_SLEEP_FACTOR, CHANGED_SLEEP_MARGIN_MS, REPEATED_QUESTION_DELAY_MS } from '../time-limits.ts';
 import { parseContent } from '../values.ts';
 import { WARNINGS } from '../warnings.ts';
 import { haveChanged } from './answerers.ts';
@@ -23,9 +24,6 @@ const KINDS = {
   sleep: WaitKind.SLEEP,
   takeInputs: WaitKind.TAKE,
 };
-/** How long other branches of a body may take to repeat their questions. */
-const BRANCHES_MS = 3_000;
-const MINUTE_MS = 60_000;
 
 /** Withdraws a recorded wait that has other answerers, unless an earlier run has acted on its outcome. */
 export function withdrawIfOutdated({ journal, waits, deps }: OrderedRun, { id, answerers }: GivenWait): void {
@@ -52,7 +50,7 @@ export async function orderedWait(site: CallSite, wait: GivenWait): Promise<Outc
     wait.method === 'sleep' &&
     wait.key === '' &&
     recorded &&
-    wait.ms! > 2 * Number(recorded.opened.durationMs) + MINUTE_MS
+    wait.ms! > CHANGED_SLEEP_FACTOR * Number(recorded.opened.durationMs) + CHANGED_SLEEP_MARGIN_MS
   )
     run.recorder.warn(WARNINGS.changedSleeps());
   if (run.changes.overtakesAnswer(site.scope, call)) await run.changes.awaitQuestions(site.scope, call);
@@ -156,7 +154,7 @@ function noteQuestion({ run, scope, call }: CallSite): void {
 async function checkSameQuestions({ run, scope, scheduler, call }: CallSite): Promise<void> {
   const unasked = scope.unasked!;
   if (unasked.values().some(({ concurrent }) => concurrent))
-    await sleep(run.deps.clock, BRANCHES_MS, run.host.signal());
+    await sleep(run.deps.clock, REPEATED_QUESTION_DELAY_MS, run.host.signal());
   if (unasked.size === 0 || !scheduler.isOpen(call)) return;
   // After the code is corrected, a replay asks again.
   for (const id of unasked.keys()) run.recorder.discard({ id, method: 'ask', name: '', key: '' });

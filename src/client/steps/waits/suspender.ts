@@ -1,13 +1,13 @@
 import type { Clock, Timer } from '../../../std/clock.ts';
 import type { Journal } from '../journal.ts';
 import type { Scope } from '../scope.ts';
+import { IDLE_CHECK_DELAY_MS } from '../time-limits.ts';
 import type { Idle } from './idle.ts';
 import { idleOf } from './idle.ts';
 import type { OpenWaits } from './open-waits.ts';
 
-/** Describing a handler takes a time that grows with its pending calls, so one with more must first be quiet briefly. */
+/** If a scope has more pending calls, {@link IDLE_CHECK_DELAY_MS} applies. */
 const FEW_CALLS = 16;
-const BRIEF_MS = 10;
 
 /** What a {@link Suspender} needs of its run. */
 export interface SuspenderOptions {
@@ -82,7 +82,7 @@ export class Suspender {
       if (!root.isClosed && !root.scheduler?.hasRunningSteps) return unwind();
     } else if (this.quiet === undefined && root.isBlocked) {
       if (hasManyCalls(root) || root.tree.some(hasManyCalls))
-        this.quiet = clock.after(BRIEF_MS, () => this.awaitQuiet(BRIEF_MS));
+        this.quiet = clock.after(IDLE_CHECK_DELAY_MS, () => this.awaitQuiet(IDLE_CHECK_DELAY_MS));
       else if (this.awaitQuiet(0).isSleeping && !this.wasInterrupted) return;
     }
     this.poll();

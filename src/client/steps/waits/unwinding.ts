@@ -8,12 +8,12 @@ import { errorsIn } from '../../workers/handler-error.ts';
 import type { Thrown } from '../host.ts';
 import type { Recorder } from '../recorder.ts';
 import type { Scope } from '../scope.ts';
+import { PREMATURE_QUIET_FACTOR, PREMATURE_QUIET_MARGIN_MS, UNWINDING_TIMEOUT_MS } from '../time-limits.ts';
 import { WARNINGS } from '../warnings.ts';
 import type { Idle } from './idle.ts';
 import { ignoreIfUnhandled, wasUnhandled } from './unhandled.ts';
 
-/** How long the code of a scope may take to unwind. Code that has swallowed the error may never end. */
-const UNWINDING_MS = 30_000;
+/** How often a task is delivered again at one position because its handler was still working. */
 const MAX_PREMATURE = 2;
 
 interface Progress {
@@ -96,7 +96,7 @@ export class Unwinding {
     this.clock.soon(() => {
       if (progress.state === 'thrown') progress.state = 'silent';
     });
-    const timer = this.clock.after(UNWINDING_MS, () => {
+    const timer = this.clock.after(UNWINDING_TIMEOUT_MS, () => {
       this.called(scope);
       scope.interrupt(this.error);
     });
@@ -107,6 +107,7 @@ export class Unwinding {
   private wasPremature(): void {
     if (this.idle === undefined) return;
     if (this.idle.prematureCount >= MAX_PREMATURE) return this.recorder.warn(WARNINGS.late());
-    this.quietMs = clampMs(2 * (this.idle.quietMs + this.clock.elapsed() - this.start) + 1_000);
+    const workedMs = this.idle.quietMs + this.clock.elapsed() - this.start;
+    this.quietMs = clampMs(PREMATURE_QUIET_FACTOR * workedMs + PREMATURE_QUIET_MARGIN_MS);
   }
 }

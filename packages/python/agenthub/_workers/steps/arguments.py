@@ -5,6 +5,7 @@ from datetime import timedelta
 
 from agenthub._base.errors import StepMisuse
 from agenthub._payloads.schemas import Schema
+from agenthub._steps import time_limits
 from agenthub._steps.codecs import Codec, codec_of
 from agenthub._steps.retry_policy import RetryOption, StepPolicy, Timeout
 from agenthub._tasks.cost import check_cost
@@ -13,7 +14,6 @@ from agenthub._tasks.fields import milliseconds
 # The broker's limits.
 MAX_NAME_BYTES = 256
 MAX_SCHEMA_BYTES = 32 * 1024
-MAX_WAIT_S = 3650 * 24 * 3600
 
 
 def check_label(text: object, what: str, *, required: bool = False) -> None:
@@ -73,6 +73,11 @@ def checked_schema(codec: Codec) -> str:
 def wait_ms(duration: float | timedelta, what: str) -> int:
     """A negative duration, such as the time until a date that has passed, is 0."""
     seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
-    if isinstance(seconds, str) or not hasattr(seconds, "__float__") or math.isnan(seconds) or seconds > MAX_WAIT_S:
+    if (
+        isinstance(seconds, str)
+        or not hasattr(seconds, "__float__")
+        or math.isnan(seconds)
+        or seconds > time_limits.MAX_WAIT_S
+    ):
         raise StepMisuse(f"{what} must be a number of seconds or a timedelta, of at most ten years, not {duration!r}")
     return milliseconds(max(float(seconds), 0))

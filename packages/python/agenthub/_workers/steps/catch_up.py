@@ -4,12 +4,10 @@ import time
 from functools import partial
 
 from agenthub._base.futures import HubFuture, running_future
+from agenthub._steps import time_limits
 from agenthub._steps.progress import SuspendedAt
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.turns import Shared
-
-# How long the other branches of a scope may take for their next outcome, after one branch has got its answer.
-CATCH_UP_S = 0.25
 
 
 class CatchUp:
@@ -77,7 +75,9 @@ class CatchUp:
             self.finish()
 
     def _decide_later(self) -> None:
-        self._shared.timers.at(time.monotonic() + CATCH_UP_S, partial(self._decide_if_still_at, self._count))
+        self._shared.timers.at(
+            time.monotonic() + time_limits.CATCH_UP_DELAY_S, partial(self._decide_if_still_at, self._count)
+        )
 
     def _decide_if_still_at(self, count: int) -> None:
         with self._shared.lock:

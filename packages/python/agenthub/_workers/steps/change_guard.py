@@ -8,16 +8,13 @@ from functools import partial
 from agenthub._base.exits import may_be_ctrl_c
 from agenthub._base.futures import running_future
 from agenthub._base.logs import log
-from agenthub._steps import warnings
+from agenthub._steps import time_limits, warnings
 from agenthub._steps.handler_options import HandlerOptions, OnChange
 from agenthub._tasks.messages import Task
 from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.runners import Runner, wait_despite_cancellation
 from agenthub._workers.steps.scope import Scope
-from agenthub._workers.steps.turns import STALL_S
-
-CHECK_S = 0.01
 
 
 class ChangeGuard:
@@ -53,14 +50,16 @@ class ChangeGuard:
 
     async def await_questions(self, runner: Runner, scope: Scope, call: Call) -> None:
         """Delays a wait that would overtake an answer. Holds the task if the scope does not ask for that answer."""
-        for _ in range(round(STALL_S / CHECK_S)):
+        for _ in range(round(time_limits.STALL_DELAY_S / time_limits.ANSWER_CHECK_INTERVAL_S)):
             with scope.shared.lock:
                 if scope.turns.is_closed or not (scope.catch_up and scope.catch_up.overtakes_answer(call)):
                     return
             if not self.holds():
                 return
             elapsed = running_future()
-            scope.shared.timers.at(time.monotonic() + CHECK_S, partial(elapsed.set_result, None))
+            scope.shared.timers.at(
+                time.monotonic() + time_limits.ANSWER_CHECK_INTERVAL_S, partial(elapsed.set_result, None)
+            )
             await runner.wait(elapsed)
         self._hold(warnings.IGNORED_ANSWER)
 

@@ -4,16 +4,13 @@ import asyncio
 import threading
 import weakref
 
-from agenthub._steps import warnings
+from agenthub._steps import time_limits, warnings
 from agenthub._steps.order import CANCELLED, Order
 from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.steps.branches import Branch, loop_of
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.inspection import is_in_as_completed, loops_over_set, timer_of_wait
 from agenthub._workers.steps.turns import Shared
-
-# How soon after a timeout the handler makes its next call or cancels one, in seconds.
-REACTION_S = 0.05
 
 
 class Checks:
@@ -92,7 +89,8 @@ class Checks:
             return
         # A long timeout must not keep the run in memory.
         before_timeout = weakref.WeakMethod(self._before_timeout)
-        loop.call_at(timer.when() - 0.001, lambda: not timer.cancelled() and (call := before_timeout()) and call(loop))
+        due = timer.when() - time_limits.WAIT_TIMEOUT_LEAD_S
+        loop.call_at(due, lambda: not timer.cancelled() and (call := before_timeout()) and call(loop))
 
     def _before_timeout(self, loop: asyncio.AbstractEventLoop) -> None:
         order, calls, pending = self._order, self._order.calls, list(self._order.pending.values())
@@ -105,7 +103,9 @@ class Checks:
                 self._warn(warnings.TIMEOUT_OF_WAIT)
 
         # Twice, so that the handler runs in between even if the loop is late.
-        loop.call_later(REACTION_S, loop.call_later, REACTION_S, check)
+        loop.call_later(
+            time_limits.WAIT_TIMEOUT_REACTION_S, loop.call_later, time_limits.WAIT_TIMEOUT_REACTION_S, check
+        )
 
     def _warn(self, warning: ReplayWarning) -> None:
         with self._lock:

@@ -4,17 +4,17 @@ import random
 
 from agenthub._base.errors import Suspended
 from agenthub._base.futures import HubFuture, on_done, running_future
+from agenthub._steps import time_limits
 from agenthub.v1 import session_pb2
-
-# A held task is delivered again after this time, plus up to as much jitter.
-HOLD_DELAY_MS = 2000
 
 
 class Hold:
     """Keeps all calls pending until the running steps have ended, which a task group would otherwise cancel."""
 
     def __init__(self, reason: str) -> None:
-        self.release = session_pb2.Released(held=reason, after_ms=round(HOLD_DELAY_MS * (1 + random.random())))
+        self.release = session_pb2.Released(
+            held=reason, after_ms=round(time_limits.HOLD_DELAY_MS * (1 + random.random()))
+        )
         self.unwinds: HubFuture[None] = running_future()
         """Done when the calls may raise `Suspended`."""
 

@@ -12,15 +12,12 @@ from agenthub._base.errors import HubError
 from agenthub._base.threads import Threads
 from agenthub._base.timers import Timer
 from agenthub._connection.link import Link
+from agenthub._steps import time_limits
 from agenthub._steps.handler_options import HandlerOptions
 from agenthub._steps.progress import IDLE_PREFIX
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.scope import Scope
 from agenthub.v1 import broker_pb2, stream_pb2
-
-# A round of lookups covers the pending sub-tasks. Rounds double their duration after each request, so that slow
-# sub-tasks cost the broker few calls. Two lookups are never closer than the first duration.
-FIRST_ROUND_S, MAX_ROUND_S = 1.0, 30.0
 
 
 class IdleParent:
@@ -31,13 +28,13 @@ class IdleParent:
         may_hold = (options.on_change or options.defaults.on_change) != "continue"
         self._is_stopped = not (may_hold and root.shared.recorder.is_ordered)
         self._timer: Timer | None = None
-        self._round_s = FIRST_ROUND_S
+        self._round_s = time_limits.FIRST_LOOKUP_ROUND_S
         self._lookups = 0
         self._recorded: list[stream_pb2.HandOver] = []
 
     def start(self) -> None:
         """Called when the broker has accepted a request."""
-        self._round_s = FIRST_ROUND_S
+        self._round_s = time_limits.FIRST_LOOKUP_ROUND_S
         self._schedule()
 
     def stop(self) -> None:
@@ -49,12 +46,12 @@ class IdleParent:
         if self._timer:
             self._timer.cancel()
         if not self._is_stopped:
-            delay_s = max(FIRST_ROUND_S, self._round_s / pending)
+            delay_s = max(time_limits.FIRST_LOOKUP_ROUND_S, self._round_s / pending)
             self._timer = self._threads.timers.at(time.monotonic() + delay_s, self._check)
 
     def _check(self) -> None:
         with self._root.shared.lock:
-            self._round_s = min(2 * self._round_s, MAX_ROUND_S)
+            self._round_s = min(2 * self._round_s, time_limits.MAX_LOOKUP_ROUND_S)
             if requests := self._awaiting()[0]:
                 self._threads.run(partial(self._look_up, requests[self._lookups % len(requests)]))
                 self._lookups += 1

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from agenthub._base.event_loops import MustRun, call_on_loop
 from agenthub._base.timers import Timer
-from agenthub._steps import warnings
+from agenthub._steps import time_limits, warnings
 from agenthub._workers.output import Output
 from agenthub._workers.steps.branches import loop_of
 from agenthub._workers.steps.call import Call
@@ -14,21 +14,6 @@ from agenthub._workers.steps.inspection import timeouts_of
 from agenthub._workers.steps.scope import Scope
 from agenthub._workers.steps.wait_ends import WaitEnds
 from agenthub.v1 import stream_pb2
-
-# How long the handler must have been quiet, in seconds: if it awaits the wait itself,
-QUIET_S = 0.01
-# if the wait has a task or a thread of its own, so that other branches may be working,
-ASIDE_QUIET_S = 0.075
-# if each wait may be the abandoned loser of a race,
-LOSER_QUIET_S = 0.5
-# if an input for a wait is known to exist,
-INPUT_QUIET_S = 3.0
-# and if the next run would have to request sub-tasks again.
-REQUEST_QUIET_S, MIN_REQUESTS_QUIET_S, MAX_REQUESTS_QUIET_S, ASKING_QUIET_S = 0.1, 1.0, 60.0, 0.25
-# Roughly what the next run needs to pass one call. A long run waits that long for an input that may be on the way.
-REPLAY_S, MAX_REPLAY_S = 0.0001, 0.25
-# A timeout of asyncio that is due so soon keeps the worker.
-MAX_LOCAL_TIMEOUT_S = 5.0
 
 
 @dataclass
@@ -88,7 +73,8 @@ class Idling:
     def note_activity(self) -> None:
         if (self._ends.waiting or self.restarts) and not self._is_over:
             self._active_at = time.monotonic()
-            self._check_at(self._active_at + QUIET_S + len(self._root.turns.order.pending) * REPLAY_S)
+            delay_s = len(self._root.turns.order.pending) * time_limits.IDLE_CHECK_DELAY_PER_CALL_S
+            self._check_at(self._active_at + time_limits.MIN_QUIET_S + delay_s)
 
     def stop(self) -> None:
         self._is_over = True
@@ -117,11 +103,11 @@ class Idling:
             if not idle.collect(self._root, restarts=self.restarts):
                 self._ends.poll()
                 # The end of a thread's pause is no activity.
-                self._check_at(now + max(now - self._active_at, QUIET_S))
+                self._check_at(now + max(now - self._active_at, time_limits.MIN_QUIET_S))
             elif self._output.is_writing or self._ends.is_reading:
                 self.note_activity()
             elif wait_s := self._remaining_s(idle, now):
-                if idle.quiet_s > QUIET_S or wait_s > QUIET_S:
+                if idle.quiet_s > time_limits.MIN_QUIET_S or wait_s > time_limits.MIN_QUIET_S:
                     self._ends.poll()
                 self._check_at(now + wait_s)
             elif self.keeps_worker and not self.restarts and self.keeps_worker([call.wait_id for call in idle.waits]):
@@ -142,8 +128,8 @@ class Idling:
             each for branch in branches | {scope.owner for scope in idle.scopes} for each in timeouts_of(branch)
         ]
         # The limit counts from the last activity, so that a branch that polls does not keep the worker for ever.
-        if timeouts and now + min(timeouts) <= self._active_at + MAX_LOCAL_TIMEOUT_S:
-            return max(min(timeouts), 0) + 2 * QUIET_S
+        if timeouts and now + min(timeouts) <= self._active_at + time_limits.MAX_LOCAL_TIMEOUT_S:
+            return max(min(timeouts), 0) + time_limits.LOCAL_TIMEOUT_MARGIN_S
         if timeouts:
             self._shared.recorder.warn(warnings.LOCAL_TIMEOUT)
         return 0
@@ -152,17 +138,20 @@ class Idling:
         journal = self._shared.recorder.journal
         records = journal.wait_records
         learned_s = max((max(each) for each in journal.quiet_ms.values()), default=0) / 1000
-        quiet = [ASIDE_QUIET_S if idle.is_aside else QUIET_S]
+        quiet = [time_limits.ASIDE_QUIET_S if idle.is_aside else time_limits.MIN_QUIET_S]
         if idle.position in journal.quiet_ms:
             quiet.append(learned_s)
         if idle.is_aside and max(call.called_at for call in idle.waits) < max(each.resumed_at for each in idle.scopes):
-            quiet.append(learned_s or LOSER_QUIET_S)
+            quiet.append(learned_s or time_limits.LOSER_QUIET_S)
         for opened in (records.by_id[call.wait_id].opened for call in idle.waits):
             if opened.kind == stream_pb2.WAIT_KIND_TAKE or records.untaken.get(opened.input_name):
-                quiet.append(INPUT_QUIET_S)
+                quiet.append(time_limits.INPUT_QUIET_S)
             elif opened.input_name:
-                quiet.append(min(idle.position * REPLAY_S, MAX_REPLAY_S))
+                quiet.append(min(idle.position * time_limits.QUIET_PER_OUTCOME_S, time_limits.MAX_OUTCOME_QUIET_S))
         if count := len(idle.requests):
-            requests_s = min(max(count * REQUEST_QUIET_S, MIN_REQUESTS_QUIET_S), MAX_REQUESTS_QUIET_S)
-            quiet.append(ASKING_QUIET_S if self.has_asked else requests_s)
+            requests_s = min(
+                max(count * time_limits.QUIET_PER_REQUEST_S, time_limits.MIN_REQUEST_QUIET_S),
+                time_limits.MAX_REQUEST_QUIET_S,
+            )
+            quiet.append(time_limits.QUESTION_QUIET_S if self.has_asked else requests_s)
         return max(quiet)

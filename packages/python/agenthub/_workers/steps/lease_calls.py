@@ -10,11 +10,9 @@ import grpc
 from agenthub._base.abort import Aborted
 from agenthub._base.errors import HubError
 from agenthub._connection.link import Link
+from agenthub._steps import time_limits
 from agenthub.v1 import broker_pb2, session_pb2, stream_pb2
 
-# The range of the pause between tries, in seconds.
-MIN_PAUSE_S = 0.05
-MAX_PAUSE_S = 2.0
 TRANSIENT_CODES = {
     grpc.StatusCode.UNAVAILABLE,
     grpc.StatusCode.CANCELLED,
@@ -82,7 +80,7 @@ class LeaseCalls:
         is_usable: Callable[[Any], bool] = lambda _: True,
     ) -> Any:
         request.lease.session_id, request.lease.lease = self._link.session_id, self._delivery.lease
-        pause_s = MIN_PAUSE_S
+        pause_s = time_limits.MIN_LEASE_CALL_PAUSE_S
         while not self._aborted.is_set() and not is_cancelled():
             try:
                 if is_usable(response := self._link.call(method, request, retry_s=0)):
@@ -92,5 +90,5 @@ class LeaseCalls:
                     self.refusals.append(error)
                     raise
             self._aborted.wait(pause_s * random.uniform(0.5, 1))
-            pause_s = min(2 * pause_s, MAX_PAUSE_S)
+            pause_s = min(2 * pause_s, time_limits.MAX_LEASE_CALL_PAUSE_S)
         raise CancelledError("the task was aborted")

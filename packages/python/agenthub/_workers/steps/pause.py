@@ -7,12 +7,8 @@ from contextlib import AbstractContextManager
 from functools import partial
 
 from agenthub._base.event_loops import call_on_loop
+from agenthub._steps import time_limits
 from agenthub._workers.steps.thread_reaction import ThreadReaction
-
-LOOP_TURNS = 20
-# While threads react, a pause is extended by so many seconds. The limit keeps branches with their own I/O concurrent.
-EXTENSION_S = 0.01
-MAX_EXTENSIONS = 100
 
 
 class Pause:
@@ -32,14 +28,16 @@ class Pause:
         if self.loop and not self.loop.is_running():
             self.loop = None
         if self.until and self.until <= time.monotonic():
-            is_extended = bool(self.reaction and self._extensions < MAX_EXTENSIONS and self.reaction.is_running())
+            is_extended = bool(
+                self.reaction and self._extensions < time_limits.MAX_TURN_EXTENSIONS and self.reaction.is_running()
+            )
             self._extensions += is_extended
-            self.until = time.monotonic() + EXTENSION_S if is_extended else 0.0
+            self.until = time.monotonic() + time_limits.TURN_EXTENSION_S if is_extended else 0.0
         return bool(self.loop or self.until)
 
     def begin(self, loop: asyncio.AbstractEventLoop | None, seconds: float) -> None:
         """`on_end` is called only after the turns of a loop."""
-        self._turns = LOOP_TURNS
+        self._turns = time_limits.LOOP_TURNS
         if not loop:
             self.until = max(self.until, time.monotonic() + seconds)
         elif loop is not self.loop:
@@ -54,7 +52,7 @@ class Pause:
             self.until, self.reaction = 0.0, None
 
     def renew_extensions(self) -> None:
-        """All pauses until the next call of this method share `MAX_EXTENSIONS`."""
+        """All pauses until the next call of this method share `time_limits.MAX_TURN_EXTENSIONS`."""
         self._extensions = 0
 
     def end(self) -> None:

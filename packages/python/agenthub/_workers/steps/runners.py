@@ -15,6 +15,7 @@ from agenthub._base.exits import contained, uncontained
 from agenthub._base.futures import HubFuture, release, running_future
 from agenthub._base.logs import log
 from agenthub._base.threads import Threads
+from agenthub._steps import time_limits
 from agenthub._workers.emitting import Emitter, emit_all, emit_all_async, is_async, is_async_stream
 from agenthub._workers.steps.branches import ignore_exception
 
@@ -23,9 +24,6 @@ T = TypeVar("T")
 # Called in the task or the thread in which the function of a step runs.
 Adopt = Callable[[], None]
 Start = Callable[[], Coroutine[Any, Any, T]]
-
-# How long a lambda may hold the event loop before that is logged, in seconds.
-BLOCKING_S = 0.5
 
 
 class Runner(Protocol):
@@ -193,7 +191,7 @@ def call_lambda(name: str, function: Callable[[], object]) -> object:
     """A lambda usually only creates something to await, which may need the loop. So it is called on the loop."""
     started = time.monotonic()
     returned = function()
-    if (seconds := time.monotonic() - started) > BLOCKING_S:
+    if (seconds := time.monotonic() - started) > time_limits.BLOCKING_LAMBDA_S:
         log.warning(
             "the lambda of the step %s has blocked the event loop for %.1f s: pass a `def` function or a "
             "`functools.partial`, which runs in a thread",

@@ -17,10 +17,11 @@ from agenthub._base.exits import EXITS, ContainedExit, may_be_ctrl_c
 from agenthub._base.futures import HubFuture
 from agenthub._payloads.schemas import Schema
 from agenthub._payloads.upload import Upload
+from agenthub._steps import time_limits
 from agenthub._steps.ids import retry_id
 from agenthub._steps.journal import RecordedStep, Tries
 from agenthub._steps.outages import Role, diagnose_try, is_within_outage
-from agenthub._steps.retry_policy import MAX_LOCAL_DELAY_MS, Retry, RetryOption, Timeout, delay_ms
+from agenthub._steps.retry_policy import Retry, RetryOption, Timeout, delay_ms
 from agenthub._steps.scope_failures import Failure
 from agenthub._steps.stand_ins import stand_in_for
 from agenthub._steps.warnings import describe_call, unstored
@@ -210,7 +211,7 @@ class Step:
 
     async def _delay(self, runner: Runner, delay_ms: int, since_ms: int = 0) -> None:
         run = self._run
-        if delay_ms <= MAX_LOCAL_DELAY_MS or not run.recorder.is_ordered:
+        if delay_ms <= time_limits.MAX_LOCAL_DELAY_MS or not run.recorder.is_ordered:
             passed_ms = max(time.time() * 1000 - since_ms, 0) if since_ms else 0
             await runner.sleep(max(delay_ms - passed_ms, 0) / 1000, run.aborted)
             return

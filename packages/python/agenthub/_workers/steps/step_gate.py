@@ -11,11 +11,10 @@ from typing import NoReturn
 from agenthub._base.abort import Aborted
 from agenthub._base.grace_period import GracePeriod
 from agenthub._connection.session import CLOSE_ABORT_GRACE_S, Session
+from agenthub._steps import time_limits
 from agenthub._workers.steps.runners import Runner
 from agenthub._workers.steps.scope import Scope
 from agenthub._workers.steps.turns import Shared
-
-CHECK_S = 0.05
 
 
 class StepGate:
@@ -74,7 +73,7 @@ class StepGate:
         while not self._aborted.is_set():
             # The program's timeout must not become the outcome of a step that had no chance to run.
             with contextlib.suppress(asyncio.CancelledError):
-                await runner.sleep(CHECK_S, self._aborted)
+                await runner.sleep(time_limits.GATE_CHECK_INTERVAL_S, self._aborted)
         # The abort is complete when its caller has released the lock.
         with self._shared.lock:
             raise runner.cancellation("the task was aborted")
@@ -94,7 +93,7 @@ class StepGate:
             self._longest_s[depth] = seconds
 
     def _check_later(self, on_idle: Callable[[], None]) -> None:
-        self._shared.timers.at(time.monotonic() + CHECK_S, partial(self.when_idle, on_idle))
+        self._shared.timers.at(time.monotonic() + time_limits.GATE_CHECK_INTERVAL_S, partial(self.when_idle, on_idle))
 
     def _abort(self) -> None:
         if not self._aborted.is_set():

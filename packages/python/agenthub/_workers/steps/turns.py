@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from agenthub._base.arguments import MAX_UINT32
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._base.timers import Timer, Timers
-from agenthub._steps import warnings
+from agenthub._steps import time_limits, warnings
 from agenthub._steps.ids import scope_of
 from agenthub._steps.order import CANCELLED, LIVE, Order
 from agenthub._workers.output import READY
@@ -20,20 +20,6 @@ from agenthub._workers.steps.pause import Pause
 from agenthub._workers.steps.recorder import Recorder
 from agenthub._workers.steps.thread_reaction import ThreadReaction
 from agenthub.v1 import stream_pb2
-
-# How long a replay waits for the next call, and for a call that may only have been a reaction to a discarded error.
-STALL_S = 3.0
-OPTIONAL_S = 0.25
-# How much of the duration of skipped steps a replay waits longer for a timeout that may have enclosed them.
-MAX_SKIPPED_S = 600
-# How long a thread has for its next call. Many pending calls share the longest pause.
-THREAD_PAUSE_S = 0.02
-SUBTASK_PAUSE_S = 0.005
-FULL_PAUSES = 4
-# The pause of a thread that is blocked for a sub-task begins when that thread has woken, or after this time.
-WAKE_UP_S = 2.0
-# An event loop may stop before the end of its turns.
-LOOP_CHECK_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,7 +91,7 @@ class Turns:
                 self._pause.note_call()
             # Other calls may be about to come, whose outcomes go first.
             if call.is_subtask or (not call.entry and (call.record_number if call.is_concurrent else is_new_in_replay)):
-                self._pause.begin(None, SUBTASK_PAUSE_S)
+                self._pause.begin(None, time_limits.NEXT_CALL_PAUSE_S)
         elif call.is_concurrent or is_new_in_replay or (not call.was_alone and (is_aside or call.kind != "step")):
             if not self._pause.is_on:
                 self._begin_burst(follows_io=any(each.burst for each in self.order.pending.values()))
@@ -179,15 +165,16 @@ class Turns:
             if isinstance(thread := call.waiter if call.is_subtask else call.branch, threading.Thread):
                 self._pause.reaction = ThreadReaction(thread, self._owner, self.order.pending.values())
             if call.waiter:
-                self._pause.begin(None, WAKE_UP_S)
+                self._pause.begin(None, time_limits.WAKE_UP_TIMEOUT_S)
             self._begin_burst(follows_io=False)
-            share = FULL_PAUSES / max(len(self.order.pending), FULL_PAUSES)
-            self._pause.begin(loop_of(call.branch), SUBTASK_PAUSE_S * share if call.is_subtask else THREAD_PAUSE_S)
+            share = time_limits.FULL_PAUSES / max(len(self.order.pending), time_limits.FULL_PAUSES)
+            pause_s = time_limits.SUBTASK_TURN_PAUSE_S * share if call.is_subtask else time_limits.TURN_PAUSE_S
+            self._pause.begin(loop_of(call.branch), pause_s)
         self.advance()
 
     def note_wake_up(self, branch: Branch) -> None:
         if branch is self._reacting and self._pause.until:
-            self._pause.until = time.monotonic() + THREAD_PAUSE_S
+            self._pause.until = time.monotonic() + time_limits.TURN_PAUSE_S
             self.advance()
 
     def end_pause(self, branch: Branch) -> None:
@@ -232,7 +219,7 @@ class Turns:
             self._start_all()
         if is_paused:
             if call or is_replaying or self._starting:
-                self._wake_at(pause.until or time.monotonic() + LOOP_CHECK_S)
+                self._wake_at(pause.until or time.monotonic() + time_limits.LOOP_CHECK_INTERVAL_S)
             return False
         if not call or not call.is_ready or not call.on_turn:
             return is_replaying and self._give_up_if_stalled(call)
@@ -241,13 +228,13 @@ class Turns:
         return True
 
     def _give_up_if_stalled(self, expected: Call | None) -> bool:
-        stall_s, order = STALL_S, self.order
+        stall_s, order = time_limits.STALL_DELAY_S, self.order
         if expected and expected.entry and (cancelled_after_ms := expected.entry.cancelled_after_ms) is not None:
-            stall_s += cancelled_after_ms / 1000 + min(self.skipped_ms / 1000, MAX_SKIPPED_S)
+            stall_s += cancelled_after_ms / 1000 + min(self.skipped_ms / 1000, time_limits.MAX_SKIPPED_TIME_S)
         elif expected and (expected.is_subtask or (expected.kind == "step" and expected.has_started)):
             return False
         elif not expected and order.remaining[0].is_loose:
-            stall_s = OPTIONAL_S
+            stall_s = time_limits.OPTIONAL_CALL_DELAY_S
         now = time.monotonic()
         self._stalled_since = self._stalled_since or now
         if now < self._stalled_since + stall_s:

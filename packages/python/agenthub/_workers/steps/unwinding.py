@@ -10,7 +10,7 @@ from agenthub._base.arguments import MAX_UINT32
 from agenthub._base.errors import Suspended
 from agenthub._base.event_loops import call_on_loop
 from agenthub._base.timers import Timer
-from agenthub._steps import warnings
+from agenthub._steps import time_limits, warnings
 from agenthub._tasks.failures import is_cancellation, is_suspension
 from agenthub._workers.steps.branches import Branch, current_branch, ignore_exception, loop_of
 from agenthub._workers.steps.idling import Idle
@@ -18,15 +18,11 @@ from agenthub._workers.steps.pause import Pause
 from agenthub._workers.steps.scope import Scope
 from agenthub.v1 import session_pb2, stream_pb2
 
-# More calls than these, for each call that was pending, come from a loop that catches the suspension.
+# Each branch may make calls in its `except` and `finally` blocks. More come from a loop that catches the suspension.
 MAX_CALLS = 100
+EXTRA_CALLS_PER_BRANCH = 4
 # How often a task is delivered again at one position because its handler was still working.
 MAX_PREMATURE = 2
-# The time in which a thread reacts to the suspension of another one.
-REACTION_S = 0.25
-# When the task is settled without a handler that does not react, and how soon after the end of a wait.
-UNWINDING_S = 30
-UNWINDING_AFTER_END_S = 1
 
 
 def suspension_of(idle: Idle) -> session_pb2.Suspension:
@@ -48,7 +44,7 @@ class Unwinding:
         self._premature = len(self._shared.recorder.journal.quiet_ms.get(idle.position, ()))
         self._reacted: set[Branch | None] = set()
         self._reaction = Pause(self._shared.lock, lambda: None)
-        self._calls_left = MAX_CALLS + 4 * (len(idle.waits) + len(idle.requests))
+        self._calls_left = MAX_CALLS + EXTRA_CALLS_PER_BRANCH * (len(idle.waits) + len(idle.requests))
         self._timers: list[Timer] = []
         self.is_abandoned = False
 
@@ -62,7 +58,7 @@ class Unwinding:
             if call.interrupt:
                 call.interrupt(Suspended())
         if self._idle.is_aside:
-            self._abandon_unless_reacting(UNWINDING_S)
+            self._abandon_unless_reacting(time_limits.UNWINDING_TIMEOUT_S, is_premature=True)
 
     def note_signal(self) -> None:
         """Called in a branch that gets `Suspended`."""
@@ -70,7 +66,7 @@ class Unwinding:
             self._reacted.add(branch)
             ignore_exception(branch)
         # A thread's reaction looks like the end of its own work, unless the run has already waited longer for that.
-        self._reaction.begin(loop_of(branch), REACTION_S if self._premature else 0)
+        self._reaction.begin(loop_of(branch), time_limits.REACTION_TIME_S if self._premature else 0)
 
     def note_call(self) -> bool:
         """Called in a branch that makes a call. Returns False if that call must never end."""
@@ -92,22 +88,26 @@ class Unwinding:
             self._shared.recorder.warn(warnings.LATE)
         else:
             worked_s = self._idle.quiet_s + time.monotonic() - self._began_at
-            event.quiet_ms = min(round(2000 * worked_s) + 1000, MAX_UINT32)
+            quiet_ms = round(time_limits.PREMATURE_QUIET_FACTOR * 1000 * worked_s)
+            event.quiet_ms = min(quiet_ms + time_limits.PREMATURE_QUIET_MARGIN_MS, MAX_UINT32)
 
     def note_wait_end(self) -> None:
-        self._abandon_unless_reacting(UNWINDING_AFTER_END_S)
+        self._abandon_unless_reacting(time_limits.UNWINDING_TIMEOUT_AFTER_WAIT_END_S, is_premature=False)
 
     def end(self) -> None:
         for timer in self._timers:
             timer.cancel()
 
-    def _abandon_unless_reacting(self, seconds: float) -> None:
-        """A handler may wait for something that only the ended branch would have done, such as filling a queue."""
+    def _abandon_unless_reacting(self, seconds: float, *, is_premature: bool) -> None:
+        """A handler may wait for something that only the ended branch would have done, such as filling a queue.
+
+        With `is_premature`, such a handler counts as still working, so its next run gets a longer quiet period.
+        """
 
         def check() -> None:
             with self._shared.lock:
                 if self._root.owner not in self._reacted and not self._root.has_ended:
-                    if seconds == UNWINDING_S:
+                    if is_premature:
                         self.note_progress(None)
                     self._give_up()
 

@@ -13,8 +13,8 @@ from waiting import TIMEOUT_S, until
 
 from agenthub import App, Hub, PermanentError, RetryLater, StepError
 from agenthub._base.futures import running_future
+from agenthub._steps import time_limits
 from agenthub._workers.step_methods import adapter_step
-from agenthub._workers.steps import hold, turns
 from agenthub._workers.steps.step import Step
 from agenthub.v1.broker_pb2 import ReadJournalRequest
 from agenthub.v1.session_pb2 import Settlement, Write
@@ -79,7 +79,7 @@ def deploy(hub, mailbox):
 
 @pytest.fixture(autouse=True)
 def short_delays(monkeypatch):
-    monkeypatch.setattr(hold, "HOLD_DELAY_MS", 1)
+    monkeypatch.setattr(time_limits, "HOLD_DELAY_MS", 1)
     monkeypatch.setattr(Step, "_retry_delay_ms", lambda *_: 0)
 
 
@@ -367,14 +367,14 @@ def with_threads(count, items, task, job):
 
 @pytest.mark.parametrize("handler", [with_a_semaphore, partial(with_threads, 6), partial(with_threads, 2)])
 def test_a_semaphore_may_admit_steps_with_keys_in_another_order(deploy, monkeypatch, handler):
-    monkeypatch.setattr(turns, "STALL_S", 0.2)
+    monkeypatch.setattr(time_limits, "STALL_DELAY_S", 0.2)
     deploy.begin(partial(handler, "abcdef"))
     assert deploy.finish(partial(handler, "fedcba")) == []
 
 
 @pytest.mark.parametrize(("before", "after"), [("abcd", "dc"), (["a", "", "c", "d"], ["d", "c", "", "a"])])
 def test_another_order_warns_if_a_step_is_omitted_or_has_no_key(deploy, monkeypatch, before, after):
-    monkeypatch.setattr(turns, "STALL_S", 0.05)
+    monkeypatch.setattr(time_limits, "STALL_DELAY_S", 0.05)
     deploy.begin(partial(with_a_semaphore, before))
     assert "changed" in deploy.finish(partial(with_a_semaphore, after), on_change="continue")
 

@@ -67,7 +67,7 @@ def test_a_race_has_one_winner_and_its_loser_starts_once(run, effects, cancel):
 @pytest.mark.parametrize("slow", ["the winner", "the handler"])
 def test_a_race_of_threads_keeps_its_winner_if_a_thread_is_slow_in_a_later_run(run, monkeypatch, slow, threads):
     # As on a busy machine, the pause has passed before the winner has left the SDK.
-    monkeypatch.setattr("agenthub._workers.steps.turns.THREAD_PAUSE_S", 0)
+    monkeypatch.setattr("agenthub._steps.time_limits.TURN_PAUSE_S", 0)
     winners, is_decided = [], threading.Event()
 
     def delay(thread):
