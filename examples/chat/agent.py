@@ -10,7 +10,7 @@ from agenthub.chat import read_turn
 APPROVAL_FIELDS = "id", "approved", "reason"
 
 
-@app.handler("type:chat")
+@app.handler("type:chat", defaults="0.5")
 async def chat(task: Task) -> str:
     """Answers a turn of the chat page."""
     turn = await read_turn(task)

@@ -5,8 +5,12 @@ import { durable } from '../../src/client/ai-sdk/index.ts';
 import { readTurn } from '../../src/client/chat/index.ts';
 import { hub, rules, support } from '../support/with-ai-sdk.ts';
 
-await hub.work('type:chat', async (task, context) => {
-  const { uiMessages } = await readTurn<UIMessage>(task);
-  const messages = await convertToModelMessages(uiMessages);
-  return (await new ToolLoopAgent(durable(context, support, rules)).generate({ messages })).text;
-});
+await hub.work(
+  'type:chat',
+  async (task, context) => {
+    const { uiMessages } = await readTurn<UIMessage>(task);
+    const messages = await convertToModelMessages(uiMessages);
+    return (await new ToolLoopAgent(durable(context, support, rules)).generate({ messages })).text;
+  },
+  { defaults: '0.5' },
+);

@@ -27,6 +27,7 @@ export function startOrderLookup(hub: Hub): Promise<Worker> {
     examples: ['{"order": 48213, "trackParcel": true}'],
     input,
     concurrency: 4,
+    defaults: '0.5',
   });
 }
 

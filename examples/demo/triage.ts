@@ -65,7 +65,7 @@ async function triage({ value: ticket }: TypedTask<Ticket>, context: TaskContext
       cost: 450,
       retain: true,
     },
-    { timeoutMs: REPLY_TIMEOUT_MS },
+    { key: 'reply', timeoutMs: REPLY_TIMEOUT_MS },
   );
   return reply.text();
 }
@@ -114,7 +114,8 @@ async function requestRefund(
       ttlMs: APPROVAL_TTL_MS,
       retain: true,
     },
-    { timeoutMs: APPROVAL_TTL_MS + LOOKUP_TIMEOUT_MS },
+    // With a key, a deployment that changes the payload starts no second refund.
+    { key: 'refund', timeoutMs: APPROVAL_TTL_MS + LOOKUP_TIMEOUT_MS },
   ).catch(ignoreFailedTask);
   return result?.json<RefundDecision>();
 }
