@@ -32,7 +32,8 @@ func (u *catchUp) isBehind(calls int) bool {
 // called applies a call that follows so many others.
 func (u *catchUp) called(id string, earlierCalls int) {
 	delete(u.unasked, id)
-	// An idle parent may have been doing its own I/O beside its requests, so its next call needs no further outcome.
+	// Example: a parent requests A, downloads a file meanwhile, and then requests B. Its position may have been recorded
+	// during the download. So an idle parent has caught up when it has repeated its calls, even without a new outcome.
 	if u.idleCalls > 0 && earlierCalls >= u.idleCalls {
 		u.missing = 0
 	}
@@ -49,7 +50,8 @@ func (u *catchUp) handed(c *scopeCall, journal *journal) {
 		isOld := c.entry.isCancellation() || (c.isRecorded && c.number < progress.suspensionNumber)
 		u.hasNewOutcome = u.hasNewOutcome || !isOld
 	default:
-		// A cancelled step may outlast the suspension. Its outcome must not count in place of an answer.
+		// Example: a cancelled step was still running at the suspension, and has its outcome only now. If that outcome
+		// counted, the scope would seem to have caught up without the answer that it was waiting for.
 		u.hasNewOutcome = true
 	}
 }

@@ -89,7 +89,8 @@ func whenToRunAgain(failure failureFacts, end scopeEnd) runsAgain {
 		return runsInReplay
 	case awaitsBudget(failure, end):
 		return runsInRetry
-	// Without the error, a crash before the settlement would repeat the call, and nobody would have confirmed that.
+	// Example: charge fails; the handler releases the seat, and fails permanently. If the error were discarded now, a
+	// crash before the settlement would make the next delivery charge again, without anyone's confirmation.
 	case failure.mayBeCompensated && end.isPermanent && end.canPlan:
 		return runsInReplay
 	}

@@ -33,7 +33,8 @@ func currentBranch() branch {
 	// Much cheaper than the ID of the goroutine, which only a formatted stack trace has.
 	var frames [16]uintptr
 	for skip, count := 2, len(frames); count == len(frames); skip += count {
-		if count = runtime.Callers(skip, frames[:]); slices.Contains(frames[:count], mainBranchFrame) {
+		count = runtime.Callers(skip, frames[:])
+		if slices.Contains(frames[:count], mainBranchFrame) {
 			return mainBranch
 		}
 	}
@@ -64,7 +65,8 @@ func readScheduler() *scheduler {
 		{Name: "/sched/goroutines/not-in-go:goroutines"},
 	}}
 	metrics.Read(s.counts[:])
-	if s.hasCounts = s.counts[0].Value.Kind() == metrics.KindUint64; s.hasCounts {
+	s.hasCounts = s.counts[0].Value.Kind() == metrics.KindUint64
+	if s.hasCounts {
 		s.syscalls = s.counts[2].Value.Uint64()
 		if lasting := lastingSyscalls.Load(); lasting != nil && *lasting <= s.syscalls {
 			s.syscalls = *lasting

@@ -144,7 +144,8 @@ func (c *scopeCall) dependsOnOrder() bool {
 // handOver gives a call its outcome, and records the order if necessary.
 func (s *scope) handOver(c *scopeCall) {
 	j := s.job
-	// The loser of a race must not consume an input.
+	// Example: the handler cancels a Receive that has lost a select, just as its input arrives. Nobody would read that
+	// input, so the call counts as cancelled, and the next Receive gets the input.
 	if c.kind == callWait && c.entry == nil && s.order.head() == nil && c.isConcurrent && c.ctx.Err() != nil && !c.isFixed {
 		c.cancellation = c.ctx.Err()
 	}
@@ -162,7 +163,8 @@ func (s *scope) handOver(c *scopeCall) {
 		}
 		s.recordEntry(record, true)
 	} else if c.hasDeadline && c.entry == nil && s.order.head() == nil {
-		// Nothing else tells a later run that the sub-task was in time.
+		// Example: a request ends before its deadline, and the deadline has passed when the task is replayed. The journal
+		// lacks the results of sub-tasks, so only this entry makes the replay ignore the deadline.
 		s.recordEntry(&pb.HandOver{Id: c.id, Position: uint32(s.order.handed - 1), Calls: uint32(s.order.calls)}, false)
 	}
 	if c.cancellation != nil {
@@ -194,7 +196,8 @@ func (s *scope) beginTurn(c *scopeCall) {
 
 // endTurn applies a new call. Only a call of the goroutine that has got the outcome shows that it has reacted.
 func (s *scope) endTurn(caller branch) {
-	if s.silentTurns = 0; s.turn != nil && s.turn.branch == caller && s.turn.returnedAt.Load() != nil {
+	s.silentTurns = 0
+	if s.turn != nil && s.turn.branch == caller && s.turn.returnedAt.Load() != nil {
 		s.turn = nil
 	}
 }

@@ -78,7 +78,8 @@ func (j *job) heldSettlement() *pb.Settlement {
 // the lock.
 func (j *job) holdsForVersion(task *Task) bool {
 	r, own := &j.recorder, j.options.version
-	if task.Version = own; r.hasJournal || task.State != nil || len(task.Inputs) > 0 {
+	task.Version = own
+	if r.hasJournal || task.State != nil || len(task.Inputs) > 0 {
 		task.Version = int(r.header.GetHandlerVersion())
 	}
 	if task.Version == 0 {

@@ -27,7 +27,8 @@ func (j *job) touch() {
 	if len(j.open.calls) == 0 && !j.idle.isRestarting {
 		return
 	}
-	if j.idle.activeAt = time.Now(); j.idle.touched == nil {
+	j.idle.activeAt = time.Now()
+	if j.idle.touched == nil {
 		j.idle.touched = make(chan struct{}, 1)
 		go j.watchIdle(j.idle.touched)
 	}
@@ -74,7 +75,7 @@ func (j *job) watchIdle(touched <-chan struct{}) {
 				}
 			})
 		case !confirmed.Equal(j.idle.activeAt):
-			// The time may have passed while the process had no CPU.
+			// On a busy machine, the handler may have been quiet only because it had no CPU. So it gets one more pause.
 			confirmed = j.idle.activeAt
 			j.unlocked(letGoroutinesRun)
 		case j.client.hooks.KeepsWorker != nil && !j.idle.isRestarting && j.client.hooks.KeepsWorker(j.lease.taskID, found.message(j).Waits):

@@ -104,7 +104,8 @@ func (a *awaiting) survey(s *scope) bool {
 		case c.kind == callRequest && c.isPublished && !c.hasResult:
 			a.requests = append(a.requests, c)
 		case wait != nil && wait.end == nil:
-			// A step that awaits a sub-task keeps a deadline beside it from suspending the task.
+			// An open wait counts as idle. Example: a sleep races with a step that awaits a sub-task. That step keeps the task
+			// from being suspended, so no suspension records the position.
 		case c.body == nil || !a.survey(c.body):
 			return false
 		}

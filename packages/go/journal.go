@@ -176,7 +176,8 @@ func (j *journal) extend() *journal {
 func (j *journal) addQuestion(question *pb.Question) {
 	j.reader.commit()
 	j.muting.ask(question)
-	if j.lastQuestion, j.lastWait = question.Step, question.Step; j.reader.isVersion1 && question.Step != "" {
+	j.lastQuestion, j.lastWait = question.Step, question.Step
+	if j.reader.isVersion1 && question.Step != "" {
 		delete(j.waits, question.Step)
 		j.number(question.Step)
 	}
@@ -209,7 +210,8 @@ func (j *journal) addStep(step *recordedStep) {
 		j.makeOptional(step.Id)
 		j.progress.endTry(step.Id)
 		tries := j.tries[step.Id]
-		if tries.ever++; tries.ever == 1 {
+		tries.ever++
+		if tries.ever == 1 {
 			scope := j.scopeAround(step.Id)
 			scope.failed = append(scope.failed, step.Id)
 		}
@@ -334,7 +336,8 @@ func (j *journal) causesOf(id string) (ids []string) {
 	last := ""
 	for _, each := range scope.failed {
 		if inner := j.steps[each]; inner != nil && inner.Error != nil {
-			if last = each; !j.isFollowed(each) || strings.Contains(step.Error.GetMessage(), inner.Error.Message) {
+			last = each
+			if !j.isFollowed(each) || strings.Contains(step.Error.GetMessage(), inner.Error.Message) {
 				ids = append(append(ids, each), j.causesOf(each)...)
 			}
 		}

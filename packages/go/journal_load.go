@@ -27,7 +27,8 @@ func (j *job) resume(ctx context.Context, task *Task) error {
 	for _, each := range folded.inputs {
 		task.Inputs = append(task.Inputs, inputOf(each))
 	}
-	if folded.hasOwnState = task.State != nil || len(task.Inputs) > 0; folded.hasOwnState {
+	folded.hasOwnState = task.State != nil || len(task.Inputs) > 0
+	if folded.hasOwnState {
 		folded.makeOptional("")
 	}
 	match := &outputMatch{}

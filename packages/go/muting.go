@@ -121,13 +121,17 @@ func (m *muting) of(scope string, reader *readerOutput) mute {
 		return mute{}
 	}
 	if m.last.isPremature {
-		// The scope may have been about to emit more at this position.
+		// Example: the handler emits "1", is suspended while it works, and would have emitted "2" at the same position.
+		// Readers lack "2", so only as many chunks are dropped as readers have.
 		return mute{reader.ownChunks(scope), position, m.last.number}
 	}
 	return mute{math.MaxInt, position, m.last.number}
 }
 
 // mute drops the chunks of a scope that readers already have. The zero value drops none.
+//
+// Example: a handler emits "Checking", and asks a question. After the answer, the replay emits "Checking" again, which
+// readers already have. So the scope's chunks are dropped until it gets an outcome that it lacked at the suspension.
 type mute struct {
 	// How many more chunks it may drop.
 	chunks int

@@ -32,7 +32,8 @@ type acceptInputs func([]*pb.Input) error
 func (j *job) accepts(accept acceptInputs, inputs []*pb.Input) (isAccepted bool) {
 	j.unlocked(func() {
 		err := accept(inputs)
-		if isAccepted = err == nil; !isAccepted {
+		isAccepted = err == nil
+		if !isAccepted {
 			j.log().Warn("an answer does not fit its type, so the task waits for another one", "error", err)
 		}
 	})

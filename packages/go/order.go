@@ -15,14 +15,17 @@ type order struct {
 	entryOf map[string]*entry
 
 	pending map[string]*orderedCall
-	// The pending calls that may not start yet; that have an outcome or an entry, in the order for handing them over; and that
-	// may take a position between two entries.
-	held, queue, sequential []*orderedCall
+	// The pending calls that may not start before the entries have been passed, because they may have lost a race.
+	held []*orderedCall
+	// The pending calls that have an outcome or an entry, in the order for handing them over.
+	queue []*orderedCall
+	// The pending calls that may have run alone in an earlier run, and so may take a position between two entries.
+	sequential []*orderedCall
 	// The only pending call, if it has overlapped no other.
 	alone *orderedCall
 
 	calls, handed int
-	// The goroutines have had time to make their calls since the first so many calls.
+	// The value of calls at the start of the last completed moveGather. Calls up to this index need no further pause.
 	gathered int
 }
 
@@ -85,7 +88,8 @@ func (o *order) add(c *orderedCall) {
 	if o.alone != nil {
 		o.alone.isConcurrent = true
 	}
-	if o.alone = c; len(o.pending) > 0 || c.entry != nil {
+	o.alone = c
+	if len(o.pending) > 0 || c.entry != nil {
 		o.alone, c.isConcurrent = nil, true
 	}
 	put(&o.pending, c.id, c)
@@ -132,7 +136,8 @@ func (o *order) next() (move, *orderedCall) {
 	if len(o.queue) == 0 {
 		return moveNone, nil
 	}
-	// A goroutine that has not run yet may have an earlier outcome.
+	// Example: two goroutines each call a recorded step, and the one with the later record starts first. The other
+	// goroutine gets time for its call, so that the earlier record is handed over first.
 	if c := o.queue[0]; c.isRecorded && c.isConcurrent && c.index > o.gathered {
 		return moveGather, nil
 	}
@@ -141,6 +146,8 @@ func (o *order) next() (move, *orderedCall) {
 
 func (o *order) replay(head *entry) (move, *orderedCall) {
 	between := o.firstSequential()
+	// Example: a handler awaits step A alone, and then races B and C. A has no entry, so the first entry has position 1. A
+	// call without an entry must fill that gap first.
 	if between != nil && between.isStarted && o.handed < head.position && !(head.isOptional && between.isRecorded && between.number > head.number) {
 		return proceedWith(between)
 	}
@@ -151,7 +158,8 @@ func (o *order) replay(head *entry) (move, *orderedCall) {
 	case len(o.pending) == 0:
 		return moveNone, nil
 	case len(o.pending) == 1 && between != nil:
-		// The call is new in the handler, or its error was discarded.
+		// Example: a deployment adds a step before a recorded race. The handler reaches the race only after that step, so a
+		// call that is pending alone must proceed. The same applies to a step whose error was discarded.
 		if between.index > o.gathered {
 			return moveGather, nil
 		}
@@ -235,7 +243,8 @@ func (o *order) dequeue(c *orderedCall) {
 	if !c.isQueued {
 		return
 	}
-	if c.isQueued = false; o.queue[0] == c {
+	c.isQueued = false
+	if o.queue[0] == c {
 		o.queue[0], o.queue = nil, o.queue[1:]
 		return
 	}

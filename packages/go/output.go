@@ -132,7 +132,8 @@ func (o *output) keep(match *outputMatch) {
 // endMatch replaces the output of readers, if they have more than this run has emitted.
 func (o *output) endMatch() {
 	match := o.match
-	if o.match = nil; match == nil {
+	o.match = nil
+	if match == nil {
 		return
 	}
 	o.addEntry(&pb.JournalEntry{Entry: &pb.JournalEntry_KeepOutput{KeepOutput: false}})

@@ -39,7 +39,8 @@ func planOf(calls []decidedCall, journal *journal) *pb.ReplayPlan {
 	}
 	room := maxPlannedIDBytes
 	for _, id := range ids[:min(len(ids), maxPlannedIDs)] {
-		if room -= len(id); room >= 0 {
+		room -= len(id)
+		if room >= 0 {
 			plan.Discard = append(plan.Discard, id)
 		}
 	}

@@ -171,7 +171,8 @@ func (s *scope) emit(ctx context.Context, chunk *pb.Content) error {
 		j.touch()
 	}
 	if !chunk.Repeated {
-		if chunk.Step = s.id; s.mute.drops() {
+		chunk.Step = s.id
+		if s.mute.drops() {
 			return nil
 		}
 	}
@@ -237,7 +238,8 @@ func (s *scope) close(err error) {
 	if !s.hasTimedOut() {
 		s.awaitSteps(j.output.ctx)
 	}
-	if s.ended = true; j.isHeld() && s.outer == nil {
+	s.ended = true
+	if j.isHeld() && s.outer == nil {
 		return
 	}
 	if !j.suspended && s.fault != errWaitAbandoned && j.output.ctx.Err() == nil && !j.output.ended && !s.outer.within((*scope).hasTimedOut) {
@@ -256,7 +258,8 @@ func (s *scope) close(err error) {
 // nil if it has succeeded without one.
 func (s *scope) checkReaction(next *scopeCall) {
 	failed, journal := s.replayedError, s.job.journal
-	if s.replayedError = nil; failed == nil || !journal.has(failed.next) {
+	s.replayedError = nil
+	if failed == nil || !journal.has(failed.next) {
 		return
 	}
 	// The records of concurrent calls are not in the order of the calls.

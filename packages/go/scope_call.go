@@ -101,7 +101,8 @@ func (c *scopeCall) admit() (err error) {
 	if err := c.checkAllowed(); err != nil {
 		return err
 	}
-	if c.callback = s.callbacks[c.branch]; c.callback != nil && c.callback.question != "" && c.name.key == "" && !j.isVersion1() {
+	c.callback = s.callbacks[c.branch]
+	if c.callback != nil && c.callback.question != "" && c.name.key == "" && !j.isVersion1() {
 		c.name.parts = append(c.name.parts, "question", c.callback.question)
 	}
 	c.sleepsBefore = s.stepIDs.sleeps
@@ -111,7 +112,8 @@ func (c *scopeCall) admit() (err error) {
 	if j.journal == nil {
 		j.journal = &journal{}
 	}
-	if c.isRecorded = j.journal.has(c.id); c.isRecorded {
+	c.isRecorded = j.journal.has(c.id)
+	if c.isRecorded {
 		c.number = j.journal.numbers[c.id]
 	} else if !c.isSubtask() && j.journal.opened[c.id] == nil {
 		j.isReplaying.Store(false)

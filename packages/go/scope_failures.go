@@ -41,7 +41,8 @@ func (s *scope) noteCall(c *scopeCall) {
 	if c.ctx.Err() != nil {
 		return
 	}
-	if e.calls++; e.firstCalls[c.branch] == 0 {
+	e.calls++
+	if e.firstCalls[c.branch] == 0 {
 		put(&e.firstCalls, c.branch, e.calls)
 	}
 	switch c.kind {

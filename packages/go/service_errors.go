@@ -50,7 +50,8 @@ func diagnose(err error, now time.Time) diagnosis {
 	budget := maxDescribedErrors
 	var visit func(error) (diagnosis, bool)
 	visit = func(err error) (diagnosis, bool) {
-		if budget--; budget < 0 || isNilPointer(err) {
+		budget--
+		if budget < 0 || isNilPointer(err) {
 			return diagnosis{}, false
 		}
 		status := httpStatusOf(err)

@@ -116,7 +116,8 @@ func (c *stepCall) replay(call *scopeCall, recorded *recordedStep) (err error) {
 			return err
 		}
 	}
-	if recorded.chunks = nil; recorded.Error != nil {
+	recorded.chunks = nil
+	if recorded.Error != nil {
 		failure := stepErrorOf(c.name, recorded.Error)
 		failure.Cause = &recordedError{recorded.Error}
 		if call.isOrdered() && !call.isConcurrent && !j.journal.hasOwnState {

@@ -186,7 +186,8 @@ func (l *stepList) addStep(step *pb.Step, number int) {
 }
 
 func (l *stepList) addQuestion(question *pb.Question, number int) {
-	if l.question = 0; question.Step == "" || l.opened != nil {
+	l.question = 0
+	if question.Step == "" || l.opened != nil {
 		return
 	}
 	info := StepInfo{

@@ -43,7 +43,8 @@ func (l *stepList) endWait(end *pb.WaitEnded) {
 		return
 	}
 	info := wait.info
-	switch info.State = StepSucceeded; {
+	info.State = StepSucceeded
+	switch {
 	case end.End == pb.WaitEnd_WAIT_END_WITHDRAWN:
 		info.State, info.EndedAt = StepAbandoned, time.Time{}
 	case end.End != pb.WaitEnd_WAIT_END_ELAPSED:

@@ -69,14 +69,16 @@ func (r *stepRun) execute() error {
 		// Only a new attempt makes readers discard output, and passes the circuit breaker.
 		hasOutput := record.ChunkCount > 0 || j.journal.reader.tentative[r.id] > 0
 		if (hasOutput || isPostponed(record)) && !j.isVersion1() && (record.Error.Final || record.RetryAfterMs != nil) {
-			if j.idle.isRestarting = true; !r.awaitRestart(true) {
+			j.idle.isRestarting = true
+			if !r.awaitRestart(true) {
 				return r.cancel()
 			}
 		}
 		if record.RetryAfterMs == nil {
 			return r.deliver(err)
 		}
-		if failed = record; !isPostponed(record) {
+		failed = record
+		if !isPostponed(record) {
 			r.try++
 		}
 	}

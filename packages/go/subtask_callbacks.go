@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// callback is a running OnProgress or OnQuestion of a sub-task. Later runs don't repeat it, so its calls are outside the order.
+// callback is a running OnProgress or OnQuestion of a sub-task. A replay may not call these callbacks, so the calls
+// inside them get no position. Otherwise the replay would wait for calls that never come.
 type callback struct {
 	request *scopeCall
 	// Identifies the question, so that the calls for the next one don't get these outcomes. Empty for progress.
@@ -32,7 +33,8 @@ func (c *scopeCall) wrapCallbacks(options *SubtaskOptions) (wrapped RequestOptio
 			return options.OnQuestion(ctx, question)
 		}
 	}
-	if c.hasCallbacks = options.OnProgress != nil || options.OnQuestion != nil; c.hasCallbacks {
+	c.hasCallbacks = options.OnProgress != nil || options.OnQuestion != nil
+	if c.hasCallbacks {
 		s.unasked = nil
 	}
 	return wrapped

@@ -20,7 +20,8 @@ func (c *scopeCall) runSubtask(child *pb.Task, send func(context.Context) error)
 		return c.deliver(j.session.requestErrorOf(recorded))
 	}
 	ctx := c.ctx
-	if _, c.hasDeadline = ctx.Deadline(); c.entry != nil {
+	_, c.hasDeadline = ctx.Deadline()
+	if c.entry != nil {
 		// An earlier run has got the outcome.
 		ctx = context.WithoutCancel(ctx)
 	}

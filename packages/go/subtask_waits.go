@@ -30,7 +30,8 @@ func (j *job) beginWait() (context.Context, error) {
 	if w.ctx == nil {
 		w.ctx, w.cancel = context.WithCancelCause(j.output.ctx)
 	}
-	if w.pending++; w.pending == 1 {
+	w.pending++
+	if w.pending == 1 {
 		if w.interrupt != nil {
 			w.interrupt()
 		}
@@ -46,7 +47,8 @@ func (j *job) endWait() {
 	s, w := j.session, &j.waits
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.pending--; w.pending > 0 || w.ctx.Err() != nil {
+	w.pending--
+	if w.pending > 0 || w.ctx.Err() != nil {
 		return
 	}
 	ctx, cancel := context.WithCancel(w.ctx)

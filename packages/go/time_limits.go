@@ -14,8 +14,9 @@ const (
 	// I/O before that call, but a deployment may also have removed the call.
 	stallDelay = 3 * time.Second
 
-	// Replaces stallDelay for a call that a correct handler may skip. Example: a step has reported an error, and the next
-	// attempt does not get that error. This happens in ordinary retries, so the delay is short.
+	// Replaces stallDelay for a call that a correct handler may skip. Example: charge fails, and the handler calls the step
+	// notify. In the next attempt, charge succeeds, so notify is never called. This happens in ordinary retries, so the
+	// delay is short.
 	optionalCallDelay = 250 * time.Millisecond
 
 	// A replay lets the handler cancel the loser of a select again, because an earlier error could win that select. The
@@ -24,8 +25,8 @@ const (
 
 	// How long a goroutine may react to an outcome before its scope gets the next outcome. A replay has both outcomes of a
 	// race at once, so the loser could otherwise overtake the winner. TypeScript waits for one iteration of the event loop
-	// instead. No reason is known for the difference between Python and Go.
-	// Goroutines that have just started get the same time for their first calls.
+	// instead. No reason is known for the difference between Python and Go. New goroutines get the same time for their
+	// first calls.
 	turnPause = 10 * time.Millisecond
 
 	// On a busy machine, the winner's goroutine may not run at all during turnPause. So the pause continues while

@@ -104,7 +104,7 @@ func (s *scope) refuseCall(c *scopeCall) error {
 	if c.kind == callWait {
 		name := hashParts(append(c.name.parts, c.name.key))
 		put(&u.waits, name, u.waits[name]+1)
-		// A loop that starts new goroutines in each round can't be told from a fan-out as soon.
+		// A loop that starts a new goroutine for each wait looks like a fan-out, so the higher limit applies to it.
 		isLooping = isLooping || u.waits[name] > maxRefusedCalls || min(u.waits[name], u.calls[c.branch]) > maxRefusedWaits
 	}
 	if isLooping {
@@ -138,7 +138,9 @@ func (s *scope) noteAction(ctx context.Context, actor branch) {
 	}
 	u.informed[actor] = true
 	isPrompt := u.lastReturn.IsZero() || time.Since(u.lastReturn) < reactionTime
-	// Work may end at any time, so a prompt action counts as work once. That costs a run, but a mistake would stop the task.
+	// Example: a goroutine gets the error of its wait, and the handler makes a call just after that. The call may be a
+	// cleanup, or follow unrelated work. It counts as work the first time, which costs one more run. Taking work for a
+	// cleanup would leave the task suspended for a wait that the handler has abandoned.
 	mayBeWorking := len(j.journal.premature) == 0 && actor == mainBranch && !j.output.ended
 	if !isPrompt || mayBeWorking {
 		j.notePremature()

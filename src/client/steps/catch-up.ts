@@ -56,7 +56,9 @@ export class CatchUp {
   /** Call at each call of the scope. */
   called({ id, isAside }: Call): void {
     if (!isAside) this.callCount++;
-    // An idle parent may have been doing its own I/O beside its requests, so its next call needs no further outcome.
+    // Example: a parent requests A, downloads a file meanwhile, and then requests B. Its position may have been
+    // recorded during the download. So an idle parent has caught up when it has repeated its calls, even without a new
+    // outcome.
     this.isPast ||= this.callCount > (this.suspension.calls ?? Infinity);
     this.unasked.delete(id);
     this.finishIfComplete();

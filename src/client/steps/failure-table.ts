@@ -62,7 +62,8 @@ function whenToRunAgain(failure: FailureFacts, end: ScopeEnd): FailureDecision['
   if (!isCause(failure, end)) return 'never';
   if (failure.kind === 'final') return 'replay';
   if (awaitsBudget(failure, end)) return 'retry';
-  // Without the error, a crash before the settlement would repeat the call, and nobody would have confirmed that.
+  // Example: charge fails; the handler releases the seat, and fails permanently. If the error were discarded now, a
+  // crash before the settlement would make the next delivery charge again, without anyone's confirmation.
   if (failure.mayBeCompensated && end.isPermanent && end.canPlan) return 'replay';
   return 'retry';
 }

@@ -86,7 +86,8 @@ export class IdleParent {
     for (const { id, scheduler, inner, isClosed } of scopes) {
       if (isClosed || !scheduler?.pending.size || scheduler.order.hasOutcomes || scheduler.order.expected)
         return undefined;
-      // Open waits count too: a step that awaits a sub-task keeps a deadline beside it from suspending the task.
+      // An open wait counts as idle. Example: a sleep races with a step that awaits a sub-task. That step keeps the
+      // task from being suspended, so no suspension records the position.
       const accepted = [...scheduler.pending].filter((call) => call.awaitedId !== undefined);
       if (accepted.length + (inner?.size ?? 0) < scheduler.pending.size) return undefined;
       requests.push(...accepted.filter(({ method }) => method === 'request'));

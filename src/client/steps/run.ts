@@ -25,7 +25,10 @@ interface Place {
   readonly aside?: Aside;
 }
 
-/** A callback of a request, whose calls are outside the order. */
+/**
+ * A running `onProgress` or `onQuestion` of a request. A replay may not call these callbacks, so the calls inside them
+ * get no position. Otherwise the replay would wait for calls that never come.
+ */
 interface Aside {
   /** Identifies the callback's cause in the ids of its calls. */
   readonly occasion: readonly string[];

@@ -15,8 +15,9 @@
 export const STALL_DELAY_MS = 3_000;
 
 /**
- * Replaces `STALL_DELAY_MS` for a call that a correct handler may skip. Example: a step has reported an error, and the
- * next attempt does not get that error. This happens in ordinary retries, so the delay is short.
+ * Replaces `STALL_DELAY_MS` for a call that a correct handler may skip. Example: charge fails, and the handler calls
+ * the step notify. In the next attempt, charge succeeds, so notify is never called. This happens in ordinary retries,
+ * so the delay is short.
  */
 export const OPTIONAL_CALL_DELAY_MS = 250;
 

@@ -74,7 +74,8 @@ def when_to_run_again(failure: FailureFacts, end: ScopeEnd) -> RunsAgain:
         return "replay"
     if awaits_budget(failure, end):
         return "retry"
-    # Without the error, a crash before the settlement would repeat the call, and nobody would have confirmed that.
+    # Example: charge fails; the handler releases the seat, and fails permanently. If the error were discarded now, a
+    # crash before the settlement would make the next delivery charge again, without anyone's confirmation.
     if failure.may_be_compensated and end.is_permanent and end.can_plan:
         return "replay"
     return "retry"

@@ -15,7 +15,7 @@ def count_of(chunks: Iterable[Chunks]) -> int:
 
 
 def after(chunks: Iterable[Chunks], count: int) -> list[task_pb2.Content]:
-    """All but so many first chunks. One without a value stands for omitted ones."""
+    """The chunks after the first `count`. A chunk without a value stands for those that the broker has omitted."""
     rest = []
     for each in chunks:
         count -= each.count if isinstance(each, stream_pb2.ChunkCount) else 1
@@ -26,7 +26,11 @@ def after(chunks: Iterable[Chunks], count: int) -> list[task_pb2.Content]:
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """The suspension up to which readers have the output of each scope."""
+    """The suspension up to which readers have the output of each scope.
+
+    Example: a handler emits "Checking", and asks a question. After the answer, the replay emits "Checking" again, which
+    readers already have. So the scope's chunks are dropped until it gets an outcome that it lacked at the suspension.
+    """
 
     number: int = 0
     positions: dict[str, int] = field(default_factory=dict)
@@ -68,12 +72,12 @@ class VisibleChunks:
             chunks.append(chunk)
 
     def commit(self) -> None:
-        """For a question."""
+        """Applies a question. Readers keep the chunks before it, even if the attempt fails."""
         self._committed_of_handler = self._of_handler
         self._committed.clear()
 
     def roll_back(self) -> None:
-        """For a new attempt."""
+        """Applies a new attempt, at which readers discard the chunks since the last question."""
         self._of_handler = self._committed_of_handler
         for step_id, count in self._committed.items():
             del self._chunks[step_id][count:]

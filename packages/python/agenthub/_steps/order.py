@@ -107,7 +107,11 @@ class Order(Generic[C]):
 
     @property
     def is_replaying(self) -> bool:
-        """Whether the entries hold back other calls. They don't hold back a single one, which a new handler may add."""
+        """Whether calls without an entry must wait for the remaining entries.
+
+        Example: a deployment adds a step before a recorded race. The handler reaches the race only after that step, so
+        a call that is pending alone must proceed.
+        """
         if not self.remaining:
             return self.has_diverged and self._top(self._with_entry) is not None
         return not self._alone or (self._alone.is_subtask and not self.remaining[0].is_loose)
@@ -121,6 +125,8 @@ class Order(Generic[C]):
         if recorded := self._top(self._ready_alone):
             return recorded
         head = self.remaining[0]
+        # Example: a handler awaits step A alone, and then races B and C. A has no entry, so the first entry has
+        # position 1. A call without an entry must fill that gap first.
         if self.handed < head.position and not head.is_loose:
             unlisted = (each for each in self.pending.values() if not each.entry)
             return next((each for each in unlisted if each.is_subtask or each.was_alone or each.has_started), None)

@@ -13,8 +13,9 @@ Import the module instead of its names, so that a test can patch a limit in one 
 # I/O before that call, but a deployment may also have removed the call.
 STALL_DELAY_S = 3.0
 
-# Replaces STALL_DELAY_S for a call that a correct handler may skip. Example: a step has reported an error, and the next
-# attempt does not get that error. This happens in ordinary retries, so the delay is short.
+# Replaces STALL_DELAY_S for a call that a correct handler may skip. Example: charge fails, and the handler calls the
+# step notify. In the next attempt, charge succeeds, so notify is never called. This happens in ordinary retries, so the
+# delay is short.
 OPTIONAL_CALL_DELAY_S = 0.25
 
 # Example: `asyncio.timeout(60)` encloses a step of 50 s, and cancels the next step after 10 s. A replay skips the first

@@ -3,7 +3,12 @@ import type { StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { countOf } from './chunks.ts';
 import type { SuspendedAt } from './progress.ts';
 
-/** Readers have the output of a scope up to this suspension. */
+/**
+ * Readers have the output of a scope up to this suspension.
+ *
+ * Example: a handler emits "Checking", and asks a question. After the answer, the replay emits "Checking" again, which
+ * readers already have. So the scope's chunks are dropped until it gets an outcome that it lacked at the suspension.
+ */
 export type Muting = SuspendedAt;
 
 /** The muting of each scope that was running at the last suspension whose output readers keep. */
@@ -17,8 +22,10 @@ export function foldMuting(
   const restarted = new Set<string>();
   for (const stored of events.toReversed()) {
     const { event } = stored;
-    // A handler that has used `suspend` knows from its inputs what it has emitted.
+    // After `suspend`, a handler continues from its state and inputs instead of repeating its output, so nothing is
+    // muted.
     if (event.case === 'question' && event.value.step === '') break;
+    // At a new attempt, readers discard only the output since the last question.
     isKept ||= event.case === 'question';
     if (event.case === 'step' && event.value.restartsOutput) restarted.add(event.value.id);
     if (event.case === 'suspended' && isKept) {
@@ -30,7 +37,12 @@ export function foldMuting(
   return new Map();
 }
 
-/** Whether readers lack what a scope emits after its outcome number `handed`, which this event has recorded. */
+/**
+ * Whether the scope has passed the suspension, so that its further output is new.
+ *
+ * @param handed the number of outcomes that the scope has got
+ * @param recordedAt the event number of the last of them
+ */
 export function endsMuting({ position, number }: Muting, handed: number, recordedAt = 0): boolean {
   return handed > position || recordedAt > number;
 }

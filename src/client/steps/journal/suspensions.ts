@@ -44,7 +44,8 @@ export function mutedIdsOf(
   const target = events.findLastIndex(
     ({ event }) => event.case === 'question' || (continuesAttempt && event.case === 'wait'),
   );
-  // A handler that has used `suspend` knows from its inputs what it has emitted.
+  // After `suspend`, a handler continues from its state and inputs instead of repeating its output, so nothing is
+  // muted.
   if (target < 0 || idIn(events[target]!) === '') return undefined;
   const ids = new Set(events.slice(0, target).map(idIn));
   for (const event of events.slice(target)) ids.delete(idIn(event));

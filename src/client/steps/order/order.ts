@@ -59,7 +59,8 @@ export class Order {
       this.uncalled.delete(call.id);
       this.byEntry.set(call.entry, call);
     } else if (this.expected && (!call.isConcurrent || this.skipped.has(call.id))) this.unlisted.add(call);
-    // If the failed branch runs again, it must not overtake the sub-tasks of the other branches.
+    // Example: branch A fails, and branch B then requests a sub-task, which is the only pending call. The next attempt
+    // runs A again. The sub-task needs an entry, so that A's new outcome can't overtake it.
     if (call.entry !== undefined || (this.hasConcurrentError && call.kind === 'subtask'))
       call.isConcurrent = true;
     if (this.pending.size > 0) this.overlap(call, this.last!);
@@ -112,6 +113,8 @@ export class Order {
     this.remove(call);
     this.hasConcurrentError ||= isConcurrent && outcome.kind !== 'value';
     this.hasUnrecorded ||= outcome.kind === 'unrecorded';
+    // The next run may get neither an unrecorded error nor the cancellations that it has caused. So they take no
+    // position.
     if (entry === undefined && this.hasUnrecorded && outcome.kind !== 'value' && outcome.kind !== 'failure')
       return undefined;
     const position = this.handed++;
@@ -139,13 +142,16 @@ export class Order {
     if (!this.pending.has(previous.index)) return;
     previous.isConcurrent = true;
     if (previous.batch !== call.batch) return;
-    // These two overlap in every run, so each has an entry if it was handed over.
+    // Calls of one batch, as in `Promise.all([a(), b()])`, overlap in every run. So an earlier run can't have got their
+    // outcomes without entries.
     for (const one of [previous, call]) if (one.recordedAt === undefined) this.unlisted.delete(one);
   }
 
   private nextFor(entry: Entry): Call | undefined {
     const called = this.byEntry.get(entry);
     const due = this.calls >= entry.calls || (entry.isOptional && this.skipsOptional) ? called : undefined;
+    // Example: a handler awaits step A alone, and then races B and C. A has no entry, so the first entry has position
+    // 1. A call without an entry must fill that gap first.
     if (!entry.isOptional) return this.handed < entry.position ? this.earliestUnlisted(true) : due;
     const unlisted = this.earliestUnlisted(false);
     return (unlisted?.recordedAt ?? Infinity) < entry.number ? unlisted : (due ?? unlisted);

@@ -16,7 +16,10 @@ export interface SchedulerOptions {
   readonly stepsAfter: (eventNumber: number) => readonly string[];
   /** How long the handler is known to work without a call. */
   readonly quietMs: number;
-  /** A body has effects of its own, so each hand-over must be durable first. */
+  /**
+   * Example: a step races two vendors, and orders from the winner. If a crash lost the entry, the next run could order
+   * from the other vendor too. So inside a step, each entry must be durable before the code gets its outcome.
+   */
   readonly isInStep: boolean;
   /** Called whenever the scope may have become blocked, or is no longer blocked. */
   readonly onChange: () => void;
@@ -29,7 +32,10 @@ export class Scheduler {
   readonly pending = new Set<Call>();
   readonly order: Order;
   readonly batches = new Batches();
-  /** Whether the scope has awaited a wait, or called a step, since its last outcome. Otherwise it may have moved on. */
+  /**
+   * Whether the scope has awaited a wait, or called a step, since its last outcome. Otherwise its pending waits may be
+   * the abandoned losers of a race, while its code does other work.
+   */
   hasAwaited = false;
   private readonly options: SchedulerOptions;
   private readonly hazards = new Hazards();
@@ -37,7 +43,10 @@ export class Scheduler {
   /** The calls that need this worker. */
   private readonly active = new Set<Call>();
   private readonly awaited = new Set<Call>();
-  /** The cancelled waits that are not withdrawn yet. A new wait could overtake the input that they give back. */
+  /**
+   * The cancelled calls that are not handed over yet. No call starts meanwhile. Example: a cancelled `receive` has
+   * taken message 1, and returns it at its withdrawal. A new `receive` that started earlier would get message 2 first.
+   */
   private readonly cancelled = new Set<Call>();
   /** `unordered`: outcomes pass at once, and without an entry. `frozen`: none passes. */
   private mode: 'ordered' | 'unordered' | 'frozen' = 'ordered';

@@ -29,7 +29,10 @@ export class Suspender {
   /** The closed scopes that wait for their steps. */
   private readonly closing = new Map<Scope, () => void>();
   private quiet: Timer | undefined;
-  /** Whether a quiet period has ended early. That may happen again and again, so even a single sleep needs a poll. */
+  /**
+   * Whether a quiet period has ended early. A single sleep usually needs no poll, because it suspends the task. But a
+   * handler that stays active beside its sleep is never suspended, and only a poll then reports the sleep's end.
+   */
   private wasInterrupted = false;
   private isCheckDue = false;
   private isStopped = false;

@@ -58,7 +58,12 @@ export class Unwinding {
     return { question: undefined, state: undefined, idle: toBinary(IdleSchema, idle) };
   }
 
-  /** Whether the code of the scope may be continuing as if the task was not suspended. */
+  /**
+   * Whether the code of the scope may be continuing as if the task was not suspended.
+   *
+   * Example: a step has won a race with a sleep, and the handler is downloading a file. The error goes to the abandoned
+   * sleep, so the handler never sees it. The handler's next call then shows that the suspension was premature.
+   */
   mayBeWorking(scope: Scope): boolean {
     const progress = this.scopes.get(scope);
     if (progress?.state !== 'silent' || scope.isClosed || this.root.isClosed) return false;

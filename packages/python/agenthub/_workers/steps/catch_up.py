@@ -32,7 +32,12 @@ class CatchUp:
         self._finish_if_complete()
 
     def calling(self, earlier_calls: int) -> None:
-        """An idle parent may have been doing its own I/O beside its requests, so its next call needs no outcome."""
+        """Called before each call of the scope.
+
+        Example: a parent requests A, downloads a file meanwhile, and then requests B. Its position may have been
+        recorded during the download. So an idle parent has caught up when it has repeated its calls, even without a new
+        outcome.
+        """
         self._is_past |= earlier_calls >= self._suspension.calls
         self._finish_if_complete()
 

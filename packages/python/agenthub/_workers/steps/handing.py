@@ -68,7 +68,9 @@ async def take_turn(scope: Scope, call: Call, runner: Runner) -> None:
             raise scope.lose_wait(runner.cancellation)
         entry = scope.hand_over(call)
     try:
-        # The function of a step has effects of its own.
+        # Example: a step races two vendors, and orders from the winner. If a crash lost the entry, the next run could
+        # order from the other vendor too. So inside a step, each entry must be durable before the code gets its
+        # outcome.
         if entry and scope.id:
             await runner.wait(scope.shared.recorder.stored)
     except asyncio.CancelledError as cancellation:
@@ -99,7 +101,10 @@ def cancel(scope: Scope, call: Call, cancellation: BaseException) -> None:
 
 
 def postpone(scope: Scope, call: Call, cancellation: BaseException) -> bool:
-    """A timer may fire earlier in a replay, but the handler must first get the outcomes that it has got before.
+    """Keeps a cancellation for a later call of the branch, if an earlier run has got this call's outcome.
+
+    Example: a timeout encloses a step that has ended in time. In the replay, the timer fires while the step waits for
+    its turn. The handler must still get the recorded result.
 
     That does not apply inside a step, where the cancellation may be meant for the whole step.
     """

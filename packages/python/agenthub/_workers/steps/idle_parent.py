@@ -82,7 +82,8 @@ class IdleParent:
                 return [], []
             for call in scope.pending():
                 if call.blocked:
-                    # A step that awaits a sub-task keeps a deadline beside it from suspending the task.
+                    # An open wait counts as idle. Example: a sleep races with a step that awaits a sub-task. That step
+                    # keeps the task from being suspended, so no suspension records the position.
                     continue
                 if call.kind == "request" and call.has_started:
                     requests.append(call)

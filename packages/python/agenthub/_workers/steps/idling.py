@@ -88,7 +88,7 @@ class Idling:
             self._timer = self._shared.timers.at(due, self._due)
 
     def _due(self) -> None:
-        # A handler whose event loop is overloaded is not quiet.
+        # A handler may look quiet only because its event loop is overloaded. So the check queues on that loop.
         if loop := loop_of(self._root.owner):
             call_on_loop(loop, MustRun(self._check))
         else:
@@ -102,7 +102,8 @@ class Idling:
             idle, now = Idle(), time.monotonic()
             if not idle.collect(self._root, restarts=self.restarts):
                 self._ends.poll()
-                # The end of a thread's pause is no activity.
+                # The handler may become idle without calling `note_activity`, as when the pause of a thread runs out.
+                # So the check repeats, at growing intervals.
                 self._check_at(now + max(now - self._active_at, time_limits.MIN_QUIET_S))
             elif self._output.is_writing or self._ends.is_reading:
                 self.note_activity()

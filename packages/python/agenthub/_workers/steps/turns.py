@@ -39,7 +39,11 @@ class Turns:
     """
 
     unmarked: Call | None = None
-    """A step whose record says that it is alone. Other calls start only after its entry has corrected that."""
+    """A step that was recorded as not concurrent, and whose outcome the scope has not got yet.
+
+    If another branch makes a call now, the step is concurrent after all, but only its entry can tell a replay so. The
+    new call therefore starts after the step's hand-over.
+    """
     awaited: Call | None = None
     """The sub-task for which the scope's own thread is blocked, so that it can't react to other outcomes."""
     skipped_ms = 0
@@ -74,7 +78,8 @@ class Turns:
     def enter(self, call: Call, owner: Branch | None) -> None:
         """Counts a call. `owner` is the branch in which the scope has begun."""
         is_thread, is_aside = isinstance(call.branch, threading.Thread), call.branch is not owner
-        # Whether the calls of two threads overlap depends on their timing.
+        # Two threads may run their steps one after the other in this run, and at once in the next. So a call from
+        # another thread than the scope's own counts as concurrent, unless its record says otherwise.
         call.is_concurrent |= is_thread and is_aside and not call.was_alone
         self.order.add(call)
         self._unrepeated.discard(call.id)
@@ -89,7 +94,8 @@ class Turns:
         if is_thread:
             if not is_aside or call.branch is self._reacting:
                 self._pause.note_call()
-            # Other calls may be about to come, whose outcomes go first.
+            # Example: a thread requests A and then B, and B has won in an earlier run. A's outcome must wait for B's
+            # call.
             if call.is_subtask or (not call.entry and (call.record_number if call.is_concurrent else is_new_in_replay)):
                 self._pause.begin(None, time_limits.NEXT_CALL_PAUSE_S)
         elif call.is_concurrent or is_new_in_replay or (not call.was_alone and (is_aside or call.kind != "step")):
@@ -213,7 +219,8 @@ class Turns:
     def _give_turn(self) -> bool:
         order, pause = self.order, self._pause
         call, is_replaying, is_paused = order.expected(), order.is_replaying, pause.is_on
-        # A recorded outcome or a cancellation may make the handler cancel the calls that have not started.
+        # Example: in a replay of a race, the winner has a record, and the loser has none. The handler first gets the
+        # winner, so that it can cancel the loser before the loser's function runs again.
         must_wait = is_replaying or self.unmarked or (call and call.rank != LIVE)
         if self._starting and not must_wait and not (is_paused and (pause.loop or order.remaining)):
             self._start_all()
@@ -230,6 +237,7 @@ class Turns:
     def _give_up_if_stalled(self, expected: Call | None) -> bool:
         stall_s, order = time_limits.STALL_DELAY_S, self.order
         if expected and expected.entry and (cancelled_after_ms := expected.entry.cancelled_after_ms) is not None:
+            # An earlier run has cancelled this call, perhaps by a timeout. The handler's timer must fire again.
             stall_s += cancelled_after_ms / 1000 + min(self.skipped_ms / 1000, time_limits.MAX_SKIPPED_TIME_S)
         elif expected and (expected.is_subtask or (expected.kind == "step" and expected.has_started)):
             return False

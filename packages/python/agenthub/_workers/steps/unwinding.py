@@ -65,7 +65,9 @@ class Unwinding:
         if (branch := current_branch()) not in self._reacted:
             self._reacted.add(branch)
             ignore_exception(branch)
-        # A thread's reaction looks like the end of its own work, unless the run has already waited longer for that.
+        # Example: one thread gets `Suspended`, and the handler's thread makes a call just after that. The call may be a
+        # cleanup, or follow unrelated work. It counts as work the first time, which costs one more run. That run has
+        # waited longer for the work, so a prompt call then counts as a reaction.
         self._reaction.begin(loop_of(branch), time_limits.REACTION_TIME_S if self._premature else 0)
 
     def note_call(self) -> bool:
