@@ -15,7 +15,7 @@ RUN_TESTS := NODE_COMPILE_CACHE="$(CURDIR)/node_modules/.cache/compiled" exec $(
 JEST := $(TEST_NODE) node_modules/jest/bin/jest.js
 
 # The targets that run the rest of CI's tests. test/suites.ts has their files.
-AREAS := test-broker test-sdks test-frameworks test-console test-operator test-releases
+AREAS := test-broker test-sdks test-frameworks test-console test-operator test-releases test-docs
 # Unit tests, simulations and the operator's plan need no nats-server.
 ONLY_UNIT_TESTS := $(if $(TESTS),$(if $(filter-out test/unit% test/sim% test/operator/plan%,$(TESTS:./%=%)),,yes))
 
@@ -62,11 +62,12 @@ test-frameworks: ## Test the adapters for agent frameworks
 test-console: ## Test the web console in Chrome
 test-operator: ## Test the chart and the operator on a Kubernetes API server
 test-releases: ## Test compatibility with the code of earlier releases
+test-docs: ## Build the manual's website, check its links, and test it in Chrome
 $(AREAS): prerequisites
 	@$(INSTALL_ALL) $(TOOLS.$@)
 	@$(OWN) $(RUN_TESTS) $@ $(TESTS)
 
-test-all: prerequisites ## Run all that CI runs: make test, make check and the six areas above
+test-all: prerequisites ## Run all that CI runs: make test, make check and the seven areas above
 	@$(MAKE) --keep-going --jobs=1 test check $(AREAS)
 
 e2e: prerequisites ## Run the long suites that have not passed on this code, or some of them: make e2e TESTS=test/e2e/install
@@ -162,13 +163,19 @@ kube-images: install console kube-tools nats-server ## Build the images agenthub
 	@$(OWN) exec flock test/support/kube/images.ts node test/support/kube/images.ts
 
 ##@ Develop
-.PHONY: install test-tools console generate format clean
+.PHONY: install test-tools console docs docs-preview generate format clean
 
 install: prerequisites node_modules/.installed ## Install the packages in package-lock.json, with the project's own Node
 
 test-tools: install nats-server .tools/python/installed console ## Install what most tests need, to run jest, pytest or go test directly
 
 console: prerequisites console/dist/index.html ## Build the web console, if its sources have changed
+
+docs: install site-tools ## Build the manual as a website in .tools/site/html, with search and API references
+	@$(OWN) exec node tools/site/build.ts
+
+docs-preview: docs ## Build that website, and serve it until Ctrl-C: make docs-preview ARGS="--port 4000"
+	@$(OWN) exec tools/site/node_modules/.bin/vitepress preview tools/site $(ARGS)
 
 generate: install lint-tools ## Regenerate code from proto/, and docs and the console's API types from the code
 	@$(call write-generated,.)
@@ -181,7 +188,7 @@ format: install lint-tools console-packages chat-page-packages .tools/python/lin
 	@gofmt -w $(GO_CODE)
 
 clean: ## Remove installed and built files, but keep broker data
-	@rm -rf node_modules console/node_modules console/dist $(CHAT_PAGE)/node_modules $(CHAT_PAGE)/dist tools/lint/node_modules tools/compare/node_modules .tools dist packages/client/dist coverage packages/python/agenthub/v1
+	@rm -rf node_modules console/node_modules console/dist $(CHAT_PAGE)/node_modules $(CHAT_PAGE)/dist tools/lint/node_modules tools/site/node_modules tools/compare/node_modules .tools dist packages/client/dist coverage packages/python/agenthub/v1
 
 .PHONY: help
 help:

@@ -90,6 +90,7 @@ export default {
     '**/node_modules/**',
     '**/dist/**',
     'examples/nextjs/**',
+    'tools/site/**',
     'src/wire/gen/**',
     'console/src/api/schema.d.ts',
   ],

@@ -46,6 +46,7 @@ export const SUITES = {
     'test/operator/plan/pools/obstacles.test.ts',
   ],
   'test-releases': ['test/release/', 'test/chaos/overload.test.ts', 'test/chaos/steps.test.ts'],
+  'test-docs': ['test/site/'],
   // Suites that take minutes, or need an idle machine or a Prometheus.
   e2e: [
     'test/e2e/',

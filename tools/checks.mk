@@ -6,7 +6,7 @@ LINT := tools/lint/node_modules/.bin
 OXLINT := PATH="$(CURDIR)/$(LINT):$$PATH" oxlint $(CODE) jest.config.js oxlint.config.ts
 CACHE := node_modules/.cache
 FRESH := $(CACHE)/generated
-PYTHON_CODE := packages/python packages/server examples test
+PYTHON_CODE := packages/python packages/server examples test tools/site/python_api.py
 PYTHON_RULES := packages/python/pyproject.toml
 GO_MODULES := packages/go test/bench/load/go test/bench/many-agents/go test/bench/round-trips/go
 # Programs without a module of their own, which the tests build in the module of the SDK.
@@ -18,7 +18,7 @@ RUFF := RUFF_CACHE_DIR=$(CACHE)/ruff .tools/python/bin/ruff --config $(PYTHON_RU
 
 # The slowest check is first, so that the others run beside it.
 CHECKS := go lint types formatted imports unused protos generated python workflows
-.PHONY: $(CHECKS) e2e-types
+.PHONY: $(CHECKS) site-types e2e-types
 
 # Parallel checkers repeat each other's work, and other checks already use the cores.
 types: install console-packages chat-page-packages
@@ -81,6 +81,10 @@ go -C tools/protobuf build tool; \
 buf generate --template packages/go/buf.gen.yaml --output $(1); \
 for generator in $(wildcard tools/generate-*.ts); do node $$generator $(1); done
 endef
+
+# Part of `make test-docs`, so that `make check` does not need the site generator.
+site-types: install site-tools
+	@$(OWN) tsc -p tools/site
 
 # `make check` leaves these sources out, because their frameworks take minutes to install and to analyze.
 e2e-types: prerequisites $(addprefix types-,$(FRAMEWORKS) $(ADAPTERS))

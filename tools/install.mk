@@ -123,6 +123,17 @@ tools/lint/node_modules/.installed: tools/lint/package.json tools/lint/package-l
 	@$(NPM_INSTALL) --prefix tools/lint
 	@touch $@
 
+.PHONY: site-tools
+site-tools: tools/site/node_modules/.installed .tools/site-python/installed
+
+tools/site/node_modules/.installed: tools/site/package.json tools/site/package-lock.json
+	@echo 'Installing the site generator.'
+	@$(NPM_INSTALL) --prefix tools/site
+	@touch $@
+
+.tools/site-python/installed: tools/site/requirements.txt
+	$(install-requirements)
+
 # tools/compare/install.sh writes the same marker.
 tools/compare/node_modules/.installed: tools/compare/package.json
 	@echo 'Installing the clients of other brokers.'
@@ -205,6 +216,7 @@ TOOLS.test-console := test-tools
 TOOLS.test-operator := install nats-server console kube-apiserver
 TOOLS.test-releases := $(TOOLS.test-frameworks) releases .tools/bin/weed .tools/node-20/installed \
   $(JOURNAL_RELEASES:=/.tools/python/installed)
-TOOLS.e2e := $(foreach area,$(AREAS),$(TOOLS.$(area))) release-tools runtimes lint-tools chat-page prometheus \
+TOOLS.test-docs := site-types docs
+TOOLS.e2e := $(foreach area,$(filter-out test-docs,$(AREAS)),$(TOOLS.$(area))) release-tools runtimes lint-tools chat-page prometheus \
   .tools/bin/nats-server-2.10 .tools/bin/traefik .tools/wheels/built .tools/chat/installed .tools/compare/python/installed \
   $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) .tools/python/embedder .tools/ollama/installed .tools/model/downloaded

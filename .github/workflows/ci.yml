@@ -37,7 +37,17 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [check, test-broker, test-sdks, test-frameworks, test-console, test-operator, test-releases]
+        target:
+          [
+            check,
+            test-broker,
+            test-sdks,
+            test-frameworks,
+            test-console,
+            test-operator,
+            test-releases,
+            test-docs,
+          ]
     # This runner image includes nginx and Chrome.
     runs-on: ubuntu-24.04
     timeout-minutes: 30

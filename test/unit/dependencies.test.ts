@@ -72,7 +72,7 @@ describe("the console's packages", () => {
   });
 });
 
-test.each(['.', 'console', 'examples/chat/page', 'examples/nextjs', 'tools/lint'])(
+test.each(['.', 'console', 'examples/chat/page', 'examples/nextjs', 'tools/lint', 'tools/site'])(
   'the lock file in %s names no registry',
   (folder) => {
     expect(read(`${folder}/package-lock.json`)).not.toMatch(/"resolved": "https?:/);

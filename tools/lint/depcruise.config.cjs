@@ -201,8 +201,8 @@ module.exports = {
     },
   ],
   options: {
-    // Only its test installs the packages of this example.
-    exclude: { path: '^examples/nextjs/' },
+    // `make check` does not install the packages of these folders.
+    exclude: { path: '^(examples/nextjs|tools/site)/' },
     doNotFollow: { path: 'node_modules' },
     tsConfig: { fileName: 'tsconfig.json' },
     tsPreCompilationDeps: true,

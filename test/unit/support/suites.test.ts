@@ -14,7 +14,7 @@ test.each(['.ci/run', '.github/workflows/ci.yml'])(
   '%s runs the checks, and every target but the long ones',
   (file) => {
     const targets = Object.keys(SUITES).filter((target) => target !== 'e2e' && target !== 'kube-test');
-    const words = readFileSync(join(ROOT, file), 'utf8').match(/(?<=make |\[|, )[a-z-]+/g);
+    const words = readFileSync(join(ROOT, file), 'utf8').match(/(?<=make |[[,]\s*)[a-z-]+/g);
     expect(words).toEqual(expect.arrayContaining([...targets, 'check']));
   },
 );
