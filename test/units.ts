@@ -29,6 +29,7 @@ const PARTS: Readonly<Record<string, number>> = {
   'test/e2e/install.test.ts': 3,
   'test/e2e/random-handlers.test.ts': 5,
   'test/e2e/release-journals.test.ts': 13,
+  'test/e2e/release-ordinary-upgrade.test.ts': 2,
   'test/e2e/release-upgrade.test.ts': 17,
   'test/e2e/runtimes.test.ts': 5,
   'test/integration/frameworks/incidents.test.ts': 5,

@@ -92,13 +92,13 @@ export interface TaskContext extends StepContext {
    */
   readonly emit: (chunk: unknown) => Promise<void>;
   /**
-   * Saves a small state, which later deliveries of the task get as {@link state}. Resolves when the state is durable.
+   * Saves a small state, which later deliveries of the task get as {@link TaskContext.state}. Resolves when the state is durable.
    * Fails as {@link emit} does.
    */
   readonly save: (state: unknown) => Promise<void>;
   /**
    * Suspends the task with a question, and ends the handler by throwing. The task holds no worker until it gets an
-   * input; then any worker runs the handler again, with {@link state} and {@link inputs}. This uses no attempt.
+   * input; then any worker runs the handler again, with {@link TaskContext.state} and {@link inputs}. This uses no attempt.
    * Catching the exception does not undo the suspension. `ask` is simpler, because it returns the answer.
    *
    * @param state replaces the saved state. Default: the saved state stays.
