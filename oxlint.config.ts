@@ -90,7 +90,6 @@ export default {
     '**/node_modules/**',
     '**/dist/**',
     'examples/nextjs/**',
-    'tools/site/**',
     'src/wire/gen/**',
     'console/src/api/schema.d.ts',
   ],

@@ -3,7 +3,7 @@
 CODE := src operator console/src console/vite.config.ts test examples tools
 LINT := tools/lint/node_modules/.bin
 # oxlint finds its type-aware part on the PATH.
-OXLINT := PATH="$(CURDIR)/$(LINT):$$PATH" oxlint $(CODE) jest.config.js oxlint.config.ts
+OXLINT := PATH="$(CURDIR)/$(LINT):$$PATH" oxlint --ignore-pattern tools/site $(CODE) jest.config.js oxlint.config.ts
 CACHE := node_modules/.cache
 FRESH := $(CACHE)/generated
 PYTHON_CODE := packages/python packages/server examples test tools/site/python_api.py
@@ -18,7 +18,7 @@ RUFF := RUFF_CACHE_DIR=$(CACHE)/ruff .tools/python/bin/ruff --config $(PYTHON_RU
 
 # The slowest check is first, so that the others run beside it.
 CHECKS := go lint types formatted imports unused protos generated python workflows
-.PHONY: $(CHECKS) site-types e2e-types
+.PHONY: $(CHECKS) site-checks e2e-types
 
 # Parallel checkers repeat each other's work, and other checks already use the cores.
 types: install console-packages chat-page-packages
@@ -83,8 +83,9 @@ for generator in $(wildcard tools/generate-*.ts); do node $$generator $(1); done
 endef
 
 # Part of `make test-docs`, so that `make check` does not need the site generator.
-site-types: install site-tools
+site-checks: install site-tools lint-tools
 	@$(OWN) tsc -p tools/site
+	@$(OWN) PATH="$(CURDIR)/$(LINT):$$PATH" oxlint tools/site
 
 # `make check` leaves these sources out, because their frameworks take minutes to install and to analyze.
 e2e-types: prerequisites $(addprefix types-,$(FRAMEWORKS) $(ADAPTERS))

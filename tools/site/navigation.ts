@@ -48,7 +48,10 @@ function apiGroup(language: string): Item {
 /** One sidebar for the manual, and one for the API references. */
 export function sidebar(): DefaultTheme.Sidebar {
   return {
-    '/': itemsOfSection(read('docs/index.md'), 1).map((item, index) => ({ ...item, collapsed: index > 0 })),
+    '/': itemsOfSection(read(sitePath('docs/README.md')), 1).map((item, index) => ({
+      ...item,
+      collapsed: index > 0,
+    })),
     '/api/': ['python', 'typescript'].map(apiGroup),
   };
 }
