@@ -31,6 +31,8 @@ test.each([
   ['--data-dir', /docs\/reference\/configuration/],
   ['retry', /docs\/guides\//],
   ['ConnectOptions', /api\/typescript\/.*ConnectOptions/],
+  ['when does the operator add a broker', /kubernetes-operations/],
+  ['job.step', /api\/python\/.*#jobstep$/],
   ['HubFuture', /python/],
 ])('the first search result for "%s" is %s', async (query, expected) => {
   const page = await open('');

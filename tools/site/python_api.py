@@ -118,10 +118,12 @@ def declaration(item: Item, links: dict[str, str]) -> str:
     return item.name + annotation + (f" = {item.value}" if has_value else "")
 
 
-def sections(item: Item, links: dict[str, str], level: int = 1) -> Iterator[str]:
+def sections(item: Item, links: dict[str, str], owner: str = "") -> Iterator[str]:
     """The paragraphs about an item and its members, with links to the exports that their declarations name."""
     code = declaration(item, links)
-    yield "#" * level + " " + item.name.replace("_", "\\_")
+    # People search for `job.step`.
+    title = f"{owner}.{item.name}" if owner else item.name
+    yield ("## " if owner else "# ") + title.replace("_", "\\_")
     yield f"```python\n{code}\n```"
     yield docstring(item)
     if types := sorted(set(re.findall(r"\b[A-Z]\w+", code)) & links.keys() - {item.name}):
@@ -129,8 +131,8 @@ def sections(item: Item, links: dict[str, str], level: int = 1) -> Iterator[str]
     if "__init__" in item.members:
         yield docstring(item["__init__"])
     for member in public_members(item):
-        yield from sections(member, links, level + 1)
-    if level == 1:
+        yield from sections(member, links, title)
+    if not owner:
         yield from parameter_types(item, links)
 
 

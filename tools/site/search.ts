@@ -28,8 +28,11 @@ export const SEARCH: DefaultTheme.LocalSearchOptions = {
       // The scores of all completions add up, and "agent" is the beginning of every metric.
       weights: { prefix: 0.03, fuzzy: 0.05 },
       boostTerm: (term) => (/[-_.]/.test(term) ? 10 : 1),
-      boostDocument: (id: string) =>
-        /^\/(api\/|CHANGELOG)/.test(id) ? 0.2 : /^\/docs\/(?!internals)/.test(id) ? 1 : 0.7,
+      boostDocument: (id: string, term) => {
+        // A qualified name asks for the API reference, and a plain word for the manual.
+        if (id.startsWith('/api/')) return term.includes('.') ? 1 : 0.2;
+        return id.startsWith('/CHANGELOG') ? 0.2 : /^\/docs\/(?!internals)/.test(id) ? 1 : 0.7;
+      },
     },
   },
 };
