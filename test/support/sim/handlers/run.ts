@@ -1,6 +1,5 @@
 import { BrokenRule } from '../../../conformance/replay/trial.ts';
 import { InvariantViolation } from '../checkers/ledger.ts';
-import type { RunSeed } from '../simulations.ts';
 import { earlyReturn, edit, fixDuringDelay, idleParent } from './edit-scenarios.ts';
 import { allPoints, crashes, deadLetters, restarts, stepReplay } from './scenarios.ts';
 import { HandlerWorld } from './world.ts';
@@ -12,8 +11,8 @@ export const runLastWaits = simulation(earlyReturn, fixDuringDelay, idleParent);
 export const runReplays = simulation(deadLetters, stepReplay);
 
 /** Each seed has one random handler and a new broker, and runs the scenarios in turn. */
-function simulation(...scenarios: ((world: HandlerWorld) => Promise<void>)[]): RunSeed {
-  return async (seed, trace) => {
+function simulation(...scenarios: ((world: HandlerWorld) => Promise<void>)[]) {
+  return async (seed: number, trace?: (line: string) => void) => {
     const world = new HandlerWorld(seed, trace);
     try {
       await world.run(async () => {
