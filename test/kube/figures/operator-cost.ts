@@ -1,7 +1,8 @@
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { createServer } from 'node:http';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { brokerClusterCrd } from '../../../operator/api/crd.ts';
@@ -17,7 +18,9 @@ import { CUSTOM_RESOURCE_DEFINITION } from '../../support/operator/kube-objects.
 import { freePort } from '../../support/network/ports.ts';
 
 const NAMESPACE = { apiVersion: 'v1', kind: 'Namespace', plural: 'namespaces', namespaced: false };
-const MAIN = join(import.meta.dirname, '../../../operator/main.ts');
+const ROOT = join(import.meta.dirname, '../../..');
+/** The heap that the image's Node 24 chooses under the chart's limit of 384Mi. Without a limit, V8 keeps far more garbage. */
+const HEAP_FLAGS = ['--max-old-space-size=256', '--max-semi-space-size=1'];
 const COUNTS = [1, 10, 100];
 const WARM_MS = 90_000;
 const MEASURED_MS = 120_000;
@@ -32,19 +35,33 @@ const FIRST_NETWORK = 1;
  */
 export async function operatorCost(): Promise<string[]> {
   const rows = [
-    '| BrokerClusters | CPU, ms/s | memory, MiB | calls of the API server an hour | of them writes |',
+    '| BrokerClusters | CPU, ms/s | memory, MiB | peak, MiB | calls of the API server an hour | of them writes |',
   ];
-  rows.push('| --- | --- | --- | --- | --- |');
-  for (const count of COUNTS) {
-    const { cpu, memory, calls, writes } = await measured(count);
-    rows.push(
-      `| ${count} | ${cpu.toFixed(1)} | ${Math.round(memory)} | ${Math.round(calls)} | ${Math.round(writes)} |`,
-    );
+  rows.push('| --- | --- | --- | --- | --- | --- |');
+  const folder = mkdtempSync(join(tmpdir(), 'agenthub-operator-'));
+  try {
+    const main = compile(folder);
+    for (const count of COUNTS) {
+      const { cpu, memory, peak, calls, writes } = await measured(main, count);
+      rows.push(
+        `| ${count} | ${cpu.toFixed(1)} | ${Math.round(memory)} | ${Math.round(peak)} | ${Math.round(calls)} | ${Math.round(writes)} |`,
+      );
+    }
+  } finally {
+    rmSync(folder, { recursive: true });
   }
   return rows;
 }
 
-async function measured(count: number): Promise<Cost> {
+/** Compiles the operator as for the image, because stripping types at run time takes memory. Returns its entry point. */
+function compile(folder: string): string {
+  for (const name of ['node_modules', 'package.json']) symlinkSync(join(ROOT, name), join(folder, name));
+  const args = ['-p', 'tsconfig.operator.json', '--outDir', join(folder, 'dist'), '--noCheck'];
+  execFileSync(join(ROOT, 'node_modules/.bin/tsc'), args, { cwd: ROOT, stdio: 'inherit' });
+  return join(folder, 'dist/operator/main.js');
+}
+
+async function measured(main: string, count: number): Promise<Cost> {
   const server = await KubeApiServer.start();
   const kube = kubeClient(server.kubeconfig());
   const networks = new Map<string, FakeWorkloads>();
@@ -66,7 +83,7 @@ async function measured(count: number): Promise<Cost> {
   brokers.listen(PORTS.http, '0.0.0.0');
   await once(brokers, 'listening');
   const port = await freePort();
-  const operator = spawn(process.execPath, [MAIN], {
+  const operator = spawn(process.execPath, [...HEAP_FLAGS, main], {
     env: {
       ...process.env,
       KUBECONFIG: server.kubeconfig(),
@@ -101,6 +118,7 @@ async function measured(count: number): Promise<Cost> {
     return {
       cpu: ((after.cpu - before.cpu) * 1000) / (MEASURED_MS / 1000),
       memory: after.memory,
+      peak: after.peak,
       calls: perHour('calls'),
       writes: perHour('writes'),
     };
@@ -118,6 +136,8 @@ interface Cost {
   readonly cpu: number;
   /** Resident memory in MiB. */
   readonly memory: number;
+  /** The highest resident memory since the start, in MiB. */
+  readonly peak: number;
   readonly calls: number;
   readonly writes: number;
 }
@@ -151,10 +171,11 @@ async function read(pid: number, port: number): Promise<Cost> {
     if (!['get', 'list', 'watch'].includes(verb ?? '')) writes += Number(value);
   }
   const stat = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]!.split(' ');
-  const pages = Number(readFileSync(`/proc/${pid}/statm`, 'utf8').split(' ')[1]);
+  const status = readFileSync(`/proc/${pid}/status`, 'utf8');
   return {
     cpu: (Number(stat[11]) + Number(stat[12])) / TICKS_PER_SECOND,
-    memory: (pages * 4096) / 2 ** 20,
+    memory: Number(/^VmRSS:\s+(\d+)/m.exec(status)?.[1]) / 1024,
+    peak: Number(/^VmHWM:\s+(\d+)/m.exec(status)?.[1]) / 1024,
     calls,
     writes,
   };
