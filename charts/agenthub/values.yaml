@@ -55,7 +55,7 @@ operator:
   # Whether the operator updates the CustomResourceDefinition of BrokerCluster at startup. Helm never upgrades CRDs.
   manageDefinition: true
   logLevel: info
-  # Enough for a hundred clusters; see docs/operating/kubernetes-operations.md.
+  # The requests are enough for ten clusters, and the limit for a hundred; see docs/operating/kubernetes-operations.md.
   resources:
     requests: { cpu: 50m, memory: 192Mi }
     limits: { memory: 384Mi }
