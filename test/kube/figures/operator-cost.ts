@@ -15,12 +15,13 @@ import { FakeWorkloads } from '../../support/operator/fake-workloads.ts';
 import { KubeApiServer } from '../../support/operator/kube-apiserver.ts';
 import { kubeClient } from '../../support/operator/kube-client.ts';
 import { CUSTOM_RESOURCE_DEFINITION } from '../../support/operator/kube-objects.ts';
+import { MemoryCap } from '../../support/brokers/memory-cap.ts';
 import { freePort } from '../../support/network/ports.ts';
 
 const NAMESPACE = { apiVersion: 'v1', kind: 'Namespace', plural: 'namespaces', namespaced: false };
 const ROOT = join(import.meta.dirname, '../../..');
-/** The heap that the image's Node 24 chooses under the chart's limit of 384Mi. Without a limit, V8 keeps far more garbage. */
-const HEAP_FLAGS = ['--max-old-space-size=256', '--max-semi-space-size=1'];
+/** The chart's limit, from which Node derives the size of its heap. */
+const MEMORY_LIMIT_BYTES = 384 * 2 ** 20;
 const COUNTS = [1, 10, 100];
 const WARM_MS = 90_000;
 const MEASURED_MS = 120_000;
@@ -83,7 +84,9 @@ async function measured(main: string, count: number): Promise<Cost> {
   brokers.listen(PORTS.http, '0.0.0.0');
   await once(brokers, 'listening');
   const port = await freePort();
-  const operator = spawn(process.execPath, [...HEAP_FLAGS, main], {
+  using cap = new MemoryCap(MEMORY_LIMIT_BYTES);
+  const [command, ...args] = [...cap.prefix, process.execPath, main];
+  const operator = spawn(command, args, {
     env: {
       ...process.env,
       KUBECONFIG: server.kubeconfig(),
@@ -93,6 +96,7 @@ async function measured(main: string, count: number): Promise<Cost> {
     },
     stdio: 'inherit',
   });
+  const exited = once(operator, 'exit');
   try {
     await kube.create(CUSTOM_RESOURCE_DEFINITION, brokerClusterCrd() as KubeObject);
     while (!(await kube.serves(BROKER_CLUSTER))) await sleep(100);
@@ -124,6 +128,7 @@ async function measured(main: string, count: number): Promise<Cost> {
     };
   } finally {
     operator.kill();
+    await exited;
     brokers.close();
     brokers.closeAllConnections();
     kube.close();
