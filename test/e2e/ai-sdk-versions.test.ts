@@ -7,7 +7,9 @@ import { Sandbox } from '../release/sandbox.ts';
 import { CURRENT } from '../release/versions.ts';
 import { ROOT } from '../suites.ts';
 
-const SUITES = ['ai-sdk', 'ai-sdk-providers', 'ai-sdk-stored-steps'].map((name) => `sdks/${name}.test.ts`);
+const SUITES = ['ai-sdk', 'ai-sdk-providers', 'ai-sdk-stored-steps'].map(
+  (name) => `frameworks/${name}.test.ts`,
+);
 /** These tests use features that the oldest version lacks, also without the adapter. */
 const RECENT = [
   'a search loads a deferred tool',
