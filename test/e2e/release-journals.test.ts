@@ -16,7 +16,8 @@ const sandbox = new Sandbox();
 let broker: BrokerProcess;
 
 beforeAll(async () => {
-  broker = await sandbox.serve(CURRENT.cli, '--session-grace-ms', '100ms');
+  // From release 0.5.0 on, only clerks may approve the refund of the examples.
+  broker = await sandbox.serve(CURRENT.cli, '--session-grace-ms', '100ms', '--auth-local-groups', 'clerks');
 });
 
 describe.each(AGENTS)(
