@@ -25,7 +25,7 @@ export interface RecordedCall {
   /** The number of the event that has ended a wait. */
   endNumber?: number;
   succeeded: boolean;
-  /** A failed step that every replay runs again. */
+  /** A failed step or a rejected response, which every replay runs again. */
   isDiscarded?: boolean;
   /** Set for an adapter's model call that has succeeded. */
   readonly response?: ModelResponse | undefined;
@@ -152,7 +152,7 @@ export class RecordedCalls {
   }
 
   private addStep(step: Step): void {
-    const { id, name, key, state, subtask, savesState } = step;
+    const { id, name, key, state, subtask, savesState, restartsOutput } = step;
     const call = this.calls.get(id);
     if (savesState) this.savers.add(id);
     if (state !== StepState.DISCARDED) {
@@ -166,6 +166,8 @@ export class RecordedCalls {
         });
     } else if (call?.kind !== 'step' || call.isDiscarded) this.calls.delete(id);
     else if (!call.succeeded) call.isDiscarded = true;
+    // An adapter has rejected the response. That is still the last model call, and not the earlier one that has called a tool.
+    else if (call.response && name !== '' && !restartsOutput) call.isDiscarded = true;
     else if (name !== '') this.calls.delete(id);
   }
 

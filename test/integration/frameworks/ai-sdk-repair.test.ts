@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { describe, expect, test } from '@jest/globals';
 import { generateText, isStepCount, Output, streamText } from 'ai';
 import { z } from 'zod';
@@ -47,6 +48,29 @@ test('a replay from the second model call uses new instructions, and asks again 
   expect(effects).toEqual([40, 400]);
 });
 
+test('a replay from a rejected answer does not repeat the tool before it', async () => {
+  const effects = [];
+  let answer = 'Prose.';
+  await scene.publish({ maxAttempts: 1 });
+  await scene.work(
+    async (context) => {
+      const settings = {
+        model: scriptedModel([call('pay', {}, randomUUID())], [answer]),
+        prompt: 'Pay.',
+        tools: { pay: toolOf(() => effects.push('pay')) },
+        output: Output.object({ schema: z.object({ euros: z.number() }) }),
+        stopWhen: isStepCount(9),
+      };
+      return (await generateText(durable(context, settings))).output.euros;
+    },
+    { defaults: '0.5' },
+  );
+  await scene.untilState('dead');
+  answer = '{"euros":40}';
+  await replayFromStep(scene.hub, scene.task, 'model#last');
+  expect([await scene.ending(), effects]).toMatchObject([success(40), ['pay']]);
+});
+
 describe.each([
   ['generateText', generateText, undefined],
   ['streamText with an id', streamText, 'clerk'],
@@ -89,6 +113,12 @@ describe.each([
     const answer = JSON.stringify({ text: 'x'.repeat(1_100_000) });
     const { tasks } = await groupAfter([[call('look', {}, 'a')], [answer]], { output });
     expect(tasks).toMatchObject([{ calls: [{}, { name: 'output' }] }]);
+  });
+
+  test('repeats only an answer that its schema has rejected, and not the call before it', async () => {
+    const output = Output.object({ schema: z.object({ euros: z.number() }) });
+    const { tasks, skipped } = await groupAfter([[call('look', {}, 'a')], ['Prose.']], { output });
+    expect({ tasks, skipped }).toMatchObject({ tasks: [{ callCount: 1 }], skipped: [] });
   });
 
   test("repeats an answer with a caution if a step of the handler's own has no record", async () => {
