@@ -92,7 +92,9 @@ export class ModelRequest {
     for await (let part of this.partsOf(opened, stall, abortSignal)) {
       scope.signal.throwIfAborted();
       if (part.type === 'error' && isMissingEnd(part.error)) {
-        lacksReason = requiresFinishReason === false && part.error.message.includes('finish reason');
+        // With `[DONE]` or raw chunks, the builder can tell a whole stream from a cut one.
+        const mayLackReason = requiresFinishReason === false || isDone || addsRaw;
+        lacksReason = mayLackReason && part.error.message.includes('finish reason');
         if (lacksReason) continue;
         Object.assign(part.error, { cause: cutStream(), message: `${part.error.message} ${FINISH_ADVICE}` });
       }

@@ -252,6 +252,11 @@ test.each([
     { ...chat, encode: (event) => (event ? chat.encode(event) : 'data: [DONE]\n\n') },
     ({ content }) => [...content, null],
   ],
+  [
+    '[DONE] of an OpenAI-compatible server',
+    { ...compatible, encode: (event) => (event ? chat.encode(event) : 'data: [DONE]\n\n') },
+    ({ content }) => [...content, null],
+  ],
 ])('without the recommended defaults, %s replaces the finish reason', async (_end, format, eventsOf) => {
   const stream = (answer, request) => {
     const events = format.stream(answer, request);
