@@ -165,10 +165,12 @@ func (c *scopeCall) diverged(holds bool) {
 	}
 }
 
-// checkReturn warns if the scope has returned before it has caught up. That holds no task, because a handler may leave a
-// cancelled order.
-func (s *scope) checkReturn() {
-	if s.catchUp.isBehind(s.order.calls) && !s.isCancelled() && s.fault == nil && !s.job.isHeld() && s.job.badResult == nil {
+// checkReturn warns if the scope has returned before it has caught up, or if the handler has omitted all recorded calls. That
+// holds no task, because a handler may leave a cancelled order.
+func (s *scope) checkReturn(wasReplaying bool) {
+	omitsAllCalls := wasReplaying && s.outer == nil && s.order.calls == 0
+	isEarly := omitsAllCalls || s.catchUp.isBehind(s.order.calls)
+	if isEarly && !s.isCancelled() && s.fault == nil && !s.job.isHeld() && s.job.badResult == nil {
 		s.job.warn(warningOfEarlyReturn(s.name()))
 	}
 }

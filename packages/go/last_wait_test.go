@@ -1,6 +1,7 @@
 package agenthub
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"testing"
@@ -26,6 +27,17 @@ func TestAReturnBeforeTheLastWaitGivesAWarning(t *testing.T) {
 			d.expect("handled", "early_return")
 		})
 	}
+}
+
+func TestAReturnWithoutAnyCallAfterAFailedAttemptGivesAWarning(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		if isMarked := r.runs.Load() > 1; isMarked {
+			return "handled", nil
+		}
+		return nil, cmp.Or(r.effect(ctx, task, "mark"), errOutage)
+	})
+	r.expect("handled", "early_return")
 }
 
 func TestADelayBetweenTriesIsNoWait(t *testing.T) {

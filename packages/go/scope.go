@@ -226,7 +226,7 @@ func (s *scope) close(err error) {
 	j := s.job
 	s.awaitHoldBeforeClose()
 	s.closed = true
-	j.isReplaying.Store(false)
+	wasReplaying := j.isReplaying.Swap(false)
 	if j.suspended {
 		s.noteReturn(err)
 	} else if !j.isVersion1() {
@@ -245,7 +245,7 @@ func (s *scope) close(err error) {
 	if !j.suspended && s.fault != errWaitAbandoned && j.output.ctx.Err() == nil && !j.output.ended && !s.outer.within((*scope).hasTimedOut) {
 		if err == nil {
 			s.checkReaction(nil)
-			s.checkReturn()
+			s.checkReturn(wasReplaying)
 			if s.isReordered && (s.order.hasUncalled() || len(s.unrepeated) > 0) {
 				s.warnOfOrder()
 			}

@@ -94,7 +94,7 @@ func warningOfDivergence(call string) *pb.ReplayWarning {
 }
 
 func warningOfEarlyReturn(scope string) *pb.ReplayWarning {
-	return newWarning("early_return", "%s has returned without repeating its calls up to its last wait, so the work after that wait "+
+	return newWarning("early_return", "%s has returned without repeating the calls of an earlier run, so the rest of its work "+
 		"may be missing; put each decision into a step, because a check outside a step sees the task's own earlier effects", scope)
 }
 

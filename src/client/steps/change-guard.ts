@@ -38,9 +38,13 @@ export class ChangeGuard {
     return suspension && new CatchUp(suspension, progress, id);
   }
 
-  /** Warns if the scope returns before it has caught up. That holds no task, because a handler may leave a cancelled order. */
-  checkReturn(scope: Scope): void {
-    if (!scope.isClosed && (scope.catchUp ?? this.newCatchUp(scope))?.isBehind)
+  /**
+   * Warns if the scope returns before it has caught up, or if the handler omits all recorded calls. That holds no task,
+   * because a handler may leave a cancelled order.
+   */
+  checkReturn(scope: Scope, isReplaying: boolean): void {
+    const omitsAllCalls = isReplaying && scope === this.run.root && scope.scheduler === undefined;
+    if (!scope.isClosed && (omitsAllCalls || (scope.catchUp ?? this.newCatchUp(scope))?.isBehind))
       this.run.recorder.warn(WARNINGS.earlyReturn(scope.name));
   }
 

@@ -169,7 +169,8 @@ export class OrderedRun extends Run {
     this.unwinding?.ended(scope, thrown);
     if (thrown === undefined) {
       this.checkBranch(scope, '');
-      if (!this.isSuspended && !this.stopped && !this.fatal) this.changes.checkReturn(scope);
+      if (!this.isSuspended && !this.stopped && !this.fatal)
+        this.changes.checkReturn(scope, this.isReplaying);
     }
     scope.isClosed = true;
     scope.scheduler?.close(thrown === undefined);

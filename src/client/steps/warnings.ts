@@ -46,7 +46,7 @@ export const WARNINGS = {
     kind: 'early_return',
     message:
       `${step === '' ? 'the handler' : describeCall({ method: 'step', name: step })} has returned without repeating ` +
-      'its calls up to its last wait, so the work after that wait may be missing; ' +
+      'the calls of an earlier run, so the rest of its work may be missing; ' +
       "put each decision into a step, because a check outside a step sees the task's own earlier effects",
   }),
   changedOrder: () => ({

@@ -69,8 +69,8 @@ def diverged(call: str) -> ReplayWarning:
 def early_return(step: str) -> ReplayWarning:
     return ReplayWarning(
         "early_return",
-        f"{describe_call('step', step) if step else 'the handler'} has returned without repeating its calls up to its "
-        "last wait, so the work after that wait may be missing; put each decision into a step, because a check outside "
+        f"{describe_call('step', step) if step else 'the handler'} has returned without repeating the calls of an "
+        "earlier run, so the rest of its work may be missing; put each decision into a step, because a check outside "
         "a step sees the task's own earlier effects",
     )
 

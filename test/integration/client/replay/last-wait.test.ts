@@ -27,7 +27,7 @@ async function untilHeldOrEnded(task = scene.task) {
   return info.hold?.reason ?? 'not held';
 }
 
-describe('a return before the last wait', () => {
+describe('an early return', () => {
   const refund = (isNew) => async (context) => {
     if (!(await isNew(context))) return 'already handled';
     await context.step('mark', does('mark'));
@@ -40,6 +40,23 @@ describe('a return before the last wait', () => {
     await scene.start(scope(refund(isUnmarked)));
     await scene.answer(true);
     expect(await scene.ending()).toMatchObject({ value: 'already handled', warnings: ['early_return'] });
+  });
+
+  test('gives a warning after a failed attempt without any wait', async () => {
+    const ending = await scene.run(async ({ step }) => {
+      if (!isUnmarked()) return 'already handled';
+      await step('mark', does('mark'));
+      return step('pay', () => fail());
+    });
+    expect(ending).toMatchObject({ value: 'already handled', warnings: ['early_return'] });
+  });
+
+  test('gives no warning if only the reaction to a failed attempt is omitted', async () => {
+    const ending = await scene.run(async ({ step }) => {
+      await step('load', () => 'order');
+      return scene.runs > 1 ? 'uploaded' : step('alert', does('alert')).then(() => fail());
+    });
+    expect(ending).toMatchObject(success('uploaded'));
   });
 
   test('does not happen if a step has the decision', async () => {

@@ -257,7 +257,7 @@ class Run:
         if self.unwinding:
             with self.lock:
                 self.unwinding.note_progress(scope.owner)
-        elif self.journal.progress.suspension_of(scope.id) and self.suspension is None and self.can_record:
+        elif scope.is_behind and self.suspension is None and self.can_record:
             with self.lock:
                 scope.check_return()
 

@@ -317,13 +317,16 @@ class Scope:
             scope.cost = min((scope.cost or 0) + cost, MAX_COST)
 
     def check_return(self) -> None:
-        """Warns if the function returns before it has caught up. No hold: a handler may leave a cancelled order."""
-        recorder = self.shared.recorder
-        suspension = recorder.journal.progress.suspension_of(self.id)
-        if not suspension or self.omits_calls or self.is_abandoned or self._may_differ():
-            return
-        if not self.catch_up or not (self.catch_up.is_done or self.turns.order.calls >= suspension.calls):
-            recorder.warn(warnings.early_return(self.name))
+        """Warns of an early return. That holds no task, because a handler may leave a cancelled order."""
+        if not (self.omits_calls or self.is_abandoned or self._may_differ()):
+            self.shared.recorder.warn(warnings.early_return(self.name))
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether the function has not caught up, or is a handler that has made none of its recorded calls."""
+        if not (suspension := self.shared.recorder.journal.progress.suspension_of(self.id)):
+            return self.is_replaying and not self.id and not self.has_calls
+        return not self.catch_up or not (self.catch_up.is_done or self.turns.order.calls >= suspension.calls)
 
     def check_awaited(self) -> None:
         """Raises StepMisuse if the scope has returned without running one of its calls."""

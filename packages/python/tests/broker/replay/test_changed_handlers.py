@@ -458,6 +458,16 @@ def test_a_coroutine_that_returns_before_the_last_wait_gets_the_warning_too(depl
     assert deploy.finish(guarded) == ["early_return"]
 
 
+def test_a_return_without_any_call_gets_the_warning_also_without_a_wait(deploy, effects):
+    def guarded(task, job):
+        if not effects:
+            job.step("mark", effects.does("mark"))
+            raise RetryLater(0.001)
+
+    deploy.run(guarded)
+    assert deploy.finish(guarded) == ["early_return"]
+
+
 def test_a_delay_between_tries_is_no_wait(deploy, hub, mailbox, effects, monkeypatch):
     def invoice(name, *, is_fixed):
         def handler(task, job):
