@@ -177,13 +177,15 @@ A conversation has ${TURNS_PER_MINUTE} turns a minute. A turn is a task with a p
 adapters of the frameworks emit it. The capabilities have
 [\`spread: auto\`](pools.md#partitions). Each broker has one core, and brokers and NATS are ${BUSY * 100} % busy.
 
+The numbers of brokers are for one replica. **With three replicas, multiply them by ${(oneReplica.perBrokerCore / threeReplicas.perBrokerCore).toFixed(1)}**, because a turn took that many times the
+CPU time of brokers in the benchmark.
+
 ${sizingTable()}
 
 A [chat route](../guides/chat.md) gives each turn a serial key. NATS cores are the sum over all servers, for turns without keys.
 Keys raise that [cost](#costs) too. Add one broker, so that the others can take over when a broker fails.
 
-The numbers of brokers are for one replica. With three replicas, a turn took ${(oneReplica.perBrokerCore / threeReplicas.perBrokerCore).toFixed(1)} times the CPU time of
-brokers in the benchmark, so allow that many times more brokers.
+Each broker needs a shard, so choose at least as many [shards](tuning.md#the-number-of-shards) as brokers. The default is 16.
 
 Up to about ${significant(conversationsPerBroker(singleBroker))} conversations, a single broker without partitions is enough. Partitions cost CPU time, because
 fewer tasks share a commit, and more of them are relayed between brokers.
@@ -206,8 +208,8 @@ ${costTable()}
 | limit | where it applies | sign | remedy |
 | --- | --- | --- | --- |
 | the core of one broker | A capability without partitions has one owner, however many brokers there are. | \`agenthub_event_loop_utilization\` is high on one broker | [\`spread: auto\`](pools.md#partitions) |
-| the cores of all brokers | Each broker of a cluster adds ${significant(conversationsPerBroker(cluster))} conversations. | the same, on all brokers | more brokers |
-| the number of shards | Each broker needs a shard. The default of 16 shards is enough for ${significant(16 * conversationsPerBroker(cluster))} conversations. | brokers without shards | more [\`shards\`](tuning.md#sizing), or another [pool](pools.md) |
+| the cores of all brokers | Each broker of a cluster adds ${significant(conversationsPerBroker(cluster))} conversations, with one replica and without serial keys. | the same, on all brokers | more brokers |
+| the number of shards | Each broker needs a shard. With one replica, the default of 16 shards is enough for ${significant(16 * conversationsPerBroker(cluster))} conversations, or ${significant(16 * conversationsPerBroker(keyedCluster))} with serial keys. | brokers without shards | more [\`shards\`](tuning.md#sizing), or another [pool](pools.md) |
 | the cores of NATS | With three replicas, NATS needs up to ${natsCoresPerBroker.toFixed(1)} cores for each saturated broker. | latency rises while brokers are not busy | more cores or servers for NATS |
 | the disks of NATS | Every replica stores each prompt, step, chunk and result. Three servers with three replicas each write everything. | the same | faster [volumes](nats.md#disk-space), or more servers |
 | heartbeats | N brokers receive ${HEARTBEATS_PER_SECOND} N² heartbeats a second: ${significant(HEARTBEATS_PER_SECOND * BROKERS ** 2)} with ${BROKERS} brokers. | CPU time of idle brokers | raise \`cluster.pulseMs\` and \`cluster.deadAfterMs\` together |
