@@ -33,6 +33,7 @@ test.each([
   ['ConnectOptions', /api\/typescript\/.*ConnectOptions/],
   ['when does the operator add a broker', /kubernetes-operations/],
   ['job.step', /api\/python\/.*#jobstep$/],
+  ['context.step', /api\/typescript\/.*#step$/],
   ['HubFuture', /python/],
 ])('the first search result for "%s" is %s', async (query, expected) => {
   const page = await open('');
@@ -54,6 +55,18 @@ test.each(['light', 'dark'] as const)('a phone shows each diagram once in %s mod
   expect(loaded).toHaveLength(blocks.length);
   expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(390);
 });
+
+test.each([1024, 1280, 1600])(
+  'a window of %d px shows the pictures of the first page whole',
+  async (width) => {
+    const page = await open('');
+    await page.setViewportSize({ width, height: 800 });
+    const hidden = await page
+      .locator('.vp-doc p:has(> img)')
+      .evaluateAll((boxes) => boxes.map((box) => box.scrollWidth - box.clientWidth));
+    expect(new Set(hidden)).toEqual(new Set([0]));
+  },
+);
 
 test('the sidebar has every page of the index', async () => {
   const page = await open('docs/');

@@ -3,8 +3,12 @@ import type { DefaultTheme } from 'vitepress';
 /** The options of the local search. VitePress sends these functions to the browser as text, so they can use no outer names. */
 export const SEARCH: DefaultTheme.LocalSearchOptions = {
   detailedView: true,
-  // VitePress removes tags without leaving a space, which would join a flag and the variable below it.
-  _render: async (source, env, md) => (await md.renderAsync(source, env)).replaceAll('<br>', ' '),
+  async _render(source, env, md) {
+    // VitePress removes tags without leaving a space, which would join a flag and the variable below it.
+    const html = (await md.renderAsync(source, env)).replaceAll('<br>', ' ');
+    // Users search for a member of this interface as they call it: `context.step`.
+    return env.relativePath.endsWith('/TaskContext.md') ? html.replaceAll(/<h3[^>]*>/g, '$&context.') : html;
+  },
   miniSearch: {
     options: {
       // A name such as `--data-dir` or `job.step_key` is indexed as a whole, and also by its parts.

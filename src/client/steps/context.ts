@@ -14,10 +14,15 @@ export interface StepContext {
    * that was cut off runs again, with the same idempotency key. Every run gets the result as it is stored: text, bytes or
    * parsed JSON.
    *
+   * ```ts
+   * const summary = await context.step('summarize', () => summarize(task.text()), { retry: true });
+   * ```
+   *
+   * A step is identified by its name and its `key` or, without a key, by the number of earlier calls with that name.
+   *
    * Steps may run concurrently and inside other steps. `emit`, `reportCost`, `request` and `publish` inside the body
    * belong to the step. A body that returns a generator or an async iterable emits its items, like a handler.
    *
-   * @param name identifies the step, together with `key` or else with the number of earlier calls that have this name
    * @throws StepError if the body has thrown. With `retry`, the error comes after the last try, and every later run gets
    * it again. Without `retry`, an error that ends the attempt makes the step run again in the next one.
    * @throws HubError `exhausted` if the budget has no room for `cost`; `precondition` if a broker is too old; `invalid` if
@@ -95,8 +100,9 @@ export interface StepOptions extends StepDefaults {
   readonly cost?: number | undefined;
   /** Parses the stored result in every run. A plain JSON Schema has no effect. */
   readonly result?: Schema | undefined;
-  /** Only for the adapters of frameworks. */
+  /** @internal Only for the adapters of frameworks. */
   readonly [ROLE]?: Role | undefined;
+  /** @internal */
   readonly [OWN_OUTPUT]?: boolean | undefined;
 }
 

@@ -104,9 +104,11 @@ class StepMethods:
     ) -> Any:
         """Calls `function()` and records its result. Later runs of the handler get that result without the call.
 
+            summary = await job.step("summarize", lambda: summarize(text), retry=True)
+
         A step that was cut off runs again, with the same `step_key`. A step is identified by its name and its `key` or,
-        without a key, by the number of earlier calls with that name. Threads need their own names or keys, and so do
-        asyncio tasks that await anything but the job between their steps.
+        without a key, by the number of earlier calls with that name. If concurrent branches call steps with the same
+        name, give each call a key. Only asyncio tasks that await nothing but calls of the job can do without keys.
 
         `result` is the type of the result; the default is the function's return annotation. Without a type, the result
         is text, bytes or parsed JSON, already in the first run. `cost` is an estimate, which must fit the task's budget
