@@ -258,6 +258,7 @@ class Run:
             with self.lock:
                 self.unwinding.note_progress(scope.owner)
         elif scope.is_behind and self.suspension is None and self.can_record:
+            # The thread that has given the scope its last outcome may still be counting that outcome, under the lock.
             with self.lock:
                 scope.check_return()
 

@@ -318,7 +318,7 @@ class Scope:
 
     def check_return(self) -> None:
         """Warns of an early return. That holds no task, because a handler may leave a cancelled order."""
-        if not (self.omits_calls or self.is_abandoned or self._may_differ()):
+        if self.is_behind and not (self.omits_calls or self.is_abandoned or self._may_differ()):
             self.shared.recorder.warn(warnings.early_return(self.name))
 
     @property
