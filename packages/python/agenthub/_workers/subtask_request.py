@@ -159,13 +159,17 @@ class SubtaskAck(PublishFuture):
         super().__init__(link)
         self._ordered = ordered
 
-        def deliver() -> None:
+        def deliver(interruption: BaseException | None = None) -> None:
+            ordered.call.interrupt = None
             with deferring_callbacks(threads.run):
                 if ordered.is_held:
                     self.set_exception(Suspended())
+                elif interruption:
+                    self.set_exception(interruption)
                 else:
                     copy_outcome(self, ack)
 
+        ordered.call.interrupt = deliver
         on_done(ack, lambda _: ordered.end(ack.exception(), deliver))
 
     def result(self, timeout: float | None = None) -> PublishAck:

@@ -270,7 +270,16 @@ def test_a_timeout_of_wait_that_leaves_no_trace_gets_a_warning(run):
     value_of(run(handler), "unrecorded")
 
 
-def test_no_outcome_of_a_race_arrives_after_its_entry_was_lost(run, monkeypatch):
+@pytest.mark.parametrize(
+    "call",
+    [
+        lambda job, mailbox, name: job.step(name, name.upper),
+        lambda job, mailbox, name: job.publish(mailbox, name).result(),
+        lambda job, mailbox, name: job.cleanup(mailbox, name).result(),
+    ],
+    ids=["step", "publish", "cleanup"],
+)
+def test_no_outcome_of_a_race_arrives_after_its_entry_was_lost(run, monkeypatch, call):
     runs, hand_over = [], Recorder.hand_over
 
     def lose_the_first(recorder, entry):
@@ -282,14 +291,14 @@ def test_no_outcome_of_a_race_arrives_after_its_entry_was_lost(run, monkeypatch)
 
         def body():
             with ThreadPoolExecutor() as pool:
-                futures = [pool.submit(job.bind(job.step), name, name.upper) for name in "ab"]
-            outcomes.extend(each.result() for each in futures if not each.exception())
+                futures = {name: pool.submit(job.bind(call), job, f"{task.to}-child", name) for name in "ab"}
+            outcomes.extend(name for name, each in futures.items() if not each.exception())
 
         job.step("race", body)
 
     monkeypatch.setattr(Recorder, "hand_over", lose_the_first)
     value_of(run(handler))
-    assert runs == [[], ["A", "B"]]
+    assert runs == [[], ["a", "b"]]
 
 
 @pytest.mark.parametrize(("questions", "warnings"), [("aa", ["keys"]), ("ab", [])])
