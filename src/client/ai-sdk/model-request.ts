@@ -92,8 +92,7 @@ export class ModelRequest {
     for await (let part of this.partsOf(opened, stall, abortSignal)) {
       scope.signal.throwIfAborted();
       if (part.type === 'error' && isMissingEnd(part.error)) {
-        // With `[DONE]` or raw chunks, the builder can tell a whole stream from a cut one.
-        const mayLackReason = requiresFinishReason === false || isDone || addsRaw;
+        const mayLackReason = requiresFinishReason === false || isDone;
         lacksReason = mayLackReason && part.error.message.includes('finish reason');
         if (lacksReason) continue;
         Object.assign(part.error, { cause: cutStream(), message: `${part.error.message} ${FINISH_ADVICE}` });

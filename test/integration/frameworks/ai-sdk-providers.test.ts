@@ -272,6 +272,20 @@ test.each([
   }
 });
 
+test('a cut stream of an OpenAI-compatible server is repeated, although its last chunk has a usage', async () => {
+  const stream = (answer, request) => {
+    const events = compatible.stream(answer, request);
+    const usage = { prompt_tokens: 10, completion_tokens: 1 };
+    const content = [
+      { choices: [{ index: 0, delta: { role: 'assistant' } }] },
+      { ...events.content[0], usage },
+    ];
+    return answer.text === 'Half' ? { content, end: [] } : events;
+  };
+  const agent = await agentOf({ ...compatible, stream }, streamText, { text: 'Half' });
+  expect(await runTask(agent, {}, {}, undefined)).toMatchObject({ text: WHOLE.text });
+});
+
 test.each([
   [{ message: 'Connection terminated unexpectedly' }, 'succeeded'],
   [{ code: '57P01', severity: 'FATAL' }, 'succeeded'],
