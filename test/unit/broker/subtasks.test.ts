@@ -1,5 +1,7 @@
 import { describe, expect, jest, test } from '@jest/globals';
-import { JOURNAL_LEVEL } from '../../../src/wire/feature-level.ts';
+import { replay } from '../../../src/broker/tasks/bulk.ts';
+import { DEFAULT_POOL } from '../../../src/core/placement/pools.ts';
+import { FEATURE_LEVEL, JOURNAL_LEVEL } from '../../../src/wire/feature-level.ts';
 import { SlotChange } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { Outcome, Priority } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { SimBrokers } from '../../support/sim/fakes/sim-brokers.ts';
@@ -95,4 +97,40 @@ test.each([3, 4])('at feature level %i, a sub-task inherits from a parent on ano
     noReplay: true,
     parent: { ...ROOT, rootMailbox: ROOT.mailbox, rootId: ROOT.id, depth: 1, replays: 0, noBudget: false },
   });
+});
+
+test('the sub-task of a replayed root survives a migration to where its earlier run has ended', () => {
+  const world = new SimBrokers(4, { level: FEATURE_LEVEL });
+  const { clock } = world;
+  const [gateway] = world.start('a');
+  const { broker } = gateway;
+  const setSpread = (spread: number): void => {
+    const { version } = broker.shardMap.layout.rules;
+    const rules = [{ pool: DEFAULT_POOL, taskTypes: 'ocr', spread }];
+    broker.cluster.place({ version, defaultPool: DEFAULT_POOL, rules }, () => {});
+    clock.advance(2000);
+  };
+  const attach = (mailbox: string) =>
+    gateway.connect({ hello: { incarnation: 1 }, attach: [{ attachment: 1, mailbox, window: 1 }] });
+  const parent = attach(ROOT.mailbox);
+  const send: typeof parent.send = (frame) => {
+    parent.send(frame);
+    clock.advance(100);
+  };
+  const child = { id: 'call', to: 'type:ocr', parent: ROOT };
+  send({ publish: [{ batch: 1n, tasks: [{ id: ROOT.id, to: ROOT.mailbox }] }] });
+  send({ publish: [{ batch: 2n, tasks: [child] }] });
+  const { lease } = parent.deliveries[0];
+  const verdict = { case: 'failed', value: { error: 'a bad release' } } as const;
+  send({ settle: [{ batch: 3n, settlements: [{ lease, verdict }] }] });
+
+  setSpread(4);
+  replay(broker, clock, { mailbox: ROOT.mailbox, taskIds: [ROOT.id], group: '', untilMs: 0n }, () => {});
+  world.until(() => parent.deliveries.length === 2);
+  send({ publish: [{ batch: 4n, tasks: [child] }] });
+  setSpread(1);
+
+  const worker = attach(child.to);
+  clock.advance(100);
+  expect(worker.deliveries).toMatchObject([{ task: { id: child.id } }]);
 });

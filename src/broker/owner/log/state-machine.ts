@@ -1,7 +1,7 @@
 import type { IncomingTask, DeadLetterReason } from '../../../core/shard/state.ts';
 import type { IdKey } from '../../../std/hash/id-hash.ts';
 import { broadcastMailboxFor } from '../../../core/namespace.ts';
-import { outranks, type ShardState } from '../../../core/shard/state.ts';
+import { Outcome, outranks, type ShardState } from '../../../core/shard/state.ts';
 import {
   FIRST_DIRECT_INDEX,
   Flag,
@@ -19,6 +19,7 @@ import { isDecodeError } from '../../../wire/codec/decode.ts';
 import { withoutLabels } from '../../../wire/native/tasks/task-labels.ts';
 import { isSameSchedule, rehashed, taskHash } from '../../../wire/native/tasks/task-scan.ts';
 import { Entry, entryBody, entryHash, entryKind, entryLength } from '../../../wire/records/entry.ts';
+import type { MovedTask } from '../../../wire/records/moved-entry.ts';
 import { readMoved } from '../../../wire/records/moved-entry.ts';
 import type {
   CopiedTask,
@@ -280,7 +281,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     incoming.batch = this.batch;
     incoming.mailbox = this.mailboxIds[entry.mailbox] ??= state.mailboxes.acquire(this.name(entry.mailbox));
     incoming.type = this.typeIds[entry.type] ??= state.types.acquire(this.name(entry.type));
-    if (entry.kind === Kind.moved) return this.addMigrated(entry);
+    if (entry.kind === Kind.moved) return this.addMigrated(entry, source >= 0);
     if (entry.kind === Kind.schedule) this.replaceSchedule(entry);
     const slot = state.enqueue(incoming);
     if (slot === NONE) {
@@ -316,6 +317,18 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     return this.state.tasks.state[slot] === State.dead && isEarlierRun(parentOf(this.state, slot), task);
   }
 
+  /**
+   * Whether a migrated sub-task takes over its id, which has ended here. After a replay, a root frees the id only where
+   * the current placement rules put the sub-task, and later rules may bring it back to where its earlier run has ended.
+   */
+  private takesEndedId({ a, b, c, d }: IncomingTask, { flags, deadLetter }: MovedTask): boolean {
+    const { dedup } = this.state;
+    const entry = flags & Flag.child ? dedup.find(a, b, c, d) : -1;
+    if (entry < 0 || dedup.slot(entry) !== NONE) return false;
+    // The dead letter may be the earlier run, which must not hide the success of the later one.
+    return !deadLetter || dedup.outcome(entry) !== Outcome.succeeded;
+  }
+
   /** Drops a task that has the id of another task. The owner must then write a `drop`. */
   private dropDuplicate(slot: number): void {
     const { state } = this;
@@ -326,8 +339,8 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     this.listener.duplicate(order, tag);
   }
 
-  /** Adds a task that another shard has migrated here with its state. */
-  private addMigrated({ offset }: Entry): void {
+  /** Adds a task with its state. It comes from the outbox of a shard, or from a restore, which may be repeated. */
+  private addMigrated({ offset }: Entry, isFromOutbox: boolean): void {
     const { incoming, state } = this;
     const { task, start } = readMoved(this.bytes, offset);
     const { accepted } = incoming;
@@ -341,7 +354,8 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     const earlier = this.slotOf(incoming.a, incoming.b, incoming.c, incoming.d);
     const continues = this.isContinuedBy(earlier, task.flags, entryBody(this.bytes, start));
     if (continues) this.dropDuplicate(earlier);
-    const slot = continues ? state.adopt(incoming) : state.enqueueMigrated(incoming);
+    const takesId = continues || (isFromOutbox && this.takesEndedId(incoming, task));
+    const slot = takesId ? state.adopt(incoming) : state.enqueueMigrated(incoming);
     incoming.accepted = accepted;
     if (slot === NONE) return this.duplicate();
     restoreSnapshot(state, slot, task);

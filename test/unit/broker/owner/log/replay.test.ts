@@ -2,10 +2,11 @@ import { describe, expect, test } from '@jest/globals';
 import { Replayer } from '../../../../../src/broker/owner/log/replay.ts';
 import type { StateListener } from '../../../../../src/broker/owner/log/state-machine.ts';
 import { idKey } from '../../../../../src/std/hash/id-hash.ts';
-import { ShardState } from '../../../../../src/core/shard/state.ts';
-import { Kind } from '../../../../../src/core/shard/task-table.ts';
+import { Outcome, ShardState } from '../../../../../src/core/shard/state.ts';
+import { Flag, Kind, orderOf } from '../../../../../src/core/shard/task-table.ts';
 import { encodeEntry, type EntryHead } from '../../../../../src/wire/records/entry.ts';
 import { taskHash } from '../../../../../src/wire/native/tasks/task-scan.ts';
+import { movedEntry } from '../../../../../src/wire/records/moved-entry.ts';
 import { OwnerRecordWriter } from '../../../../../src/wire/records/owner-record-writer.ts';
 import { TasksRecordWriter } from '../../../../../src/wire/records/tasks-record.ts';
 import { encodeLedger } from '../../../../../src/wire/records/tree-ledger.ts';
@@ -79,6 +80,32 @@ describe('replay', () => {
       { numRuns: 300, endOnFailure: true },
     );
   }, 120_000);
+
+  test.each([
+    ['a migrated sub-task is added', Outcome.cancelled, {}, 1],
+    ['a migrated sub-task is added', Outcome.succeeded, {}, 1],
+    ['the migrated dead letter of a sub-task is added', Outcome.cancelled, { isDead: true }, 1],
+    ['the migrated dead letter of a sub-task is dropped', Outcome.succeeded, { isDead: true }, 0],
+    ['a restored sub-task is dropped', Outcome.cancelled, { isRestored: true }, 0],
+    ['any other migrated task is dropped', Outcome.cancelled, { flags: 0 }, 0],
+  ])('%s if its id has ended with the outcome %i', (_name, outcome, options, count) => {
+    const { flags, isDead, isRestored } = { flags: Flag.child, isDead: false, isRestored: false, ...options };
+    const reader = new Reader();
+    const { replayer, state } = reader;
+    reader.live();
+    replayer.apply(1, 'tasks', tasks('a'));
+    state.finish(state.at(orderOf(1, 0)), outcome);
+    const inner = { ...head('a'), flags };
+    const deadLetter = isDead ? ({ reason: 'rejected', error: '', at: 1000 } as const) : undefined;
+    const task = { ...inner, attempts: 0, deliveries: 1, accepted: 1000, deadLetter, extensions: undefined };
+    const entry = movedEntry(task, inner.hash, encodeEntry(inner, Buffer.alloc(0)));
+    const message = { mailbox: isDead ? 'dead:planner' : 'planner', type: 'ocr', entry };
+    const writer = new TasksRecordWriter();
+    if (isRestored) writer.put(message);
+    else writer.forward(1, 1, [message]);
+    replayer.apply(2, 'tasks', writer.finish(TAG, 1000));
+    expect(state.tasks.count).toBe(count);
+  });
 
   test('a record from a former owner changes nothing', () => {
     const { replayer, state } = new Reader();
