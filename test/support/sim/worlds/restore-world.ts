@@ -12,8 +12,10 @@ import { TaskReader } from '../../../../src/wire/native/tasks/task.ts';
 import { textContent } from '../../clients/event-text.ts';
 import { SeededRandom } from '../../random.ts';
 import { ArrivalChecker } from '../checkers/arrival-checker.ts';
+import { observeAll } from '../checkers/shadows.ts';
 import type { Backup, BackupEntry } from '../backup.ts';
 import { SimClient } from '../traffic/client.ts';
+import { LateOrphans } from '../traffic/late-orphans.ts';
 import type { StepWorkload } from '../traffic/steps/step-workload.ts';
 import { TreeWorkload } from '../traffic/tree-workload.ts';
 import { runWithKeys } from './key-worlds.ts';
@@ -45,12 +47,13 @@ export function runRestored(
     () => world,
     (view) => withoutLease(view, backup.at),
   );
+  const orphans = new LateOrphans();
   const random = new SeededRandom(~seed);
   const plain: Workload = {
     limits: { mailboxDepth: 10_000 },
     throttles: Throttles.none,
     store: new SimRecordStore(random, 3),
-    observe: arrivals.observe,
+    observe: observeAll(arrivals.observe, orphans.observe),
     createClient: (name, behavior, environment) => new SimClient(name, behavior, environment),
   };
   const steps = sourceSteps?.continuedFrom(backup);
@@ -76,7 +79,7 @@ export function runRestored(
       restore(world, entry);
     }
     for (const attach of attachments) attach();
-    answerQuestions(world);
+    attendToWaits(world, orphans);
     steps?.restored();
     world.run();
   };
@@ -110,10 +113,11 @@ function historyOf(ledger: Ledger, { content, mailbox }: ImportedTask): TaskHist
   return ledger.historyOf(new TaskReader().read(bytes, 0, bytes.length), mailbox);
 }
 
-/** Tasks with steps have their own callers. */
-function answerQuestions(world: World): void {
+/** Answers questions, and cancels orphans. Tasks with steps have their own callers. */
+function attendToWaits(world: World, orphans: LateOrphans): void {
   world.clock.after(world.random.float() * ANSWER_MS, () => {
     for (const { owners, inputs } of world.brokers) {
+      for (const owner of owners) orphans.cancelWaiting(owner, world.clock.now());
       for (const { state } of owners) {
         for (const slot of state.tasks.slots()) {
           if (state.tasks.state[slot] !== State.suspended || state.hasSteps(slot)) continue;
@@ -123,6 +127,6 @@ function answerQuestions(world: World): void {
         }
       }
     }
-    answerQuestions(world);
+    attendToWaits(world, orphans);
   });
 }
