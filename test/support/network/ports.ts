@@ -1,8 +1,11 @@
 import { createSocket, type Socket } from 'node:dgram';
 import { createServer } from 'node:net';
 
-/** Below the range of ephemeral ports, so that no outgoing connection takes the port of a restarting server. */
-const PORTS = { first: 10_000, last: 32_000, apart: 8 };
+/**
+ * Above 10080, the highest port that `fetch` and browsers refuse. Below the range of ephemeral ports, so that no outgoing
+ * connection takes the port of a restarting server.
+ */
+const PORTS = { first: 10_088, last: 32_000, apart: 8 };
 const BLOCKS = (PORTS.last - PORTS.first) / PORTS.apart;
 
 /**
