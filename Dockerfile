@@ -6,7 +6,7 @@
 
 # This stage compiles no native code, so one build without emulation serves all platforms.
 # Docker without Buildx sets no BUILDPLATFORM, and reads `linux` as the platform of the machine.
-# Only a build for another platform needs Buildx.
+# Only a build for another platform needs Buildx. Buildah 1.28 needs `--build-arg BUILDPLATFORM=linux/amd64`.
 FROM --platform=${BUILDPLATFORM:-linux} node:24-slim AS build
 WORKDIR /build
 COPY package.json package-lock.json ./

@@ -31,6 +31,7 @@ export async function dockerfileImage(): Promise<string> {
     await buildah(
       'build',
       '--format=docker',
+      `--build-arg=BUILDPLATFORM=linux/${arch() === 'x64' ? 'amd64' : arch()}`,
       '--pull-never',
       '--isolation=chroot',
       `--volume=${work}/npm:${NPM_SETTINGS}:ro`,
