@@ -86,16 +86,14 @@ export const TWO_FORMS = [
   'test/integration/nats/full-store.test.ts',
   'test/integration/tasks/raised-budgets.test.ts',
   'test/integration/tasks/step-replays.test.ts',
-  'test/operator/operator.test.ts',
   'test/release/idle-parents.test.ts',
   'test/release/journal-readers.test.ts',
   'test/release/journals.test.ts',
-  'test/release/rolling-upgrade.test.ts',
+  'test/release/ordinary-upgrade.test.ts',
   'test/release/shared-readers.test.ts',
   'test/release/step-replays.test.ts',
   'test/release/surface.test.ts',
   'test/release/typescript-sdk.test.ts',
-  'test/release/workloads.test.ts',
 ];
 
 /** Whether the files of {@link TWO_FORMS} run all of their tests, as in `make e2e`. */

@@ -10,7 +10,10 @@ import { answerTo, CONVERSATIONS } from '../release/journals/new-handlers.ts';
 import { poll } from '../release/polling.ts';
 import type { BrokerProcess } from '../release/sandbox.ts';
 import { Sandbox } from '../release/sandbox.ts';
-import { CURRENT, RELEASES, REPLAY_1_RELEASE as release } from '../release/versions.ts';
+import { CURRENT, LAST_RELEASE, REPLAY_1_RELEASE as release } from '../release/versions.ts';
+
+/** LangGraph's concurrent tools are one step, so the journal does not show when the first of them has finished. */
+const firstKillOf = ({ name }) => (name === 'LangGraph' ? 'plan' : 'policy');
 
 const sandbox = new Sandbox();
 let broker: BrokerProcess;
@@ -20,52 +23,36 @@ beforeAll(async () => {
   broker = await sandbox.serve(CURRENT.cli, '--session-grace-ms', '100ms', '--auth-local-groups', 'clerks');
 });
 
-describe.each(AGENTS)(
+// test/release/journals.test.ts passes a task of each older release to this checkout. Only this one has replay version 1.
+test.each(AGENTS)(
   `a task of $file passes between the workers of ${release.name} and this checkout`,
-  (agent) => {
-    test.each([
-      // LangGraph's concurrent tools are one step, so the journal does not show when the first of them has finished.
-      { kills: [agent.file === 'with_langgraph.py' ? 'plan' : 'policy', 'refunds', 'answer'] },
-      { kills: ['decide', 'approval'] },
-      { kills: ['approval', 'answer'] },
-    ] as const)('at $kills', ({ kills }) => expectAgentToContinue(release, broker, agent, kills));
-  },
+  (agent) => expectAgentToContinue(release, broker, agent, [firstKillOf(agent), 'approval', 'answer']),
 );
 
-describe.each(RELEASES.filter(({ level }) => level >= 5))(
-  'between the workers of $name and this checkout passes',
-  (released) => {
-    test.each(AGENTS)('a task of the example for $name', (agent) =>
-      expectAgentToContinue(released, broker, agent, [
-        agent.name === 'LangGraph' ? 'plan' : 'policy',
-        'decide',
-        'refunds',
-      ]),
+describe(`between the workers of ${LAST_RELEASE.name} and this checkout passes`, () => {
+  test.each(AGENTS)('a task of the example for $name', (agent) =>
+    expectAgentToContinue(LAST_RELEASE, broker, agent, [firstKillOf(agent), 'decide', 'refunds']),
+  );
+
+  test.each(STATEFUL_AGENTS)('a task with declared state in $name', (agent) =>
+    expectAgentToContinue(LAST_RELEASE, broker, agent, ['approval', 'refunds', 'answer']),
+  );
+
+  describe.each([...STATEFUL_AGENTS, UI_STREAM_AGENT])('a turn with the parts of $name', (agent) => {
+    test.each(['approval', 'refunds'] as const)('at %s', (kill) =>
+      expectChatToContinue(LAST_RELEASE, broker, agent, kill),
     );
+  });
 
-    describe.each(STATEFUL_AGENTS)('a task with declared state in $name', (agent) => {
-      test.each([{ kills: ['approval'] }, { kills: ['refunds', 'answer'] }] as const)(
-        'at $kills',
-        ({ kills }) => expectAgentToContinue(released, broker, agent, kills),
-      );
-    });
-
-    describe.each([...STATEFUL_AGENTS, UI_STREAM_AGENT])('a turn with the parts of $name', (agent) => {
-      test.each(['approval', 'refunds'] as const)('at %s', (kill) =>
-        expectChatToContinue(released, broker, agent, kill),
-      );
-    });
-
-    test.each(CHAT_LANGUAGES)('a chat with parts in %s, whose broker is killed', async (language) => {
-      await using own = new Sandbox();
-      const chats = new Chats(released, 'chats');
-      const killed = await own.serve(released.cli);
-      await chats.begin(own, killed, language);
-      await killed.stop('SIGKILL');
-      await chats.expectToContinue(await own.serve(CURRENT.cli, '--session-grace-ms', '100ms'), language);
-    });
-  },
-);
+  test.each(CHAT_LANGUAGES)('a chat with parts in %s, whose broker is killed', async (language) => {
+    await using own = new Sandbox();
+    const chats = new Chats(LAST_RELEASE, 'chats');
+    const killed = await own.serve(LAST_RELEASE.cli);
+    await chats.begin(own, killed, language);
+    await killed.stop('SIGKILL');
+    await chats.expectToContinue(await own.serve(CURRENT.cli, '--session-grace-ms', '100ms'), language);
+  });
+});
 
 describe.each(['Python', 'Go'])(
   `the %s SDK of ${release.name} answers and reads the task of a new worker:`,

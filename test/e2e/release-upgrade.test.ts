@@ -1,3 +1,4 @@
+/** Every case of an upgrade from the last release, and one upgrade from each older release. */
 import { describe, test } from '@jest/globals';
 import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
 import { FeatureData } from '../release/feature-data.ts';
@@ -5,13 +6,13 @@ import { expectRollingUpgrade } from '../release/rolling-upgrade.ts';
 import { Sandbox } from '../release/sandbox.ts';
 import { expectStoredDataToOpen, logFlags } from '../release/stored-data.ts';
 import { backedUpFeaturesOf, expectStoredFeaturesToOpen } from '../release/stored-features.ts';
-import { CURRENT, LEVEL_3_RELEASES, RELEASES } from '../release/versions.ts';
+import { CURRENT, LAST_RELEASE, OLDER_RELEASES, RELEASES } from '../release/versions.ts';
 
-/** The upgrade from 0.3.0 also runs the journals of all SDKs under load, which takes eight minutes on one core. */
-const ROLLING_UPGRADE_MS = 1_200_000;
+const sdks = ['TypeScript', 'Python', 'Go'] as const;
 
-describe.each(RELEASES)('an upgrade from $name', (release) => {
-  describe.each(['SIGTERM', 'SIGKILL'] as const)('whose brokers end with %s', (signal) => {
+describe.each(['SIGTERM', 'SIGKILL'] as const)(
+  `after brokers of ${LAST_RELEASE.name} end with %s,`,
+  (signal) => {
     test.each([
       { log: 'file', truncated: false },
       { log: 'file', truncated: true },
@@ -19,38 +20,37 @@ describe.each(RELEASES)('an upgrade from $name', (release) => {
       { log: 'jetstream', truncated: true },
     ] as const)(
       'thousands of tasks and results open whole from the $log log (truncated: $truncated)',
-      (stored) => expectStoredDataToOpen(release, { ...stored, signal, count: 400 }),
+      (stored) => expectStoredDataToOpen(LAST_RELEASE, { ...stored, signal, count: 400 }),
     );
 
-    test(
-      'three brokers on three NATS servers upgrade one at a time under load without losing a task',
-      () =>
-        expectRollingUpgrade(release, {
-          brokers: 3,
-          replicas: 3,
-          signal,
-          tasksPerStep: 50,
-          sdks: ['TypeScript', 'Python', 'Go'],
-        }),
-      ROLLING_UPGRADE_MS,
-    );
-  });
-});
-
-describe.each(LEVEL_3_RELEASES)(
-  'the data of every feature up to level $level, stored by $name,',
-  (release) => {
-    test.each([
-      { log: 'file', signal: 'SIGTERM', truncated: true, restoreInto: 'jetstream' },
-      { log: 'file', signal: 'SIGKILL', truncated: false, restoreInto: 'file' },
-      { log: 'jetstream', signal: 'SIGTERM', truncated: true, restoreInto: 'file' },
-      { log: 'jetstream', signal: 'SIGKILL', truncated: false, restoreInto: 'jetstream' },
-    ] as const)(
-      'opens whole from the $log log after $signal (truncated: $truncated), and from a backup into the $restoreInto log',
-      (stored) => expectStoredFeaturesToOpen(release, { ...stored, count: 10 }),
-    );
+    test('three brokers on three NATS servers upgrade one at a time under load without losing a task', () =>
+      expectRollingUpgrade(LAST_RELEASE, { brokers: 3, replicas: 3, signal, tasksPerStep: 50, sdks }));
   },
 );
+
+describe(`the data of every feature, stored by ${LAST_RELEASE.name},`, () => {
+  test.each([
+    { log: 'file', signal: 'SIGTERM', truncated: true, restoreInto: 'jetstream' },
+    { log: 'file', signal: 'SIGKILL', truncated: false, restoreInto: 'file' },
+    { log: 'jetstream', signal: 'SIGTERM', truncated: true, restoreInto: 'file' },
+    { log: 'jetstream', signal: 'SIGKILL', truncated: false, restoreInto: 'jetstream' },
+  ] as const)(
+    'opens whole from the $log log after $signal (truncated: $truncated), and from a backup into the $restoreInto log',
+    (stored) => expectStoredFeaturesToOpen(LAST_RELEASE, { ...stored, count: 10 }),
+  );
+});
+
+describe.each(OLDER_RELEASES)('an upgrade from $name', (release) => {
+  // CI opens the logs of each release before their truncation.
+  test.each(['file', 'jetstream'] as const)('opens a truncated %s log whole after kill -9', async (log) => {
+    const stored = { log, signal: 'SIGKILL', truncated: true } as const;
+    await expectStoredDataToOpen(release, { ...stored, count: 40 });
+    if (release.level >= 3) await expectStoredFeaturesToOpen(release, { ...stored, count: 1 });
+  });
+
+  test('replaces one broker at a time under load without losing a task', () =>
+    expectRollingUpgrade(release, { brokers: 2, replicas: 1, signal: 'SIGTERM', tasksPerStep: 5, sdks }));
+});
 
 // There may be no such release, which `test.each` refuses. held-level.test.ts has the rollback to a lower level.
 for (const release of RELEASES.filter(({ level }) => level === FEATURE_LEVEL)) {

@@ -1,5 +1,5 @@
-/** The short form of test/e2e/release-ordinary-upgrade.test.ts: the last release, and one adapter in each language. */
 import { describe, jest, test } from '@jest/globals';
+import { longTest } from '../support/full-form.ts';
 import { STATEFUL_AGENTS } from './journals/agent-site.ts';
 import { expectOrdinaryUpgrade } from './journals/ordinary-upgrade.ts';
 import { TIMEOUT_MS } from './sandbox.ts';
@@ -8,8 +8,8 @@ import { LAST_RELEASE } from './versions.ts';
 jest.setTimeout(TIMEOUT_MS);
 
 describe(`an upgrade from ${LAST_RELEASE.name}, and a rollback of the workers,`, () => {
-  test.each(STATEFUL_AGENTS.filter(({ name }) => ['Pydantic AI', 'the AI SDK'].includes(name)))(
-    'lose no task of $name',
-    (agent) => expectOrdinaryUpgrade(LAST_RELEASE, agent),
-  );
+  for (const agent of STATEFUL_AGENTS) {
+    const define = ['Pydantic AI', 'the AI SDK'].includes(agent.name) ? test : longTest;
+    define(`lose no task of ${agent.name}`, () => expectOrdinaryUpgrade(LAST_RELEASE, agent));
+  }
 });

@@ -1,13 +1,13 @@
 import { test } from '@jest/globals';
 import { expectRollingUpgrade } from './rolling-upgrade.ts';
 import { TIMEOUT_MS } from './sandbox.ts';
-import { testedReleases } from './versions.ts';
+import { LAST_RELEASE } from './versions.ts';
 
-// test/e2e/release-upgrade.test.ts has larger clusters, killed brokers and all SDKs.
-test.each(testedReleases())(
-  'a cluster of $name upgrades one broker at a time under load without losing a task',
-  (release) =>
-    expectRollingUpgrade(release, {
+// test/e2e/release-upgrade.test.ts has larger clusters, killed brokers, all SDKs and the older releases.
+test(
+  `a cluster of ${LAST_RELEASE.name} upgrades one broker at a time under load without losing a task`,
+  () =>
+    expectRollingUpgrade(LAST_RELEASE, {
       brokers: 2,
       replicas: 1,
       signal: 'SIGTERM',

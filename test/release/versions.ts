@@ -83,6 +83,9 @@ export const RELEASES: readonly Release[] = Array.from(
 /** The newest release. */
 export const LAST_RELEASE = RELEASES.at(-1)!;
 
+/** All releases before the newest one. */
+export const OLDER_RELEASES = RELEASES.slice(0, -1);
+
 /**
  * The releases of a compatibility test, oldest first: only the last one in CI, and all from `minLevel` on in `make e2e`.
  * So the test's file belongs in `TWO_FORMS`. Tests of stored data use {@link RELEASES} instead.

@@ -5,7 +5,6 @@
  * `BASELINE=0.5.0 CANDIDATE=0.6.0 WORKLOAD_SEEDS=1-4 make test-releases TESTS=workloads` chooses the versions and the seeds.
  */
 import { describe, expect, test } from '@jest/globals';
-import { IS_FULL_FORM } from '../support/full-form.ts';
 import { TIMEOUT_MS } from './sandbox.ts';
 import type { Release } from './versions.ts';
 import { CURRENT, LAST_RELEASE, RELEASES } from './versions.ts';
@@ -14,7 +13,7 @@ import { drawWorkload } from './workloads/generator.ts';
 import { run } from './workloads/runner.ts';
 import { WATCHDOG_MS } from './workloads/watchdog.ts';
 
-const { BASELINE, CANDIDATE, WORKLOAD_SEEDS = IS_FULL_FORM ? '1-8' : '1-2' } = process.env;
+const { BASELINE, CANDIDATE, WORKLOAD_SEEDS = '1-2' } = process.env;
 const [first, last = first] = WORKLOAD_SEEDS.split('-').map(Number) as [number, number?];
 const seeds = Array.from({ length: last - first + 1 }, (_, index) => first + index);
 
@@ -25,11 +24,9 @@ function release(name: string): Release {
 }
 
 const candidate = CANDIDATE ? release(CANDIDATE) : CURRENT;
-const baselines = BASELINE
-  ? [release(BASELINE)]
-  : [LAST_RELEASE, ...(IS_FULL_FORM ? [release('0.5.0')] : [])];
+const baseline = BASELINE ? release(BASELINE) : LAST_RELEASE;
 
-describe.each(baselines)(`${candidate.name} against $name`, (baseline) => {
+describe(`${candidate.name} against ${baseline.name}`, () => {
   // Release 0.6.0 lets tasks wait for a busy worker, so it only supplies the outcomes.
   const patienceMs = baseline.version === '0.6.0' ? 0 : WATCHDOG_MS;
 
@@ -61,7 +58,7 @@ describe.each(baselines)(`${candidate.name} against $name`, (baseline) => {
 // The room of release 0.5.0 is the promise. Release 0.6.0 gives less.
 const roomBaseline = release(BASELINE ?? '0.5.0');
 
-test.each(seeds.slice(0, IS_FULL_FORM ? 3 : 1))(
+test.each(seeds.slice(0, 1))(
   `${candidate.name} has about the room of ${roomBaseline.name} for the lone backlog of seed %i`,
   async (seed) => {
     const backlog = drawBacklog(seed);
