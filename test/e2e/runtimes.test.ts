@@ -7,6 +7,7 @@ import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals
 import { Sandbox } from '../release/sandbox.ts';
 import { brokers } from '../support/brokers/broker.ts';
 import { pytestFailures } from '../support/clients/pytest.ts';
+import { installOldest } from '../support/clients/python.ts';
 
 jest.setTimeout(1_800_000);
 
@@ -37,6 +38,7 @@ describe.each([
       cpSync(path, join(sandbox.dir, path), { recursive: true });
     const env = { ...process.env, PATH: [bin, process.env['PATH']].join(delimiter) };
     await run(join(sandbox.dir, 'examples/python/install.sh'), [environment, ...REQUIREMENTS], { env });
+    if (runtime === 'oldest') python.env.PYTHONPATH = await installOldest(python.path);
     await sandbox.run(python.path, '-m', 'compileall', '-q', 'packages/python/agenthub');
   });
 
@@ -48,15 +50,20 @@ describe.each([
       expect(await pytestFailures(python, await start(), part)).toBe('');
     },
   );
+
+  if (runtime !== 'oldest') return;
+  test('runs with the oldest protobuf and gRPC that it allows', async () => {
+    expect(await pytestFailures(python, await start(), 'configured/test_oldest_versions.py')).toBe('');
+  });
 });
 
 test.each([
-  versionIn('packages/go/go.mod', /^go (.+)/m),
-  `${versionIn('docs/reference/go.md', /tested up to Go (\d+\.\d+)/)}.0`,
-])('the SDK on Go %s passes its tests', async (version) => {
+  [versionIn('packages/go/go.mod', /^go (.+)/m), '-race=false'],
+  [`${versionIn('docs/reference/go.md', /tested up to Go (\d+\.\d+)/)}.0`, '-race'],
+])('the SDK on Go %s passes its tests with %s', async (version, race) => {
   await using sandbox = new Sandbox();
   const go = (...args: string[]) =>
     sandbox.runIn('packages/go', 'env', `GOTOOLCHAIN=go${version}`, 'go', ...args);
   expect(await go('env', 'GOVERSION')).toBe(`go${version}\n`);
-  expect(await go('test', '-count=1', './...')).toMatch(/^ok\s+agenthub\s/m);
+  expect(await go('test', race, '-count=1', './...')).toMatch(/^ok\s+agenthub\s/m);
 });

@@ -28,7 +28,7 @@ describe('the Python SDK', () => {
   );
 
   test('works with the oldest protobuf and gRPC that it allows', async () => {
-    // test/e2e/python-oldest.test.ts runs all tests.
+    // test/e2e/runtimes.test.ts runs all tests.
     const parts = ['configured/test_oldest_versions.py', 'broker/test_browse.py', 'broker/test_handlers.py'];
     expect(await failuresOf(oldest, ...parts)).toBe('');
   });

@@ -34,14 +34,15 @@ export type Versions = 'newest' | 'oldest';
 /**
  * Prepares the Python environment. Rejects if this machine has no Python with venv, or can't
  * install packages.
- *
- * @param versions default: `newest`, unless the variable `TEST_PYTHON_VERSIONS` is `oldest`
  */
-export async function preparePython(versions: Versions = defaultVersions()): Promise<Python> {
+export async function preparePython(versions: Versions = 'newest'): Promise<Python> {
   await run('make', ['.tools/python/installed'], { cwd: ROOT });
   // The programs write no bytecode, so each of them would compile the SDK again.
   await run(PYTHON, ['-m', 'compileall', '-q', join(ROOT, 'packages/python/agenthub')]);
-  const folders = [join(ROOT, 'examples/python'), ...(versions === 'oldest' ? [await installOldest()] : [])];
+  const folders = [
+    join(ROOT, 'examples/python'),
+    ...(versions === 'oldest' ? [await installOldest(PYTHON)] : []),
+  ];
   const env = { ...process.env, PYTHONPATH: folders.join(delimiter), PYTHONDONTWRITEBYTECODE: '1' };
   const start: Python['start'] = (program, ...args) => run(PYTHON, [join(ROOT, program), ...args], { env });
   return {
@@ -53,23 +54,19 @@ export async function preparePython(versions: Versions = defaultVersions()): Pro
   };
 }
 
-function defaultVersions(): Versions {
-  return process.env['TEST_PYTHON_VERSIONS'] === 'oldest' ? 'oldest' : 'newest';
-}
-
-/** Installs the oldest releases into a folder that overrides the environment's packages, and returns the folder. */
-async function installOldest(): Promise<string> {
+/** Installs the oldest releases into a folder that overrides the packages of a Python's environment, and returns the folder. */
+export async function installOldest(python: string): Promise<string> {
   const requirements = join(ROOT, 'packages/python/requirements-oldest.txt');
   const eventBus = join(ROOT, 'proto/eventbus/eventbus.proto');
   const digest = hash('sha256', Buffer.concat([readFileSync(requirements), readFileSync(eventBus)]));
-  const folder = join(ROOT, '.tools/python', `oldest-${digest.slice(0, 12)}`);
+  const folder = join(python, '../..', `oldest-${digest.slice(0, 12)}`);
   if (existsSync(folder)) return folder;
   // Renamed when it is complete, because another test worker may be doing the same.
   const staging = mkdtempSync(`${folder}-`);
   try {
-    await run(PYTHON, ['-m', 'pip', 'install', '--no-deps', '--target', staging, '-r', requirements]);
+    await run(python, ['-m', 'pip', 'install', '--no-deps', '--target', staging, '-r', requirements]);
     const outputs = [`--python_out=${staging}`, `--grpc_python_out=${staging}`];
-    await run(PYTHON, ['-m', 'grpc_tools.protoc', '-I', join(ROOT, 'proto'), ...outputs, eventBus], {
+    await run(python, ['-m', 'grpc_tools.protoc', '-I', join(ROOT, 'proto'), ...outputs, eventBus], {
       env: { ...process.env, PYTHONPATH: staging },
     });
     if (!existsSync(folder)) renameSync(staging, folder);

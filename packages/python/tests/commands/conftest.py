@@ -1,4 +1,4 @@
-"""These tests start many processes, so test/e2e/python-commands.test.ts runs them."""
+"""These tests start many processes, so test/e2e/runtimes.test.ts runs them."""
 
 import pytest
 from programs import SOURCE, Program
