@@ -1,4 +1,4 @@
 import { testClusterFaults } from './cluster.ts';
 
-// The short form of test/e2e/cluster-faults.test.ts. For a longer run: make chaos CLUSTER_MOMENTS=1000, or DURATION=1h.
+// For a longer run: make chaos CLUSTER_MOMENTS=1000, or DURATION=1h.
 testClusterFaults(Number(process.env['CLUSTER_MOMENTS'] ?? 2));

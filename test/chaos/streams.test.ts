@@ -1,4 +1,4 @@
 import { testStreamFaults } from './streams.ts';
 
-// The short form of test/e2e/stream-faults.test.ts. For a longer run: make chaos DURATION=1h.
-testStreamFaults(20, 3);
+// For a longer run: make chaos STREAMS=100 CLUSTER_MOMENTS=1000, or DURATION=1h.
+testStreamFaults(Number(process.env['STREAMS'] ?? 20), Number(process.env['CLUSTER_MOMENTS'] ?? 3));

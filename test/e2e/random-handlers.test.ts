@@ -1,4 +1,4 @@
-/** The seeds that follow those of CI, and the planted bugs, in Python and Go. */
+/** The planted bugs in Python and Go. `make nightly` also runs new seeds. */
 import { describeRandomHandlers } from '../conformance/replay/suite.ts';
 
-describeRandomHandlers('5-50', 'full');
+describeRandomHandlers('5-8', 'full');

@@ -8,6 +8,7 @@ import { SeededRandom } from '../../../support/random.ts';
 import { SimStorage } from '../../../support/sim/fakes/sim-storage.ts';
 
 const SEEDS = Number(process.env['SEEDS'] ?? 200);
+const FIRST_SEED = Number(process.env['PROPERTY_SEED'] ?? 1);
 const SHARDS = 3;
 const STEPS = 120;
 const SYNCS = ['always', 'interval', 'none'] as const;
@@ -250,8 +251,8 @@ function checkFencing({ acked }: ShardModel, seen: readonly Seen[]): void {
 describe('a file log with random crashes', () => {
   test(`the log keeps every acknowledged record and invents none, and a scrub leaves no truncated one (${SEEDS} seeds)`, () => {
     const only = process.env['SEED'];
-    const from = only === undefined ? 1 : Number(only);
-    const to = only === undefined ? SEEDS : from;
+    const from = only === undefined ? FIRST_SEED : Number(only);
+    const to = only === undefined ? from + SEEDS - 1 : from;
     for (let seed = from; seed <= to; seed++) {
       try {
         new World(seed).run();

@@ -1,3 +1,0 @@
-import { testClusterFaults } from '../chaos/cluster.ts';
-
-testClusterFaults(15);

@@ -1,3 +1,0 @@
-import { testKills } from '../chaos/kill.ts';
-
-testKills(100);

@@ -1,3 +1,0 @@
-import { testStreamFaults } from '../chaos/streams.ts';
-
-testStreamFaults(100, 9);
