@@ -588,6 +588,8 @@ describe('the operator, on a real API server', () => {
         direct.patch(BROKER_CLUSTER, at('hub'), {
           metadata: { annotations: { 'agenthub.io/rotate-nats-credentials': value } },
         });
+      // A rotation waits only for brokers that have a node.
+      workloads.nodeOf.set('hub-default-0', 'node1');
       await make();
       await phase('Ready');
       const first = await seeds();
