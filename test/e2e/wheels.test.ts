@@ -143,7 +143,7 @@ test("the broker's wheel without its dependencies runs on the Node on the PATH",
   const withNode = [`PATH=${user.bin}:${dirname(process.execPath)}`, 'agenthub'];
   expect(await user.run('env', ...withNode, '--version')).toBe(`${version}\n`);
   await expect(user.run('env', ...withNode, 'run', 'a:b')).rejects.toMatchObject(
-    refusal('agenthub-broker-client'),
+    refusal('run is a command of the Python SDK'),
   );
 });
 
