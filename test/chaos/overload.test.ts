@@ -1,5 +1,8 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, test } from '@jest/globals';
+import { afterAll, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
 import { CURRENT, testedReleases } from '../release/versions.ts';
 import { IS_FULL_FORM, longTest } from '../support/full-form.ts';
@@ -17,6 +20,9 @@ const PAUSE_MS = 10_000;
 const TIMEOUT_MS = 540_000;
 /** The worker that is killed together with the fault. */
 const VICTIM = 'victim';
+
+const builds = mkdtempSync(join(tmpdir(), 'agenthub-builds-'));
+afterAll(() => rmSync(builds, { recursive: true }));
 
 test(
   'when one of two saturated brokers is killed, only the task of a dead worker moves, and all requests are answered',
@@ -91,7 +97,10 @@ async function survive(
   };
   await Promise.all([...agents, VICTIM].map((agent) => hub.work(longMailbox(agent), takeOver(agent))));
 
-  const fleets = [...holders, ...(IS_FULL_FORM ? [own(await GoFleet.start(cluster, GO_AGENTS))] : [])];
+  const fleets = [
+    ...holders,
+    ...(IS_FULL_FORM ? [own(await GoFleet.start(cluster, GO_AGENTS, builds))] : []),
+  ];
   await Promise.all(fleets.map((fleet) => fleet.waitForOutput(Line.ready)));
   const problems = (): string[] => [
     ...fleets.flatMap((fleet) => fleet.problems),

@@ -47,12 +47,13 @@ export class TypeScriptFleet extends Fleet {
 
 /** Agents with the Go SDK: the load program of the benchmarks, which exits after a failed request or a wrong answer. */
 export class GoFleet extends Fleet {
-  static async start(cluster: SlowCluster, agents: number): Promise<GoFleet> {
+  /** The first call builds the program in `folder`, which must outlast all later calls. */
+  static async start(cluster: SlowCluster, agents: number, folder: string): Promise<GoFleet> {
     // In each load, every agent sends requests, and the load ends when all of them are answered.
     const loads = Array.from({ length: 600 }, () => ({ inFlight: 3 * agents, measureMs: 1000 }));
     const { addresses } = cluster;
     const options = { system: 'agenthub', addresses, agents, concurrency: 10, size: 256, loads };
-    return new GoFleet([JSON.stringify(options)], cluster.clientEnv, [await programOf(cluster.dir)]);
+    return new GoFleet([JSON.stringify(options)], cluster.clientEnv, [await programOf(folder)]);
   }
 
   nextRound(): () => boolean {

@@ -42,11 +42,12 @@ export class CliProcess {
       log.write(chunk);
       this.stderr += chunk.toString();
     });
-    this.ended = once(child, 'close').then(([code, signal]) => {
-      this.wake();
-      const { stdout, stderr } = this;
-      return { code: code as number | null, signal: signal as string | null, stdout, stderr };
-    });
+    this.ended = once(child, 'close')
+      .finally(() => this.wake())
+      .then(([code, signal]) => {
+        const { stdout, stderr } = this;
+        return { code: code as number | null, signal: signal as string | null, stdout, stderr };
+      });
   }
 
   get pid(): number | undefined {
