@@ -69,11 +69,16 @@ const shortenedTurns: Feature<TaskRef[]> = ({ to, version }) => {
     await sent;
     return { mailbox, id: id! };
   };
+  /** Until the history has stored a record, a lookup gets the whole one from the log. */
+  const shortened = async (hub: Hub, turn: TaskRef) => {
+    await poll(async () => (await record(hub, turn)).task!.payload.length < earlier.parts[0]!.text.length);
+    return record(hub, turn);
+  };
   return {
     async store({ hub }) {
       const turns = [await send(hub, `${to}-ended`), await send(hub, `${to}-queued`)];
       const worker = await answer(hub, turns[0]!.mailbox);
-      await record(hub, turns[0]!);
+      await shortened(hub, turns[0]!);
       await worker.close();
       return turns;
     },
@@ -81,7 +86,7 @@ const shortenedTurns: Feature<TaskRef[]> = ({ to, version }) => {
     async resume({ hub }, turns) {
       await answer(hub, turns[1]!.mailbox);
       for (const turn of turns) {
-        const { task, result } = await record(hub, turn);
+        const { task, result } = await shortened(hub, turn);
         expect(Buffer.from(result!.payload).toString()).toBe('2 messages');
         expect(JSON.parse(Buffer.from(task!.payload).toString()).uiMessages).toMatchObject([
           { parts: [{ text: 'Hi' }] },
