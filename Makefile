@@ -72,7 +72,7 @@ test-all: prerequisites ## Run all that CI runs: make test, make check and the s
 
 e2e: prerequisites ## Run the long suites that have not passed on this code, or some of them: make e2e TESTS=test/e2e/install
 	@$(INSTALL_ALL) $(TOOLS.$@)
-	@$(OWN) exec node tools/run-units.ts $@ $(TESTS)
+	@$(OWN) JOBS=$${JOBS:-3} exec node tools/run-units.ts $@ $(TESTS)
 
 remaining: install ## List the units of make e2e and make kube-test that have not passed on this code
 	@$(OWN) for target in e2e kube-test; do node tools/run-units.ts $$target --list | sed "s/^/make $$target TESTS=/"; done
@@ -86,14 +86,14 @@ sim: install ## Simulate brokers and clusters with faults: make sim SEEDS=100000
 	@$(OWN) exec $(JEST) --verbose --maxConcurrency="$$(node -p 'os.availableParallelism()')" test/sim/seeds
 
 chaos: install nats-server releases ## Kill real brokers and NATS servers under load and count what is lost: make chaos DURATION=1h SEED=3
-	@$(OWN) MOMENTS=$${MOMENTS:-100} CLUSTER_MOMENTS=$${CLUSTER_MOMENTS:-15} \
+	@$(OWN) MOMENTS=$${MOMENTS:-100} CLUSTER_MOMENTS=$${CLUSTER_MOMENTS:-15} STREAMS=$${STREAMS:-100} \
 	  exec $(JEST) --testPathIgnorePatterns=/node_modules/ --runInBand -- test/chaos
 
 adapters-oldest: $(OLDEST_ADAPTERS) ## Test the Python adapters on the oldest supported releases of their frameworks
-adapters-newest: $(NEWEST_ADAPTERS) ## Test the Python adapters on the newest releases of their frameworks
+adapters-newest: $(NEWEST_ADAPTERS) adapter-ai-sdk-newest ## Test the adapters on the newest releases of their frameworks
 
 operator-test: install kube-apiserver ## Test the operator on a real API server, with faults
-	@$(OWN) FULL_FORMS=1 exec $(JEST) --testPathIgnorePatterns=/node_modules/ -- test/operator
+	@$(OWN) FULL_FORMS=1 exec $(JEST) --testPathIgnorePatterns=test/operator/plan/ -- test/operator
 
 operator-test-oldest: ## Test the operator on the oldest supported API server
 operator-test-newest: ## Test the operator on the newest API server, which takes minutes to compile
@@ -119,11 +119,9 @@ fuzz: install ## Fuzz a broker: make fuzz DURATION=10m; repeat a case with SEED=
 soak: install nats-server ## Run agents on a cluster for an hour, with a fault each minute: make soak DURATION=10m ONLY=frozen
 	@$(OWN) exec node test/soak/main.ts $${DURATION:+--duration "$$DURATION"} $${ONLY:+--only "$$ONLY"}
 
-nightly: install console-packages ## Run the long tests: ten minutes of fuzzing, new seeds of the simulations and the property tests, chaos
-	@$(MAKE) fuzz DURATION=10m
-	@first=$$(date +%s); $(MAKE) sim SEEDS=$$first-$$((first + 999))
-	@$(OWN) PROPERTY_SEED=$$(date +%s) $(JEST) test/unit test/operator/plan
-	@$(MAKE) chaos
+nightly: prerequisites ## Search for faults with new seeds: simulations, property tests, fuzzing and chaos
+	@$(INSTALL_ALL) $(TOOLS.$@)
+	@$(OWN) exec node tools/run-units.ts $@ $(TESTS)
 
 sbom: install ## Write a CycloneDX SBOM of the shipped packages to agenthub.cdx.json
 	@npm sbom --sbom-format cyclonedx --omit=dev --package-lock-only > agenthub.cdx.json

@@ -1,4 +1,4 @@
-/** The units of the long suites. A unit of `make e2e` should take at most ten minutes on two cores. */
+/** The units of the long suites. A unit should take at most 15 minutes on two cores. */
 import type { Target } from './suites.ts';
 import { targetOf, testFilesIn, TWO_FORMS } from './suites.ts';
 
@@ -23,47 +23,47 @@ const MANUAL_READERS =
 
 /** The number of parts of each file that is too long for one unit. */
 const PARTS: Readonly<Record<string, number>> = {
-  'test/chaos/overload.test.ts': 3,
-  'test/e2e/conformance.test.ts': 2,
-  'test/e2e/erasure.test.ts': 2,
-  'test/e2e/install.test.ts': 3,
-  'test/e2e/random-handlers.test.ts': 5,
-  'test/e2e/release-journals.test.ts': 17,
-  'test/e2e/release-ordinary-upgrade.test.ts': 3,
-  'test/e2e/release-upgrade.test.ts': 21,
-  'test/e2e/runtimes.test.ts': 5,
-  'test/integration/frameworks/incidents.test.ts': 5,
-  'test/integration/frameworks/support-agents.test.ts': 5,
-  'test/release/journals.test.ts': 2,
-  'test/release/workloads.test.ts': 2,
+  'test/e2e/release-upgrade.test.ts': 3,
+  'test/integration/frameworks/adapters.test.ts': 3,
 };
-/** Each of its few tests runs pytest, so pytest divides the work. */
-const ADAPTER_TESTS = 'test/integration/frameworks/adapters.test.ts';
 const ADAPTERS = ['pydantic-ai', 'openai-agents', 'langchain'];
 
-/** The units of a target, in the order in which they run. */
-export function unitsOf(target: 'e2e' | 'kube-test'): Unit[] {
-  if (target === 'kube-test')
-    return [...filesOf(target), 'test/operator/operator.test.ts'].map((file) => jest('kube', file, ['.']));
+/** A target of the Makefile that runs units. */
+export type LongTarget = 'e2e' | 'kube-test' | 'nightly';
+
+/** The units of a target, in the order in which they start. Only `nightly` uses the seed. */
+export function unitsOf(target: LongTarget, seed = 1): Unit[] {
+  if (target === 'nightly') return nightlyUnits(seed);
+  if (target === 'kube-test') return filesOf(target).map((file) => jest('kube', file, ['.']));
   return [
-    ...[...filesOf(target), ...TWO_FORMS].flatMap((file) => {
-      const inputs = MANUAL_READERS.test(file) ? ['.'] : WITHOUT_MANUAL;
-      const unit = { ...jest('e2e', file, inputs), env: { FULL_FORMS: '1' } };
-      return file === ADAPTER_TESTS
-        ? split(unit, 'PYTEST_PART', 6)
-        : split(unit, 'JEST_PART', PARTS[file] ?? 1);
-    }),
-    make('e2e-types', PYTHON),
-    ...ADAPTERS.flatMap((name) => [`adapter-${name}-oldest`, `adapter-${name}-newest`]).flatMap((name) =>
-      split(make(name, PYTHON), 'PYTEST_PART', 3),
-    ),
+    ...ADAPTERS.map((name) => make(`adapter-${name}-oldest`, PYTHON)),
     make('operator-test-oldest', OPERATOR),
     make('operator-test-newest', OPERATOR),
-    ...split(
-      { ...make('sim', [...BROKER, ...TEST_TOOLS, 'test/sim']), env: { SEEDS: 'long' } },
-      'JEST_PART',
-      31,
-    ),
+    make('e2e-types', PYTHON),
+    ...[...TWO_FORMS, ...filesOf(target)].flatMap((file) => {
+      const inputs = MANUAL_READERS.test(file) ? ['.'] : WITHOUT_MANUAL;
+      const unit = { ...jest('e2e', file, inputs), env: { FULL_FORMS: '1' } };
+      return split(unit, PARTS[file] ?? 1);
+    }),
+  ];
+}
+
+/** Random tests that CI runs with a few fixed seeds. */
+function nightlyUnits(seed: number): Unit[] {
+  const seeds = (count: number): string => `${seed}-${seed + count - 1}`;
+  const search = (name: string, env: Unit['env'], ...args: string[]): Unit => ({
+    name,
+    command: ['make', ...args],
+    env: { ...env },
+    inputs: ['.'],
+  });
+  return [
+    ...split(search('sim', { SEEDS: `${seed}-` }, 'sim'), 12),
+    search('fuzz', { SEED: `${seed}`, DURATION: '10m' }, 'fuzz'),
+    search('properties', { PROPERTY_SEED: `${seed}` }, 'test', 'TESTS=test/unit test/operator/plan'),
+    search('chaos', { SEED: `${seed}` }, 'chaos'),
+    search('random-handlers', { HANDLER_SEEDS: seeds(20) }, 'test-sdks', 'TESTS=random-handlers'),
+    search('workloads', { WORKLOAD_SEEDS: seeds(8) }, 'test-releases', 'TESTS=workloads'),
   ];
 }
 
@@ -81,12 +81,12 @@ function make(target: string, inputs: readonly string[]): Unit {
   return { name: target, command: ['make', target], inputs };
 }
 
-/** Part `i/n` has every nth test. support/environment.js reads `JEST_PART`, and the Python SDK's conftest.py `PYTEST_PART`. */
-function split(unit: Unit, variable: 'JEST_PART' | 'PYTEST_PART', count: number): Unit[] {
+/** Part `i/n` has every nth test. support/environment.js reads `JEST_PART`. */
+function split(unit: Unit, count: number): Unit[] {
   if (count === 1) return [unit];
   return Array.from({ length: count }, (_, index) => `${index + 1}/${count}`).map((part) => ({
     ...unit,
     name: `${unit.name}:${part}`,
-    env: { ...unit.env, [variable]: part },
+    env: { ...unit.env, JEST_PART: part },
   }));
 }

@@ -2,7 +2,7 @@
 
 OLDEST_ADAPTERS := $(ADAPTERS:%=adapter-%-oldest)
 NEWEST_ADAPTERS := $(ADAPTERS:%=adapter-%-newest)
-.PHONY: adapters-oldest adapters-newest $(OLDEST_ADAPTERS) $(NEWEST_ADAPTERS)
+.PHONY: adapters-oldest adapters-newest $(OLDEST_ADAPTERS) $(NEWEST_ADAPTERS) adapter-ai-sdk-newest
 
 ADAPTER_TESTS = FULL_FORMS=1 OPENAI_AGENTS_DISABLE_TRACING=1 OTEL_SDK_DISABLED=true \
   .tools/$@/bin/python -m pytest --quiet -o faulthandler_timeout=180 -o faulthandler_exit_on_timeout=true \
@@ -20,3 +20,7 @@ $(NEWEST_ADAPTERS): adapter-%-newest: examples/support/requirements/%.txt instal
 	@{ sed 's/==[^;]*//' $<; echo '-e ./packages/python[$(subst langchain,deepagents,$*)]'; } > .tools/$@/requirements.txt
 	@examples/python/install.sh .tools/$@ .tools/$@/requirements.txt
 	@$(ADAPTER_TESTS)
+
+adapter-ai-sdk-newest: install
+	@echo 'Testing the newest AI SDK.'
+	@$(OWN) AI_VERSION=7 FULL_FORMS=1 exec $(JEST) --config test/e2e/jest.config.js ai-sdk-versions -t 'suites pass'

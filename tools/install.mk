@@ -216,6 +216,7 @@ TOOLS.test-console := test-tools
 TOOLS.test-operator := install nats-server console kube-apiserver
 TOOLS.test-releases := $(TOOLS.test-frameworks) releases .tools/bin/weed $(JOURNAL_RELEASES:=/.tools/python/installed)
 TOOLS.test-docs := site-checks docs
+TOOLS.nightly := $(TOOLS.test-sdks) $(TOOLS.test-releases)
 TOOLS.e2e := $(foreach area,$(filter-out test-docs,$(AREAS)),$(TOOLS.$(area))) release-tools runtimes lint-tools chat-page prometheus \
   .tools/node-20/installed .tools/bin/nats-server-2.10 .tools/bin/traefik .tools/wheels/built .tools/chat/installed .tools/compare/python/installed \
   $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) .tools/python/embedder .tools/ollama/installed .tools/model/downloaded

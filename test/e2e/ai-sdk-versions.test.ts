@@ -7,6 +7,8 @@ import { Sandbox } from '../release/sandbox.ts';
 import { CURRENT } from '../release/versions.ts';
 import { ROOT } from '../suites.ts';
 
+/** `make adapter-ai-sdk-newest` sets the variable. */
+const { AI_VERSION = OLDEST_AI } = process.env;
 const SUITES = ['ai-sdk', 'ai-sdk-providers', 'ai-sdk-stored-steps'].map(
   (name) => `frameworks/${name}.test.ts`,
 );
@@ -21,12 +23,10 @@ const RECENT = [
 const install = (sandbox: Sandbox, ...packages: string[]) =>
   sandbox.run('npm', 'install', '--prefix=.', '--no-audit', '--no-fund', ...packages);
 
-test.each([
-  [OLDEST_AI, [`--testNamePattern=^(?!.*(${RECENT.join('|')}))`]],
-  ['7', []],
-])("the adapter's suites pass with ai@%s", async (version, filter) => {
+test(`the adapter's suites pass with ai@${AI_VERSION}`, async () => {
   await using sandbox = new Sandbox();
-  await install(sandbox, `ai@${version}`);
+  await install(sandbox, `ai@${AI_VERSION}`);
+  const filter = AI_VERSION === OLDEST_AI ? [`--testNamePattern=^(?!.*(${RECENT.join('|')}))`] : [];
   const mapper = JSON.stringify({ '^ai(/test|)$': join(sandbox.dir, 'node_modules/ai/dist$1/index.js') });
   const jest = ['--experimental-vm-modules', 'node_modules/jest/bin/jest.js', '--runInBand', '--json'];
   const report = await sandbox.runIn(

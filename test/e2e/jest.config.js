@@ -1,7 +1,7 @@
 import config from '../../jest.config.js';
 import { SUITES, TWO_FORMS } from '../suites.ts';
 
-/** The long suites that need no root, one file at a time: `make e2e`. */
+/** The long suites that need no root: `make e2e`. */
 export default {
   ...config,
   rootDir: '../..',

@@ -11,7 +11,9 @@ export const NODE_22 = CURRENT.path('.tools/web/node_modules/.bin/node');
 
 /** Runs `npm pack` on a folder of this checkout, and resolves with the path of the tarball. */
 export async function pack(sandbox: Sandbox, folder: string): Promise<string> {
-  const name = await sandbox.run('npm', 'pack', '--silent', CURRENT.path(folder));
+  // npm rebuilds the folder's `dist`, and another test file may pack at the same time.
+  const path = CURRENT.path(folder);
+  const name = await sandbox.run('flock', path, 'npm', 'pack', '--silent', path);
   return join(sandbox.dir, name.trim());
 }
 

@@ -1,6 +1,6 @@
 /**
  * Runs the simulations. `SIM=keys,mixed` selects some of them. `SEED=17` selects one seed, `SEEDS=100` the first hundred,
- * `SEEDS=1001-2000` a range, and `SEEDS=long` those of `make e2e`.
+ * `SEEDS=1001-2000` a range, and `SEEDS=1001-` as many as `make nightly` runs.
  */
 import { describe, test } from '@jest/globals';
 import type { Simulation } from '../support/sim/simulations.ts';
@@ -14,11 +14,11 @@ const { SIM = '', SEED = '', SEEDS = '' } = process.env;
 const names = (SIM === '' ? Object.keys(SIMULATIONS) : SIM.split(',')) as (keyof typeof SIMULATIONS)[];
 const inThread = simulationThreads();
 
-function selectedSeeds({ short, long }: Simulation['seeds']): [first: number, last: number] {
+function selectedSeeds({ short, nightly }: Simulation['seeds']): [first: number, last: number] {
   if (SEED !== '') return [Number(SEED), Number(SEED)];
   if (SEEDS === '') return [1, short];
-  if (SEEDS === 'long') return [short + 1, long];
   const [first, last] = SEEDS.split('-').map(Number);
+  if (SEEDS.endsWith('-')) return [first, first + nightly - 1];
   return last === undefined ? [1, first] : [first, last];
 }
 

@@ -16,13 +16,6 @@ from agenthub.testing import LocalBroker
 os.environ.setdefault("AGENTHUB_COMMAND", str(ROOT / "agenthub"))
 
 
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items):
-    """`PYTEST_PART=2/5` runs a fifth of the tests, as one unit of `make e2e`."""
-    number, count = map(int, os.environ.get("PYTEST_PART", "1/1").split("/"))
-    items[:] = items[number - 1 :: count]
-
-
 def pytest_collection_finish(session):
     if any({"address", "agenthub_broker"} & set(item.fixturenames) for item in session.items):
         require((ROOT / "node_modules/.installed").exists(), "the broker's packages", "make install")

@@ -31,5 +31,5 @@ test.each([
     const python = { path: pythonOf(environment), env };
     expect(await pytestFailures(python, await start(), join('frameworks', folder))).toBe('');
   },
-  1_200_000,
+  1_800_000,
 );

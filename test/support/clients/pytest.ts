@@ -14,7 +14,6 @@ export function pytestFailures(
 ): Promise<string> {
   const env = {
     PATH: process.env['PATH'],
-    PYTEST_PART: process.env['PYTEST_PART'],
     ...python.env,
     TEST_BROKER: `127.0.0.1:${embedded.grpcPort}`,
     TEST_BROKER_DIR: dir,

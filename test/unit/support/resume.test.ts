@@ -3,8 +3,9 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
+import { parse } from 'yaml';
 import { remaining, resume } from '../../../tools/resume.ts';
-import { targetOf, testFilesIn, TWO_FORMS } from '../../suites.ts';
+import { ROOT, targetOf, testFilesIn, TWO_FORMS } from '../../suites.ts';
 import { unitsOf } from '../../units.ts';
 
 let root;
@@ -28,43 +29,64 @@ const unit = (name, script = 'true') => ({
 });
 
 /** The names of the units that have run. */
-function run(units, ignoresStamps = false) {
+async function run(units, ignoresStamps = false) {
   writeFileSync(join(root, 'runs'), '');
-  resume(units, { root, ignoresStamps, print: () => {} });
+  await resume(units, { root, ignoresStamps, jobs: 1, print: () => {} });
   return readFileSync(join(root, 'runs'), 'utf8');
 }
 
-test('a run continues after a failure, and the next run repeats only the failed unit', () => {
+test('a run continues after a failure, and the next run repeats only the failed unit', async () => {
   const units = [unit('a', 'false'), unit('b')];
-  expect(resume(units, { root, ignoresStamps: false, print: () => {} })).toEqual([units[0]]);
+  expect(await resume(units, { root, ignoresStamps: false, jobs: 1, print: () => {} })).toEqual([units[0]]);
   expect(remaining(units, root)).toEqual([units[0]]);
-  expect(run(units)).toBe('a');
+  expect(await run(units)).toBe('a');
 });
 
 test.each(['echo >>b/code', 'touch b/new', 'rm b/code', 'mv b/code b/renamed'])(
   'after `%s`, only the unit that depends on that folder runs again',
-  (change) => {
+  async (change) => {
     const units = [unit('a'), unit('b')];
-    expect(run(units)).toBe('ab');
+    expect(await run(units)).toBe('ab');
     execFileSync('sh', ['-c', change], { cwd: root });
-    expect(run(units)).toBe('b');
-    expect(run(units)).toBe('');
+    expect(await run(units)).toBe('b');
+    expect(await run(units)).toBe('');
   },
 );
 
-test('a unit whose input changes while it runs gets no stamp', () => {
+test('a unit whose input changes while it runs gets no stamp', async () => {
   const units = [unit('a', 'echo changed >a/code')];
-  run(units);
+  await run(units);
   writeFileSync(join(root, 'a/code'), '');
   expect(remaining(units, root)).toEqual(units);
 });
 
-test('CI runs stamped units too, and a failure there removes the stamp', () => {
+test('CI runs stamped units too, and a failure there removes the stamp', async () => {
   const units = [unit('a', '[ ! -e broken ]')];
-  run(units);
+  await run(units);
   writeFileSync(join(root, 'broken'), '');
-  expect(run(units, true)).toBe('a');
+  expect(await run(units, true)).toBe('a');
   expect(remaining(units, root)).toEqual(units);
+});
+
+test('units run at the same time, and only the output of a failed one is printed', async () => {
+  const meet = (own, other) =>
+    `touch ${own}.started; until [ -e ${other}.started ]; do sleep 0.01; done; echo output of ${own}`;
+  const units = [unit('a', `${meet('a', 'b')} >&2; false`), unit('b', meet('b', 'a'))];
+  const lines = [];
+  expect(
+    await resume(units, { root, ignoresStamps: false, jobs: 2, print: (line) => lines.push(line) }),
+  ).toEqual([units[0]]);
+  expect(lines.filter((line) => line.includes('output of'))).toEqual(['output of a\n']);
+});
+
+test('the jobs of the nightly workflow run each unit of make e2e and make nightly once', () => {
+  const workflow = parse(readFileSync(join(ROOT, '.github/workflows/nightly.yml'), 'utf8'));
+  const commands = workflow.jobs.suites.strategy.matrix.command.map((command) => command.split(' PART='));
+  for (const target of ['e2e', 'nightly']) {
+    const parts = commands.filter(([name]) => name === target).map(([, part]) => part);
+    expect(parts).toEqual(parts.map((_, index) => `${index + 1}/${parts.length}`));
+    expect(parts).not.toEqual([]);
+  }
 });
 
 test('every long file is in a unit of make e2e, and the units have distinct names', () => {
