@@ -11,6 +11,13 @@ export interface Unit {
   readonly inputs: readonly string[];
 }
 
+const JEST = [
+  'node',
+  '--experimental-vm-modules',
+  '--disable-warning=ExperimentalWarning',
+  'node_modules/jest/bin/jest.js',
+] as const;
+
 const BROKER = ['src', 'proto', 'package-lock.json'];
 const TEST_TOOLS = ['test/support', 'tools', 'Makefile', 'jest.config.js'];
 const PYTHON = [...BROKER, 'packages/python', 'packages/server', 'examples', 'tools'];
@@ -51,19 +58,19 @@ export function unitsOf(target: LongTarget, seed = 1): Unit[] {
 /** Random tests that CI runs with a few fixed seeds. */
 function nightlyUnits(seed: number): Unit[] {
   const seeds = (count: number): string => `${seed}-${seed + count - 1}`;
-  const search = (name: string, env: Unit['env'], ...args: string[]): Unit => ({
+  const search = (name: string, env: NonNullable<Unit['env']>, ...command: Unit['command']): Unit => ({
     name,
-    command: ['make', ...args],
-    env: { ...env },
+    command,
+    env,
     inputs: ['.'],
   });
   return [
-    ...split(search('sim', { SEEDS: `${seed}-` }, 'sim'), 12),
-    search('fuzz', { SEED: `${seed}`, DURATION: '10m' }, 'fuzz'),
-    search('properties', { PROPERTY_SEED: `${seed}` }, 'test', 'TESTS=test/unit test/operator/plan'),
-    search('chaos', { SEED: `${seed}` }, 'chaos'),
-    search('random-handlers', { HANDLER_SEEDS: seeds(20) }, 'test-sdks', 'TESTS=random-handlers'),
-    search('workloads', { WORKLOAD_SEEDS: seeds(8) }, 'test-releases', 'TESTS=workloads'),
+    ...split(search('sim', { SEEDS: `${seed}-` }, 'make', 'sim'), 12),
+    search('fuzz', { SEED: `${seed}`, DURATION: '10m' }, 'make', 'fuzz'),
+    search('properties', { PROPERTY_SEED: `${seed}` }, ...JEST, 'test/unit', 'test/operator/plan'),
+    search('chaos', { SEED: `${seed}` }, 'make', 'chaos'),
+    search('random-handlers', { HANDLER_SEEDS: seeds(20) }, 'make', 'test-sdks', 'TESTS=random-handlers'),
+    search('workloads', { WORKLOAD_SEEDS: seeds(8) }, 'make', 'test-releases', 'TESTS=workloads'),
   ];
 }
 
@@ -72,9 +79,8 @@ function filesOf(target: Target): string[] {
 }
 
 function jest(suite: string, file: string, inputs: readonly string[]): Unit {
-  const node = ['node', '--experimental-vm-modules', '--disable-warning=ExperimentalWarning'] as const;
   const args = ['--config', `test/${suite}/jest.config.js`, '--runTestsByPath', file];
-  return { name: file, command: [...node, 'node_modules/jest/bin/jest.js', ...args], inputs };
+  return { name: file, command: [...JEST, ...args], inputs };
 }
 
 function make(target: string, inputs: readonly string[]): Unit {
