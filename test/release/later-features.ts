@@ -58,7 +58,9 @@ const shortenedTurns: Feature<TaskRef[]> = ({ to, version }) => {
     });
     const leaving = new AbortController();
     const page = openPage(
-      (url, init) => route(new Request(url, { ...init, signal: leaving.signal })),
+      // The signal of a Request stops following another signal when the Request is garbage collected.
+      (url, init) =>
+        route(Object.defineProperty(new Request(url, init), 'signal', { value: leaving.signal })),
       mailbox,
       [earlier],
     );
