@@ -3,7 +3,6 @@ import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import type { RequestListener, Server } from 'node:http';
-import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -12,6 +11,7 @@ import { promisify } from 'node:util';
 import { afterAll } from '@jest/globals';
 import { NatsServer } from '../support/nats/server.ts';
 import { COMPILED } from '../support/brokers/serve.ts';
+import { createMockServer } from '../support/network/mock-server.ts';
 
 /** The time limit for a test that starts several processes, in milliseconds. It only ends a test that hangs. */
 export const TIMEOUT_MS = 300_000;
@@ -95,7 +95,7 @@ export class Sandbox implements AsyncDisposable {
 
   /** Starts an HTTP server in this process, and resolves with its origin. */
   async listen(listener: RequestListener): Promise<string> {
-    const server = createServer(listener).listen(0, '127.0.0.1');
+    const server = createMockServer(listener).listen(0, '127.0.0.1');
     this.httpServers.push(server);
     await once(server, 'listening');
     return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;

@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { createServer } from 'node:http';
 import type { ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { createMockServer } from '../support/network/mock-server.ts';
 
 const CHUNKS = 6;
 const CHUNK_INTERVAL_MS = 400;
@@ -19,7 +19,7 @@ export interface Account {
 /** A model and a payment service. Their accounts are the oracle of the soak test. */
 export class Provider {
   private readonly accounts = new Map<string, Account>();
-  private readonly server = createServer((request, response) => {
+  private readonly server = createMockServer((request, response) => {
     const { run, call, refund } = Object.fromEntries(new URL(request.url!, this.url).searchParams);
     if (refund === undefined) return void this.stream(this.accountOf(run), call, response);
     this.accountOf(run).refunds.add(refund);

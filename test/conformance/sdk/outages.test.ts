@@ -1,6 +1,5 @@
 /** How the SDKs wait for an unavailable service. */
 import { once } from 'node:events';
-import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { TaskSteps } from '../../../src/api/tasks/steps.ts';
@@ -12,6 +11,7 @@ import { RELEASES } from '../../release/versions.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { longTest } from '../../support/full-form.ts';
 import { eventually } from '../../support/nats/fixtures.ts';
+import { createMockServer } from '../../support/network/mock-server.ts';
 import type { Agent, Command } from './driver.ts';
 import { Driver, DRIVERS } from './driver.ts';
 import type { Step, TaskEnd } from './protocol.ts';
@@ -26,7 +26,7 @@ type Fault = number | 'reset' | 'cut' | 'later';
 
 /** The number of requests of the current test, by name. */
 let calls: Record<string, number> = {};
-const service = createServer((request, response) => {
+const service = createMockServer((request, response) => {
   const [, name = '', ...faults] = request.url!.split('/');
   const fault = faults[(calls[name] = (calls[name] ?? 0) + 1) - 1] ?? '200';
   response.setHeader('connection', 'close');

@@ -1,7 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http';
-import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { json } from 'node:stream/consumers';
 import type { Message } from '@a2a-js/sdk';
@@ -24,6 +23,7 @@ import {
   JsonRpcTransportHandler,
   ServerCallContext,
 } from '@a2a-js/sdk/server';
+import { createMockServer } from '../network/mock-server.ts';
 
 /** How a server is reached. */
 export interface ServerOptions {
@@ -50,7 +50,7 @@ export class TestA2aServer implements AsyncDisposable {
   readonly requests: { operation: string; headers: IncomingHttpHeaders }[] = [];
   /** Runs before a request is handled. If it returns true, it has dealt with the request. */
   intercept: (operation: string, response: ServerResponse, rpcId: unknown) => boolean = () => false;
-  private readonly http = createServer((request, response) => void this.serve(request, response));
+  private readonly http = createMockServer((request, response) => void this.serve(request, response));
   private readonly streams = new Set<ServerResponse>();
   private readonly agent: Agent;
   private readonly options: ServerOptions;

@@ -1,10 +1,10 @@
 import { once } from 'node:events';
 import type { RequestListener } from 'node:http';
-import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, afterEach, beforeAll } from '@jest/globals';
 import type { Browser, Page } from 'playwright-core';
 import { chromium } from 'playwright-core';
+import { createMockServer } from '../network/mock-server.ts';
 import { findChromium } from './chromium.ts';
 
 /** One headless Chromium for all tests of a file. Pages are closed after each test. */
@@ -44,7 +44,7 @@ export interface Site {
 
 /** Starts a server. By default it serves an empty page, which gives scripts an origin. */
 export async function startSite(listener: RequestListener = emptyPage): Promise<Site> {
-  const server = createServer(listener).listen(0, '127.0.0.1');
+  const server = createMockServer(listener).listen(0, '127.0.0.1');
   await once(server, 'listening');
   return {
     origin: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,

@@ -1,10 +1,10 @@
 /** An HTTP server with the chat API of OpenAI, whose replies come from a function. */
 import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
-import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { json } from 'node:stream/consumers';
 import { createOpenAICompatible } from '@ai-sdk/openai-compatible';
+import { createMockServer } from '../../network/mock-server.ts';
 
 export interface Request {
   readonly model: string;
@@ -48,7 +48,7 @@ export class MockProvider {
   /** The bodies, without the choice of streaming. */
   requests: string[] = [];
   private script = turns();
-  private readonly server = createServer((request, response) => {
+  private readonly server = createMockServer((request, response) => {
     json(request).then(
       (body) => this.respond(body, response),
       () => response.destroy(),
