@@ -1,5 +1,5 @@
 /** The units of the long suites. A unit should take at most 15 minutes on two cores. */
-import { LAST_RELEASE } from './release/versions.ts';
+import { LAST_RELEASE, RELEASES } from './release/versions.ts';
 import type { Target } from './suites.ts';
 import { targetOf, testFilesIn, TWO_FORMS } from './suites.ts';
 
@@ -43,7 +43,7 @@ export type LongTarget = 'e2e' | 'kube-test' | 'nightly';
 /** The units of a target, in the order in which they start. Only `nightly` uses the seed. */
 export function unitsOf(target: LongTarget, seed = 1): Unit[] {
   if (target === 'nightly') return nightlyUnits(seed);
-  if (target === 'kube-test') return filesOf(target).map((file) => jest('kube', file, ['.']));
+  if (target === 'kube-test') return kubeUnits();
   return [
     ...ADAPTERS.map((name) => make(`adapter-${name}-oldest`, PYTHON)),
     make('operator-test-oldest', OPERATOR),
@@ -55,6 +55,19 @@ export function unitsOf(target: LongTarget, seed = 1): Unit[] {
       return split(unit, PARTS[file] ?? 1);
     }),
   ];
+}
+
+/** The tests of an upgrade depend on their order, so that file is split by release. */
+function kubeUnits(): Unit[] {
+  return filesOf('kube-test').flatMap((file) => {
+    const unit = jest('kube', file, ['.']);
+    if (file !== 'test/kube/upgrade.test.ts') return [unit];
+    return RELEASES.map(({ version }): Unit => ({
+      ...unit,
+      name: `${file}:${version}`,
+      env: { BASELINE: version },
+    }));
+  });
 }
 
 /** Random tests that CI runs with a few fixed seeds. */

@@ -9,8 +9,10 @@ import { AGENTHUB_IMAGE } from '../support/kube/images.ts';
 import { releaseImage } from '../support/kube/optional-images.ts';
 
 const BACKLOG = Array.from({ length: 100 }, (_, index) => `queued before the upgrade: ${index}`);
+const { BASELINE } = process.env;
+const releases = RELEASES.filter(({ version }) => BASELINE === undefined || version === BASELINE);
 
-describe.each(RELEASES)('an upgrade from the chart and the image of $name', (release) => {
+describe.each(releases)('an upgrade from the chart and the image of $name', (release) => {
   const { version } = release;
   let cluster: KubeCluster;
   let hub: KubeHub;

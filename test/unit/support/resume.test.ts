@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { parse } from 'yaml';
 import { remaining, resume } from '../../../tools/resume.ts';
+import { RELEASES } from '../../release/versions.ts';
 import { ROOT, targetOf, testFilesIn, TWO_FORMS } from '../../suites.ts';
 import { unitsOf } from '../../units.ts';
 
@@ -94,4 +95,11 @@ test('every long file is in a unit of make e2e, and the units have distinct name
   const files = [...testFilesIn('test').filter((file) => targetOf(file) === 'e2e'), ...TWO_FORMS];
   expect(names.map((name) => name.split(':')[0])).toEqual(expect.arrayContaining(files));
   expect(new Set(names).size).toBe(names.length);
+});
+
+test('make kube-test has a unit for every file, and for the upgrade from each release', () => {
+  const units = unitsOf('kube-test');
+  const files = testFilesIn('test').filter((file) => targetOf(file) === 'kube-test');
+  expect([...new Set(units.map(({ name }) => name.split(':')[0]))]).toEqual(files);
+  expect(units.flatMap(({ env }) => env?.BASELINE ?? [])).toEqual(RELEASES.map(({ version }) => version));
 });
