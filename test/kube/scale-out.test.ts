@@ -15,7 +15,7 @@ interface Setup {
 }
 
 const SPREAD = '{ taskTypes: "chat", spread: auto }';
-/** A saturated broker uses 2.5 times the target, so three are needed. The window leaves time to measure one broker. */
+/** A saturated broker uses 2.5 times the target, so three are needed. The window ignores short peaks of a light load. */
 const REQUESTS: Setup = { cpu: '100m', cpuPercent: 40, windowSeconds: 30, rule: SPREAD };
 /** The target is so low that 60 streams need three brokers on a fast machine too. */
 const STREAMS: Setup = { cpu: '300m', cpuPercent: 10, windowSeconds: 0, rule: '' };
@@ -46,15 +46,10 @@ spec:
         requests: { cpu: ${cpu}, memory: 256Mi }
         limits: { cpu: ${cpu}, memory: 1Gi }
 `;
-/** The duration of one measurement of the throughput. */
+/** The duration of one measurement. */
 const SECONDS = 10;
 /** How many measurements new brokers get to compile their code, and to take over sessions. */
 const MAX_MEASUREMENTS = 36;
-/** The gain must last for this many measurements in a row. */
-const SUSTAINED = 3;
-const MIN_GAIN = 1.5;
-/** The share of the work that each of three brokers must take. */
-const MIN_SHARE = 0.2;
 
 let cluster: KubeCluster;
 let hub: KubeHub;
@@ -84,6 +79,23 @@ async function capacityOf(ordinal: number) {
   return readCapacity(await response.text());
 }
 
+/**
+ * Waits until each of three brokers has a share of the work within the bounds. Shares don't depend on the speed of the
+ * machine. `make bench ONLY=scale-out` measures the throughput.
+ */
+async function expectShares(load: RequestLoad, { min, max }: { min: number; max: number }): Promise<void> {
+  let shares = [0];
+  const isShared = () => shares.every((share) => share >= min && share <= max);
+  for (let round = 0; round < MAX_MEASUREMENTS && !isShared(); round++) {
+    const resultsPerSecond = await load.throughput(SECONDS);
+    // One at a time, because `reach` takes any reply of the forwarder for its own.
+    shares = workShares([await capacityOf(0), await capacityOf(1), await capacityOf(2)]);
+    console.info({ resultsPerSecond, shares });
+  }
+  expect(Math.min(...shares)).toBeGreaterThanOrEqual(min);
+  expect(Math.max(...shares)).toBeLessThanOrEqual(max);
+}
+
 test('a streaming capability is hot until it has the advised rule, and added brokers then share its work', async () => {
   await create(STREAMS);
   const load = await RequestLoad.start(cluster, hub, 'type:chat');
@@ -96,20 +108,12 @@ test('a streaming capability is hot until it has the advised rule, and added bro
 
   await hub.apply(manifest({ ...STREAMS, rule: SPREAD }));
   await hub.settled(3);
-  let shares = [0];
-  for (let round = 0; round < MAX_MEASUREMENTS && Math.min(...shares) < MIN_SHARE; round++) {
-    const turnsPerSecond = await load.throughput(SECONDS);
-    // One at a time, because `reach` takes any reply of the forwarder for its own.
-    const documents = [await capacityOf(0), await capacityOf(1), await capacityOf(2)];
-    shares = workShares(documents);
-    console.info({ turnsPerSecond, shares });
-  }
-  expect(Math.min(...shares)).toBeGreaterThanOrEqual(MIN_SHARE);
+  await expectShares(load, { min: 0.2, max: 0.6 });
   await hub.wait('bc/hub', '--for=condition=ShardHot=False');
   expect(await load.finish()).toBeGreaterThan(60);
 }, 1_200_000);
 
-test('a rising load on one capability adds brokers, which raise the throughput, and every result arrives', async () => {
+test('a rising load on one capability adds brokers, which take at least a third of the work, and every result arrives', async () => {
   await create(REQUESTS);
   const quota = await hub.kubectl(
     'exec',
@@ -126,22 +130,11 @@ test('a rising load on one capability adds brokers, which raise the throughput, 
   expect(await desiredBrokers()).toBe(1);
 
   await load.set({ callers: 384, pauseMs: 0 });
-  const withOne: number[] = [];
-  while (withOne.length < MAX_MEASUREMENTS && (await desiredBrokers()) === 1)
-    withOne.push(await load.throughput(SECONDS));
+  await hub.wait('bc/hub', '--for=jsonpath={.status.desiredBrokers}=3');
   await hub.settled(3);
   expect(await hub.field('bc/hub', '.status.pools[0].scaling.changes[0].reason')).toMatch(/^1 → .* of CPU/);
-
-  const needed = MIN_GAIN * Math.max(...withOne);
-  const withThree: number[] = [];
-  const sustained = () => Math.min(...withThree.slice(-SUSTAINED));
-  while (withThree.length < SUSTAINED || (withThree.length < MAX_MEASUREMENTS && sustained() <= needed))
-    withThree.push(await load.throughput(SECONDS));
-  console.info('results per second', {
-    withOne: withOne.map(Math.round),
-    withThree: withThree.map(Math.round),
-  });
-  expect(sustained()).toBeGreaterThan(needed);
+  // Brokers balance their utilization. Under so small a limit, even a small share of the work makes a broker busy.
+  await expectShares(load, { min: 0.05, max: 2 / 3 });
 
   expect(await load.finish()).toBeGreaterThan(0);
   expect(await hub.kubectl('get', 'events', '--field-selector=reason=ShardHot', '--no-headers')).toBe('');
