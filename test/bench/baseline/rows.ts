@@ -6,8 +6,9 @@ import { busLoad } from '../load/bus.ts';
 import type { LoadResult, Span } from '../load/meter.ts';
 import { openLoad } from '../load/open.ts';
 import { agents, standardShape } from '../load/shapes.ts';
-import { MANY_AGENTS_ROW } from '../many-agents/baseline.ts';
+import { MANY_AGENTS_ROWS } from '../many-agents/baseline.ts';
 import type { Rig } from '../rig.ts';
+import { TYPESCRIPT_ROW } from '../round-trips/baseline.ts';
 import { measured } from '../run.ts';
 import type { Target } from '../steps/load.ts';
 import { resumeMs, runLoad } from '../steps/load.ts';
@@ -21,7 +22,7 @@ const PYTHON_TASKS = 200;
 
 /** The rows by name. Each version runs with its own Python or Go SDK and, except in `relayed`, with its default settings. */
 export const ROWS: Readonly<Record<string, BaselineRow>> = {
-  'many-agents': MANY_AGENTS_ROW,
+  ...MANY_AGENTS_ROWS,
   sessions: {
     figures: ['small tasks/s', 'broker CPU, µs/task'],
     measure: (rig, version) =>
@@ -41,6 +42,7 @@ export const ROWS: Readonly<Record<string, BaselineRow>> = {
         return [perSecond, cpuUs];
       }),
   },
+  typescript: TYPESCRIPT_ROW,
   steps: needingSteps({
     figures: ['steps/s', 'CPU of Python, µs/step', 'resuming 1,000 steps, ms'],
     measure: (rig, version) =>

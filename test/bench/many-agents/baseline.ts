@@ -1,23 +1,35 @@
+import type { Version } from '../../release/versions.ts';
 import type { BaselineRow } from '../baseline/row.ts';
+import { onReplicas, withThreeNats } from '../nats.ts';
+import type { Rig } from '../rig.ts';
+import type { Flags } from '../versions.ts';
 import { withVersion } from '../versions.ts';
 import { runFleet } from './agents.ts';
 import { programOf } from './build.ts';
 import { agentsOf, loadsOf, MEASURE_MS, shortened, STEADY_RATE, usageOf } from './loads.ts';
 
-/** The row of `make bench-baseline`. Each version runs with its own Go SDK. */
-export const MANY_AGENTS_ROW: BaselineRow = {
-  figures: ['requests/s', 'broker CPU, µs/request', `broker cores at ${STEADY_RATE} requests/s`],
-  async measure(rig, version) {
-    const program = await programOf(rig.folder, version);
-    const agents = agentsOf(rig);
-    const { saturation, steady } = shortened(rig, loadsOf(agents, MEASURE_MS));
-    const figures = await withVersion(rig, version, {}, (port, { daemon }) =>
-      runFleet(
-        program,
-        { system: 'agenthub', addresses: [`127.0.0.1:${port}`], agents, loads: { saturation, steady } },
-        usageOf([daemon]),
-      ),
-    );
-    return [figures.saturation.perSecond, figures.saturation.cpuUs!, figures.steady.cores];
+const FIGURES = ['requests/s', 'broker CPU, µs/request', `broker cores at ${STEADY_RATE} requests/s`];
+
+/** The rows of `make bench-baseline`. Each version runs with its own Go SDK. */
+export const MANY_AGENTS_ROWS: Readonly<Record<string, BaselineRow>> = {
+  'many-agents': { figures: FIGURES, measure: (rig, version) => measure(rig, version, {}) },
+  replicated: {
+    figures: FIGURES,
+    measure: (rig, version) =>
+      withThreeNats((servers) => measure(rig, version, onReplicas(servers)), { folder: rig.folder }),
   },
 };
+
+async function measure(rig: Rig, version: Version, flags: Flags): Promise<number[]> {
+  const program = await programOf(rig.folder, version);
+  const agents = agentsOf(rig);
+  const { saturation, steady } = shortened(rig, loadsOf(agents, MEASURE_MS));
+  const figures = await withVersion(rig, version, flags, (port, { daemon }) =>
+    runFleet(
+      program,
+      { system: 'agenthub', addresses: [`127.0.0.1:${port}`], agents, loads: { saturation, steady } },
+      usageOf([daemon]),
+    ),
+  );
+  return [figures.saturation.perSecond, figures.saturation.cpuUs!, figures.steady.cores];
+}

@@ -12,7 +12,7 @@ export interface Contender {
   readonly language: Language;
   /** Rows with the same function share a server. */
   readonly start: Start;
-  readonly client: Pick<LoadOptions, 'system' | 'queueType'>;
+  readonly client: Pick<LoadOptions, 'system' | 'queueType' | 'sdk'>;
 }
 
 /** The queues on Redis in each language. */

@@ -11,6 +11,8 @@ export interface LoadOptions {
   readonly inFlight: number;
   readonly warmUpSeconds: number;
   readonly seconds: number;
+  /** For AgentHub in TypeScript: the entry point of another version's SDK. */
+  readonly sdk?: string;
   /** For RabbitMQ. */
   readonly queueType?: 'classic' | 'quorum';
 }
