@@ -273,7 +273,7 @@ export const tasks: Dashboard = dashboard({
         timeSeries(
           'Redeliveries',
           'ops',
-          'Caused by workers that crash, fail, or exceed the run time limit.',
+          'All deliveries after the first one of a task, also after a suspension or a sleep. For failures, see the requeued tasks.',
           {
             expr: `sum(${rate('agenthub_redeliveries_total')})`,
             legend: 'redelivered',

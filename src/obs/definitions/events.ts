@@ -122,7 +122,7 @@ export const EVENT_METRICS = {
     type: 'counter',
     labels: [],
     unit: 'tasks',
-    help: 'Deliveries that were not the first attempt of their task.',
+    help: 'Deliveries that were not the first delivery of their task. Deliveries after a suspension or a sleep count too.',
   },
   requeued: {
     name: 'agenthub_requeued_tasks_total',
