@@ -29,7 +29,7 @@ const FORGETFUL = `${UNFLUSHED} All consumers forget their acknowledgements.`;
 
 /** What each contender on three servers loses. */
 const REPLICATED_PROMISES = grid(
-  ['', 'one of the three servers fails', 'the power of all servers fails'],
+  ['', 'one of the three server processes crashes', 'the power of all servers fails'],
   [
     ['AgentHub, three replicas', 'Nothing is lost.', UNFLUSHED],
     ['JetStream, three replicas', 'Nothing is lost.', FORGETFUL],
@@ -103,10 +103,12 @@ replicas of every stream, consumer and queue. A wrong number of replicas fails t
 - **RabbitMQ** has quorum queues with three members, and stored answers. The agents are spread over the nodes, and an agent's node leads the agent's queue.
   A confirm means that a majority of the members has the message on disk, so RabbitMQ promises more than the other rows with three replicas.
 
-This table shows what happens to the requests and answers whose storage the servers have confirmed:
+This table shows what happens to the requests and answers whose storage the servers have confirmed.
+The table follows from the configurations, because this benchmark makes no server fail:
 
 ${REPLICATED_PROMISES}
 
+With AgentHub and JetStream, [a power failure of one server](../reference/guarantees.md#power-failures-with-nats) can also lose the last second, if a follower is behind.
 A consumer that has forgotten its acknowledgements delivers all of its messages in the stream again, so answered requests run again. An unreplicated consumer in files
 keeps its acknowledgements across a restart, but also delivers nothing while its server is down. In every row, a failed leader causes a pause until another is elected,
 and a request that an agent has not yet acknowledged may be delivered twice. [Failover](failover.md) has AgentHub's pause.
