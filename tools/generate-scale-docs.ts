@@ -225,6 +225,8 @@ adapters of the frameworks emit it. The capabilities have
 
 ${conversationTable()}
 
+**These estimates can be wrong by a factor of two**, because they multiply several measured [costs](#costs). Confirm a size with your own load.
+
 A [chat route](../guides/chat.md) gives each turn a serial key. The NATS cores are for turns without keys. Keys raise that [cost](#costs) too.
 
 Up to about ${rounded(conversationsPerBroker(replicated), 1)} conversations, a single broker without partitions is enough. Partitions cost CPU time, because
