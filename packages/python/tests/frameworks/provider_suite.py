@@ -6,6 +6,7 @@ import logging
 from functools import partial
 
 import differential
+import openai
 import pytest
 from mock_provider import FAILURES, Call, HttpError, Reply, turns
 from waiting import TIMEOUT_S
@@ -84,6 +85,17 @@ class ProviderSuite:
     @pytest.mark.parametrize("indexes", [pytest.param("equal", marks=pytest.mark.short), "none"])
     def test_parallel_calls_need_no_indexes(self, task, indexes):
         assert sorted(task("chat", turns(Reply(calls=REFUNDS, indexes=indexes), ANSWER)).effects) == [(7,), (400,)]
+
+    @pytest.mark.short
+    def test_a_client_without_the_private_iterator_fails_the_task_at_once(self, task, monkeypatch):
+        def read(stream):
+            return stream.__stream__()
+
+        monkeypatch.setattr(openai.AsyncStream, "_iterator", property(fset=lambda *_: None), raising=False)
+        monkeypatch.setattr(openai.AsyncStream, "__aiter__", read)
+        seen = task("chat", turns(ANSWER))
+        assert (seen.ended.outcome, len(seen.requests)) == ("failed", 1)
+        assert f"the adapter needs `AsyncStream._iterator`, which openai {openai.__version__} has" in seen.ended.error
 
     @pytest.mark.parametrize(
         ("options", "is_streamed"),

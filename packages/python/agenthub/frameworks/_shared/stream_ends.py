@@ -8,6 +8,9 @@ from collections.abc import AsyncIterator, Iterator
 from contextvars import ContextVar
 from typing import Any
 
+from agenthub._workers.current import running_job
+from agenthub.frameworks._shared.refusals import refuse
+
 DONE_LINE = re.compile(rb"[\r\n]data: ?\[DONE\]")
 
 
@@ -36,10 +39,15 @@ class StreamEnd:
         """Whether the line `[DONE]` has arrived. Some servers send no other end."""
         self.refusal = ""
         self._recent, self._calls, response = b"", CallIndexes(), stream.response
-        if isinstance(chunks := vars(stream).get("_iterator"), AsyncIterator):
+        # Newer clients create the iterator at its first use.
+        if isinstance(chunks := getattr(stream, "_iterator", None), AsyncIterator):
             vars(stream)["_iterator"] = self._chunks_async(chunks)
         elif chunks:
             vars(stream)["_iterator"] = self._chunks(chunks)
+        elif job := running_job():
+            name, version = type(stream).__name__, sys.modules["openai"].__version__
+            problem = f"the adapter needs `{name}._iterator`, which openai {version} has removed or changed"
+            raise refuse(job, f"{problem}: upgrade agenthub, or install openai 3.80")
         response.iter_bytes = functools.partial(self._read, response.iter_bytes)
         response.aiter_bytes = functools.partial(self._read_async, response.aiter_bytes)
 
