@@ -11,7 +11,7 @@ const schema = z.object({
   AGENTHUB_OPERATOR_LEASE_NAMESPACE: z.string().min(1).default('default'),
   AGENTHUB_OPERATOR_LEASE_NAME: z.string().min(1).default('agenthub-operator'),
   /** The image of brokers, unless their cluster names one. */
-  AGENTHUB_OPERATOR_BROKER_IMAGE: z.string().min(1).default('agenthub:0.8.0'),
+  AGENTHUB_OPERATOR_BROKER_IMAGE: z.string().min(1).default('agenthub:0.9.0'),
   /** The image of NATS servers, unless their cluster names one. */
   AGENTHUB_OPERATOR_NATS_IMAGE: z.string().min(1).default('docker.io/library/nats:2.15-alpine'),
   /** Comma-separated names of the pull Secrets of clusters that name none. */
