@@ -1,5 +1,5 @@
 import type { TaskRef } from '../../client/index.ts';
-import { answerCommand } from './answer-command.ts';
+import { answerCommand } from '../../core/task-commands.ts';
 import { indented, time } from './format.ts';
 import type { AnyQuestion } from './views.ts';
 import { payloadText, schemaText } from './views.ts';

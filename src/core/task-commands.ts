@@ -1,15 +1,16 @@
-import type { TaskRef } from '../../client/index.ts';
-import { visibleText } from '../../std/visible-text.ts';
+/** The commands that messages suggest, quoted for a shell. */
+import { visibleText } from '../std/visible-text.ts';
+import type { TaskName } from './task-name.ts';
 
 /** The shell command that answers a question, with a placeholder for the answer. */
-export function answerCommand({ mailbox, id }: TaskRef, question: number): string {
+export function answerCommand({ mailbox, id }: TaskName, question: number): string {
   const operands = `${quoted(id)} <answer>`;
   const options = `--mailbox ${quoted(mailbox)} --question ${question}`;
   return `agenthub task answer ${id.startsWith('-') ? `${options} -- ${operands}` : `${operands} ${options}`}`;
 }
 
 /** The shell command `agenthub task <verb>` for a task. */
-export function taskCommand(verb: 'why' | 'tree' | 'cancel' | 'wake', { mailbox, id }: TaskRef): string {
+export function taskCommand(verb: 'why' | 'tree' | 'cancel' | 'wake', { mailbox, id }: TaskName): string {
   const option = `--mailbox ${quoted(mailbox)}`;
   return `agenthub task ${verb} ${id.startsWith('-') ? `${option} -- ${quoted(id)}` : `${quoted(id)} ${option}`}`;
 }
