@@ -35,6 +35,29 @@ func circularError() error {
 	return inner.cause
 }
 
+func TestEndUsersGetOnlyTheOwnTextOfAPermanentError(t *testing.T) {
+	soldOut, foreign := errors.New("sold out"), &fs.PathError{Op: "open", Path: "/secret", Err: fs.ErrNotExist}
+	for want, failures := range map[string][]error{
+		"sold out": {
+			Permanent(soldOut),
+			Permanent(fmt.Errorf("sold out: %w", foreign)),
+			Permanent(fmt.Errorf("%w: %w", soldOut, foreign)),
+			Permanent(errors.Join(soldOut, foreign)),
+			fmt.Errorf("at /secret: %w", Permanent(soldOut)),
+		},
+		"": {
+			soldOut, Permanent(nil), Permanent(foreign), Permanent(fmt.Errorf("%w", foreign)), misuse(soldOut),
+			Permanent(newStepError("pay", soldOut)), RetryLater(time.Second, Permanent(soldOut)),
+		},
+	} {
+		for _, err := range failures {
+			if got := publicErrorOf(err); got != want {
+				t.Errorf("%v: got %q, want %q", err, got, want)
+			}
+		}
+	}
+}
+
 func TestWrappedAndGroupedErrorsAreClassified(t *testing.T) {
 	plain := errors.New("plain")
 	soon, late := RetryLater(time.Second, plain), RetryLater(time.Minute, plain)

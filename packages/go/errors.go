@@ -105,7 +105,8 @@ func (e permanentError) Error() string {
 
 func (e permanentError) Unwrap() error { return e.cause }
 
-// Permanent marks a handler's error as not retryable, so that the task is dead-lettered at once.
+// Permanent marks a handler's error as not retryable, so that the task is dead-lettered at once. End users get only the
+// text of errors.New or fmt.Errorf, up to the first wrapped error: "sold out" for fmt.Errorf("sold out: %w", cause).
 func Permanent(err error) error { return permanentError{err} }
 
 type laterError struct {

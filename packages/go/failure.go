@@ -1,6 +1,7 @@
 package agenthub
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"slices"
@@ -80,6 +81,43 @@ func describe(err error) string {
 		return joinTexts(": ", typeName(err), message+strings.Join(quoted, ""), joinTexts("; ", appended...))
 	}
 	return visit(err, nil)
+}
+
+// publicErrorOf returns the own text of the outermost error that the handler has marked as [Permanent], or "".
+func publicErrorOf(err error) (text string) {
+	if classify(err).kind != kindPermanent {
+		return ""
+	}
+	walk(err, func(err error) {
+		if step, ok := err.(*StepError); ok {
+			text = cmp.Or(text, step.publicError)
+		} else if permanent, ok := matches[permanentError](err); ok {
+			text = cmp.Or(text, ownText(permanent.cause))
+		}
+	})
+	return truncate(text, maxErrorBytes)
+}
+
+// ownText is the message of an error of errors.New or fmt.Errorf, up to the first error that it wraps. Errors of other types
+// have none, because those of libraries quote URLs and responses.
+func ownText(err error) string {
+	if err == nil || !isPlain(reflect.TypeOf(err)) {
+		return ""
+	}
+	causes := causesOf(err)
+	if len(causes) == 0 {
+		return err.Error()
+	}
+	before, _, _ := strings.Cut(err.Error(), messageOf(causes[0]))
+	if before == "" {
+		return ownText(causes[0])
+	}
+	return strings.TrimRight(before, ": ")
+}
+
+// isPlain reports whether a type of errors only carries a message.
+func isPlain(kind reflect.Type) bool {
+	return kind.Kind() == reflect.Pointer && (kind.Elem().PkgPath() == "errors" || kind.Elem().PkgPath() == "fmt")
 }
 
 // describedCausesOf is [causesOf], but includes the cause that a [*StepError] does not wrap.

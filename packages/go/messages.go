@@ -297,6 +297,8 @@ type Result struct {
 	ContentType string
 	// Error is why the task did not succeed.
 	Error string
+	// PublicError is the part of Error that end users may see: the message of the handler's [Permanent] error, or "".
+	PublicError string
 	// Attempts is how often the task was delivered.
 	Attempts   int
 	FinishedAt time.Time
@@ -327,6 +329,7 @@ func (s *session) resultOf(result *pb.Result) *Result {
 		Payload:     result.Payload,
 		ContentType: result.ContentType,
 		Error:       result.Error,
+		PublicError: result.PublicError,
 		Attempts:    int(result.Attempts),
 		FinishedAt:  time.UnixMilli(result.FinishedAtMs),
 		Headers:     result.Headers,

@@ -38,6 +38,8 @@ type StepError struct {
 	fields string
 	// The stack trace of a panic.
 	stack string
+	// See publicErrorOf.
+	publicError string
 }
 
 func (e *StepError) Error() string { return fmt.Sprintf("step %q has failed: %s", e.Step, e.Message) }
@@ -53,7 +55,7 @@ func (e *StepError) Fields() map[string]any {
 }
 
 func newStepError(step string, cause error) *StepError {
-	failure := &StepError{Step: step, Message: messageOf(cause), Cause: cause, fields: fieldsOf(cause)}
+	failure := &StepError{Step: step, Message: messageOf(cause), Cause: cause, fields: fieldsOf(cause), publicError: publicErrorOf(cause)}
 	walk(cause, func(err error) {
 		switch err := err.(type) {
 		case *StepError:
@@ -75,13 +77,15 @@ func newStepError(step string, cause error) *StepError {
 }
 
 func (e *StepError) message() *pb.StepError {
-	return &pb.StepError{Type: e.Type, Message: e.Message, Permanent: e.Permanent, Final: e.Final, Fields: e.fields}
+	return &pb.StepError{
+		Type: e.Type, Message: e.Message, Permanent: e.Permanent, Final: e.Final, Fields: e.fields, PublicError: e.publicError,
+	}
 }
 
 func stepErrorOf(step string, message *pb.StepError) *StepError {
 	return &StepError{
 		Step: step, Type: message.Type, Message: message.Message, Permanent: message.Permanent || message.Final, Final: message.Final,
-		fields: message.Fields,
+		fields: message.Fields, publicError: message.PublicError,
 	}
 }
 

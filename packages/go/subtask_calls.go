@@ -102,7 +102,7 @@ func (s *session) requestErrorOf(record *recordedStep) error {
 func (r *Result) message() *pb.Result {
 	message := &pb.Result{
 		TaskId: r.TaskID, To: r.To, Type: r.Type, Requester: r.Requester, Outcome: pb.Outcome(r.Outcome), Executor: r.Executor,
-		Payload: r.Payload, ContentType: r.ContentType, Error: r.Error, Attempts: uint32(r.Attempts),
+		Payload: r.Payload, ContentType: r.ContentType, Error: r.Error, PublicError: r.PublicError, Attempts: uint32(r.Attempts),
 		FinishedAtMs: r.FinishedAt.UnixMilli(), Headers: r.Headers, ContextId: r.ContextID,
 	}
 	if r.uploaded != nil {

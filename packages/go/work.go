@@ -135,6 +135,7 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 			return released, nil
 		}
 		failed := failure(describe(err), class.kind != kindPermanent)
+		failed.GetFailed().PublicError = publicErrorOf(err)
 		if step, ok := find[*StepError](err); ok {
 			failed.GetFailed().Stack = panicStack(step.stack)
 		}

@@ -3,7 +3,10 @@ import type { ErrorCode } from '../std/errors.ts';
 import { brand, shared } from './brand.ts';
 import type { TaskOutcome, TaskResult } from './messages.ts';
 
-/** Thrown by a handler if a retry can't succeed. The task is dead-lettered at once. */
+/**
+ * Thrown by a handler if a retry can't succeed. The task is dead-lettered at once. End users get the message, so pass other
+ * errors as `cause`, which only agents get.
+ */
 export class PermanentError extends Error {
   override readonly name = 'PermanentError';
 }
@@ -71,10 +74,12 @@ export class StepError extends Error implements StepFailure {
   readonly final: boolean;
   /** Set if a model was unavailable to an adapter: the delay that its provider has asked for, or 0. */
   readonly outageMs?: number | undefined;
+  /** The message of the body's `PermanentError`, which end users get if this error is not caught; otherwise empty. */
+  readonly publicError: string;
 
   constructor(
     step: string,
-    failure: StepFailure & Partial<Pick<StepError, 'fields' | 'final' | 'outageMs'>>,
+    failure: StepFailure & Partial<Pick<StepError, 'fields' | 'final' | 'outageMs' | 'publicError'>>,
     options?: ErrorOptions,
   ) {
     super(failure.message, options);
@@ -84,6 +89,7 @@ export class StepError extends Error implements StepFailure {
     this.fields = failure.fields ?? {};
     this.final = failure.final ?? false;
     this.outageMs = failure.outageMs;
+    this.publicError = failure.publicError ?? '';
     addFields(this, this.fields);
   }
 }

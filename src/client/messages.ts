@@ -349,6 +349,8 @@ export class TaskResult extends Body {
   readonly executor: string;
   /** Why the task did not succeed. */
   readonly error: string;
+  /** The part of `error` that end users may see: the message of the handler's `PermanentError`, or ''. */
+  readonly publicError: string;
   /** How often it was delivered. */
   readonly attempts: number;
   /** Unix milliseconds. */
@@ -365,6 +367,7 @@ export class TaskResult extends Body {
     this.outcome = outcomeName(result.outcome) ?? 'unknown';
     this.executor = result.executor;
     this.error = result.error;
+    this.publicError = result.publicError;
     this.attempts = result.attempts;
     this.finishedAtMs = Number(result.finishedAtMs);
     this.headers = result.headers;
@@ -380,6 +383,7 @@ export function wireResultOf(result: TaskResult): Result {
     ...{ taskId, type, requester, executor, error, attempts, headers, contextId, contentType },
     ...(payloadRef ? { payloadRef } : { payload: result.payload }),
     to: result.mailbox,
+    publicError: result.publicError,
     outcome: Object.values(Outcome).find((one) => outcomeName(one) === result.outcome) ?? Outcome.UNSPECIFIED,
     finishedAtMs: BigInt(result.finishedAtMs),
   });

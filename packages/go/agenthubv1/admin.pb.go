@@ -2613,9 +2613,11 @@ type ImportedTask struct {
 	// The task's events, saved state and suspension, in the format of the log.
 	Extensions []byte `protobuf:"bytes,15,opt,name=extensions,proto3" json:"extensions,omitempty"`
 	// Whether a worker has had the task. Such a task keeps its serial key, and `BUSY_POLICY_REPLACE` does not cancel it.
-	Started       bool `protobuf:"varint,16,opt,name=started,proto3" json:"started,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Started bool `protobuf:"varint,16,opt,name=started,proto3" json:"started,omitempty"`
+	// For dead letters: see `Result.public_error`.
+	DeadPublicError string `protobuf:"bytes,17,opt,name=dead_public_error,json=deadPublicError,proto3" json:"dead_public_error,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ImportedTask) Reset() {
@@ -2769,6 +2771,13 @@ func (x *ImportedTask) GetStarted() bool {
 		return x.Started
 	}
 	return false
+}
+
+func (x *ImportedTask) GetDeadPublicError() string {
+	if x != nil {
+		return x.DeadPublicError
+	}
+	return ""
 }
 
 type isImportedTask_Content interface {
@@ -5409,7 +5418,7 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\aremoved\x18\x01 \x01(\bR\aremoved\"\x16\n" +
 	"\x14ListThrottlesRequest\"L\n" +
 	"\x15ListThrottlesResponse\x123\n" +
-	"\tthrottles\x18\x01 \x03(\v2\x15.agenthub.v1.ThrottleR\tthrottles\"\x82\x04\n" +
+	"\tthrottles\x18\x01 \x03(\v2\x15.agenthub.v1.ThrottleR\tthrottles\"\xae\x04\n" +
 	"\fImportedTask\x12\x14\n" +
 	"\x04task\x18\x01 \x01(\fH\x00R\x04task\x12\x18\n" +
 	"\x06result\x18\x02 \x01(\fH\x00R\x06result\x12\x18\n" +
@@ -5435,7 +5444,8 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"extensions\x18\x0f \x01(\fR\n" +
 	"extensions\x12\x18\n" +
-	"\astarted\x18\x10 \x01(\bR\astartedB\t\n" +
+	"\astarted\x18\x10 \x01(\bR\astarted\x12*\n" +
+	"\x11dead_public_error\x18\x11 \x01(\tR\x0fdeadPublicErrorB\t\n" +
 	"\acontent\"E\n" +
 	"\x12ImportTasksRequest\x12/\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x19.agenthub.v1.ImportedTaskR\x05tasks\"E\n" +

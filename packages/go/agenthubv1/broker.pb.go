@@ -379,7 +379,7 @@ type TaskView struct {
 	WaitsFor WaitCause `protobuf:"varint,22,opt,name=waits_for,json=waitsFor,proto3,enum=agenthub.v1.WaitCause" json:"waits_for,omitempty"`
 	// Set for a schedule. `not_before_ms` is then its next occurrence, and `accepted_at_ms` its previous one.
 	Repeat *Repeat `protobuf:"bytes,23,opt,name=repeat,proto3" json:"repeat,omitempty"`
-	// For dead letters: the stack trace of the last error, if the worker sent one.
+	// For dead letters: the stack trace of the last error, if the worker sent one and the caller may read the mailbox.
 	DeadStack string `protobuf:"bytes,24,opt,name=dead_stack,json=deadStack,proto3" json:"dead_stack,omitempty"`
 	// If it is suspended, or asks while it runs: the question and its event number. The content is set only if the caller
 	// may read the task's events.
@@ -396,9 +396,9 @@ type TaskView struct {
 	// There are such questions. Also set in lists.
 	HasSubtaskQuestions bool `protobuf:"varint,31,opt,name=has_subtask_questions,json=hasSubtaskQuestions,proto3" json:"has_subtask_questions,omitempty"`
 	// Of an unfinished task or a dead letter. Those of an ended task are in its record. Set only if the caller may read the
-	// task's events.
+	// task's events and its mailbox.
 	ReplayWarnings []*ReplayWarning `protobuf:"bytes,32,rep,name=replay_warnings,json=replayWarnings,proto3" json:"replay_warnings,omitempty"`
-	// Set while the task is held, also during a trial run. The reason is set only if the caller may read the task's events.
+	// Set while the task is held, also during a trial run. The reason is set like `replay_warnings`.
 	Hold *TaskHold `protobuf:"bytes,33,opt,name=hold,proto3" json:"hold,omitempty"`
 	// For a dead letter that was run again: the id of the latest copy, which has the same mailbox. Needs feature level 6.
 	RerunId string `protobuf:"bytes,34,opt,name=rerun_id,json=rerunId,proto3" json:"rerun_id,omitempty"`
@@ -406,8 +406,10 @@ type TaskView struct {
 	UnfinishedRun string `protobuf:"bytes,35,opt,name=unfinished_run,json=unfinishedRun,proto3" json:"unfinished_run,omitempty"`
 	// The first occurrence that was skipped because of `unfinished_run`, in Unix milliseconds; 0 if none was.
 	SkippedSinceMs int64 `protobuf:"varint,36,opt,name=skipped_since_ms,json=skippedSinceMs,proto3" json:"skipped_since_ms,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// For dead letters: see `Result.public_error`.
+	DeadPublicError string `protobuf:"bytes,37,opt,name=dead_public_error,json=deadPublicError,proto3" json:"dead_public_error,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TaskView) Reset() {
@@ -692,6 +694,13 @@ func (x *TaskView) GetSkippedSinceMs() int64 {
 	return 0
 }
 
+func (x *TaskView) GetDeadPublicError() string {
+	if x != nil {
+		return x.DeadPublicError
+	}
+	return ""
+}
+
 // A `SubtaskQuestion` event of a root, with its number.
 type OpenSubtaskQuestion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -760,7 +769,7 @@ type GetTaskRequest struct {
 	IncludeHistory bool `protobuf:"varint,6,opt,name=include_history,json=includeHistory,proto3" json:"include_history,omitempty"`
 	// Return the failed attempts that the task's shard knows.
 	IncludeFailures bool `protobuf:"varint,7,opt,name=include_failures,json=includeFailures,proto3" json:"include_failures,omitempty"`
-	// Patterns like `Question.answerers`, which `is_answerer` compares with the caller.
+	// Patterns like `Question.answerers`, which `is_answerer` compares with the caller. For a question without any, pass `*`.
 	Answerers     []string `protobuf:"bytes,8,rep,name=answerers,proto3" json:"answerers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -865,8 +874,10 @@ type GetTaskResponse struct {
 	// Set if they were requested and the caller may read the task's events: the failed attempts of an unfinished task, or
 	// the last one of a dead letter. Those of an ended task are in `record`.
 	Failures []*AttemptFailure `protobuf:"bytes,5,rep,name=failures,proto3" json:"failures,omitempty"`
-	// The request has `answerers`, and they include the caller. The policy may still refuse an answer.
-	IsAnswerer    bool `protobuf:"varint,6,opt,name=is_answerer,json=isAnswerer,proto3" json:"is_answerer,omitempty"`
+	// The request has `answerers`, and the caller may answer a question of this task that has them.
+	IsAnswerer bool `protobuf:"varint,6,opt,name=is_answerer,json=isAnswerer,proto3" json:"is_answerer,omitempty"`
+	// Why `is_answerer` is false although `*` includes the caller: it is only the requester. Otherwise empty.
+	AnswerRefusal string `protobuf:"bytes,7,opt,name=answer_refusal,json=answerRefusal,proto3" json:"answer_refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -941,6 +952,13 @@ func (x *GetTaskResponse) GetIsAnswerer() bool {
 		return x.IsAnswerer
 	}
 	return false
+}
+
+func (x *GetTaskResponse) GetAnswerRefusal() string {
+	if x != nil {
+		return x.AnswerRefusal
+	}
+	return ""
 }
 
 type GetTaskTreeRequest struct {
@@ -2463,7 +2481,7 @@ type SendInputRequest struct {
 	// Required.
 	Content *Content `protobuf:"bytes,4,opt,name=content,proto3" json:"content,omitempty"`
 	// The event number of the question that this answers. If set, the input is refused while the task waits for the
-	// answer to another question. Default: the task's own question, or else the only open question of its descendants.
+	// answer to another question. Without it and a `name`, the input is refused if the task has had another question.
 	QuestionNumber uint32 `protobuf:"varint,5,opt,name=question_number,json=questionNumber,proto3" json:"question_number,omitempty"`
 	// Answers only a question with this `input_name`. If the task does not wait for one, it keeps the input until it does.
 	// At most 256 bytes. Not possible with `question_number`. Needs feature level 4.
@@ -4277,8 +4295,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"durability\x12)\n" +
 	"\x10check_duplicates\x18\x03 \x03(\rR\x0fcheckDuplicates\"<\n" +
 	"\x0fPublishResponse\x12)\n" +
-	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xde\n" +
-	"\n" +
+	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\x8a\v\n" +
 	"\bTaskView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12,\n" +
@@ -4323,7 +4340,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x04hold\x18! \x01(\v2\x15.agenthub.v1.TaskHoldR\x04hold\x12\x19\n" +
 	"\brerun_id\x18\" \x01(\tR\arerunId\x12%\n" +
 	"\x0eunfinished_run\x18# \x01(\tR\runfinishedRun\x12(\n" +
-	"\x10skipped_since_ms\x18$ \x01(\x03R\x0eskippedSinceMs\"g\n" +
+	"\x10skipped_since_ms\x18$ \x01(\x03R\x0eskippedSinceMs\x12*\n" +
+	"\x11dead_public_error\x18% \x01(\tR\x0fdeadPublicError\"g\n" +
 	"\x13OpenSubtaskQuestion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x128\n" +
 	"\bquestion\x18\x02 \x01(\v2\x1c.agenthub.v1.SubtaskQuestionR\bquestion\"\x99\x02\n" +
@@ -4335,7 +4353,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x0einclude_result\x18\x05 \x01(\bR\rincludeResult\x12'\n" +
 	"\x0finclude_history\x18\x06 \x01(\bR\x0eincludeHistory\x12)\n" +
 	"\x10include_failures\x18\a \x01(\bR\x0fincludeFailures\x12\x1c\n" +
-	"\tanswerers\x18\b \x03(\tR\tanswerers\"\x9f\x02\n" +
+	"\tanswerers\x18\b \x03(\tR\tanswerers\"\xc6\x02\n" +
 	"\x0fGetTaskResponse\x12)\n" +
 	"\x04task\x18\x01 \x01(\v2\x15.agenthub.v1.TaskViewR\x04task\x12)\n" +
 	"\x04wait\x18\x02 \x01(\v2\x15.agenthub.v1.TaskWaitR\x04wait\x12+\n" +
@@ -4343,7 +4361,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x06record\x18\x04 \x01(\v2\x17.agenthub.v1.TaskRecordR\x06record\x127\n" +
 	"\bfailures\x18\x05 \x03(\v2\x1b.agenthub.v1.AttemptFailureR\bfailures\x12\x1f\n" +
 	"\vis_answerer\x18\x06 \x01(\bR\n" +
-	"isAnswerer\"G\n" +
+	"isAnswerer\x12%\n" +
+	"\x0eanswer_refusal\x18\a \x01(\tR\ranswerRefusal\"G\n" +
 	"\x12GetTaskTreeRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\"Z\n" +

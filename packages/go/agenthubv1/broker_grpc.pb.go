@@ -73,7 +73,7 @@ type BrokerClient interface {
 	// then, and also for a while after RESOURCE_EXHAUSTED, which one reader may have caused.
 	ReadEventStreams(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReadEventStreamsRequest, ReadEventStreamsResponse], error)
 	// Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
-	// for both its payload and its events. Needs `Welcome.level` 4, like `ReserveCost` and `WakeTask`.
+	// to read both its mailbox and its events. Needs `Welcome.level` 4, like `ReserveCost` and `WakeTask`.
 	ReadJournal(ctx context.Context, in *ReadJournalRequest, opts ...grpc.CallOption) (*ReadJournalResponse, error)
 	// Reserves the estimated cost of a step, in the budget of the task's tree and in the throttles of its mailbox, until
 	// the step or the lease ends. RESOURCE_EXHAUSTED with the limit `task.budget` if the budget has no room.
@@ -343,7 +343,7 @@ type BrokerServer interface {
 	// then, and also for a while after RESOURCE_EXHAUSTED, which one reader may have caused.
 	ReadEventStreams(grpc.BidiStreamingServer[ReadEventStreamsRequest, ReadEventStreamsResponse]) error
 	// Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
-	// for both its payload and its events. Needs `Welcome.level` 4, like `ReserveCost` and `WakeTask`.
+	// to read both its mailbox and its events. Needs `Welcome.level` 4, like `ReserveCost` and `WakeTask`.
 	ReadJournal(context.Context, *ReadJournalRequest) (*ReadJournalResponse, error)
 	// Reserves the estimated cost of a step, in the budget of the task's tree and in the throttles of its mailbox, until
 	// the step or the lease ends. RESOURCE_EXHAUSTED with the limit `task.budget` if the budget has no room.

@@ -1139,7 +1139,9 @@ type Failed struct {
 	// With `retryable`: a service that the handler needs is unavailable. The task is postponed without using an attempt,
 	// for at least `retry_after_ms`, and the mailbox's circuit breaker counts the failure. It is an ordinary failure if
 	// the task has only one attempt, or has failed in this way for `delivery.maxOutageMs` since its last finished step.
-	Outage        bool `protobuf:"varint,7,opt,name=outage,proto3" json:"outage,omitempty"`
+	Outage bool `protobuf:"varint,7,opt,name=outage,proto3" json:"outage,omitempty"`
+	// Without `retryable`: the only text of the failure that end users get. See `Result.public_error`.
+	PublicError   string `protobuf:"bytes,8,opt,name=public_error,json=publicError,proto3" json:"public_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1221,6 +1223,13 @@ func (x *Failed) GetOutage() bool {
 		return x.Outage
 	}
 	return false
+}
+
+func (x *Failed) GetPublicError() string {
+	if x != nil {
+		return x.PublicError
+	}
+	return ""
 }
 
 type Released struct {
@@ -1314,7 +1323,7 @@ type Suspension struct {
 	Question *Content `protobuf:"bytes,1,opt,name=question,proto3" json:"question,omitempty"`
 	// Replaces the saved state. If unset, the saved state stays.
 	State *Content `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
-	// Makes the suspension a step with this id. The other fields require it.
+	// Makes the suspension a step with this id. The next four fields require it.
 	Step string `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`
 	// A JSON Schema for the answer, of at most 32 KiB. The broker refuses other answers.
 	Schema string `protobuf:"bytes,4,opt,name=schema,proto3" json:"schema,omitempty"`
@@ -1328,9 +1337,11 @@ type Suspension struct {
 	// In replay version 2, instead of all other fields.
 	Idle *Idle `protobuf:"bytes,8,opt,name=idle,proto3" json:"idle,omitempty"`
 	// See `Question.answerers`. Needs feature level 5.
-	Answerers     []string `protobuf:"bytes,9,rep,name=answerers,proto3" json:"answerers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Answerers []string `protobuf:"bytes,9,rep,name=answerers,proto3" json:"answerers,omitempty"`
+	// Instead of the answerers `requester` and `*`. A broker that does not know this field skips it, and admits the same callers.
+	AdmitsRequester bool `protobuf:"varint,10,opt,name=admits_requester,json=admitsRequester,proto3" json:"admits_requester,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Suspension) Reset() {
@@ -1424,6 +1435,13 @@ func (x *Suspension) GetAnswerers() []string {
 		return x.Answerers
 	}
 	return nil
+}
+
+func (x *Suspension) GetAdmitsRequester() bool {
+	if x != nil {
+		return x.AdmitsRequester
+	}
+	return false
 }
 
 // What a suspended handler waits for. The task is delivered again as soon as one of these has ended.
@@ -3394,7 +3412,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"payloadRef\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcd\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf0\x01\n" +
 	"\x06Failed\x12\x14\n" +
 	"\x05error\x18\x01 \x01(\tR\x05error\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12$\n" +
@@ -3402,7 +3420,8 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\apayload\x18\x04 \x01(\fR\apayload\x12!\n" +
 	"\fcontent_type\x18\x05 \x01(\tR\vcontentType\x12\x14\n" +
 	"\x05stack\x18\x06 \x01(\tR\x05stack\x12\x16\n" +
-	"\x06outage\x18\a \x01(\bR\x06outage\"\xad\x01\n" +
+	"\x06outage\x18\a \x01(\bR\x06outage\x12!\n" +
+	"\fpublic_error\x18\b \x01(\tR\vpublicError\"\xad\x01\n" +
 	"\bReleased\x12\x19\n" +
 	"\bafter_ms\x18\x01 \x01(\rR\aafterMs\x127\n" +
 	"\n" +
@@ -3410,7 +3429,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"suspension\x12!\n" +
 	"\fhold_mailbox\x18\x03 \x01(\bR\vholdMailbox\x12\x16\n" +
 	"\x06outage\x18\x04 \x01(\tR\x06outage\x12\x12\n" +
-	"\x04held\x18\x05 \x01(\tR\x04held\"\xc6\x02\n" +
+	"\x04held\x18\x05 \x01(\tR\x04held\"\xf1\x02\n" +
 	"\n" +
 	"Suspension\x120\n" +
 	"\bquestion\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\bquestion\x12*\n" +
@@ -3423,7 +3442,9 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"timeout_ms\x18\x06 \x01(\x04R\ttimeoutMs\x12\x1e\n" +
 	"\bsleep_ms\x18\a \x01(\x04H\x00R\asleepMs\x88\x01\x01\x12%\n" +
 	"\x04idle\x18\b \x01(\v2\x11.agenthub.v1.IdleR\x04idle\x12\x1c\n" +
-	"\tanswerers\x18\t \x03(\tR\tanswerersB\v\n" +
+	"\tanswerers\x18\t \x03(\tR\tanswerers\x12)\n" +
+	"\x10admits_requester\x18\n" +
+	" \x01(\bR\x0fadmitsRequesterB\v\n" +
 	"\t_sleep_ms\"f\n" +
 	"\x04Idle\x12\x14\n" +
 	"\x05waits\x18\x01 \x03(\tR\x05waits\x12\x1a\n" +

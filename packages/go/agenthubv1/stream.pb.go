@@ -707,8 +707,9 @@ type Question struct {
 	OpenedNumber uint32 `protobuf:"varint,7,opt,name=opened_number,json=openedNumber,proto3" json:"opened_number,omitempty"`
 	// An earlier event has shown this question. The handler has run since then, and the question is still open.
 	Repeated bool `protobuf:"varint,8,opt,name=repeated,proto3" json:"repeated,omitempty"`
-	// Who may answer, of those whom the policy allows it; empty means all of them. At most 32 patterns like the `who` of a
-	// rule, such as `group:clerks`. A pattern that begins with `!` excludes. At least one pattern is no exclusion.
+	// Who may answer; empty means `*`. At most 32 patterns: `requester`, or like the `who` of a rule, such as `group:clerks`.
+	// A pattern that begins with `!` excludes. At least one pattern is no exclusion. Under a policy, a caller needs `manage`
+	// on the mailbox, unless it may be the task's requester and matches a pattern other than `*`.
 	Answerers     []string `protobuf:"bytes,9,rep,name=answerers,proto3" json:"answerers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1013,7 +1014,7 @@ type StepError struct {
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// The error prevents retries.
 	Permanent bool `protobuf:"varint,3,opt,name=permanent,proto3" json:"permanent,omitempty"`
-	// The fields of the error as a JSON object of at most 8 KiB, or empty.
+	// The fields of the error as a JSON object of at most 8 KiB, or empty. Only for callers who may read the mailbox.
 	Fields string `protobuf:"bytes,4,opt,name=fields,proto3" json:"fields,omitempty"`
 	// The step has a retry policy, and no try follows. Only a replay of the dead letter discards the error.
 	Final bool `protobuf:"varint,5,opt,name=final,proto3" json:"final,omitempty"`
@@ -1021,8 +1022,10 @@ type StepError struct {
 	OutageMs *uint32 `protobuf:"varint,6,opt,name=outage_ms,json=outageMs,proto3,oneof" json:"outage_ms,omitempty"`
 	// Calls inside the step have followed the cause of this error, so a replay needs a confirmation. Set from feature level 6.
 	NeedsConfirmation bool `protobuf:"varint,7,opt,name=needs_confirmation,json=needsConfirmation,proto3" json:"needs_confirmation,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The `Failed.public_error` of an attempt that this error ends. At most 8 KiB.
+	PublicError   string `protobuf:"bytes,8,opt,name=public_error,json=publicError,proto3" json:"public_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StepError) Reset() {
@@ -1102,6 +1105,13 @@ func (x *StepError) GetNeedsConfirmation() bool {
 		return x.NeedsConfirmation
 	}
 	return false
+}
+
+func (x *StepError) GetPublicError() string {
+	if x != nil {
+		return x.PublicError
+	}
+	return ""
 }
 
 // The SDK has given the handler the outcome of a call that overlapped another call of its scope, or that was cancelled.
@@ -2130,7 +2140,7 @@ type AttemptFailure struct {
 	AtMs int64 `protobuf:"varint,3,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	// Truncated to 1 KiB.
 	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
-	// Truncated to 2 KiB.
+	// Truncated to 2 KiB. Only for callers who may read the mailbox.
 	Stack         string `protobuf:"bytes,5,opt,name=stack,proto3" json:"stack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3719,7 +3729,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"savesState\x12-\n" +
 	"\x12earlier_rejections\x18\x12 \x01(\rR\x11earlierRejectionsB\a\n" +
 	"\x05_costB\x11\n" +
-	"\x0f_retry_after_ms\"\xe4\x01\n" +
+	"\x0f_retry_after_ms\"\x87\x02\n" +
 	"\tStepError\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1c\n" +
@@ -3727,7 +3737,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x06fields\x18\x04 \x01(\tR\x06fields\x12\x14\n" +
 	"\x05final\x18\x05 \x01(\bR\x05final\x12 \n" +
 	"\toutage_ms\x18\x06 \x01(\rH\x00R\boutageMs\x88\x01\x01\x12-\n" +
-	"\x12needs_confirmation\x18\a \x01(\bR\x11needsConfirmationB\f\n" +
+	"\x12needs_confirmation\x18\a \x01(\bR\x11needsConfirmation\x12!\n" +
+	"\fpublic_error\x18\b \x01(\tR\vpublicErrorB\f\n" +
 	"\n" +
 	"_outage_ms\"\xb3\x01\n" +
 	"\bHandOver\x12\x0e\n" +

@@ -1001,15 +1001,20 @@ func (x *Input) GetOnBehalfOf() string {
 	return ""
 }
 
-// The principal that has sent an input, with its groups at that time.
+// The principal that has sent an input, with its groups and its permissions at that time.
 type InputSender struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Groups []string               `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
 	// The credentials may lack some groups, so every exclusion of a group applies.
 	HasUnknownGroups bool `protobuf:"varint,3,opt,name=has_unknown_groups,json=hasUnknownGroups,proto3" json:"has_unknown_groups,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The other fields say what a policy withholds. They refer to the task to which the input was sent, which may be a root.
+	LacksManage    bool `protobuf:"varint,4,opt,name=lacks_manage,json=lacksManage,proto3" json:"lacks_manage,omitempty"`
+	IsNotRequester bool `protobuf:"varint,5,opt,name=is_not_requester,json=isNotRequester,proto3" json:"is_not_requester,omitempty"`
+	// It has `manage` only because it may be the agent of the mailbox. For the task's descendants, it counts as a requester.
+	ManagesAsAgent bool `protobuf:"varint,6,opt,name=manages_as_agent,json=managesAsAgent,proto3" json:"manages_as_agent,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *InputSender) Reset() {
@@ -1059,6 +1064,27 @@ func (x *InputSender) GetGroups() []string {
 func (x *InputSender) GetHasUnknownGroups() bool {
 	if x != nil {
 		return x.HasUnknownGroups
+	}
+	return false
+}
+
+func (x *InputSender) GetLacksManage() bool {
+	if x != nil {
+		return x.LacksManage
+	}
+	return false
+}
+
+func (x *InputSender) GetIsNotRequester() bool {
+	if x != nil {
+		return x.IsNotRequester
+	}
+	return false
+}
+
+func (x *InputSender) GetManagesAsAgent() bool {
+	if x != nil {
+		return x.ManagesAsAgent
 	}
 	return false
 }
@@ -1364,6 +1390,9 @@ type Result struct {
 	FinishedAtMs int64             `protobuf:"varint,11,opt,name=finished_at_ms,json=finishedAtMs,proto3" json:"finished_at_ms,omitempty"`
 	Headers      map[string]string `protobuf:"bytes,12,rep,name=headers,proto3" json:"headers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	ContextId    string            `protobuf:"bytes,13,opt,name=context_id,json=contextId,proto3" json:"context_id,omitempty"`
+	// The message of a permanent error that the handler has raised, without its causes. Empty for any other failure. An end
+	// user, that is a task token or `#caller`, gets this text as `error`, or else a fixed text and no payload.
+	PublicError string `protobuf:"bytes,14,opt,name=public_error,json=publicError,proto3" json:"public_error,omitempty"`
 	// An uploaded result, instead of `payload`.
 	PayloadRef    *PayloadRef `protobuf:"bytes,31,opt,name=payload_ref,json=payloadRef,proto3" json:"payload_ref,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1487,6 +1516,13 @@ func (x *Result) GetHeaders() map[string]string {
 func (x *Result) GetContextId() string {
 	if x != nil {
 		return x.ContextId
+	}
+	return ""
+}
+
+func (x *Result) GetPublicError() string {
+	if x != nil {
+		return x.PublicError
 	}
 	return ""
 }
@@ -1699,11 +1735,14 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\vanswered_by\x18\x06 \x01(\tR\n" +
 	"answeredBy\x12 \n" +
 	"\fon_behalf_of\x18\a \x01(\tR\n" +
-	"onBehalfOf\"g\n" +
+	"onBehalfOf\"\xde\x01\n" +
 	"\vInputSender\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06groups\x18\x02 \x03(\tR\x06groups\x12,\n" +
-	"\x12has_unknown_groups\x18\x03 \x01(\bR\x10hasUnknownGroups\"\xcc\x01\n" +
+	"\x12has_unknown_groups\x18\x03 \x01(\bR\x10hasUnknownGroups\x12!\n" +
+	"\flacks_manage\x18\x04 \x01(\bR\vlacksManage\x12(\n" +
+	"\x10is_not_requester\x18\x05 \x01(\bR\x0eisNotRequester\x12(\n" +
+	"\x10manages_as_agent\x18\x06 \x01(\bR\x0emanagesAsAgent\"\xcc\x01\n" +
 	"\fContinuation\x12*\n" +
 	"\x05state\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\x05state\x12*\n" +
 	"\x06inputs\x18\x02 \x03(\v2\x12.agenthub.v1.InputR\x06inputs\x123\n" +
@@ -1722,7 +1761,7 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\x0fhandler_version\x18\x03 \x01(\rR\x0ehandlerVersion\"9\n" +
 	"\x06Repeat\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x1b\n" +
-	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\"\xa7\x04\n" +
+	"\ttime_zone\x18\x02 \x01(\tR\btimeZone\"\xca\x04\n" +
 	"\x06Result\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x12\n" +
@@ -1738,7 +1777,8 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\x0efinished_at_ms\x18\v \x01(\x03R\ffinishedAtMs\x12:\n" +
 	"\aheaders\x18\f \x03(\v2 .agenthub.v1.Result.HeadersEntryR\aheaders\x12\x1d\n" +
 	"\n" +
-	"context_id\x18\r \x01(\tR\tcontextId\x128\n" +
+	"context_id\x18\r \x01(\tR\tcontextId\x12!\n" +
+	"\fpublic_error\x18\x0e \x01(\tR\vpublicError\x128\n" +
 	"\vpayload_ref\x18\x1f \x01(\v2\x17.agenthub.v1.PayloadRefR\n" +
 	"payloadRef\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +

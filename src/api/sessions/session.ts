@@ -14,6 +14,7 @@ import type { AckTimer } from './ack-timer.ts';
 import { Attachments } from './attachments.ts';
 import { FIRST_ASSIGNED_NUMBER } from './binding-table.ts';
 import type { Caller } from '../../auth/access-control.ts';
+import { redactDelivery } from '../tasks/redaction.ts';
 import { SessionAuth } from './session-auth.ts';
 import { SessionClosing } from './session-closing.ts';
 import { SessionFrames } from './session-frames.ts';
@@ -432,6 +433,7 @@ export class Session implements LocalSession {
       if (!delivery.isResult) this.tasks.recordDelivery(lease.shard);
       delivery.lease = this.leases.add(lease);
     }
+    redactDelivery(delivery, this.auth.permissions);
     const unreadable = this.readsPayloadRefs ? undefined : inlineDelivery(delivery);
     if (unreadable) return this.withhold(lease, unreadablePayload(unreadable));
     if (!namespaceQuota.names.isDefault) {

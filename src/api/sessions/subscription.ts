@@ -12,6 +12,7 @@ import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { Action } from '../../auth/policy/permissions.ts';
 import type { Caller } from '../../auth/access-control.ts';
+import { redactDelivery } from '../tasks/redaction.ts';
 import type { NamespaceQuota } from '../quotas/namespace-quotas.ts';
 import { inlineDelivery } from '../../wire/native/tasks/payload-ref.ts';
 
@@ -202,10 +203,11 @@ export class Subscription implements LocalSession {
   }
 
   deliver(delivery: Delivery): void {
-    const { logger, broker, namespaceQuota } = this.options;
+    const { logger, broker, namespaceQuota, grant } = this.options;
     try {
       const { names } = namespaceQuota;
       if (!this.translate) return;
+      if (delivery.isResult) redactDelivery(delivery, grant.caller.currentPermissions());
       if (inlineDelivery(delivery)) return broker.metrics.copiesDropped.add();
       const { bytes, start, end, acceptedMs, isResult } = delivery;
       if (names.isDefault) this.send(this.translate(bytes, start, end, acceptedMs));

@@ -13,7 +13,8 @@ import { EventPage } from '../../wire/native/streams/event-page.ts';
 import type { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
 import type { Clock } from '../../std/clock.ts';
 import { mayReadOutput, refuseOutput } from './output-access.ts';
-import { requireListAccess } from './task-access.ts';
+import type { Reader } from './redaction.ts';
+import { readerOf, redactedPage } from './redaction.ts';
 
 /** How often an open reader's credentials and permissions are checked again, in milliseconds. */
 const REAUTHORIZE_MS = 1000;
@@ -27,7 +28,7 @@ export interface ReadOptions {
   readonly progress?: boolean;
   /** Skips the first page if it would be empty, for a caller that knows the task already. */
   readonly waitsAtFirst?: boolean;
-  /** Keeps the results of steps, which takes the permission to read the task's payload. Only without a signal. */
+  /** Keeps the results of steps, which takes the permission to read the mailbox. Only without a signal. */
   readonly results?: boolean;
 }
 
@@ -71,7 +72,9 @@ export class TaskEvents {
       let after = start;
       let place: LiveTask | undefined;
       let progressAtMs = progress || request.withProgress || progressOnly ? 0 : undefined;
-      let checked: { readonly requester: string | undefined; readonly at: number } | undefined;
+      let checked:
+        | { readonly requester: string | undefined; readonly reader: Reader; readonly at: number }
+        | undefined;
       while (!isAborted(signal)) {
         const wait = signal !== undefined && (waitsAtFirst || checked !== undefined);
         const read = await new Promise<EventsRead | undefined>((resolve, reject) => {
@@ -84,13 +87,15 @@ export class TaskEvents {
         });
         if (isAborted(signal)) return;
         if (!read) return refuseUnknown(caller, { mailbox, taskId }, after, clock.now());
-        const { page } = read;
         const requester = read.requester ?? checked?.requester;
         if (!checked || checked.requester !== requester || clock.elapsed() - checked.at >= REAUTHORIZE_MS) {
           authorize(caller, mailbox, requester, clock.now());
-          if (results && requester !== undefined) requireListAccess(caller, { mailbox, requester });
-          checked = { requester, at: clock.elapsed() };
+          if (results && requester !== undefined)
+            caller.require({ verb: 'read', resource: mailbox }, 'mailbox');
+          const reader = readerOf(caller.currentPermissions(), mailbox, requester ?? '');
+          checked = { requester, reader, at: clock.elapsed() };
         }
+        const page = redactedPage(read.page, checked.reader);
         const report = progressAtMs === undefined ? undefined : page.progress;
         if (page.count > 0 || !page.isLast) yield page.isLast || report ? unqualified(page, names) : page;
         if (page.isLast || (!signal && page.count === 0)) return;

@@ -12,6 +12,7 @@ import { endedState, isUnfinished } from '../../wire/native/tasks/task-state.ts'
 import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { TaskLookup } from './lookup.ts';
 import { mayReadOutput } from './output-access.ts';
+import { readerOf, redactRecord } from './redaction.ts';
 
 type HistoryBroker = Pick<Broker, 'cluster' | 'records' | 'shardOf'>;
 
@@ -45,8 +46,9 @@ export class TaskHistory {
       if (!view) throw error;
     });
     const result = record?.result;
-    if (!result || !mayReadOutput(caller.currentPermissions(), mailbox, result.requester))
-      return view ? response : lookUp();
+    const permissions = caller.currentPermissions();
+    if (!result || !mayReadOutput(permissions, mailbox, result.requester)) return view ? response : lookUp();
+    redactRecord(record, readerOf(permissions, mailbox, result.requester));
     response.record = record;
     if (view && view.acceptedAtMs > 0n) return response;
     const { type, requester, executor, attempts } = result;

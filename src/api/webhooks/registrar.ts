@@ -17,6 +17,7 @@ import type { Client } from '../client.ts';
 import type { TaskIdentity } from '../task-tokens/task-identity.ts';
 import { identityOf, notIdentifiable } from '../task-tokens/task-identity.ts';
 import { mayReadOutput, refuseOutput } from '../tasks/output-access.ts';
+import { readerOf } from '../tasks/redaction.ts';
 import type { PublishedTask, PublishTaskOptions } from '../tasks/publish-task.ts';
 import type { AllowList } from './allow-list.ts';
 import { urlProblem } from './allow-list.ts';
@@ -181,6 +182,11 @@ export class Registrar implements WebhookClient {
       id: random.token(16),
       webhook,
       owner: principal.name,
+      reader: readerOf(
+        this.#caller.currentPermissions(),
+        names.qualify(target.mailbox, 'mailbox'),
+        target.requester,
+      ),
       target: { ...target, namespace: names.namespace },
     };
   }

@@ -1,6 +1,7 @@
 import type { TaskAddress } from '../../core/task-name.ts';
 import type { GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { identityOf } from '../task-tokens/task-identity.ts';
+import type { Reader } from '../tasks/redaction.ts';
 import type { Webhook } from './webhook-client.ts';
 
 /** The mailbox, in the namespace of webhooks, that has one task for each {@link Subscription}. */
@@ -16,6 +17,8 @@ export interface Subscription {
   readonly webhook: Webhook;
   /** The principal that has registered the webhook. */
   readonly owner: string;
+  /** What the owner may see of the target's failures. Without it, the owner counts as an agent. */
+  readonly reader?: Reader;
   readonly target: Target;
 }
 

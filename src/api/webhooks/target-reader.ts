@@ -6,6 +6,8 @@ import { GetTaskRequestSchema, ReadEventsRequestSchema } from '../../wire/gen/ag
 import type { EventPage } from '../../wire/native/streams/event-page.ts';
 import type { Client } from '../client.ts';
 import { identityOf } from '../task-tokens/task-identity.ts';
+import type { Reader } from '../tasks/redaction.ts';
+import { redactedPage, redactResponse } from '../tasks/redaction.ts';
 import type { Subscription } from './subscription.ts';
 import { isTarget } from './subscription.ts';
 
@@ -14,12 +16,14 @@ export class TargetReader {
   readonly #subscription: Subscription;
   readonly #client: Client;
   readonly #hasHistory: boolean;
+  readonly #reader: Reader;
 
   /** @param client may read every task in the namespace of the target */
   constructor(subscription: Subscription, client: Client, hasHistory: boolean) {
     this.#subscription = subscription;
     this.#client = client;
     this.#hasHistory = hasHistory;
+    this.#reader = subscription.reader ?? 'agent';
   }
 
   /**
@@ -38,9 +42,10 @@ export class TargetReader {
   }
 
   /** The events of whichever task has the target's id. See {@link confirm}. */
-  events(after: number, signal: AbortSignal): AsyncIterable<EventPage> {
+  async *events(after: number, signal: AbortSignal): AsyncIterable<EventPage> {
     const { mailbox, taskId } = this.#subscription.target;
-    return this.#client.events(create(ReadEventsRequestSchema, { mailbox, taskId, after }), signal);
+    const request = create(ReadEventsRequestSchema, { mailbox, taskId, after });
+    for await (const page of this.#client.events(request, signal)) yield redactedPage(page, this.#reader);
   }
 
   /** Returns the target. Call this after reading the first page, because the id could be reused before that read. */
@@ -52,10 +57,11 @@ export class TargetReader {
     throw new HubError('unavailable', 'the history does not have the task yet');
   }
 
-  #get(): Promise<GetTaskResponse | undefined> {
+  async #get(): Promise<GetTaskResponse | undefined> {
     const { mailbox, taskId } = this.#subscription.target;
     const request = { mailbox, taskId, includeTask: true, includeResult: true, includeHistory: true };
-    return unless(['not_found'], this.#client.getTask(create(GetTaskRequestSchema, request)));
+    const found = await unless(['not_found'], this.#client.getTask(create(GetTaskRequestSchema, request)));
+    return found && redactResponse(found, this.#reader);
   }
 }
 

@@ -215,13 +215,19 @@ function deadLetterInfoOf({
   deadError,
   deadExecutor,
   deadStack,
+  deadPublicError,
   deadAtMs,
 }: ImportedTask): DeadLetterInfo | undefined {
   if (deadReason === '') return undefined;
   const reason = deadReason as DeadLetterReason;
   if (!DEAD_LETTER_REASONS.includes(reason))
     throw invalid('dead_reason', `must be one of ${DEAD_LETTER_REASONS.join(', ')}`);
-  const error = writeFailure({ error: deadError, executor: deadExecutor, stack: deadStack });
+  const error = writeFailure({
+    error: deadError,
+    executor: deadExecutor,
+    stack: deadStack,
+    publicError: deadPublicError,
+  });
   return { reason, error, at: Number(deadAtMs) };
 }
 

@@ -72,7 +72,7 @@ export function settleById(
   if (leaseTable.hasEnded(slot)) return false;
   leaseTable.abort(slot, `answered by ${by.executor}`);
   if (succeeded) transitions.succeed(slot, by.executor, by.payload, now);
-  else transitions.deadLetter(slot, 'rejected', error, now, by);
+  else transitions.deadLetter(slot, 'rejected', error, now, { ...by, publicError: error });
   return true;
 }
 

@@ -180,6 +180,7 @@ export function resultOf(found: Found): Result | undefined {
   const { id, type, requester, contextId } = fieldsOf(state, found.slot);
   return create(ResultSchema, {
     ...failure,
+    publicError: failure.publicError ?? '',
     taskId: id,
     type,
     requester,
@@ -268,9 +269,17 @@ function viewDeadLetter({
   reason,
   error: text,
   at,
-}: DeadLetterInfo): Pick<ViewMessage, 'deadReason' | 'deadError' | 'deadStack' | 'executor' | 'deadAtMs'> {
-  const { error, executor, stack } = readFailure(text);
-  return { deadReason: reason, deadError: error, deadStack: stack, executor, deadAtMs: milliseconds(at) };
+}: DeadLetterInfo): Pick<
+  ViewMessage,
+  'deadReason' | 'deadError' | 'deadPublicError' | 'deadStack' | 'executor' | 'deadAtMs'
+> {
+  const {
+    error: deadError,
+    publicError: deadPublicError = '',
+    stack: deadStack,
+    executor,
+  } = readFailure(text);
+  return { deadReason: reason, deadError, deadPublicError, deadStack, executor, deadAtMs: milliseconds(at) };
 }
 
 /** The state of a task in a slot. */

@@ -120,10 +120,12 @@ export async function runCommand(
     await output;
     if (code === 0) return spool.take();
     const what = killedBy === null ? `exited with code ${code}` : `was killed by ${killedBy}`;
-    const message = `the command ${what}${errorTail === '' ? '' : `: ${errorTail.trim().toWellFormed()}`}`;
+    const cause = errorTail.trim().toWellFormed();
+    const message = `the command ${what}${errorTail === '' ? '' : `: ${cause}`}`;
     if (code === EX_TEMPFAIL) throw new RetryLater(RETRY_LATER_MS, message, { holdMailbox });
     const isPermanent = code === EX_DATAERR || endedWithFinalError(code, errorTail);
-    const failure = isPermanent ? new PermanentError(message) : new Error(message);
+    // End users get the message of a permanent error, and stderr may have a stack trace.
+    const failure = isPermanent ? new PermanentError(`the command ${what}`, { cause }) : new Error(message);
     // The dead letter would show the stack trace of this function, which says nothing about the command.
     failure.stack = '';
     throw failure;

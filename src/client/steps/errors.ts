@@ -18,6 +18,7 @@ import { errorsIn, failureOf, typeOf } from '../workers/handler-error.ts';
 export interface RecordedError extends StepFailure {
   readonly fields: string;
   readonly final: boolean;
+  readonly publicError: string;
   readonly outageMs?: number | undefined;
 }
 
@@ -37,10 +38,12 @@ export function recordedErrorOf(error: unknown): RecordedError {
   const behind = standsFor.get(error as Error) ?? error;
   const inner = behind instanceof StepError ? behind : undefined;
   const type = inner?.type ?? truncated(typeOf(error), MAX_NAME_BYTES);
+  const failure = failureOf(error);
   return {
     type,
     message: truncated(messageOf(error), MAX_ERROR_BYTES - Buffer.byteLength(type)),
-    permanent: inner?.permanent ?? failureOf(error).kind === 'permanent',
+    permanent: inner?.permanent ?? failure.kind === 'permanent',
+    publicError: failure.kind === 'permanent' ? truncated(failure.publicError ?? '', MAX_ERROR_BYTES) : '',
     fields: fieldsOf(error instanceof StepError ? error.fields : error),
     final: errorsIn(error).some((one) => one instanceof StepError && one.final),
   };

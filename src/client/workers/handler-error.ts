@@ -20,6 +20,8 @@ export type Failure =
       readonly kind: 'attempt' | 'permanent';
       readonly text: string;
       readonly stack: string;
+      /** See `agenthub.v1.Failed.public_error`. */
+      readonly publicError?: string;
       /** Set if a model is unavailable: the delay that its provider has asked for, or 0. */
       readonly outageMs?: number;
     };
@@ -55,7 +57,9 @@ export function failureOf(error: unknown): Failure {
     const tree = treeOf(error);
     const classification = classify(tree) ?? { kind: 'attempt' };
     if (classification.kind === 'later') return classification;
-    return { kind: classification.kind, text: textOf(tree), stack: stackOf(tree) };
+    const failure = { kind: classification.kind, text: textOf(tree), stack: stackOf(tree) };
+    const publicError = failure.kind === 'permanent' ? publicErrorOf(tree) : '';
+    return publicError === '' ? failure : { ...failure, publicError };
   } catch {
     // A getter of the error has thrown.
     return { kind: 'attempt', text: messageOf(error), stack: '' };
@@ -143,6 +147,13 @@ function classifyGroup(members: readonly ErrorTree[]): Classification | undefine
     afterMs: classifications.reduce((longest, { afterMs }) => Math.max(longest, afterMs), 0),
     holdMailbox: classifications.some(({ holdMailbox }) => holdMailbox),
   };
+}
+
+/** The own message of the outermost `PermanentError`, or ''. Its causes and wrappers are not meant for end users. */
+function publicErrorOf({ error, members, cause }: ErrorTree): string {
+  if (error instanceof PermanentError) return messageOf(error);
+  if (error instanceof StepError) return error.publicError;
+  return [...members, ...(cause ? [cause] : [])].map(publicErrorOf).find((text) => text !== '') ?? '';
 }
 
 /** Whether the error says that the caller has cancelled an operation. */

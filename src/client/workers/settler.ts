@@ -107,6 +107,7 @@ export class Settler {
     retryAfterMs: number,
     stack = '',
     isOutage = false,
+    publicError = '',
   ): void {
     if (!delivery.held) return this.stopped(delivery);
     this.open();
@@ -119,6 +120,7 @@ export class Settler {
       stack,
       delivery.cost,
       isOutage,
+      truncateMessage(publicError),
     );
     this.added(delivery);
   }
@@ -161,9 +163,17 @@ export class Settler {
   /** Settles a task whose handler has thrown. `onExhausted` is called if that has used the task's last attempt. */
   threw(delivery: Delivery, failure: Failure, onExhausted?: () => void): void {
     if (failure.kind === 'later') return this.released(delivery, failure.afterMs);
-    const { kind, text, stack, outageMs } = failure;
+    const { kind, text, stack, outageMs, publicError } = failure;
     if (onExhausted && delivery.held) this.watchNext(onExhausted);
-    this.failed(delivery, text, kind === 'attempt', outageMs ?? 0, stack, outageMs !== undefined);
+    this.failed(
+      delivery,
+      text,
+      kind === 'attempt',
+      outageMs ?? 0,
+      stack,
+      outageMs !== undefined,
+      publicError,
+    );
   }
 
   /**

@@ -75,6 +75,7 @@ export function nativeResult(
     outcome: outcomeOf(message.status),
     executor: message.executorAgentId,
     error: message.errorMessage,
+    publicError: message.status === TaskStatus.FAILED ? message.errorMessage : '',
     attempts: 1,
     finishedAtMs: timeOf(message.completedAt, now),
     contextId: '',

@@ -15,7 +15,10 @@ CODES: dict[int, grpc.StatusCode] = {code.value[0]: code for code in grpc.Status
 
 
 class PermanentError(Exception):
-    """Raised by a handler if a retry can't succeed. The task is dead-lettered at once."""
+    """Raised by a handler if a retry can't succeed. The task is dead-lettered at once.
+
+    End users get the message, so attach other exceptions with `raise ... from`. Only agents get such a cause.
+    """
 
 
 class InvalidResultError(PermanentError):

@@ -8,7 +8,16 @@ from dataclasses import dataclass
 
 import grpc
 
-from agenthub._base.errors import HubError, InvalidOutput, PermanentError, RetryLater, StepMisuse, Suspended
+from agenthub._base.errors import (
+    HubError,
+    InvalidOutput,
+    InvalidResultError,
+    LargePayloadError,
+    PermanentError,
+    RetryLater,
+    StepMisuse,
+    Suspended,
+)
 from agenthub._tasks.messages import Payload, TaskFailedError
 from agenthub._tasks.step_errors import AnswerTimeout, StepError, failure_of
 
@@ -102,6 +111,28 @@ def is_suspension(error: BaseException, ancestors: Ancestors = ()) -> bool:
 def describe(error: BaseException) -> str:
     """`Class: message`, followed by its causes after `: `, with the members of a group separated by `; `."""
     return valid_unicode(describe_chain(error, ()))[:ERROR_CHARS]
+
+
+def message_of(error: BaseException) -> str:
+    if isinstance(error, BaseExceptionGroup):
+        # The text of a group only counts its members.
+        return "; ".join(f"{type(each).__name__}: {message_of(each)}" for each in error.exceptions)
+    try:
+        return str(error)
+    except Exception:  # noqa: BLE001 - a faulty `__str__` must not hide the error.
+        return ""
+
+
+def public_error_of(error: BaseException, ancestors: Ancestors = ()) -> str:
+    """The own message of the outermost `PermanentError`, or ''. Its causes and wrappers are not meant for end users."""
+    if failure := failure_of(error):
+        return failure.public_error
+    if isinstance(error, (InvalidOutput, InvalidResultError, LargePayloadError, StepMisuse)):
+        return ""
+    if isinstance(error, PermanentError):
+        return valid_unicode(message_of(error))[:ERROR_CHARS]
+    texts = (public_error_of(each, (*ancestors, error)) for each in inner_errors(error, ancestors))
+    return next(filter(None, texts), "")
 
 
 def stack_of(error: BaseException) -> str:

@@ -169,6 +169,8 @@ class Result(TypedMessage):
     outcome: Outcome
     error: str
     """Why the task did not succeed."""
+    public_error: str
+    """The part of `error` that end users may see: the message of the handler's `PermanentError`, or ''."""
     attempts: int
     """How often the task was delivered."""
     finished_at_ms: int

@@ -31,6 +31,8 @@ class StepError(Exception):
 
     outage_ms: int | None = None
     """Set if a model was unavailable to an adapter: the delay that its provider has asked for, or 0."""
+    public_error = ""
+    """The message of the function's `PermanentError`, which end users get if this error is not caught."""
 
     def __init__(
         self,
@@ -96,6 +98,7 @@ def step_error(name: str, recorded: stream_pb2.StepError) -> StepError:
         parsed = None
     fields = parsed if isinstance(parsed, dict) else None
     error = StepError(name, recorded.type, recorded.message, recorded.permanent, fields=fields, final=recorded.final)
+    error.public_error = recorded.public_error
     if recorded.HasField("outage_ms"):
         error.outage_ms = recorded.outage_ms
     return error

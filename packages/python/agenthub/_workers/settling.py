@@ -20,7 +20,15 @@ from agenthub._connection.transfers import Transfer
 from agenthub._payloads.upload import Upload
 from agenthub._requests.large_results import AUTO_UPLOAD_HEADER
 from agenthub._steps.outages import COMPENSATED
-from agenthub._tasks.failures import classify, describe, is_cancellation, is_suspension, stack_of, unreadable_of
+from agenthub._tasks.failures import (
+    classify,
+    describe,
+    is_cancellation,
+    is_suspension,
+    public_error_of,
+    stack_of,
+    unreadable_of,
+)
 from agenthub._tasks.tracing import Span
 from agenthub._workers.forwarding import encode_result, needs_upload, upload_of
 from agenthub._workers.running_job import RunningJob
@@ -142,6 +150,7 @@ def failure_settlement(
     if not classified.retry_later_ms:
         settlement.failed.error, settlement.failed.stack = describe(error), stack_of(error)
         settlement.failed.retryable = not classified.permanent
+        settlement.failed.public_error = public_error_of(error) if classified.permanent else ""
         if outage := job.outage:
             if outage.is_final:
                 settlement.failed.retryable, settlement.failed.error = False, f"{COMPENSATED}: {describe(error)}"

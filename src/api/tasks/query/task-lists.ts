@@ -7,16 +7,18 @@ import { pageSize } from '../../../broker/queries/page.ts';
 import type { Reach } from '../../../broker/queries/tasks/reach.ts';
 import type { ShardPage, ShardTasks } from '../../../broker/queries/tasks/shard-tasks.ts';
 import { BROADCAST, deadMailbox, replyMailbox, sourceMailbox } from '../../../core/mailbox-name.ts';
-import { checkQualified } from '../../../core/namespace.ts';
+import { bareName, checkQualified } from '../../../core/namespace.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { HubError, invalid } from '../../../std/errors.ts';
 import { HOLD_LEVEL } from '../../../wire/feature-level.ts';
 import type * as pb from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { ListTasksResponseSchema, TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { TextMatcher } from '../../../wire/native/search/text-matcher.ts';
 import { END_STATES, UNFINISHED_STATES } from '../../../wire/native/tasks/task-state.ts';
 import { maySeeDetails, redact } from '../lookup.ts';
 import { mayReadOutput } from '../output-access.ts';
+import { readerOf, redactRecord } from '../redaction.ts';
 import {
   defaultRequesterOf,
   isRequestedBy,
@@ -168,8 +170,7 @@ export class TaskLists {
     const began = clock.elapsed();
     const search = (query: pb.SearchTasksRequest): Promise<pb.SearchTasksResponse> =>
       index.search(this.caller.names.namespace, query);
-    const mayRead = ({ result }: TaskRecord): boolean =>
-      result !== undefined && mayReadOutput(permissions, result.to, result.requester);
+    const mayRead = (record: TaskRecord): boolean => redactFound(record, permissions, request);
     const page = mayReadAllMatches(permissions, request)
       ? await search({ ...request, pageSize: pageSize(request.pageSize) })
       : await readablePage(request, { search, mayRead, clock });
@@ -190,8 +191,30 @@ function redactListed(view: pb.TaskView, permissions: Permissions, reach: Reach 
   return redact(view, permissions);
 }
 
+/** Redacts a record that a search has found. Returns whether the principal may get it: an error that is hidden must not match. */
+function redactFound(
+  record: TaskRecord,
+  permissions: Permissions,
+  { text, ignoreCase }: pb.SearchTasksRequest,
+): boolean {
+  const { task, result } = record;
+  if (!result || !mayReadOutput(permissions, result.to, result.requester)) return false;
+  const reader = readerOf(permissions, result.to, result.requester);
+  redactRecord(record, reader);
+  if (text === '' || reader !== 'end user') return true;
+  const matcher = new TextMatcher(text, ignoreCase);
+  return [task?.payload, result.payload, Buffer.from(result.publicError)].some(
+    (part) => part && matcher.matches(part),
+  );
+}
+
 /** Whether the principal may read every ended task that passes these filters. */
-function mayReadAllMatches(permissions: Permissions, { mailbox, requester }: pb.SearchTasksRequest): boolean {
+function mayReadAllMatches(
+  permissions: Permissions,
+  { mailbox, requester, text }: pb.SearchTasksRequest,
+): boolean {
+  if (text !== '' && permissions.ownRequester !== '' && bareName(requester) === permissions.ownRequester)
+    return false;
   return (
     permissions.may({ verb: 'read', resource: BROADCAST }) ||
     (requester !== '' && permissions.may({ verb: 'read', resource: replyMailbox(requester) })) ||

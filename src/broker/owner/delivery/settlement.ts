@@ -95,10 +95,13 @@ function applyVerdict(
   const error = textOf(bytes, scan.errorStart, scan.errorEnd);
   const stack = textOf(bytes, scan.stackStart, scan.stackEnd);
   const by = { executor: leaseTable.executor(slot), payload: payloadIn(bytes, scan), stack };
-  if (scan.retryable && !isOutage) health.failed(slot);
-  if (!scan.retryable) transitions.deadLetter(slot, 'rejected', error, now, by);
-  else if (isOutage) transitions.postpone(slot, error, scan.retryAfterMs, now, by);
-  else transitions.retry(slot, error, scan.retryAfterMs, now, by);
+  if (!scan.retryable) {
+    const publicError = textOf(bytes, scan.publicErrorStart, scan.publicErrorEnd);
+    return transitions.deadLetter(slot, 'rejected', error, now, { ...by, publicError });
+  }
+  if (isOutage) return transitions.postpone(slot, error, scan.retryAfterMs, now, by);
+  health.failed(slot);
+  transitions.retry(slot, error, scan.retryAfterMs, now, by);
 }
 
 /** Writes the question or the wait of a suspension. Returns the error if it can never be stored, and throws any other. */

@@ -85,12 +85,13 @@ export function claimantOf({ tasks }: StateView, slot: number): Claimant {
 export function deadLetterOutcome(state: StateView, slot: number): ResultOutcome | undefined {
   const deadLetter = state.deadLetters.get(slot);
   if (deadLetter === undefined) return undefined;
-  const { error, executor } = readFailure(deadLetter.error);
+  const { error, publicError = '', executor } = readFailure(deadLetter.error);
   const isExpired = deadLetter.reason === 'deadline' || deadLetter.reason === 'retention';
   return {
     to: addresseeOf(state, slot),
     outcome: state.isCutOff(slot) ? Outcome.cancelled : isExpired ? Outcome.expired : Outcome.failed,
     error,
+    publicError,
     executor,
     attempts: state.tasks.attempts[slot]!,
     finishedAtMs: deadLetter.at,

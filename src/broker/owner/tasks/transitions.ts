@@ -63,6 +63,8 @@ export interface Failure {
   readonly payload: ResultPayload | undefined;
   /** The stack trace of a failure. */
   readonly stack?: string;
+  /** See `agenthub.v1.Result.public_error`. */
+  readonly publicError?: string;
 }
 
 const NO_EXECUTOR: Failure = { executor: '', payload: undefined };
@@ -123,7 +125,8 @@ export class Transitions {
   succeed(slot: number, executor: string, output: ResultPayload | undefined, now: number): void {
     const { state, leaseTable, outbox } = this.options;
     const why = outbox.keepError(slot, output);
-    if (why !== '') return this.deadLetter(slot, 'rejected', why, now, { executor, payload: output });
+    if (why !== '')
+      return this.deadLetter(slot, 'rejected', why, now, { executor, payload: output, publicError: why });
     if (state.tasks.kind[slot] === Kind.task)
       this.completed(this.typeOf(slot), now, state.tasks.accepted[slot], leaseTable.since(slot));
     this.finish(slot, Outcome.succeeded, executor, '', output, now);
@@ -523,7 +526,8 @@ export class Transitions {
     }
     const counts = !expired;
     const attempts = leaseTable.attempts(slot) + (counts ? 1 : 0);
-    const ended = this.outcomeOf(slot, outcome, by.executor, error, now, attempts);
+    const publicError = truncateMessage(by.publicError ?? '');
+    const ended = { ...this.outcomeOf(slot, outcome, by.executor, error, now, attempts), publicError };
     const isPosted = outbox.sendResult(slot, ended, by.payload, trees.end(slot, ended));
     endedTasks.add(slot, ended, by.payload, isPosted, failure);
     logWriter.record.deadLetter(
@@ -532,7 +536,7 @@ export class Transitions {
       slot,
       leaseTable.lastKnownDelivery(slot),
       reason,
-      failureText(attempt, by.payload),
+      failureText(attempt, by),
       counts,
     );
     logWriter.touch();
@@ -661,8 +665,8 @@ function lossOf(state: ShardState, slot: number): Loss {
 }
 
 /** The text of a dead letter. Its error includes the payload of the failure, if that is text. */
-function failureText({ error, executor, stack }: FailedAttempt, payload: ResultPayload | undefined): string {
+function failureText({ error, executor, stack }: FailedAttempt, { payload, publicError }: Failure): string {
   const details = payload ? outputText(payload) : '';
   const message = [error, details].filter((part) => part !== '').join('\n');
-  return writeFailure({ error: message, executor, stack });
+  return writeFailure({ error: message, executor, stack, publicError });
 }

@@ -98,6 +98,7 @@ function exportFields(
     deadError: failure.error,
     deadExecutor: failure.executor,
     deadStack: failure.stack,
+    deadPublicError: failure.publicError ?? '',
     deadAtMs: milliseconds(deadLetter?.at ?? 0),
   });
 }

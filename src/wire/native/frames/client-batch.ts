@@ -54,6 +54,7 @@ export interface Suspension {
   readonly schema?: string;
   readonly inputName?: string;
   readonly answerers?: readonly string[];
+  readonly admitsRequester?: boolean;
   readonly timeoutMs?: number;
   readonly sleepMs?: number;
   /** A serialized `agenthub.v1.Idle`. */
@@ -209,6 +210,7 @@ export class SettleWriter extends BatchWriter {
     stack = '',
     cost?: number,
     isOutage = false,
+    publicError = '',
   ): void {
     const { writer } = this;
     const start = this.item(bytes, lease, 0x1a);
@@ -229,6 +231,10 @@ export class SettleWriter extends BatchWriter {
       writer.string(stack);
     }
     if (isOutage) writeOptional(writer, 0x38, 1);
+    if (publicError.length > 0) {
+      writer.u8(0x42);
+      writer.string(publicError);
+    }
     this.done(start, cost);
   }
 
@@ -272,6 +278,7 @@ export class SettleWriter extends BatchWriter {
     writeOptional(writer, 0x38, sleepMs);
     if (idle !== undefined) writeMessages(writer, 0x42, [idle]);
     for (const pattern of suspension.answerers ?? []) writeText(writer, 0x4a, pattern);
+    writeOptional(writer, 0x50, suspension.admitsRequester ? 1 : undefined);
     writer.setLength(length);
     this.done(start, cost);
   }

@@ -274,6 +274,8 @@ export class SettlementScan {
   errorEnd = 0;
   stackStart = 0;
   stackEnd = 0;
+  publicErrorStart = 0;
+  publicErrorEnd = 0;
   retryable = false;
   /** The minimum time before a failed or released task is delivered again; 0 for the default. */
   retryAfterMs = 0;
@@ -308,6 +310,8 @@ export class SettlementScan {
     this.errorEnd = 0;
     this.stackStart = 0;
     this.stackEnd = 0;
+    this.publicErrorStart = 0;
+    this.publicErrorEnd = 0;
     this.retryable = false;
     this.retryAfterMs = 0;
     this.suspension = undefined;
@@ -385,6 +389,11 @@ export class SettlementScan {
         this.stackStart = inner.start;
         this.stackEnd = inner.stop;
       } else if (inner.field === 7) this.isOutage = inner.value !== 0;
+      else if (inner.field === 8) {
+        inner.expectBytes('failed.public_error');
+        this.publicErrorStart = inner.start;
+        this.publicErrorEnd = inner.stop;
+      }
     }
   }
 

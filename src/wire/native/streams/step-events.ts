@@ -44,6 +44,7 @@ function checkStep({ id, name, key, state, error, result }: Step, chunkBytes: nu
   if (name === '' && state !== StepState.DISCARDED) throw invalid('step.name', 'is required');
   if (state === StepState.FAILED && !error) throw invalid('step.error', 'is required if the step has failed');
   if (error) checkLength(error.type + error.message, MAX_ERROR_BYTES, 'step.error');
+  if (error) checkLength(error.publicError, MAX_ERROR_BYTES, 'step.error.public_error');
   if (error?.fields) checkErrorFields(error.fields);
   checkResult(result, chunkBytes, 'step.result');
 }
@@ -65,8 +66,13 @@ export function checkWait({
   timeoutMs,
   sleepMs,
   answerers,
+  admitsRequester,
 }: Suspension): void {
-  const hasOptions = schema !== '' || inputName !== '' || timeoutMs > 0n || answerers.length > 0;
+  if ((answerers.length > 0 || admitsRequester) && !question) throw invalid('answerers', 'need a question');
+  if (answerers.length > 0 && admitsRequester)
+    throw invalid('admits_requester', 'is not possible with answerers');
+  if (answerers.length > 0) checkAnswerers(answerers);
+  const hasOptions = schema !== '' || inputName !== '' || timeoutMs > 0n;
   if (step === '' && !hasOptions && sleepMs === undefined) return;
   checkStepId(step, 'step');
   if (sleepMs !== undefined && (question || hasOptions))
@@ -74,7 +80,6 @@ export function checkWait({
   if (timeoutMs > MAX_WAIT_MS) throw invalid('timeout_ms', 'must be at most ten years');
   if ((sleepMs ?? 0n) > MAX_WAIT_MS) throw invalid('sleep_ms', 'must be at most ten years');
   checkLength(inputName, MAX_NAME_BYTES, 'input_name');
-  if (answerers.length > 0) checkAnswerers(answerers);
   checkSchema(schema);
 }
 
@@ -111,6 +116,16 @@ export function needsReplayLevel({ event }: StreamEvent): boolean {
 export function needsJournal(event: StreamEvent): boolean {
   const kind = EventKind[event.event.case ?? 'end'];
   return isOfStep(event) || FROM_OUTSIDE.has(kind) || OF_REPLAY_LEVEL.has(kind);
+}
+
+/** Whether a serialized `agenthub.v1.ReadEventsResponse` has a step. Decodes no event. */
+export function hasStepEvent(response: Uint8Array): boolean {
+  let isFound = false;
+  list.open(response, 0, response.length);
+  while (!isFound && list.next())
+    isFound = list.field === 1 && response[list.start]! >>> 3 === EventKind.step;
+  list.close();
+  return isFound;
 }
 
 /** Writes a list of events without the results of their steps. */

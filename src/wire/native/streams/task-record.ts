@@ -29,7 +29,14 @@ const RecordField = {
   sealed: 12,
   warnings: 13,
 } as const;
-const ResultField = { requester: 4, payload: 7, error: 9, finishedAt: 11, headers: 12 } as const;
+const ResultField = {
+  requester: 4,
+  payload: 7,
+  error: 9,
+  finishedAt: 11,
+  headers: 12,
+  publicError: 14,
+} as const;
 
 /** How many bytes of headers a truncated task or result keeps, and as many of its other fields. */
 const MAX_METADATA_BYTES = 16 * 1024;
@@ -172,7 +179,8 @@ export function withErrorsReplaced(source: RecordSource, text: string): RecordSo
   const writer = new ByteWriter(512);
   scanner.open(result, 0, result.length);
   for (let at = 0; scanner.next(); at = scanner.at)
-    if (scanner.field !== ResultField.error) writer.bytes(result, at, scanner.at);
+    if (scanner.field !== ResultField.error && scanner.field !== ResultField.publicError)
+      writer.bytes(result, at, scanner.at);
   scanner.close();
   writeTextField(writer, ResultField.error, text);
   return { ...source, result: writer.take(), failures, warnings };

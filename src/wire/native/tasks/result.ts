@@ -16,6 +16,8 @@ export interface ResultOutcome {
   readonly outcome: number;
   readonly executor: string;
   readonly error: string;
+  /** See `agenthub.v1.Result.public_error`. */
+  readonly publicError?: string | undefined;
   readonly attempts: number;
   /** Unix milliseconds. */
   readonly finishedAtMs: number;
@@ -131,6 +133,7 @@ function writeOutcome(writer: ByteWriter, outcome: ResultOutcome, output: Result
   number(writer, 5, outcome.outcome);
   text(writer, 6, outcome.executor);
   text(writer, 9, outcome.error);
+  text(writer, 14, outcome.publicError ?? '');
   number(writer, 10, outcome.attempts);
   number(writer, 11, Math.floor(outcome.finishedAtMs));
   if (!output) return;

@@ -26,9 +26,20 @@ test('an error message can not forge the executor', () => {
   });
 });
 
+test('only the public error is read as such, whatever the other parts contain', () => {
+  const text = fc.string({
+    unit: fc.constantFrom('a', '\n', '\n\u001epublic error: ', '\n\u001eexecutor: '),
+  });
+  fc.assert(
+    fc.property(fc.record({ error: text, executor: text, stack: text, publicError: text }), (failure) => {
+      expect(readFailure(writeFailure(failure)).publicError ?? '').toBe(failure.publicError);
+    }),
+  );
+});
+
 test('the longest text fits into the 16-bit length of a record field', () => {
   const long = '€'.repeat(100_000);
-  const text = writeFailure({ error: long, executor: long, stack: long });
+  const text = writeFailure({ error: long, executor: long, stack: long, publicError: long });
   expect(Buffer.byteLength(text)).toBeLessThan(2 ** 16);
   expect(readFailure(text).stack).toHaveLength(8192);
 });

@@ -8,7 +8,15 @@ import json
 from agenthub._base.errors import StepMisuse
 from agenthub._base.logs import log
 from agenthub._payloads.values import well_formed
-from agenthub._tasks.failures import chain_of, classify, is_cancellation, is_suspension, unreadable_of
+from agenthub._tasks.failures import (
+    chain_of,
+    classify,
+    is_cancellation,
+    is_suspension,
+    message_of,
+    public_error_of,
+    unreadable_of,
+)
 from agenthub._tasks.step_errors import StepError, failure_of
 from agenthub._workers.steps.branches import current_branch, is_cancelling
 from agenthub._workers.steps.run import Run
@@ -49,6 +57,7 @@ def recorded_error(run: Run, scope: Scope, error: BaseException) -> stream_pb2.S
         permanent=classified.permanent or is_final,
         fields=fields_of(error) if is_ordered else "",
         final=is_final,
+        public_error=shortened(public_error_of(error), ERROR_BYTES) if classified.permanent else "",
     )
 
 
@@ -68,16 +77,6 @@ def fields_of(error: BaseException) -> str:
     sizes = itertools.accumulate(len(each) + 1 for each in members)
     kept = [each for each, size in zip(members, sizes, strict=True) if size < FIELDS_BYTES]
     return "{" + ",".join(kept) + "}" if kept else ""
-
-
-def message_of(error: BaseException) -> str:
-    if isinstance(error, BaseExceptionGroup):
-        # The text of a group only counts its members.
-        return "; ".join(f"{type(each).__name__}: {message_of(each)}" for each in error.exceptions)
-    try:
-        return str(error)
-    except Exception:  # noqa: BLE001 - a faulty `__str__` must not hide the error.
-        return ""
 
 
 def shortened(text: str, max_bytes: int) -> str:
