@@ -130,6 +130,25 @@ export const acceptedCalls = stateFeature('"inputPatch"', booking([9], { before:
   [{ hour: 9, room: 'before' }, '9 before'],
 ]);
 
+/** From 0.8.0 on, the step `timeout` ends an agent where its time ran out, although a later run has time left. */
+export const agentTimeouts = stateFeature(
+  'Too late',
+  ({ durable }) =>
+    async (context, when) => {
+      const abort = new AbortController();
+      const pay = toolOf(() => (abort.abort(new DOMException('Too late', 'TimeoutError')), 'paid'));
+      const model = scriptedModel([call('pay')], ['Done.']);
+      const options = { model, prompt, tools: { pay }, stopWhen: isStepCount(2), abortSignal: abort.signal };
+      const outcome = await generateText(durable(context, options)).then(
+        ({ text }) => text,
+        ({ name }) => context.step('fallback', () => `${name} ${when}`),
+      );
+      await context.ask('go on?');
+      return [outcome];
+    },
+  ['TimeoutError before'],
+);
+
 /** A backup has these features. */
 export const ADAPTER_FEATURES: Features = { statePatches, hookNotes };
 

@@ -6,7 +6,7 @@ import { DEPLOY_FEATURES } from './deploy-features.ts';
 import type { Clients, Features, Setting, Stored } from './features.ts';
 import { CACHE_BYTES, FEATURES } from './features.ts';
 import { JOURNAL_FEATURES } from './journal-features.ts';
-import { FEATURES_OF_0_6, FEATURES_OF_0_7 } from './later-features.ts';
+import { FEATURES_OF_0_6, FEATURES_OF_0_7, FEATURES_OF_0_8 } from './later-features.ts';
 import { poll, RetryingHttpClient, whenAvailable } from './polling.ts';
 import { REPLAY_FEATURES } from './replay-features.ts';
 import { reportOf } from './report.ts';
@@ -27,6 +27,7 @@ export function featuresOf(release: Release): Features {
     ...(level >= 6 && { ...DEPLOY_FEATURES, ...ADAPTER_FEATURES }),
     ...(release.isAtLeast('0.6.0') && FEATURES_OF_0_6),
     ...(release.isAtLeast('0.7.0') && FEATURES_OF_0_7),
+    ...(release.isAtLeast('0.8.0') && FEATURES_OF_0_8),
   };
 }
 

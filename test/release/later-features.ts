@@ -3,13 +3,13 @@ import { expect } from '@jest/globals';
 import type * as Chat from '../../src/client/chat/index.ts';
 import type { Hub, TaskRef } from '../../src/client/index.ts';
 import { Broker } from '../../src/client/index.ts';
-import { acceptedCalls, largeContexts, rejectedCalls } from './adapter-features.ts';
+import { acceptedCalls, agentTimeouts, largeContexts, rejectedCalls } from './adapter-features.ts';
 import type { Feature, Features } from './features.ts';
 import type { Handler } from './handlers.ts';
 import { finish, runUntilHeld, work } from './handlers.ts';
 import { openPage } from './journals/pages.ts';
 import { poll } from './polling.ts';
-import { record, untilState } from './task-views.ts';
+import { lookUp, record, untilState } from './task-views.ts';
 
 /** Only the `HandOver` with the id `idle/` tells a later run that the parent has waited for its child. */
 const idleParents: Feature = ({ to }) => {
@@ -98,7 +98,24 @@ const shortenedTurns: Feature<TaskRef[]> = ({ to, version }) => {
   };
 };
 
+/** A run of a schedule that somebody has started by hand. */
+const manualRuns: Feature<string> = ({ to }) => {
+  const schedule = { mailbox: to, taskId: 'report' };
+  return {
+    async store({ hub }) {
+      await hub.publish({ to, id: schedule.taskId, repeat: { cron: '0 0 1 1 *' }, retain: true });
+      return (await hub.call(Broker.method.runSchedule, schedule)).id;
+    },
+    read: ({ hub }, id) => lookUp(hub, { mailbox: to, id }),
+    async resume({ hub }, id) {
+      expect(await finish(hub, { mailbox: to, id }, async (_context, when) => [when])).toEqual(['after']);
+    },
+  };
+};
+
 /** A backup has these features. */
 export const FEATURES_OF_0_6: Features = { idleParents, shortenedTurns, largeContexts };
 /** A backup has these features too. */
 export const FEATURES_OF_0_7: Features = { rejectedCalls, acceptedCalls };
+/** A backup has these features too. */
+export const FEATURES_OF_0_8: Features = { agentTimeouts, manualRuns };

@@ -31,6 +31,7 @@ const VALIDATORS: Program = {
   environment: 'pydantic-ai',
   mailboxes: ['rejected', 'changed_type', 'converted'],
 };
+const TIMEOUTS: Program = { file: 'timeouts.py', environment: 'pydantic-ai', mailboxes: ['timed_out'] };
 
 const taskIn = (mailbox: string): TaskRef => ({ mailbox, id: 'task' });
 
@@ -138,5 +139,14 @@ describe.each(RELEASES.filter((each) => each.isAtLeast('0.7.0')))('the validator
     expect((await infoIn('converted'))!.replayWarnings).toMatchObject([{ kind: 'converted' }]);
     expect(await finish('converted')).toBe(5);
     expect((await infoIn('converted'))!.replayWarnings).toMatchObject([{ kind: 'converted' }]);
+  });
+});
+
+describe.each(RELEASES.filter((each) => each.isAtLeast('0.8.0')))('an agent of $name', (release) => {
+  const { hub, finish } = upgradeFrom(release, TIMEOUTS);
+
+  test('that has timed out does so again', async () => {
+    expect((await hub().steps(taskIn('timed_out'))).map(({ name }) => name)).toContain('timed-out');
+    expect(await finish('timed_out')).toEqual(['fallback before']);
   });
 });
