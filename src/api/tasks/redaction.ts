@@ -1,5 +1,5 @@
 /** Removes the details of failures that a reader of a task's output may not see. */
-import { create, toBinary } from '@bufbuild/protobuf';
+import { toBinary } from '@bufbuild/protobuf';
 import type { Permissions } from '../../auth/policy/permissions.ts';
 import { deadMailbox, sourceMailbox } from '../../core/mailbox-name.ts';
 import { bareName } from '../../core/namespace.ts';
@@ -8,7 +8,6 @@ import { decode } from '../../wire/codec/decode.ts';
 import type { GetTaskResponse, TaskView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { ReadEventsResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { AttemptFailure, StreamEvent, TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { StepErrorSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { Outcome, ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Delivery } from '../../wire/native/frames/delivery.ts';
@@ -82,7 +81,7 @@ export function redactedPage(page: EventPage, reader: Reader): EventPage {
     if (event.case === 'end' && event.value.result) redactResult(event.value.result, reader);
     if (event.case !== 'step' || !event.value.error) continue;
     const { error } = event.value;
-    event.value.error = reader === 'agent' ? { ...error, fields: '' } : create(StepErrorSchema);
+    event.value.error = reader === 'agent' ? { ...error, fields: '' } : undefined;
   }
   const bytes = asBuffer(toBinary(ReadEventsResponseSchema, response));
   return new EventPage(page.firstNumber, page.count, page.isLast, bytes);
