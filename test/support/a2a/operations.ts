@@ -59,7 +59,8 @@ export const A2A_OPERATIONS = Object.keys(
   requestsFor({ mailbox: '', taskId: '', webhook: '' }),
 ) as A2aOperation[];
 
-function requestsFor({ taskId, webhook: url }: A2aSubject) {
+/** The requests of each operation: the route of REST, and the parameters in 1.0 and in 0.3. */
+export function requestsFor({ taskId, webhook: url }: A2aSubject) {
   const send = {
     params: {
       message: { messageId: 'm', role: 'ROLE_USER', parts: [{ text: 'hi' }] },
@@ -150,7 +151,8 @@ function grpcOutcome(
   });
 }
 
-const REQUEST_TYPES: Readonly<Record<string, string>> = {
+/** The types of requests that are not named after their operation. */
+export const REQUEST_TYPES: Readonly<Record<string, string>> = {
   SendStreamingMessage: 'SendMessageRequest',
   CreateTaskPushNotificationConfig: 'TaskPushNotificationConfig',
 };
