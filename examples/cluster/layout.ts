@@ -1,4 +1,5 @@
 /** The ports and command lines of three NATS servers, three brokers and an indexer. */
+import { randomUUID } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isFree } from '../demo/http-port.ts';
@@ -23,9 +24,11 @@ export async function layOut(folder: string, firstPort: number): Promise<Layout>
     freePorts(4322),
     freePorts(6322),
   ]);
+  // A server that joins through a route port sees all tasks.
+  const password = randomUUID();
   const nats = natsPorts.map(async (port, index) => {
     const name = `nats-${index + 1}`;
-    const routes = routePorts.map((route) => `nats://${local(route)}`);
+    const routes = routePorts.map((route) => `nats://route:${password}@${local(route)}`);
     const config = {
       server_name: name,
       listen: local(port),
@@ -34,6 +37,7 @@ export async function layOut(folder: string, firstPort: number): Promise<Layout>
       cluster: {
         name: 'agenthub',
         listen: local(routePorts[index]!),
+        authorization: { user: 'route', password },
         routes,
         ping_interval: '2s',
         ping_max: 3,
