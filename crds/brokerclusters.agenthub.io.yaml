@@ -959,6 +959,9 @@ spec:
                         - ClusterIP
                         - NodePort
                         - LoadBalancer
+                    allowAnonymous:
+                      description: Confirms that a cluster with `auth.anonymous` is open to everyone who reaches a Service of the type `NodePort` or `LoadBalancer`, or one with `externalIPs`, also through `patches`.
+                      type: boolean
                     port:
                       default: 50051
                       description: Port of the gRPC services.
@@ -1504,6 +1507,10 @@ spec:
                     - rule: "!(self.anonymous && (has(self.jwt) || has(self.serviceAccounts) || has(self.clientCertificates)))"
                       message: "anonymous admits every client: remove it, or remove jwt, serviceAccounts and clientCertificates"
                       fieldPath: .anonymous
+                    - rule: (!has(self.jwt) || has(self.policy) || (has(self.jwt.requiredClaims) && self.jwt.requiredClaims.size() > 0)) || (oldSelf.hasValue() && !(!has(oldSelf.value().jwt) || has(oldSelf.value().policy) || (has(oldSelf.value().jwt.requiredClaims) && oldSelf.value().jwt.requiredClaims.size() > 0)))
+                      optionalOldSelf: true
+                      message: "auth.jwt lets every user of the issuer read all tasks: set auth.policy, or auth.jwt.requiredClaims"
+                      fieldPath: .jwt
                   type: object
                   properties:
                     anonymous:
@@ -1561,6 +1568,10 @@ spec:
                         - rule: has(self.jwksUrl) || !has(self.ca)
                           message: ca is for the certificate of jwksUrl; remove it, or give jwksUrl
                           fieldPath: .ca
+                        - rule: (!has(self.requireNamespace) || self.requireNamespace) || (oldSelf.hasValue() && !(!has(oldSelf.value().requireNamespace) || oldSelf.value().requireNamespace))
+                          optionalOldSelf: true
+                          message: "a token without its tenant is always refused: remove this field, and name such users in auth.namespaces"
+                          fieldPath: .requireNamespace
                       type: object
                       properties:
                         issuer:
@@ -1622,7 +1633,7 @@ spec:
                             - secretName
                           description: "CAs that sign the certificate of jwksUrl. Default: the system root CAs."
                         requiredClaims:
-                          description: "Claims that a token must have, each with its accepted values: `{ hd: [example.org] }`. With a public issuer, set this or `policy`."
+                          description: "Claims that a token must have, each with its accepted values: `{ hd: [example.org] }`. Required unless `auth.policy` is set."
                           type: object
                           additionalProperties:
                             minItems: 1
@@ -1650,7 +1661,7 @@ spec:
                           minLength: 1
                           maxLength: 253
                         requireNamespace:
-                          description: Whether a token that lacks its namespace claim, or the groups that decide its namespace, is refused unless a rule for the platform names it. Otherwise it is confined to the default namespace. Needs an image of 0.4.0.
+                          description: "Can only be true: a token without its tenant is always refused. Brokers with an image before 0.9.0 need this field for that."
                           type: boolean
                         clockSkewSeconds:
                           default: 30
@@ -1710,7 +1721,7 @@ spec:
                       required:
                         - issuer
                     serviceAccounts:
-                      description: Accepts pods with the token of their service account. To read the API server's signing keys, brokers get a token without any other permissions.
+                      description: "Accepts pods with the token of their service account: those in the cluster's namespace, and others with `policy`, `namespaces` or `namespaced`. To read the API server's signing keys, brokers get a token without any other permissions."
                       type: object
                       properties:
                         audience:
@@ -2060,6 +2071,10 @@ spec:
                 - rule: "!has(self.expose) || !self.auth.anonymous || self.expose.allowAnonymous"
                   message: "with auth.anonymous, everyone who reaches the proxy can publish and read tasks: remove auth.anonymous, or set expose.allowAnonymous"
                   fieldPath: .expose
+                - rule: (!self.auth.anonymous || self.service.type == 'ClusterIP' || (has(self.service.allowAnonymous) && self.service.allowAnonymous)) || (oldSelf.hasValue() && !(!oldSelf.value().auth.anonymous || oldSelf.value().service.type == 'ClusterIP' || (has(oldSelf.value().service.allowAnonymous) && oldSelf.value().service.allowAnonymous)))
+                  optionalOldSelf: true
+                  message: "with auth.anonymous, everyone who reaches a load balancer or a node can publish and read tasks: remove auth.anonymous, or set service.allowAnonymous"
+                  fieldPath: .service.type
                 - rule: "!has(self.expose) || !has(self.expose.http) || !self.expose.http.administration || (!self.auth.anonymous && has(self.auth.policy))"
                   message: "expose.http.administration needs authentication and a policy that says who may administer: set auth.policy, and do not set auth.anonymous"
                   fieldPath: .expose.http.administration

@@ -17,11 +17,24 @@ export interface Rule {
   readonly reason?: 'FieldValueInvalid' | 'FieldValueForbidden' | 'FieldValueRequired';
   /** The field that the message refers to, such as `.maxReplicas`. */
   readonly fieldPath?: string;
+  /** Whether the rule also applies to new objects, for which `oldSelf` has no value. */
+  readonly optionalOldSelf?: boolean;
 }
 
 /** Adds rules to a schema. Call it last, as schemas that are derived from others lose the rules. */
 export function withRules<T extends z.ZodType>(schema: T, ...rules: readonly Rule[]): T {
   return schema.meta({ ...schema.meta(), 'x-kubernetes-validations': rules });
+}
+
+/**
+ * A rule that stored objects may violate, which the operator then reports. They can still be changed: otherwise an API
+ * server may also refuse their status and their scale.
+ *
+ * @param holds the condition in CEL, for the name of the object
+ */
+export function laterRule(holds: (self: string) => string, rest: Omit<Rule, 'rule'>): Rule {
+  const rule = `(${holds('self')}) || (oldSelf.hasValue() && !(${holds('oldSelf.value()')}))`;
+  return { rule, optionalOldSelf: true, ...rest };
 }
 
 /** Makes a value immutable after the object was created. */

@@ -2,6 +2,7 @@ import { z } from 'zod';
 import { HELD_LEVELS } from '../../src/wire/feature-level.ts';
 import {
   immutable,
+  laterRule,
   stringMap,
   objectName,
   passThrough,
@@ -10,7 +11,7 @@ import {
   secretKey,
   section,
 } from './schema.ts';
-import { auth, tls } from './spec/access.ts';
+import { ANONYMOUS_SERVICE, auth, tls } from './spec/access.ts';
 import { autoscaling } from './spec/autoscaling.ts';
 import { backup, restore, RESTORE_RULES } from './spec/backup.ts';
 import { expose, UNPROTECTED_ADMINISTRATION } from './spec/expose.ts';
@@ -49,6 +50,12 @@ const service = section(
       .enum(['ClusterIP', 'NodePort', 'LoadBalancer'])
       .default('ClusterIP')
       .describe('Type of the Service.'),
+    allowAnonymous: z
+      .boolean()
+      .optional()
+      .describe(
+        'Confirms that a cluster with `auth.anonymous` is open to everyone who reaches a Service of the type `NodePort` or `LoadBalancer`, or one with `externalIPs`, also through `patches`.',
+      ),
     port: z.int().min(1).max(65_535).default(50_051).describe('Port of the gRPC services.'),
     httpPort: z
       .int()
@@ -342,6 +349,11 @@ export const specSchema = withRules(
       'with auth.anonymous, everyone who reaches the proxy can publish and read tasks: remove auth.anonymous, or set expose.allowAnonymous',
     fieldPath: '.expose',
   },
+  laterRule(
+    (self) =>
+      `!${self}.auth.anonymous || ${self}.service.type == 'ClusterIP' || (has(${self}.service.allowAnonymous) && ${self}.service.allowAnonymous)`,
+    { message: ANONYMOUS_SERVICE, fieldPath: '.service.type' },
+  ),
   {
     rule: '!has(self.expose) || !has(self.expose.http) || !self.expose.http.administration || (!self.auth.anonymous && has(self.auth.policy))',
     message: `expose.http.administration ${UNPROTECTED_ADMINISTRATION}`,

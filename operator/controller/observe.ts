@@ -15,8 +15,9 @@ import {
   reloadsAgentToken,
 } from '../plan/context.ts';
 import type { OptionalKinds } from '../plan/context.ts';
-import type { NatsKeys } from '../plan/nats/keys.ts';
+import type { NatsKeys, NatsSecretData } from '../plan/nats/keys.ts';
 import { NATS_KEYS } from '../plan/nats/keys.ts';
+import { hasRoutes, routePasswords } from '../plan/nats/routes.ts';
 import type { SecretView, Snapshot } from '../plan/snapshot.ts';
 import { containerProblem, viewPod } from '../plan/pod-view.ts';
 import type { PodObject, PodView } from '../plan/pod-view.ts';
@@ -183,6 +184,7 @@ export class Observer {
       blockers,
       token: () => this.newToken(),
       natsSeed: newNatsSeed,
+      routePasswords: () => routePasswordsOf(cluster, secrets),
     };
     return { snapshot, addressOf: (pod) => addressOf(pod.name) };
   }
@@ -237,6 +239,7 @@ export class Observer {
       ...(cluster.spec.nats.managed === undefined
         ? []
         : [nameOf.natsCredentials(cluster), nameOf.natsSystem(cluster)]),
+      ...(hasRoutes(cluster) ? [nameOf.natsRoutes(cluster)] : []),
       ...(imageDefaults(cluster, this.#options.defaultImages).pullSecrets ?? []),
       ...secretReferences(cluster).map(({ name }) => name),
       ...pods.flatMap((pod) => certificateOf(pod) ?? []),
@@ -374,7 +377,7 @@ export function text(secret: SecretObject | undefined, key: string): string | un
 }
 
 /** The public keys in the Secrets of managed NATS; `undefined` if one of the two Secrets has no valid seed. */
-function natsKeysOf(
+export function natsKeysOf(
   cluster: BrokerCluster,
   secrets: ReadonlyMap<string, SecretObject>,
 ): NatsKeys | undefined {
@@ -391,6 +394,18 @@ function natsKeysOf(
     rotation: text(credentials, NATS_KEYS.rotation) ?? '',
     system,
   };
+}
+
+/** The route passwords for the seeds in the Secrets of managed NATS. */
+export function routePasswordsOf(
+  cluster: BrokerCluster,
+  secrets: ReadonlyMap<string, SecretObject>,
+): NatsSecretData {
+  const credentials = secrets.get(nameOf.natsCredentials(cluster));
+  return routePasswords(
+    [NATS_KEYS.seed, NATS_KEYS.next, NATS_KEYS.former].map((key) => text(credentials, key) ?? ''),
+    text(secrets.get(nameOf.natsSystem(cluster)), NATS_KEYS.seed) ?? '',
+  );
 }
 
 /** Reduces a Secret to what a plan may know. */

@@ -249,6 +249,12 @@ export class Reconciler {
       await attempt(`Secret ${secret.metadata.name}`, () => this.#create(secret, signal));
       observer.forget(cluster);
     }
+    const { addRoutePasswords: stringData } = planned;
+    if (stringData !== undefined) {
+      const at = { namespace: cluster.metadata.namespace, name: childName.natsRoutes(cluster) };
+      observer.forget(cluster);
+      await attempt(`Secret ${at.name}`, () => kube.patch(SECRET, at, { stringData }, { signal }));
+    }
     for (const patch of planned.relabel) {
       const what = `the labels and annotations of ${patch.object.kind} ${patch.object.metadata.name}`;
       await attempt(what, () => patchMetadata(kube, patch, signal), true);

@@ -5,6 +5,7 @@ import { find } from './snapshot.ts';
 import type { Snapshot } from './snapshot.ts';
 import { areBrokersLabelled } from './in-service.ts';
 import { indexerHasMetrics } from './indexer.ts';
+import { routeKeys } from './nats/routes.ts';
 import { spareNodes } from './nats/spread.ts';
 import { imageHistory } from './image-history.ts';
 import { desiredImages, originalImages, usableImages } from './images.ts';
@@ -33,6 +34,7 @@ export function contextOf(snapshot: Snapshot): Context {
     mountsTokens: snapshot.tokensRevision !== undefined,
     hasCa: secrets[nameOf.certificate(cluster)]?.keys.includes('ca.crt'),
     natsKeys,
+    routeKeys: routeKeys(snapshot),
     natsCertificate: secrets[spec.nats.managed?.tls?.secretName ?? '']?.fingerprint,
     natsVolumes,
     natsClaimSize: find(children, 'StatefulSet', nameOf.nats(cluster))?.spec?.volumeClaimTemplates?.[0]?.spec

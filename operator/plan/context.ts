@@ -44,6 +44,8 @@ export interface Context {
   readonly hasCa?: boolean | undefined;
   /** The public keys of users of managed NATS; undefined until their Secrets exist. */
   readonly natsKeys: NatsKeys | undefined;
+  /** The keys of the route passwords that new NATS servers present; they require the first one. */
+  readonly routeKeys?: readonly string[] | undefined;
   /** A fingerprint of the certificate of the managed NATS servers, which read it only at startup. */
   readonly natsCertificate?: string | undefined;
   /** The existing volumes of the managed NATS servers. */
@@ -121,6 +123,8 @@ export const nameOf = {
   natsCredentials: ({ metadata }: BrokerCluster): string => `${metadata.name}-nats-credentials`,
   /** The Secret with the credential of administrators of managed NATS. */
   natsSystem: ({ metadata }: BrokerCluster): string => `${metadata.name}-nats-system`,
+  /** The Secret with the passwords of the routes between managed NATS servers. */
+  natsRoutes: ({ metadata }: BrokerCluster): string => `${metadata.name}-nats-routes`,
   /** The Secret with the certificate of the brokers: the one in the spec, or the one from cert-manager. */
   certificate: ({ metadata, spec }: BrokerCluster): string => spec.tls?.secretName ?? `${metadata.name}-tls`,
   monitoring: ({ metadata }: BrokerCluster): string => metadata.name,
@@ -148,7 +152,7 @@ export const NATS_PREFIX = 'agenthub';
 export const PAUSE_UPDATE = 'agenthub.io/pause-update';
 /** Any new value restarts all brokers and NATS servers, one at a time. */
 export const RESTART = 'agenthub.io/restart';
-/** Any new value rotates the brokers' credential for managed NATS. */
+/** Any new value rotates the brokers' credential for managed NATS, and the password of its routes. */
 export const ROTATE_NATS = 'agenthub.io/rotate-nats-credentials';
 /** Any new value revokes all generated agent tokens, and generates another one. */
 export const REVOKE_TOKENS = 'agenthub.io/revoke-agent-tokens';
@@ -171,6 +175,8 @@ export const IMAGE_HISTORY = 'agenthub.io/image-history';
 export const REVISION = 'agenthub.io/revision';
 /** On pods of NATS servers: a fingerprint of the nodes that were spare when the pod was created. */
 export const SPARE_NODES = 'agenthub.io/spare-nodes';
+/** On pods of NATS servers: the key of the route password that the server requires. */
+export const ROUTE_KEY = 'agenthub.io/route-key';
 /** The volume of brokers with `spec.webhookSecrets`. */
 export const WEBHOOK_VOLUME = 'webhook-secrets';
 

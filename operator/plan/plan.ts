@@ -8,16 +8,19 @@ import { childrenOf } from './resources/children.ts';
 import { invalidConfig } from './resources/config-validation.ts';
 import { isOfExposure, isOfIndexer, nameOf, PAUSE, PAUSE_UPDATE, ROTATE_NATS } from './context.ts';
 import type { Context } from './context.ts';
+import { awaitsAuthentication, withPrivateServices } from './exposure/anonymous.ts';
 import { refusedAdministration, rejectedRoutes, unavailableKinds } from './exposure/blockers.ts';
 import { exceededLevel } from './feature-level.ts';
 import { keptImageEvents } from './images.ts';
 import { planIndexer } from './indexer.ts';
+import { changesImage, unrestrictedIssuer } from './issuer.ts';
 import { eventsOf } from './status/events.ts';
 import type { PlannedEvent } from './status/events.ts';
 import { natsDowngradeEvents, refusedNatsDowngrade } from './nats/downgrade.ts';
-import type { RotationStep } from './nats/keys.ts';
+import type { NatsSecretData, RotationStep } from './nats/keys.ts';
 import type { Rotation } from './nats/rotation.ts';
 import { planNatsRotation } from './nats/rotation.ts';
+import { lostRoutePassword, missingRoutePasswords } from './nats/routes.ts';
 import { claimsToExpand, failedExpansions, smallVolumes } from './nats/volumes.ts';
 import { podHealth } from './status/pod-health.ts';
 import type { PodView } from './pod-view.ts';
@@ -52,7 +55,7 @@ import { settingsInEffect } from './status/in-effect.ts';
 import { tokenPatches } from './tokens/owners.ts';
 
 /**
- * The actions of one reconcile, in this order: adopt, create, relabel, apply, enlarge, write the status, rotate, place, evacuate and
+ * The actions of one reconcile, in this order: adopt, create, add passwords, relabel, apply, enlarge, write the status, rotate, place, evacuate and
  * keep, remove.
  */
 export interface Plan {
@@ -60,6 +63,8 @@ export interface Plan {
   readonly adopt: readonly KubeObject[];
   /** Objects that are created once and never updated. */
   readonly create: readonly Child[];
+  /** Passwords to add to the Secret of the routes. */
+  readonly addRoutePasswords?: NatsSecretData | undefined;
   /** Changes of labels and annotations that no apply makes. */
   readonly relabel: readonly MetadataPatch[];
   /** Objects in their desired state. Those that already match need no API call. */
@@ -106,9 +111,11 @@ export function plan(observed: Snapshot): Plan {
       cluster.spec.pools.map(({ name }) => poolState(snapshot, name)),
     ),
   ];
+  const issuer = unrestrictedIssuer(context);
+  const refusesImage = issuer.length > 0 && changesImage(snapshot, context);
   const unavailable = unavailableKinds(context);
   // While new pods would fail to start, none is created or replaced, and existing ones keep running.
-  const waitsFor = prerequisite(missing.length + create.length, invalid.length);
+  const waitsFor = prerequisite(missing.length + create.length, invalid.length > 0 || refusesImage);
   const frozen = waitsFor !== undefined;
   const paused = cluster.metadata.annotations[PAUSE] === 'true';
   const all = [...Object.values(snapshot.pods).flat(), ...snapshot.natsPods];
@@ -118,7 +125,8 @@ export function plan(observed: Snapshot): Plan {
     const planned = planPool(context, pool, poolState(snapshot, pool.name), now, obstacles);
     return paused || conflicts.length > 0 ? withoutActions(planned, cluster) : planned;
   });
-  const nats = natsState(context, snapshot, waitsFor);
+  const lostPassword = lostRoutePassword(snapshot);
+  const nats = natsState(context, snapshot, lostPassword.length > 0 ? 'the route password' : waitsFor);
   const placement = planPlacement(cluster, snapshot.children, snapshot.placement);
   const orphanedPools = findOrphanedPools(snapshot, placement.inForce, pools);
   const rotation: Rotation | undefined =
@@ -131,6 +139,12 @@ export function plan(observed: Snapshot): Plan {
     });
   const indexer = planIndexer(cluster, pools, frozen);
   const restore = planRestore(context, snapshot, { pools, placement });
+  // Existing routes keep serving while the desired ones can't be created.
+  const withExposure = unavailable.length === 0 && !awaitsAuthentication(snapshot);
+  const { objects: wanted, blockers: refusedServices } = withPrivateServices(
+    snapshot,
+    childrenOf(context, pools, { withIndexer: indexer === 'apply', withExposure }),
+  );
   const input: ConditionInput = {
     now,
     cluster,
@@ -150,7 +164,10 @@ export function plan(observed: Snapshot): Plan {
     blockers: [
       ...snapshot.blockers,
       ...missing,
+      ...issuer,
       ...invalid,
+      ...refusedServices,
+      ...lostPassword,
       ...missingPullSecrets(context, all, snapshot.secrets),
       ...(snapshot.refused ?? []),
       ...failedExpansions(cluster, snapshot.natsVolumes ?? []),
@@ -176,12 +193,10 @@ export function plan(observed: Snapshot): Plan {
   // The objects of a deleted cluster must be removed first: they have the same names, and old tokens.
   if (input.former.length > 0) return { ...NO_ACTIONS, status, events, requeueAfterMs: BUSY_MS };
   if (conflicts.length > 0) return { ...NO_ACTIONS, status, events, requeueAfterMs: BLOCKED_MS };
-  // Existing routes keep serving while the desired ones can't be created.
-  const withExposure = unavailable.length === 0;
-  const wanted = childrenOf(context, pools, { withIndexer: indexer === 'apply', withExposure });
   return {
     adopt: snapshot.orphans ?? [],
     create: create.map((secret) => withInheritedMetadata(cluster, secret)),
+    addRoutePasswords: missingRoutePasswords(snapshot),
     relabel: [
       ...inServicePatches(snapshot),
       ...tokenPatches(cluster, snapshot.dependents ?? []),
@@ -240,9 +255,9 @@ const NO_ACTIONS = {
 } as const;
 
 /** The prerequisite that new pods are missing; undefined if they can start. */
-function prerequisite(missingSecrets: number, configErrors: number): string | undefined {
+function prerequisite(missingSecrets: number, isInvalid: boolean): string | undefined {
   if (missingSecrets > 0) return 'required Secrets';
-  return configErrors > 0 ? 'a valid configuration' : undefined;
+  return isInvalid ? 'a valid configuration' : undefined;
 }
 
 /** Removes the planned actions, so that the status and Events of a paused cluster don't report them. */

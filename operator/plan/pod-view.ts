@@ -1,7 +1,7 @@
 import type { Capacity } from '../../src/wire/documents/capacity.ts';
 import { controllerOf } from '../api/object.ts';
 import type { KubeObject } from '../api/object.ts';
-import { REVISION, SPARE_NODES, WEBHOOK_VOLUME } from './context.ts';
+import { REVISION, ROUTE_KEY, SPARE_NODES, WEBHOOK_VOLUME } from './context.ts';
 import { parseTime } from './format.ts';
 
 interface ContainerStatus {
@@ -118,6 +118,8 @@ export interface PodView {
   readonly projectedSecrets?: readonly string[];
   /** Its annotation {@link SPARE_NODES}. */
   readonly spareNodes?: string | undefined;
+  /** Its annotation {@link ROUTE_KEY}. */
+  readonly routeKey?: string | undefined;
   readonly reports: BrokerReports;
   /** Whether it runs, but the brokers report that it has lost its peers. See `withPartitions`. */
   readonly isCutOff?: boolean;
@@ -187,6 +189,7 @@ export function viewPod(
       .flatMap(({ projected }) => projected?.sources ?? [])
       .flatMap(({ secret }) => secret?.name ?? []),
     spareNodes: metadata.annotations?.[SPARE_NODES],
+    routeKey: metadata.annotations?.[ROUTE_KEY],
     pullSecrets: spec?.imagePullSecrets?.map(({ name }) => name),
     reports,
     nodeLostSince,

@@ -4,7 +4,7 @@ import type { KubeObject } from '../api/object.ts';
 import type { JobView } from './backup/job-view.ts';
 import { nameOf } from './context.ts';
 import type { OptionalKinds, VolumeView } from './context.ts';
-import type { NatsKeys } from './nats/keys.ts';
+import type { NatsKeys, NatsSecretData } from './nats/keys.ts';
 import type { PodProblem, PodView } from './pod-view.ts';
 import type { PoolState, StatefulSetObject } from './pools/pool.ts';
 import type { Blocker } from './status/input.ts';
@@ -73,6 +73,8 @@ export interface Snapshot {
   readonly token: () => string;
   /** Generates the seed of a new NATS user. */
   readonly natsSeed: () => string;
+  /** Derives the route passwords from the existing seeds. */
+  readonly routePasswords: () => NatsSecretData;
 }
 
 /** The StatefulSet and the pods of a pool. */

@@ -365,6 +365,35 @@ describe('the validation of spec.expose', () => {
   });
 });
 
+describe('the validation of access', () => {
+  const auth = { anonymous: true };
+  const jwt = { issuer: 'https://id.example.org', jwksUrl: 'https://id.example.org/keys' };
+  const policy = { secretName: 'policy' };
+  const create = (spec: object) =>
+    send({ apiVersion: 'agenthub.io/v1alpha1', kind: 'BrokerCluster', metadata: { name: 'guarded' }, spec });
+
+  test.each([
+    [{ auth, service: { type: 'LoadBalancer' } }, 'set service.allowAnonymous'],
+    [{ auth, service: { type: 'NodePort', allowAnonymous: false } }, 'set service.allowAnonymous'],
+    [{ auth: { jwt } }, 'set auth.policy'],
+    [{ auth: { jwt: { ...jwt, requiredClaims: {}, namespaceClaim: 'tenant' } } }, 'set auth.policy'],
+    [{ auth: { policy, jwt: { ...jwt, requireNamespace: false } } }, 'remove this field'],
+  ])('refuses %j', async (spec, message) => {
+    await expect(create(spec)).rejects.toThrow(message);
+  });
+
+  test.each([
+    { auth },
+    { service: { type: 'LoadBalancer' } },
+    { auth, service: { type: 'LoadBalancer', allowAnonymous: true } },
+    { auth: { policy, jwt: { ...jwt, requireNamespace: true } } },
+    { auth: { jwt: { ...jwt, requiredClaims: { hd: ['example.org'] } } } },
+    { auth: { serviceAccounts: {} } },
+  ])('accepts %j', async (spec) => {
+    await expect(create(spec)).resolves.toBeUndefined();
+  });
+});
+
 describe('the validation of natsTags', () => {
   const pools = [{ name: 'default', natsTags: ['region:eu'] }];
   const nats = { external: { servers: ['nats:4222'] } };

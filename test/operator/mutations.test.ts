@@ -103,6 +103,7 @@ function objectsOf(object: KubeObject): unknown {
     secrets: { ...existingSecrets(name), s: key },
     natsKeys: NATS_KEYS,
     natsSeed: () => 'SUSEED',
+    routePasswords: () => ({}),
     foreignAutoscalers: [],
     blockers: [],
     token: () => 'a-token-of-some-length',

@@ -7,19 +7,33 @@ import { templateRevision } from '../../operator/plan/pools/pool.ts';
 import type { Snapshot } from '../../operator/plan/snapshot.ts';
 import { find } from '../../operator/plan/snapshot.ts';
 import type * as Running from '../operator/plan/running-cluster.ts';
-import { reconciled, runningCluster } from '../operator/plan/running-cluster.ts';
-import { RELEASES } from './versions.ts';
+import {
+  reconciled,
+  runningCluster,
+  verdict,
+  withBrokers,
+  withSpec,
+} from '../operator/plan/running-cluster.ts';
+import { OPEN_ROUTES_RELEASE, RELEASES } from './versions.ts';
 
-const SPECS: [string, object][] = [
+const ONE_SERVER = { durability: { replicas: 1 }, nats: { managed: { servers: 1 } } };
+const SEVERAL_SERVERS: [string, object][] = [
   ['the defaults', {}],
   ['five servers with TLS', { nats: { managed: { servers: 5, tls: { secretName: 'certificate' } } } }],
-  ['one server', { durability: { replicas: 1 }, nats: { managed: { servers: 1 } } }],
   ['NATS 2.10', { nats: { managed: { image: 'nats:2.10.9' } } }],
 ];
+
+const JWT = { issuer: 'https://id.example.org', jwksUrl: 'https://id.example.org/keys' };
+const POLICY = { secretName: 'policy' };
 
 function revisionsOf({ children }: Snapshot): Record<string, string | undefined> {
   const sets = children.filter(({ kind }) => kind === 'StatefulSet') as StatefulSetObject[];
   return Object.fromEntries(sets.map((set) => [set.metadata.name, templateRevision(set)]));
+}
+
+/** The name of the ConfigMap that the next broker gets, which depends on its content. */
+function brokerConfigOf({ children }: Snapshot): string {
+  return configMapsOf(find(children, 'StatefulSet', 'hub-default')!.spec!.template!.spec)[0]!;
 }
 
 /** The configuration that the next NATS pod gets. */
@@ -36,12 +50,52 @@ describe.each(RELEASES.filter((release) => release.isAtLeast('0.7.0')))('a clust
     return { ...runningCluster(spec), children, pods, natsPods };
   }
 
-  test.each(SPECS)('with %s keeps its pods', async (_name, spec) => {
+  const hasOpenRoutes = OPEN_ROUTES_RELEASE.isAtLeast(release.version);
+
+  test.each<[string, object]>([
+    ['one server', ONE_SERVER],
+    ['service accounts', { ...ONE_SERVER, auth: { serviceAccounts: {} } }],
+    [
+      'an issuer of tenants',
+      { ...ONE_SERVER, auth: { policy: POLICY, jwt: { ...JWT, requireNamespace: true } } },
+    ],
+    ...(hasOpenRoutes ? [] : SEVERAL_SERVERS),
+  ])('with %s keeps its pods', async (_name, spec) => {
     const before = await releasedCluster(spec);
     const after = reconciled(before);
     expect(revisionsOf(after)).toEqual(revisionsOf(before));
+    expect(brokerConfigOf(after)).toBe(brokerConfigOf(before));
     expect(plan(after).removePods).toEqual([]);
   });
+
+  if (hasOpenRoutes) {
+    test.each(SEVERAL_SERVERS)(
+      'with %s keeps its brokers, and replaces one NATS server at a time',
+      async (_name, spec) => {
+        const before = await releasedCluster(spec);
+        const after = reconciled(before);
+        expect(revisionsOf(after)['hub-default']).toBe(revisionsOf(before)['hub-default']);
+        expect(natsConfigOf(after)).toContain('password: $ROUTE_PASSWORD');
+        expect(plan(after).removePods.map(({ pod }) => pod)).toEqual([before.natsPods.at(-1)]);
+      },
+    );
+
+    test('with an issuer that new brokers refuse is reported and scaled, and gets no other image', async () => {
+      const spec = { auth: { jwt: JWT }, autoscaling: { mode: 'Manual' } };
+      const released = await releasedCluster(spec);
+      const before = withBrokers(released, () => ({ configMaps: [brokerConfigOf(released)] }));
+      const brokersOf = (changes: object) =>
+        find(plan(withSpec(before, { ...spec, ...changes })).apply, 'StatefulSet', 'hub-default');
+      expect(verdict(before, 'Degraded')).toBe('True IssuerUnrestricted');
+      expect(brokersOf({ replicas: 4 })?.spec?.replicas).toBe(4);
+      expect(plan(reconciled(before)).removePods.map(({ pod }) => pod.name)).toEqual(['hub-nats-2']);
+
+      expect(brokersOf({ image: 'agenthub:2' })).toBeUndefined();
+      const upgraded = plan(withSpec(before, { ...spec, image: 'agenthub:2' }));
+      expect([upgraded.evacuate, upgraded.removePods]).toEqual([[], []]);
+      expect(brokersOf({ image: 'agenthub:2', auth: { jwt: JWT, policy: POLICY } })).toBeDefined();
+    });
+  }
 
   test('gives the pings of routes to the next NATS pod', async () => {
     expect(natsConfigOf(reconciled(await releasedCluster({})))).toContain('ping_interval: 2s');

@@ -100,6 +100,9 @@ export const LEVEL_3_RELEASES = RELEASES.filter(({ level }) => level >= 3);
 /** The only release that writes journals of replay version 1. */
 export const REPLAY_1_RELEASE = RELEASES.find(({ level }) => level === 4)!;
 
+/** The last release whose managed NATS has no password for its routes. */
+export const OPEN_ROUTES_RELEASE = RELEASES.find(({ version }) => version === '0.8.0')!;
+
 /** Both ways to combine the SDK and the broker of a release and of this checkout. */
 export function mixedVersions(release: Version): { sdk: Version; broker: Version }[] {
   return [

@@ -1,5 +1,13 @@
 import { z } from 'zod';
-import { objectName, withRules, secretKey, seconds, section } from '../schema.ts';
+import { laterRule, objectName, withRules, secretKey, seconds, section } from '../schema.ts';
+
+/** Why the API server, or else the operator, refuses a public Service. */
+export const ANONYMOUS_SERVICE =
+  'with auth.anonymous, everyone who reaches a load balancer or a node can publish and read tasks: remove auth.anonymous, or set service.allowAnonymous';
+
+/** Why the API server, or else the operator, refuses an issuer. */
+export const UNRESTRICTED_ISSUER =
+  'auth.jwt lets every user of the issuer read all tasks: set auth.policy, or auth.jwt.requiredClaims';
 
 /** `spec.tls`. */
 export const tls = withRules(
@@ -121,7 +129,7 @@ const jwt = withRules(
       .record(z.string(), z.array(z.string().min(1).max(512)).min(1).max(64))
       .optional()
       .describe(
-        'Claims that a token must have, each with its accepted values: `{ hd: [example.org] }`. With a public issuer, set this or `policy`.',
+        'Claims that a token must have, each with its accepted values: `{ hd: [example.org] }`. Required unless `auth.policy` is set.',
       ),
     nameClaim: claim('sub', 'Claim with the name of the agent.'),
     groupsClaim: claim(
@@ -138,7 +146,7 @@ const jwt = withRules(
       .boolean()
       .optional()
       .describe(
-        'Whether a token that lacks its namespace claim, or the groups that decide its namespace, is refused unless a rule for the platform names it. Otherwise it is confined to the default namespace. Needs an image of 0.4.0.',
+        'Can only be true: a token without its tenant is always refused. Brokers with an image before 0.9.0 need this field for that.',
       ),
     clockSkewSeconds: seconds(0, 3600, 30, 'Tolerated difference between the clocks of issuer and broker.'),
     sso: sso
@@ -156,6 +164,11 @@ const jwt = withRules(
     message: 'ca is for the certificate of jwksUrl; remove it, or give jwksUrl',
     fieldPath: '.ca',
   },
+  laterRule((self) => `!has(${self}.requireNamespace) || ${self}.requireNamespace`, {
+    message:
+      'a token without its tenant is always refused: remove this field, and name such users in auth.namespaces',
+    fieldPath: '.requireNamespace',
+  }),
 );
 
 const serviceAccounts = z.object({
@@ -218,7 +231,7 @@ export const auth = withRules(
       serviceAccounts: serviceAccounts
         .optional()
         .describe(
-          "Accepts pods with the token of their service account. To read the API server's signing keys, brokers get a token without any other permissions.",
+          "Accepts pods with the token of their service account: those in the cluster's namespace, and others with `policy`, `namespaces` or `namespaced`. To read the API server's signing keys, brokers get a token without any other permissions.",
         ),
       clientCertificates: clientCertificates
         .optional()
@@ -245,4 +258,9 @@ export const auth = withRules(
       'anonymous admits every client: remove it, or remove jwt, serviceAccounts and clientCertificates',
     fieldPath: '.anonymous',
   },
+  laterRule(
+    (self) =>
+      `!has(${self}.jwt) || has(${self}.policy) || (has(${self}.jwt.requiredClaims) && ${self}.jwt.requiredClaims.size() > 0)`,
+    { message: UNRESTRICTED_ISSUER, fieldPath: '.jwt' },
+  ),
 );

@@ -23,7 +23,8 @@ export function orphanedSecrets(
   cluster: BrokerCluster,
   secrets: readonly KubeObject[],
 ): readonly KubeObject[] {
-  const names = [nameOf.internalSecret(cluster), nameOf.natsCredentials(cluster), nameOf.natsSystem(cluster)];
+  const { internalSecret, natsCredentials, natsSystem, natsRoutes } = nameOf;
+  const names = [internalSecret, natsCredentials, natsSystem, natsRoutes].map((of) => of(cluster));
   return secrets.filter((secret) => names.includes(secret.metadata.name) && isOrphan(cluster, secret));
 }
 

@@ -7,12 +7,14 @@ import {
   natsPermissionsText,
   withPoolBlobs,
 } from '../nats/permissions.ts';
+import { hasRoutes } from '../nats/routes.ts';
 import { minorOf } from '../nats/series.ts';
 import { natsDisk } from '../nats/volumes.ts';
 import { parseQuantity } from '../quantity.ts';
 import { natsHosts } from './broker-config.ts';
 import { child, configName } from './child.ts';
 import type { Child } from './child.ts';
+import { secretVariable } from './pod.ts';
 import { NATS_RESOURCES, withDefaultMemory } from '../../api/spec/pods.ts';
 
 /** The servers' data directory. */
@@ -37,6 +39,13 @@ const ROUTE_PINGS = '  ping_interval: 2s\n  ping_max: 3\n';
 /** Servers before 2.10.10 refuse to start with {@link ROUTE_PINGS}, and a node may have cached one under the tag `2.10`. */
 const ROUTE_PINGS_MINOR = 11;
 
+/**
+ * For a server that presents several passwords. Without compression, NATS registers a route before its password is refused,
+ * and meanwhile discards the route with the right password as a duplicate, for good. `s2_auto` spares fast networks the compression.
+ */
+const ROUTE_NEGOTIATION = '  compression: s2_auto\n';
+const ROUTE_USER = 'route';
+
 /** The parts of the configuration that have grown since the first release. */
 interface Additions {
   readonly permissions: NatsPermissions;
@@ -58,7 +67,7 @@ export function natsConfig(context: Context): Child {
 
 /**
  * The part of the configuration for which the servers restart. The rest waits for the next restart, because an operator
- * upgrade must replace no pods.
+ * upgrade replaces pods only to close a leak.
  */
 export function requiredConfigText(context: Context): string {
   return configText(context, { permissions: requiredPermissions(context.cluster), pingsRoutes: false });
@@ -93,10 +102,8 @@ export function natsConfigText(context: Context): string {
  * The account limit is the storage of the servers that hold one stream, because a single stream holds all offloaded
  * tasks. Clients can read the account limit but not the server limits, so brokers use it to decide when to refuse tasks.
  */
-function configText(
-  { cluster, natsKeys, natsVolumes = [] }: Context,
-  { permissions, pingsRoutes }: Additions,
-): string {
+function configText(context: Context, { permissions, pingsRoutes }: Additions): string {
+  const { cluster, natsKeys, natsVolumes = [], routeKeys = [] } = context;
   const { durability, nats } = cluster.spec;
   const store = Math.floor(natsDisk(cluster, natsVolumes) * STORE_SHARE);
   const { limits, requests } = withDefaultMemory(nats.managed?.resources ?? {}, NATS_RESOURCES);
@@ -115,7 +122,7 @@ function configText(
   ca_file: "${NATS_TLS}/ca.crt"
 }
 `;
-  const routes = hosts.map((name) => `    nats-route://${name}:${NATS_PORTS.cluster}`).join('\n');
+  const routes = routeUrls(context).map(({ name }) => `    $${name}\n`);
   return `server_name: $POD_NAME
 listen: "0.0.0.0:${NATS_PORTS.client}"
 http: "0.0.0.0:${NATS_PORTS.monitor}"
@@ -146,18 +153,43 @@ jetstream {
   sync_interval: ${durability.sync === 'always' ? 'always' : '"1s"'}
 }
 ${
-  hosts.length > 1
+  hasRoutes(cluster)
     ? `cluster {
   name: "${cluster.metadata.name}"
   listen: "0.0.0.0:${NATS_PORTS.cluster}"
   connect_retries: 120
-${pingsRoutes ? ROUTE_PINGS : ''}  routes: [
-${routes}
-  ]
+${pingsRoutes ? ROUTE_PINGS : ''}${routeKeys.length > 1 ? ROUTE_NEGOTIATION : ''}  authorization { user: ${ROUTE_USER}, password: $ROUTE_PASSWORD, timeout: 5 }
+  routes: [
+${routes.join('')}  ]
 ${tls}}
 `
     : ''
 }`;
+}
+
+/**
+ * The environment variables of the routes. NATS replaces only whole values, and parses them like its configuration. So
+ * Kubernetes puts the passwords into the URLs, and into quotes.
+ */
+export function routeVariables(context: Context): readonly object[] {
+  const { cluster, routeKeys = [] } = context;
+  if (routeKeys.length === 0) return [];
+  return [
+    ...routeKeys.map((key, index) =>
+      secretVariable(`ROUTE_SECRET_${index}`, nameOf.natsRoutes(cluster), key),
+    ),
+    { name: 'ROUTE_PASSWORD', value: '"$(ROUTE_SECRET_0)"' },
+    ...routeUrls(context),
+  ];
+}
+
+function routeUrls({ cluster, routeKeys = [] }: Context): readonly { name: string; value: string }[] {
+  return routeKeys.flatMap((_, index) =>
+    natsHosts(cluster).map((host, ordinal) => ({
+      name: `ROUTE_URL_${index}_${ordinal}`,
+      value: `"nats-route://${ROUTE_USER}:$(ROUTE_SECRET_${index})@${host}:${NATS_PORTS.cluster}"`,
+    })),
+  );
 }
 
 /** The brokers' users. During a rotation there are two, in an order that does not depend on its progress. */

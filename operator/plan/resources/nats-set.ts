@@ -5,11 +5,13 @@ import {
   NATS_PORTS,
   RESTART,
   REVISION,
+  ROUTE_KEY,
   SPARE_NODES,
   selector,
   ORIGINAL_IMAGE,
 } from '../context.ts';
 import type { Context } from '../context.ts';
+import { hasRoutes } from '../nats/routes.ts';
 import { minorOf } from '../nats/series.ts';
 import { NATS_VOLUME } from '../nats/volumes.ts';
 import { strategicMerge } from './strategic-merge.ts';
@@ -20,6 +22,7 @@ import {
   LAME_DUCK_SECONDS,
   natsConfig,
   requiredConfigText,
+  routeVariables,
   NATS_DATA,
   NATS_PID,
   NATS_TLS,
@@ -50,12 +53,14 @@ export function natsSet(context: Context, managed: Managed): Child {
   const { size, storageClassName, onDelete } = managed.volume;
   const selected = selector(cluster, 'nats');
   const revision = natsRevision(context, managed);
+  const routeKey = context.routeKeys?.[0];
   const template = {
     metadata: {
       labels: labels(cluster, 'nats'),
       annotations: {
         [REVISION]: revision.id,
         ...(context.spareNodes === undefined ? {} : { [SPARE_NODES]: context.spareNodes }),
+        ...(routeKey === undefined ? {} : { [ROUTE_KEY]: routeKey }),
         'kubectl.kubernetes.io/default-container': 'nats',
       },
     },
@@ -117,6 +122,7 @@ export function natsRevision(context: Context, managed: Managed): Revision {
   return revisionOf(context, nameOf.nats(cluster), {
     image: images.nats,
     config: requiredConfigText(context),
+    routes: hasRoutes(cluster) ? context.routeKeys : undefined,
     certificate: context.natsCertificate,
     servers: { resources, topology, podTemplate },
     pull: [cluster.spec.imagePullPolicy, cluster.spec.imagePullSecrets],
@@ -124,7 +130,8 @@ export function natsRevision(context: Context, managed: Managed): Revision {
   });
 }
 
-function container({ cluster, images }: Context, managed: Managed): object {
+function container(context: Context, managed: Managed): object {
+  const { cluster, images } = context;
   const { servers, tls } = managed;
   const resources = withDefaultMemory(managed.resources, NATS_RESOURCES);
   const health = (query: string): object => ({ path: `/healthz${query}`, port: 'monitor' });
@@ -139,6 +146,7 @@ function container({ cluster, images }: Context, managed: Managed): object {
       ...(memory === undefined
         ? []
         : [{ name: 'GOMEMLIMIT', value: `${Math.floor(memory * GO_MEMORY_SHARE)}` }]),
+      ...routeVariables(context),
     ],
     ports: [
       { name: 'client', containerPort: NATS_PORTS.client, protocol: 'TCP' },

@@ -2,21 +2,25 @@ import type { BrokerCluster } from '../../api/brokercluster.ts';
 import { AGENT_TOKEN_KEY, INTERNAL_KEYS, nameOf, ROTATE_NATS, usesAgentToken } from '../context.ts';
 import type { NatsSecretData } from '../nats/keys.ts';
 import { NATS_KEYS } from '../nats/keys.ts';
+import { hasRoutes } from '../nats/routes.ts';
 import { tokenSecret } from '../tokens/owners.ts';
 import { child } from './child.ts';
 import type { Child, ChildName } from './child.ts';
 
-/** Generators of secrets. Each call returns a new random value. */
+/** Generators of secrets. */
 export interface SecretSources {
+  /** A new random token. */
   readonly token: () => string;
-  /** The seed of a NATS user. */
+  /** The seed of a new NATS user. */
   readonly natsSeed: () => string;
+  /** The route passwords for the existing seeds, which are the same in each call. */
+  readonly routePasswords: () => NatsSecretData;
 }
 
-/** Secrets that the operator creates once and does not change, except to rotate the brokers' NATS credential. */
+/** Secrets that the operator creates once and does not change, except to rotate the credentials of NATS. */
 export function generatedSecrets(
   cluster: BrokerCluster,
-  { token, natsSeed }: SecretSources,
+  { token, natsSeed, routePasswords }: SecretSources,
 ): readonly Child[] {
   const { nats } = cluster.spec;
   const secret = (name: string, stringData: NatsSecretData, identity: Partial<ChildName> = {}): Child =>
@@ -36,6 +40,9 @@ export function generatedSecrets(
           }),
           secret(nameOf.natsSystem(cluster), { [NATS_KEYS.seed]: natsSeed() }, { component: 'nats' }),
         ]),
+    ...(hasRoutes(cluster)
+      ? [secret(nameOf.natsRoutes(cluster), routePasswords(), { component: 'nats' })]
+      : []),
     ...(usesAgentToken(cluster)
       ? [tokenSecret(cluster, nameOf.agentSecret(cluster), { stringData: { [AGENT_TOKEN_KEY]: token() } })]
       : []),

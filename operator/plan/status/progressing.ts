@@ -69,7 +69,7 @@ export function progressing({ cluster, pools, nats, ...input }: ConditionInput):
     return { type, status: 'True', reason: 'PoolEmptying', message };
   }
   if (rotating !== undefined) {
-    const message = `rotating the brokers' NATS credential: ${rotating}`;
+    const message = `rotating the credentials of NATS: ${rotating}`;
     return { type, status: 'True', reason: 'NatsRotating', message };
   }
   if (input.expanding.length > 0) {

@@ -178,8 +178,8 @@ test.each([
       status: { capacity: { storage: '10Gi' } },
     });
     const claims = Array.from({ length: former }, (_, ordinal) => claim(ordinal));
-    const secrets = ['internal', 'agent-token', 'nats-credentials', 'nats-system'].map((name) =>
-      secret(`hub-${name}`, { seed: newNatsSeed() }),
+    const secrets = ['internal', 'agent-token', 'nats-credentials', 'nats-system', 'nats-routes'].map(
+      (name) => secret(`hub-${name}`, { seed: newNatsSeed() }),
     );
     const madeWith = async (count: number, found = claims) => {
       const spec = { durability: { replicas: 1 }, nats: { managed: { servers: count } } };

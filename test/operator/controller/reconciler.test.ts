@@ -125,6 +125,7 @@ describe('the API server', () => {
       {
         auth: {
           jwt: { issuer: 'https://id.example.org', jwksUrl: 'https://id.example.org/keys' },
+          policy: { secretName: 'policy' },
           serviceAccounts: {},
           clientCertificates: { name: 'dns', required: false },
         },
@@ -331,7 +332,7 @@ describe('the API server', () => {
       'with JWT and other external authentication',
       {
         auth: {
-          jwt: { issuer: 'a', jwks: { secretName: 's', key: 'tokens' } },
+          jwt: { issuer: 'a', jwks: { secretName: 's', key: 'tokens' }, requiredClaims: { hd: ['a'] } },
           serviceAccounts: {},
           clientCertificates: {},
         },
@@ -415,6 +416,7 @@ describe('the API server', () => {
       blockers: [],
       token: () => 'a-token-of-some-length',
       natsSeed: () => 'SUSEED',
+      routePasswords: () => ({}),
     };
     const planned = plan(snapshot);
     const created = plan({ ...snapshot, secrets: { s: key } }).create;

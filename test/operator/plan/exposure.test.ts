@@ -18,7 +18,14 @@ const INGRESS = { expose: { http, grpc, ingress: {} } };
 const TLS = { tls: { secretName: 'tls' } };
 const POLICY = { policy: { secretName: 'policy' } };
 const ADMINISTERED = { expose: { http: { ...http, administration: true }, gateway }, auth: POLICY };
-const SSO = { jwt: { issuer: 'https://id.example.org', jwksUrl: 'https://id.example.org/keys', sso: {} } };
+const SSO = {
+  jwt: {
+    issuer: 'https://id.example.org',
+    jwksUrl: 'https://id.example.org/keys',
+    requiredClaims: { hd: ['example.org'] },
+    sso: {},
+  },
+};
 const CONFINED = { name: 'eu', rules: [{ region: 'eu' }], payloads: 'confined' };
 const NO_KINDS = newClusterSnapshot(cluster()).kinds;
 

@@ -35,6 +35,7 @@ function snapshot(spec: object = {}, overrides: Partial<Snapshot> = {}): Snapsho
     blockers: [],
     token: () => `token-${++tokens}-of-16-letters`,
     natsSeed: () => `SU-${++tokens}`,
+    routePasswords: () => ({}),
     natsKeys: NATS_KEYS,
     ...overrides,
     secrets: { ...existingSecrets(), ...overrides.secrets },
@@ -61,7 +62,11 @@ const revisionOf = (planned: Plan, set = 'hub-default'): string =>
   templateOf(named(planned, 'StatefulSet', set)).metadata.annotations['agenthub.io/revision']!;
 
 test('the generated Secrets have the names and keys that the docs use to move a cluster', () => {
-  const made = generatedSecrets(cluster(), { token: () => '', natsSeed: () => '' }).flatMap((secret) =>
+  const made = generatedSecrets(cluster(), {
+    token: () => '',
+    natsSeed: () => '',
+    routePasswords: () => ({}),
+  }).flatMap((secret) =>
     Object.keys({ ...(secret['data'] as object), ...(secret['stringData'] as object) }).map(
       (key) => `${secret.metadata.name} ${key}`,
     ),
@@ -234,6 +239,7 @@ describe('a new cluster', () => {
       'Secret hub-internal',
       'Secret hub-nats-credentials',
       'Secret hub-nats-system',
+      'Secret hub-nats-routes',
       'Secret hub-agent-token',
     ]);
     expect(first.apply.filter(({ kind }) => kind === 'StatefulSet')).toEqual([]);
@@ -319,7 +325,7 @@ describe('a new cluster', () => {
   });
 
   test('generates its tokens and seeds only once', () => {
-    const [internal, credentials, system, agent] = first.create;
+    const [internal, credentials, system, , agent] = first.create;
     expect(internal).toHaveProperty('stringData', { 'admin-token': 'token-1-of-16-letters' });
     const seed = Buffer.from('SU-2').toString('base64');
     expect(credentials).toHaveProperty('data', { seed, rotation: '' });
@@ -423,6 +429,7 @@ describe('the configuration of a broker', () => {
       {
         auth: {
           jwt: { issuer: 'https://id.example.org', jwksUrl: 'https://id.example.org/keys', ca: key('ca') },
+          policy: key('p'),
           serviceAccounts: {},
           clientCertificates: { name: 'uri', required: false },
         },
@@ -431,13 +438,19 @@ describe('the configuration of a broker', () => {
     ],
     [
       'with a JWKS in a Secret',
-      { auth: { jwt: { issuer: 'i', audience: ['a', 'b'], jwks: key('p'), groupsClaim: 'roles' } } },
+      {
+        auth: {
+          policy: key('p'),
+          jwt: { issuer: 'i', audience: ['a', 'b'], jwks: key('p'), groupsClaim: 'roles' },
+        },
+      },
     ],
     [
       'with namespaces',
       {
         auth: {
           jwt: { issuer: 'i', jwks: key('p'), namespaceClaim: 'tenant' },
+          policy: key('p'),
           serviceAccounts: { namespaced: true },
           namespaces: key('p'),
         },
@@ -579,7 +592,7 @@ describe('pod replacement', () => {
       return [revisionOf(planned), revisionOf(planned, 'hub-nats')];
     });
     // A new field of the spec must be left out of the revisions while it has its default.
-    expect(revisions.join(' ')).toBe('xmf3ayfnd5 qruaeclvql 9trzkghgms f8086nu51l');
+    expect(revisions.join(' ')).toBe('xmf3ayfnd5 6j4yljdlwy 9trzkghgms whbc7rswg3');
     expect(revisionOf(plan(snapshot(full, { secrets })))).toBe('qkot4rtdzi');
   });
 

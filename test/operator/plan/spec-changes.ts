@@ -25,6 +25,7 @@ export const NEW = 'novel';
 export const TESTED_ELSEWHERE: Readonly<Record<string, string>> = {
   'auth.tokenOverlapSeconds': 'test/operator/plan/tokens.test.ts',
   'expose.allowAnonymous': 'test/chart/chart.test.ts',
+  'service.allowAnonymous': 'test/operator/plan/access.test.ts',
 };
 
 const under = (prefix: string, fields: object) =>
@@ -270,7 +271,10 @@ export const CHANGES: readonly Changes[] = [
     spec: { tls: { issuerRef: { name: 'old' } } },
     fields: { ...under('tls.issuerRef', each('name kind group')), 'tls.dnsNames': [NEW] },
   },
-  { spec: { auth: { jwt: { issuer: JWT.issuer, jwks: SECRET } } }, fields: secretKeys('auth.jwt.jwks') },
+  {
+    spec: { auth: { policy: SECRET, jwt: { issuer: JWT.issuer, jwks: SECRET } } },
+    fields: secretKeys('auth.jwt.jwks'),
+  },
   {
     spec: { auth: { policy: SECRET, jwt: { ...JWT, ca: SECRET, sso: { clientId: 'agenthub' } } } },
     fields: under('auth.jwt', {

@@ -17,7 +17,7 @@ export const NATS_KEYS: NatsKeys = {
 
 /** The Secrets that the operator has generated for a cluster with this name. */
 export function existingSecrets(cluster = 'hub'): Readonly<Record<string, SecretView>> {
-  const names = ['internal', 'agent-token', 'nats-credentials', 'nats-system'];
+  const names = ['internal', 'agent-token', 'nats-credentials', 'nats-system', 'nats-routes'];
   return Object.fromEntries(
     names.map((name) => [`${cluster}-${name}`, { keys: [], fingerprint: name }] as const),
   );
@@ -124,6 +124,7 @@ export function newClusterSnapshot(cluster: BrokerCluster): Snapshot {
     blockers: [],
     token: () => 'token',
     natsSeed: () => 'seed',
+    routePasswords: () => ({}),
     natsKeys: NATS_KEYS,
     secrets: existingSecrets(),
   };

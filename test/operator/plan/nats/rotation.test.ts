@@ -151,6 +151,19 @@ describe('the plan of a rotation', () => {
     expect(config({ ...NATS_KEYS, current: 'UNEXT' })).not.toContain('UBROKERS');
   });
 
+  test('negotiates compression only while the servers present two route passwords, or they would lose routes', () => {
+    expect(config({ ...NATS_KEYS, next: 'UNEXT' })).toMatch(/compression: s2_auto.*ROUTE_URL_1_2/);
+    expect(config(NATS_KEYS)).not.toMatch(/compression|ROUTE_URL_1/);
+  });
+
+  test('does not restart the servers for the promotion', () => {
+    const servers = (natsKeys: NatsKeys) =>
+      plan(snapshot({ natsKeys })).apply.filter(({ metadata }) => metadata.name === 'hub-nats');
+    expect(servers({ ...NATS_KEYS, current: 'UNEXT', former: 'UBROKERS' })).toEqual(
+      servers({ ...NATS_KEYS, next: 'UNEXT' }),
+    );
+  });
+
   test('starts on request if the keys exist, and replaces no brokers', () => {
     const revision = (natsKeys: NatsKeys) =>
       plan(snapshot({ natsKeys })).apply.find(({ metadata }) => metadata.name === 'hub-default');

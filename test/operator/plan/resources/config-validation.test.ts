@@ -108,7 +108,11 @@ test('auth.jwt.requiredClaims reaches the brokers, and is left out for older bro
   expect(JSON.stringify(planned({ auth: { jwt } }).apply)).not.toContain('requiredClaims');
 });
 
-const JWT = { issuer: 'https://id.example.org', jwksUrl: 'https://id.example.org/keys' };
+const JWT = {
+  issuer: 'https://id.example.org',
+  jwksUrl: 'https://id.example.org/keys',
+  requiredClaims: { hd: ['example.org'] },
+};
 
 test('each field of auth.jwt.sso reaches the brokers, and the section is left out for older brokers while it is unset', () => {
   const sso = {
