@@ -6,6 +6,7 @@ from with_pydantic_ai import app, support_agent
 
 from agenthub import Task
 from agenthub.chat import read_turn
+from agenthub.frameworks import run_output
 
 APPROVAL_FIELDS = "id", "approved", "reason"
 
@@ -19,4 +20,5 @@ async def chat(task: Task) -> str:
         part["approval"] = {key: value for key, value in part["approval"].items() if key in APPROVAL_FIELDS}
     request = SubmitMessage.model_validate({"id": turn.chat_id, "messages": turn.ui_messages})
     adapter = VercelAIAdapter(support_agent, request)
-    return (await support_agent.run(message_history=adapter.sanitize_messages(adapter.messages))).output
+    with run_output("parts"):
+        return (await support_agent.run(message_history=adapter.sanitize_messages(adapter.messages))).output

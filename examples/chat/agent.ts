@@ -10,7 +10,8 @@ await hub.work(
   async (task, context) => {
     const { uiMessages } = await readTurn<UIMessage>(task);
     const messages = await convertToModelMessages(uiMessages);
-    return (await new ToolLoopAgent(durable(context, support, rules)).generate({ messages })).text;
+    const agent = new ToolLoopAgent(durable(context, support, { ...rules, output: 'parts' }));
+    return (await agent.generate({ messages })).text;
   },
   { defaults: '0.5' },
 );

@@ -42,7 +42,7 @@ export const support = {
 } as const;
 const policy = { model, instructions: shop.POLICY_PROMPT };
 
-export const rules = { answerers: shop.CLERKS };
+export const rules = { answerers: shop.CLERKS, output: 'text' } as const;
 
 export const hub = await connect({ defaults: '0.5', steps: { retry: 3 } });
 process.on('SIGTERM', () => void hub.close());

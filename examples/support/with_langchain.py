@@ -30,7 +30,7 @@ support_agent = create_agent(
     model,
     tools=[look_up_order, refund, ask_policy],
     system_prompt=shop.SUPPORT_PROMPT,
-    middleware=durable([HumanInTheLoopMiddleware({"refund": True})], answerers=shop.CLERKS),
+    middleware=durable([HumanInTheLoopMiddleware({"refund": True})], answerers=shop.CLERKS, output="text"),
 )
 policy_agent = create_agent(model, system_prompt=shop.POLICY_PROMPT, middleware=durable())
 

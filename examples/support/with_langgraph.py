@@ -65,8 +65,8 @@ app = App(defaults="0.5", step_retry=3)
 
 async def answer(graph: StateGraph[MessagesState], question: str) -> str:
     async with AsyncSqliteSaver.from_conn_string(CHECKPOINTS) as checkpointer:
-        messages = [HumanMessage(question)]
-        state = await run_turn(graph.compile(checkpointer), {"messages": messages}, answerers=shop.CLERKS)
+        given = {"messages": [HumanMessage(question)]}
+        state = await run_turn(graph.compile(checkpointer), given, answerers=shop.CLERKS, output="text")
     return str(state["messages"][-1].text)
 
 

@@ -39,7 +39,7 @@ policy_agent = Agent(name="policy", model=shop.MODEL, instructions=shop.POLICY_P
 @app.handler("type:support")
 async def support(question: str) -> str:
     """Answers a customer's question."""
-    return str((await Runner.run(support_agent, question, answerers=shop.CLERKS)).final_output)
+    return str((await Runner.run(support_agent, question, answerers=shop.CLERKS, output="text")).final_output)
 
 
 @app.handler("type:policy")

@@ -13,6 +13,8 @@ import fc from '../support/fast-check.ts';
 import { call, scriptedModel, TOKENS, toolOutputsOf } from '../support/frameworks/scripted-model.ts';
 import { until } from '../support/inbox.ts';
 
+const TEXT = { output: 'text' } as const;
+
 const broker = new TestBroker({ delivery: { backoffInitialMs: 1 } });
 let hub: Hub;
 
@@ -42,7 +44,7 @@ async function follow(stream: TaskStream, answers: unknown[] = []) {
   for await (const event of stream) {
     if (event.kind === 'question') {
       questions.push(event.content.json());
-      await hub.answer(stream, answers.shift());
+      await hub.answer(stream, answers.shift(), { question: event.number });
     }
     if (event.kind !== 'end') continue;
     const { outcome, error } = event.result;
@@ -97,7 +99,8 @@ const WAYS = [
 ];
 
 describe.each(WAYS)('%s', (_name, begin) => {
-  const answer = async (context: TaskContext, settings) => (await begin(durable(context, settings))).text;
+  const answer = async (context: TaskContext, settings, options: object = TEXT) =>
+    (await begin(durable(context, settings, options))).text;
 
   test('records its calls, emits its text without reasoning, and reports its tokens', async () => {
     const model = scriptedModel(
@@ -314,7 +317,7 @@ describe.each(WAYS)('%s', (_name, begin) => {
   test('nests the steps of an agent in a tool, and emits none of its text', async () => {
     const model = scriptedModel([call('expert', {}, 'a'), call('expert', {}, 'b')], ['Done.']);
     const inner = { model: scriptedModel([call('look')], ['Inner.']), tools: { look: toolOf(() => 'seen') } };
-    const tools = { expert: toolOf(() => answer(toolStep().context, inner)) };
+    const tools = { expert: toolOf(() => answer(toolStep().context, inner, {})) };
     const { text, steps, cost } = await run((context) => answer(context, { model, tools }));
     expect({ text, cost }).toEqual({ text: 'Done.', cost: 6 * TOKENS });
     expect(steps.filter((step) => step.startsWith('>')).sort()).toEqual([
@@ -330,7 +333,7 @@ describe.each(WAYS)('%s', (_name, begin) => {
       model: scriptedModel([call('pay')], ['Paid.']),
       tools: { pay: toolOf(pay, { needsApproval: true }) },
     };
-    const tools = { expert: toolOf(() => answer(toolStep().context, inner)) };
+    const tools = { expert: toolOf(() => answer(toolStep().context, inner, {})) };
     const model = scriptedModel([call('expert')], ['Done.']);
     expect(await run((context) => answer(context, { model, tools }), true)).toMatchObject({
       result: 'Done.',
@@ -385,7 +388,7 @@ describe.each(WAYS)('%s', (_name, begin) => {
     const model = scriptedModel(['{"euros":40}']);
     const output = Output.object({ schema: z.object({ euros: z.number() }) });
     expect(
-      await run(async (context) => (await begin(durable(context, { model, output }))).output),
+      await run(async (context) => (await begin(durable(context, { model, output }, TEXT))).output),
     ).toMatchObject({
       result: '{"euros":40}',
       text: '',
@@ -413,7 +416,7 @@ describe.each(WAYS)('%s', (_name, begin) => {
 
 describe('settings', () => {
   const answer = async (context: TaskContext, settings) =>
-    (await generateText(durable(context, { prompt, stopWhen, ...settings }))).text;
+    (await generateText(durable(context, { prompt, stopWhen, ...settings }, TEXT))).text;
 
   test.each([
     ['a function for all tools', { toolApproval: ({ toolCall }) => statusOf(toolCall.input) }],
@@ -439,14 +442,18 @@ describe('settings', () => {
     const model = scriptedModel([call('look')], ['Done.']);
     const { steps, text } = await run(async (context) => {
       const agent = new ToolLoopAgent(
-        durable(context, {
-          model: scriptedModel(),
-          prepareCall: (given) => ({
-            ...given,
-            tools: { look: toolOf(() => 1) },
-            prepareStep: () => ({ model }),
-          }),
-        }),
+        durable(
+          context,
+          {
+            model: scriptedModel(),
+            prepareCall: (given) => ({
+              ...given,
+              tools: { look: toolOf(() => 1) },
+              prepareStep: () => ({ model }),
+            }),
+          },
+          TEXT,
+        ),
       );
       await agent.generate({ prompt });
     });
@@ -525,7 +532,7 @@ describe('a reader of streamText', () => {
     const seen: string[] = [];
     const stream = await start(async (context) => {
       const settings = { model, prompt, stopWhen, tools: { look: toolOf(() => 'seen') } };
-      for await (const part of streamText(durable(context, settings)).stream) {
+      for await (const part of streamText(durable(context, settings, TEXT)).stream) {
         if (part.type === 'text-delta') seen.push(part.text);
         if (part.type === 'tool-call') seen.push(`after ${(await hub.steps(stream))[0].name}`);
       }

@@ -87,4 +87,8 @@ describe.each(testedReleases(5))('the unfinished journals of $name', (release) =
     'continue in the approved tool that was cut off, with its key and the declared state, in $name',
     (agent) => expectAgentToContinue(release, upgraded.broker, agent, ['refunds']),
   );
+
+  test.each(AGENTS)('leave readers no half answer of the unchanged example for $name', (agent) =>
+    expectAgentToContinue(release, upgraded.broker, agent, ['decide']),
+  );
 });

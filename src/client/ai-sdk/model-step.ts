@@ -1,7 +1,9 @@
 /** Runs each call of a model as a step. */
 import { AISDKError, createIdGenerator } from 'ai';
 import { isError, messageOf } from '../../std/errors.ts';
+import type { Job } from '../job.ts';
 import type { RunningStep } from '../steps/context.ts';
+import type { OrderedRun } from '../steps/ordered-run.ts';
 import { hasTimedOut } from './aborts.ts';
 import { reportedError } from './finish-reasons.ts';
 import { hasMiddleware } from './forced-streams.ts';
@@ -10,14 +12,14 @@ import type { Listener } from './model-request.ts';
 import { ModelRequest } from './model-request.ts';
 import type { ModelUsage } from './options.ts';
 import type { AgentOutput } from './output/agent-output.ts';
-import { forcesStream, outputOf } from './output/mode.ts';
+import { forcesStream, outputOf, relays } from './output/mode.ts';
 import { StepOutput } from './output/step-output.ts';
 import type { TappedTurn } from './output/tapped-turn.ts';
 import type { ModelCall, ModelResponse, PackedPart } from './response.ts';
 import { hasText, pack, ResponseBuilder, unpack } from './response.ts';
 import type { AgentRun, RunHashes } from './runs.ts';
 import type { Agent, Outcome } from './steps.ts';
-import { refuse, runStep, warn } from './steps.ts';
+import { notesOf, recordOf, refuse, runStep, warn } from './steps.ts';
 import { fromStored, toStored } from './stored-values.ts';
 import { Verdicts } from './verdicts.ts';
 
@@ -46,6 +48,8 @@ export interface ModelNotes extends Partial<Pick<ModelRequest, 'phase' | 'hasOut
   readonly prepared: object | undefined;
   readonly headerNames: string[] | undefined;
   readonly isAborted?: boolean;
+  /** The agent has had no `output`, so any chunks of the step are the program's own. */
+  readonly isSilent?: boolean;
 }
 
 /** A step of `streamText` stores its parts instead of its content, so that later runs get the same events. */
@@ -73,6 +77,8 @@ export async function modelStep(
   const hashes = run.modelCalls === 0 ? run.hashes : undefined;
   const output = turn.tapped ? 'none' : outputOf(agent);
   const prefersStream = hasText(call) && forcesStream(agent);
+  const isSilent = isOrdered && agent.options.output === undefined && !relays.has(job);
+  const isWithdrawn = isSilent && withdrawOutput(job, name, key);
   let request: ModelRequest;
   let isPartial = false;
   let headers: Record<string, string> | undefined;
@@ -123,12 +129,13 @@ export async function modelStep(
     key,
     callsModel: true,
     isOfHook: (error) => !signal.aborted && isOfMiddleware(error, call),
-    hasOwnOutput: turn.tapped !== undefined,
+    hasOwnOutput: turn.tapped !== undefined || isWithdrawn,
     signal,
     body,
     notes: (thrown) => ({
       ...hashes,
       prepared,
+      ...(isSilent && { isSilent }),
       ...(isPartial && { isAborted: true }),
       headerNames: headers && Object.keys(headers),
       ...(thrown && { phase: request.phase, hasOutput: request.hasOutput, isAborted: signal.aborted }),
@@ -158,6 +165,22 @@ export async function modelStep(
   const isCause = rejectionOf(response, call.params, violation !== undefined);
   scope.failures.doubt(step, (error) => run.modelCalls === modelCalls && isCause(error));
   return { ...outcome, response };
+}
+
+/**
+ * Whether readers must lose what the agent has emitted in a step, before it lost its `output`. They would otherwise keep the
+ * beginning of an answer, and a chat page would show that instead of the result.
+ */
+function withdrawOutput(job: Job, name: string, key: string): boolean {
+  const record = recordOf(job, name, key);
+  if (!record?.hasChunks || record.error || 'isSilent' in notesOf(record)) return false;
+  if (record.hasUncommittedChunks) {
+    // After a sleep, readers discard the output only at a new run, and only if this run has emitted.
+    const { recorder, suspender } = job.currentRun as OrderedRun;
+    void recorder.emit({ case: 'text', value: '' });
+    suspender.restart();
+  }
+  return true;
 }
 
 /** Providers throw the errors of the AI SDK. Those of the AI Gateway have other classes, and a status. */

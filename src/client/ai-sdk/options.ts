@@ -42,21 +42,18 @@ export interface DurableOptions {
    */
   readonly requiresFinishReason?: boolean | undefined;
   /**
-   * What the agent emits. Default: `text`, or `parts` for a chat route with that option; `none` inside a tool.
+   * What the agent emits to all readers of the task. Default: `none`. The agents in its tools don't inherit this option.
    * Inside `uiStreamHandler`, an agent never emits anything itself.
    */
   readonly output?: Output | undefined;
-  /**
-   * When `generateText` requests a stream, unless `output` is `none`. `auto`: only if `output` is set, or if the task is a chat
-   * turn or asks for parts. Default: `always`, or `auto` with `defaults: '0.5'`.
-   */
+  /** When `generateText` requests a stream for an agent that emits. `auto`: only for the turn of a chat. Default: `always`. */
   readonly stream?: 'always' | 'auto' | undefined;
   /**
    * With `final`, the error of a hook, such as `toolApproval`, `prepareStep` or a middleware, is retried only if it is transient.
    * With `inferred`, it is retried like any other error. Default: `inferred`, or `final` with `defaults: '0.5'`.
    */
   readonly hookErrors?: 'inferred' | 'final' | undefined;
-  /** Who may approve tool calls, also those of agents inside tools. Default: as for `ask`, which includes the requester. */
+  /** Who may approve tool calls, also those of agents inside tools. Default: as for `ask`. */
   readonly answerers?: Answerers | undefined;
   /** Your own classes of errors that tools or models throw, so that `instanceof` also holds for a recorded error. */
   readonly errors?: readonly ErrorClass[] | undefined;

@@ -1,5 +1,6 @@
 import type { UIMessageChunk } from 'ai';
 import * as ai from 'ai';
+import { HubError } from '../../std/errors.ts';
 import type { Chunk } from '../chat/parts/message.ts';
 import { checkHandler } from '../checks.ts';
 import { PermanentError, TaskSuspended } from '../failures.ts';
@@ -22,7 +23,7 @@ export type UiStream = Response | ReadableStream<UIMessageChunk>;
  * task's only output: `durable` emits nothing here, so the page sees only what the function shows.
  *
  * An error in the stream fails the attempt, and a response with an error status fails the task. The page gets their text if
- * the task fails.
+ * the task fails. The error of a tool becomes a fixed text, unless the stream's `onError` has replaced it.
  *
  * @throws HubError `invalid` if `respond` is no function.
  */
@@ -65,14 +66,15 @@ async function chunksOf(job: Job, given: UiStream): Promise<ReadableStream<Chunk
     throw new PermanentError(`the response has the status ${given.status}: ${errorText}`);
   }
   if (!response?.body || !response.headers?.has('x-vercel-ai-ui-message-stream'))
-    throw new PermanentError(
+    throw new HubError(
+      'invalid',
       'the function of uiStreamHandler() must return a UI message stream, or its response',
     );
   return ai.parseJsonEventStream({ stream: response.body, schema: ai.uiMessageChunkSchema }).pipeThrough(
     new TransformStream({
       transform(parsed, controller) {
         if (!parsed.success)
-          throw new PermanentError(`the stream has an invalid chunk: ${parsed.error.message}`);
+          throw new HubError('invalid', `the stream has an invalid chunk: ${parsed.error.message}`);
         controller.enqueue(parsed.value);
       },
     }),

@@ -11,7 +11,7 @@ export type OnChange = 'continue' | 'hold';
 export interface HandlerOptions {
   /**
    * Selects the recommended values of that release for the options that are not set. From `'0.5'` on: `retry` for the handler's own
-   * steps, `onChange: 'hold'`, and `stream: 'auto'`, `hookErrors: 'final'` and `requiresFinishReason` for adapters. A worker without
+   * steps, `onChange: 'hold'`, and `hookErrors: 'final'` and `requiresFinishReason` for adapters. A worker without
    * `agent` is named after its host. A model's response that stays invalid uses up `maxAttempts`.
    */
   readonly defaults?: '0.5' | '0.6' | '0.7' | '0.8' | undefined;
@@ -33,7 +33,6 @@ export interface HandlerOptions {
 interface Defaults {
   readonly retry: boolean;
   readonly onChange: OnChange;
-  readonly stream: 'always' | 'auto';
   readonly hookErrors: 'inferred' | 'final';
   readonly requiresFinishReason?: true;
   /** Whether a response that stays invalid uses up `maxAttempts`. */
@@ -45,11 +44,10 @@ interface Defaults {
   readonly samplesContexts?: true;
 }
 
-const RELEASED: Defaults = { retry: false, onChange: 'continue', stream: 'always', hookErrors: 'inferred' };
+const RELEASED: Defaults = { retry: false, onChange: 'continue', hookErrors: 'inferred' };
 const SINCE_0_5: Defaults = {
   retry: true,
   onChange: 'hold',
-  stream: 'auto',
   hookErrors: 'final',
   requiresFinishReason: true,
   countsRejections: true,

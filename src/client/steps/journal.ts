@@ -210,12 +210,7 @@ export class Journal implements Suspensions {
   }
 
   /** @throws HubError `corrupt` if the state of the step is unknown. */
-  addStep(
-    step: Step,
-    number: number,
-    parts: readonly Uint8Array[],
-    { hasChunks, missingChunks } = NO_CHUNKS,
-  ): void {
+  addStep(step: Step, number: number, parts: readonly Uint8Array[], chunks = NO_CHUNKS): void {
     const { id, state, resultBytes, concurrent, sleepsBefore } = step;
     if (state === StepState.DISCARDED) return this.discard(step);
     const error = state === StepState.FAILED ? step.error : undefined;
@@ -239,8 +234,7 @@ export class Journal implements Suspensions {
       concurrent,
       sleepsBefore,
       durationMs: step.durationMs,
-      hasChunks,
-      missingChunks,
+      ...chunks,
     });
     const outer = outerOf(id);
     if (outer !== '' && this.innerSteps.get(outer)?.push(id) === undefined) this.innerSteps.set(outer, [id]);

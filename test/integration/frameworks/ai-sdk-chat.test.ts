@@ -14,19 +14,20 @@ import {
   smoothStream,
   streamText,
   ToolLoopAgent,
+  wrapLanguageModel,
 } from 'ai';
 import { z } from 'zod';
 import { durable, toolStep, uiStreamHandler } from '../../../src/client/ai-sdk/index.ts';
 import { chatHandler, readTurn, withOnFinish } from '../../../src/client/chat/index.ts';
-import { OUTPUT_HEADER, PARTS } from '../../../src/client/chat/parts/output.ts';
 import type { Hub } from '../../../src/client/index.ts';
-import { connect, HubError, PermanentError } from '../../../src/client/index.ts';
+import { connect, HubError, PermanentError, RetryLater } from '../../../src/client/index.ts';
 import { Page } from '../../conformance/chat/page.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { APPS, redact, say, scripted, use } from '../../support/chat/apps.ts';
 import { IS_FULL_FORM } from '../../support/full-form.ts';
 import { until } from '../../support/inbox.ts';
 
+const TOOL_FAILED = 'The tool call has failed.';
 const broker = new TestBroker({ delivery: { backoffInitialMs: 1 } });
 const connected = () => connect({ address: `127.0.0.1:${broker.embedded.grpcPort}`, env: {}, logger: false });
 let hub: Hub;
@@ -149,6 +150,7 @@ describe.each(Object.entries(APPS))('%s', (_name, app) => {
 
   beforeAll(async () => {
     [direct, undisturbed] = [await directly(app), await withAgentHub(app)];
+    for (const part of direct.messages[1].parts) part.errorText &&= TOOL_FAILED;
   });
 
   function expectSame({ messages, browserCalls, saved }, where: string) {
@@ -204,6 +206,7 @@ function failingOnce(model) {
   return { ...model, doStream };
 }
 
+const [TEXT, PARTS] = [{ output: 'text' }, { output: 'parts' }] as const;
 const inputSchema = jsonSchema({ type: 'object' });
 const support = () => ({
   model: scripted(
@@ -246,10 +249,8 @@ describe('a handler that returns its text', () => {
       });
       const settings = { ...support(), model: failingOnce(support().model) };
       const route = await serve(async (_task, context) => {
-        await generateText(
-          durable(context, { model: scripted(say('RISK')), prompt: 'Screen.' }, { output: 'none' }),
-        );
-        return (await call((given) => durable(context, given), settings, 'Hi')).text;
+        await generateText(durable(context, { model: scripted(say('RISK')), prompt: 'Screen.' }));
+        return (await call((given) => durable(context, given, PARTS), settings, 'Hi')).text;
       });
       const { messages } = await chat(route);
       expect(essentials(messages[1])).toEqual(essentials(direct.messages[1]));
@@ -270,7 +271,7 @@ describe('a handler that returns its text', () => {
       const settings = { ...support(), model: failingOnce(support().model) };
       const route = await serve(
         async (_task, context) =>
-          (await STREAMS[name]((given) => durable(context, given), settings, 'Hi')).text,
+          (await STREAMS[name]((given) => durable(context, given, TEXT), settings, 'Hi')).text,
         {},
       );
       const page = route.page();
@@ -307,27 +308,32 @@ describe('a handler that returns its text', () => {
     let runs = 0;
     await hub.work(to, async (_task, context) => {
       await streamText(
-        durable(context, {
-          model: scripted(say('Hi ')),
-          prompt: 'Hi',
-          experimental_transform: transformFor(++runs),
-        }),
+        durable(
+          context,
+          {
+            model: scripted(say('Hi ')),
+            prompt: 'Hi',
+            experimental_transform: transformFor(++runs),
+          },
+          TEXT,
+        ),
       ).text;
       await context.ask('Go on?');
     });
     const stream = hub.stream({ to });
-    for await (const { kind } of stream) if (kind === 'question') await hub.answer(stream, true);
+    for await (const { kind, number } of stream)
+      if (kind === 'question') await hub.answer(stream, true, { question: number });
     expect([stream.text, runs]).toEqual([expected, 2]);
   });
 
-  test('fails with advice if its only answer is a call that a route without parts would hide', async () => {
+  test.each([{}, TEXT])('fails with advice if its only answer is a call that %j hides', async (options) => {
     const settings = { model: scripted(use('locate')), prompt: 'Hi', tools: { locate: { inputSchema } } };
-    const route = await serve((_task, context) => streamText(durable(context, settings)).text, {
+    const route = await serve((_task, context) => streamText(durable(context, settings, options)).text, {
       errorText: ({ error }) => error,
     });
     const page = route.page();
     await page.sendMessage({ text: 'Hi' });
-    expect(page.error?.message).toContain('the option parts');
+    expect(page.error?.message).toContain("output: 'parts'");
   });
 
   test('loses and repeats no text if a question suspends the task before a transform has ended', async () => {
@@ -339,16 +345,120 @@ describe('a handler that returns its text', () => {
         prompt: 'Hi',
         experimental_transform: smoothStream({ delayInMs: 25 }),
       };
-      return (await Promise.all([streamText(durable(context, settings)).text, context.ask('Go on?')]))[0];
+      return (
+        await Promise.all([streamText(durable(context, settings, TEXT)).text, context.ask('Go on?')])
+      )[0];
     });
     const stream = hub.stream({ to });
     let atQuestion = '';
     for await (const event of stream) {
       if (event.kind !== 'question') continue;
       atQuestion ||= stream.text;
-      await hub.answer(stream, true);
+      await hub.answer(stream, true, { question: event.number });
     }
     expect([atQuestion.length < text.length, stream.text]).toEqual([true, text]);
+  });
+});
+
+describe.each([false, true])('an agent without output, on a route with parts: %s', (parts) => {
+  test.each([undefined, '0.5'])('leaves the page to the result, with the defaults %s', async (defaults) => {
+    const saved = [];
+    async function handler(_task, context) {
+      await generateText(durable(context, { model: scripted(say('RISK')), prompt: 'Screen.' }));
+      const text = await streamText(durable(context, { ...support(), prompt: 'Hi' })).text;
+      return text.replace(/\d/g, '*');
+    }
+    const save = ({ message }) => void saved.push(message.parts.at(-1).text);
+    const route = await serve(parts ? withOnFinish(hub, handler, save) : handler, { parts }, { defaults });
+    const page = route.page();
+    await page.sendMessage({ text: 'Hi' });
+    expect(page.answer).toEqual(['tool-refund {"n":1} approval-requested']);
+    await page.decide(true);
+    await until(() => page.answer.length > 1 && page.status === 'ready');
+    const answer = ['tool-refund {"n":1} output-available', 'Sent *.'];
+    expect([page.answer, saved]).toEqual([answer, parts ? ['Sent *.'] : []]);
+    expect(await stored(route.to, page.lastMessage!.id)).toMatchObject({ all: '', warnings: [] });
+    const reloaded = route.page();
+    await reloaded.resumeStream();
+    expect(reloaded.answer).toEqual(answer);
+  });
+
+  test.each(['a failed attempt', 'a sleep'])('takes back the text that it had before %s', async (cause) => {
+    const model = scripted([...say('Let me look. '), ...use('look')], say('Done'));
+    const doGenerate = jest.spyOn(model, 'doGenerate');
+    let runs = 0;
+    async function execute() {
+      if (cause === 'a sleep') await toolStep().context.sleep(1200);
+      else if (runs === 1) throw new RetryLater(1);
+    }
+    const settings = {
+      model,
+      prompt: 'Hi',
+      tools: { look: { inputSchema, execute } },
+      stopWhen: isStepCount(9),
+    };
+    const route = await serve(
+      async (_task, context) =>
+        (await generateText(durable(context, settings, ++runs === 1 ? TEXT : {}))).text,
+      { parts },
+      { defaults: '0.5' },
+    );
+    const page = route.page();
+    await page.sendMessage({ text: 'Hi' });
+    expect([page.answer, doGenerate.mock.calls.length, runs]).toEqual([
+      ['Done'],
+      1,
+      cause === 'a sleep' ? 3 : 2,
+    ]);
+    expect(await stored(route.to, page.lastMessage!.id)).toEqual({
+      text: '',
+      all: 'Let me look. ',
+      warnings: [],
+    });
+  });
+
+  test('keeps what its middleware has emitted', async () => {
+    const route = await serve(
+      async (task, context) => {
+        const wrapGenerate = async ({ doGenerate }) => (await context.emit('Mine.'), doGenerate());
+        const model = wrapLanguageModel({ model: scripted(say('RISK')), middleware: { wrapGenerate } });
+        await generateText(durable(context, { model, prompt: 'Hi' }));
+        if (context.attempt === 1) throw new Error('once');
+      },
+      { parts },
+    );
+    const page = route.page();
+    await page.sendMessage({ text: 'Hi' });
+    expect(page.answer).toEqual(['Mine.']);
+  });
+});
+
+describe("a tool's exception", () => {
+  const settings = () => ({
+    model: scripted([...use('broken'), ...use('unknown')], say('Sorry')),
+    prompt: 'Hi',
+    tools: { broken: { inputSchema, execute: () => Promise.reject(new Error('https://shop/?key=secret')) } },
+    stopWhen: isStepCount(9),
+  });
+  const uiStream = (options) =>
+    uiStreamHandler((_task, context) => streamText(durable(context, settings())).toUIMessageStream(options));
+
+  test.each([
+    [
+      'generateText',
+      async (_task, context) => (await generateText(durable(context, settings(), PARTS))).text,
+      TOOL_FAILED,
+    ],
+    ['streamText', (_task, context) => streamText(durable(context, settings(), PARTS)).text, TOOL_FAILED],
+    ['uiStreamHandler', uiStream({}), TOOL_FAILED],
+    ["the stream's own onError", uiStream({ onError: () => 'No luck.' }), 'No luck.'],
+  ])('is replaced with %s', async (_, handler, errorText) => {
+    const route = await serve(handler);
+    const page = route.page();
+    await page.sendMessage({ text: 'Hi' });
+    const { id, parts } = page.lastMessage!;
+    expect(parts.filter(isToolUIPart).map((part) => part.errorText)).toEqual([errorText, errorText]);
+    expect((await stored(route.to, id)).all).not.toMatch(/secret|Available tools/);
   });
 });
 
@@ -653,7 +763,8 @@ describe.each(['streamText', 'an agent', 'uiStreamHandler'])('the long output of
       look: { inputSchema, execute: () => 'seen' },
       confirm: { inputSchema, execute: async () => void (await toolStep().context.ask('Go on?')) },
     };
-    const settings = (context) => durable(context, { model, tools, stopWhen: isStepCount(9), onError() {} });
+    const settings = (context) =>
+      durable(context, { model, tools, stopWhen: isStepCount(9), onError() {} }, PARTS);
     const streamed = (context) => streamText({ ...settings(context), prompt: 'Hi' });
     const handlers = {
       streamText: (_task, context) => streamed(context).text,
@@ -666,7 +777,7 @@ describe.each(['streamText', 'an agent', 'uiStreamHandler'])('the long output of
       ),
     };
     await hub.work(to, handlers[form]);
-    const stream = hub.stream({ to, headers: { [OUTPUT_HEADER]: PARTS } });
+    const stream = hub.stream({ to });
     let attempts = 0;
     for await (const { kind } of stream) {
       if (kind === 'attempt') attempts++;

@@ -49,7 +49,7 @@ const settingsOf = (context, edit = {}, options = {}) =>
       onError() {},
       ...edit,
     },
-    { state: false, ...options },
+    { state: false, output: 'text', ...options },
   );
 
 const generating = (edit?, options?) => async (_task, context) =>
@@ -126,7 +126,9 @@ async function waiting(handler, client = hub) {
     };
   }
 
-  return { task, eventCounts, runOnce, finish, answer: (answer) => client.answer(task, answer) };
+  const answer = async (value) =>
+    client.answer(task, value, { question: (await client.getTask(task)).question.number });
+  return { task, eventCounts, runOnce, finish, answer };
 }
 
 async function deploy(before, after, answer, options = HOLD) {

@@ -68,8 +68,10 @@ async function runTask(agent, options = {}, task = {}, defaults?: '0.5') {
   const to = `type:${randomUUID()}`;
   const handler = async (_task, context) => {
     const isFirst = context.attempt === 1;
-    const later = { ...options, stream: agent.requests[0]?.isStreamed ? 'auto' : 'always' };
-    const result = await agent.run((settings) => durable(context, settings, isFirst ? options : later));
+    const later = isFirst ? {} : { stream: agent.requests[0]?.isStreamed ? 'auto' : 'always' };
+    const result = await agent.run((settings) =>
+      durable(context, settings, { output: 'text', ...options, ...later }),
+    );
     if (isFirst) throw new Error('crash');
     return result;
   };
@@ -138,21 +140,22 @@ describe.each(Object.entries(FORMATS))('%s', (_provider, format) => {
 });
 
 const compatible = FORMATS['OpenAI-compatible'];
+const TURN = { id: `chat-${'a'.repeat(32)}-${'b'.repeat(32)}` };
 
 test.each([
   [undefined, {}, {}, true],
   [undefined, { output: 'none' }, {}, false],
-  ['0.5', {}, {}, false],
-  ['0.5', { stream: 'always' }, {}, true],
-  ['0.5', { output: 'text' }, {}, true],
-  ['0.5', {}, { headers: { 'agenthub-output': 'parts' } }, true],
-  ['0.5', {}, { id: `chat-${'a'.repeat(32)}-${'b'.repeat(32)}` }, true],
+  [undefined, { output: undefined, stream: 'always' }, {}, false],
+  ['0.5', {}, {}, true],
+  ['0.5', { output: undefined }, { ...TURN, headers: { 'agenthub-output': 'parts' } }, false],
+  ['0.5', { stream: 'auto' }, {}, false],
+  ['0.5', { stream: 'auto' }, TURN, true],
 ])(
   'with the defaults %s, %j and the task %j, generateText streams: %s',
   async (defaults, options, task, isStreamed) => {
     const agent = await agentOf(compatible, generateText);
     const { text } = await runTask(agent, options, task, defaults);
-    expect(text).toBe(options.output === 'none' ? '' : WHOLE.text);
+    expect(text).toBe('output' in options ? '' : WHOLE.text);
     expect(agent.requests).toMatchObject([{ isStreamed }]);
   },
 );

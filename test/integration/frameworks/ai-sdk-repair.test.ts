@@ -29,7 +29,7 @@ test('a replay from the second model call uses new instructions, and asks again 
       stopWhen: isStepCount(9),
       onError() {},
     };
-    const text = await streamText(durable(context, settings)).text;
+    const text = await streamText(durable(context, settings, { output: 'text' })).text;
     if (euros === 40) throw new PermanentError('the amount is wrong');
     return text;
   };

@@ -48,7 +48,10 @@ async function run(script: Script, handler: (adapt, context) => unknown, workOpt
   await hub.work(
     to,
     (_task, context) =>
-      handler((settings, options) => durable(context, { ...defaults, ...settings }, options), context),
+      handler(
+        (settings, options) => durable(context, { ...defaults, ...settings }, { output: 'text', ...options }),
+        context,
+      ),
     { steps: { retry: { maxAttempts: 2, backoffMs: 1 } }, ...workOptions },
   );
   const stream = hub.stream({ to, maxAttempts: 2 });

@@ -94,7 +94,7 @@ describe.each(AGENTS)('%s', (file, environment) => {
       for await (const event of stream) {
         if (event.kind === 'question' || event.kind === 'subtaskQuestion') {
           questions.push(event.content.json());
-          await hub.answer(stream, isApproved);
+          await hub.answer(stream, isApproved, { question: event.number });
         }
         if (event.kind !== 'end') continue;
         const { outcome, error } = event.result;

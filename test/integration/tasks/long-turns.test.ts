@@ -56,7 +56,7 @@ class App {
     const state = { notes: [] };
     const tools = { note: toolOf(() => state.notes.push(`${++this.toolCalls}`.padEnd(1_500))) };
     const settings = { model, tools, prompt, stopWhen: isStepCount(9), onError() {} };
-    await streamText(durable(context, settings, { state })).text;
+    await streamText(durable(context, settings, { state, output: 'parts' })).text;
     return { notes: state.notes.map(Number), hasPhoto: uiMessages[0].parts[0].url === url };
   }
 

@@ -5,7 +5,7 @@ import { poll } from '../polling.ts';
 import type { BrokerProcess } from '../sandbox.ts';
 import { Sandbox } from '../sandbox.ts';
 import { untilState } from '../task-views.ts';
-import type { Version } from '../versions.ts';
+import type { Release } from '../versions.ts';
 import { CURRENT, REPLAY_1_RELEASE } from '../versions.ts';
 import type { Agent } from './agent-site.ts';
 import { openSite } from './agent-site.ts';
@@ -13,16 +13,32 @@ import { expectNoReplayWarning, expectReleasedKeys } from './checks.ts';
 
 export const UNDISTURBED: readonly Call[] = ['plan', 'orders', 'policy', 'decide', 'refunds', 'answer'];
 export const ANSWER = 'The money is on its way.';
+const TEXTS = { plan: 'Let me look at your order. ', decide: 'I can refund your teapot. ' };
+const WHOLE_TEXT = TEXTS.plan + TEXTS.decide + ANSWER;
+
+type Kill = Call | 'approval';
+
+/**
+ * What readers keep of an agent without `output`, whose last worker is of this checkout: only the text that workers of the
+ * release have emitted, and only if such a worker has then asked the question.
+ */
+function remainingText(release: Release, kills: readonly Kill[]): string {
+  const order: Kill[] = UNDISTURBED.toSpliced(UNDISTURBED.indexOf('refunds'), 0, 'approval' as Call);
+  const isOfRelease = (call: Call): boolean =>
+    kills.filter((kill) => order.indexOf(kill) <= order.indexOf(call)).length % 2 === 0;
+  if (!isOfRelease('decide') && release !== REPLAY_1_RELEASE) return '';
+  return (['plan', 'decide'] as const).map((call) => (isOfRelease(call) ? TEXTS[call] : '')).join('');
+}
 
 /**
  * Runs one conversation, and kills its worker at each of the `kills`. The first worker has the SDK of the release, and the
  * versions alternate. Checks that only the calls that were cut off are repeated, and that the refund has the release's key.
  */
 export async function expectAgentToContinue(
-  release: Version,
+  release: Release,
   broker: BrokerProcess,
   agent: Agent,
-  kills: readonly (Call | 'approval')[],
+  kills: readonly Kill[],
 ): Promise<void> {
   await using sandbox = new Sandbox();
   const { services, namespace, ...site } = await openSite(sandbox, release, broker, agent);
@@ -40,7 +56,7 @@ export async function expectAgentToContinue(
       if (event.kind === 'end') return event.result.error || event.result.text();
       if (event.kind !== 'question') continue;
       if (approvals.push(event.content.json()) > 1 || !kills.includes('approval'))
-        await hub.answer(stream, true);
+        await hub.answer(stream, true, { question: event.number });
     }
     return undefined;
   };
@@ -60,7 +76,9 @@ export async function expectAgentToContinue(
   await using worker = startWorker(kills.length);
   expect(await worker.during(ended)).toBe(ANSWER);
 
-  expect(stream.text).toBe(`Let me look at your order. I can refund your teapot. ${ANSWER}`);
+  expect(stream.text).toBe(
+    agent.folder || release.isAtLeast('0.9.0') ? WHOLE_TEXT : remainingText(release, kills),
+  );
   expect(services.calls.toSorted()).toEqual(
     [...UNDISTURBED, ...kills.filter((kill) => kill !== 'approval')].sort(),
   );

@@ -158,7 +158,7 @@ export const SCENARIOS: Record<string, Scenario> = {
       const tools = { pay: toolOf(guest, pay, { needsApproval: true }) };
       const outcome = await replay(hub, async (_task, context) => {
         await guest.ai
-          .streamText(guest.durable(context, agentOf(app, { tools }), { state: false }))
+          .streamText(guest.durable(context, agentOf(app, { tools }), { state: false, output: 'text' }))
           .consumeStream();
         return owner.approvals(context).map(({ tool, approved }) => [tool, approved]);
       });
@@ -172,7 +172,7 @@ export const SCENARIOS: Record<string, Scenario> = {
       return replay(app.hub, async (_task, context) => {
         const texts = [];
         for (const { ai, durable } of [app.owner, app.guest])
-          texts.push((await ai.generateText(durable(context, agentOf(app)))).text);
+          texts.push((await ai.generateText(durable(context, agentOf(app), { output: 'text' }))).text);
         return texts;
       });
     },
@@ -190,7 +190,11 @@ export const SCENARIOS: Record<string, Scenario> = {
         middleware: { wrapGenerate },
       });
       return runTask(app.hub, async (_task, context) => [
-        (await app.guest.ai.generateText(app.guest.durable(context, agentOf(app, { model })))).text,
+        (
+          await app.guest.ai.generateText(
+            app.guest.durable(context, agentOf(app, { model }), { output: 'text' }),
+          )
+        ).text,
       ]);
     },
     outcome: quiet(['redacted'], 'redacted'),
@@ -222,7 +226,9 @@ export const SCENARIOS: Record<string, Scenario> = {
       return replay(hub, async (_task, context) => {
         const basket = [];
         const tools = { add: toolOf(guest, () => basket.push('tea')) };
-        await guest.ai.generateText(guest.durable(context, agentOf(app, { tools }), { state: { basket } }));
+        await guest.ai.generateText(
+          guest.durable(context, agentOf(app, { tools }), { state: { basket }, output: 'text' }),
+        );
         return basket;
       });
     },

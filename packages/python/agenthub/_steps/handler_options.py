@@ -12,8 +12,6 @@ from agenthub._tasks.messages import Task
 OnChange = Literal["continue", "hold"]
 """Whether a call of a changed handler starts, or the task waits for a worker whose code fits its journal."""
 OnChangeOption = OnChange | Callable[[Task], OnChange] | None
-Stream = Literal["always", "auto"]
-"""Whether an adapter streams a model's response although the program does not."""
 HookErrors = Literal["inferred", "final"]
 """How an adapter decides whether the error of a hook is retried."""
 DefaultsOption = Literal["0.5", "0.6", "0.7", "0.8"] | None
@@ -25,7 +23,6 @@ class Defaults:
 
     retry: Retry | None
     on_change: OnChange
-    stream: Stream
     hook_errors: HookErrors
     counts_rejections: bool = False
     """Whether a response that stays invalid uses up `max_attempts`."""
@@ -37,11 +34,10 @@ class Defaults:
     """Whether a SQLModel row that lacks columns is refused as an input, and as the result of a step without a type."""
 
 
-RELEASED = Defaults(None, "continue", "always", "inferred")
+RELEASED = Defaults(None, "continue", "inferred")
 SINCE_0_5 = Defaults(
     Retry(),
     "hold",
-    "auto",
     "final",
     counts_rejections=True,
     patches_state=True,

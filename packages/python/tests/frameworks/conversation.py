@@ -1,7 +1,7 @@
 """One conversation for the tests of all adapters' output: parallel calls, an error, an approval and a denial."""
 
 from mock_provider import Call, Reply, turns
-from reading import STEP
+from reading import FAILED, STEP
 
 LARGE = "x" * 300_000
 MODEL = turns(
@@ -30,13 +30,13 @@ async def pay(euros: int) -> str:
     return f"paid {euros}"
 
 
-def expected(error):
+def expected():
     return [
         STEP,
         ("reasoning", "I need data."),
         ("text", "Let me look."),
         ("look", {"item": "hat"}, {"item": "hat", "left": 2}),
-        ("broken", {}, {"error": error}),
+        ("broken", {}, FAILED),
         ("export", {}, LARGE),
         STEP,
         ("look", {"item": "cap"}, {"item": "cap", "left": 2}),

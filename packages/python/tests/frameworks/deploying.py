@@ -113,7 +113,8 @@ class Site:
         self.answer(answer)
 
     def answer(self, answer):
-        self.hub.answer(self.mailbox, "1", answer).result(TIMEOUT_S)
+        question = self.hub.get_task(self.mailbox, "1").result(TIMEOUT_S).question
+        self.hub.answer(self.mailbox, "1", answer, question=question.number).result(TIMEOUT_S)
 
     def warnings(self):
         task = self.hub.get_task(self.mailbox, "1", include_history=True).result(TIMEOUT_S)

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import copy
 import difflib
+import functools
 import inspect
 import json
 from collections import Counter
@@ -14,6 +15,7 @@ from mock_provider import MockProvider
 from agenthub import App
 from agenthub._tasks.failures import is_suspension
 from agenthub._workers.steps.scope import current_scope
+from agenthub.frameworks import run_output
 from agenthub.frameworks._shared.approvals import approval_of
 
 MAILBOX = "type:program"
@@ -142,7 +144,7 @@ def run_plainly(program, world):
         threads.submit(run).result()
 
 
-def app_of(program, world, options):
+def app_of(program, world, options, output="text"):
     """The handler catches the program's exception, because a new attempt has no counterpart in the plain trial."""
 
     def keep(job, result):
@@ -150,11 +152,11 @@ def app_of(program, world, options):
             world.result, world.error = result, None
 
     async def on_loop(task, job):
-        with world.keeping_error(job):
+        with world.keeping_error(job), showing(output):
             keep(job, await program(world))
 
     def in_thread(task, job):
-        with world.keeping_error(job):
+        with world.keeping_error(job), showing(output):
             keep(job, program(world))
 
     app = App()
@@ -162,8 +164,27 @@ def app_of(program, world, options):
     return app
 
 
-def run_durably(harness, hub, program, world, crash_after, options, **fields):
-    app = app_of(program, world, options)
+def showing(output):
+    """Gives the agents of a program this `output`. With None, their own options decide."""
+    return run_output(output) if output else contextlib.nullcontext()
+
+
+def with_output(handler, output):
+    """The handler, whose agents have this `output`."""
+
+    async def on_loop(*arguments):
+        with showing(output):
+            return await handler(*arguments)
+
+    def in_thread(*arguments):
+        with showing(output):
+            return handler(*arguments)
+
+    return functools.wraps(handler)(on_loop if inspect.iscoroutinefunction(handler) else in_thread)
+
+
+def run_durably(harness, hub, program, world, crash_after, options, output="text", **fields):
+    app = app_of(program, world, options, output)
     world.run = harness.run(app, MAILBOX, answers=world.reply_to, crash_after=crash_after, backoff_s=0.001, **fields)
     task = hub.get_task(MAILBOX, world.run.result.task_id, include_history=True).result()
     world.warnings = [f"{each.kind}: {each.message}" for each in task.replay_warnings]

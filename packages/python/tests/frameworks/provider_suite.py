@@ -52,7 +52,7 @@ class ProviderSuite:
             provider.reset(model)
             world = differential.World(provider, None, durable=True)
             async with Hub(address) as hub, asyncio.timeout(TIMEOUT_S):
-                hub.work(mailbox, handler, defaults=defaults)
+                hub.work(mailbox, differential.with_output(handler, "text"), defaults=defaults)
                 stream = hub.stream(mailbox, backoff_ms=1, max_attempts=2, **fields or {})
                 async for _ in stream:
                     pass

@@ -7,22 +7,22 @@ from dataclasses import replace
 from differential import World, run_durably
 from mock_provider import MockProvider, Reply
 
-PARTS = {"agenthub-output": "parts"}
 STEP = ("step",)
+FAILED = {"error": "The tool call has failed."}
 
 
 class Reader:
     def __init__(self, harness, hub):
         self._harness, self._hub = harness, hub
 
-    def run(self, program, model, *, answer=lambda *_: True, headers=PARTS, crash_after=None, fails=False):
+    def run(self, program, model, *, answer=lambda *_: True, output="parts", crash_after=None, fails=False):
         """Returns the world, with the `chunks` that a reader keeps, their `parts`, and all that was `stored`."""
         with MockProvider() as provider:
             provider.reset(model)
             world = World(provider, answer, durable=True)
             if not fails:
                 world.keeping_error = lambda _: contextlib.nullcontext()
-            run_durably(self._harness, self._hub, program, world, crash_after, {}, headers=headers)
+            run_durably(self._harness, self._hub, program, world, crash_after, {}, output)
             assert provider.mistakes == []
         world.chunks = kept_chunks(world.run.events)
         world.parts = parts_of(world.chunks, [each.json() for each in world.run.questions])
@@ -41,9 +41,11 @@ class Reader:
         for cause, other in others.items():
             assert outline(other.chunks) == outline(calm.chunks), f"after {cause}: {outline(other.chunks)}"
             assert (other.parts, other.warnings) == (calm.parts, []), f"after {cause}: {other.parts!r:.2000}"
-        plain = self.run(program, model, headers={}, **options)
+        plain = self.run(program, model, output="text", **options)
         assert set(outline(plain.chunks)) <= {"text"}
         assert plain.run.output == "".join(chunk for _, chunk in calm.chunks if isinstance(chunk, str))
+        silent = self.run(program, model, output=None, **options)
+        assert (silent.stored, silent.warnings) == ("", [])
         return calm.parts
 
 

@@ -29,7 +29,7 @@ def assert_repaired(hub, mailbox, run_agent, expected):
         for event in hub.events(mailbox, task_id, after=after):
             if event.kind == "question":
                 questions.append(event.content.json()["arguments"])
-                hub.answer(mailbox, task_id, {"approved": euros > 40}).result()
+                hub.answer(mailbox, task_id, {"approved": euros > 40}, question=event.number).result()
         return event, questions
 
     hub.work(mailbox, handler, defaults="0.5")

@@ -1,8 +1,8 @@
 /** Connects the settings of an agent with the task's output. */
 import type { StepResult, StreamTextOnChunkCallback, StreamTextTransform, ToolSet } from 'ai';
 import { TURN_ID } from '../../../core/chat-turn.ts';
+import { HubError } from '../../../std/errors.ts';
 import { piecesOf } from '../../chat/parts/output.ts';
-import { PermanentError } from '../../failures.ts';
 import type { ModelResponse } from '../response.ts';
 import { textOf } from '../response.ts';
 import type { Agent } from '../steps.ts';
@@ -122,15 +122,16 @@ export class AgentOutput {
     };
   }
 
-  /** A page that gets only text would show an empty answer, unless the handler gives another one. */
+  /** A page that gets no parts would show an empty answer, unless the handler gives another one. */
   private checkBrowserCalls({ toolCalls }: StepResult<ToolSet>): void {
     const { job } = this.agent;
     const { root, journal } = job.currentRun;
     if (root.chunkCount + journal.eventCount > 0) return;
     const call = toolCalls.find((one) => isForBrowser(one, this.tools));
-    if (call === undefined || !TURN_ID.test(job.task!.id) || outputOf(this.agent) !== 'text') return;
-    const error = new PermanentError(
-      `the tool ${JSON.stringify(call.toolName)} has no execute; to run it in the browser, give the chat route the option parts`,
+    if (call === undefined || !TURN_ID.test(job.task!.id) || this.needsTap) return;
+    const error = new HubError(
+      'invalid',
+      `the tool ${JSON.stringify(call.toolName)} has no execute; to run it in the browser, give the agent output: 'parts', and the chat route the option parts`,
     );
     job.scope.streamFailure ??= { error, overridesResult: false };
   }

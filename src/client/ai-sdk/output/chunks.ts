@@ -7,12 +7,21 @@ import { isOfBlock } from '../response.ts';
 
 export type AgentPart = TextStreamPart<ToolSet>;
 
+/** The text of an error is for the model. It may have a URL with an API key. */
+export const TOOL_FAILED = 'The tool call has failed.';
+
 /** The chunk for a part of an agent's stream, if any. */
 export function chunkOf(part: AgentPart, tools: ToolSet = {}): Chunk | undefined {
-  const chunk = ai.toUIMessageChunk(part, { tools, sendSources: true });
+  const chunk = ai.toUIMessageChunk(part, { tools, sendSources: true, onError: () => TOOL_FAILED });
   return chunk && part.type === 'tool-call' && isForBrowser(part, tools)
     ? { ...chunk, inBrowser: true }
     : chunk;
+}
+
+/** The text that a UI message stream without `onError` has for the error of a tool. */
+export function defaultTextOf(error: unknown): unknown {
+  const part = { type: 'tool-error', toolCallId: '', toolName: '', input: {}, dynamic: true, error } as const;
+  return (ai.toUIMessageChunk(part, {}) as Chunk)['errorText'];
 }
 
 /** Whether neither the worker nor the provider runs a call. */

@@ -2,13 +2,10 @@
 import { TURN_ID } from '../../../core/chat-turn.ts';
 import { shared } from '../../brand.ts';
 import type { Chunk } from '../../chat/parts/message.ts';
-import { OUTPUT_HEADER, PARTS } from '../../chat/parts/output.ts';
 import type { Job } from '../../job.ts';
-import { defaultsOf } from '../../steps/handler-options.ts';
 import type { Scope } from '../../steps/scope.ts';
 import type { Output } from '../options.ts';
 import type { Agent } from '../steps.ts';
-import { runningTool } from '../tool-step.ts';
 
 /** A turn of an agent, which knows how to emit its chunks. */
 export interface ChunkSource {
@@ -21,28 +18,20 @@ export interface ChunkSource {
 export interface Relay {
   /** Returns an id for a model's text or reasoning that no other response has. The page gets the original id. */
   uniqueId(id: string, step: string): string;
-  /** Call with a chunk of an agent before the handler's stream has it. */
-  announce(chunk: Chunk, source: ChunkSource): void;
+  /** Call with a chunk of an agent before the handler's stream has it. `error` is that of a failed tool call. */
+  announce(chunk: Chunk, source: ChunkSource, error: unknown): void;
 }
 
 /** The jobs whose handlers give their own UI message stream. */
 export const relays = shared('relays', () => new WeakMap<Job, Relay>());
 
-/** The output of a model call that the caller makes. */
-export function outputOf({ job, options: { output } }: Agent): Output {
-  if (relays.has(job)) return 'none';
-  if (output !== undefined) return output;
-  if (runningTool.getStore()?.context === job) return 'none';
-  return job.task!.headers[OUTPUT_HEADER] === PARTS ? 'parts' : 'text';
+/** What the agent itself emits. */
+export function outputOf({ job, options: { output = 'none' } }: Agent): Output {
+  return relays.has(job) ? 'none' : output;
 }
 
 /** Whether a call of `generateText` requests a stream, so that readers get its text as it arrives. */
 export function forcesStream(agent: Agent): boolean {
   const { job, options } = agent;
-  const { stream = defaultsOf(job.currentRun.deps, job.isOrdered).stream } = options;
-  const output = outputOf(agent);
-  if (output === 'none') return false;
-  return (
-    stream === 'always' || options.output !== undefined || output === 'parts' || TURN_ID.test(job.task!.id)
-  );
+  return outputOf(agent) !== 'none' && (options.stream !== 'auto' || TURN_ID.test(job.task!.id));
 }

@@ -7,6 +7,7 @@ import type { Scope } from '../../steps/scope.ts';
 import { idOf } from '../../workers/subtask-ids.ts';
 import { warn } from '../steps.ts';
 import { ChunkWriter } from './chunk-writer.ts';
+import { defaultTextOf, TOOL_FAILED } from './chunks.ts';
 import { EarlierIds } from './earlier-ids.ts';
 import type { ChunkSource, Relay } from './mode.ts';
 import { RepeatedChunks } from './repeated-chunks.ts';
@@ -17,6 +18,8 @@ const ID_SUFFIX = /~[0-9a-f]{32}$/;
 interface Announcement {
   readonly turn: ChunkSource;
   readonly inBrowser: boolean;
+  /** What a stream without `onError` shows of a failed tool call. */
+  readonly errorText: unknown;
 }
 
 /**
@@ -45,19 +48,21 @@ export class StreamRelay implements Relay {
     return `${id}~${idOf([step])}`;
   }
 
-  announce(chunk: Chunk, turn: ChunkSource): void {
-    this.announced.set(keyOf(chunk), { turn, inBrowser: chunk['inBrowser'] === true });
+  announce(chunk: Chunk, turn: ChunkSource, error: unknown): void {
+    const errorText = error === undefined ? undefined : defaultTextOf(error);
+    this.announced.set(keyOf(chunk), { turn, inBrowser: chunk['inBrowser'] === true, errorText });
   }
 
   /** Emits the next chunk of the handler's stream. It never waits, so that the running steps are those of the chunk. */
   add(given: Chunk): void {
-    const { turn, inBrowser } = this.announced.get(keyOf(given)) ?? {};
+    const { turn, inBrowser, errorText } = this.announced.get(keyOf(given)) ?? {};
     const source = turn?.scope.hasEnded === false ? turn : undefined;
     // These chunks are all equal, so only the next one tells their agent.
     if (source && given.type === 'start-step') return void this.heldSteps.push(given);
     const chunk: { type: string; [field: string]: unknown } = {
       ...given,
       ...(source && inBrowser && { inBrowser }),
+      ...(errorText !== undefined && given['errorText'] === errorText && { errorText: TOOL_FAILED }),
     };
     if (typeof chunk['id'] === 'string') chunk['id'] = chunk['id'].replace(ID_SUFFIX, '');
     for (const one of [...(chunk.type === 'message-metadata' ? [] : this.heldSteps.splice(0)), chunk]) {

@@ -57,7 +57,7 @@ export class TappedTurn implements ChunkSource {
   /** Takes a part from the end of the program's stream. */
   async add(part: AgentPart, tools: ToolSet | undefined): Promise<void> {
     const chunk = this.output === 'text' && part.type !== 'text-delta' ? undefined : chunkOf(part, tools);
-    if (chunk) relays.get(this.job)?.announce(chunk, this);
+    if (chunk) relays.get(this.job)?.announce(chunk, this, 'error' in part ? part.error : undefined);
     const isShown = chunk && this.output !== 'none' && (this.hasText || !chunk.type.startsWith('text-'));
     if (isShown && chunk.type !== 'error') await this.write(chunk);
     this.tapped.passed(part.type === 'tool-call' ? part.toolCallId : undefined);

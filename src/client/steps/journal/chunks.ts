@@ -12,6 +12,8 @@ export interface StepChunks {
   readonly hasChunks: boolean;
   /** The chunks that readers lack. */
   readonly missingChunks: readonly Content[];
+  /** Whether readers have chunks that a new attempt would discard. */
+  readonly hasUncommittedChunks?: boolean;
 }
 
 /** The chunks that a reader has, under each step around them. */
@@ -36,6 +38,10 @@ class Reader {
   /** A chunk without a value stands for each omitted one. */
   addOmitted({ steps }: OmittedOutput): void {
     for (const { step, count } of steps) this.add(create(ContentSchema, { step }), count);
+  }
+
+  hasUncommitted(step: string): boolean {
+    return this.kept.has(this.chunksOf(step));
   }
 
   keep(): void {
@@ -90,6 +96,7 @@ export function foldChunks(
     // Only in replay version 2 can a question split a step.
     result.set(step, {
       hasChunks: true,
+      hasUncommittedChunks: reader.hasUncommitted(step.id),
       missingChunks: isOrdered || length === 0 ? chunks.slice(length) : [],
     });
   }

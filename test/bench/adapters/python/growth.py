@@ -45,7 +45,7 @@ async def waking(hub, steps, tokens):
     async for event in (stream := hub.stream(mailbox)):
         if event.kind == "question":
             answered_at.append(time.process_time())
-            await hub.answer(mailbox, stream.id, "yes")
+            await hub.answer(mailbox, stream.id, "yes", question=event.number)
     return statistics.median(passed_at[number] - at for number, at in enumerate(answered_at))
 
 

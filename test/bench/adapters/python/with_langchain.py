@@ -10,4 +10,6 @@ async def run(agent, deps):
 
 
 model = ChatOpenAI(model="mock", use_responses_api=False, **CLIENT)
-measure(run, create_agent(model, [search]), create_agent(model, [search], middleware=durable()))
+measure(
+    run, create_agent(model, [search]), create_agent(model, [search], middleware=durable(output="text", stream="auto"))
+)

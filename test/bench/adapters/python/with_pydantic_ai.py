@@ -11,4 +11,8 @@ async def run(agent, deps):
 
 
 model = OpenAIChatModel("mock", provider=OpenAIProvider(**CLIENT))
-measure(run, Agent(model, tools=[search]), Agent(model, tools=[search], capabilities=[AgentHubDurability()]))
+measure(
+    run,
+    Agent(model, tools=[search]),
+    Agent(model, tools=[search], capabilities=[AgentHubDurability(output="text", stream="auto")]),
+)

@@ -25,7 +25,11 @@ const settings = {
 const hub = await connect({ address: `127.0.0.1:${port}`, env: {}, logger: false, defaults: '0.5' });
 for (const [to, runtimeContext] of Object.entries({ small, large }))
   await hub.work(to, async (_task, context) => {
-    return (await generateText(durable(context, { ...settings, runtimeContext }))).text;
+    return (
+      await generateText(
+        durable(context, { ...settings, runtimeContext }, { output: 'text', stream: 'auto' }),
+      )
+    ).text;
   });
 
 const variants = {

@@ -47,7 +47,7 @@ def route(port: str, address: str) -> None:
 
 def work(address: str) -> None:
     """Runs the agent for those tasks."""
-    agent = Agent(MODEL, capabilities=[AgentHubDurability()])
+    agent = Agent(MODEL, capabilities=[AgentHubDurability(output="parts")])
 
     async def chat(task: Task, _job: object) -> str:
         turn = await read_turn(task)

@@ -39,7 +39,7 @@ function agentOf(context: TaskContext) {
   const shared = { customer: 'Ann', orders: [] };
   const toolsContext = { look_up_order: shared, refund: shared };
   const settings = { model, tools, toolsContext, toolApproval: { refund: 'user-approval' } } as const;
-  return new ToolLoopAgent(durable(context, settings, { state: ['orders'] }));
+  return new ToolLoopAgent(durable(context, settings, { state: ['orders'], output: 'parts' }));
 }
 
 const withText: Handler = async (task, context) =>

@@ -5,7 +5,7 @@ from agenthub import App
 from agenthub.frameworks.deepagents import create_deep_agent
 
 app = App()
-agent = create_deep_agent(model, tools, interrupt_on={"refund": True}, state=["orders"])
+agent = create_deep_agent(model, tools, interrupt_on={"refund": True}, state=["orders"], output="parts")
 
 
 @app.handler("type:support")

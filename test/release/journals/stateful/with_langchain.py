@@ -7,7 +7,9 @@ from agenthub import App
 from agenthub.frameworks.langchain import durable
 
 app = App()
-agent = create_agent(model, tools, middleware=durable([HumanInTheLoopMiddleware({"refund": True})], state=["orders"]))
+agent = create_agent(
+    model, tools, middleware=durable([HumanInTheLoopMiddleware({"refund": True})], state=["orders"], output="parts")
+)
 
 
 @app.handler("type:support")

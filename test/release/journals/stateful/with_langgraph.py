@@ -25,5 +25,7 @@ app = App()
 async def support(question: str) -> str:
     async with AsyncSqliteSaver.from_conn_string(os.environ["CHECKPOINTS"]) as checkpointer:
         graph = create_agent(model, [look_up_order, ask_policy, refund], checkpointer=checkpointer)
-        state = await run_turn(graph, {"messages": [("user", question)]}, context=Case(), state=["orders"])
+        state = await run_turn(
+            graph, {"messages": [("user", question)]}, context=Case(), state=["orders"], output="parts"
+        )
     return str(state["messages"][-1].text)

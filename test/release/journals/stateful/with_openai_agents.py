@@ -24,4 +24,4 @@ agent = Agent(name="support", model=shop.MODEL, tools=[look_up_order, function_t
 
 @app.handler("type:support")
 async def support(question: str) -> str:
-    return (await Runner.run(agent, question, context=Case(), state=["orders"])).final_output
+    return (await Runner.run(agent, question, context=Case(), state=["orders"], output="parts")).final_output

@@ -18,7 +18,7 @@ app = App()
 agent = Agent(
     f"openai-chat:{shop.MODEL}",
     tools=[look_up_order, ask_policy, Tool(refund, requires_approval=True)],
-    capabilities=[AgentHubDurability(state=["orders"])],
+    capabilities=[AgentHubDurability(state=["orders"], output="parts")],
 )
 
 

@@ -107,7 +107,7 @@ export class Trial {
     const to = 'type:agent';
     const workers = (hub: Hub) =>
       hub.work(to, (_task, context) =>
-        this.run((settings, own) => adapter(hub)(context, settings, own), context),
+        this.run((settings, own) => adapter(hub)(context, settings, { output: 'text', ...own }), context),
       );
     const log = (_fields: object, message: string) =>
       void (/^(replay warning|loose end)/.test(message) && this.warnings.push(message));

@@ -15,5 +15,5 @@ def app(key, retries, stall_s):
         return str(state["messages"][-1].text)
 
     model = ChatOpenAI(model="mock", api_key=key, max_retries=retries, use_responses_api=False)
-    agent = create_agent(model, tools=[look_up, ask], middleware=durable(stall_timeout_s=stall_s))
+    agent = create_agent(model, tools=[look_up, ask], middleware=durable(stall_timeout_s=stall_s, output="text"))
     return ask

@@ -11,7 +11,7 @@ from agenthub.frameworks.openai_agents import Runner
 def app(key, retries, stall_s):
     async def ask(run: str) -> str:
         """Asks an agent."""
-        return (await Runner.run(agent, run, stall_timeout_s=stall_s)).final_output
+        return (await Runner.run(agent, run, stall_timeout_s=stall_s, output="text")).final_output
 
     model = OpenAIChatCompletionsModel("mock", AsyncOpenAI(api_key=key, max_retries=retries))
     agent = Agent("agent", model=model, tools=[function_tool(look_up), function_tool(ask)])

@@ -16,6 +16,9 @@ def app(key, retries, stall_s):
         return (await agent.run(run)).output
 
     provider = OpenAIProvider(openai_client=AsyncOpenAI(api_key=key, max_retries=retries))
-    model, durability = OpenAIChatModel("mock", provider=provider), AgentHubDurability(stall_timeout_s=stall_s)
+    model, durability = (
+        OpenAIChatModel("mock", provider=provider),
+        AgentHubDurability(stall_timeout_s=stall_s, output="text"),
+    )
     agent = Agent(model, name="agent", tools=[look_up, ask], capabilities=[durability])
     return ask

@@ -24,7 +24,7 @@ const handle: Handler = (task, context) => {
     const settings = durable(
       context,
       { model, tools, maxRetries: retries },
-      { stallTimeoutMs: stallS * 1000 },
+      { stallTimeoutMs: stallS * 1000, output: 'text' },
     );
     const result = await new ToolLoopAgent(settings).stream({ prompt: run });
     return result.text;

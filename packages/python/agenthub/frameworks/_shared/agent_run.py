@@ -15,11 +15,12 @@ from agenthub.frameworks._shared.hook_errors import GuardStep
 from agenthub.frameworks._shared.identity import Identity, deps_budget
 from agenthub.frameworks._shared.numbering import DepsHashes
 from agenthub.frameworks._shared.options import Options
+from agenthub.frameworks._shared.output import current_block
 from agenthub.frameworks._shared.refusals import run_of, warn
 from agenthub.frameworks._shared.snapshots import ThoroughSnapshot
 from agenthub.frameworks._shared.stalls import watched
 from agenthub.frameworks._shared.state import fingerprint_of, state_for
-from agenthub.frameworks._shared.steps import FrameworkStep, IsPermanent, next_step_id
+from agenthub.frameworks._shared.steps import SILENT, FrameworkStep, IsPermanent, next_step_id, withdraw_output
 
 Kind = Literal["model", "tool", "decision", "other"]
 
@@ -69,6 +70,7 @@ class AgentRun(Identity):
         prompt = [prompt, None if state else deps]
         super().__init__(job, agent, prompt, hashes, given, key, numbered_in_v1=numbered_in_v1)
         self._scope = run_of(job).call_scope()
+        self._is_silent = not (options.output or current_block.get() or self.is_legacy)
         self._caller = state.delegate(self._scope.id) if state else None
         # The last response, and the steps that have succeeded since.
         self._turn: list[tuple[Kind, FrameworkStep]] = []
@@ -110,6 +112,9 @@ class AgentRun(Identity):
         if is_new and self._calls_after_response():
             self._report_change(self._turn[0][1].name)
         self._schema, note = schema, (note or {}) | ({"schema": schema} if schema else {})
+        if self._is_silent:
+            withdraw_output(self.job, name, key)
+            note[SILENT] = True
         call = partial(watched, function, self.options.stall_timeout_s) if watch else function
         return dispatch(self._record("model", name, call, key, is_permanent, has_state=has_state, note=note))
 

@@ -10,7 +10,6 @@ from agenthub._base.arguments import invalid
 from agenthub._base.digests import digest
 from agenthub._base.futures import HubFuture
 from agenthub._base.logs import log
-from agenthub._steps.handler_options import Stream
 from agenthub._workers.job import Job
 from agenthub._workers.output import READY
 from agenthub.chat._output import emit_part
@@ -20,10 +19,9 @@ from agenthub.frameworks._shared.parts import Blocks, Chunk
 from agenthub.frameworks._shared.refusals import run_of, warn
 
 OutputMode = Literal["text", "parts", "none"]
-StreamOption = Stream | None
+StreamOption = Literal["always", "auto"] | None
 
-HEADER = "agenthub-output"
-ADVICE = 'pass `output="none"`, and emit in the handler what your user may see'
+ADVICE = 'use `output="none"`, and emit in the handler what your user may see'
 
 
 @dataclass(frozen=True, eq=False)
@@ -34,13 +32,15 @@ class OutputBlock:
 
 
 current_block: ContextVar[OutputBlock | None] = ContextVar("agenthub.run_output", default=None)
+block_around_step: ContextVar[OutputBlock | None] = ContextVar("agenthub.run_output.step", default=None)
+"""The block around the running step of an adapter. It does not show what that step runs, such as another agent."""
 
 
 @contextlib.contextmanager
 def run_output(output: OutputMode) -> Iterator[None]:
     """Replaces the option `output` for the agent runs that start in the block.
 
-    `with run_output("none"):` hides a run of a shared agent, and all agents inside that run.
+    `with run_output("text"):` shows one run of a shared agent, without the agents inside that run. "none" hides them all.
     """
     check_output(output)
     with setting(current_block, OutputBlock(output)):
@@ -57,11 +57,12 @@ class Output:
 
     def __init__(self, job: Job, option: OutputMode | None, outer: "Output | None" = None) -> None:
         self.job, self._block = job, current_block.get()
-        if self._block and (self._block.mode == "none" or not outer or outer._block is not self._block):  # noqa: SLF001
+        outer_blocks = block_around_step.get(), outer and outer._block  # noqa: SLF001
+        if self._block and (self._block.mode == "none" or self._block not in outer_blocks):
             option = self._block.mode
         self.chosen: OutputMode | None = option
         """What the program has asked for."""
-        mode = option or ("none" if outer else "parts" if job.task.headers.get(HEADER) == "parts" else "text")
+        mode = option or "none"
         # Release 0.3.0 may have recorded the first steps, or may run the next ones.
         self.mode: OutputMode = "text" if mode == "parts" and not run_of(job).recorder.is_ordered else mode
 
@@ -75,9 +76,7 @@ class Output:
 
     def forces_stream(self, option: StreamOption) -> bool:
         """Whether a plain request of the program is sent as a stream, so that readers get its text at once."""
-        task = self.job.task
-        has_reader = bool(self.chosen or task.headers.get(HEADER) == "parts" or TURN_ID.fullmatch(task.id))
-        return self.has_text and (has_reader or (option or run_of(self.job).defaults.stream) == "always")
+        return self.has_text and (option != "auto" or bool(TURN_ID.fullmatch(self.job.task.id)))
 
     def emit(self, *chunks: Chunk) -> HubFuture[None]:
         """Emits those of the chunks that the mode has."""

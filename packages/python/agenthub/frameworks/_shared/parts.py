@@ -13,6 +13,8 @@ Chunk = str | Part
 BlockKind = Literal["text", "reasoning"]
 
 START_STEP: Part = {"type": "start-step"}
+# The text of an error is for the model. It may have a URL with an API key.
+TOOL_FAILED = "The tool call has failed."
 FINISH_REASONS = {
     **dict.fromkeys(("stop", "end_turn", "stop_sequence", "completed"), "stop"),
     **dict.fromkeys(("length", "max_tokens", "max_output_tokens"), "length"),
@@ -65,11 +67,10 @@ def tool_input(call_id: str, name: str, arguments: object, *, by_provider: bool 
 
 
 def tool_output(call_id: str, output: object, *, is_error: bool = False, by_provider: bool = False) -> Part:
-    value = json_value(output)
     if is_error:
-        part = {"type": "tool-output-error", "errorText": value if isinstance(value, str) else json.dumps(value)}
+        part = {"type": "tool-output-error", "errorText": TOOL_FAILED}
     else:
-        part = {"type": "tool-output-available", "output": value}
+        part = {"type": "tool-output-available", "output": json_value(output)}
     return part | {"toolCallId": call_id} | ({"providerExecuted": True} if by_provider else {})
 
 

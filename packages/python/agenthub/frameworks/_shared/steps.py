@@ -1,7 +1,7 @@
 """The step in which an adapter records a JSON value or an error, together with the changes of state."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from agenthub._steps.notes import Note, note_of, with_note, without_note
@@ -10,14 +10,18 @@ from agenthub._workers.job import Job
 from agenthub._workers.step_methods import adapter_step
 from agenthub._workers.steps.outcomes import recorded_error
 from agenthub.frameworks._shared import closures
-from agenthub.frameworks._shared.calling import Function, dispatch, resolved
+from agenthub.frameworks._shared.calling import Function, dispatch, resolved, setting
 from agenthub.frameworks._shared.errors import carrier_of, own_error, take_note
+from agenthub.frameworks._shared.output import block_around_step, current_block
 from agenthub.frameworks._shared.refusals import is_signal, run_of
 from agenthub.frameworks._shared.repeats import call_again, warn_of_lost_change
 from agenthub.frameworks._shared.state import State
+from agenthub.v1 import task_pb2
 
 # The tokens of a call are unknown before it. With any estimate, the call is subject to the budget and the throttles.
 NOMINAL_ESTIMATE = 1
+# In the note of a model step: the agent has had no `output`, so any chunks of the step are the program's own.
+SILENT = "silent"
 
 IsPermanent = Callable[[Exception], bool] | None
 
@@ -51,6 +55,22 @@ def recorded_note(job: Job, name: str, key: str) -> Note:
     """The note in the record of the next step with this name and key. Empty without a record."""
     step = run_of(job).journal.steps.get(next_step_id(job, name, key))
     return note_of(step) if step else {}
+
+
+def withdraw_output(job: Job, name: str, key: str) -> None:
+    """Takes back what an agent has emitted in the next step with this name and key, before it lost its `output`.
+
+    Readers would otherwise keep the beginning of an answer, and a chat page would show that instead of the result.
+    """
+    run, step_id = run_of(job), next_step_id(job, name, key)
+    with run.lock:
+        step = run.journal.steps.get(step_id)
+        if step and step.chunks and not step.error and SILENT not in note_of(step):
+            run.journal.steps[step_id] = replace(step, chunks=())
+            if run.journal.chunks.has_uncommitted(step_id):
+                # After a sleep, readers discard the output only at a new run, and only if this run has emitted.
+                run.output.add_chunk(task_pb2.Content(text=""))
+                run.idling.restarts = True
 
 
 def was_kept_by_step_replay(job: Job, name: str, key: str) -> bool:
@@ -148,7 +168,8 @@ class FrameworkStep:
         if self.hook:
             self._enclosed = self._enclosed or closures.hashes_of(self.functions)
         try:
-            value = await resolved(self.function())
+            with setting(block_around_step, current_block.get()):
+                value = await resolved(self.function())
         except Exception as error:
             if not (recorded := recorded_error(run, run.scope(), error)):
                 raise

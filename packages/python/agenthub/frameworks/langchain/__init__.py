@@ -41,8 +41,8 @@ def durable(
 ) -> list[Middleware]:
     """The `middleware` for `create_agent`, with which an agent in a handler records its model and tool calls as steps.
 
-    The agent also streams its text, reports its tokens as cost, and sends the approvals of `HumanInTheLoopMiddleware`
-    through `Job.ask`. Outside a handler, it is unchanged.
+    The agent also reports its tokens as cost, and sends the approvals of `HumanInTheLoopMiddleware` through `Job.ask`.
+    Outside a handler, it is unchanged.
 
     Pass all other middleware of the agent, whose retries and fallbacks then take place inside the steps. `state`
     declares the `context`, or the named fields of it, as the task's own, so that its changes are recorded. `cost`
@@ -51,12 +51,11 @@ def durable(
 
     `answerers` says who may approve: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
 
-    `output` says what the agent emits: "text", "parts" for a chat page, or "none". The default is "parts" if the task
-    asks for them, and otherwise "text".
+    `output` says what the agent emits: "text", "parts" for a chat page, or by default "none". An agent that emits calls
+    its model with streaming, but with `stream="auto"` only for a chat.
 
-    With `stream="always"`, an agent that emits calls its model with streaming. With "auto", it does so only for a chat,
-    or if `output` is set. With `hook_errors="final"`, only the transient errors of hooks are retried. With "inferred",
-    so are those from other modules. The handler's `defaults` select the defaults of both.
+    With `hook_errors="final"`, only the transient errors of hooks are retried. With "inferred", so are those from other
+    modules. The handler's `defaults` select the default.
     """
     given = list(middleware)
     settings = Settings(

@@ -77,6 +77,10 @@ class Call(Listener):
         self.effects = Effects(job, state, self.results)
 
     @property
+    def hides_calls(self) -> bool:
+        return not self.is_shown
+
+    @property
     def run(self) -> AgentRun:
         if not self.invocation.run:
             warn_of_bare_calls(self.job)

@@ -66,9 +66,7 @@ class Listener(BaseCallbackHandler):
         # A forked sub-agent has the middleware of its parent.
         option = None if outer and outer.given is options and not self.is_in_turn else options.output
         self.given: Options = options
-        # Unlike an agent, a turn inside a tool adds its text to that of the outer agent.
-        is_inner = outer and not (self.turn is self and outer.output.mode == "text")
-        self.output: Output = Output(job, option, outer.output if outer and is_inner else None)
+        self.output: Output = Output(job, option, outer.output if outer else None)
         self.refusals: list[tuple[str, Any, str]] = []
         """In a turn: the tools and arguments that an answer has just refused, each with the reason."""
         self.graph_run = ""
@@ -83,6 +81,11 @@ class Listener(BaseCallbackHandler):
         """Whether a response was dropped after its first text."""
         self._calls: dict[UUID, ModelCall] = {}
         self._errors: list[BaseException] = outer._errors if outer else []  # noqa: SLF001
+
+    @property
+    def hides_calls(self) -> bool:
+        """Whether a turn omits the model calls that this listener observes, unless they are in a `run_output`."""
+        return False
 
     def begin_response(self) -> None:
         self.streamed, self.has_emitted, self._blocks = [], False, self.output.blocks()
@@ -114,7 +117,8 @@ class Listener(BaseCallbackHandler):
         # A call without a parent does not have the graph's callbacks.
         is_shown = run.get("parent_run_id") and TAG_NOSTREAM not in (run.get("tags") or ())
         if self.turn and self.turn.output.has_text:
-            own = "none" if is_shown and INTERNAL_CALL in known else Output(self.job, None, self.turn.output).chosen
+            option = "none" if self.hides_calls else None
+            own = "none" if is_shown and INTERNAL_CALL in known else Output(self.job, option, self.turn.output).chosen
             if own == "none" or (own == "text" and self.turn.output.has_parts):
                 # The graph's stream has this dictionary with each token.
                 call.own_output = known[OWN_OUTPUT] = own

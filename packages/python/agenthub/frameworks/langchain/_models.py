@@ -114,10 +114,10 @@ def showing_of(call: Call) -> Showing | None:
 
 
 async def respond_in_turn(job: Job, settings: Settings, request: ModelRequest[Any], handler: Hook) -> Any:
-    """The turn emits the response, unless the agent is a subgraph whose own option shows less."""
-    turn, own = cast(Any, current_listener.get()).turn.output, settings.options.output
+    """The turn emits the response. Of an agent that is a subgraph, it emits only what that agent's own option shows."""
+    turn, own = cast(Any, current_listener.get()).turn.output, settings.options.output or "none"
     is_graph = "|" not in get_config()["configurable"]["checkpoint_ns"]
-    with run_output(own) if own and not (is_graph or Output(job, None, turn).chosen) else contextlib.nullcontext():
+    with contextlib.nullcontext() if is_graph or Output(job, None, turn).chosen else run_output(own):
         response = await resolved(handler(request))
     for message in ai_messages(response) if turn.has_parts else ():
         if hidden := hidden_calls(request, [message]):

@@ -11,7 +11,6 @@ from agenthub.frameworks._shared.parts import Blocks, Chunk, Part
 # Keys in the metadata of a model call or a message in a graph: its own option `output`, and the ids of hidden calls.
 OWN_OUTPUT = "agenthub_output"
 HIDDEN_CALLS = "agenthub_hidden_calls"
-REMOVED = "The call was removed from the conversation."
 
 
 def blocks_of(message: BaseMessage) -> list[dict[str, Any]]:
@@ -61,11 +60,11 @@ def result_part(call_id: str, messages: Sequence[BaseMessage]) -> Part | None:
         if isinstance(message, ToolMessage) and message.tool_call_id == call_id:
             content, is_error = message.content, message.status == "error"
             # LangChain writes the data that a tool returns as JSON.
-            is_json = isinstance(content, str) and content.startswith(("{", "[")) and not is_error
+            is_json = isinstance(content, str) and content.startswith(("{", "["))
             return parts.tool_output(call_id, parts.parsed(content) if is_json else content, is_error=is_error)
         if any(each["id"] == call_id for each in getattr(message, "tool_calls", ())):
             return None
-    return parts.tool_output(call_id, REMOVED, is_error=True)
+    return parts.tool_output(call_id, None, is_error=True)
 
 
 def open_calls(messages: list[Any]) -> list[ToolCall]:

@@ -38,6 +38,8 @@ from agenthub.frameworks.langchain._routes import route_by_last_call
 
 Approvals = HumanInTheLoopMiddleware[Any, Any, Any]
 
+MARK_STEP = "show-approval"
+
 
 async def tool_step(
     job: Job, settings: Settings, approvals: Sequence[Approvals], request: ToolCallRequest, handler: Hook
@@ -133,10 +135,12 @@ async def ask(call: Call, tool: ToolCall) -> Approval:
         if answerers := answerers_for(call.job, call.options.answerers, ApprovalRequest(*subject)):
             question[ANSWERERS_KEY] = answerers
         return approval_of(interrupt(question, response_schema=APPROVAL_SCHEMA))
-    if (showing := call.invocation.showing) and tool["id"] in showing.open:
+    is_shown = (showing := call.invocation.showing) and tool["id"] in showing.open
+    # An earlier run may have had another `output`.
+    if is_recorded(call.job, MARK_STEP, call.tool_key) or (is_shown and not is_asked(call.job, *subject)):
         # In a step, because the calls of a response run concurrently, and the answer to one may come first.
-        mark = parts.approval_mark(tool["id"], call.tool_key)
-        await resolved(call.run.step("show-approval", partial(emit_mark, showing.output, mark), call.tool_key))
+        mark = parts.approval_mark(str(tool["id"]), call.tool_key)
+        await resolved(call.run.step(MARK_STEP, partial(emit_mark, call.output, mark), call.tool_key))
     answer: Approval = await resolved(ask_approval(call.job, *subject, call.options.answerers))
     return answer
 

@@ -65,8 +65,9 @@ async def run_turn(
 
     The thread is `<namespace>/<mailbox>/<serial key>`; a task without a serial key gets a new thread. A later run of
     the handler continues at the thread's checkpoint, so the thread gets `input` only once. Each `interrupt` becomes a
-    `Job.ask`. The text of AI messages is emitted, and tokens are reported as cost. `config` and `context` are those of
-    `ainvoke`. The other options are those of `agenthub.frameworks.langchain.durable`.
+    `Job.ask`, and tokens are reported as cost. `config` and `context` are those of `ainvoke`. The other options are those
+    of `agenthub.frameworks.langchain.durable`. With `output`, the AI messages of the nodes are emitted. A durable agent
+    inside the graph also needs its own `output`.
 
     `answerers` says who may answer: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
     """

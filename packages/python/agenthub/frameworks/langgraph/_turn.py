@@ -107,7 +107,7 @@ class Turn:
     async def _try(self, position: Position, answer: object) -> Position:
         note_checkpoint()
         listener = self._listener = Listener(self._job, self._options, node_texts=self._texts)
-        listener.refusals, listener.graph_run = self._refusals, self._graph_run
+        listener.refusals, listener.graph_run, listener.output = self._refusals, self._graph_run, self.output.output
         has_parts = self.output.output.has_parts
         before = messages_in((await self.state_at(position["checkpoint"])).values) if has_parts else []
         self._step = StepOutput(self.output, before)

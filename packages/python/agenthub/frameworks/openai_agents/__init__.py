@@ -44,19 +44,19 @@ class _Options(RunOptions[Any], total=False):
 class Runner:
     """Like `agents.Runner`, with the same arguments, results and errors. Outside a handler, it only calls that class.
 
-    In a handler, the calls of models, tools, guardrails and the session are steps. The model's text is emitted, and
-    approvals go through `Job.ask`. Each method has these further options, which agents in tools inherit:
+    In a handler, the calls of models, tools, guardrails and the session are steps. Approvals go through `Job.ask`.
+    Each method has these further options, which agents in tools inherit:
 
     - `state`: `True`, or names of fields. A later run of the handler gets the changes of these parts of `context`.
     - `cost`: a function from a model's name and a `ModelUsage` to the cost of a call. By default, the tokens count.
     - `stall_timeout_s`: how long a stream that has begun may be silent. The default is 120, and `None` is no limit.
     - `answerers`: who may approve: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
-    - `stream`: with "always", a run that emits streams its requests. With "auto", only for a chat, or if `output` is set.
+    - `stream`: by default or with "always", a run that emits streams its requests. With "auto", only for a chat.
     - `hook_errors`: with "final", only the transient errors of guardrails and callbacks are retried. With "inferred", all.
     - `requires_finish_reason`: False for a server whose complete streams have no finish reason, usage or `[DONE]`.
 
-    The option `output` says what this run emits: "text", "parts" for a chat page, or "none". The default is "parts" if
-    the task asks for them, and otherwise "text". Agents in tools don't inherit it, and by default emit nothing.
+    The option `output` says what this run emits, also after a handoff: "text", "parts" for a chat page, or by default
+    "none". Agents in tools and guardrails don't inherit it.
     """
 
     # Not async, so that the order of the calls numbers concurrent runs, and not their timing.

@@ -59,13 +59,13 @@ def hosted_parts(item: Json) -> list[Part]:
     if item["type"] == "image_generation_call" and item.get("result"):
         return [parts.file(f"image/{item.get('output_format') or 'png'}", base64=item["result"])]
     approved = item.get("approval_request_id")
-    call_id, error = approved or item.get("id") or item.get("call_id", ""), item.get("error")
+    call_id = approved or item.get("id") or item.get("call_id", "")
     given = {
         name: parts.parsed(item[name]) if name == "arguments" else item[name] for name in INPUT_FIELDS if name in item
     }
     output = next((item[name] for name in OUTPUT_FIELDS if item.get(name) is not None), {"status": item.get("status")})
-    is_error = bool(error) or item.get("status") == "failed"
-    result = parts.tool_output(call_id, error or output, is_error=is_error, by_provider=True)
+    is_error = bool(item.get("error")) or item.get("status") == "failed"
+    result = parts.tool_output(call_id, output, is_error=is_error, by_provider=True)
     call = parts.tool_input(call_id, name_of(item), given.get("arguments", given), by_provider=True)
     return [result] if approved else [call, result]
 

@@ -84,7 +84,7 @@ def unstorable(error: Exception) -> Exception:
 class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
     """Records the model calls, the tool calls and the decisions of an agent as steps of the running handler's task.
 
-    It also emits the model's text, reports its cost, and asks for the approval of tool calls with `Job.ask`. Outside a
+    It also reports the model's cost, and asks for the approval of tool calls with `Job.ask`. Outside a
     handler, the agent runs as without this capability.
 
     `state` declares `deps`, or the named fields of it, as the task's own, so that the changes of tools are restored.
@@ -92,12 +92,11 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
     is silent for `stall_timeout_s` counts as an outage. `name` replaces the agent's name in the names of steps.
     `models` and `event_stream_handler` are those of Pydantic AI's other durable engines.
 
-    `output` says what the agent emits: "text", "parts" for a chat page, or "none", as with `stream=False`. The default
-    is "parts" if the task asks for them, and otherwise "text".
+    `output` says what the agent emits: "text", "parts" for a chat page, or by default "none", as with `stream=False`.
+    `run` streams the requests of an agent that emits, but with `stream="auto"` only for a chat turn.
 
-    `stream` says when `run` streams its requests: "always", or with "auto" only for a chat turn or an explicit `output`.
     With `hook_errors="final"`, the error of a hook fails the task unless its class is transient. With "inferred", it
-    does so only if the hook's own module has raised it. The handler's `defaults` decide if these two are not set.
+    does so only if the hook's own module has raised it. The handler's `defaults` select the default.
 
     `answerers` says who may approve: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
     """

@@ -41,9 +41,10 @@ def new_converter() -> Converter:
 
 
 async def converted(converter: Converter, event: AgentStreamEvent) -> list[Part]:
-    """Without the deltas of a tool's input."""
+    """Without the deltas of a tool's input, and without the texts of errors."""
     chunks = [fields_of(chunk) async for chunk in converter.handle_event(event)]
-    return [each for each in chunks if each["type"] not in ("tool-input-start", "tool-input-delta")]
+    shown = (each for each in chunks if each["type"] not in ("tool-input-start", "tool-input-delta"))
+    return [each | {"errorText": parts.TOOL_FAILED} if "errorText" in each else each for each in shown]
 
 
 class ResponseWriter:

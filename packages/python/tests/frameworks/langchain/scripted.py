@@ -7,6 +7,7 @@ import uuid
 from dataclasses import dataclass
 from typing import Any
 
+from differential import with_output
 from langchain_core.language_models import BaseChatModel
 from langchain_core.messages import AIMessage, AIMessageChunk
 from langchain_core.outputs import ChatGeneration, ChatGenerationChunk, ChatResult
@@ -84,7 +85,7 @@ class Outcome:
         return self.result.json() if self.result.content_type == "application/json" else self.result.text()
 
 
-def run(hub, handler, answer=lambda question: True, mailbox=None, defaults=None, warns="", **fields):
+def run(hub, handler, answer=lambda question: True, mailbox=None, defaults=None, warns="", output="text", **fields):
     """Runs one task with the handler. `answer` gets each question, and cancels the task by returning `...`."""
     mailbox = mailbox or f"type:{uuid.uuid4().hex}"
 
@@ -97,14 +98,17 @@ def run(hub, handler, answer=lambda question: True, mailbox=None, defaults=None,
             elif event.kind == "question":
                 questions.append(event.content.json() if event.content.kind == "json" else event.content.text())
                 given = answer(questions[-1])
-                (hub.cancel(mailbox, id) if given is ... else hub.answer(mailbox, id, given)).result(TIMEOUT_S)
+                sent = (
+                    hub.cancel(mailbox, id) if given is ... else hub.answer(mailbox, id, given, question=event.number)
+                )
+                sent.result(TIMEOUT_S)
         steps = [each for each in hub.steps(mailbox, id).result(TIMEOUT_S) if each.kind == "step"]
         cost = hub.task_tree(mailbox, id).result(TIMEOUT_S).tasks[0].total_cost
         assert_warns(hub.get_task(mailbox, id, include_history=True).result(TIMEOUT_S), warns)
         return Outcome(id, stream.result, stream.text(), chunks, questions, steps, cost)
 
     async def main():
-        worker = hub.work(mailbox, handler, **(defaults or {}))
+        worker = hub.work(mailbox, with_output(handler, output), **(defaults or {}))
         try:
             return await asyncio.to_thread(follow)
         finally:

@@ -22,12 +22,14 @@ from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.stream import StreamTransformer
 from langgraph.types import Command
 from mock_provider import Call, Reply, turns
-from plain_or_durable import agent_of, chat, talk, turn
+from plain_or_durable import agent_of, chat, last_text, talk, turn
 from pydantic import BaseModel
 from reading import STEP
 from scripted import asking
 
+from agenthub import App, current_job
 from agenthub.frameworks import run_output
+from agenthub.frameworks._shared.output import Output
 from agenthub.frameworks.deepagents import create_deep_agent
 from agenthub.frameworks.langchain import durable
 
@@ -66,9 +68,7 @@ def test_the_parts_survive_crashes_and_approvals(reader, start):
         model = chat(world, use_responses_api=True)
         await start(world, agent_of(world, TOOLS, [HumanInTheLoopMiddleware({"pay": True})], model=model), asking("Hi"))
 
-    assert reader.check(program, conversation.MODEL, answer=conversation.answer) == conversation.expected(
-        "out of order"
-    )
+    assert reader.check(program, conversation.MODEL, answer=conversation.answer) == conversation.expected()
 
 
 def test_an_agent_in_a_thread_has_the_same_parts(reader):
@@ -117,7 +117,7 @@ def test_pii_middleware_applies_first(reader, start, is_inside):
     model, hidden = turns(Call("find", {"name": EMAIL if is_inside else "Ann"}), f"Ask {EMAIL}"), "[REDACTED_EMAIL]"
     call = "find", {"name": hidden if is_inside else "Ann"}, hidden
     assert reader.check(program, model) == [STEP, call, *said(f"Ask {hidden}")]
-    assert EMAIL not in reader.run(program, model).stored + reader.run(program, model, headers={}).stored
+    assert EMAIL not in reader.run(program, model).stored + reader.run(program, model, output="text").stored
 
 
 @both_ways
@@ -174,12 +174,15 @@ def test_summaries_tagged_tools_and_structured_responses_are_hidden(reader, star
 def test_single_runs_are_hidden(reader, start):
     async def program(world):
         hidden = create_agent(chat(world), [find], middleware=durable(output="none"))
+        shown = create_agent(chat(world), [find], middleware=durable(output="parts"))
         await start(world, hidden, asking("secret"))
+        await start(world, agent_of(world, [find]), asking("secret by default"))
+        await start(world, create_deep_agent(chat(world), [find]), asking("deep secret"))
         with run_output("none"):
-            await start(world, agent_of(world, [find]), asking("secret too"))
-        await agent_of(world, [find]).ainvoke(asking("tagged"), {"tags": ["nostream"]})
+            await start(world, shown, asking("secret too"))
+        await shown.ainvoke(asking("tagged"), {"tags": ["nostream"]})
 
-    assert reader.run(program, turns(Call("find", {"name": "Ann"}), "secret")).stored == ""
+    assert reader.run(program, turns(Call("find", {"name": "Ann"}), "secret"), output=None).stored == ""
 
 
 def test_a_node_hides_its_calls_and_a_subgraph_keeps_its_order(reader):
@@ -189,7 +192,8 @@ def test_a_node_hides_its_calls_and_a_subgraph_keeps_its_order(reader):
             with run_output("none"):
                 return {"messages": [await chat(world, "side").ainvoke("Sure?")]}
 
-        graph = StateGraph(MessagesState).add_sequence([screen, ("agent", agent_of(world, [find]))])
+        agent = create_agent(chat(world), [find], middleware=durable(output="parts"))
+        graph = StateGraph(MessagesState).add_sequence([screen, ("agent", agent)])
         await turn(world, graph.add_edge(START, "screen").compile(), asking("Hello"))
 
     def model(request):
@@ -234,7 +238,7 @@ class Transforming(AgentMiddleware):
 @pytest.mark.parametrize("middleware", [after_model(censored), after_agent(censored), Transforming()])
 def test_a_change_that_comes_too_late_gives_a_warning(reader, start, middleware, caplog):
     program = program_of(start, [], [middleware])
-    assert reader.run(program, turns("secret"), headers={}).warnings == []
+    assert reader.run(program, turns("secret"), output="text").warnings == []
     assert 'output="none"' in caplog.text
     (warning,) = reader.run(program, turns("secret")).warnings
     assert 'output="none"' in warning
@@ -254,11 +258,11 @@ def test_the_transformers_of_an_event_stream_give_a_warning(reader):
 @pytest.mark.parametrize(
     "create", [create_deep_agent, lambda model, output: create_agent(model, middleware=durable(output=output))]
 )
-def test_the_option_of_the_agent_needs_no_header(reader, start, create):
+def test_the_option_of_the_agent_is_enough(reader, start, create):
     async def program(world):
         return await start(world, create(chat(world), output="parts"), asking("Hello"))
 
-    world = reader.run(program, turns("Hi"), headers={})
+    world = reader.run(program, turns("Hi"), output=None)
     assert world.parts == said("Hi")
     assert not any(name.startswith("agenthub") for name in world.result)
 
@@ -273,10 +277,51 @@ def test_a_streaming_handler_emits_the_last_result(reader, mode):
     assert reader.run(program, turns(Call("find", {"name": "Ann"}))).parts[1] == ("find", {"name": "Ann"}, EMAIL)
 
 
-def test_an_agent_with_its_own_option_stays_hidden_in_a_graph(reader):
+@pytest.mark.parametrize("checkpointer", [None, False])
+@pytest.mark.parametrize("output", [None, "none"])
+def test_an_agent_does_not_get_the_option_of_its_graph(reader, output, checkpointer):
     async def program(world):
-        agent = create_agent(chat(world), [find], middleware=durable(output="none"))
+        agent = create_agent(chat(world), [find], middleware=durable(output=output), checkpointer=checkpointer)
         graph = StateGraph(MessagesState).add_node("agent", agent).add_edge(START, "agent")
         await turn(world, graph.compile(), asking("Hello"))
 
     assert reader.check(program, turns(Call("find", {"name": "Ann"}), "secret")) == []
+
+
+@both_ways
+@pytest.mark.parametrize("inner", ["a model", "an agent", "another adapter"])
+def test_what_a_tool_runs_is_hidden(reader, start, inner):
+    async def program(world):
+        async def judge() -> str:
+            """Judges."""
+            side = chat(world, "side")
+            if inner == "a model":
+                await side.ainvoke("Safe?")
+            elif inner == "an agent":
+                await agent_of(world, model=side).ainvoke(asking("Safe?"))
+            else:
+                await Output(current_job(), None).emit("secret")
+            return "judged"
+
+        await start(world, agent_of(world, [judge]), asking("Hello"))
+
+    main = turns(Call("judge"), "Done.")
+    world = reader.run(program, lambda request: "secret" if request.model == "side" else main(request), output="text")
+    assert (world.stored, world.requests[-1].results) == ("Done.", ["judged"])
+
+
+@pytest.mark.parametrize("modes", [("parts", None), (None, "parts"), ("text", "parts")])
+def test_a_task_that_waits_for_an_approval_continues_with_another_output(harness, provider, modes):
+    app, runs = App(defaults="0.5"), []
+
+    @app.handler("type:a")
+    async def handler(task):
+        runs.append(task)
+        middleware = durable([HumanInTheLoopMiddleware({"pay": True})], output=modes[len(runs) > 1])
+        return last_text(
+            await create_agent(chat(provider), [conversation.pay], middleware=middleware).ainvoke(asking("Hi"))
+        )
+
+    provider.reset(turns(Call("pay", {"euros": 5}), "Done."))
+    run = harness.run(app, "type:a", answers=[True])
+    assert (run.result.text(), len(runs), len(provider.requests)) == ("Done.", 2, 2)

@@ -1,4 +1,5 @@
 import asyncio
+import inspect
 
 from prerequisites import require_modules
 
@@ -6,6 +7,7 @@ require_modules("openai-agents", "agents")
 
 import agents
 import pytest
+from differential import with_output
 from task_warnings import assert_warns
 from waiting import TIMEOUT_S
 
@@ -21,14 +23,19 @@ def run(address, mailbox):
 
     async def main(function, answers, fields):
         warns = fields.pop("warns", None)
+
+        async def on_loop(task, job):
+            return await function()
+
+        handler = on_loop if inspect.iscoroutinefunction(function) else lambda task, job: function()
         async with Hub(address) as hub, asyncio.timeout(TIMEOUT_S):
-            hub.work(mailbox, lambda task, job: function(), **fields.pop("defaults", {}))
+            hub.work(mailbox, with_output(handler, "text"), **fields.pop("defaults", {}))
             stream = hub.stream(mailbox, backoff_ms=1, **fields)
             stream.questions, stream.steps, stream.cost = [], [], 0
             async for event in stream:
                 if event.kind == "question":
                     stream.questions.append(event.content.json())
-                    await hub.answer(mailbox, stream.id, answers.pop(0))
+                    await hub.answer(mailbox, stream.id, answers.pop(0), question=event.number)
                 elif event.kind == "step" and event.state == "succeeded":
                     stream.steps.append(f"{event.name} {event.key}")
                     # The cost of another step is that of the model calls inside it.

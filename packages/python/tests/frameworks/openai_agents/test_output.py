@@ -12,7 +12,7 @@ from conversation import said
 from mock_provider import Call, Reply, turns
 from openai.types.responses import Response
 from programs import agent_of, by_agent, client_of, output_of
-from reading import STEP
+from reading import FAILED, STEP
 
 from agenthub.frameworks import run_output
 from agenthub.frameworks.openai_agents import Runner
@@ -46,9 +46,7 @@ def test_the_parts_survive_crashes_and_approvals(reader, chat, is_streamed):
         ]
         await output_of(world, agent_of(world, chat=chat, tools=tools), events=[] if is_streamed else None)
 
-    assert reader.check(program, conversation.MODEL, answer=conversation.answer) == conversation.expected(
-        "out of order"
-    )
+    assert reader.check(program, conversation.MODEL, answer=conversation.answer) == conversation.expected()
 
 
 def test_a_timeout_is_an_error(reader):
@@ -56,11 +54,7 @@ def test_a_timeout_is_an_error(reader):
         await asyncio.sleep(60)
 
     tool = function_tool(slow, timeout=0.01, timeout_error_function=lambda *_: "too slow")
-    assert reader.run(asking(tools=[tool]), turns(Call("slow"), "Done.")).parts[1] == (
-        "slow",
-        {},
-        {"error": "too slow"},
-    )
+    assert reader.run(asking(tools=[tool]), turns(Call("slow"), "Done.")).parts[1] == ("slow", {}, FAILED)
 
 
 def test_a_truncated_answer_has_its_finish_reason(reader):
@@ -72,7 +66,7 @@ def test_a_result_is_that_of_the_tools_guardrails(reader, side):
     guardrail = getattr(agents, f"tool_{side}_guardrail")(lambda _: ToolGuardrailFunctionOutput.reject_content("***"))
     tool = function_tool(salary, **{f"tool_{side}_guardrails": [guardrail]})
     parts = reader.check(asking(tools=[tool]), turns(Call("salary"), "Done."))
-    assert parts == [STEP, ("salary", {}, {"error": "***"}), *said("Done.")]
+    assert parts == [STEP, ("salary", {}, FAILED), *said("Done.")]
 
 
 @pytest.mark.parametrize("trips", [False, True])
@@ -115,7 +109,7 @@ def test_a_handoff_is_a_call_and_agents_in_tools_and_guardrails_are_hidden(reade
     model = by_agent(
         a=turns(Call("transfer_to_b", id="1")), b=turns(Call("ask", {"input": "?"}), "Hi"), inner=turns("Yes")
     )
-    assert reader.run(program, model, headers={}).parts == [
+    assert reader.run(program, model, output=None).parts == [
         STEP,
         ("transfer_to_b", {}, '{"assistant": "b"}'),
         STEP,
@@ -156,7 +150,28 @@ def test_single_runs_are_hidden(reader):
         await Runner.run(agent, "secret", output="none")
         with run_output("none"):
             await Runner.run(agent, "secret too", output="parts")
+        await Runner.run(agent, "secret by default")
         await Runner.run(agent, "Hello", output="text")
 
-    world = reader.run(program, turns(Call("salary"), lambda request: request.prompt))
+    world = reader.run(program, turns(Call("salary"), lambda request: request.prompt), output=None)
     assert world.stored == "Hello"
+
+
+@pytest.mark.short
+def test_a_run_without_the_option_hides_its_handoffs_and_tools(reader):
+    async def program(world):
+        expert = agent_of(world, "b", tools=[agent_of(world, "inner").as_tool("ask", "Asks.")])
+        return (await Runner.run(agent_of(world, handoffs=[expert]), "Hello")).final_output
+
+    model = by_agent(
+        a=turns(Call("transfer_to_b", id="1")), b=turns(Call("ask", {"input": "?"}), "Hi"), inner=turns("Yes")
+    )
+    world = reader.run(program, model, output=None)
+    assert (world.stored, world.result) == ("", "Hi")
+
+
+def test_the_exception_of_a_tool_is_hidden_although_the_model_gets_it(reader):
+    tool = function_tool(broken, failure_error_function=lambda _, error: str(error))
+    world = reader.run(asking(tools=[tool]), turns(Call("broken"), "Done."))
+    assert world.requests[-1].results == ["secret"]
+    assert "secret" not in world.stored

@@ -5,6 +5,7 @@ import json
 import uuid
 from dataclasses import dataclass
 
+from differential import with_output
 from pydantic_ai import Agent, ModelResponse, TextPart, ToolCallPart
 from pydantic_ai.models.function import DeltaToolCall, FunctionModel
 from task_warnings import assert_warns
@@ -94,13 +95,13 @@ class Ended:
         return [f"{'  ' * step.depth}{step.name} {step.key}".rstrip() for step in steps]
 
 
-def run_task(address, handler, *, answers=(), during=None, defaults=None, warns="", **fields):
+def run_task(address, handler, *, answers=(), during=None, defaults=None, warns="", output="text", **fields):
     """`during(hub, stream)` runs beside the task. `warns` is a part of the only replay warning."""
 
     async def run():
         mailbox, replies, chunks, questions = f"type:{uuid.uuid4().hex}", iter(answers), [], []
         async with Hub(address) as hub, asyncio.TaskGroup() as group:
-            hub.work(mailbox, handler, **(defaults or {}))
+            hub.work(mailbox, with_output(handler, output), **(defaults or {}))
             stream = hub.stream(mailbox, backoff_s=0.001, **fields)
             if during:
                 group.create_task(during(hub, stream))
@@ -109,7 +110,7 @@ def run_task(address, handler, *, answers=(), during=None, defaults=None, warns=
                     chunks.append(event.content.text())
                 if event.kind == "question" and answers and not event.repeated:
                     questions.append(event.content.json())
-                    await hub.answer(mailbox, stream.id, next(replies))
+                    await hub.answer(mailbox, stream.id, next(replies), question=event.number)
             steps = await hub.steps(mailbox, stream.id)
             cost = (await hub.task_tree(mailbox, stream.id)).tasks[0].total_cost
             assert_warns(await hub.get_task(mailbox, stream.id, include_history=True), warns)

@@ -13,23 +13,28 @@ from agenthub import Retry
 from agenthub.frameworks.pydantic_ai import AgentHubDurability
 
 NEW = {"defaults": "0.5"}
+TURN = {"id": f"chat-{'a' * 32}-{'b' * 32}"}
 
 
 @pytest.mark.parametrize(
     ("options", "fields", "streams"),
     [
         ({}, {}, False),
-        ({}, {"id": f"chat-{'a' * 32}-{'b' * 32}"}, True),
-        ({}, {"headers": {"agenthub-output": "parts"}}, True),
+        ({}, TURN, False),
+        ({}, {"headers": {"agenthub-output": "parts"}}, False),
+        ({"stream": "always"}, {}, False),
         ({"output": "text"}, {}, True),
-        ({"stream": "always"}, {}, True),
-        ({"stream": True}, {}, True),
+        ({"output": "text", "stream": True}, {}, True),
+        ({"output": "text", "stream": "auto"}, {}, False),
+        ({"output": "text", "stream": "auto"}, TURN, True),
         ({"stream": "always", "output": "none"}, {}, False),
     ],
 )
-def test_when_a_request_streams_with_the_new_defaults(run, provider, options, fields, streams):
+@pytest.mark.parametrize("defaults", [None, NEW])
+def test_when_a_request_streams(run, provider, options, fields, streams, defaults):
     agent = Agent(model_of(provider), capabilities=[AgentHubDurability(**options)])
-    assert run(answering(agent), defaults=NEW, **fields).output == "done"
+    ended = run(answering(agent), defaults=defaults, output=None, **fields)
+    assert (ended.output, ended.text) == ("done", "done" if options.get("output") == "text" else "")
     assert [each.is_streamed for each in provider.requests] == [streams]
 
 

@@ -33,7 +33,8 @@ from pydantic_ai.models.function import FunctionModel
 from pydantic_ai.ui.vercel_ai import VercelAIAdapter
 from pydantic_ai.ui.vercel_ai.request_types import SubmitMessage, TextUIPart, UIMessage
 from pydantic_ai.ui.vercel_ai.response_types import DataChunk
-from reading import STEP, parts_of
+from reading import FAILED, STEP, parts_of
+from scripted import Script, answering, call, durable
 
 from agenthub import current_job
 from agenthub.chat._output import emit_part, fields_of
@@ -61,7 +62,7 @@ def ui_stream(agent):
 def test_the_parts_survive_crashes_and_approvals(reader):
     tools = [look, broken, conversation.export, Tool(conversation.pay, requires_approval=True)]
     parts = reader.check(asking(tools=tools), conversation.MODEL, answer=conversation.answer)
-    assert parts == conversation.expected("out of order")
+    assert parts == conversation.expected()
 
 
 def chart():
@@ -113,8 +114,9 @@ def test_the_parts_are_those_of_pydantic_ai(reader, provider, case):
 
     provider.reset(model)
     program = asking(*capabilities, **options)
-    assert reader.check(program, model) == parts_of(asyncio.run(without_adapter()))
-    assert "secret" not in reader.run(program, model).stored + reader.run(program, model, headers={}).stored
+    original = parts_of(asyncio.run(without_adapter()))
+    assert reader.check(program, model) == [(*each[:2], FAILED) if each[0] == "broken" else each for each in original]
+    assert "secret" not in reader.run(program, model).stored + reader.run(program, model, output="text").stored
 
 
 def test_a_handler_emits_the_chunks_of_pydantic_ai_itself(reader):
@@ -186,12 +188,15 @@ def test_a_structured_output_stays_hidden(reader):
     assert reader.run(asking(output_type=bool), model).parts == [STEP, ("finish", "tool-calls")]
 
 
-@pytest.mark.parametrize(("output", "parts"), [("none", []), ("text", [("text", "Hi")]), ("parts", said("Hi"))])
-def test_the_option_precedes_the_header(reader, output, parts):
+@pytest.mark.short
+@pytest.mark.parametrize(
+    ("output", "parts"), [(None, []), ("none", []), ("text", [("text", "Hi")]), ("parts", said("Hi"))]
+)
+def test_only_the_option_makes_an_agent_emit(reader, output, parts):
     async def program(world):
         await Agent(model_of(world), capabilities=[AgentHubDurability(output=output)]).run("Hello")
 
-    assert reader.run(program, turns("Hi"), **({"headers": {}} if output == "parts" else {})).parts == parts
+    assert reader.run(program, turns("Hi"), output=None).parts == parts
 
 
 def test_one_run_of_a_shared_agent_is_hidden_and_so_is_an_agent_in_a_tool(reader):
@@ -210,7 +215,7 @@ def test_one_run_of_a_shared_agent_is_hidden_and_so_is_an_agent_in_a_tool(reader
     def model(request):
         return "secret" if request.prompt == "secret" else turns(Call("delegate"), "Hi")(request)
 
-    world = reader.run(program, model, headers={})
+    world = reader.run(program, model, output=None)
     assert world.parts == [STEP, ("delegate", {}, 6), *said("Hi")]
 
 
@@ -255,7 +260,7 @@ def rewriting(ctx, *, request_context, response):
     "hooks", [Hooks(after_model_request=rewriting), Hooks(after_output_process=lambda ctx, **_: "***")]
 )
 def test_a_change_after_the_stream_gives_a_warning(reader, hooks, caplog):
-    assert reader.run(asking(hooks), turns("secret"), headers={}).warnings == []
+    assert reader.run(asking(hooks), turns("secret"), output="text").warnings == []
     assert 'output="none"' in caplog.text
     (warning,) = reader.run(asking(hooks), turns("secret")).warnings
     assert 'output="none"' in warning
@@ -269,3 +274,51 @@ def test_invalid_options_are_refused():
     ):
         with pytest.raises(ValueError, match="output"):
             make()
+
+
+def test_an_agent_in_a_tool_does_not_get_the_option_of_its_caller(reader):
+    async def program(world):
+        async def delegate():
+            return len((await agent_of(world).run("secret")).output)
+
+        await Agent(model_of(world), tools=[delegate], capabilities=[AgentHubDurability(output="text")]).run("Hello")
+
+    def model(request):
+        return "secret" if request.prompt == "secret" else turns(Call("delegate"), "Hi")(request)
+
+    assert reader.run(program, model, output=None).stored == "Hi"
+
+
+def test_the_error_of_invalid_arguments_is_hidden(reader):
+    def count(number: int):
+        return number
+
+    world = reader.run(asking(tools=[count]), turns(Call("count", {"number": "many"}), "Done."))
+    assert world.parts[1] == ("count", {"number": "many"}, FAILED)
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("cause", ["a failed attempt", "a sleep"])
+def test_an_agent_that_loses_its_option_takes_its_text_back(run, cause):
+    runs, model = [], Script(["Let me look. ", call("wait", "1")], ["Done."])
+
+    async def wait():
+        if cause == "a sleep":
+            await current_job().sleep(1.2)
+        elif len(runs) == 1:
+            raise ConnectionError
+
+    async def handler(task, job):
+        runs.append(task)
+        durability = AgentHubDurability(output="text" if len(runs) == 1 else None)
+        return (await Agent(model, tools=[wait], capabilities=[durability]).run("Hello")).output
+
+    ended = run(handler, defaults={"defaults": "0.5"}, output=None)
+    assert (ended.output, ended.text, ended.chunks[0], len(model.requests)) == ("Done.", "", "Let me look. ", 2)
+
+
+def test_what_the_program_emits_in_the_step_of_a_silent_agent_stays(run):
+    async def emit():
+        await current_job().emit("Mine.")
+
+    assert run(answering(durable(Script([emit, "secret"])), crash=True), output=None).text == "Mine."

@@ -30,9 +30,9 @@ def test_runs_share_their_keys_and_add_neither_notes_nor_decisions(harness):
 
 def test_the_output_has_no_parts(harness):
     def handler(task, job):
-        Output(job, None).emit({"type": "start-step"}, "Hi")
+        Output(job, "parts").emit({"type": "start-step"}, "Hi")
 
-    assert harness.run(handler, "type:a", headers={"agenthub-output": "parts"}).output == "Hi"
+    assert harness.run(handler, "type:a").output == "Hi"
 
 
 def test_concurrent_runs_need_keys(harness):
