@@ -14,7 +14,7 @@ export function writeReports(hub: Hub, sql: Sql): Promise<Worker> {
         await emit(text);
         return text;
       });
-      const approved = await ask(`Publish this? ${body}`, { answer: z.boolean() });
+      const approved = await ask(`Publish this? ${body}`, { answer: z.boolean(), answerers: ['requester'] });
       if (approved)
         await step('save', async ({ idempotencyKey }) => {
           await sql`insert into reports values (${idempotencyKey}, ${body}) on conflict do nothing`;

@@ -30,7 +30,7 @@ async def write_report(order: Order, job: Job) -> Report:
         return text
 
     body = await job.step("draft", draft)
-    approved = await job.ask(f"Publish this? {body}", answer=bool)
+    approved = await job.ask(f"Publish this? {body}", answer=bool, answerers=["requester"])
     if approved:
         await job.step("save", lambda: save(job.step_key, body))
     return Report(published=approved)

@@ -18,6 +18,7 @@ import { until } from '../support/inbox.ts';
 import { chatBehaviour, SETTINGS } from './chat/behaviour.ts';
 import { API, Page, partsOf } from './chat/page.ts';
 import { partsBehaviour } from './chat/parts-behaviour.ts';
+import { policyBehaviour } from './chat/policy-behaviour.ts';
 
 const VECTORS = JSON.parse(readFileSync(join(import.meta.dirname, 'chat/vectors.json'), 'utf8'));
 
@@ -126,6 +127,15 @@ describe('chatHandler', () => {
   chatBehaviour(() => ({ hub, backEnd }));
   partsBehaviour(() => ({ hub, backEnd }));
 
+  describe.each(['web', 'admin'])('with a token of %s', (name) => {
+    let web: Hub;
+    afterAll(() => web.close({ graceMs: 0 }));
+    policyBehaviour(name, async (address, token) => {
+      web = await connect({ address, token, env: {}, logger: false });
+      return (request) => chatHandler(web, { to: request.headers.get('x-mailbox')!, user })(request);
+    });
+  });
+
   test.each([
     [{ to: 'a' }, 'user must be a function'],
     [{ user }, 'to must be text'],
@@ -183,7 +193,7 @@ describe('chatHandler', () => {
     await using web = await hubOf(guarded, token);
     await workers.work('type:a', async (_task, { request }) => (await request({ to: 'type:b' })).text());
     await workers.work('type:b', (_task, { ask }) =>
-      ask({ type: 'tool-approval', tool: 't', toolCallId: 'c' }),
+      ask({ type: 'tool-approval', tool: 't', toolCallId: 'c' }, { answerers: ['requester'] }),
     );
     const page = pageOf(chatHandler(web, { to: 'type:a', user }));
     await page.sendMessage({ text: 'Hi' });

@@ -7,6 +7,7 @@ import type { Hub } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
 import { chatBehaviour, SETTINGS } from '../conformance/chat/behaviour.ts';
 import { partsBehaviour } from '../conformance/chat/parts-behaviour.ts';
+import { policyBehaviour } from '../conformance/chat/policy-behaviour.ts';
 import { TestBroker } from '../support/brokers/broker.ts';
 import { CliProcess } from '../support/brokers/serve.ts';
 import type { Site } from '../support/browser/browser.ts';
@@ -44,15 +45,20 @@ function run(command: string[], env = {}): CliProcess {
   return new CliProcess([], { ...NO_TELEMETRY, AGENTHUB_BROKER_ADDR: address(), ...env }, command);
 }
 
-const uvicorn = (folder: string, module: string) => (port: string) =>
-  run([
-    pythonOf('chat'),
-    '-m',
-    'uvicorn',
-    `--app-dir=${join(ROOT, folder)}`,
-    `--port=${port}`,
-    `${module}:api`,
-  ]);
+const uvicorn =
+  (folder: string, module: string) =>
+  (port: string, env = {}) =>
+    run(
+      [
+        pythonOf('chat'),
+        '-m',
+        'uvicorn',
+        `--app-dir=${join(ROOT, folder)}`,
+        `--port=${port}`,
+        `${module}:api`,
+      ],
+      env,
+    );
 
 /** Starts a back end, and waits until it prints its origin. */
 async function listening(start: (port: string) => CliProcess, port = '0') {
@@ -75,17 +81,27 @@ describe('ChatRoute in FastAPI', () => {
     if (stderr.includes('Traceback')) throw new Error(stderr);
   });
 
-  async function forward(request: Request): Promise<Response> {
+  async function forward(request: Request, { origin } = backEnd): Promise<Response> {
     const { method, headers, signal, url } = request;
     const body = method === 'POST' ? await request.text() : undefined;
     const { pathname, search } = new URL(url);
-    return fetch(backEnd.origin + pathname + search, { method, headers, signal, body });
+    return fetch(origin + pathname + search, { method, headers, signal, body });
   }
 
   chatBehaviour(() => ({ hub, backEnd: forward }));
 
   describe('with parts', () => {
     partsBehaviour(() => ({ hub, backEnd: forward }));
+  });
+
+  describe('with a token', () => {
+    let guarded;
+    afterAll(() => guarded.server.end('SIGKILL'));
+    policyBehaviour('web', async (AGENTHUB_BROKER_ADDR, AGENTHUB_CLIENT_TOKEN) => {
+      const start = uvicorn('test/support/programs', 'chat_back_end');
+      guarded = await listening((port) => start(port, { AGENTHUB_BROKER_ADDR, AGENTHUB_CLIENT_TOKEN }));
+      return (request) => forward(request, guarded);
+    });
   });
 });
 

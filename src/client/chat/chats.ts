@@ -12,12 +12,11 @@ import type { ChatOptions } from './options.ts';
 import { checkFields } from './options.ts';
 import { withBrowserResults } from './parts/browser-results.ts';
 import { lastTurnOf, nextIdOf, nextTurnOf, successorOf } from './parts/continuation.ts';
-import { OUTPUT_HEADER, PARTS } from './parts/output.ts';
 import type { ReplyOptions } from './parts/parts-reply.ts';
 import { PartsReply } from './parts/parts-reply.ts';
 import type { Reading } from './relay.ts';
 import type { Reply } from './reply.ts';
-import { FAILED } from './reply.ts';
+import { textOfFailure } from './reply.ts';
 import type { Continuation, NewTurn } from './request.ts';
 import { ARRIVAL_HEADER, ChatTasks, hasCode } from './tasks.ts';
 import { TextReply } from './text-reply.ts';
@@ -127,7 +126,7 @@ export class Chats {
     const { parts, resume } = this.options;
     const last = uiMessages.at(-1);
     return {
-      ...(parts && { [OUTPUT_HEADER]: PARTS, [CHAT_ID_HEADER]: chatId }),
+      ...(parts && { [CHAT_ID_HEADER]: chatId }),
       ...(resume === 'unfinished' && last?.role === 'user' && { [MESSAGE_HEADER]: idOf([last.id]) }),
     };
   }
@@ -148,7 +147,7 @@ export class Chats {
     const { parts, errorText } = this.options;
     const reply = parts
       ? new PartsReply(reading.taskId, { ...from, errorText })
-      : new TextReply(reading.taskId, errorText ?? (() => FAILED));
+      : new TextReply(reading.taskId, errorText ?? textOfFailure);
     return { reading, reply };
   }
 }

@@ -1,9 +1,10 @@
 /** Gives an app the finished message of each turn, whether or not a browser is connected. */
 import { CHAT_ID_HEADER, CHAT_USER_HEADER, PREVIOUS_HEADER, TURN_ID } from '../../core/chat-turn.ts';
+import { HubError } from '../../std/errors.ts';
 import { systemRandom } from '../../std/system.ts';
 import { checkHandler } from '../checks.ts';
 import type { StreamEvent } from '../events/stream-event.ts';
-import { PermanentError, RetryLater } from '../failures.ts';
+import { RetryLater } from '../failures.ts';
 import type { Hub } from '../hub.ts';
 import type { TaskContext } from '../task-context.ts';
 import { checkContext } from '../job.ts';
@@ -79,7 +80,7 @@ export function withOnFinish<Ui = UiMessage>(
   async function answer(task: ReceivedTask, context: TaskContext): Promise<unknown> {
     const { [CHAT_USER_HEADER]: user, [CHAT_ID_HEADER]: chatId } = task.headers;
     if (user === undefined || chatId === undefined)
-      throw new PermanentError('withOnFinish() needs a chat route with the option parts');
+      throw new HubError('invalid', 'withOnFinish() needs a chat route with the option parts');
     await waitForPrevious(hub, task);
     const headers = headersOf(user, { [CHAT_ID_HEADER]: chatId, [CLEANUP_HEADER]: '1' });
     await context.cleanup({ to: task.mailbox, headers }, { key: FINISH_STEP });

@@ -60,7 +60,7 @@ export interface ChatOptions<Ui = UiMessage> {
   readonly ifBusy?: 'interrupt' | 'queue' | undefined;
   /** Which turn a page resumes. Choose `unfinished` if pages load the ended answers from a database. Default: `latest`. */
   readonly resume?: 'latest' | 'unfinished' | undefined;
-  /** Returns what the user reads if a task fails. Default: a fixed sentence, because errors may contain secrets. */
+  /** Returns what the user reads if a task fails. Default: its `publicError`, or else a fixed sentence. `error` may have secrets. */
   readonly errorText?: ((result: TaskResult) => string) | undefined;
   /** The largest body of a request, which contains the whole conversation. Default: 1 MiB; with `parts`, 32 MiB. */
   readonly maxBodyBytes?: number | undefined;

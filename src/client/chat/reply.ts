@@ -4,8 +4,7 @@ import type { TaskResult } from '../messages.ts';
 import type { Decision } from './decision.ts';
 import type { Chunk } from './parts/message.ts';
 
-/** What a user reads about a failed task, unless the back end has another text. */
-export const FAILED = 'The assistant could not answer.';
+const FAILED = 'The assistant could not answer.';
 /** The error of a turn whose text the broker has deleted. */
 export const NOT_STORED = 'The answer is no longer stored.';
 /** The error of a request that continues the answer of another chat. */
@@ -23,6 +22,11 @@ export interface Reply {
   decide(question: number, decision: Decision | undefined): Chunk[];
   /** Ends a response: after the last event, or else at an open approval. */
   finish(): Chunk[];
+}
+
+/** What a user reads about a failed task, unless the back end has another text. */
+export function textOfFailure({ publicError }: TaskResult): string {
+  return publicError || FAILED;
 }
 
 /** The text that a page shows for a result. */

@@ -133,10 +133,9 @@ export class ChatTasks {
     return [task?.question, ...(task?.subtaskQuestions ?? [])].some((open) => open?.number === question);
   }
 
-  /** Whether the back end is among those who may answer a question. */
-  async isAnswerer(taskId: string, { answerers }: QuestionTerms): Promise<boolean> {
-    if (answerers === undefined) return true;
-    const request = { mailbox: this.mailbox, taskId, answerers: [...answerers] };
+  /** Whether the chat's user may answer a question. That the back end has `manage` is not enough. */
+  async isAnswerer(taskId: string, { answerers = ['*'] }: QuestionTerms): Promise<boolean> {
+    const request = { mailbox: this.mailbox, taskId, answerers: [...answerers], forEndUser: true };
     return (await unless(['not_found'], this.hub.call(Broker.method.getTask, request)))?.isAnswerer === true;
   }
 

@@ -205,15 +205,29 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
     });
   });
 
-  test('the error of a task stays hidden, and the answer of its replayed dead letter can be resumed', async () => {
+  const leak = () => Promise.reject(new Error('https://shop/?key=secret'));
+  test.each([
+    ['an exception', leak],
+    [
+      'a step whose tries are used up',
+      ({ step }) => step('call', leak, { retry: { maxAttempts: 2, backoffMs: 1 } }),
+    ],
+    ['a sub-task', ({ request }) => request({ to: `${mailbox}-child`, maxAttempts: 1 })],
+  ])('the text of %s stays hidden', async (_, fail) => {
+    await hub.work(`${mailbox}-child`, leak);
+    await hub.work(mailbox, (_task, context) => fail(context));
+    expect((await ask()).error?.message).toBe('The assistant could not answer.');
+  });
+
+  test('a permanent error is shown without its cause, and the answer of its replayed dead letter can be resumed', async () => {
     let isFixed = false;
     await hub.work(mailbox, async (_task, { step, emit }) => {
       await step('model', () => emit('One.'));
-      if (!isFixed) throw new PermanentError('the password is wrong');
+      if (!isFixed) throw new PermanentError('No such order.', { cause: new Error('the password is wrong') });
       await emit('Two.');
     });
     const page = await ask();
-    expect(page.error?.message).toBe('The assistant could not answer.');
+    expect(page.error?.message).toBe('No such order.');
     expect([page.answer, page.turnState]).toEqual([['One.'], 'failed']);
     isFixed = true;
     await hub.call(Admin.method.replayDeadLetters, { mailbox });

@@ -333,16 +333,18 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
     expect(shown(await reloaded(page))).toEqual(['step-start', 'Plan 2', 'step-start', 'Done']);
   });
 
-  test("a failed turn shows only the handler's own error chunk", async () => {
+  test("a failed turn shows only the handler's own error chunk, or else its permanent error", async () => {
     await hub.work(mailbox, async (task, context) => {
-      if ((await readTurn(task)).text === 'Hi')
-        await context.emit({ type: 'error', errorText: 'Over quota.' });
-      throw new PermanentError('the password is wrong');
+      const { text } = await readTurn(task);
+      const cause = new Error('the password is wrong');
+      if (text === 'Hi') await context.emit({ type: 'error', errorText: 'Over quota.' });
+      throw text === 'Crash' ? cause : new PermanentError('No such order.', { cause });
     });
     const page = await ask();
-    const first = page.error?.message;
-    await page.sendMessage({ text: 'Again' });
-    expect([first, page.error?.message]).toEqual(['Over quota.', 'The assistant could not answer.']);
+    const errors = [page.error?.message];
+    for (const text of ['Again', 'Crash'])
+      errors.push(await page.sendMessage({ text }).then(() => page.error?.message));
+    expect(errors).toEqual(['Over quota.', 'No such order.', 'The assistant could not answer.']);
   });
 
   test('a stop after a tool result ends a page that sends automatically', async () => {

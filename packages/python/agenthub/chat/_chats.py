@@ -17,10 +17,9 @@ from agenthub.chat._options import ChatOptions, check_fields
 from agenthub.chat._parts.browser_results import with_browser_results
 from agenthub.chat._parts.continuation import last_turn_of, next_id_of, next_turn_of, successor_of
 from agenthub.chat._parts.message import UiMessage
-from agenthub.chat._parts.output import OUTPUT_HEADER, PARTS
 from agenthub.chat._parts.parts_reply import PartsReply
 from agenthub.chat._relay import Reading
-from agenthub.chat._reply import FAILED, Reply
+from agenthub.chat._reply import Reply, text_of_failure
 from agenthub.chat._request import Continuation, NewTurn, id_of
 from agenthub.chat._tasks import ARRIVAL_HEADER, ChatTasks
 from agenthub.chat._text_reply import TextReply
@@ -129,7 +128,7 @@ class Chats:
         return {**fields, "headers": headers, "if_busy": "interrupt" if post.replaces else self._options.if_busy}
 
     def _own_headers(self, turn: Turn) -> dict[str, str]:
-        headers = {OUTPUT_HEADER: PARTS, CHAT_ID_HEADER: turn.chat_id} if self._options.parts else {}
+        headers = {CHAT_ID_HEADER: turn.chat_id} if self._options.parts else {}
         if self._options.resume == "unfinished" and turn.ui_messages and turn.ui_messages[-1]["role"] == "user":
             headers[MESSAGE_HEADER] = id_of(turn.ui_messages[-1]["id"])
         return headers
@@ -149,7 +148,7 @@ class Chats:
         error_text = self._options.error_text
         if self._options.parts:
             return Answer(reading, PartsReply(reading.task_id, base=base, shown=shown, error_text=error_text))
-        return Answer(reading, TextReply(reading.task_id, error_text or (lambda result: FAILED)))
+        return Answer(reading, TextReply(reading.task_id, error_text or text_of_failure))
 
 
 async def resolved(value: object) -> Any:

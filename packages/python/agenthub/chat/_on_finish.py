@@ -11,7 +11,7 @@ from typing import Any, cast, overload
 from agenthub._app.app import App, names_of_caller
 from agenthub._app.signatures import signature_of
 from agenthub._base.docstrings import docstring_of
-from agenthub._base.errors import PermanentError, RetryLater, StepMisuse
+from agenthub._base.errors import RetryLater, StepMisuse
 from agenthub._base.futures import HubFuture
 from agenthub._hub import Hub
 from agenthub._payloads.schemas import dump_output, model_of
@@ -208,7 +208,7 @@ class Finishing:
 def cleaned_turn(task: Task) -> str | None:
     """The id of the turn that the task finishes, if the task is a cleanup."""
     if not isinstance(task, Task):
-        raise PermanentError("with_on_finish() needs the task: annotate the handler's input instead of passing `input`")
+        raise StepMisuse("with_on_finish() needs the task: annotate the handler's input instead of passing `input`")
     return task.parent.id if task.parent and CLEANUP_HEADER in task.headers else None
 
 
@@ -227,7 +227,7 @@ def register_cleanup(task: Task, job: Job) -> HubFuture[Any] | None:
         return None
     user, chat_id = task.headers.get(CHAT_USER_HEADER), task.headers.get(CHAT_ID_HEADER)
     if user is None or chat_id is None:
-        raise PermanentError("with_on_finish() needs a chat route with the option parts")
+        raise StepMisuse("with_on_finish() needs a chat route with the option parts")
     return job.cleanup(
         task.to, key=FINISH_STEP, headers=headers_of(user, {CHAT_ID_HEADER: chat_id, CLEANUP_HEADER: "1"})
     )

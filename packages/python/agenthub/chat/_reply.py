@@ -8,7 +8,6 @@ from agenthub._tasks.messages import Result
 from agenthub.chat._decision import Decision
 from agenthub.chat._parts.message import Chunk
 
-# What a user reads about a failed task, unless the back end has another text.
 FAILED = "The assistant could not answer."
 # The error of a turn whose text the broker has deleted.
 NOT_STORED = "The answer is no longer stored."
@@ -30,6 +29,11 @@ class Reply(Protocol):
 
     def finish(self) -> list[Chunk]:
         """Ends a response: after the last event, or else at an open approval."""
+
+
+def text_of_failure(result: Result) -> str:
+    """What a user reads about a failed task, unless the back end has another text."""
+    return result.public_error or FAILED
 
 
 def text_of_result(result: Result) -> str:

@@ -58,9 +58,9 @@ class ChatRoute:
     `if_busy` says what a new message does to the chat's unfinished turn: cancel it, or wait behind it. `resume` says
     which turn a page resumes; choose `unfinished` if pages load the ended answers from a database.
 
-    `error_text(result)` returns what the user reads if a task fails; the default is a fixed sentence, because errors may
-    contain secrets. `max_body_bytes` limits the body of a request, which contains the whole conversation. The default is
-    1 MiB; with `parts`, it is 32 MiB.
+    `error_text(result)` returns what the user reads if a task fails; the default is `result.public_error`, or else a
+    fixed sentence. `result.error` may have secrets. `max_body_bytes` limits the body of a request, which contains the
+    whole conversation. The default is 1 MiB; with `parts`, it is 32 MiB.
     """
 
     def __init__(

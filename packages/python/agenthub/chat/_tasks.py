@@ -10,7 +10,7 @@ from grpc import StatusCode
 from agenthub._base.errors import HubError
 from agenthub._hub import Hub
 from agenthub._queries.browse import ListedState, TaskInfo, list_tasks, state_names
-from agenthub._requests.questions import is_answerer
+from agenthub._requests.questions import check_answerer
 from agenthub._tasks.events import QuestionEvent, StreamEvent, SubtaskQuestionEvent
 from agenthub._tasks.fields import TaskFields
 from agenthub.chat._decision import Decision, decision_in, recorded_name
@@ -127,9 +127,10 @@ class ChatTasks:
         return any(each and each.number == question for each in asked)
 
     async def is_answerer(self, id: str, question: QuestionEvent) -> bool:
-        """Whether the back end is among those who may answer a question."""
+        """Whether the chat's user may answer a question. That the back end has `manage` is not enough."""
         link = self._hub._link  # noqa: SLF001 - not public, so not a method of the hub.
-        return not question.answerers or await asyncio.to_thread(is_answerer, link, self._mailbox, id, question)
+        found = await asyncio.to_thread(check_answerer, link, self._mailbox, id, question, for_end_user=True)
+        return found.is_answerer
 
     async def answer(self, id: str, question: int, decision: Decision, user: str = "") -> None:
         """Answers an approval, unless it has an answer or its task has ended."""

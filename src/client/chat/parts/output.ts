@@ -1,10 +1,6 @@
 /** How a task's output stores the chunks of a UI message stream. Pure. */
 import type { Chunk } from './message.ts';
 
-/** A task with this header asks the adapters for the {@link PARTS} of their messages. */
-export const OUTPUT_HEADER = 'agenthub-output';
-export const PARTS = 'parts';
-
 /** The type of a chunk that holds a piece of another chunk's JSON text. */
 export const PIECE = 'chunk-piece';
 /** The type of a chunk that names the tool call to which the next approval refers. */

@@ -5,7 +5,7 @@ import type { Content } from '../../values/content.ts';
 import type { Decision } from '../decision.ts';
 import { decisionIn, toolCallIn } from '../decision.ts';
 import type { Reply } from '../reply.ts';
-import { FAILED, NO_SUCH_ANSWER, NOT_STORED, textOfResult } from '../reply.ts';
+import { NO_SUCH_ANSWER, NOT_STORED, textOfFailure, textOfResult } from '../reply.ts';
 import { approvalIdOf } from '../request.ts';
 import type { AskedApproval } from './approvals.ts';
 import { placeOf, withApprovals } from './approvals.ts';
@@ -215,7 +215,7 @@ export class PartsReply implements Reply {
     this.errorText =
       result.outcome === 'succeeded'
         ? NOT_STORED
-        : (this.options.errorText?.(result) ?? (typeof own === 'string' ? own : FAILED));
+        : (this.options.errorText?.(result) ?? (typeof own === 'string' ? own : textOfFailure(result)));
     this.conclude('failed');
   }
 

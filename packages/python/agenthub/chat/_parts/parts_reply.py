@@ -13,7 +13,7 @@ from agenthub.chat._parts.draft import add_output, add_text, end_plain_texts, ne
 from agenthub.chat._parts.message import Change, Chunk, Part, UiMessage
 from agenthub.chat._parts.page import Page
 from agenthub.chat._parts.visible_parts import State, visible_parts
-from agenthub.chat._reply import FAILED, NO_SUCH_ANSWER, NOT_STORED, text_of_result
+from agenthub.chat._reply import NO_SUCH_ANSWER, NOT_STORED, text_of_failure, text_of_result
 from agenthub.chat._request import approval_id_of
 
 TurnEnd = Literal["succeeded", "stopped", "failed"]
@@ -206,7 +206,8 @@ class PartsReply:
     def _text_of_failure(self, result: Result) -> str:
         if self._error_text_of and (text := self._error_text_of(result)) is not None:
             return text
-        return own if isinstance(own := get(self._draft.marks.get("error"), "errorText"), str) else FAILED
+        own = get(self._draft.marks.get("error"), "errorText")
+        return own if isinstance(own, str) else text_of_failure(result)
 
     def _update(self, changes: dict[int, Change] | None = None) -> list[Chunk]:
         if not self._is_responding or self._is_other_message:
