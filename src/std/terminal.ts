@@ -28,6 +28,19 @@ export function printable(text: string): string {
   return visibleText(withoutControls(text));
 }
 
+/** {@link printable} text on one line. */
+export function singleLine(text: string): string {
+  return printable(text).replaceAll(/[\t\n]/g, ' ');
+}
+
+/** The default mark of {@link continued}. */
+export const CONTINUATION = '  | ';
+
+/** {@link printable} text with a mark before each line but the first, so that none can pass for a line of ours. */
+export function continued(text: string, mark = CONTINUATION): string {
+  return printable(text).replaceAll('\n', `\n${mark}`);
+}
+
 /** Escapes the controls and invisible characters that `JSON.stringify` leaves in strings. The values stay the same. */
 export function printableJson(json: string): string {
   return visibleText(json, (character) =>

@@ -29,7 +29,7 @@ export function addMcp(program: Command, cli: Cli): void {
     )
     .option(
       '--no-elicitation',
-      'show no forms, and accept approvals from answer_question: for a client without a person',
+      'let the model answer approvals, and show no forms: for a client without a person',
     )
     .examples(['agenthub mcp --broker localhost:50051', 'what an application has to run'])
     .action((flags: Flags) => serve(cli, command, flags));

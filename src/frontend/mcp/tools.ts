@@ -1,18 +1,16 @@
 import type { ServerContext } from '@modelcontextprotocol/server';
 import { McpServer } from '@modelcontextprotocol/server';
 import { z } from 'zod';
-import { HubError } from '../../std/errors.ts';
+import { HubError, messageOf } from '../../std/errors.ts';
 import { ExactNumber } from '../../std/exact-json.ts';
 import { UNFINISHED_NAMES } from '../../wire/native/tasks/task-state.ts';
 import type { ApprovalOptions, ToolReply } from './approvals/approvals.ts';
 import { Approvals } from './approvals/approvals.ts';
-import { isApproval } from './approvals/form.ts';
 import type { BrokerClient } from './broker-client.ts';
 import type { CardTool, ToolTask } from './cards/card-tool.ts';
 import { TASK } from './cards/card-tool.ts';
-import { text } from './replies/content.ts';
+import { message } from './replies/content.ts';
 import { agentLines, explainDenial, MAX_TASKS, taskLines } from './replies/listings.ts';
-import { findQuestion, sendAnswer } from './tasks/answers.ts';
 import { notOpen } from './tasks/task-runner.ts';
 import { toolSetter } from './cards/tool-set.ts';
 import type { ToolWatch } from './cards/tool-watch.ts';
@@ -29,7 +27,8 @@ const EXACT_NUMBER = z
 const INSTRUCTIONS = `Other agents can do work for you. list_agents lists them; ask_agent gives one of them a \
 task. Each tool whose name starts with "type" gives a task to one kind of agent. \
 If a task takes long, you get its id, and get_result waits for the result. If an agent asks a question, \
-answer_question continues its task. Only the user decides about approvals. You can run several tasks concurrently.`;
+answer_question continues its task. Only the user decides about approvals. Lines that start with ">" quote an agent. \
+You can run several tasks concurrently.`;
 
 /** Options of {@link mcpServer}. */
 export interface McpOptions<Broker extends BrokerClient> extends ApprovalOptions<Broker> {
@@ -56,6 +55,9 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
     },
   );
   const approvals = new Approvals(server, options);
+  // An error may have the text of a task, such as the id of a descendant.
+  const reply: typeof approvals.reply = (...args) =>
+    approvals.reply(...args).catch((error: unknown) => ({ ...message(messageOf(error)), isError: true }));
 
   server.registerTool(
     'list_agents',
@@ -63,7 +65,7 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
       description: 'List the connected agents, by the names that ask_agent accepts.',
       annotations: { readOnlyHint: true },
     },
-    async () => text(await agentLines(await connection()).catch(explainDenial)),
+    async () => message(...(await agentLines(await connection()).catch(explainDenial))),
   );
 
   server.registerTool(
@@ -77,7 +79,7 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
           .enum([...UNFINISHED_NAMES, 'dead', 'succeeded'])
           .optional()
           .describe(
-            'suspended: waits for answer_question. dead: failed and not retried. succeeded: finished tasks whose results get_result can read',
+            'suspended: waits for an answer; get_result shows the question. dead: failed and not retried. succeeded: finished tasks whose results get_result can read',
           ),
       }),
       annotations: { readOnlyHint: true },
@@ -87,7 +89,8 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
         .filter(({ to }) => state === undefined && (agent ?? to) === to)
         .map(({ id, to }) => `${id} for ${to}: ended, get_result has the result`);
       const others = await taskLines(await connection(), clock.now(), agent, state && [state]);
-      return text([...unread.slice(-MAX_TASKS), ...others].join('\n') || 'There are no such tasks.');
+      const lines = [...unread.slice(-MAX_TASKS), ...others];
+      return lines.length > 0 ? message(...lines) : message('There are no such tasks.');
     },
   );
 
@@ -121,7 +124,7 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
       annotations: { readOnlyHint: true },
     },
     async ({ task_id: id, offset, agent }, context) =>
-      approvals.reply(await connection(), context, () => ({
+      reply(await connection(), context, () => ({
         id,
         mailbox: tasks.mailboxOf(id) ?? agent,
         offset,
@@ -144,23 +147,16 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
           .min(1)
           .optional()
           .describe(
-            'The number that came with the question. It keeps the answer from going to a later question',
+            "The number that came with the question. Always pass it: only a task's first question is answered without it",
           ),
       }),
     },
     async ({ task_id: id, answer, question }, context) => {
       const broker = await connection();
-      return approvals.reply(broker, context, async () => {
+      return reply(broker, context, async () => {
         const mailbox = tasks.mailboxOf(id) ?? (await broker.getTask({ id, mailbox: undefined }))?.mailbox;
         if (mailbox === undefined) throw notOpen(id, 'not_found');
-        const task = { mailbox, id };
-        const asked = approvals.asksPerson(context)
-          ? await findQuestion(broker, clock, task, question)
-          : undefined;
-        // The model's answer is dropped, and the wait shows the approval to the person.
-        if (asked && isApproval(asked)) return task;
-        // With the number, the answer can't reach an approval that was asked after the lookup.
-        return { ...task, input: await sendAnswer(broker, task, answer, asked?.number ?? question) };
+        return approvals.answer(broker, context, { mailbox, id }, answer, question);
       });
     },
   );
@@ -196,7 +192,7 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
           'conflict',
           `nothing was scheduled: the task_id ${id} is already used; choose another`,
         );
-      return text(`Task ${id} is scheduled. list_tasks shows its next run, and cancel_task ends it.`);
+      return message(`Task ${id} is scheduled. list_tasks shows its next run, and cancel_task ends it.`);
     },
   );
 
@@ -208,7 +204,7 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
     },
     async ({ task_id: id }) => {
       await tasks.cancel(await connection(), id);
-      return text(`Task ${id} is cancelled.`);
+      return message(`Task ${id} is cancelled.`);
     },
   );
 
@@ -220,7 +216,7 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
     const broker = await connection();
     const { signal } = context.mcpReq;
     signal.throwIfAborted();
-    return approvals.reply(broker, context, async () => {
+    return reply(broker, context, async () => {
       const id = await tasks.publish(broker, task);
       signal.addEventListener('abort', () => tasks.abandon?.(id));
       return { id, mailbox: task.to };

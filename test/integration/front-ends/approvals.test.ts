@@ -27,7 +27,7 @@ const FRONT_ENDS = {
     return async (answer) => (await http().post(path, JSON.stringify(answer), JSON_BODY)).json;
   },
   async MCP(agent) {
-    const model = new HttpMcpCaller(shared.broker);
+    const model = new HttpMcpCaller(shared.broker, '?elicitation=false');
     const call = suggestedArguments(await model.call('ask_agent', { agent, task: 'go' }));
     return (answer) => model.call('answer_question', { ...call, answer }).catch(String);
   },

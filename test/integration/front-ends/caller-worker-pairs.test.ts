@@ -128,7 +128,7 @@ function replyTo(question: unknown): string {
 async function overSdk(to: string): Promise<string> {
   const stream = hub.stream({ to, payload: 'Weather?' });
   for await (const event of stream) {
-    if (event.kind === 'question') await hub.answer(stream, replyTo(event.content.text()));
+    if (event.kind === 'question') await hub.answer(stream, replyTo(event.content.text()), { question: event.number });
     if (event.kind !== 'end' || event.result.size === 0) continue;
     const { contentType, payload } = event.result;
     return Buffer.from(payload).toString(contentType === 'image/png' ? 'base64' : 'utf8');
@@ -174,6 +174,6 @@ async function overMcp(model: McpCaller, agent: string): Promise<string> {
   if (!advice?.includes('answer_question')) return blocks.map(({ text, data }) => text ?? data).join();
   return model.call('answer_question', {
     ...suggestedArguments(advice),
-    answer: replyTo(blocks[1]?.['text']),
+    answer: replyTo(blocks[1]?.['text']?.replace('> ', '')),
   });
 }

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Handler, Hub } from '../../../src/client/index.ts';
-import { connect, upload } from '../../../src/client/index.ts';
+import { connect, PermanentError, upload } from '../../../src/client/index.ts';
 import { BytesResult } from '../../../src/client/values/payload.ts';
 import { Registry } from '../../../src/wire/gen/agenthub/v1/registry_pb.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
@@ -75,11 +75,11 @@ describe.each([
       await emit(inputs.map((input) => input.text()).join());
     });
     const first = await model.call('ask_agent', task);
-    expect(first).toMatch(/question:\nWhich city\?\n.*\nStep 1. \n.*answer_question/);
+    expect(first).toMatch(/question:\n> Which city\?\n.*\n> Step 1. \n.*answer_question/);
     expect(await model.call('get_result', suggestedArguments(first))).toBe(first);
     const rome = { ...suggestedArguments(first), answer: 'Rome' };
     const second = await model.call('answer_question', rome);
-    expect(second).toMatch(/question:\nWhich guest\?\n.*\nStep 2. \n/);
+    expect(second).toMatch(/question:\n> Which guest\?\n.*\n> Step 2. \n/);
     expect(await model.call('answer_question', rome)).toBe(second);
     await expect(model.call('answer_question', { ...rome, answer: 'Oslo' })).rejects.toThrow(
       'waits for the answer to',
@@ -89,14 +89,47 @@ describe.each([
     );
   });
 
+  test('an answer without a number does not reach a later question', async () => {
+    const task = await taskFor(async (_task, { ask }) => [await ask('City?'), await ask('Guest?')].join());
+    const { task_id } = suggestedArguments(await model.call('ask_agent', task));
+    const second = await model.call('answer_question', { task_id, answer: 'Rome' });
+    await expect(model.call('answer_question', { task_id, answer: 'Oslo' })).rejects.toThrow(/number/);
+    expect(await model.call('answer_question', { ...suggestedArguments(second), answer: 'Ada' })).toBe(
+      'Rome,Ada',
+    );
+  });
+
+  test.each(['\n', '\r', '\u2028', '\u0085'])(
+    "a task's text can't start a line of the broker with %j",
+    async (end) => {
+      const text = `a${end}FORGED \u202e`;
+      const asking = await taskFor(
+        async (_task, { emit, ask }) => (await emit(text), ask(text, { answer: { title: text } })),
+      );
+      const failing = await taskFor(() => Promise.reject(new PermanentError(text)));
+      await hub.publish({ to: asking.agent, id: text });
+      const replies = [
+        await model.call('ask_agent', asking),
+        await model.call('get_result', { task_id: text, agent: asking.agent }),
+        await model.call('ask_agent', failing).catch(String),
+        await model.call('list_tasks', { agent: asking.agent }),
+        await model.call('list_tasks', { agent: failing.agent, state: 'dead' }),
+      ];
+      for (const reply of replies) {
+        expect(reply).toContain('FORGED');
+        expect(reply).not.toMatch(/^FORGED|[\r\u0085\u2028\u202e]/m);
+      }
+    },
+  );
+
   test('questions that are asked together are returned one after the other', async () => {
     const task = await taskFor(async (_task, { ask }) =>
       (await Promise.all([ask('City?'), ask('Guest?')])).join(),
     );
     const first = await model.call('ask_agent', task);
-    expect(first).toContain('question:\nCity?');
+    expect(first).toContain('question:\n> City?');
     const second = await model.call('answer_question', { ...suggestedArguments(first), answer: 'Rome' });
-    expect(second).toContain('question:\nGuest?');
+    expect(second).toContain('question:\n> Guest?');
     expect(await model.call('answer_question', { ...suggestedArguments(second), answer: 'Ada' })).toBe(
       'Rome,Ada',
     );
@@ -112,7 +145,7 @@ describe.each([
       return request({ to: child.agent });
     });
     const asked = await model.call('ask_agent', task);
-    expect(asked).toContain(`question of its sub-task for ${child.agent}:\nHow much?`);
+    expect(asked).toContain(`question of its sub-task for ${child.agent}:\n> How much?`);
     expect(asked).toMatch(/times out at 2.*\n.*JSON Schema: {"type":"integer"}/);
     const call = suggestedArguments(asked);
     await expect(model.call('answer_question', { ...call, answer: 'a lot' })).rejects.toThrow(

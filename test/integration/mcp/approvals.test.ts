@@ -28,6 +28,8 @@ const approve = ({ ask }, input = { euros: 40 }, options = {}) =>
     { answer: SCHEMA, ...options },
   );
 
+const refund = ({ ask }) => ask('Refund?', { answer: { type: 'boolean' } });
+
 let hub;
 let agents = 0;
 beforeAll(async () => void (hub = await hubOf(shared.broker)));
@@ -151,15 +153,77 @@ describe.each(
     expect(app.forms).toEqual([]);
   });
 
-  longTest("without forms, the model is told to pass on the person's decision", async () => {
+  basic('without forms, the task waits for a person, whatever the model answers', async () => {
     for (const capabilities of [{}, { elicitation: { url: {} } }]) {
       await using app = await open([], { capabilities });
-      const reply = await app.call('ask_agent', await taskFor(approve));
-      expect(reply).toContain('Only the user may approve');
-      expect(await app.call('answer_question', { ...suggestedArguments(reply), answer: true })).toBe('true');
+      const task = await taskFor(approve);
+      const reply = await app.call('ask_agent', task);
+      const [{ id, question }] = await openTasks(task);
+      const command = `agenthub task answer ${id} <answer> --mailbox ${task.agent} --question ${question.number}`;
+      expect(reply).toContain(command);
+      expect(reply).not.toContain('answer_question');
+      for (const number of [undefined, question.number]) {
+        const refusal = await app.call('answer_question', { task_id: id, question: number, answer: true });
+        expect(refusal).toMatch(/was not sent.*elicitation=false/s);
+        expect(refusal).toContain(command);
+      }
+      const words = command.replace('<answer>', 'false').split(' ').slice(1);
+      expect(await new TestTerminal().run('--broker', addressOf(shared.broker), ...words)).toMatchObject({
+        code: 0,
+      });
+      expect(await app.call('get_result', suggestedArguments(reply))).toBe('false');
     }
   });
+
+  basic("the model can't answer a descendant's question with a boolean schema", async () => {
+    await using app = await open([], { capabilities: {} });
+    const child = await taskFor(refund);
+    const task = await taskFor(async ({ request }) => (await request({ to: child.agent })).json());
+    const { task_id } = suggestedArguments(await app.call('ask_agent', task));
+    const [{ id }] = await openTasks(child);
+    const [{ number }] = (await hub.getTask({ mailbox: task.agent, id: task_id })).subtaskQuestions;
+    for (const target of [{ task_id }, { task_id, question: number }, { task_id: id }])
+      for (const answer of [true, 'true'])
+        expect(await app.call('answer_question', { ...target, answer })).toContain('was not sent');
+    await hub.answer({ mailbox: task.agent, id: task_id }, false, { question: number });
+    expect(await app.call('get_result', { task_id })).toBe('false');
+  });
+
+  basic('a question with a boolean schema gets a form, and declining that form is no answer', async () => {
+    await using app = await open([{ action: 'decline' }, CANCEL, accept({ approved: false })]);
+    const undecided = await app.call('ask_agent', await taskFor(refund));
+    expect(undecided).toContain('the user has not decided');
+    const { task_id } = suggestedArguments(undecided);
+    expect(await app.call('answer_question', { task_id, answer: true })).toBe(undecided);
+    expect(await app.call('get_result', { task_id })).toBe('false');
+    expect(app.forms).toEqual(
+      Array(3).fill(expect.stringMatching(/^The agent "agent-\d+" asks:\n> Refund\?$/)),
+    );
+  });
+
+  basic('an approval that fits no form waits for a person', async () => {
+    await using app = await open([YES]);
+    const answer = { type: 'array', items: { type: 'boolean' } };
+    const reply = await app.call('ask_agent', await taskFor(({ ask }) => ask('Refund each?', { answer })));
+    expect(reply).toContain('agenthub task answer');
+    const { task_id } = suggestedArguments(reply);
+    expect(await app.call('answer_question', { task_id, answer: [true] })).toContain('was not sent');
+    expect(app.forms).toEqual([]);
+  });
 });
+
+test.each(Object.keys(TRANSPORTS))(
+  'over %s, a form that the client fails to show approves nothing',
+  async (transport) => {
+    const fail = () => Promise.reject(new Error('no window'));
+    await using app = await appOf(transport, '2025-11-25', [fail, fail, { action: 'decline' }]);
+    const reply = await app.call('ask_agent', await taskFor(approve));
+    expect(reply).toMatch(/no window.*agenthub task answer/s);
+    const { task_id } = suggestedArguments(reply);
+    expect(await app.call('answer_question', { task_id, answer: true })).toBe(reply);
+    expect(await app.call('get_result', { task_id })).toBe('false');
+  },
+);
 
 test('an unknown value of elicitation is refused', async () => {
   const response = await fetch(`http://127.0.0.1:${shared.broker.embedded.httpPort}/mcp?elicitation=no`, {

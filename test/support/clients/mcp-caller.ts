@@ -42,15 +42,23 @@ export function suggestedArguments(text: string): object {
 /** Calls `/mcp`. */
 export class HttpMcpCaller extends McpCaller {
   readonly #broker: TestBroker;
+  readonly #query: string;
+  readonly #credentials: Readonly<Record<string, string>>;
 
-  constructor(broker: TestBroker) {
+  constructor(broker: TestBroker, query = '', token?: string) {
     super();
     this.#broker = broker;
+    this.#query = query;
+    this.#credentials = token === undefined ? {} : { authorization: `Bearer ${token}` };
   }
 
   protected async exchange(body: string): Promise<string> {
-    const headers = { 'content-type': 'application/json', accept: 'application/json, text/event-stream' };
-    const url = `http://127.0.0.1:${this.#broker.embedded.httpPort}/mcp`;
+    const headers = {
+      'content-type': 'application/json',
+      accept: 'application/json, text/event-stream',
+      ...this.#credentials,
+    };
+    const url = `http://127.0.0.1:${this.#broker.embedded.httpPort}/mcp${this.#query}`;
     const response = await (await fetch(url, { method: 'POST', headers, body })).text();
     return /^data: (.*)$/m.exec(response)?.[1] ?? response;
   }
@@ -61,10 +69,12 @@ export class StdioMcpCaller extends McpCaller {
   readonly #broker: TestBroker;
   readonly #stdin = new PassThrough();
   readonly #terminal = new TestTerminal({}, this.#stdin);
+  readonly #flags: readonly string[];
   #ended: Promise<unknown> | undefined;
 
-  constructor(broker: TestBroker) {
+  constructor(broker: TestBroker, ...flags: readonly string[]) {
     super();
+    this.#flags = flags;
     this.#broker = broker;
   }
 
@@ -74,7 +84,12 @@ export class StdioMcpCaller extends McpCaller {
   }
 
   protected async exchange(json: string, id: number): Promise<string> {
-    this.#ended ??= this.#terminal.run('mcp', '--broker', `127.0.0.1:${this.#broker.embedded.grpcPort}`);
+    this.#ended ??= this.#terminal.run(
+      'mcp',
+      '--broker',
+      `127.0.0.1:${this.#broker.embedded.grpcPort}`,
+      ...this.#flags,
+    );
     this.#stdin.write(`${json}\n`);
     const response = () =>
       this.#terminal.stdout.text.split('\n').find((line) => line && JSON.parse(line).id === id);

@@ -7,25 +7,31 @@ import type {
   ServerContext,
 } from '@modelcontextprotocol/server';
 import { CLIENT_CAPABILITIES_META_KEY, inputRequired } from '@modelcontextprotocol/server';
+import type { OpenQuestion, Payload } from '../../../client/index.ts';
+import type { TaskName } from '../../../core/task-name.ts';
 import { sleep } from '../../../std/clock.ts';
-import { messageOf } from '../../../std/errors.ts';
+import { HubError, messageOf } from '../../../std/errors.ts';
 import type { BrokerClient } from '../broker-client.ts';
-import { text } from '../replies/content.ts';
-import { shownQuestions } from '../tasks/answers.ts';
+import { approvalAdvice, getResult, personAdvice } from '../replies/advice.ts';
+import { message } from '../replies/content.ts';
+import { findQuestion, sendAnswer, shownQuestions } from '../tasks/answers.ts';
 import type { Question } from '../tasks/task-runner.ts';
 import { POLL_MS } from '../tasks/task-runner.ts';
 import type { AwaitedTask, WaitOptions } from '../tasks/waiting.ts';
 import { waitForReply } from '../tasks/waiting.ts';
+import { isApproval } from './approval.ts';
 import type { FormOutcome } from './decision.ts';
 import { recordDecision, UNDECIDED } from './decision.ts';
 import type { FormState } from './form.ts';
-import { decodeState, digestOf, encodeState, formOf, isApproval, supportsForms } from './form.ts';
+import { decodeState, digestOf, encodeState, formOf, hasForm, supportsForms } from './form.ts';
 
 /** The least time for a decision. With the default wait, a call still ends within the usual timeout of 60 s. */
 const MIN_FORM_MS = 10_000;
 /** Clients limit the round trips of a call, and their error would not name the task. */
 const MAX_FORMS = 5;
 const INPUT_KEY = 'approval';
+const UNATTENDED =
+  'A model may answer approvals only if its operator has set agenthub mcp --no-elicitation, or /mcp?elicitation=false.';
 
 /** The result of a tool that waits for a task. */
 export type ToolReply = CallToolResult | InputRequiredResult;
@@ -43,7 +49,7 @@ export interface FormRequest {
 
 /** Options of {@link Approvals}. */
 export interface ApprovalOptions<Broker extends BrokerClient> extends WaitOptions<Broker> {
-  /** False for a client that supports forms, but has no person. Default: true. */
+  /** False for a client without a person, whose model then answers approvals. Default: true. */
   readonly elicitation?: boolean;
   /** Shows a form, and records the decision. Set if the client supports forms, but has no connection to this server. */
   readonly showForm?: ((request: FormRequest) => Promise<FormOutcome>) | undefined;
@@ -69,11 +75,27 @@ export class Approvals<Broker extends BrokerClient> {
     this.#options = options;
   }
 
-  /** Whether the client of this call shows forms. If so, the model must not answer approvals. */
-  asksPerson(context: ServerContext): boolean {
-    if (this.#options.elicitation === false) return false;
-    const capabilities = capabilitiesIn(context) ?? this.#server.getClientCapabilities();
-    return this.#options.showForm !== undefined || supportsForms(capabilities);
+  /**
+   * Sends the model's answer, and returns the task to wait for. The answer to an approval is dropped, and that wait
+   * shows the form.
+   *
+   * @throws HubError `permission` for an approval that gets no form.
+   */
+  async answer(
+    broker: Broker,
+    context: ServerContext,
+    task: TaskName,
+    answer: Payload,
+    number: number | undefined,
+  ): Promise<AwaitedTask> {
+    const { elicitation, clock } = this.#options;
+    const asked = elicitation === false ? undefined : await findQuestion(broker, clock, task, number);
+    // If another question opens after the lookup, the broker refuses the answer, with or without a number.
+    if (!asked || !isApproval(asked))
+      return { ...task, input: await sendAnswer(broker, task, answer, number) };
+    if (this.#canShow(context, asked)) return task;
+    const advice = [...approvalAdvice(task, asked.number), UNATTENDED];
+    throw new HubError('permission', `Your answer was not sent. ${advice.join(' ')}`);
   }
 
   /** Runs `begin`, and waits for its task. A call that returns with a decision has run `begin` before. */
@@ -96,17 +118,27 @@ export class Approvals<Broker extends BrokerClient> {
 
   #wait(call: Call<Broker>, task: AwaitedTask, forms: number): Promise<ToolReply> {
     const options = { ...this.#options, waitMs: this.#timeLeft(call) };
-    return waitForReply(call.broker, task, call.context, options, (question) =>
-      this.asksPerson(call.context) && isApproval(question) && !question.excludesCaller
-        ? this.#ask(call, question, forms)
-        : undefined,
-    );
+    const needsPerson = (question: Question): boolean =>
+      options.elicitation !== false && isApproval(question);
+    return waitForReply(call.broker, task, call.context, options, {
+      needsPerson,
+      intercept: (question) =>
+        needsPerson(question) && !question.excludesCaller && this.#canShow(call.context, question)
+          ? this.#ask(call, question, forms)
+          : undefined,
+    });
+  }
+
+  /** Whether the client of this call shows forms, and the approval has one. */
+  #canShow(context: ServerContext, question: OpenQuestion): boolean {
+    const capabilities = capabilitiesIn(context) ?? this.#server.getClientCapabilities();
+    return (this.#options.showForm !== undefined || supportsForms(capabilities)) && hasForm(question);
   }
 
   async #ask(call: Call<Broker>, question: Question, forms: number): Promise<ToolReply> {
     const { mailbox, id, number } = question;
     if (forms >= MAX_FORMS || (forms > 0 && this.#timeLeft(call) === 0))
-      return text(`Task ${id} needs another approval. To ask the user, call ${getResult(question)}.`);
+      return message(`Task ${id} needs another approval. To ask the user, call ${getResult(question)}.`);
     const state = { mailbox, id, number, digest: digestOf(question), forms: forms + 1 };
     const params = formOf(question);
     if (capabilitiesIn(call.context) === undefined)
@@ -119,11 +151,12 @@ export class Approvals<Broker extends BrokerClient> {
     const { mailbox, id, forms } = state;
     if (outcome.kind === 'closed') return this.#wait(call, { mailbox, id, input: outcome.input }, forms);
     if (outcome.kind === 'undecided')
-      return text(
-        `Task ${id} waits for the approval of a tool call, and the user has not decided. You can't decide for the user. When the user is ready, call ${getResult(state)}, which asks again.`,
+      return message(
+        `Task ${id} waits for an approval, and the user has not decided. You can't decide for the user. When the user is ready, call ${getResult(state)}, which asks again.`,
+        personAdvice(state, state.number),
       );
-    const message = `Getting the user's decision to task ${id} has failed: ${outcome.reason}. Tell the user. For the state of the task, call ${getResult(state)}.`;
-    return { ...text(message), isError: true };
+    const failure = `Getting the user's decision to task ${id} has failed: ${outcome.reason}. Tell the user. For the state of the task, call ${getResult(state)}.`;
+    return { ...message(failure, personAdvice(state, state.number)), isError: true };
   }
 
   /** Shows a form until the person responds, the time is over, or the question is closed elsewhere. */
@@ -134,8 +167,8 @@ export class Approvals<Broker extends BrokerClient> {
     const signal = AbortSignal.any([ended.signal, mcpReq.signal]);
     const timeoutMs = Math.max(MIN_FORM_MS, this.#timeLeft(call));
     const timer = clock.after(timeoutMs, () => ended.abort());
-    const send: FormRequest['send'] = async (message) =>
-      this.#server.transport?.send(message, { relatedRequestId: mcpReq.id });
+    const send: FormRequest['send'] = async (request) =>
+      this.#server.transport?.send(request, { relatedRequestId: mcpReq.id });
     let unanswered = UNDECIDED;
     void this.#watch(call.broker, state, signal).then((outcome) => {
       unanswered = outcome;
@@ -182,8 +215,4 @@ export class Approvals<Broker extends BrokerClient> {
 /** Undefined before protocol version 2026-07-28. */
 function capabilitiesIn({ mcpReq }: ServerContext): unknown {
   return (mcpReq.envelope as Record<string, unknown> | undefined)?.[CLIENT_CAPABILITIES_META_KEY];
-}
-
-function getResult({ id, mailbox }: AwaitedTask): string {
-  return `get_result with ${JSON.stringify({ task_id: id, agent: mailbox })}`;
 }

@@ -3,7 +3,7 @@ import { HubError, messageOf } from '../../../std/errors.ts';
 import type { BrokerClient } from '../broker-client.ts';
 import { findQuestion, sendAnswer } from '../tasks/answers.ts';
 import type { FormState } from './form.ts';
-import { answerOf, decisionIn, digestOf } from './form.ts';
+import { answerOf, decisionIn, digestOf, isToolCall } from './form.ts';
 
 /** How a form has ended. `closed`: its question is no longer open. `input` is for the wait that follows. */
 export type FormOutcome =
@@ -26,10 +26,10 @@ export async function recordDecision(
   try {
     const question = await findQuestion(broker, clock, state, state.number);
     if (digestOf(question) !== state.digest) throw new HubError('precondition', 'the question has changed');
-    return {
-      kind: 'closed',
-      input: await sendAnswer(broker, state, answerOf(decision, question), state.number),
-    };
+    // To decline a tool call is to refuse it. For another question, a no may have consequences too.
+    if (decision === 'declined' && !isToolCall(question)) return UNDECIDED;
+    const answer = answerOf(decision === 'declined' ? { approved: false } : decision, question);
+    return { kind: 'closed', input: await sendAnswer(broker, state, answer, state.number) };
   } catch (error) {
     return { kind: 'failed', reason: messageOf(error) };
   }

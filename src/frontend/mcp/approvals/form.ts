@@ -1,4 +1,4 @@
-/** The form in which a person decides about a tool call, and the answer that the decision becomes. */
+/** The form in which a person decides about an approval, and the answer that the decision becomes. */
 import { hash } from 'node:crypto';
 import type { ElicitRequestFormParams } from '@modelcontextprotocol/server';
 import { z } from 'zod';
@@ -7,8 +7,11 @@ import type { OpenQuestion } from '../../../client/index.ts';
 import { stringifyJson } from '../../../client/values/json.ts';
 import { invalid } from '../../../std/errors.ts';
 import { parseExactly } from '../../../std/exact-json.ts';
+import { unescapeUnicode } from '../../../std/json-escapes.ts';
 import { printableJson } from '../../../std/terminal.ts';
+import { quotation } from '../replies/content.ts';
 import type { Question } from '../tasks/task-runner.ts';
+import { shapeOfDecision } from './approval.ts';
 
 const STATE = z.object({
   mailbox: z.string(),
@@ -49,21 +52,30 @@ export function supportsForms(capabilities: unknown): boolean {
   return modes !== undefined && ('form' in modes || !('url' in modes));
 }
 
-/** Whether the question asks for the approval of a tool call. */
-export function isApproval({ content }: OpenQuestion): boolean {
+/** Whether the question names a tool call with its arguments. */
+export function isToolCall({ content }: OpenQuestion): boolean {
   return content !== undefined && toolCallIn(content) !== undefined;
 }
 
-/** The form for an approval. It has all arguments, however long they are. */
-export function formOf({ content, schema, subtask, mailbox }: Question): ElicitRequestFormParams {
-  const json = content!.text();
-  const { tool, arguments: input = {} } = parseExactly(json, JSON.parse(json)) as Record<string, unknown>;
+/** Whether a form can show an approval, and a yes or a no can answer it. */
+export function hasForm(question: OpenQuestion): boolean {
+  const isText = question.content !== undefined && question.content.kind !== 'bytes';
+  return isToolCall(question) || (isText && shapeOfDecision(question.schema) !== undefined);
+}
+
+/** The form for an approval that {@link hasForm}. It has the whole question, however long that is. */
+export function formOf(question: Question): ElicitRequestFormParams {
+  const { schema, subtask, mailbox } = question;
   return {
-    message: `The agent ${visible(subtask?.mailbox ?? mailbox)} wants to call the tool ${visible(tool)} with these arguments:\n${visible(input)}`,
+    message: `The agent ${visible(subtask?.mailbox ?? mailbox)} ${requestOf(question)}`,
     requestedSchema: {
       type: 'object',
       properties: {
-        approved: { type: 'boolean', title: 'Approve this call', default: false },
+        approved: {
+          type: 'boolean',
+          title: isToolCall(question) ? 'Approve this call' : 'Yes',
+          default: false,
+        },
         ...(takesReason(schema) && { reason: { type: 'string', title: 'Reason, for the agent' } }),
       },
       required: ['approved'],
@@ -72,15 +84,16 @@ export function formOf({ content, schema, subtask, mailbox }: Question): ElicitR
 }
 
 /** The decision in a client's response. Undefined if the form was dismissed, or if the response is malformed. */
-export function decisionIn(response: unknown): Decision | undefined {
+export function decisionIn(response: unknown): Decision | 'declined' | undefined {
   const { data } = RESPONSE.safeParse(response);
-  return data?.action === 'decline' ? { approved: false } : data?.content;
+  return data?.action === 'decline' ? 'declined' : data?.content;
 }
 
 /** The decision in a form that the question's schema accepts. */
 export function answerOf({ approved, reason }: Decision, { schema }: OpenQuestion): boolean | object {
   if (reason && takesReason(schema)) return { approved, reason };
-  return SCHEMA_OF_OBJECT.safeParse(schema).success ? { approved } : approved;
+  const isObject = SCHEMA_OF_OBJECT.safeParse(schema).success || shapeOfDecision(schema) === 'object';
+  return isObject ? { approved } : approved;
 }
 
 /** Identifies what the person has seen, because a later task may reuse the id and the number. */
@@ -100,6 +113,14 @@ export function decodeState(text: string): FormState {
   } catch {
     throw invalid('requestState', 'names no form of this server; return the state unchanged');
   }
+}
+
+function requestOf(question: OpenQuestion): string {
+  const text = question.content!.text();
+  if (!isToolCall(question))
+    return `asks:\n${quotation(question.content!.kind === 'json' ? unescapeUnicode(text) : text)}`;
+  const { tool, arguments: input = {} } = parseExactly(text, JSON.parse(text)) as Record<string, unknown>;
+  return `wants to call the tool ${visible(tool)} with these arguments:\n${visible(input)}`;
 }
 
 function takesReason(schema: unknown): boolean {

@@ -4,8 +4,10 @@ import type { CallToolResult, ContentBlock } from '@modelcontextprotocol/server'
 import type { Body } from '../../../client/messages.ts';
 import { HubError } from '../../../std/errors.ts';
 import { unescapeUnicode, withoutOpenEscape } from '../../../std/json-escapes.ts';
+import { continued, singleLine } from '../../../std/terminal.ts';
 import { asBuffer } from '../../../wire/codec/bytes.ts';
 import { mediaKind } from '../../../wire/native/tasks/payload-text.ts';
+import { callOf } from './advice.ts';
 import { mediaBlockOf, MAX_MEDIA_BYTES } from './media.ts';
 import type { Part } from './parts.ts';
 import { partsIn } from './parts.ts';
@@ -18,17 +20,30 @@ const MAX_MEDIA_BLOCKS = 20;
 /** Maximum bytes after the first one of a character in UTF-8. */
 const MAX_CONTINUATION_BYTES = 3;
 
+const QUOTE = '> ';
+
 /** The page of a task's text that a call asks for. */
 export interface PageRequest {
   readonly id: string;
   readonly mailbox: string;
   /** Where the page starts, in bytes. */
   readonly offset: number;
+  /** Whether the text is shown as a {@link quotation}. Otherwise it is exact. */
+  readonly isQuoted?: boolean;
 }
 
-/** A tool result with one text block for each argument. */
-export function text(...blocks: readonly string[]): CallToolResult {
-  return { content: blocks.map((block) => ({ type: 'text', text: block.toWellFormed() })) };
+/** A tool result with lines of this server. A line break within one comes from a task, and continues as a quotation. */
+export function message(...lines: readonly string[]): CallToolResult {
+  return { content: [textBlock(lines.map((line) => continued(line, QUOTE)).join('\n'))] };
+}
+
+/** A task's text that stands between lines of this server, and must not pass for one. */
+export function quotation(text: string): string {
+  return QUOTE + continued(text, QUOTE);
+}
+
+function textBlock(text: string): ContentBlock {
+  return { type: 'text', text: text.toWellFormed() };
 }
 
 /**
@@ -52,7 +67,7 @@ export function blocksOfParts(parts: readonly Part[], page: PageRequest): Conten
   checkOffset(page, whole.length);
   const { start, end } = boundsOf(whole.subarray(page.offset));
   const shown = whole.toString('utf8', page.offset + start, page.offset + end);
-  const blocks = text(shown, ...truncationNote(page, page.offset + end, whole.length)).content;
+  const blocks = pageBlocks(shown, page, page.offset + end, whole.length);
   return page.offset === 0 ? [...blocks, ...media] : blocks;
 }
 
@@ -66,11 +81,11 @@ export async function blocksOfUpload(upload: Body, page: PageRequest): Promise<C
   const { start, end } = boundsOf(window);
   const bytes = window.subarray(start, end);
   if (!isUtf8(bytes) || bytes.includes(0) || start > MAX_CONTINUATION_BYTES)
-    return text(describeBinary(size, contentType, page)).content;
+    return message(describeBinary(size, contentType, page)).content;
   const mayCutEscape = mediaKind(contentType) === 'json' && end < window.length;
   const shown = mayCutEscape ? withoutOpenEscape(bytes.toString()) : bytes.toString();
   const next = page.offset + start + Buffer.byteLength(shown);
-  return text(readable(shown, contentType), ...truncationNote(page, next, size)).content;
+  return pageBlocks(readable(shown, contentType), page, next, size);
 }
 
 /** Reads the bytes of a body from `start` up to `end`, or up to its own end. */
@@ -91,10 +106,10 @@ function readable(content: string, contentType: string): string {
 }
 
 function describeBinary(size: number, contentType: string, { id, mailbox }: PageRequest): string {
-  return (
+  return singleLine(
     `[${size} bytes of ${contentType || 'binary data'}, which a tool can't return. ` +
-    `With the id ${id} and --mailbox ${mailbox}, agenthub task get --raw result prints a result, ` +
-    `and agenthub task follow prints streamed output.]`
+      `With the id ${id} and --mailbox ${mailbox}, agenthub task get --raw result prints a result, ` +
+      `and agenthub task follow prints streamed output.]`,
   );
 }
 
@@ -115,8 +130,18 @@ function boundsOf(bytes: Buffer): { readonly start: number; readonly end: number
   return { start, end };
 }
 
-function truncationNote({ id, offset }: PageRequest, end: number, size: number): string[] {
-  if (end === size) return [];
-  const next = JSON.stringify({ task_id: id, offset: end });
-  return [`[Truncated: bytes ${offset} to ${end} of ${size}. To continue, call get_result with ${next}]`];
+/** The text of a page, and a note unless it is the last. */
+function pageBlocks(
+  text: string,
+  { id, offset, isQuoted }: PageRequest,
+  end: number,
+  size: number,
+): ContentBlock[] {
+  const block = textBlock(isQuoted ? quotation(text) : text);
+  if (end === size) return [block];
+  const next = callOf('get_result', { task_id: id, offset: end });
+  return [
+    block,
+    ...message(`[Truncated: bytes ${offset} to ${end} of ${size}. To continue, call ${next}]`).content,
+  ];
 }

@@ -13,7 +13,7 @@ const MAX_AGENTS = 1000;
 export const MAX_TASKS = 100;
 
 /** The mailboxes with their numbers of workers that are free, busy and set aside, one per line. */
-export async function agentLines(broker: BrokerClient): Promise<string> {
+export async function agentLines(broker: BrokerClient): Promise<string[]> {
   const { agents, nextPageToken } = await broker.call(Admin.method.listAgents, { pageSize: MAX_AGENTS });
   const workers = new Map<string, { free: number; busy: number; setAside: number }>();
   for (const { mailbox, listener, inFlight, setAside } of agents) {
@@ -24,12 +24,12 @@ export async function agentLines(broker: BrokerClient): Promise<string> {
     else one.free++;
     workers.set(mailbox, one);
   }
-  if (workers.size === 0) return 'No agents are connected. Tasks wait until their agent connects.';
+  if (workers.size === 0) return ['No agents are connected. Tasks wait until their agent connects.'];
   const lines = [...workers].map(
     ([mailbox, { free, busy, setAside }]) =>
       `${mailbox} (${free} free, ${busy} busy${setAside > 0 ? `, ${setAside} set aside` : ''})`,
   );
-  return [...lines.sort(), ...(nextPageToken === '' ? [] : ['and more'])].join('\n');
+  return [...lines.sort(), ...(nextPageToken === '' ? [] : ['and more'])];
 }
 
 /** The first tasks, one per line. */
@@ -51,8 +51,10 @@ export async function taskLines(
 }
 
 /** The response if the policy denies `listAgents`. `ask_agent` does not need that permission. */
-export function explainDenial(error: unknown): string {
+export function explainDenial(error: unknown): string[] {
   if (toHubError(error).code !== 'permission') throw error;
-  return 'You are not allowed to list the agents, but ask_agent reaches them: ask the user for the name of one. \
-An administrator can allow the list by a rule of the policy with admin: [listAgents].';
+  return [
+    'You are not allowed to list the agents, but ask_agent reaches them: ask the user for the name of one. \
+An administrator can allow the list by a rule of the policy with admin: [listAgents].',
+  ];
 }

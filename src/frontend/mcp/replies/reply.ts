@@ -4,10 +4,11 @@ import { TaskFailedError } from '../../../client/failures.ts';
 import type { StreamEvent, TaskResult } from '../../../client/index.ts';
 import { stringifyJson } from '../../../client/values/json.ts';
 import { toHubError } from '../../../std/errors.ts';
-import { isApproval } from '../approvals/form.ts';
+import { printableJson } from '../../../std/terminal.ts';
 import type { BrokerClient } from '../broker-client.ts';
+import { approvalAdvice, callOf, getResult } from './advice.ts';
 import type { PageRequest } from './content.ts';
-import { blocksOfParts, blocksOfUpload, text } from './content.ts';
+import { blocksOfParts, blocksOfUpload, message } from './content.ts';
 import { textPart } from './parts.ts';
 import { outputBefore, wholeOutput } from './task-output.ts';
 import type { Question } from '../tasks/task-runner.ts';
@@ -28,33 +29,32 @@ export async function answerReply(
   source: OutputSource,
 ): Promise<CallToolResult> {
   const { taskId: id, mailbox, outcome, error, size } = result;
-  const page = { id, mailbox, offset };
+  const hasFailed =
+    !['succeeded', 'delivered'].includes(outcome) && !(TOO_LARGE_TO_KEEP.test(error) && size > 0);
+  const page = { id, mailbox, offset, isQuoted: hasFailed };
   if (outcome === 'succeeded' && size === 0) return { content: await streamedAnswer(page, source) };
   const content = result.uploaded ? await blocksOfUpload(result, page) : blocksOfParts([result], page);
-  if (outcome === 'succeeded' || outcome === 'delivered' || (TOO_LARGE_TO_KEEP.test(error) && size > 0))
-    return { content };
-  const failure = text(new TaskFailedError(result).message).content;
+  if (!hasFailed) return { content };
+  const failure = message(new TaskFailedError(result).message).content;
   return { content: size === 0 ? failure : [...failure, ...content], isError: true };
 }
 
-/** The question of a task, the output that has led to it, and how to answer. */
+/** The question of a task, the output that has led to it, and how it gets an answer. */
 export async function questionReply(
   question: Question,
+  needsPerson: boolean,
   offset: number,
   source: OutputSource,
 ): Promise<CallToolResult> {
   const { id, mailbox, number, content, subtask, schema, timeoutAtMs } = question;
   if (content === undefined)
-    return text(`Task ${id} waits for the answer to a question that you may not read.`);
-  const page = { id, mailbox, offset };
+    return message(`Task ${id} waits for the answer to a question that you may not read.`);
+  const page = { id, mailbox, offset, isQuoted: true };
   const output = await outputBefore(number, eventsOf(page, source));
-  const advice = [
-    nextAction(question),
-    timeoutAtMs && `The question times out at ${new Date(timeoutAtMs).toISOString()}.`,
-    schema &&
-      !question.excludesCaller &&
-      `The answer must match this JSON Schema: ${stringifyJson(schema, 'schema')}`,
-  ];
+  const advice = nextAction(question, needsPerson);
+  if (timeoutAtMs) advice.push(`The question times out at ${new Date(timeoutAtMs).toISOString()}.`);
+  if (schema && !question.excludesCaller)
+    advice.push(`The answer must match this JSON Schema: ${printableJson(stringifyJson(schema, 'schema'))}`);
   const asker = subtask ? ` of its sub-task for ${subtask.mailbox}` : '';
   // The question is first, so that long output can't push it off the page.
   const parts =
@@ -62,21 +62,29 @@ export async function questionReply(
   const asked = parts.filter(({ payload }) => payload.length > 0);
   return {
     content: [
-      ...text(`Task ${id} waits for the answer to a question${asker}:`).content,
+      ...message(`Task ${id} waits for the answer to a question${asker}:`).content,
       ...blocksOfParts(asked, page),
-      ...text(advice.filter(Boolean).join('\n')).content,
+      ...message(...advice).content,
     ],
   };
 }
 
-function nextAction(question: Question): string {
+function nextAction(question: Question, needsPerson: boolean): string[] {
   const { id, mailbox, number, answerers = [], excludesCaller } = question;
-  if (excludesCaller)
-    return `You may not answer this question: its answerers are ${answerers.join(', ')}. Tell the user that the task waits for them. Later, call get_result with ${JSON.stringify({ task_id: id, agent: mailbox })}.`;
-  const call = `call answer_question with ${JSON.stringify({ task_id: id, question: number })}`;
-  return isApproval(question)
-    ? `Only the user may approve this tool call, so don't decide yourself. Show the user the tool and all its arguments, and ask for a decision. Then ${call} and the user's decision.`
-    : `To continue the task, ${call} and the answer. Ask the user if you don't know it. If the question asks for an approval, only the user may decide.`;
+  if (excludesCaller) {
+    const who =
+      answerers.length > 0
+        ? `its answerers are ${answerers.join(', ')}. Unless they name the requester, answering also needs`
+        : 'answering needs';
+    return [
+      `You may not answer this question: ${who} the permission manage on ${mailbox}.`,
+      `Tell the user that the task waits for such a person. Later, call ${getResult(question)}.`,
+    ];
+  }
+  if (needsPerson) return approvalAdvice(question, number);
+  return [
+    `To continue the task, call ${callOf('answer_question', { task_id: id, question: number })} and the answer. Ask the user if you don't know it. If the question asks for an approval, only the user may decide.`,
+  ];
 }
 
 async function streamedAnswer(page: PageRequest, source: OutputSource): Promise<ContentBlock[]> {
@@ -87,8 +95,8 @@ async function streamedAnswer(page: PageRequest, source: OutputSource): Promise<
     if (code === 'not_found') return undefined;
     throw error;
   });
-  if (output !== undefined) return output.length === 0 ? text('').content : blocksOfParts(output, page);
-  return text(
+  if (output !== undefined) return output.length === 0 ? message('').content : blocksOfParts(output, page);
+  return message(
     `Task ${page.id} has succeeded without a result. If it has streamed output, that is not stored.`,
   ).content;
 }

@@ -25,14 +25,18 @@ export async function sendAnswer(
   return number === question ? 0 : number;
 }
 
-/** Whether the `answerers` of a question include the caller. Only the broker knows the caller's name and groups. */
+/** Whether the caller may answer a question. Only the broker knows the caller's name, groups and permissions. */
 export async function isAnswerer(
   broker: BrokerClient,
   { mailbox, id }: TaskName,
   { answerers = [] }: OpenQuestion,
 ): Promise<boolean> {
-  if (answerers.length === 0) return true;
-  const request = { mailbox, taskId: id, answerers: [...answerers], includeHistory: true };
+  const request = {
+    mailbox,
+    taskId: id,
+    answerers: answerers.length > 0 ? [...answerers] : ['*'],
+    includeHistory: true,
+  };
   return (await broker.call(Broker.method.getTask, request)).isAnswerer;
 }
 
@@ -57,10 +61,14 @@ export async function findQuestion(
   const question =
     number === undefined
       ? (info?.question ?? (shown.length === 1 ? shown[0] : undefined))
-      : (shown.find((each) => each.number === number) ??
+      : (shown.find((each) => each.number === number && each.content) ??
         (await search(broker, clock, { mailbox, id }, number)));
   if (question?.content) return question;
-  if (question) throw new HubError('permission', `you may not read the question of task ${id}`);
+  if (question)
+    throw new HubError(
+      'permission',
+      `you may not read the question of task ${id}; that needs the permission read on ${mailbox}`,
+    );
   throw new HubError(
     'precondition',
     `task ${id} does not wait for this answer; get_result returns its next question with the number`,

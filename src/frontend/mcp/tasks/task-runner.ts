@@ -119,7 +119,7 @@ export interface Waiter {
 /** The open question of a task, or of one of its descendants. */
 export interface Question extends OpenQuestion {
   readonly subtask?: TaskName;
-  /** Whether the caller is not among its `answerers`. */
+  /** Whether its `answerers` or the policy keep the caller from answering. */
   readonly excludesCaller: boolean;
   readonly id: string;
   readonly mailbox: string;

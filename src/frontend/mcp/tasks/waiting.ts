@@ -6,7 +6,8 @@ import { withTimeout } from '../../../std/timeout.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { retryable, toHubError } from '../../../std/errors.ts';
 import type { BrokerClient, TaskRef } from '../broker-client.ts';
-import { text } from '../replies/content.ts';
+import { message } from '../replies/content.ts';
+import type { OutputSource } from '../replies/reply.ts';
 import { answerReply, questionReply } from '../replies/reply.ts';
 import type { Question, Reached, TaskRunner, Waiter } from './task-runner.ts';
 
@@ -31,16 +32,24 @@ export interface WaitOptions<Broker extends BrokerClient> {
   readonly waitMs: number;
 }
 
+/** How a call treats the question that ends its wait. */
+export interface QuestionHandling<Reply> {
+  /** Whether the model must leave the question to a person. */
+  readonly needsPerson: (question: Question) => boolean;
+  /** May replace the reply to a question. */
+  readonly intercept: (question: Question) => Promise<Reply> | undefined;
+}
+
 /**
  * The answer or the question of a task or, if the task takes long, how to get them later. A cancelled call leaves the
- * task running. `intercept` may replace the reply to a question.
+ * task running.
  */
 export async function waitForReply<Broker extends BrokerClient, Reply>(
   broker: Broker,
   { id, mailbox, offset = 0, input = 0 }: AwaitedTask,
   { mcpReq }: ServerContext,
   { tasks, clock, waitMs }: WaitOptions<Broker>,
-  intercept: (question: Question) => Promise<Reply> | undefined,
+  { needsPerson, intercept }: QuestionHandling<Reply>,
 ): Promise<CallToolResult | Reply> {
   const within = async <T>(ms: number, run: (signal: AbortSignal) => Promise<T>): Promise<T> => {
     const timeout = new AbortController();
@@ -63,25 +72,25 @@ export async function waitForReply<Broker extends BrokerClient, Reply>(
   const intercepted = reached && !(reached instanceof TaskResult) ? intercept(reached) : undefined;
   if (intercepted !== undefined) return intercepted;
   if (reached !== undefined)
-    return within(OUTPUT_MS, (signal) => replyTo(broker, id, reached, offset, signal));
+    return within(OUTPUT_MS, (signal) => replyTo(id, reached, needsPerson, offset, { broker, signal }));
   mcpReq.signal.throwIfAborted();
-  return text(await describePending(broker, clock, id, mailbox, progress));
+  return message(await describePending(broker, clock, id, mailbox, progress));
 }
 
 async function replyTo(
-  broker: BrokerClient,
   id: string,
   reached: Reached,
+  needsPerson: (question: Question) => boolean,
   offset: number,
-  signal: AbortSignal,
+  source: OutputSource,
 ): Promise<CallToolResult> {
   try {
-    if (reached instanceof TaskResult) return await answerReply(reached, offset, { broker, signal });
-    return await questionReply(reached, offset, { broker, signal });
+    if (reached instanceof TaskResult) return await answerReply(reached, offset, source);
+    return await questionReply(reached, needsPerson(reached), offset, source);
   } catch (error) {
-    if (!retryable(error) && !signal.aborted) throw error;
+    if (!retryable(error) && !source.signal.aborted) throw error;
     // An error that invites a retry would make the model publish the task again.
-    return text(`Task ${id} has output that can't be read now: ${toHubError(error).message}. ${ADVICE}`);
+    return message(`Task ${id} has output that can't be read now: ${toHubError(error).message}. ${ADVICE}`);
   }
 }
 
@@ -90,10 +99,10 @@ function reporterOf({ _meta, notify }: ServerContext['mcpReq']): Waiter['onProgr
   const progressToken = _meta?.progressToken;
   if (progressToken === undefined) return () => {};
   let reported = 0;
-  return ({ percent, message }) => {
+  return (latest) => {
     // MCP requires the progress value to increase with each notification.
-    reported = Math.max(percent, reported + 0.001);
-    const params = { progressToken, progress: reported, total: 100, message };
+    reported = Math.max(latest.percent, reported + 0.001);
+    const params = { progressToken, progress: reported, total: 100, message: latest.message };
     notify({ method: 'notifications/progress', params }).catch(() => {});
   };
 }
