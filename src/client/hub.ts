@@ -150,6 +150,11 @@ export class Hub implements AsyncDisposable {
     return this.session.featureLevel;
   }
 
+  /** @internal The namespace that the broker has given the session; empty for the default one. */
+  get namespace(): string {
+    return this.session.namespace;
+  }
+
   /** The broker's limits in bytes: for a task or a result with its headers, and for an `upload` (0: it accepts none). */
   get limits(): { readonly taskBytes: number; readonly payloadBytes: number } {
     return { taskBytes: this.session.publisher.taskBytes, payloadBytes: this.session.transfers.payloadBytes };

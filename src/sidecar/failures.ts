@@ -39,13 +39,13 @@ export function refusalIn(error: unknown): Error | undefined {
     Error.isError(error) && REFUSALS.some((kind) => error.cause instanceof kind) ? error.cause : error;
   const isRefusal = REFUSALS.some((kind) => cause instanceof kind) || REFUSING_STATUSES.has(statusOf(cause));
   return isRefusal
-    ? permanentFailure(`the A2A server has refused the message: ${messageOf(cause)}`)
+    ? permanentFailure('the A2A server has refused the message', withoutStack(new Error(messageOf(cause))))
     : undefined;
 }
 
-/** Fails a task without a retry. */
-export function permanentFailure(message: string): Error {
-  return withoutStack(new PermanentError(message));
+/** Fails a task without a retry. End users get the message, and not the cause. */
+export function permanentFailure(message: string, cause?: Error): Error {
+  return withoutStack(new PermanentError(message, cause && { cause }));
 }
 
 /** The SDK has the status of an HTTP error without an A2A body only in its message. */

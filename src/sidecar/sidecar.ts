@@ -10,13 +10,13 @@ import { permanentFailure } from './failures.ts';
 import { OpenTasks } from './open-tasks.ts';
 import { serverFetch, Unavailable } from './server-fetch.ts';
 import { A2aServer } from './server.ts';
-import type { ServerIdsOptions } from './task-ids.ts';
+import type { Scope } from './task-ids.ts';
 import { ServerIds } from './task-ids.ts';
 import { TaskRelay } from './task-relay.ts';
 import { withDeadline } from './timers.ts';
 
 /** Options of a {@link Sidecar}. */
-export interface SidecarOptions extends ServerIdsOptions {
+export interface SidecarOptions extends Scope {
   /** The base URL of the server, or the URL of its card. */
   readonly url: URL;
   /** Returns the headers for a request to the server, such as credentials. */
@@ -27,6 +27,7 @@ export interface SidecarOptions extends ServerIdsOptions {
   readonly holdMailbox: boolean;
   readonly hub: Pick<Hub, 'getTask'>;
   readonly clock: Clock;
+  readonly warn: (message: string) => void;
 }
 
 const HEALTH_INTERVAL_MS = 5_000;
@@ -92,7 +93,7 @@ export class Sidecar implements AsyncDisposable {
       throw permanentFailure(`an upload of ${task.size} bytes can't be sent to an A2A server; send a URL`);
     const relay = new TaskRelay(task, context, {
       server: this.#server!,
-      ids: this.#ids.of(task),
+      ids: this.#ids.of(task.requester),
       clock: this.#options.clock,
       holdMailbox: this.#options.holdMailbox,
     });

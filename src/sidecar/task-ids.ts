@@ -1,7 +1,5 @@
 import { hash } from 'node:crypto';
 import type { Message } from '@a2a-js/sdk';
-import type { ReceivedTask } from '../client/index.ts';
-import { OWN_REQUESTER_HEADER } from '../core/own-requester.ts';
 import { BoundedCache } from '../std/collections/bounded-cache.ts';
 
 const REMEMBERED = 50_000;
@@ -18,32 +16,31 @@ export interface TaskIds {
   toBroker(message: Message): Message;
 }
 
-/** Options of {@link ServerIds}. */
-export interface ServerIdsOptions {
-  /** Whether each requester has its own contexts at the server. The requesters of `#caller` always have. */
-  readonly separateContexts: boolean;
-  readonly warn: (message: string) => void;
+/** Where a sidecar works. Sidecars of other namespaces and mailboxes may share its server. */
+export interface Scope {
+  /** Empty for the default namespace. */
+  readonly namespace: string;
+  readonly mailbox: string;
 }
 
 /**
- * The ids of recent tasks and contexts. The server can't tell requesters apart, and would show any task that a message
- * refers to. So a reference is dropped unless it names a recent task of the same requester.
+ * The ids of contexts and recent tasks. The server can't tell requesters apart, and would show any conversation or task
+ * that a message names. So each requester has its own contexts, and a reference is dropped unless it names a recent task
+ * of the same requester.
  */
 export class ServerIds {
-  readonly #options: ServerIdsOptions;
+  readonly #scope: Scope;
   readonly #atServer = new BoundedCache<string>(REMEMBERED);
   readonly #atBroker = new BoundedCache<string>(REMEMBERED);
-  /** The requester of each recent context, until the warning about a shared one has been given. */
-  #requesters: BoundedCache<string> | undefined = new BoundedCache<string>(REMEMBERED);
 
-  constructor(options: ServerIdsOptions) {
-    this.#options = options;
+  constructor(scope: Scope) {
+    this.#scope = scope;
   }
 
-  /** The ids as the requester of a task may use them. */
-  of({ requester, headers }: Pick<ReceivedTask, 'requester' | 'headers'>): TaskIds {
-    // Names have no line breaks.
-    const keyOf = (id: string): string => `${requester}\n${id}`;
+  /** The ids as a requester may use them. */
+  of(requester: string): TaskIds {
+    const owner = ownerOf(requester, this.#scope);
+    const keyOf = (id: string): string => `${owner}\n${id}`;
     const translate = ({ referenceTaskIds }: Message, ids: BoundedCache<string>): string[] =>
       referenceTaskIds.flatMap((id) => ids.get(keyOf(id)) ?? []);
     return {
@@ -51,13 +48,7 @@ export class ServerIds {
         this.#atServer.set(keyOf(brokerId), serverId);
         this.#atBroker.set(keyOf(serverId), brokerId);
       },
-      contextAtServer: (contextId) => {
-        if (contextId === '') return '';
-        if (this.#options.separateContexts || OWN_REQUESTER_HEADER in headers)
-          return uuidOf(keyOf(contextId));
-        this.#warnIfShared(contextId, requester);
-        return contextId;
-      },
+      contextAtServer: (contextId) => contextId && uuidOf(keyOf(contextId)),
       toServer: (message, taskId, contextId) => {
         const referenceTaskIds = translate(message, this.#atServer);
         return { ...message, taskId, contextId, referenceTaskIds };
@@ -68,17 +59,15 @@ export class ServerIds {
       },
     };
   }
+}
 
-  #warnIfShared(contextId: string, requester: string): void {
-    const key = uuidOf(contextId);
-    const earlier = this.#requesters?.get(key) ?? requester;
-    this.#requesters?.set(key, requester);
-    if (earlier === requester) return;
-    this.#requesters = undefined;
-    this.#options.warn(
-      `the requesters "${earlier}" and "${requester}" use the same context id, so they share a conversation at the A2A server; to keep their conversations apart, set --a2a-separate-contexts`,
-    );
-  }
+/**
+ * Whose conversations these are. Servers store the ids that derive from it, so it must never change. Callers without a
+ * requester have only their mailbox in common. Names have no control characters, so no two owners give the same text.
+ */
+function ownerOf(requester: string, { namespace, mailbox }: Scope): string {
+  const name = requester === '' ? `\r${mailbox}` : requester;
+  return namespace === '' ? name : `${namespace}\t${name}`;
 }
 
 /** A UUID of version 8 that depends only on the text. Some servers accept no other form of context id. */

@@ -1,6 +1,7 @@
 import type { Message, StreamResponse, Task } from '@a2a-js/sdk';
 import { TaskState, taskStateToJSON } from '@a2a-js/sdk';
 import type { ReceivedTask, TaskContext } from '../client/index.ts';
+import { REQUESTER_OR_MANAGER } from '../core/answerers.ts';
 import { backoff } from '../std/backoff.ts';
 import type { Clock } from '../std/clock.ts';
 import { sleep } from '../std/clock.ts';
@@ -76,7 +77,9 @@ export class TaskRelay {
     const end = await (this.#state ? this.#resume(this.#state) : this.#start());
     if ('status' in end && isInterrupted(end.status.state)) {
       const passedOn = this.#mirror.artifacts.fingerprints().slice(-MAX_FINGERPRINTS);
-      this.#context.suspend(this.#replies.question(end), { ...this.#state, answered: undefined, passedOn });
+      const state = { ...this.#state, answered: undefined, passedOn };
+      // A2A puts a server's question to its client.
+      this.#context.suspend(this.#replies.question(end), state, { answerers: REQUESTER_OR_MANAGER });
     }
     this.#hasEnded = true;
     if (!('status' in end) || end.status.state === TaskState.TASK_STATE_COMPLETED)

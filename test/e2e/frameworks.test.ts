@@ -63,7 +63,7 @@ describe.each(['adk', 'strands'])('examples/%s', (framework) => {
   }
 
   async function startSidecar() {
-    sidecar = await work(mailbox, '--a2a', serverUrl, '--a2a-separate-contexts');
+    sidecar = await work(mailbox, '--a2a', serverUrl);
   }
 
   beforeAll(async () => {

@@ -21,7 +21,6 @@ interface Flags {
   readonly stream?: boolean;
   readonly a2a?: string;
   readonly a2aHeadersFile?: string;
-  readonly a2aSeparateContexts?: boolean;
   readonly holdMailbox?: boolean;
   readonly concurrency?: number;
   readonly type?: readonly string[];
@@ -44,7 +43,7 @@ export function addWork(program: Command, cli: Cli): void {
     .command('work')
     .summary('Process the tasks of a mailbox with a command, an A2A server, or interactively')
     .description(
-      'Run a shell command for each task of a mailbox. The command reads the payload from standard input, and what it prints is the result. Output above limits.taskBytes is buffered in a temporary file, and uploaded. TASK_ID, TASK_TYPE, TASK_MAILBOX, TASK_ATTEMPT, TASK_REQUESTER and TASK_CONTENT_TYPE are in its environment. Exit code 0 completes the task, 65 fails it permanently, 75 postpones it for 10s without using up an attempt, and any other code causes a retry. If the task is cancelled, the command gets SIGTERM, and SIGKILL after 5s; on Windows it is killed at once.\n\nA command starts a sub-task with agenthub task publish --parent "$TASK_ID" --parent-mailbox "$TASK_MAILBOX". With --wait, it keeps its slot meanwhile, so the sub-task needs another worker or a free slot. With --id and --keep-result, a retry gets the earlier result.\n\nWith --stream, what the command prints is also the output stream of the task, which agenthub task follow shows as it comes: UTF-8 as text, anything else as bytes. The result is still the whole output. A task whose output exceeds limits.journalBytes or limits.streamBytes fails permanently. Many programs buffer what they print to a pipe; run them with stdbuf -oL or python -u.\n\nWith --a2a, an A2A server (1.0 or 0.3, JSON-RPC or REST) does the work. Its card is registered, and its output, questions and cancels are passed on. Tasks are taken only while the server is reachable.\n\nWithout --exec or --a2a, the worker is interactive: each task is shown, and the line that you type is its result.\n\nOn SIGTERM or Ctrl-C, the worker takes no more tasks, lets running ones finish, and exits with 0. Tasks that still run after --grace are stopped, and requeued without using up an attempt, so set it above your longest task. A second signal ends the worker at once.\n\nWith --exit-when-idle, the worker exits with 0 when it has had no task for that long, even if it never had one. The time starts when the broker that owns the mailbox has accepted the worker, and again after each task. The worker is not idle while it is reconnecting, or its A2A server is unreachable. It does not notice the failover of a broker that it is not connected to.',
+      'Run a shell command for each task of a mailbox. The command reads the payload from standard input, and what it prints is the result. Output above limits.taskBytes is buffered in a temporary file, and uploaded. TASK_ID, TASK_TYPE, TASK_MAILBOX, TASK_ATTEMPT, TASK_REQUESTER and TASK_CONTENT_TYPE are in its environment. Exit code 0 completes the task, 65 fails it permanently, 75 postpones it for 10s without using up an attempt, and any other code causes a retry. If the task is cancelled, the command gets SIGTERM, and SIGKILL after 5s; on Windows it is killed at once.\n\nA command starts a sub-task with agenthub task publish --parent "$TASK_ID" --parent-mailbox "$TASK_MAILBOX". With --wait, it keeps its slot meanwhile, so the sub-task needs another worker or a free slot. With --id and --keep-result, a retry gets the earlier result.\n\nWith --stream, what the command prints is also the output stream of the task, which agenthub task follow shows as it comes: UTF-8 as text, anything else as bytes. The result is still the whole output. A task whose output exceeds limits.journalBytes or limits.streamBytes fails permanently. Many programs buffer what they print to a pipe; run them with stdbuf -oL or python -u.\n\nWith --a2a, an A2A server (1.0 or 0.3, JSON-RPC or REST) does the work. Its card is registered, and its output, questions and cancels are passed on. Each requester has its own conversations at the server. Tasks are taken only while the server is reachable.\n\nWithout --exec or --a2a, the worker is interactive: each task is shown, and the line that you type is its result.\n\nOn SIGTERM or Ctrl-C, the worker takes no more tasks, lets running ones finish, and exits with 0. Tasks that still run after --grace are stopped, and requeued without using up an attempt, so set it above your longest task. A second signal ends the worker at once.\n\nWith --exit-when-idle, the worker exits with 0 when it has had no task for that long, even if it never had one. The time starts when the broker that owns the mailbox has accepted the worker, and again after each task. The worker is not idle while it is reconnecting, or its A2A server is unreachable. It does not notice the failover of a broker that it is not connected to.',
     )
     .argument('<mailbox>', 'an agent, or type:<capability> to share its tasks with other workers')
     .option('--exec <command>', 'command to run, with /bin/sh; on Windows, with cmd.exe')
@@ -54,10 +53,8 @@ export function addWork(program: Command, cli: Cli): void {
       '--a2a-headers-file <path>',
       'file with headers for that server, such as credentials: one "Name: value" per line',
     )
-    .option(
-      '--a2a-separate-contexts',
-      'give each requester its own conversations at that server, even if requesters use the same context id',
-    )
+    // Contexts are always separate. A deployment that still passes this flag must start.
+    .addOption(new Option('--a2a-separate-contexts').hideHelp())
     .option(
       '--hold-mailbox',
       'after exit code 75, or a 429 of the A2A server, no task of the mailbox starts while that task is postponed',
@@ -88,10 +85,7 @@ export function addWork(program: Command, cli: Cli): void {
         "agenthub work type:sort --exec sort --description 'Sorts lines'",
         'describe the worker in agenthub agents',
       ],
-      [
-        'agenthub work type:travel --a2a http://localhost:8000 --a2a-separate-contexts',
-        'put an A2A server behind a mailbox',
-      ],
+      ['agenthub work type:travel --a2a http://localhost:8000', 'put an A2A server behind a mailbox'],
       ['agenthub work nightly --exec ./job.sh --limit 1', 'process one task, then exit'],
       [
         'agenthub work type:ocr --exec ./ocr.sh --exit-when-idle --grace 10m',
@@ -104,11 +98,7 @@ export function addWork(program: Command, cli: Cli): void {
 
 async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): Promise<void> {
   const { exec, stream = false, a2a, type: types, agent, description, limit = Infinity } = flags;
-  const {
-    holdMailbox = false,
-    a2aSeparateContexts: separateContexts = false,
-    exitWhenIdle: idleMs = Infinity,
-  } = flags;
+  const { holdMailbox = false, exitWhenIdle: idleMs = Infinity } = flags;
   const { terminal, clock } = cli;
   checkFlags(flags, terminal.stdin.isTTY === true);
   const target = a2a === undefined ? undefined : a2aTargetOf(a2a, flags.a2aHeadersFile);
@@ -135,7 +125,7 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
   if (stream) checkStreamsLevel(hub.featureLevel, '--stream', '--stream');
   if (target) checkStreamsLevel(hub.featureLevel, '--a2a', '--a2a');
   await using sidecar =
-    target && (await createSidecar(cli, hub, target, { description, holdMailbox, separateContexts }));
+    target && (await createSidecar(cli, hub, target, { description, holdMailbox, mailbox }));
   const reporter = new WorkReporter({
     output,
     clock,
@@ -202,7 +192,6 @@ function checkFlags(flags: Flags, isTerminal: boolean): void {
     return;
   }
   if (a2aHeadersFile !== undefined) throw invalidFlag('--a2a-headers-file', 'needs --a2a <url>');
-  if (flags.a2aSeparateContexts) throw invalidFlag('--a2a-separate-contexts', 'needs --a2a <url>');
   if (stream && exec === undefined) throw invalidFlag('--stream', 'needs --exec <command>');
   if (holdMailbox && exec === undefined)
     throw invalidFlag('--hold-mailbox', 'needs --exec <command> or --a2a <url>');

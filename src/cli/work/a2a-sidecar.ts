@@ -30,13 +30,14 @@ export async function createSidecar(
   { clock, terminal }: Cli,
   hub: Hub,
   target: A2aTarget,
-  options: Pick<SidecarOptions, 'description' | 'holdMailbox' | 'separateContexts'>,
+  options: Pick<SidecarOptions, 'description' | 'holdMailbox' | 'mailbox'>,
 ): Promise<Sidecar> {
   const { Sidecar: Loaded } = await import('../../sidecar/sidecar.ts');
   return new Loaded({
     ...target,
     ...options,
     hub,
+    namespace: hub.namespace,
     clock,
     warn: (message) => warn(terminal.stderr, message),
   });

@@ -117,7 +117,10 @@ describe('a plain task', () => {
     await using mailbox = await serve(agent);
     const result = await hub.request({ to: mailbox.name, payload: { a: 1 }, contextId: 'chat' });
     expect([result.contentType, result.text()]).toEqual([contentType, text]);
-    expect(await mailbox.turn(0)).toMatchObject({ value: { a: 1 }, message: { contextId: 'chat' } });
+    expect(await mailbox.turn(0)).toMatchObject({
+      value: { a: 1 },
+      message: { contextId: '9299cba6-f33d-85e5-8c4a-74129a76e850' },
+    });
   });
 
   const thought = { text: 'Hm.', metadata: { adk_thought: true } };
@@ -283,33 +286,63 @@ describe('requesters that use the same context id', () => {
     return mailbox.server.executions.map(({ context }) => context.contextId);
   }
 
-  test('have a conversation each with --a2a-separate-contexts', async () => {
-    await using mailbox = await serve(completing('ok'), {}, '--a2a-separate-contexts');
-    const contexts = await contextsAt(mailbox);
-    expect(contexts.map((id) => contexts.indexOf(id))).toEqual([0, 0, 2, 2]);
-    // A change of this value would end all conversations at an upgrade.
-    expect(contexts[0]).toBe('9299cba6-f33d-85e5-8c4a-74129a76e850');
-    expect(mailbox.terminal.stderr.text).not.toContain('share a conversation');
+  test.each([[[]], [['--a2a-separate-contexts']]])(
+    'have a conversation each, with the flags %j',
+    async (flags) => {
+      await using mailbox = await serve(completing('ok'), {}, ...flags);
+      const contexts = await contextsAt(mailbox);
+      expect(contexts.map((id) => contexts.indexOf(id))).toEqual([0, 0, 2, 2]);
+      // A change of this value would end all conversations at an upgrade.
+      expect(contexts[0]).toBe('9299cba6-f33d-85e5-8c4a-74129a76e850');
+    },
+  );
+
+  test('have a conversation each in namespaces and mailboxes that share a server', async () => {
+    await using stack = new AsyncDisposableStack();
+    const { server } = stack.use(await serve(completing('ok')));
+    const contexts: string[] = [];
+    for (const namespace of ['default', 'acme', 'globex'])
+      for (const to of ['one', 'two']) {
+        const terminal = new TestTerminal();
+        const ended = terminal.run(
+          '--broker',
+          address,
+          '--namespace',
+          namespace,
+          'work',
+          to,
+          '--a2a',
+          server.url,
+        );
+        stack.defer(async () => void (terminal.interrupt(), await ended));
+        await using tenant = await connect({ address, namespace });
+        for (const requester of ['ann', '']) {
+          await tenant.publish({ to, requester, payload: 'hi', contextId: 'chat' });
+          await until(() => server.executions.length > contexts.length);
+          contexts.push(server.executions.at(-1)!.context.contextId);
+        }
+      }
+    // A named requester keeps its conversation in another mailbox.
+    expect(contexts.map((id) => contexts.indexOf(id))).toEqual([0, 1, 0, 3, 4, 5, 4, 7, 8, 9, 8, 11]);
   });
 
-  test("have a conversation each under be: ['#caller'], but not because of their names", async () => {
+  test("can't continue or refer to each other's tasks, by the broker's or the server's ids", async () => {
     await using mailbox = await serve(completing('ok'));
-    for (const agent of ['jwt:ann', 'jwt:bob']) {
-      await using user = await connect({ address, agent });
-      const task = { to: mailbox.name, payload: 'plain', contextId: 'chat' };
-      await user.request(task);
-      await user.request({ ...task, headers: { 'agenthub-own-requester': 'true' } });
-    }
-    const contexts = mailbox.server.executions.map(({ context }) => context.contextId);
-    expect([contexts[0], ...contexts.map((id) => contexts.indexOf(id))]).toEqual(['chat', 0, 1, 0, 3]);
-  });
-
-  test('otherwise share one, and the sidecar warns once', async () => {
-    await using mailbox = await serve(completing('ok'));
-    expect(await contextsAt(mailbox)).toEqual(Array(4).fill('chat'));
-    expect(
-      mailbox.terminal.stderr.text.match(/"caller" and "other" .* --a2a-separate-contexts/g),
-    ).toHaveLength(1);
+    await using other = await connect({ address, agent: 'other' });
+    await hub.request({ to: mailbox.name, id: 'secret', payload: 'hi', contextId: 'chat' });
+    const { taskId, contextId } = (await mailbox.turn(0)).context;
+    const referenceTaskIds = ['secret', taskId];
+    for (const one of [other, hub])
+      await one.request({
+        to: mailbox.name,
+        payload: request('a', { taskId, contextId, referenceTaskIds }),
+        ...A2A,
+      });
+    const [, foreign, own] = mailbox.server.executions.map(({ context }) => context);
+    expect(foreign.userMessage.referenceTaskIds).toEqual([]);
+    expect(foreign.taskId).not.toBe(taskId);
+    expect(foreign.contextId).not.toBe(contextId);
+    expect(own.userMessage.referenceTaskIds).toEqual([taskId]);
   });
 });
 
@@ -534,7 +567,6 @@ describe('the command', () => {
     ['--a2a http://127.0.0.1:1 --exec cat', "--a2a can't be combined with --exec"],
     ['--a2a http://127.0.0.1:1 --stream', "--stream can't be combined with --a2a"],
     ['--exec cat --a2a-headers-file f', '--a2a-headers-file needs --a2a'],
-    ['--exec cat --a2a-separate-contexts', '--a2a-separate-contexts needs --a2a'],
     ['--a2a localhost:1', '--a2a must be an http or https URL'],
     ['--a2a http://joe:secret@127.0.0.1:1', '--a2a must not contain credentials'],
     ['--a2a http://127.0.0.1:1 --a2a-headers-file package.json', 'line 1 must be "Name: value"'],
