@@ -15,7 +15,10 @@ everything else to standard error. [Configuration](configuration.md) lists all f
 
 For programs, \`-o json\` prints one JSON document or, for commands that keep running (\`work\`, \`tail\`,
 \`top\`, \`task follow\`, \`task result --follow\`), a line of JSON for each event. Errors are then JSON, too:
-\`{"error":{"code":"not_found","message":"…"}}\`.`;
+\`{"error":{"code":"not_found","message":"…"}}\`.
+
+In the output for people, a text of several lines, such as a payload or an error, continues after \`|\`. Control characters
+become spaces, and invisible ones appear as \`<U+202E>\`. JSON is exact, and so is \`--raw\` in a pipe or a file.`;
 
 /** The options that all commands have are shown only once. */
 const GLOBAL = /\nGlobal Options:\n(?: .*\n)+/;

@@ -2,7 +2,7 @@ import { CommanderError } from 'commander';
 import { TaskFailedError } from '../client/failures.ts';
 import { ERRORS, HubError } from '../std/errors.ts';
 import type { Screen } from '../std/terminal.ts';
-import { colorsOf, printable, printableJson } from '../std/terminal.ts';
+import { colorsOf, continued, printableJson } from '../std/terminal.ts';
 import { note } from './output/output.ts';
 
 /** The command has run, but its outcome is negative, such as a denied action or lost tasks. Exit code 3. */
@@ -48,9 +48,9 @@ export function report(
   if (json) note(screen, printableJson(JSON.stringify({ error: { ...errorFields(error), message } })));
   else {
     const { red, dim } = colorsOf(screen);
-    screen.write(`${red('error:')} ${printable(message)}\n`);
+    screen.write(`${red('error:')} ${continued(message)}\n`);
     const hint = hintOf(error);
-    if (hint !== '') screen.write(`${dim('hint:')} ${printable(hint)}\n`);
+    if (hint !== '') screen.write(`${dim('hint:')} ${continued(hint)}\n`);
   }
   if (debug && error instanceof Error) note(screen, stackOf(error));
 }

@@ -3,7 +3,7 @@ import type { Config } from '../config/schema.ts';
 import type { LogFields, Logger, LogLevel, LogThreshold } from '../std/logger.ts';
 import { LOG_LEVELS } from '../std/logger.ts';
 import type { Colors, Screen } from '../std/terminal.ts';
-import { colorsOf, printable, printableJson } from '../std/terminal.ts';
+import { colorsOf, printableJson, singleLine } from '../std/terminal.ts';
 
 const LEVELS: Readonly<Record<string, readonly [color: 'dim' | 'green' | 'yellow' | 'red', name: string]>> = {
   20: ['dim', 'debug'],
@@ -67,9 +67,4 @@ function text(value: unknown): string {
   if (typeof value === 'string') return singleLine(value);
   const message = typeof value === 'object' && value !== null && 'message' in value ? value.message : value;
   return singleLine(typeof message === 'string' ? message : JSON.stringify(message));
-}
-
-/** Prevents log injection: text from clients must not look like another log line. */
-function singleLine(value: string): string {
-  return printable(value).replaceAll('\n', ' ');
 }

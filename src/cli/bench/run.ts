@@ -78,7 +78,7 @@ export async function runBench(
     if (plot !== undefined) writeFileSync(plot, drawAll(timeline.charts()));
     const outcome = { plan, cluster, load, timings, timeline, broken: proxy?.broken ?? 0 };
     if (output.json) output.document(reportView(outcome));
-    else output.line(reportText(outcome, output));
+    else output.formatted(reportText(outcome, output));
     const faults = describeFaults(load.ledger.totals());
     if (faults !== '') throw new BadOutcome(faults);
   } finally {

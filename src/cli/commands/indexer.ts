@@ -33,13 +33,15 @@ async function runIndexer(cli: Cli, command: Command, flags: Record<string, unkn
   const indexer = await Promise.race([startIndexer(config, logger), interrupted]);
   if (indexer === undefined) return;
   const http = `${config.http.host}:${indexer.httpPort}`;
-  cli.output(command).event(
-    { http, index: indexer.dir, pid: process.pid },
-    `The indexer of the cluster ${config.nats.streamPrefix} is running.
-  HTTP   http://${http}  /healthz /readyz /metrics
-  index  ${indexer.dir}
-`,
-  );
+  cli
+    .output(command)
+    .event(
+      { http, index: indexer.dir, pid: process.pid },
+      `The indexer of the cluster ${config.nats.streamPrefix} is running.`,
+      `  HTTP   http://${http}  /healthz /readyz /metrics`,
+      `  index  ${indexer.dir}`,
+      '',
+    );
   const reason = await Promise.race([interrupted, indexer.failed]);
   await indexer.stop();
   if (reason !== undefined) throw reason;

@@ -1,3 +1,4 @@
+import { hasAgentCredentials, hasCredentials } from '../../auth/configured.ts';
 import type { LoadedConfig } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import { redactUrl } from '../../std/redact-url.ts';
@@ -64,7 +65,7 @@ async function serve(
   // Interrupted before it was ready: it holds nothing yet, so it can end at once.
   if (serving === undefined) return;
   const output = cli.output(command);
-  output.event(readyEvent(config, serving), banner(cli.version, config, serving));
+  output.event(readyEvent(config, serving), ...banner(cli.version, config, serving).split('\n'));
   const reason = await Promise.race([interrupted, serving.failed]);
   if (reason !== undefined) throw reason;
   logger.info({ signal: interruption.signal.reason as unknown }, 'stopping; a second signal stops at once');
@@ -108,12 +109,14 @@ function readyEvent({ workers, grpc, http }: Config, serving: Serving): object {
 
 function banner(
   version: string,
-  { workers, grpc, http, data, nats, tls, auth }: Config,
+  config: Config,
   { grpcPort, httpPort, privateHttpPort, durability }: Serving,
 ): string {
+  const { workers, grpc, http, data, nats, tls, auth, insecure } = config;
   // In a checkout, use the script next to package.json.
   const agenthub = import.meta.filename.endsWith('.ts') ? './agenthub' : 'agenthub';
-  const needsToken = (auth.adminTokens ?? []).length > 0 || auth.adminTokensFile !== undefined;
+  const usesCertificate = auth.certificates !== 'none' && tls.clientCertificates === 'require';
+  const needsToken = !usesCertificate && (insecure ? hasAgentCredentials(config) : hasCredentials(config));
   const clientFlags = [
     grpcPort === 50051 ? '' : ` --broker localhost:${grpcPort}`,
     tls.certFile === undefined ? '' : ' --ca-file <its CA certificate>',

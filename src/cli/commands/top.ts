@@ -2,7 +2,7 @@ import { durabilityName } from '../../client/messages.ts';
 import { sleep } from '../../std/clock.ts';
 import { toHubError } from '../../std/errors.ts';
 import { shortDuration } from '../../std/duration.ts';
-import { printable } from '../../std/terminal.ts';
+import { singleLine } from '../../std/terminal.ts';
 import type { Latency, ListShardsResponse, StatsResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -91,10 +91,10 @@ async function top(
       const snapshot = await Promise.race([takeSnapshot(cli, broker, here), interrupted]);
       if (snapshot === undefined) return;
       hasConnected = true;
-      if (output.json) output.event(snapshotView(snapshot), '');
+      if (output.json) output.event(snapshotView(snapshot));
       else {
         const screen = screenOf(output, snapshot, cli.clock.now());
-        output.line(redraw === '' ? screen : `${redraw}${fitted(screen, stdout.rows)}`);
+        output.formatted(redraw === '' ? screen : `${redraw}${fitted(screen, stdout.rows)}`);
       }
     } catch (error) {
       // Keep running through an outage, because users watch while brokers are replaced.
@@ -161,7 +161,7 @@ function screenOf(output: Output, { stats, mailboxes, shards, brokers }: Snapsho
   const all = stats.memoryBytes > 0n;
   const who = stats.brokers <= 1 ? stats.broker : `${stats.brokers} brokers`;
   return [
-    `${bold(printable(who))}  ${printable(stats.version)}  up ${shortDuration(stats.uptimeSeconds * 1000)}  ${durabilityName(stats.durability)}  ${state}`,
+    `${bold(singleLine(who))}  ${singleLine(stats.version)}  up ${shortDuration(stats.uptimeSeconds * 1000)}  ${durabilityName(stats.durability)}  ${state}`,
     '',
     line('per second', [
       ['tasks', rate(stats.tasksPerSecond)],

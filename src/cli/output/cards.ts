@@ -22,7 +22,7 @@ export async function appendCards(cli: Cli, command: Command, broker: Caller, pr
   const output = cli.output(command);
   try {
     const cards = await loadCards(cli, command, broker, prefix);
-    if (cards.length > 0) output.line(`\n${output.table(cards, COLUMNS)}`);
+    if (cards.length > 0) output.formatted(`\n${output.table(cards, COLUMNS)}`);
   } catch (error) {
     const { code, message } = toHubError(error);
     if (code !== 'precondition' && code !== 'unavailable')

@@ -56,11 +56,6 @@ export function clipped(text: string, maxChars: number): string {
   return text.length > maxChars ? `${text.slice(0, maxChars)}…` : text;
 }
 
-/** Indents all lines but the first, so that a user's text can't imitate a line of the command's own output. */
-export function indented(text: string): string {
-  return text.replaceAll('\n', '\n  ');
-}
-
 function rounded(value: number, digits: number): string {
   return value >= 100 ? String(Math.round(value)) : value.toFixed(digits).replace(/\.0$/, '');
 }

@@ -4,7 +4,7 @@ import type { Body } from '../../client/messages.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 import { HubError } from '../../std/errors.ts';
 import { withoutOpenEscape } from '../../std/json-escapes.ts';
-import { withoutControls, printableJson } from '../../std/terminal.ts';
+import { CONTINUATION, continued, printableJson, withoutControls } from '../../std/terminal.ts';
 import { withoutOpenSequence } from '../work/output-splitter.ts';
 import type { Terminal } from '../terminal.ts';
 import { withCharacters } from './views.ts';
@@ -27,6 +27,11 @@ export class PayloadPrinter {
   /** Prints lines of text without control characters, or the size if the payload starts with binary data. */
   text(body: Body): Promise<void> {
     return this.print(body, (chunks) => textOf(chunks, body));
+  }
+
+  /** Prints {@link text} as the continuation of the line before it. */
+  continuation(body: Body): Promise<void> {
+    return this.print(body, (chunks) => marked(textOf(chunks, body)));
   }
 
   /** Prints one line of JSON: `view`, which must not be empty, with the payload as `payloadBase64`. */
@@ -67,6 +72,16 @@ async function* textOf(chunks: AsyncIterable<Buffer>, body: Body): AsyncGenerato
   }
   const end = openEscape + decoder.decode();
   if (end !== '' || last?.endsWith('\n') !== true) yield `${end}\n`;
+}
+
+async function* marked(texts: AsyncIterable<string>): AsyncGenerator<string> {
+  let startsLine = true;
+  for await (const text of texts) {
+    if (text === '') continue;
+    const endsLine = text.endsWith('\n');
+    yield `${startsLine ? CONTINUATION : ''}${continued(endsLine ? text.slice(0, -1) : text)}${endsLine ? '\n' : ''}`;
+    startsLine = endsLine;
+  }
 }
 
 async function* jsonOf(chunks: AsyncIterable<Buffer>, view: object): AsyncGenerator<string> {

@@ -1,6 +1,6 @@
 import type { TaskRef } from '../../client/index.ts';
 import { answerCommand } from '../../core/task-commands.ts';
-import { indented, time } from './format.ts';
+import { time } from './format.ts';
 import type { AnyQuestion } from './views.ts';
 import { payloadText, schemaText } from './views.ts';
 
@@ -14,5 +14,5 @@ export function questionLines(task: TaskRef, question: AnyQuestion): string[] {
     ...(question.answerers ? [`Who may answer: ${question.answerers.join(', ')}`] : []),
     ...(timeoutAtMs === undefined ? [] : [`The question times out at ${time(timeoutAtMs)}.`]),
     `To answer: ${answerCommand(task, number)}`,
-  ].map(indented);
+  ];
 }

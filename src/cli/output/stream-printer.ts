@@ -51,7 +51,7 @@ export class StreamPrinter {
         this.hadOutputAtQuestion = this.hasOutput;
         return this.reportQuestion(event);
       case 'subtaskQuestion':
-        return this.report(questionLines(this.task, event).join('\n'));
+        return this.report(...questionLines(this.task, event));
       case 'subtaskQuestionClosed':
         return this.report(`Question ${event.question} is closed.`);
       case 'input':
@@ -84,7 +84,7 @@ export class StreamPrinter {
   private reportQuestion(question: QuestionEvent): void {
     if (question.repeated && question.openedNumber === this.question?.openedNumber) return;
     this.question = question;
-    this.report(questionLines(this.task, question).join('\n'));
+    this.report(...questionLines(this.task, question));
   }
 
   private reportInput({ timedOut, content }: InputEvent): void {
@@ -115,9 +115,9 @@ export class StreamPrinter {
     if (text !== '') this.isLineOpen = !text.endsWith('\n');
   }
 
-  private report(text: string): void {
+  private report(...lines: readonly string[]): void {
     this.endLine();
-    note(this.terminal.stderr, text);
+    note(this.terminal.stderr, ...lines);
   }
 }
 

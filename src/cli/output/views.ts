@@ -13,7 +13,7 @@ import { shortDuration } from '../../std/duration.ts';
 import { unescapeUnicode } from '../../std/json-escapes.ts';
 import { eventBusContent } from '../../wire/eventbus/content.ts';
 import { mediaKind } from '../../wire/native/tasks/payload-text.ts';
-import { pastTime, time, indented } from './format.ts';
+import { pastTime, time } from './format.ts';
 import type { Fields } from './output.ts';
 import { optionFields, optionsView } from '../input/task-options.ts';
 import { parentFields } from '../input/task-parent.ts';
@@ -113,7 +113,7 @@ export function taskFields(info: TaskInfo, now: number): Fields {
         : `${progress.percent} % ${progress.message} (${shortDuration(now - progress.updatedAtMs)} ago)`,
     'on hold since': info.hold && ago(info.hold.sinceMs),
     asked: info.question && ago(info.question.atMs),
-    question: info.question?.content && indented(payloadText(info.question.content)),
+    question: info.question?.content && payloadText(info.question.content),
     schema: info.question?.schema && schemaText(info.question.schema),
     answerers: info.question?.answerers?.join(', '),
     'times out': timeOf(info.question?.timeoutAtMs),

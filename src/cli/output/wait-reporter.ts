@@ -3,14 +3,13 @@ import { TaskInfo } from '../../client/queries/task-query.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { suggestMailbox } from '../../client/connection/mailbox-hints.ts';
 import type { Screen } from '../../std/terminal.ts';
-import { colorsOf, printable } from '../../std/terminal.ts';
+import { colorsOf, continued } from '../../std/terminal.ts';
 import type { TaskWait } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker, WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from '../cli.ts';
 import { explainTask } from '../commands/task/why.ts';
 import { questionLines } from './question-lines.ts';
 import { payloadText, schemaText } from './views.ts';
-import { indented } from './format.ts';
 
 /** Long enough that most tasks finish before the first poll. */
 const POLL_MS = 2_000;
@@ -68,7 +67,8 @@ export class WaitReporter implements Disposable {
   private reportSubtaskQuestions({ subtaskQuestions }: TaskInfo): void {
     for (const question of subtaskQuestions.filter(({ number }) => number > this.lastSubtaskQuestion)) {
       this.lastSubtaskQuestion = question.number;
-      this.print(questionLines({ mailbox: this.task.to, id: this.task.id }, question).join('\n'));
+      for (const line of questionLines({ mailbox: this.task.to, id: this.task.id }, question))
+        this.print(line);
     }
   }
 
@@ -82,7 +82,7 @@ export class WaitReporter implements Disposable {
     this.lastCause = cause;
     // The explanation would repeat the question of a sub-task.
     if (subtaskQuestions.length > 0 && !question) return;
-    if (question?.content) this.print(`Question: ${indented(payloadText(question.content))}`);
+    if (question?.content) this.print(`Question: ${payloadText(question.content)}`);
     if (question?.schema) this.print(`The answer must match: ${schemaText(question.schema)}`);
     this.print(explainTask(info, wait, this.clock.now()));
     const hint = await suggestMailbox(this.hub, this.task.to);
@@ -90,6 +90,6 @@ export class WaitReporter implements Disposable {
   }
 
   private print(text: string): void {
-    this.screen.write(`${colorsOf(this.screen).dim(printable(text))}\n`);
+    this.screen.write(`${colorsOf(this.screen).dim(continued(text))}\n`);
   }
 }

@@ -30,7 +30,7 @@ export class InteractiveWorker implements Disposable {
     const shown = task.uploaded
       ? contentOf(task)
       : withCharacters(Buffer.from(task.payload).toString(), task);
-    note(stderr, `\n${task.id}${from}: ${shown}`);
+    note(stderr, '', `${task.id}${from}: ${shown}`);
     for (;;) {
       const line = await this.prompt(signal);
       if (line === undefined) throw new RetryLater(1_000, 'the user has not answered');

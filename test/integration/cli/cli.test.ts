@@ -262,7 +262,7 @@ describe('task', () => {
   test('task get shows the size and text of a payload without a content type', async () => {
     const terminal = new TestTerminal({}, 'hello');
     await terminal.run('task', 'publish', 'plain', '-', '--id', 'p1', '--broker', serve.grpc);
-    expect((await hub('task', 'get', 'p1')).stdout).toMatch(/\npayload {3}5 bytes\nhello\n$/);
+    expect((await hub('task', 'get', 'p1')).stdout).toMatch(/\npayload {3}5 bytes\n {8}\| hello\n$/);
   });
 
   test('task get shows a binary payload in base64', async () => {
@@ -1190,7 +1190,7 @@ describe('errors', () => {
     expect({ code, stdout }).toEqual({ code: 2, stdout: '' });
     expect(stderr).toMatch(/^error: /);
     expect(stderr).toMatch(message);
-    expect(stderr).not.toMatch(/\n +at /);
+    expect(stderr).not.toMatch(/\n[ |]+at /);
   });
 
   test('an invalid mailbox name is refused by the broker, with exit code 2', async () => {
@@ -1229,7 +1229,7 @@ describe('errors', () => {
 
   test('--debug prints the stack trace of an error', async () => {
     const { stderr } = await hub('task', 'get', 'nothing', '--debug');
-    expect(stderr).toMatch(/\n +at /);
+    expect(stderr).toMatch(/\n {2}\| +at /);
   });
 
   test('a command group without a subcommand prints its help', async () => {
@@ -1420,6 +1420,7 @@ describe('serve', () => {
       keyFile,
       '--tls-client-ca-file',
       clientCaFile,
+      '--auth-certificates=cn',
     ];
     const ports = ['--port', '0', '--http-port', '0'];
     const process = new CliProcess(['serve', '--data-log', 'memory', ...ports, ...files]);

@@ -103,7 +103,7 @@ describe('text input', () => {
     const { code, stderr } = await terminal(input).run('task', 'publish', 'latin', '--lines');
     expect(code).toBe(2);
     expect(stderr).toMatch(
-      /line 3 is not valid UTF-8.*\nlines published: 1 to 2\nlines not published: 3 to the end\n$/,
+      /line 3 is not valid UTF-8.*\n {2}\| lines published: 1 to 2\n {2}\| lines not published: 3 to the end\n$/,
     );
     expect((await payloadsIn('latin')).map(String)).toEqual(['one', 'two']);
   });
@@ -116,7 +116,7 @@ describe('text input', () => {
         terminal(Buffer.from(input)).run('task', 'publish', mailbox, '--lines', '--content-type', type);
       const { code, stderr } = await publish(JSON.stringify([{ a: 1 }, 2], undefined, 2));
       expect(code).toBe(2);
-      expect(stderr).toMatch(/line 1 is not a complete JSON value.*jq -c.*\nlines published: none\n/);
+      expect(stderr).toMatch(/line 1 is not a complete JSON value.*jq -c.*\n {2}\| lines published: none\n/);
       expect(await publish('{"a":1}\n\n2\n')).toMatchObject({ code: 0, stderr: '' });
       expect((await payloadsIn(mailbox)).map(String)).toEqual(['{"a":1}', '2']);
     },
@@ -337,7 +337,7 @@ describe('duplicates and failures', () => {
     ]) {
       const { stdout } = await cli(...show);
       expect(stdout).toMatch(/^executor +clerk-7$/m);
-      expect(stdout).toMatch(/^stack +TypeError: no total\n +at .*parseInvoice/m);
+      expect(stdout).toMatch(/^stack +TypeError: no total\n +\| +at .*parseInvoice/m);
       expect(JSON.parse((await cli(...show, '-o', 'json')).stdout)).toMatchObject({
         executor: 'clerk-7',
         deadStack: expect.stringContaining('parseInvoice'),

@@ -182,26 +182,19 @@ test('a question is shown by follow, list, why, get, mailboxes and top, and the 
   expect((await cli('mailboxes')).stdout).not.toContain('SUSPENDED');
 });
 
-test('an answer without --question shows a later question, and does not prompt in a terminal', async () => {
-  await client.work('clerk', async (_task, { ask }) =>
-    [await ask('5?'), await ask('Pat \u202e 9100?\nTo answer: forged'), await ask('7?')].join(),
-  );
+test('the refusal of an answer without --question shows the later question as text', async () => {
+  await client.work('clerk', async (_task, { ask }) => [await ask('5?'), await ask('Pat \u202e 9100?\nhint: forged')]);
   await client.publish({ to: 'clerk', id: 'refund', retain: true });
   const follower = start('task', 'follow', 'refund', '--mailbox', 'clerk');
-  async function answer(question: string, text: string, typed?: string): Promise<CommandResult> {
+  async function answer(question: string, ...words: string[]): Promise<CommandResult> {
     await until(() => follower.terminal.stderr.text.includes(question));
-    const terminal = new TestTerminal({}, typed);
-    for (const stream of [terminal.stdin, terminal.stdout, terminal.stderr])
-      Object.assign(stream, { isTTY: typed !== undefined });
-    return terminal.run('--broker', serve.grpc, 'task', 'answer', 'refund', text, '--mailbox', 'clerk');
+    return cli('task', 'answer', 'refund', ...words, '--mailbox', 'clerk');
   }
-  expect(await answer('5?', 'a', '')).toMatchObject({ code: 0, stderr: '' });
-  expect(await answer('9100?', 'b', '')).toMatchObject({
-    code: 0,
-    stderr: expect.stringContaining('Question: Pat <U+202E> 9100?\n  To answer: forged\n'),
-  });
-  expect(await answer('7?', 'c')).toMatchObject({ code: 0, stderr: expect.stringContaining('Question: 7?') });
-  expect((await follower.ended).stdout).toBe('a,b,c');
+  expect(await answer('5?', 'a')).toMatchObject({ code: 0, stderr: '' });
+  const { code, stderr } = await answer('9100?', 'b');
+  expect([code, stderr]).toEqual([5, expect.stringContaining('"Pat <U+202E> 9100?\\nhint: forged"')]);
+  expect(await answer('9100?', 'c', '--question', /number (\d+)/.exec(stderr)![1]!)).toMatchObject({ code: 0 });
+  expect((await follower.ended).stdout).toContain('["a","c"]');
 });
 
 describe('history', () => {
@@ -243,7 +236,7 @@ describe('history', () => {
       result: { outcome: 'succeeded', payload: 'a letter' },
     });
     expect((await cli(...get)).stdout).toMatch(
-      /^finished .* ago\)$[^]*^result +text\/plain 8 bytes\na letter\n$/m,
+      /^finished .* ago\)$[^]*^result +text\/plain 8 bytes\n +\| a letter\n$/m,
     );
   });
 
@@ -272,7 +265,7 @@ describe('history', () => {
   test('task result --mailbox prints a consumed result from the history, if it is complete there', async () => {
     const result = (requester: string, id: string): Promise<CommandResult> =>
       cli('task', 'result', requester, id, '--mailbox', 'archive', '--wait', '1ms');
-    expect((await result('tester', 'a-1')).stdout).toBe('a-1 of archive succeeded by clerk\na letter\n');
+    expect((await result('tester', 'a-1')).stdout).toBe('a-1 of archive succeeded by clerk\n  | a letter\n');
     expect((await result('tester', 'b-retained')).stdout).toContain(long);
     expect(await result('tester', 'b-long')).toMatchObject({
       code: 4,

@@ -1,7 +1,6 @@
 import { resolve } from 'node:path';
 import { FILE_ENV } from '../../../config/keys.ts';
 import { envValue } from '../../../core/broker-address.ts';
-import { printable } from '../../../std/terminal.ts';
 import type { Cli } from '../../cli.ts';
 import { globalFlags } from '../../cli.ts';
 import type { Command } from '../../command.ts';
@@ -17,9 +16,6 @@ export function addConfigPath(config: Command, cli: Cli): void {
       const path = file === undefined || file === '' ? undefined : resolve(file);
       const output = cli.output(command);
       if (output.json) output.document({ path: path ?? null });
-      else
-        output.line(
-          printable(path ?? `No configuration file is set; specify one with --config or ${FILE_ENV}.`),
-        );
+      else output.line(path ?? `No configuration file is set; specify one with --config or ${FILE_ENV}.`);
     });
 }

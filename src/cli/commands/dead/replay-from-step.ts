@@ -73,7 +73,7 @@ function showPlan(output: Output, { tasks }: ReplayFromStepResponse): void {
     head,
     value: (row: string[]) => row[index] ?? '',
   }));
-  output.line(output.table(tasks.flatMap(rowsOf), columns));
+  output.formatted(output.table(tasks.flatMap(rowsOf), columns));
 }
 
 function rowsOf({ taskId, calls, callCount }: StepReplay): string[][] {

@@ -38,7 +38,7 @@ export function addDeadShow(dead: Command, cli: Cli): void {
         head: 'FROM',
         value: ({ step }) => selectors.get(step.id) ?? '',
       });
-      output.line(`\n${output.table(stepRows(steps), columns)}`);
+      output.formatted(`\n${output.table(stepRows(steps), columns)}`);
       if (selectors.size === 0 || view?.task?.noReplay) return;
       const replay = commandWith('agenthub dead replay --from <FROM>', sourceMailbox(mailbox), id);
       output.line(`To repeat a step whose result was wrong: ${replay}`);

@@ -47,7 +47,7 @@ export function addPlacementGet(placement: Command, cli: Cli): void {
         ],
         '',
       );
-      output.line(`\nVersion ${version}.`);
+      output.line('', `Version ${version}.`);
     });
 }
 

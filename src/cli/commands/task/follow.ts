@@ -50,7 +50,7 @@ async function follow(cli: Cli, command: Command, id: string, { mailbox, after }
   try {
     for await (const event of stream) {
       if (event.kind === 'end') end = event;
-      if (output.json) output.event(streamEventView(event), '');
+      if (output.json) output.event(streamEventView(event));
       else await printer.print(event, signal);
     }
   } catch (error) {

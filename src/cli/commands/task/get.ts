@@ -85,16 +85,15 @@ async function show(cli: Cli, command: Command, { mailbox, id }: TaskRef, all: b
     );
   if (output.json) return;
   for (const { kind, message } of info.replayWarnings)
-    output.line(printable(`\nReplay warning (${kind}): ${message}`));
+    output.line('', `Replay warning (${kind}): ${message}`);
   if (steps.length > 0) showSteps(output, steps, all, now);
-  for (const question of info.subtaskQuestions)
-    output.line(printable(['', ...questionLines(info, question)].join('\n')));
+  for (const question of info.subtaskQuestions) output.line('', ...questionLines(info, question));
 }
 
 function showSteps(output: Output, steps: readonly ListedStep[], all: boolean, now: number): void {
   const rows = stepRows(steps).slice(all ? 0 : -MAX_STEPS);
-  output.line(`\n${output.table(rows, stepColumns(now))}`);
-  for (const line of answerLines(rows)) output.line(printable(line));
+  output.formatted(`\n${output.table(rows, stepColumns(now))}`);
+  for (const line of answerLines(rows)) output.line(line);
   if (rows.length < steps.length) output.line(`To see all ${count(steps.length)} steps, add --all.`);
 }
 
@@ -108,7 +107,7 @@ async function printStep(cli: Cli, command: Command, task: TaskRef, number: numb
   if (output.json) return output.document(stepView(step));
   if (!step.result) throw new HubError('not_found', `step ${number} has no result: ${whyNoResult(step)}`);
   const result = new Content(step.result);
-  if (cli.terminal.stdout.isTTY) output.line(printable(payloadText(result)).replace(/\n$/, ''));
+  if (cli.terminal.stdout.isTTY) output.formatted(printable(payloadText(result)).replace(/\n$/, ''));
   else output.raw(result.payload);
 }
 

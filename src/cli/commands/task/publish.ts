@@ -198,7 +198,7 @@ async function publishAndWait(
     if (result.uploaded) await (output.json ? printer.json(result, viewOf(result)) : printer.raw(result));
     else if (output.json) output.document(viewOf(result));
     else if (!stdout.isTTY) output.raw(readable(result).payload);
-    else output.line(printable(payloadText(readable(result))).replace(/\n$/, ''));
+    else output.formatted(printable(payloadText(readable(result))).replace(/\n$/, ''));
   };
   const onProgress = (progress: TaskProgress): void => watch?.progressed(progress);
   try {

@@ -3,7 +3,6 @@ import { TaskFailedError } from '../../../client/failures.ts';
 import type { BatchWorker, Delivery, Hub, TaskRef, TaskResult } from '../../../client/index.ts';
 import { replyMailbox } from '../../../core/mailbox-name.ts';
 import { shortDuration } from '../../../std/duration.ts';
-import { printable } from '../../../std/terminal.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { durationOption, integerParser, invalidFlag } from '../../options.ts';
@@ -122,7 +121,7 @@ async function consumeResults(
       `no result of task ${id} has arrived for ${requester} within ${shortDuration(wait)}`,
     );
   }
-  if (!output.json) output.line(printable(`No results are waiting for ${requester}.`));
+  if (!output.json) output.line(`No results are waiting for ${requester}.`);
 }
 
 /** The result of an ended task, if it is kept or in the history. @throws HubError `not_found` if it is truncated. */
@@ -146,8 +145,8 @@ async function printResult(result: TaskResult, output: Output, printer: PayloadP
       `${headingOf(result)}\n${payloadText(readable(result))}`.trimEnd(),
     );
   if (output.json) return printer.json(result, resultView(result));
-  output.line(printable(headingOf(result)));
-  await printer.text(result);
+  output.line(headingOf(result));
+  await printer.continuation(result);
 }
 
 function headingOf(result: TaskResult): string {

@@ -34,8 +34,8 @@ export function addTaskTree(task: Command, cli: Cli): void {
       const output = cli.output(command);
       if (output.json) return output.document({ tasks: tree.tasks.map(treeTaskView), budget: tree.budget });
       const rows = treeRows(tree.tasks, all);
-      output.line(output.table(rows, columnsAt(cli.clock.now())));
-      output.line(`\n${summaryOf(tree)}`);
+      output.formatted(output.table(rows, columnsAt(cli.clock.now())));
+      output.line('', summaryOf(tree));
       if (rows.some((row) => 'omitted' in row)) output.line('To see all tasks, add --all.');
     });
 }
