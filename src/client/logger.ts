@@ -1,6 +1,7 @@
 import { inspect } from 'node:util';
 import type { Logger as BrokerLogger } from '../std/logger.ts';
 import { silent } from '../std/logger.ts';
+import { visibleText } from '../std/visible-text.ts';
 
 /**
  * Receives the log messages of a connection and its workers. `pino()` and `console` both fit. Errors are in the field
@@ -18,10 +19,11 @@ function print(fields: object, message: string): void {
   console.error('agenthub:', escapeControls(message), details);
 }
 
-/** Makes control characters visible, so that users' text can't control the terminal. Tabs stay. */
+/** Makes control and invisible characters visible, so that users' text can't control the terminal. Tabs stay. */
 function escapeControls(text: string): string {
-  return text.replaceAll(
+  const escaped = text.replaceAll(
     /(?!\t)\p{Cc}/gu,
     (control) => `\\x${Buffer.from(control, 'latin1').toString('hex').toUpperCase()}`,
   );
+  return visibleText(escaped);
 }

@@ -36,3 +36,12 @@ test("the default logger escapes control characters in users' text, and keeps st
   expect(output).toMatch(/title\\x1B]0;x\\x07\n +at /);
   expect(output).toContain('clear\\x9B2J\\x0D');
 });
+
+test('no text of a user starts a line of the default logger, or reorders one', () => {
+  const printed = jest.spyOn(console, 'error').mockReturnValue();
+  const text = 'a\nagenthub: b\u2028agenthub: c\u202e';
+  warnings.warn({ err: new Error(text), task: text }, text);
+  const output = format(...(printed.mock.calls[0] as unknown[]));
+  printed.mockRestore();
+  expect(output.match(/^agenthub:|\u202e/gm)).toEqual(['agenthub:']);
+});

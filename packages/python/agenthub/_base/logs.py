@@ -5,6 +5,7 @@ import math
 import re
 import threading
 import time
+import traceback
 
 log = logging.getLogger("agenthub")
 
@@ -28,8 +29,16 @@ def escape_record(record: logging.LogRecord) -> bool:
         )
     if record.exc_info:
         # Formatters use this text instead of formatting the exception again.
-        record.exc_text = printable(logging.Formatter().formatException(record.exc_info))
+        parts = traceback.format_exception(*record.exc_info)
+        record.exc_text = printable("\n".join(map(marked, parts)))
     return True
+
+
+def marked(part: str) -> str:
+    """A part of a traceback without its final line feed. The further lines of an exception's message get a mark."""
+    text = part.removesuffix("\n")
+    # Frames are indented, and the sentence between two exceptions follows an empty line.
+    return text if text[:1].isspace() else text.replace("\n", "\n  | ")
 
 
 log.addFilter(escape_record)

@@ -19,3 +19,12 @@ def test_each_message_has_a_limit_and_the_next_window_counts_the_omitted_lines(c
     monkeypatch.setattr(logs, "WINDOW_S", 0)
     limited.log(logging.WARNING, "down")
     assert caplog.messages == ["down"] * 10 + ["other", "down (3 such lines were omitted)"]
+
+
+def test_a_line_break_in_an_exception_starts_no_line_of_the_log(caplog):
+    try:
+        raise ValueError("a\n\nINFO forged") from KeyError("b")
+    except ValueError as error:
+        log.warning("failed", exc_info=error)
+    assert "\nValueError: a\n  | \n  | INFO forged\n" in caplog.text
+    assert "exception:\n\nTraceback (most recent call last):\n  File " in caplog.text
