@@ -14,8 +14,8 @@ import (
 type AnswerOptions struct {
 	// ID is the idempotency key within the task: answering with it again has no effect. Default: a generated ID.
 	ID string
-	// Question is the event number of the question. If set, the answer is refused while another question is open.
-	// Default: the task's own question, or else the only open question of its descendants.
+	// Question is the event number of the question. The answer counts only for that question. Without it and a
+	// Name, the answer is refused if the task has had another question.
 	Question int
 	// Name makes this an input for [Receive], which the task keeps until its handler waits for it. Not possible with Question.
 	Name string
@@ -68,5 +68,8 @@ func (c *Client) Answer(ctx context.Context, mailbox, id string, content any, op
 	response, err := retry(ctx, c, func(ctx context.Context) (*pb.SendInputResponse, error) {
 		return pb.NewBrokerClient(c).SendInput(ctx, request)
 	})
+	if refusal, ok := find[*Error](err); ok && options.Question == 0 && refusal.Field == "question_number" {
+		refusal.Message += "; pass the number in AnswerOptions.Question"
+	}
 	return AnswerReceipt{Number: int(response.GetNumber()), Duplicate: response.GetDuplicate()}, err
 }

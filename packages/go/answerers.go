@@ -17,7 +17,7 @@ const (
 	maxAnswererBytes = 512
 )
 
-var answererPattern = regexp.MustCompile(`^!?(\*|loopback|anonymous|(group|token|jwt|serviceaccount|cert|task-token):\P{Cc}+)$`)
+var answererPattern = regexp.MustCompile(`^requester$|^!?(\*|loopback|anonymous|(group|token|jwt|serviceaccount|cert|task-token):\P{Cc}+)$`)
 
 // Answered is an answer with its sender and its time, which are the same in every run.
 type Answered[T any] struct {
@@ -42,7 +42,7 @@ func checkAnswerers(patterns []string) error {
 			return fmt.Errorf("agenthub: answerers must have patterns of at most %d bytes", maxAnswererBytes)
 		}
 		if !utf8.ValidString(pattern) || !answererPattern.MatchString(pattern) {
-			return fmt.Errorf("agenthub: answerers must have patterns such as group:clerks, token:payments or jwt:*@example.org, not %q", pattern)
+			return fmt.Errorf("agenthub: answerers must have patterns such as requester, group:clerks, token:payments or jwt:*@example.org, not %q", pattern)
 		}
 	}
 	if patterns != nil && !slices.ContainsFunc(patterns, func(pattern string) bool { return !strings.HasPrefix(pattern, "!") }) {

@@ -139,14 +139,18 @@ func (a *questionAnswerer) answer(ctx context.Context, question dueQuestion) err
 	return unlessMovedOn(err)
 }
 
-// isAnswerer reports whether the client is among those who may answer.
+// isAnswerer reports whether the client may answer. It fails if the question names nobody else, because the request might
+// wait forever.
 func (a *questionAnswerer) isAnswerer(ctx context.Context, answerers []string) (bool, error) {
 	if len(answerers) == 0 {
-		return true, nil
+		answerers = []string{"*"}
 	}
 	found, err := retry(ctx, a.client, func(ctx context.Context) (*pb.GetTaskResponse, error) {
 		return pb.NewBrokerClient(a.client).GetTask(ctx, &pb.GetTaskRequest{Mailbox: a.task.To, TaskId: a.task.Id, Answerers: answerers})
 	})
+	if refusal := found.GetAnswerRefusal(); refusal != "" {
+		return false, &Error{Code: codes.PermissionDenied, Message: refusal, Field: "answerers"}
+	}
 	return found.GetIsAnswerer(), err
 }
 

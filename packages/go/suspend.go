@@ -14,9 +14,23 @@ const suspensionEnvelope = 1024
 //
 // The question and the state have the types and the size limit of a chunk; see [Task.Emit]. A nil state keeps the state
 // that was saved before. [Ask] needs no saved state, and returns the answer where it is called.
-func Suspend(question, state any) error { return &suspendError{question, state} }
+func Suspend(question, state any) error { return SuspendWithOptions(question, state, SuspendOptions{}) }
 
-type suspendError struct{ question, state any }
+// SuspendOptions configure [SuspendWithOptions].
+type SuspendOptions struct {
+	// Answerers is like [AskOptions.Answerers].
+	Answerers []string
+}
+
+// SuspendWithOptions is [Suspend] with options.
+func SuspendWithOptions(question, state any, options SuspendOptions) error {
+	return &suspendError{question, state, options}
+}
+
+type suspendError struct {
+	question, state any
+	options         SuspendOptions
+}
 
 func (*suspendError) Error() string { return "the task is suspended" }
 
@@ -26,7 +40,10 @@ func (s *session) suspended(request *suspendError) (*pb.Settlement, error) {
 	if err != nil {
 		return nil, Permanent(err)
 	}
-	suspension := &pb.Suspension{Question: question}
+	if err := checkAnswerers(request.options.Answerers); err != nil {
+		return nil, Permanent(err)
+	}
+	suspension := &pb.Suspension{Question: question, Answerers: request.options.Answerers}
 	// A handler may pass on Task.State, which is a nil pointer if nothing was saved.
 	if request.state != nil && !isNilPointer(request.state) {
 		if suspension.State, err = s.sendableContent("state", request.state); err != nil {
@@ -35,6 +52,10 @@ func (s *session) suspended(request *suspendError) (*pb.Settlement, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// An older broker would drop them.
+	if len(suspension.Answerers) > 0 && min(s.level, s.clusterLevel) < replayLevel {
+		return nil, Permanent(errNeedsLevel5("answerers"))
+	}
 	return s.suspensionSettlement(suspension)
 }
 

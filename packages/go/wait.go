@@ -33,8 +33,9 @@ type AskOptions struct {
 	// Schema is the JSON Schema of the answer, a JSON object of at most 32 KiB. The broker refuses other answers, early
 	// ones too, and the console shows a form. Default: derived from the type of the answer.
 	Schema json.RawMessage
-	// Answerers are those who may answer: patterns like the "who" of an access rule, such as group:clerks. A pattern that
-	// begins with ! excludes. Nil means everyone whom the policy allows it, including the requester; an empty slice is an error.
+	// Answerers are those who may answer: "requester", or patterns like the "who" of an access rule, such as group:clerks. A
+	// pattern that begins with ! excludes. Nil means whoever has "manage" on the mailbox, or every agent if there is no
+	// policy. An empty slice is an error.
 	Answerers []string
 }
 

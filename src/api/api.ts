@@ -203,7 +203,7 @@ function createServices(options: ApiOptions): Omit<ClientServices, 'webhooks'> {
     random,
     schedules: broker,
     rerunMarks: new RerunMarks(broker.router, broker),
-    steps: new TaskSteps(broker, events, lookup),
+    steps: new TaskSteps(broker, events),
     history,
     trees: new TaskTrees({ broker, history, clock }),
     taskTokens: new TaskTokens({ store: options.store, history, audit: options.access.audit, clock, random }),

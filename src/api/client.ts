@@ -8,6 +8,7 @@ import type { ClusterOverview } from '../broker/queries/overview/overview.ts';
 import type { ShardPage } from '../broker/queries/tasks/shard-tasks.ts';
 import { taskNotFound } from '../broker/tasks/views.ts';
 import type { Hub } from '../client/hub.ts';
+import type { Standing } from '../core/answerers.ts';
 import type { TaskName } from '../core/task-name.ts';
 import type { Clock } from '../std/clock.ts';
 import { promised } from '../std/done.ts';
@@ -40,7 +41,7 @@ import type { SubscriptionRequest, Subscriptions } from './sessions/subscription
 import type { TaskToken, TaskTokenRequest, TaskTokens } from './task-tokens/task-tokens.ts';
 import type { TaskAction } from './tasks/actions.ts';
 import { taskActions } from './tasks/actions.ts';
-import { isAnswerer } from './tasks/answers.ts';
+import { markAnswerer, senderOf } from './tasks/answers.ts';
 import type { TaskEvents } from './tasks/events.ts';
 import type { FollowOptions } from './tasks/follow.ts';
 import { resuming } from './tasks/follow.ts';
@@ -60,7 +61,7 @@ import type { RunScheduleServices } from './tasks/run-schedule.ts';
 import { runSchedule } from './tasks/run-schedule.ts';
 import type { SettleById } from './tasks/settle-by-id.ts';
 import type { TaskSteps } from './tasks/steps.ts';
-import { defaultRequesterOf } from './tasks/task-access.ts';
+import { defaultRequesterOf, standingOf } from './tasks/task-access.ts';
 import type { TaskTrees } from './trees/task-trees.ts';
 import type { WebhookClient } from './webhooks/webhook-client.ts';
 
@@ -190,7 +191,12 @@ export class Client {
       const response = await this.#services.history.get(qualified, this.#caller);
       if (!response.task) throw taskNotFound(qualified);
       if (response.wait) await this.#services.trees.explain(qualified.taskId, response.wait, this.#caller);
-      response.isAnswerer = isAnswerer(this.#caller, request.answerers);
+      if (request.answerers.length > 0) {
+        const permissions = this.#caller.currentPermissions();
+        const asEndUser = request.forEndUser && permissions.hasPolicy && { lacksManage: true };
+        const standing = { ...standingOf(permissions, response.task), ...asEndUser };
+        markAnswerer(response, request.answerers, senderOf(this.#caller, standing));
+      }
       return response;
     });
   }
@@ -281,7 +287,7 @@ export class Client {
 
   /**
    * Returns one page of events with the results of steps, without waiting. The caller needs the task's lease, or the
-   * permissions for both its events and its payload. With `omitResults`, the permission for the events suffices.
+   * permissions to read both its events and its mailbox. With `omitResults`, the permission for the events suffices.
    */
   readJournal(request: pb.ReadJournalRequest): Promise<EventPage> {
     return this.#services.steps.readJournal(request, this.#caller).catch((error) => this.#rethrow(error));
@@ -301,7 +307,7 @@ export class Client {
     );
   }
 
-  /** Ends the sleep of a task. Authorized like {@link cancelTask}. */
+  /** Ends the sleep of a task, or tries a held one. The caller must be allowed to manage its mailbox. */
   wakeTask(request: pb.WakeTaskRequest): Promise<pb.WakeTaskResponse> {
     return this.#caller.names.call(request, async (qualified) => {
       await this.#services.steps.wake(qualified, this.#caller);
@@ -319,11 +325,16 @@ export class Client {
     );
   }
 
-  /** Answers the question of a task, or sends it an input with a name. Authorized like {@link cancelTask}. */
-  sendInput(request: pb.SendInputRequest): Promise<pb.SendInputResponse> {
+  /**
+   * Answers the question of a task, or sends it an input with a name. Authorized like {@link cancelTask}, and then by the
+   * answerers of the wait.
+   *
+   * @param standing only for a task token: that of its creator
+   */
+  sendInput(request: pb.SendInputRequest, standing?: Standing): Promise<pb.SendInputResponse> {
     return this.#caller.names.call(request, (qualified) =>
       promised<pb.SendInputResponse>((done) =>
-        this.#services.lookup.sendInput(qualified, this.#caller, done),
+        this.#services.lookup.sendInput(qualified, this.#caller, done, standing),
       ),
     );
   }

@@ -63,6 +63,7 @@ export type { TaskContext } from './task-context.ts';
 export type {
   AskOptions,
   RunningStep,
+  SenderOptions,
   SleepOptions,
   StepBody,
   StepOptions,

@@ -47,6 +47,7 @@ import { SequentialRun } from './steps/sequential-run.ts';
 import { step } from './steps/step.ts';
 import { publish, request } from './steps/subtask-calls.ts';
 import { ask, receive, sleep, takeInputs } from './steps/waits.ts';
+import { suspensionTermsOf } from './steps/waits/answerers.ts';
 import { ignoreIfUnhandled } from './steps/waits/unhandled.ts';
 import { HELD_FOR_LEVEL, heldForVersion, LOOSE_ENDS } from './steps/warnings.ts';
 import { UnsupportedError } from './connection/feature-level.ts';
@@ -182,13 +183,14 @@ export class Job implements TaskContext {
   }
 
   get suspend(): TaskContext['suspend'] {
-    return this.guard('suspend', (question, state?) => {
+    return this.guard('suspend', (question, state?, options = {}) => {
       if (this.run?.isInStep === true) {
         const error = new HubError('invalid', "suspend() can't be called inside a step; use ask()");
         unrecordedErrors.add(error);
         throw error;
       }
-      const suspension = this.session.writes.encodeSuspension(question, state);
+      const terms = suspensionTermsOf(options, this.session);
+      const suspension = { ...this.session.writes.encodeSuspension(question, state), ...terms };
       // With a writer, the worker settles the task only after checking for a suspension.
       this.writerFor('suspend');
       this.storeVersion();

@@ -2,7 +2,7 @@ import type { ContractTask } from './contracts/contract.ts';
 import type { ContractResult } from './contracts/results.ts';
 import type { TaskResult } from './messages.ts';
 import type { TaskHandle } from './publishing/publisher.ts';
-import type { StepContext } from './steps/context.ts';
+import type { SenderOptions, StepContext } from './steps/context.ts';
 import type { Content, Input } from './values/content.ts';
 import type { Schema } from './values/schema.ts';
 import type { CleanupOptions } from './workers/cleanup.ts';
@@ -64,7 +64,7 @@ export interface TaskContext extends StepContext {
    * @param state replaces the saved state. Default: the saved state stays.
    * @throws HubError `invalid` inside a step.
    */
-  readonly suspend: (question: unknown, state?: unknown) => never;
+  readonly suspend: (question: unknown, state?: unknown, options?: SenderOptions) => never;
   /**
    * Starts a sub-task and waits for its result, like `Hub.request`. The sub-task inherits the conversation, priority,
    * deadline and trace of this task, and is cancelled when this task ends. A later attempt that makes the same call

@@ -156,6 +156,8 @@ func (d *driver) send(task *agenthub.TaskInfo, unsent reply) error {
 		if wait.InputName == "" {
 			options.Question = steps[i].Number
 		}
+	} else if task.Question != nil {
+		options.Question = task.Question.Number
 	}
 	if !d.probe.withWaits(task.Mailbox, task.ID, func(waits *scriptedWaits) bool { _, ok := waits.take(wait.Id); return ok }) {
 		return nil

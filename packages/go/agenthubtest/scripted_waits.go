@@ -70,7 +70,9 @@ func (w *scriptedWaits) keepsWorker(waitIDs []string) bool {
 // suspending returns an error if nothing could continue the task.
 func (w *scriptedWaits) suspending(suspension *pb.Suspension) (err error) {
 	if suspension.Idle == nil {
-		err = w.assign(&pb.WaitOpened{Question: suspension.Question})
+		err = w.assign(&pb.WaitOpened{Question: suspension.Question, Answerers: suspension.Answerers})
+		// So that the harness can answer.
+		suspension.Answerers = nil
 	}
 	w.idle = cmp.Or(suspension.Idle, &pb.Idle{Waits: []string{""}})
 	canEnd := func(id string) bool { return w.unanswered[id] == nil || w.unanswered[id].DurationMs != nil }

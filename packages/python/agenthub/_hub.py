@@ -452,8 +452,9 @@ class Hub(ABC):
     ) -> HubFuture[InputAck]:
         """Gives a suspended task its input: text, bytes or a JSON-serializable value. A worker then gets the task again.
 
-        `id` is the idempotency key within the task. With `question`, an event number, the input is refused while another
-        question is open. The future raises HubError with FAILED_PRECONDITION if the task does not wait for input.
+        `id` is the idempotency key within the task. With `question`, an event number, the input counts only for that
+        question. The future raises HubError with FAILED_PRECONDITION if the task does not wait for the input, or if the
+        input has neither `question` nor `name` and the task has had another question.
 
         At the root of a tree, this also answers a descendant: `question` is the number of its `SubtaskQuestionEvent`.
 

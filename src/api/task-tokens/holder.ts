@@ -4,6 +4,7 @@ import { Permissions } from '../../auth/policy/permissions.ts';
 import type { Grant } from '../../auth/policy/policy.ts';
 import { Policy } from '../../auth/policy/policy.ts';
 import { ANONYMOUS } from '../../auth/policy/principal.ts';
+import type { Standing } from '../../core/answerers.ts';
 import { TASK_TOKEN_PREFIX } from '../../core/answerers.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
 import { namespaceNamed } from '../../core/namespace.ts';
@@ -18,7 +19,8 @@ import type { TaskClient } from '../client.ts';
 import type { Download } from '../payloads/payloads.ts';
 import type { TaskAction } from '../tasks/actions.ts';
 import { possibleChanges } from '../tasks/actions.ts';
-import { auditedTask, senderOf } from '../tasks/answers.ts';
+import { auditedTask, markAnswerer, senderOf } from '../tasks/answers.ts';
+import { redactedPage, redactResponse } from '../tasks/redaction.ts';
 import type { KnownTask } from '../tasks/rerun.ts';
 import { identityOf, notIdentifiable } from './task-identity.ts';
 import type { TaskClaims, TaskGrant } from './token.ts';
@@ -36,13 +38,17 @@ export class TokenHolder implements TaskClient {
   readonly #call: CallInfo;
   readonly #options: TokenHolderOptions;
 
-  /** @throws HubError `permission` if the call names a namespace other than that of the token. */
+  /** @throws HubError `permission` if the call names a namespace other than that of the token, or `unauthenticated` if its creator's credential was revoked. */
   constructor(claims: TaskClaims, call: CallInfo, options: TokenHolderOptions) {
     this.#claims = claims;
     this.#call = call;
     this.#options = options;
     if (call.namespace !== undefined && namespaceNamed(call.namespace) !== claims.namespace)
       this.#refuse(new HubError('permission', 'the task token is for another namespace'));
+    if (!this.#caller({}).isStillValid())
+      this.#refuse(
+        new HubError('unauthenticated', "the task token's creator was revoked; ask for a new one"),
+      );
   }
 
   get tenant(): Tenant {
@@ -54,6 +60,8 @@ export class TokenHolder implements TaskClient {
     const response = await this.#find(request);
     if (!request.includeResult) delete response.result;
     if (!request.includeHistory) delete response.record;
+    if (request.answerers.length > 0)
+      markAnswerer(response, request.answerers, senderOf(this.#caller({}), this.#standing));
     return response;
   }
 
@@ -75,7 +83,7 @@ export class TokenHolder implements TaskClient {
 
   taskActions(known: KnownTask): TaskAction[] {
     const { allow } = this.#claims;
-    return possibleChanges(known, senderOf(this.#caller({}))).filter((action) =>
+    return possibleChanges(known, senderOf(this.#caller({}), this.#standing)).filter((action) =>
       allow.some((grant) => ACTIONS[grant] === action),
     );
   }
@@ -94,7 +102,7 @@ export class TokenHolder implements TaskClient {
         if (isFirst) await this.#find();
         isFirst = false;
         if (expiry.signal.aborted) break;
-        yield page;
+        yield redactedPage(page, 'end user');
       }
     } catch (error) {
       if (!expiry.signal.aborted) throw error;
@@ -111,19 +119,24 @@ export class TokenHolder implements TaskClient {
     const page = await this.#reader().readJournal(request);
     // Checked after the read, as in `events`.
     await this.#find();
-    return page;
+    return redactedPage(page, 'end user');
   }
 
   async sendInput(request: pb.SendInputRequest): Promise<pb.SendInputResponse> {
     this.#require('input', request);
     await this.#find();
-    return this.#client({ manage: [request.mailbox] }).sendInput(request);
+    return this.#client({ manage: [request.mailbox] }).sendInput(request, this.#standing);
   }
 
   async cancelTask(request: pb.CancelTaskRequest): Promise<pb.CancelTaskResponse> {
     this.#require('cancel', request);
     await this.#find();
     return this.#client({ manage: [request.mailbox] }).cancelTask(request);
+  }
+
+  /** If the token does not say what its creator may do, the creator may have been only the requester. */
+  get #standing(): Standing {
+    return this.#claims.standing ?? { lacksManage: this.#options.access.hasPolicy };
   }
 
   #require(grant: TaskGrant, { mailbox, taskId }: Pick<TaskClaims, 'mailbox' | 'taskId'>): void {
@@ -152,7 +165,7 @@ export class TokenHolder implements TaskClient {
     if (!found) throw notIdentifiable(this.#claims);
     if (found.requester !== requester || found.acceptedAtMs !== acceptedAtMs)
       this.#refuse(new HubError('permission', 'the task token is for an earlier task with this id'));
-    return response;
+    return redactResponse(response, 'end user');
   }
 
   /** Each page of events is authorized by its requester. With `publish`, an unknown task is reported as not found. */
@@ -170,8 +183,8 @@ export class TokenHolder implements TaskClient {
   }
 
   #caller(grants: Grants): Caller {
-    const { namespace, iss } = this.#claims;
-    const principal = { ...ANONYMOUS, name: TASK_TOKEN_PREFIX + iss, namespace };
+    const { namespace, iss, credential } = this.#claims;
+    const principal = { ...ANONYMOUS, name: TASK_TOKEN_PREFIX + iss, credential, namespace };
     const policy = Policy.read({ rules: [{ who: ['*'], ...grants }] }, 'the task token');
     return this.#options.access.delegated(principal, Permissions.of(principal, policy), this.#call);
   }

@@ -8,6 +8,7 @@ import type { CallInfo } from '../../transport/call-info.ts';
 import { GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskHistory } from '../tasks/history.ts';
 import { mayReadOutput, refuseOutput } from '../tasks/output-access.ts';
+import { standingOf } from '../tasks/task-access.ts';
 import { SigningKeys } from './signing-key.ts';
 import type { TaskIdentity } from './task-identity.ts';
 import { identityOf, notIdentifiable } from './task-identity.ts';
@@ -36,7 +37,8 @@ export class TaskTokens {
     if (mailbox === '') throw invalid('mailbox', 'must not be empty');
     if (!(ttlMs >= MIN_TTL_MS && ttlMs <= MAX_TTL_MS)) throw invalid('ttl', 'must be from 1s to 24h');
     const allow = TASK_GRANTS.filter((grant) => grant === 'read' || request.allow?.includes(grant));
-    const task = await this.#authorize(names.qualify(mailbox, 'mailbox'), taskId, allow, caller);
+    const qualified = names.qualify(mailbox, 'mailbox');
+    const task = await this.#authorize(qualified, taskId, allow, caller);
     const exp = Math.min(
       Math.ceil((this.#options.clock.now() + ttlMs) / 1000),
       Math.floor(principal.expiresAt / 1000),
@@ -49,6 +51,8 @@ export class TaskTokens {
       acceptedAtMs: task.acceptedAtMs,
       allow,
       iss: principal.name,
+      credential: principal.credential,
+      standing: standingOf(caller.currentPermissions(), { mailbox: qualified, requester: task.requester }),
       exp,
     };
     return { token: await signToken(claims, this.#keys), expiresAtMs: exp * 1000, allow };

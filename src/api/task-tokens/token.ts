@@ -12,6 +12,8 @@ export type TaskGrant = (typeof TASK_GRANTS)[number];
 
 const ALGORITHM = 'HS256';
 
+const FLAG = z.boolean().exactOptional();
+
 const CLAIMS = z.object({
   namespace: z.string(),
   /** Without its namespace, like `requester`. */
@@ -23,6 +25,10 @@ const CLAIMS = z.object({
   allow: z.array(z.enum(TASK_GRANTS)).readonly(),
   /** The principal that created the token. */
   iss: z.string(),
+  /** That principal's `credential`, whose revocation also ends this token. */
+  credential: z.string().optional(),
+  /** What the policy has withheld from that principal. */
+  standing: z.object({ lacksManage: FLAG, isNotRequester: FLAG, managesAsAgent: FLAG }).optional(),
   /** When the token expires, in Unix seconds. */
   exp: z.number(),
 });

@@ -1,6 +1,6 @@
 import type { Caller } from '../../auth/access-control.ts';
 import type { Sender } from '../../core/answerers.ts';
-import { mayAnswer } from '../../core/answerers.ts';
+import { mayAnswer, throughRoot } from '../../core/answerers.ts';
 import { HubError } from '../../std/errors.ts';
 import type { TaskView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -9,7 +9,7 @@ import { senderOf } from './answers.ts';
 import type { KnownTask } from './rerun.ts';
 import { rerunnableTask, rerunRefusal } from './rerun.ts';
 import { runRefusal } from './run-schedule.ts';
-import { mayChangeTask } from './task-access.ts';
+import { mayChangeTask, standingOf } from './task-access.ts';
 
 /** What can be done with a task. */
 export type TaskAction = 'cancel' | 'answer' | 'wake' | 'rerun' | 'run';
@@ -22,7 +22,7 @@ export function taskActions(caller: Caller, known: KnownTask): TaskAction[] {
   if (view && isUnfinished(view)) {
     const names = { mailbox: qualify(view.mailbox), requester: qualify(view.requester) };
     if (!mayChangeTask(permissions, names)) return [];
-    const changes = possibleChanges(known, senderOf(caller));
+    const changes = possibleChanges(known, senderOf(caller, standingOf(permissions, names)));
     const mayRun = view.repeat && !view.unfinishedRun && !runRefusal(permissions, names.mailbox, view.type);
     return mayRun ? [...changes, 'run'] : changes;
   }
@@ -35,14 +35,14 @@ export function possibleChanges({ task: view }: KnownTask, principal: Sender): T
   if (!view || !isUnfinished(view)) return [];
   const actions: TaskAction[] = ['cancel'];
   if (hasOpenQuestion(view) && mayAnswerAny(view, principal)) actions.push('answer');
-  if (view.waitsFor === WaitCause.SLEEP || view.hold) actions.push('wake');
+  if ((view.waitsFor === WaitCause.SLEEP || view.hold) && !principal.lacksManage) actions.push('wake');
   return actions;
 }
 
 function mayAnswerAny({ question, subtaskQuestions }: TaskView, principal: Sender): boolean {
-  const questions = [
-    ...(question ? [question] : []),
-    ...subtaskQuestions.map((open) => open.question?.question),
-  ];
-  return questions.length === 0 || questions.some((one) => mayAnswer(one?.answerers, principal));
+  const asksItself = question !== undefined || subtaskQuestions.length === 0;
+  if (asksItself && mayAnswer(question?.answerers, principal)) return true;
+  return subtaskQuestions.some((open) =>
+    mayAnswer(open.question?.question?.answerers, throughRoot(principal)),
+  );
 }

@@ -1,17 +1,26 @@
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
-import { checkAnswerers, mayAnswer } from '../../core/answerers.ts';
+import type { Sender, Standing } from '../../core/answerers.ts';
+import { checkAnswerers, mayAnswer, standingRefusal } from '../../core/answerers.ts';
 import { bareName } from '../../core/namespace.ts';
 import { promised } from '../../std/done.ts';
 import { toHubError } from '../../std/errors.ts';
-import type { SendInputRequest, SendInputResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type {
+  GetTaskResponse,
+  SendInputRequest,
+  SendInputResponse,
+} from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { InputSender } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { InputSenderSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 
 /** The caller as the sender of an input. */
-export function senderOf({ principal: { name, groups, unknownGroups } }: Caller): InputSender {
+export function senderOf(
+  { principal: { name, groups, unknownGroups } }: Caller,
+  standing: Standing,
+): InputSender {
   return create(InputSenderSchema, {
+    ...standing,
     name,
     groups: [...groups],
     hasUnknownGroups: unknownGroups !== undefined,
@@ -23,8 +32,9 @@ export async function sendInputAs(
   caller: Caller,
   inputs: Broker['inputs'],
   request: SendInputRequest,
+  standing: Standing,
 ): Promise<SendInputResponse> {
-  const sender = senderOf(caller);
+  const sender = senderOf(caller, standing);
   const response = await promised<SendInputResponse>((done) =>
     inputs.send({ ...request, sender }, done),
   ).catch((thrown: unknown) => {
@@ -35,11 +45,12 @@ export async function sendInputAs(
   return caller.audited('sendInput', auditTarget(request, response), () => Promise.resolve(response));
 }
 
-/** See `GetTaskResponse.is_answerer`. @throws HubError `invalid` if a pattern is malformed. */
-export function isAnswerer(caller: Caller, answerers: readonly string[]): boolean {
-  if (answerers.length === 0) return false;
+/** Sets `is_answerer` and `answer_refusal`. @throws HubError `invalid` if a pattern is malformed. */
+export function markAnswerer(response: GetTaskResponse, answerers: readonly string[], sender: Sender): void {
   checkAnswerers(answerers);
-  return mayAnswer(answerers, senderOf(caller));
+  const why = standingRefusal(answerers, sender);
+  response.isAnswerer = mayAnswer(answerers, sender);
+  response.answerRefusal = why ? `${sender.name} may not answer this question; ${why}` : '';
 }
 
 /** A task as the audit log names it. The caller chooses the id, so the id is quoted. */

@@ -4,6 +4,7 @@ import type { Permissions } from '../../auth/policy/permissions.ts';
 import type { Broker } from '../../broker/broker.ts';
 import type { NewSchedule } from '../../broker/ingress/ingress.ts';
 import { checkTaskId, taskNotFound } from '../../broker/tasks/views.ts';
+import type { Standing } from '../../core/answerers.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
 import { checkQualified } from '../../core/namespace.ts';
 import type { Done } from '../../std/done.ts';
@@ -23,7 +24,8 @@ import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { QuestionSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { auditedTask, sendInputAs } from './answers.ts';
 import { mayReadOutput } from './output-access.ts';
-import { isRequestedBy, mayChangeTask } from './task-access.ts';
+import { readerOf, redactResponse, redactView } from './redaction.ts';
+import { isRequestedBy, mayChangeTask, standingOf } from './task-access.ts';
 
 type LookupBroker = Pick<Broker, 'finder' | 'inputs' | 'cancel'>;
 
@@ -87,7 +89,10 @@ export class TaskLookup {
         !permissions.may({ verb: 'read', resource: replyMailbox(response.result.requester) })
       )
         delete response.result;
-      done(undefined, response);
+      done(
+        undefined,
+        task ? redactResponse(response, readerOf(permissions, task.mailbox, task.requester)) : response,
+      );
     };
     this.find(request, caller, (view) => maySee(permissions, view), respond);
   }
@@ -105,22 +110,32 @@ export class TaskLookup {
     });
   }
 
-  /** Answers the question of a suspended task. Authorized like {@link cancel}. */
-  sendInput(request: SendInputRequest, caller: Caller, done: Done<SendInputResponse>): void {
-    checkQualified(request.mailbox, 'mailbox');
-    this.authorizeChange(request, caller, (error, mailbox) => {
-      if (error) done(error, undefined);
-      else if (mailbox === undefined) done(taskNotFound(request), undefined);
-      else
-        sendInputAs(caller, this.broker.inputs, request).then(
-          (response) => done(undefined, response),
-          (thrown: unknown) => done(toHubError(thrown), undefined),
-        );
+  /** See `Client.sendInput`. */
+  sendInput(
+    request: SendInputRequest,
+    caller: Caller,
+    done: Done<SendInputResponse>,
+    given?: Standing,
+  ): void {
+    const { mailbox } = request;
+    checkQualified(mailbox, 'mailbox');
+    const permissions = caller.currentPermissions();
+    const send = (standing: Standing): void =>
+      void sendInputAs(caller, this.broker.inputs, request, standing).then(
+        (response) => done(undefined, response),
+        (thrown: unknown) => done(toHubError(thrown), undefined),
+      );
+    if (given ?? !permissions.limited) return send(given ?? {});
+    this.findToChange(request, caller, (error, view) => {
+      if (error) return done(error, undefined);
+      const standing = standingOf(permissions, { mailbox, requester: view?.requester ?? '' });
+      if (view ?? !standing.lacksManage) send(standing);
+      else done(taskNotFound(request), undefined);
     });
   }
 
   /**
-   * Checks that the caller may cancel or answer a task. `done` gets the mailbox of the task, or `undefined` if there is
+   * Checks that the caller may cancel a task. `done` gets the mailbox of the task, or `undefined` if there is
    * no such task for the caller. The error is `permission` if the caller may not know whether there is one.
    */
   authorizeChange(
@@ -131,12 +146,23 @@ export class TaskLookup {
     const permissions = caller.currentPermissions();
     if (mailbox !== '' && (!permissions.limited || mayChangeTask(permissions, { mailbox, requester: '' })))
       return done(undefined, mailbox);
+    this.findToChange({ mailbox, taskId }, caller, (error, view) =>
+      error ? done(error, undefined) : done(undefined, view?.mailbox),
+    );
+  }
+
+  private findToChange(
+    { mailbox, taskId }: Pick<CancelCall, 'mailbox' | 'taskId'>,
+    caller: Caller,
+    done: Done<TaskView | undefined>,
+  ): void {
+    const permissions = caller.currentPermissions();
     const request = create(GetTaskRequestSchema, { taskId, mailbox });
     const isAllowed = (view: TaskView): boolean =>
       mayChangeTask(permissions, view) || isKnownEnd(permissions, view);
     this.find(request, caller, isAllowed, (error, response) => {
       if (error) return done(error, undefined);
-      if (response.task) return done(undefined, response.task.mailbox);
+      if (response.task) return done(undefined, response.task);
       if (mailbox === '' || permissions.mayPublishTo(mailbox)) return done(undefined, undefined);
       respondIfAllowed(
         () =>
@@ -168,6 +194,7 @@ export class TaskLookup {
 export function redact(view: TaskView, permissions: Permissions): TaskView {
   if (!permissions.limited) return view;
   if (!permissions.may({ verb: 'admin', resource: 'listAgents' })) view.sessionId = '';
+  redactView(view, readerOf(permissions, view.mailbox, view.requester));
   if (mayReadOutput(permissions, view.mailbox, view.requester)) return view;
   view.question &&= create(QuestionSchema, {
     atMs: view.question.atMs,

@@ -2,7 +2,6 @@ import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import type { LeaseClaim } from '../../broker/tasks/lease-rpc.ts';
-import { taskNotFound } from '../../broker/tasks/views.ts';
 import { checkQualified } from '../../core/namespace.ts';
 import { promised, succeeded } from '../../std/done.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -10,8 +9,8 @@ import { ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts
 import type { EventPage } from '../../wire/native/streams/event-page.ts';
 import { joinPages, livePage, PAGE_BYTES } from '../../wire/native/streams/event-page.ts';
 import { leaseClaimOf } from '../sessions/lease-claim.ts';
+import { auditedTask } from './answers.ts';
 import type { TaskEvents } from './events.ts';
-import type { TaskLookup } from './lookup.ts';
 
 /** Limits the duration of one call, because each page may need a blob. */
 const MAX_JOINED_PAGES = 16;
@@ -20,12 +19,10 @@ const MAX_JOINED_PAGES = 16;
 export class TaskSteps {
   private readonly broker: Broker;
   private readonly events: TaskEvents;
-  private readonly lookup: TaskLookup;
 
-  constructor(broker: Broker, events: TaskEvents, lookup: TaskLookup) {
+  constructor(broker: Broker, events: TaskEvents) {
     this.broker = broker;
     this.events = events;
-    this.lookup = lookup;
   }
 
   /** See `Client.readJournal`. The mailbox is not qualified. */
@@ -64,11 +61,9 @@ export class TaskSteps {
   /** See `Client.wakeTask`. */
   async wake(request: pb.WakeTaskRequest, caller: Caller): Promise<void> {
     checkQualified(request.mailbox, 'mailbox');
-    const mailbox = await promised<string | undefined>((done) =>
-      this.lookup.authorizeChange(request, caller, done),
-    );
-    if (mailbox === undefined) throw taskNotFound(request);
-    await succeeded((done) => this.broker.waker.wake({ mailbox, id: request.taskId }, done));
+    const { mailbox, taskId: id } = request;
+    caller.require({ verb: 'manage', resource: mailbox }, 'mailbox', auditedTask(request));
+    await succeeded((done) => this.broker.waker.wake({ mailbox, id }, done));
   }
 
   /** Little remains of a page of tokens, so one response has several pages. */

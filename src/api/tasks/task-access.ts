@@ -1,5 +1,6 @@
 import type { Caller } from '../../auth/access-control.ts';
 import type { Permissions } from '../../auth/policy/permissions.ts';
+import type { Standing } from '../../core/answerers.ts';
 import { BROADCAST, replyMailbox } from '../../core/mailbox-name.ts';
 
 /** The qualified names of a task, or of a filter for tasks. '' means none. */
@@ -16,9 +17,21 @@ export function isRequestedBy(
   return requester !== '' && permissions.may({ verb: 'be', resource: requester });
 }
 
-/** Whether the principal may cancel a task, and answer its question. */
+/** Whether the principal may cancel a task. It may also answer the questions that admit its {@link standingOf}. */
 export function mayChangeTask(permissions: Permissions, task: TaskNames): boolean {
   return isRequestedBy(permissions, task) || permissions.may({ verb: 'manage', resource: task.mailbox });
+}
+
+/** What the policy withholds from the principal, for the questions of a task. */
+export function standingOf(permissions: Permissions, task: TaskNames): Standing {
+  if (!permissions.limited) return {};
+  const manages = permissions.may({ verb: 'manage', resource: task.mailbox });
+  return {
+    lacksManage: !manages,
+    // A task without a requester, such as the turn of a chat, is represented by its managers.
+    isNotRequester: task.requester === '' ? !manages : !isRequestedBy(permissions, task),
+    managesAsAgent: manages && !permissions.hasManageRule(task.mailbox),
+  };
 }
 
 /** Audits and throws `permission` unless the caller may act as the requester of a filter, or read its mailbox. */

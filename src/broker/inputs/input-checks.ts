@@ -13,7 +13,14 @@ const MAX_USER_BYTES = 512;
 export function inputRefusal(request: SendInputRequest, level: number): HubError | undefined {
   if (Buffer.byteLength(request.inputId) > MAX_ID_BYTES)
     return invalid('input_id', `must have at most ${MAX_ID_BYTES} bytes`);
-  return nameRefusal(request, level) ?? userRefusal(request, level);
+  return nameRefusal(request, level) ?? userRefusal(request, level) ?? requesterRefusal(request, level);
+}
+
+/** A lower level stores no answerers, so no question names the requester, and no sender, so a wait would take the input. */
+function requesterRefusal({ sender }: SendInputRequest, level: number): HubError | undefined {
+  return sender?.lacksManage
+    ? featureRefusal(level, SENDER_LEVEL, 'an input of a caller without "manage"')
+    : undefined;
 }
 
 function nameRefusal({ name, questionNumber }: SendInputRequest, level: number): HubError | undefined {

@@ -14,6 +14,7 @@ import { streamOfRecord } from '../../wire/native/streams/event-page.ts';
 import { findInput } from '../../wire/native/streams/stream-events.ts';
 import { decodeLedger } from '../../wire/records/tree-ledger.ts';
 import { StorageWait } from '../owner/offload/storage-wait.ts';
+import { AskedQuestions } from '../owner/streams/asked-questions.ts';
 import type { Owner } from '../owner/owner.ts';
 import { parentOf } from '../owner/tasks/task-fields.ts';
 import { notWaiting } from '../owner/tasks/waits.ts';
@@ -105,13 +106,14 @@ export class Inputs {
 
   /**
    * `isCurrent` says that the owner has read its log to the end since the call arrived. `checkedInputs` is the
-   * number of inputs that are known to have other ids.
+   * number of inputs that are known to have other ids. `asked` has the events that were read for an answer without a number.
    */
   private sendLocally(
     call: TaskCall<Input>,
     done: Done<TaskResponse<SendInputResponse>>,
     isCurrent = false,
     checkedInputs = 0,
+    asked = namesNoQuestion(call.argument) ? new AskedQuestions() : undefined,
   ): void {
     const found = call.find();
     if (!found || !('slot' in found))
@@ -144,7 +146,7 @@ export class Inputs {
         if (error && error.code !== 'corrupt') return done(error, undefined);
         const earlier = duplicateIn(whole, input.inputId);
         if (earlier) respondToRepeat(earlier);
-        else this.sendLocally(call, done, isCurrent, storedInputs);
+        else this.sendLocally(call, done, isCurrent, storedInputs, asked);
       });
     const duplicate = duplicateIn(stream, input.inputId);
     if (duplicate) return respondToRepeat(duplicate);
@@ -154,11 +156,18 @@ export class Inputs {
       return owner.settled(() =>
         respondToRepeat(create(SendInputResponseSchema, { number: early.number, duplicate: true })),
       );
+    if (asked && stream && asked.count < stream.count)
+      return owner.offload.contents.loadEvents(slot, asked.count, (error, events) => {
+        if (error && error.code !== 'corrupt') return done(error, undefined);
+        if (events) asked.read(events);
+        else asked.skipTo(stream.count);
+        this.sendLocally(call, done, isCurrent, checkedInputs, asked);
+      });
     try {
       if (input.refusal) throw input.refusal;
-      const route = subtaskRoute(owner, slot, input);
+      const route = subtaskRoute(owner, slot, input, asked);
       if (route) return owner.settled(() => this.passOn(route, onValue(done, respond)));
-      const number = owner.tasks.waits.answer(slot, input, this.clock.now());
+      const number = owner.tasks.waits.answer(slot, input, this.clock.now(), asked);
       owner.settled(() => respond(create(SendInputResponseSchema, { number })));
     } catch (error) {
       // Unlike a worker, the sender may not try again by itself.
@@ -169,7 +178,7 @@ export class Inputs {
       if (isCurrent) return done(toHubError(error), undefined);
       // A refusal is final, and this owner may have been replaced by one that has suspended the task.
       waitForAllEnds([owner], (logError) =>
-        logError ? done(logError, undefined) : this.sendLocally(call, done, true),
+        logError ? done(logError, undefined) : this.sendLocally(call, done, true, 0, asked),
       );
     }
   }
@@ -180,6 +189,10 @@ export class Inputs {
     if (!header && this.router.options.cluster.level < SENDER_LEVEL) return { ...input, sender: undefined };
     return input;
   }
+}
+
+function namesNoQuestion(input: Input): boolean {
+  return input.questionNumber === 0 && input.name === '' && !('tree' in input);
 }
 
 /** Reads events that include the one with this number, unless the task has ended. */
@@ -195,14 +208,19 @@ function untakenInputs(call: TaskCall<Input>): JournalSummary['earlyInputs'] {
 }
 
 /** The route of an input that is for a descendant of the task. @throws HubError `precondition` if it has no question. */
-function subtaskRoute({ state, queues, trees }: Owner, slot: number, input: Input): AnswerRoute | undefined {
+function subtaskRoute(
+  { state, queues, trees }: Owner,
+  slot: number,
+  input: Input,
+  asked: AskedQuestions | undefined,
+): AnswerRoute | undefined {
   if ('tree' in input) {
     // The id may belong to another task by now, such as the next run of the sub-task.
     if (input.questionNumber !== 0 && isInTree(parentOf(state, slot), input.tree)) return undefined;
     throw notWaiting('has closed that question');
   }
   const isLive = !queues.leaseTable.hasEnded(slot);
-  if (isLive && input.name === '') trees.questions.route(slot, input);
+  if (isLive && input.name === '') trees.questions.route(slot, input, asked);
   return routeOf(trees.writer.ledgerOf(slot), input, isLive);
 }
 

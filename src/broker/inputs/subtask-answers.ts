@@ -1,4 +1,5 @@
 import { create } from '@bufbuild/protobuf';
+import { throughRoot } from '../../core/answerers.ts';
 import { namespaceOf, qualified } from '../../core/namespace.ts';
 import type { TreeLedger } from '../../core/shard/tree-ledger.ts';
 import { inputHash } from '../../core/shard/tree-ledger.ts';
@@ -70,6 +71,7 @@ export function routeOf(
     inputId: `root-${hash.toString(16).padStart(16, '0')}`,
     questionNumber: isOpen && request.name === '' ? (node.questionNumber ?? 0) : 0,
     name: '',
+    sender: request.sender && throughRoot(request.sender),
     tree: { root: { mailbox: request.mailbox, id: request.taskId }, replays: node.replays ?? 0 },
   };
   return { answer, task: { mailbox: node.mailbox, id: node.id }, event };

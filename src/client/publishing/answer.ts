@@ -1,4 +1,5 @@
 import { create } from '@bufbuild/protobuf';
+import { asksForNumber, withNumberAdvice } from '../../core/question-number.ts';
 import { Broker, SendInputRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { checkOptionNames, count, name, optionNames } from '../checks.ts';
 import { requiredName } from '../steps/values.ts';
@@ -14,8 +15,8 @@ export interface AnswerOptions {
   /** The idempotency key of the input within its task: sending it again has no effect. Default: a generated id. */
   readonly id?: string | undefined;
   /**
-   * The event number of the question, which may be that of a descendant. If set, the input is refused while the task
-   * waits for another answer. Default: the task's own question, or else the only open question of its descendants.
+   * The event number of the question, which may be that of a descendant. The input counts only for that question.
+   * Without it and a `name`, the input is refused if the task has had another question.
    */
   readonly question?: number | undefined;
   /** Sends the input to `context.receive` with this name. The task keeps the input until its handler receives it. */
@@ -60,6 +61,12 @@ export async function sendInput(
     throw new UnsupportedError(
       'onBehalfOf needs feature level 5; upgrade all brokers, and raise cluster.featureLevel if it is set',
     );
-  const { number, duplicate } = await callWithRetries(Broker.method.sendInput, request, deps);
+  const { number, duplicate } = await callWithRetries(Broker.method.sendInput, request, deps).catch(
+    (error: unknown) => {
+      throw request.questionNumber === 0 && asksForNumber(error)
+        ? withNumberAdvice(error, 'in the option `question`')
+        : error;
+    },
+  );
   return { number, duplicate: duplicate && Boolean(options.id) };
 }

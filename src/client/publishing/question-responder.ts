@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import { sleep } from '../../std/clock.ts';
-import { toHubError, unless } from '../../std/errors.ts';
+import { HubError, toHubError, unless } from '../../std/errors.ts';
 import { Broker, GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { callWithRetries } from '../connection/retried-call.ts';
 import { sendInput } from './answer.ts';
@@ -77,11 +77,12 @@ export class QuestionResponder {
     await this.whileOpen(() => sendInput(this.task, content, options, this.deps));
   }
 
-  private async isAnswerer({ answerers }: QuestionEvent): Promise<boolean> {
-    if (answerers === undefined) return true;
+  /** @throws HubError `permission` if the question names nobody else, so that the request might wait forever. */
+  private async isAnswerer({ answerers = ['*'] }: QuestionEvent): Promise<boolean> {
     const { mailbox, id: taskId } = this.task;
     const request = create(GetTaskRequestSchema, { mailbox, taskId, answerers: [...answerers] });
     const found = await this.whileOpen(() => callWithRetries(Broker.method.getTask, request, this.deps));
+    if (found?.answerRefusal) throw new HubError('permission', found.answerRefusal, { field: 'answerers' });
     return found?.isAnswerer === true;
   }
 

@@ -38,7 +38,8 @@ export interface RequestOptions extends PublishOptions {
   readonly onProgress?: ((progress: TaskProgress) => unknown) | undefined;
   /**
    * Called with each question of the task or of a descendant, one at a time. The return value is the answer. An error
-   * rejects the request, and cancels the task unless its result is kept.
+   * rejects the request, and cancels the task unless its result is kept. Under a policy, a question without
+   * answerers is such an error, unless the caller has `manage`.
    */
   readonly onQuestion?: QuestionHandler | undefined;
 }

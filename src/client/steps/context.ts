@@ -107,10 +107,11 @@ export interface StepOptions extends StepDefaults {
   readonly [OWN_OUTPUT]?: boolean | undefined;
 }
 
-interface SenderOptions {
+/** Options of `context.suspend`, and of each wait that takes an input. */
+export interface SenderOptions {
   /**
-   * Who may answer: patterns like the `who` of an access rule, such as `group:clerks`. A pattern that begins with `!`
-   * excludes. Needs feature level 5. Default: everyone whom the policy allows it, including the requester.
+   * Who may answer: `requester`, or patterns like the `who` of an access rule, such as `group:clerks`. A pattern that begins
+   * with `!` excludes. Needs feature level 5. Default: whoever has `manage` on the mailbox; without a policy, every agent.
    */
   readonly answerers?: readonly string[] | undefined;
 }

@@ -94,7 +94,8 @@ export class Driver {
     if (task.state !== 'suspended' && (id === '' || realClock.elapsed() - sinceMs < PATIENCE_MS)) return true;
     const wait = (await unless(OUTDATED, this.hub.steps(task)))?.findLast((step) => step.id === id);
     if ((id !== '' && wait?.state !== 'waiting') || !unsent.delete(id)) return true;
-    const target = inputName === '' ? { question: wait?.number } : { name: inputName };
+    const target =
+      inputName === '' ? { question: id === '' ? task.question?.number : wait?.number } : { name: inputName };
     const given: unknown = await value;
     const [content, onBehalfOf] = given instanceof OnBehalfOf ? [given.value, given.user] : [given];
     await unless(OUTDATED, this.hub.answer(task, content as Payload, { ...target, onBehalfOf })).catch(

@@ -1,4 +1,5 @@
 import { fail } from 'node:assert';
+import { REQUESTER_OR_MANAGER } from '../../core/answerers.ts';
 import type { Idle, Suspension } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { WaitOpened } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
@@ -70,9 +71,11 @@ export class ScriptedWaits {
     this.unsent.delete(id);
   }
 
-  /** @throws AssertionError if nothing could continue the task. */
-  suspending({ idle, question }: Suspension, nowMs: number): void {
-    if (!idle) this.assign({ id: '', question, inputName: '', answerers: [] }, nowMs);
+  /** Removes the answerers, so that the harness can answer. @throws AssertionError if nothing could continue the task. */
+  suspending(suspension: Suspension, nowMs: number): void {
+    const { idle, question, admitsRequester } = suspension;
+    const answerers = admitsRequester ? [...REQUESTER_OR_MANAGER] : suspension.answerers.splice(0);
+    if (!idle) this.assign({ id: '', question, inputName: '', answerers }, nowMs);
     this.idle = idle ?? { waits: [''], subtasks: [] };
     const waits = this.idle.waits.map((id) => this.unanswered.get(id));
     if (waits[0] && this.idle.subtasks.length === 0 && waits.every((wait) => wait?.hasTimeout === false))

@@ -76,6 +76,11 @@ export function shownWait({ waits }: WithWaits): TaskWait | undefined {
   return waits?.find(({ isShown }) => isShown);
 }
 
+/** The number by which readers know the question of a wait. */
+export function shownNumberOf({ questionNumbers, number }: TaskWait): number {
+  return questionNumbers.at(-1) ?? number;
+}
+
 /** The task's only open wait, if that is a question for a person which readers have not seen. */
 export function loneUnseenAsk(journal: WithWaits): TaskWait | undefined {
   const [wait, other] = openWaits(journal);

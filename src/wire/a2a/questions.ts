@@ -15,6 +15,16 @@ export interface OpenQuestion {
   readonly number: number;
   /** Whether the answer must be the content of a message's part, even if the task's worker speaks A2A. */
   readonly wantsPlainAnswer: boolean;
+  /** If so, it is no turn of a conversation, and an answer counts only if its sender has seen it. */
+  readonly hasSchema: boolean;
+}
+
+/** How the sender of a message passes the number of a question. */
+export const NUMBER_ADVICE = `in the metadata of the message, as ${QUESTION_KEY}`;
+
+/** Whether the value of {@link QUESTION_KEY} can be the number of an event. */
+export function isQuestionNumber(value: unknown): value is number {
+  return typeof value === 'number' && Number.isInteger(value) && value > 0 && value < 2 ** 32;
 }
 
 /** What A2A has no fields for. `undefined` for the question of a plain suspension. */

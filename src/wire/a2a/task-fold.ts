@@ -194,8 +194,9 @@ export class TaskFold {
     else this.#questions.delete(this.#ownQuestion);
     this.#ownQuestion = number;
     const asked = withMetadata(message, questionMetadata(number, question));
+    const hasSchema = schema !== '';
     this.#open(
-      { number, wantsPlainAnswer: schema !== '', state, message: asked, metadata: response?.metadata },
+      { number, wantsPlainAnswer: hasSchema, hasSchema, state, message: asked, metadata: response?.metadata },
       atMs,
     );
   }
@@ -206,7 +207,8 @@ export class TaskFold {
     const number = (this.lastSubtaskQuestion = this.count);
     const plain = question.content && this.#agentMessage(partOf(question.content));
     const message = withMetadata(plain, questionMetadata(number, question, subtask));
-    this.#open({ number, wantsPlainAnswer: true, state: INPUT_REQUIRED, message }, question.atMs);
+    const hasSchema = question.schema !== '';
+    this.#open({ number, wantsPlainAnswer: true, hasSchema, state: INPUT_REQUIRED, message }, question.atMs);
   }
 
   #open(question: QuestionStatus, atMs: bigint): void {

@@ -12,7 +12,10 @@ export class SenderTable {
   /** The position of a sender from 1, or 0 for an unknown sender. */
   add(sender: Sender | undefined): number {
     if (!sender) return 0;
-    const key = [sender.name, sender.hasUnknownGroups, ...sender.groups].join('\n');
+    const flags = [sender.hasUnknownGroups, sender.lacksManage, sender.isNotRequester].map((is) =>
+      is ? 1 : 0,
+    );
+    const key = [sender.name, flags.join(''), ...sender.groups].join('\n');
     if (!this.positions.has(key)) {
       this.positions.set(key, this.senders.push(plainSender(sender)));
       this.bytes += Buffer.byteLength(key) + sender.groups.length;

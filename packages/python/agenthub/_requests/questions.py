@@ -55,19 +55,30 @@ def send_input(link: Link, request: broker_pb2.SendInputRequest) -> InputAck:
         if not link.has_replay_level:
             message = "on_behalf_of needs feature level 5: upgrade all brokers, and see cluster.featureLevel"
             raise HubError(message, grpc.StatusCode.FAILED_PRECONDITION)
-    response = link.call(lambda: link.broker.SendInput, request, feature="questions")
+    try:
+        response = link.call(lambda: link.broker.SendInput, request, feature="questions")
+    except HubError as error:
+        if request.question_number or error.field != "question_number":
+            raise
+        raise HubError(f"{error}; pass the number in the argument `question`", error.code, error.field) from None
     return InputAck(response.number, response.duplicate)
 
 
-def is_answerer(link: Link, mailbox: str, task_id: str, question: QuestionEvent) -> bool:
-    """Whether the caller is among those who may answer a question of the task or of a descendant. May block."""
-    request = broker_pb2.GetTaskRequest(mailbox=mailbox, task_id=task_id, answerers=question.answerers)
+def check_answerer(
+    link: Link, mailbox: str, task_id: str, question: QuestionEvent, *, for_end_user: bool = False
+) -> broker_pb2.GetTaskResponse:
+    """Asks whether the caller may answer a question of the task or of a descendant. Blocks."""
+    answerers = question.answerers or ["*"]
+    request = broker_pb2.GetTaskRequest(
+        mailbox=mailbox, task_id=task_id, answerers=answerers, for_end_user=for_end_user
+    )
     try:
-        return not question.answerers or bool(link.call(lambda: link.broker.GetTask, request).is_answerer)
+        response: broker_pb2.GetTaskResponse = link.call(lambda: link.broker.GetTask, request)
     except HubError as error:
         if error.code != grpc.StatusCode.NOT_FOUND:
             raise
-        return False
+        return broker_pb2.GetTaskResponse()
+    return response
 
 
 class QuestionCallback:
@@ -130,7 +141,7 @@ class QuestionCallback:
         try:
             if outlast_outages(request, partial(self._is_open, question)):
                 self._questions.note_answer(question)
-                if outlast_outages(request, partial(is_answerer, self._link, self._task.to, self._task.id, question)):
+                if outlast_outages(request, partial(self._may_answer, question)):
                     outlast_outages(request, partial(self._send, question, self._ask(request, question)))
         except BaseException as error:  # noqa: BLE001 - also `sys.exit()` and `job.suspend`; the request raises it.
             request.end(error)
@@ -140,6 +151,13 @@ class QuestionCallback:
         found = browse.get_task(self._link, broker_pb2.GetTaskRequest(mailbox=self._task.to, task_id=self._task.id))
         asked = (found.question, *found.subtask_questions) if found else ()
         return any(each and identity_of(each) == identity_of(question) for each in asked)
+
+    def _may_answer(self, question: QuestionEvent) -> bool:
+        """Raises HubError if the question names nobody else, because the request might wait forever."""
+        found = check_answerer(self._link, self._task.to, self._task.id, question)
+        if found.answer_refusal:
+            raise HubError(found.answer_refusal, grpc.StatusCode.PERMISSION_DENIED, "answerers")
+        return found.is_answerer
 
     def _ask(self, request: OpenRequest, question: QuestionEvent) -> object:
         request.begin_question(question)

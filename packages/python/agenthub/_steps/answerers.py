@@ -10,6 +10,7 @@ Answerers = Collection[str] | None
 MAX_PATTERNS = 32
 MAX_PATTERN_BYTES = 512
 PATTERN = re.compile(
+    r"requester|"
     r"!?(\*|loopback|anonymous|(group|token|jwt|serviceaccount|cert|task-token):[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+)"
 )
 
@@ -22,13 +23,19 @@ def checked_answerers(given: object) -> list[str]:
         raise StepMisuse(f"answerers must have at most {MAX_PATTERNS} patterns; name a group")
     for pattern in given:
         if not isinstance(pattern, str) or not PATTERN.fullmatch(pattern):
-            examples = "group:clerks, token:payments or jwt:*@example.org"
+            examples = "requester, group:clerks, token:payments or jwt:*@example.org"
             raise StepMisuse(f"answerers must have patterns such as {examples}, not {pattern!r:.100}")
         if len(pattern.encode()) > MAX_PATTERN_BYTES:
             raise StepMisuse(f"answerers must have patterns of at most {MAX_PATTERN_BYTES} bytes")
     if all(pattern.startswith("!") for pattern in given):
         raise StepMisuse("answerers must name someone who may answer, such as group:clerks or *")
     return list(given)
+
+
+def require_answerers_level(has_replay_level: bool) -> None:
+    """Raises StepMisuse if a broker could drop the answerers of a suspension."""
+    if not has_replay_level:
+        raise StepMisuse("answerers need feature level 5: upgrade all brokers, and see cluster.featureLevel")
 
 
 def have_changed(recorded: Collection[str], required: Collection[str]) -> bool:

@@ -16,6 +16,7 @@ from agenthub._payloads.values import encode
 from agenthub._requests.publishing import PublishAck
 from agenthub._requests.questions import OnQuestion
 from agenthub._requests.request import OnProgress, Request, TypedRequest
+from agenthub._steps.answerers import Answerers, checked_answerers, require_answerers_level
 from agenthub._steps.warnings import describe_call
 from agenthub._tasks.answers import Input
 from agenthub._tasks.content import Content
@@ -275,18 +276,21 @@ class Job(StepMethods):
         self._store_version()
         return self._output.save(content)
 
-    def suspend(self, question: object, state: object = None) -> NoReturn:
+    def suspend(self, question: object, state: object = None, *, answerers: Answerers = None) -> NoReturn:
         """Ends the handler, and suspends the task until the question is answered. That uses no attempt.
 
         Any worker then gets the task again, with `state` and `inputs`. Without a `state`, the saved state stays. The
         call raises `Suspended`; the task is suspended even if the handler catches that and returns. Unlike `ask`,
-        it never returns, and the handler must find its position from `state`.
+        it never returns, and the handler must find its position from `state`. `answerers` is as in `ask`.
         """
         if self._has_returned:
             self._output.check_open("suspend()")
         suspension = session_pb2.Suspension(
             question=self._encode(question, "question"), state=None if state is None else self._encode(state, "state")
         )
+        if answerers is not None:
+            suspension.answerers[:] = checked_answerers(answerers)
+            require_answerers_level(self._session.link.has_replay_level)
         check_suspension(self._session.link, suspension)
         self._store_version()
         if self._run:

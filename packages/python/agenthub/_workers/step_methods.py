@@ -205,8 +205,9 @@ class StepMethods:
         `answer` is the type of the answer, or a JSON Schema. The question carries the schema, and the broker refuses
         other answers. Raises `AnswerTimeout` after `timeout_s`. Cancelling the call withdraws the question.
 
-        `answerers` says who may answer, with patterns like the `who` of an access rule, such as `group:clerks`. A pattern
-        that begins with `!` excludes. By default, the requester may answer too. `with_sender` returns an `Answered`.
+        `answerers` says who may answer: `requester`, or patterns like the `who` of an access rule, such as `group:clerks`.
+        A pattern that begins with `!` excludes. The default is whoever has `manage` on the mailbox, or every agent if
+        there is no policy. `with_sender` returns an `Answered`.
         """
         return waits.ask(self._open_run(), question, answer, timeout_s, answerers, with_sender=with_sender)
 

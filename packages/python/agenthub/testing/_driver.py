@@ -109,7 +109,8 @@ class Driver:
         try:
             numbers = {step.id: step.number for step in self._hub.steps(*key).result() if step.state == "waiting"}
             if (not wait_id or wait_id in numbers) and waits.take(wait_id):
-                question = 0 if reply.input_name else numbers.get(wait_id, 0)
+                shown = task.question.number if task.question else 0
+                question = 0 if reply.input_name else numbers[wait_id] if wait_id else shown
                 given = reply.value if isinstance(reply.value, OnBehalfOf) else OnBehalfOf("", reply.value)
                 self._hub.answer(
                     *key, given.value, question=question, name=reply.input_name or None, on_behalf_of=given.user

@@ -110,6 +110,9 @@ class ScriptedWaits:
             self._assign(wait_id, suspension, suspension.timeout_ms > 0, now_s)
         else:
             self._sleeps[wait_id] = now_s
+        if not wait_id:
+            # So that the harness can answer.
+            suspension.ClearField("answerers")
         if wait_id in self._unsent:
             suspension.timeout_ms = 0
         elif wait_id in self._timing_out:

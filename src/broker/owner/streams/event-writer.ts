@@ -441,7 +441,7 @@ export class EventWriter {
       this.options.logger.warn(
         { mailbox: shard.mailboxes.name(shard.tasks.mailbox[slot]!) },
         kind === 'input'
-          ? 'an input has not passed the check against the schema of its wait'
+          ? 'an input has not passed the checks of its wait; see the warnings of its task'
           : "the broker does not check some keywords of an answer's schema",
       );
   }

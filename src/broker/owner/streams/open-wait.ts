@@ -3,7 +3,13 @@ import type { StateView } from '../../../core/shard/state-view.ts';
 import type { TaskStream } from '../../../core/shard/task-streams.ts';
 import { State } from '../../../core/shard/task-table.ts';
 import type { TaskWait } from '../../../core/shard/task-waits.ts';
-import { loneUnseenAsk, nextTimeOf, openWaits, shownWait } from '../../../core/shard/task-waits.ts';
+import {
+  loneUnseenAsk,
+  nextTimeOf,
+  openWaits,
+  shownNumberOf,
+  shownWait,
+} from '../../../core/shard/task-waits.ts';
 import type { Question, StreamEvent, Wait } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { QuestionSchema } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { decodeEvents } from '../../../wire/native/streams/stream-events.ts';
@@ -34,7 +40,7 @@ export function questionOfRun(
   if (!stream || tasks.state[slot] === State.dead || now < suspensionExpectedBy(stream)) return undefined;
   const wait = shownWait(stream.journal) ?? openWaits(stream.journal).find(({ kind }) => kind === 'ask');
   const question = wait && questionIn(stream, wait);
-  return question && { question, number: wait.questionNumbers.at(-1) ?? wait.number };
+  return question && { question, number: shownNumberOf(wait) };
 }
 
 /** If a question is the handler's only pending call: by when a suspension should show it, in Unix milliseconds. Otherwise 0. */

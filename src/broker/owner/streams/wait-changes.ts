@@ -1,5 +1,5 @@
 /** Opens and ends the waits of a journal with replay version 2. Each function only changes the batch. */
-import { inputsFor } from '../../../core/shard/early-inputs.ts';
+import type { Sender } from '../../../core/answerers.ts';
 import type { EarlyInput, TaskWait, WaitEnd } from '../../../core/shard/task-waits.ts';
 import { afterTimer, isOpen, openWaits } from '../../../core/shard/task-waits.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
@@ -7,7 +7,7 @@ import type { WaitOpened } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { waitEndedOf, waitKindOf } from '../../../wire/records/task-waits.ts';
 import type { EventBatch, SentInput } from './event-batch.ts';
 import { hasRoomForSender } from './wait-limits.ts';
-import { admitSchema, takeMatching } from './wait-schemas.ts';
+import { admitSchema, arrivedFor, takeMatching } from './wait-schemas.ts';
 
 /** Opens a wait, which replaces an earlier one with its id. The wait ends at once if its input has arrived. */
 export function openWait(batch: EventBatch, opened: WaitOpened, now: number): void {
@@ -16,7 +16,7 @@ export function openWait(batch: EventBatch, opened: WaitOpened, now: number): vo
   const earlier = findWait(batch, id);
   if (earlier && isOpen(earlier)) endWait(batch, earlier, 'withdrawn', now);
   const kind = waitKindOf(opened.kind);
-  const arrived = inputsFor(batch.journal.earlyInputs, opened);
+  const arrived = arrivedFor(batch, opened);
   const taken =
     arrived.length > 0 ? takeMatching(batch, arrived, opened.schema, kind === 'take' ? Infinity : 1) : [];
   const kept = new Set([...taken, ...batch.journal.earlyInputs].map(({ number }) => number));
@@ -62,7 +62,7 @@ export function answerWait(batch: EventBatch, wait: TaskWait, input: SentInput, 
   batch.add(wait.isShown ? { case: 'input', value } : { case: 'earlyInput', value });
   const number = batch.count;
   // After a withdrawal, a later wait checks the sender of a named input again.
-  const sender = wait.inputName !== '' && hasRoomForSender(batch.journal, input.sender) && input.sender;
+  const sender = wait.inputName !== '' && keptSender(batch, input.sender);
   endWait(batch, wait, 'input', now, [
     { name: wait.inputName, id: input.id, number, ...(sender && { sender }) },
   ]);
@@ -88,12 +88,17 @@ export function endWait(
 }
 
 function takeReturnedInput(batch: EventBatch, wait: TaskWait, now: number): void {
-  const { earlyInputs } = batch.journal;
-  const arrived = inputsFor(earlyInputs, wait);
+  const arrived = arrivedFor(batch, wait);
   if (arrived.length === 0) return;
   const schema = batch.schemas?.get(wait.number) ?? batch.checks.schema(batch.slot, wait.number);
   const taken = takeMatching(batch, arrived, schema, 1);
   if (taken.length > 0) endWait(batch, wait, 'input', now, taken);
+}
+
+/** Without room for its groups, a sender is kept only if an unknown one could answer more. */
+function keptSender({ journal }: EventBatch, sender: Sender | undefined): Sender | undefined {
+  if (hasRoomForSender(journal, sender)) return sender;
+  return sender?.lacksManage ? { ...sender, groups: [], hasUnknownGroups: true } : undefined;
 }
 
 function findWait({ waits }: EventBatch, id: string): TaskWait | undefined {

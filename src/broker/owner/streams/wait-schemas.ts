@@ -1,6 +1,7 @@
-/** Applies the schema of a wait to a batch, in both replay versions. */
-import { withoutTaken } from '../../../core/shard/early-inputs.ts';
-import type { EarlyInput } from '../../../core/shard/task-waits.ts';
+/** Applies the schema and the answerers of a wait to a batch, in both replay versions. */
+import { standingRefusal } from '../../../core/answerers.ts';
+import { inputsFor, withoutTaken } from '../../../core/shard/early-inputs.ts';
+import type { EarlyInput, TaskWait } from '../../../core/shard/task-waits.ts';
 import { textAsJson } from '../../../wire/native/streams/taken-content.ts';
 import type { Validation } from './answer-check.ts';
 import { uncheckedKeywords } from './answer-check.ts';
@@ -12,6 +13,19 @@ export function admitSchema(batch: EventBatch, schema: string): void {
   if (unchecked.length === 0) return;
   const message = `the broker does not check these keywords of an answer's schema, so correct them or check the answer in the handler: ${unchecked.join(', ')}`;
   batch.notify({ kind: 'schema', message });
+}
+
+/** The early inputs that a wait may take. Warns if it leaves one because its sender is only the requester. */
+export function arrivedFor(batch: EventBatch, wait: Pick<TaskWait, 'inputName' | 'answerers'>): EarlyInput[] {
+  const { earlyInputs } = batch.journal;
+  for (const { name, number, sender } of earlyInputs) {
+    const why = name === wait.inputName && standingRefusal(wait.answerers, sender);
+    if (!why) continue;
+    const message = `a wait has left the requester's early input (event ${number}); ${why}`;
+    batch.notify({ kind: 'input', message });
+    break;
+  }
+  return inputsFor(earlyInputs, wait);
 }
 
 /** Takes the first `count` of these early inputs that match the schema. Drops the others before them, with a warning. */

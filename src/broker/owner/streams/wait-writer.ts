@@ -1,5 +1,5 @@
 import { create, toBinary } from '@bufbuild/protobuf';
-import { inputsFor } from '../../../core/shard/early-inputs.ts';
+import { REQUESTER_OR_MANAGER } from '../../../core/answerers.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { TaskWait } from '../../../core/shard/task-waits.ts';
 import { invalid } from '../../../std/errors.ts';
@@ -23,7 +23,7 @@ import type { StreamQuota } from './stream-quota.ts';
 import { answerWait, endDueWaits, endWait } from './wait-changes.ts';
 import { checkEarlyCount, checkEarlyInputRoom, checkInputCount } from './wait-limits.ts';
 import type { WaitQuestions } from './wait-questions.ts';
-import { admitSchema, eventForVersion1, takeMatching } from './wait-schemas.ts';
+import { admitSchema, arrivedFor, eventForVersion1, takeMatching } from './wait-schemas.ts';
 
 /** Options of {@link WaitWriter}. */
 export interface WaitWriterOptions {
@@ -45,10 +45,12 @@ export class WaitWriter {
   }
 
   /** Appends the holder's question or wait, and saves its state. Throws like `EventWriter.write`. */
-  suspension(slot: number, holder: Holder, suspension: Suspension, now: number): WrittenWait {
-    const { events, leaseTable } = this.options;
-    checkWait(suspension);
-    if (suspension.answerers.length > 0) requireFeature(this.options.level(), SENDER_LEVEL, 'answerers');
+  suspension(slot: number, holder: Holder, given: Suspension, now: number): WrittenWait {
+    const { events, leaseTable, level } = this.options;
+    checkWait(given);
+    if (given.answerers.length > 0) requireFeature(level(), SENDER_LEVEL, 'answerers');
+    const namesRequester = given.admitsRequester && level() >= SENDER_LEVEL;
+    const suspension = namesRequester ? { ...given, answerers: [...REQUESTER_OR_MANAGER] } : given;
     const saved = suspension.state && this.checked(suspension.state, 'state');
     return events.suspension(slot, holder, saved, now, (batch) => {
       const { idle, step } = suspension;
@@ -156,7 +158,7 @@ export class WaitWriter {
 /** Adds a sleep, or takes an early input, in replay version 1. Returns `undefined` if the suspension needs a question. */
 function addWait(batch: EventBatch, suspension: Suspension, now: number): WrittenWait | undefined {
   const { step, sleepMs, inputName, schema } = suspension;
-  const arrived = inputsFor(batch.journal.earlyInputs, suspension);
+  const arrived = arrivedFor(batch, suspension);
   const [input] = arrived.length > 0 ? takeMatching(batch, arrived, schema, 1) : [];
   if (sleepMs === undefined && !input) return undefined;
   const atMs = milliseconds(now);

@@ -7,18 +7,19 @@ import {
   earliestTimer,
   nextTimeOf,
   openWaits,
+  shownNumberOf,
   shownWait,
   waitsForInput,
 } from '../../../core/shard/task-waits.ts';
 import { HubError } from '../../../std/errors.ts';
 import type { SendInputRequest } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Suspension } from '../../../wire/gen/agenthub/v1/session_pb.ts';
-import type { Question } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { Uncommitted } from '../log/uncommitted.ts';
 import { PendingTransition } from '../log/uncommitted.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import { conforming } from '../streams/answer-check.ts';
+import type { AskedQuestions } from '../streams/asked-questions.ts';
 import type { SentInput, WrittenWait } from '../streams/event-batch.ts';
 import type { EventWriter, Holder } from '../streams/event-writer.ts';
 import type { NumberedQuestion } from '../streams/open-wait.ts';
@@ -71,10 +72,11 @@ export class Waits {
   /**
    * Answers a question of the task, or keeps an input with a name for later. Returns the event number of the input.
    *
+   * @param asked required for an input with neither a number nor a name
    * @throws HubError `precondition` if the task does not wait for the input, `permission` if the sender is no answerer,
    * `invalid`, or `exhausted` for a limit.
    */
-  answer(slot: number, request: SendInputRequest, now: number): number {
+  answer(slot: number, request: SendInputRequest, now: number, asked?: AskedQuestions): number {
     const { state, logWriter, leaseTable, events, waitWriter } = this.options;
     const { questionNumber, name, sender } = request;
     if (leaseTable.hasEnded(slot)) throw notWaiting('has ended');
@@ -82,10 +84,10 @@ export class Waits {
     this.endDue(slot, now);
     const open = openQuestion(state, slot);
     if (open?.question.openedNumber === 0 && ['', open.question.inputName].includes(name))
-      return this.answerSingle(slot, request, open, now);
+      return this.answerSingle(slot, request, open, now, asked);
     const waits = waitsForInput(events.journalOf(slot), name, questionNumber, sender);
     if (waits.length > 1) throw ambiguous(waits);
-    if (waits[0]) return this.answerWait(slot, request, waits[0], now);
+    if (waits[0]) return this.answerWait(slot, request, waits[0], now, asked);
     if (name === '' && open && this.shown(slot)) throw otherQuestion(open.number, questionNumber);
     if (name === '') throw notWaiting(leaseTable.isLeased(slot) ? 'is running' : 'is queued');
     if (state.tasks.kind[slot] !== Kind.task) throw notWaiting('is a schedule');
@@ -155,20 +157,33 @@ export class Waits {
     return written;
   }
 
-  private answerWait(slot: number, request: SendInputRequest, wait: TaskWait, now: number): number {
+  private answerWait(
+    slot: number,
+    request: SendInputRequest,
+    wait: TaskWait,
+    now: number,
+    asked: AskedQuestions | undefined,
+  ): number {
     const { waitWriter, waitQuestions } = this.options;
-    const input = answerOf(request, this.options.events.journalOf(slot), waitQuestions.of(slot, wait));
+    const open = { question: waitQuestions.of(slot, wait), number: shownNumberOf(wait) };
+    const input = answerOf(request, this.options.events.journalOf(slot), open, asked);
     const number = this.change(slot, now, () => waitWriter.input(slot, input, wait, now));
     this.continueRun(slot, now);
     return number;
   }
 
-  private answerSingle(slot: number, request: SendInputRequest, open: NumberedQuestion, now: number): number {
+  private answerSingle(
+    slot: number,
+    request: SendInputRequest,
+    open: NumberedQuestion,
+    now: number,
+    asked: AskedQuestions | undefined,
+  ): number {
     if (![0, open.number].includes(request.questionNumber))
       throw otherQuestion(open.number, request.questionNumber);
     const number = this.options.waitWriter.input(
       slot,
-      answerOf(request, this.options.events.journalOf(slot), open.question),
+      answerOf(request, this.options.events.journalOf(slot), open, asked),
       undefined,
       now,
     );
@@ -205,11 +220,13 @@ function inputOf({ inputId: id, content, name, sender, onBehalfOf }: SendInputRe
 
 function answerOf(
   request: SendInputRequest,
-  { header }: JournalSummary,
-  { schema, answerers }: Question,
+  { header, waits }: JournalSummary,
+  { question: { schema, answerers, openedNumber }, number }: NumberedQuestion,
+  asked: AskedQuestions | undefined,
 ): SentInput {
   const { content, sender } = request;
   requireAnswerer(answerers, sender);
+  asked?.requireOnly(openedNumber || number, number, waits);
   return { ...inputOf(request), ...(content && schema !== '' && conforming(content, schema, !header)) };
 }
 
@@ -219,7 +236,7 @@ function otherQuestion(open: number, given: number): HubError {
 }
 
 function ambiguous(waits: readonly TaskWait[]): HubError {
-  const numbers = waits.slice(-MAX_LISTED).map((wait) => wait.questionNumbers.at(-1) ?? wait.number);
+  const numbers = waits.slice(-MAX_LISTED).map(shownNumberOf);
   const message = `the task has ${waits.length} open questions; give the number of the question to answer: ${numbers.join(', ')}`;
   return new HubError('precondition', message, { field: 'question_number' });
 }

@@ -14,6 +14,7 @@ import { QuestionSchema, SubtaskQuestionSchema } from '../../../wire/gen/agenthu
 import { NO_BYTES } from '../../../wire/native/frames/delivery.ts';
 import type { QuestionReport } from '../../../wire/records/tree-message.ts';
 import type { OutboxWriter } from '../log/outbox-writer.ts';
+import type { AskedQuestions } from '../streams/asked-questions.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import { addresseeOf, fieldsOf, parentOf } from '../tasks/task-fields.ts';
 import { memberOf } from './membership.ts';
@@ -81,9 +82,13 @@ export class QuestionWriter {
   /**
    * If a new input of the unfinished root in this slot is for the question of a descendant, records that in the ledger.
    *
-   * @throws HubError `precondition` if the input could answer several questions.
+   * @throws HubError `precondition` if the input could be meant for several questions.
    */
-  route(slot: number, { inputId, questionNumber }: SendInputRequest): void {
+  route(
+    slot: number,
+    { inputId, questionNumber }: SendInputRequest,
+    asked: AskedQuestions | undefined,
+  ): void {
     const { state, events, trees } = this.options;
     const ledger = trees.ledgerOf(slot);
     const shown = shownWait(events.journalOf(slot));
@@ -97,6 +102,7 @@ export class QuestionWriter {
     const [node] = asking;
     if (!node) return;
     const input = { node: node.number, event: ledger.openQuestionOf(node) };
+    asked?.requireOnly(input.event, input.event, events.journalOf(slot).waits);
     trees.change(slot, { nodes: [], routedInputs: new Map([[hash, input]]) });
   }
 

@@ -1,8 +1,8 @@
 import { Option } from 'commander';
+import { asksForNumber, withNumberAdvice } from '../../../core/question-number.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { integerParser, invalidFlag, MAX_EVENT_NUMBER } from '../../options.ts';
-import { warnOfLaterQuestion } from '../../output/later-question.ts';
 
 interface Flags {
   readonly mailbox: string;
@@ -18,14 +18,14 @@ export function addTaskAnswer(task: Command, cli: Cli): void {
     .command('answer')
     .summary('Answer the question of a task, so that a worker continues it')
     .description(
-      'Answer the question of a task or of one of its sub-tasks, so that a worker continues it. If the question has a schema that needs a value other than a string, write the answer as JSON.\n\nWithout --question, the answer goes to the question that is open at that moment. If the task has asked before, the command shows the open question with a warning.',
+      'Answer the question of a task or of one of its sub-tasks, so that a worker continues it. If the question has a schema that needs a value other than a string, write the answer as JSON.\n\nWithout --question, the answer is refused if the task has had another question. `agenthub task get` shows the number.',
     )
     .argument('<id>', 'id of the task')
     .argument('<text>', 'the answer')
     .requiredOption('--mailbox <mailbox>', 'its mailbox')
     .option(
       '--question <number>',
-      'event number of the question; the answer is refused while another question is open',
+      'event number of the question; the answer counts only for that question',
       integerParser(1, MAX_EVENT_NUMBER),
     )
     .addOption(
@@ -48,14 +48,18 @@ export function addTaskAnswer(task: Command, cli: Cli): void {
       if (name === '') throw invalidFlag('--name', 'must not be empty');
       if (onBehalfOf === '') throw invalidFlag('--on-behalf-of', 'must not be empty');
       await using hub = await cli.connect(command);
-      if (name === undefined && question === undefined)
-        await warnOfLaterQuestion(hub, { mailbox, id }, cli.terminal);
-      const { number, duplicate } = await hub.answer({ mailbox, id }, text, {
-        id: inputId,
-        question,
-        name,
-        onBehalfOf,
-      });
+      const { number, duplicate } = await hub
+        .answer({ mailbox, id }, text, {
+          id: inputId,
+          question,
+          name,
+          onBehalfOf,
+        })
+        .catch((error: unknown) => {
+          // The cause is the broker's refusal, without the advice of the SDK.
+          const refusal = asksForNumber(error) && question === undefined && error.cause;
+          throw asksForNumber(refusal) ? withNumberAdvice(refusal, 'with --question') : error;
+        });
       cli.output(command).item(
         { id, mailbox, number, duplicate },
         {

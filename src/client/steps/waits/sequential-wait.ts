@@ -6,7 +6,7 @@ import { TaskSuspended } from '../../failures.ts';
 import type { Scope } from '../scope.ts';
 import type { SequentialRun } from '../sequential-run.ts';
 import { parseContent } from '../values.ts';
-import { haveChanged } from './answerers.ts';
+import { haveChanged, requireAnswerersLevel } from './answerers.ts';
 import type { GivenWait } from './given-wait.ts';
 import { cancellationError, encodeQuestion, reportRefused, timeoutError } from './given-wait.ts';
 
@@ -51,10 +51,7 @@ async function pass(run: SequentialRun, id: string): Promise<void> {
 
 async function suspend(run: SequentialRun, scope: Scope, wait: GivenWait): Promise<never> {
   const { id: step, name: inputName, ms, signal } = wait;
-  if (wait.answerers && !run.deps.session.hasReplayLevel)
-    throw new UnsupportedError(
-      'answerers need feature level 5; upgrade all brokers, and raise cluster.featureLevel if it is set',
-    );
+  if (wait.answerers) requireAnswerersLevel(run.deps.session);
   // Such a journal does not record the answerers of a wait that takes an early input.
   if (wait.answerers && wait.method === 'receive')
     throw new UnsupportedError(`receive() can't have answerers ${OLD_JOURNAL}`);

@@ -5,6 +5,7 @@ import type { ServerCallContext } from '@a2a-js/sdk/server';
 import { create } from '@bufbuild/protobuf';
 import type { Client } from '../../../api/client.ts';
 import { capabilityOf } from '../../../core/mailbox-name.ts';
+import { asksForNumber, withNumberAdvice } from '../../../core/question-number.ts';
 import type { Clock, Random } from '../../../std/clock.ts';
 import { HubError, toHubError, unless } from '../../../std/errors.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
@@ -15,7 +16,12 @@ import { InputSchema, TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.t
 import { traceContextOf, traceHeaders } from '../../../wire/native/tasks/trace-context.ts';
 import { A2A_MEDIA_TYPE, A2aHeader } from '../../../wire/a2a/media-type.ts';
 import { isTerminal } from '../../../wire/a2a/messages.ts';
-import { ON_BEHALF_OF_KEY, QUESTION_KEY } from '../../../wire/a2a/questions.ts';
+import {
+  isQuestionNumber,
+  NUMBER_ADVICE,
+  ON_BEHALF_OF_KEY,
+  QUESTION_KEY,
+} from '../../../wire/a2a/questions.ts';
 import type { AddressedRequest } from '../../../wire/a2a/request.ts';
 import { bodyOf, inputIdFor, inputOf } from '../../../wire/a2a/request.ts';
 import { TaskFold } from '../../../wire/a2a/task-fold.ts';
@@ -91,10 +97,12 @@ export class MessageSender {
     const input = inputFor({ ...request, message: { ...request.message, contextId } }, task);
     if (!input) return task;
     // Without an open question, the broker can still recognize the repeated answer to a descendant.
-    const questionNumber =
-      questionNamedIn(request.message) ?? task.question?.number ?? task.lastSubtaskQuestion;
+    const named = questionNamedIn(request.message);
+    const meant = named ?? task.question?.number ?? task.lastSubtaskQuestion;
+    // With 0, the broker refuses the answer if the task has had another question.
+    const questionNumber = named === undefined && task.question?.hasSchema ? 0 : meant;
     const onBehalfOf = userNamedIn(request.message);
-    if (questionNumber === 0) throw notWaiting(taskId, isTerminal(task.state));
+    if (meant === 0) throw notWaiting(taskId, isTerminal(task.state));
     const config = request.configuration?.taskPushNotificationConfig;
     if (config && task.question) await this.#push.create({ ...config, taskId }, context);
     const { id: inputId, content } = input;
@@ -103,12 +111,14 @@ export class MessageSender {
         create(SendInputRequestSchema, { mailbox, taskId, inputId, content, questionNumber, onBehalfOf }),
       )
       .catch((error: unknown) => {
+        if (questionNumber === 0 && asksForNumber(error))
+          throw new UnsupportedOperationError(withNumberAdvice(error, NUMBER_ADVICE).message);
         const { code, field } = toHubError(error);
         if (code !== 'precondition' || field === 'on_behalf_of') throw error;
         throw task.question ? questionClosed(taskId) : notWaiting(taskId, isTerminal(task.state));
       });
     // Usually the input is the next event. Reading it back could fail, although the message is durable.
-    if (number === task.count + 1 && !duplicate && questionNumber === task.question?.number) {
+    if (number === task.count + 1 && !duplicate && meant === task.question?.number) {
       const value = create(InputSchema, { ...input, atMs: milliseconds(clock.now()) });
       task.apply({ event: { case: 'input', value } });
     } else await this.#reader.catchUp(task, number);
@@ -167,8 +177,7 @@ function serialKeyOf({ ownRequester }: Client, contextId: string): string {
 /** The number of the question that a message says it answers. */
 function questionNamedIn({ metadata }: Message): number | undefined {
   const number: unknown = metadata?.[QUESTION_KEY];
-  if (number === undefined) return undefined;
-  if (typeof number === 'number' && Number.isInteger(number) && number > 0 && number < 2 ** 32) return number;
+  if (number === undefined || isQuestionNumber(number)) return number;
   throw malformed(`message.metadata.${QUESTION_KEY}`, 'must be the number that came with the question');
 }
 

@@ -1,5 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import { timestampFromMs } from '@bufbuild/protobuf/wkt';
+import { QUESTION_KEY } from '../../../wire/a2a/questions.ts';
 import type { TaskView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState as NativeState, WaitCause } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Question, StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
@@ -32,14 +33,14 @@ const FAILURES: Readonly<Record<number, readonly TaskState[]>> = {
 export function foldTask(
   message: Message,
   view: Pick<TaskView, 'state' | 'acceptedAtMs'> &
-    Partial<Pick<TaskView, 'waitsFor' | 'question' | 'subtaskQuestions'>>,
+    Partial<Pick<TaskView, 'waitsFor' | 'question' | 'questionNumber' | 'subtaskQuestions'>>,
   events: readonly StreamEvent[],
 ): Task {
-  const { state, acceptedAtMs, waitsFor, question, subtaskQuestions } = view;
+  const { state, acceptedAtMs, waitsFor } = view;
   const task = submittedTask(message, Number(acceptedAtMs));
   /** The artifacts at the last question, to which a new attempt returns. */
   let kept: Artifact[] = [];
-  for (const { event } of events) {
+  for (const [index, { event }] of events.entries()) {
     switch (event.case) {
       case 'output':
         applyOutput(task, bodyOfContent(event.value));
@@ -52,7 +53,7 @@ export function foldTask(
         kept = structuredClone(task.artifacts);
         // An agent of this service reports its own status first. The question of a wait may replace another one.
         if (event.value.openedNumber > 0 || !isInterrupted(task.status?.state))
-          task.status = questionStatus(task, event.value);
+          task.status = questionStatus(task, event.value, index + 1);
         break;
       case 'input':
         if (event.value.timedOut)
@@ -87,18 +88,28 @@ export function foldTask(
     }
   }
   const status = task.status!;
-  const asked =
-    state === NativeState.SUSPENDED ? undefined : (question ?? subtaskQuestions?.[0]?.question?.question);
-  if (asked) task.status = questionStatus(task, asked);
+  const asked = state === NativeState.SUSPENDED ? undefined : questionOf(view);
+  if (asked?.question) task.status = questionStatus(task, asked.question, asked.number);
   else if (waitsFor === WaitCause.SLEEP || waitsFor === WaitCause.HELD) status.state = TaskState.WORKING;
   else if (state !== NativeState.RUNNING || status.state === TaskState.SUBMITTED)
     status.state = stateFor(state, status.state);
   return task;
 }
 
-function questionStatus(task: Task, { content, schema, atMs }: Question): TaskStatus {
+/** The question that a task shows, with its event number: its own, or else the oldest one of a descendant. */
+export function questionOf({
+  question,
+  questionNumber,
+  subtaskQuestions: [oldest] = [],
+}: Partial<TaskView>): { question: Question | undefined; number: number } | undefined {
+  if (questionNumber) return { question, number: questionNumber };
+  return oldest && { question: oldest.question?.question, number: oldest.number };
+}
+
+function questionStatus(task: Task, { content, schema, atMs }: Question, number: number): TaskStatus {
   const status = brokerStatus(task, TaskState.INPUT_REQUIRED, partsOf(bodyOfContent(content)), Number(atMs));
-  if (status.update && schema !== '') status.update.metadata = { 'agenthub.schema': schema };
+  if (status.update && schema !== '')
+    status.update.metadata = { 'agenthub.schema': schema, [QUESTION_KEY]: number };
   return status;
 }
 

@@ -1,14 +1,16 @@
 import { create } from '@bufbuild/protobuf';
 import { BROADCAST } from '../../../core/mailbox-name.ts';
+import { asksForNumber, withNumberAdvice } from '../../../core/question-number.ts';
 import { sleep } from '../../../std/clock.ts';
-import { unless } from '../../../std/errors.ts';
-import type { TaskView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { invalid, toHubError, unless } from '../../../std/errors.ts';
+import { isQuestionNumber, NUMBER_ADVICE, QUESTION_KEY } from '../../../wire/a2a/questions.ts';
 import { SendInputRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Task as NativeTask } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Message } from '../../../wire/gen/compat/a2a_pb.ts';
 import type { CallContext } from '../context.ts';
 import { MAX_RUNS, runId } from '../names.ts';
 import { contentOf } from '../mapping/parts.ts';
+import { questionOf } from '../mapping/task-fold.ts';
 import { inputIdOf } from '../mapping/stored-message.ts';
 import { readRun, viewRun, viewRuns } from '../tasks/task-reader.ts';
 import { isInterrupted } from '../mapping/updates.ts';
@@ -58,6 +60,8 @@ export async function submitTask(context: CallContext, task: NativeTask, message
 /**
  * Gives the message to the task as an input. Resolves with false if the task does not wait for one from this sender.
  * Another requester's message in another context is a request whose id collides, and no answer.
+ *
+ * @throws HubError if the requester may not answer, or if the message may be meant for another question.
  */
 async function answer(
   { client, clock, random }: CallContext,
@@ -70,10 +74,14 @@ async function answer(
     await sleep(clock, POLL_MS);
     run = await readRun(client, mailbox, taskId);
   }
-  const questionNumber = run && questionOf(run.view);
-  if (!run || !questionNumber) return false;
-  if (run.view.requester !== task.requester && ![run.task.contextId, ''].includes(task.contextId))
-    return false;
+  const open = run && questionOf(run.view);
+  const named = questionNamedIn(message);
+  // A late answer that names its question must not start another run.
+  if (!run || !(open ?? named)) return false;
+  const isRequester = run.view.requester === task.requester;
+  if (!isRequester && ![run.task.contextId, ''].includes(task.contextId)) return false;
+  // With 0, the broker refuses the answer if the task has had another question.
+  const questionNumber = named ?? (open!.question?.schema ? 0 : open!.number);
   const input = {
     mailbox,
     taskId,
@@ -81,18 +89,22 @@ async function answer(
     content: contentOf(task),
     questionNumber,
   };
-  // Another message may have been faster.
-  return (
-    (await unless(
-      ['precondition', 'permission'],
-      client.sendInput(create(SendInputRequestSchema, input)),
-    )) !== undefined
-  );
+  try {
+    await client.sendInput(create(SendInputRequestSchema, input));
+    return true;
+  } catch (error) {
+    if (questionNumber === 0 && asksForNumber(error)) throw withNumberAdvice(error, NUMBER_ADVICE);
+    const { code } = toHubError(error);
+    // Another message may have been faster.
+    if (code === 'precondition' ? named === undefined : code === 'permission' && !isRequester) return false;
+    throw error;
+  }
 }
 
-/** The event number of the question that the task shows: its own, or else the oldest one of a descendant. */
-function questionOf({ questionNumber, subtaskQuestions }: TaskView): number | undefined {
-  return questionNumber || subtaskQuestions[0]?.number;
+function questionNamedIn({ metadata }: Message): number | undefined {
+  const number = metadata?.[QUESTION_KEY];
+  if (number === undefined || isQuestionNumber(number)) return number;
+  throw invalid(`message.metadata.${QUESTION_KEY}`, 'must be the number that came with the question');
 }
 
 function isSuspending(run: Awaited<ReturnType<typeof readRun>>): boolean {

@@ -1,6 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import { PermanentError } from '../../../client/failures.ts';
 import type { TaskContext } from '../../../client/task-context.ts';
+import { REQUESTER_OR_MANAGER } from '../../../core/answerers.ts';
 import type { Clock, Timer } from '../../../std/clock.ts';
 import { HubError } from '../../../std/errors.ts';
 import type { Task, TaskStatus } from '../../../wire/gen/compat/a2a_pb.ts';
@@ -146,7 +147,11 @@ export class HeldTask {
 export function settle({ status, artifacts }: Task, lease: Lease): object {
   if (status?.state === TaskState.COMPLETED) return resultOf({ status, artifacts });
   if (isInterrupted(status?.state))
-    lease.suspend(textOf(status?.update?.content).slice(0, 4096).toWellFormed(), {});
+    lease.suspend(
+      textOf(status?.update?.content).slice(0, 4096).toWellFormed(),
+      {},
+      { answerers: REQUESTER_OR_MANAGER },
+    );
   throw withoutStack(new PermanentError(failureText(status)));
 }
 

@@ -4,7 +4,9 @@ import { z } from '@hono/zod-openapi';
 export const answerersSchema = z
   .array(z.string())
   .optional()
-  .describe('Only these principals and groups may answer. A pattern that begins with `!` excludes.');
+  .describe(
+    'Only these may answer: principals, groups, or the `requester`. A pattern that begins with `!` excludes.',
+  );
 
 /** Who has sent an input. */
 export const senderShape = {

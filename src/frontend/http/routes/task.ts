@@ -1,6 +1,7 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import { createRoute, z } from '@hono/zod-openapi';
+import { asksForNumber, withNumberAdvice } from '../../../core/question-number.ts';
 import { HubError } from '../../../std/errors.ts';
 import {
   CancelTaskRequestSchema,
@@ -64,17 +65,23 @@ export function addTaskRoutes(app: App): void {
     const { env, req } = context;
     const { mailbox, id: taskId } = req.valid('param');
     const { question = 0, name = '', onBehalfOf = '' } = req.valid('query');
-    const { number, duplicate } = await context.var.client.sendInput(
-      create(SendInputRequestSchema, {
-        mailbox,
-        taskId,
-        inputId: req.valid('header')['idempotency-key'] ?? '',
-        questionNumber: question,
-        name,
-        onBehalfOf,
-        content: contentOf(await readBody(env), req.header('content-type') ?? ''),
-      }),
-    );
+    const { number, duplicate } = await context.var.client
+      .sendInput(
+        create(SendInputRequestSchema, {
+          mailbox,
+          taskId,
+          inputId: req.valid('header')['idempotency-key'] ?? '',
+          questionNumber: question,
+          name,
+          onBehalfOf,
+          content: contentOf(await readBody(env), req.header('content-type') ?? ''),
+        }),
+      )
+      .catch((error: unknown) => {
+        throw question === 0 && asksForNumber(error)
+          ? withNumberAdvice(error, 'in the query, as ?question=<number>')
+          : error;
+      });
     return json(context, 200, { number, duplicate });
   });
 
@@ -163,7 +170,7 @@ const inputRoute = createRoute({
       question: eventNumber(1)
         .optional()
         .describe(
-          "Refuse the input unless it answers the question with this number. Default: the task's own question, or else the only open question of its descendants.",
+          'The number of the question that the input answers. Without it and a `name`, the input is refused if the task has had another question.',
         ),
       name: text
         .optional()

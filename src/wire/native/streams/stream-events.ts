@@ -57,11 +57,14 @@ export function writeNumber(writer: ByteWriter, field: number, value: number): v
 
 /** Appends a list of events to a stream. */
 export function appendEvents(stream: TaskStream, events: Uint8Array): void {
-  stream.append(events, (onEvent) => {
-    scanner.open(events, 0, events.length);
-    while (scanner.next()) onEvent(events[scanner.start]! >>> 3, scanner.at);
-    scanner.close();
-  });
+  stream.append(events, (onEvent) => scanKinds(events, onEvent));
+}
+
+/** Reports the kind and the end of each event in a list, without decoding the event. `onEvent` must not scan. */
+export function scanKinds(events: Uint8Array, onEvent: (kind: number, end: number) => void): void {
+  scanner.open(events, 0, events.length);
+  while (scanner.next()) onEvent(events[scanner.start]! >>> 3, scanner.at);
+  scanner.close();
 }
 
 /** Validates and decodes a list of events that is not empty and has no end. @throws Error */

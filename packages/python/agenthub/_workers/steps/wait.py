@@ -6,7 +6,7 @@ from typing import Any
 
 from agenthub._base.errors import StepMisuse, Suspended
 from agenthub._base.logs import log
-from agenthub._steps.answerers import have_changed
+from agenthub._steps.answerers import have_changed, require_answerers_level
 from agenthub._steps.codecs import Codec
 from agenthub._steps.ids import scope_of
 from agenthub._steps.scope_failures import Failure
@@ -172,8 +172,8 @@ class Wait:
             recorded = run.journal.answerers.get(self._id, ())
             if self._id != run.journal.last_id or not have_changed(recorded, self._opened.answerers):
                 return [answer]
-        if self._opened.answerers and not run.link.has_replay_level:
-            raise StepMisuse("answerers need feature level 5: upgrade all brokers, and see cluster.featureLevel")
+        if self._opened.answerers:
+            require_answerers_level(run.link.has_replay_level)
         # Such a journal does not record the answerers of a wait that takes an early input.
         if self._opened.answerers and self._opened.input_name:
             raise StepMisuse(f"`receive` can't have answerers{OLD_JOURNAL}")
