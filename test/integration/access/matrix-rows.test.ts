@@ -32,10 +32,11 @@ describe('the access matrix', () => {
     using added = jest.spyOn(SmartRouter.prototype, 'add');
     hub = new TestBroker({});
     await hub.start();
-    openApi = new OpenApiShapes((await new HttpClient(hub.embedded.httpPort!).get('/v1/openapi.json')).json);
+    openApi = new OpenApiShapes((await new HttpClient(hub.embedded.httpPort).get('/v1/openapi.json')).json);
     rpcs = registered.mock.calls.map(([path]) => path);
     routes = added.mock.calls
-      .filter(([method]) => method !== 'ALL')
+      // A second handler for all methods of a path only answers 405.
+      .filter(([method, path], at, all) => method !== 'ALL' || all.findIndex((one) => one[1] === path) === at)
       .map(([method, path]) => `${method} ${path.replaceAll(/:(\w+)/g, '{$1}')}`);
   });
   afterAll(() => hub.remove());

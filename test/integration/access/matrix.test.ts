@@ -1,13 +1,12 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { Cells } from './matrix/cells.ts';
+import { check } from './matrix/check.ts';
 import { CONFIGURATIONS } from './matrix/configurations.ts';
 import { STATES } from './matrix/life.ts';
-import { OPERATIONS, titleOf } from './matrix/operations.ts';
-import { faultsOf } from './matrix/verdict.ts';
+import { OPERATIONS, titled } from './matrix/operations.ts';
 import { World } from './matrix/world.ts';
 
 describe.each(CONFIGURATIONS)('with $name', (configuration) => {
-  const { name, callers } = configuration;
+  const { callers } = configuration;
   let world: World;
 
   beforeAll(async () => {
@@ -17,19 +16,7 @@ describe.each(CONFIGURATIONS)('with $name', (configuration) => {
   });
   afterAll(() => world[Symbol.asyncDispose]());
 
-  test.each(OPERATIONS.map((operation) => [titleOf(operation), operation] as const))(
-    'each caller gets what the table says from %s',
-    async (title, operation) => {
-      const cells = new Cells(world, operation);
-      const faults: string[] = [];
-      for (const caller of callers) {
-        const found = await cells.observe(caller).then(
-          (observations) => faultsOf(operation, caller, observations, world.references),
-          (error: Error) => [error.message],
-        );
-        faults.push(...found.map((fault) => `${name} | ${caller.name} | ${title} | ${fault}`));
-      }
-      expect(faults).toEqual([]);
-    },
-  );
+  test.each(titled(OPERATIONS))('each caller gets what the table says from %s', async (_title, operation) => {
+    expect(await check(world, operation, callers)).toEqual([]);
+  });
 });

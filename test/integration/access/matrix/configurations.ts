@@ -21,8 +21,8 @@ export type Owner = 'requester' | 'user';
 /** The settings of a broker, and who calls it. */
 export interface Configuration {
   readonly name: string;
-  /** The contents of the files, by their keys in `auth`. */
-  readonly files: Readonly<Record<string, string>>;
+  /** The contents of the files, by the sections and keys that name them. */
+  readonly files: Readonly<Record<string, Readonly<Record<string, string>>>>;
   /** The token that sets up the tasks and observes the effects. */
   readonly backEnd?: string;
   readonly callers: readonly Caller[];
@@ -50,6 +50,35 @@ const TOKENS = tokenLines(
 const STRANGER = caller('stranger', { sees: 'nobody', headers: {}, isVariant: true });
 const TENANT = caller('tenant', { sees: 'nobody' });
 
+/** A minimal policy. `peer` and `neighbor` have the rules of `requester` and `user`, and aim at their tasks. */
+export const WITH_POLICY: Configuration = {
+  name: 'policy',
+  files: {
+    auth: {
+      tokensFile: TOKENS,
+      adminTokensFile: tokenLines('admin', 'boss namespace=acme'),
+      policyFile: POLICY,
+    },
+  },
+  backEnd: tokenOf('admin'),
+  callers: [
+    STRANGER,
+    { ...STRANGER, name: 'revoked', headers: bearer(tokenOf('revoked')) },
+    caller('unnamed', { sees: 'nobody', isVariant: true }),
+    caller('requester'),
+    caller('peer', { sees: 'requester' }),
+    caller('user', { agent: 'token:user', aimsAt: 'user' }),
+    caller('neighbor', { may: 'peer', sees: 'user', agent: 'token:neighbor', aimsAt: 'user' }),
+    holder('visitor', 'requester', 'read'),
+    holder('guest', 'requester', 'input,cancel'),
+    holder('delegate', 'operator', 'input,cancel'),
+    ...['worker', 'auditor', 'clerk', 'operator'].map((name) => caller(name)),
+    caller('admin', { sees: 'agent', isVariant: true }),
+    TENANT,
+    { ...TENANT, name: 'boss', isVariant: true, headers: bearer(tokenOf('boss')) },
+  ],
+};
+
 /** A laptop, the default with credentials, and a minimal policy. */
 export const CONFIGURATIONS: readonly Configuration[] = [
   {
@@ -63,7 +92,7 @@ export const CONFIGURATIONS: readonly Configuration[] = [
   },
   {
     name: 'tokens',
-    files: { tokensFile: TOKENS },
+    files: { auth: { tokensFile: TOKENS } },
     backEnd: tokenOf('agent'),
     callers: [
       STRANGER,
@@ -73,31 +102,7 @@ export const CONFIGURATIONS: readonly Configuration[] = [
       TENANT,
     ],
   },
-  {
-    name: 'policy',
-    files: {
-      tokensFile: TOKENS,
-      adminTokensFile: tokenLines('admin', 'boss namespace=acme'),
-      policyFile: POLICY,
-    },
-    backEnd: tokenOf('admin'),
-    callers: [
-      STRANGER,
-      { ...STRANGER, name: 'revoked', headers: bearer(tokenOf('revoked')) },
-      caller('unnamed', { sees: 'nobody', isVariant: true }),
-      caller('requester'),
-      caller('peer', { sees: 'requester' }),
-      caller('user', { agent: 'token:user', aimsAt: 'user' }),
-      caller('neighbor', { may: 'peer', sees: 'user', agent: 'token:neighbor', aimsAt: 'user' }),
-      holder('visitor', 'requester', 'read'),
-      holder('guest', 'requester', 'input,cancel'),
-      holder('delegate', 'operator', 'input,cancel'),
-      ...['worker', 'auditor', 'clerk', 'operator'].map((name) => caller(name)),
-      caller('admin', { sees: 'agent', isVariant: true }),
-      TENANT,
-      { ...TENANT, name: 'boss', isVariant: true, headers: bearer(tokenOf('boss')) },
-    ],
-  },
+  WITH_POLICY,
 ];
 
 /** The header for a token, if there is one. */

@@ -12,10 +12,13 @@ import type { Task, World } from './world.ts';
 export const ENDINGS = ['succeeded', 'failed', 'dead'] as const;
 /** `downloadable` has a large result. */
 export const ENDED = [...ENDINGS, 'cancelled', 'downloadable'] as const;
-/** `uploaded` is queued with a large payload, `answered` is queued again, and `parent` runs while a sub-task asks. */
+/**
+ * `uploaded` is queued with a large payload, and `parent` runs while a sub-task asks.
+ * `answered` is queued again. So is `resumed`, which has a saved state and no steps.
+ */
 export const STATES = [
   ...(['queued', 'uploaded', 'schedule', 'running', 'parent', 'retrying', 'postponed'] as const),
-  ...(['held', 'sleeping', 'asking', 'answered'] as const),
+  ...(['held', 'sleeping', 'asking', 'answered', 'resumed'] as const),
   ...ENDED,
 ] as const;
 
@@ -48,6 +51,7 @@ export class Life {
   async run({ asks = true, isShort = false }: LifeOptions = {}): Promise<void> {
     const { state, mailbox, id } = this.#task;
     if (state === 'queued' || state === 'uploaded' || state === 'schedule') return;
+    if (state === 'resumed') return this.#suspendAndAnswer();
     await this.#work();
     if (state === 'running') return;
     if (state === 'parent') return this.#delegate(isShort);
@@ -72,7 +76,7 @@ export class Life {
         answerers: this.#task.answerers,
       });
       if (state === 'asking') return;
-      await this.#world.call(Broker.method.sendInput, { mailbox, taskId: id, content: this.#text('answer') });
+      await this.#answer();
       if (state === 'answered') return;
       await this.#take();
     }
@@ -106,6 +110,17 @@ export class Life {
         },
       ],
     });
+  }
+
+  async #suspendAndAnswer(): Promise<void> {
+    await this.#take();
+    await this.#release({ suspension: { question: this.#text('question'), state: this.#text('state') } });
+    await this.#answer();
+  }
+
+  async #answer(): Promise<void> {
+    const { mailbox, id: taskId } = this.#task;
+    await this.#world.call(Broker.method.sendInput, { mailbox, taskId, content: this.#text('answer') });
   }
 
   async #delegate(isShort: boolean): Promise<void> {

@@ -23,3 +23,8 @@ export function titleOf({ protocol, name, variant }: Operation): string {
 function addsTasks({ follows, changes, toAgent, leases }: Operation): number {
   return follows || changes || toAgent || leases ? 1 : 0;
 }
+
+/** The cases of `test.each`. */
+export function titled(operations: readonly Operation[]): [string, Operation][] {
+  return operations.map((operation) => [titleOf(operation), operation]);
+}

@@ -56,7 +56,7 @@ function* admissionFaults(operation: Operation, caller: Caller, observations: re
   for (const { call, task, hasChanged } of observations) {
     const { status, message } = call;
     const isDenied = status === 401 || status === 403;
-    if (admission === 'yes' && isDenied) yield `is refused with ${status}: ${message}`;
+    if (status === 429 || (admission === 'yes' && isDenied)) yield `is refused with ${status}: ${message}`;
     else if (admission === '-' && !call.isRefused && !operation.mayBeIgnored)
       yield `is admitted (${status}) ${message}`;
     else if (admission === '-' && caller.may === 'stranger' && status !== 401)

@@ -59,15 +59,19 @@ export class World implements AsyncDisposable {
     this.configuration = configuration;
   }
 
-  async start(): Promise<void> {
+  async start(more: Readonly<Record<string, object>> = {}): Promise<void> {
     const { files, backEnd } = this.configuration;
-    const auth: Record<string, string> = {};
     const webhooks = { allow: (await this.receiver.start()).origin, secrets: webhookSecret() };
-    this.hub = new TestBroker({ auth, webhooks, delivery: { maxAttempts: 3 } });
-    for (const [key, text] of Object.entries(files))
-      writeFileSync((auth[key] = join(this.hub.dir, key)), text);
+    const settings = { webhooks, delivery: { maxAttempts: 3 }, ...more };
+    this.hub = new TestBroker(settings);
+    for (const [section, texts] of Object.entries(files))
+      for (const [key, text] of Object.entries(texts)) {
+        const path = join(this.hub.dir, key);
+        writeFileSync(path, text);
+        settings[section] = { ...settings[section], [key]: path };
+      }
     await this.hub.start();
-    this.http = new HttpClient(this.hub.embedded.httpPort!, { agent: this.#connections });
+    this.http = new HttpClient(this.hub.embedded.httpPort, { agent: this.#connections });
     this.shapes = new OpenApiShapes((await this.http.get('/v1/openapi.json')).json);
     const hello = { readsJournals: true, replayVersion: 2, readsPayloadRefs: true };
     this.worker = await Agent.connect(this.hub, hello, backEnd);

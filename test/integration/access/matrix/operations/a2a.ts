@@ -55,9 +55,7 @@ export const A2A: readonly Operation[] = [
       ...{ protocol, name, right, mayRefuse: ['clerk'], ...options },
       call: (aim) => {
         const { url, feeding } = webhook(aim);
-        const request: Json = requestsFor({ mailbox: aim.task.mailbox, taskId: aim.task.id, webhook: url })[
-          name
-        ];
+        const request: Json = requestsFor({ taskId: aim.task.id, webhook: url })[name];
         edit?.(request, aim);
         const call = send(aim, name, request);
         return options.variant === 'notifications'

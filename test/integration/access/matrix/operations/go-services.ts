@@ -16,7 +16,7 @@ const message = (from: string, to: string, taskId: string) => ({
   message: { messageId: 'm', taskId, role: Role.USER, content: [textPart('yes')] },
   routing: { fromAgentId: from, toAgentId: to },
 });
-const asWorker = { toAgent: true, leases: true, shows: 'payload', endsAt: named } as const;
+const asWorker = { toAgent: true, leases: true, on: ['resumed'], shows: 'payload', endsAt: named } as const;
 const results = {
   follows: 'mailbox',
   replies: true,

@@ -43,6 +43,12 @@ export const SESSIONS: readonly Operation[] = [
     // Without any worker, a listener would take the task.
     call: async (aim) => (await aim.world.attach(aim.task.mailbox, ['other']), LISTEN.call(aim)),
   },
+  frame('attach, the only listener', 'read', ({ task }) => attach(task.mailbox, { listener: true }), {
+    leases: true,
+    on: ['resumed'],
+    shows: 'payload',
+    endsAt: delivered,
+  }),
   frame('attach, results', 'beRequester', ({ task }) => attach(`reply:${task.requester}`), {
     follows: 'mailbox',
     replies: true,
