@@ -156,7 +156,7 @@ test('nothing is created while a deleted cluster of the same name has objects, a
       message: `${former.kind} ${former.metadata.name} belongs to a deleted BrokerCluster of the same name, and must be removed first`,
     });
   }
-  expect((await seen(of('cluster-uid', set), of('cluster-uid', internal))).create).toHaveLength(3);
+  expect((await seen(of('cluster-uid', set), of('cluster-uid', internal))).create).toHaveLength(4);
 });
 
 test.each([

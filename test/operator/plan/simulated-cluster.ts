@@ -54,6 +54,8 @@ interface Pod {
   /** The token that it was started with; undefined until its Secrets exist. */
   adminToken?: string | undefined;
   natsKey?: string | undefined;
+  /** The route passwords that a NATS server presents. It requires the first one. */
+  readonly routeKeys: readonly string[];
   drainRequestedAt?: number | undefined;
   emptyAt?: number | undefined;
   endsAt?: number | undefined;
@@ -440,6 +442,7 @@ export class SimulatedCluster {
       revision: template?.metadata?.annotations?.[REVISION] ?? '',
       image: metadata.annotations?.[IMAGE] ?? '',
       configMaps: configMapsOf(template?.spec),
+      routeKeys: JSON.stringify(template).match(/(?<="hub-nats-routes","key":")\w+/g) ?? [],
       startedAt: this.now,
       since: this.now,
       ready: false,
@@ -470,6 +473,12 @@ export class SimulatedCluster {
     this.#assignment = assignPools(this.#assignment, members, this.#layout);
     for (const server of this.pods.filter((each) => each.pool === undefined && each.ready)) {
       const config = JSON.stringify(this.#objects.get(`ConfigMap ${server.configMaps[0]}`));
+      const joins = (from: Pod, to: Pod): boolean => from.routeKeys.includes(to.routeKeys[0]!);
+      for (const peer of this.pods.filter((each) => each.set === server.set && each.ready))
+        this.#invariant(
+          joins(server, peer) || joins(peer, server),
+          `${server.name} has a route to ${peer.name}`,
+        );
       for (const { ready, natsKey = '', name } of live)
         this.#invariant(!ready || config.includes(natsKey), `${server.name} accepts the key of ${name}`);
     }
