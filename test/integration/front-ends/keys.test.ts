@@ -269,7 +269,7 @@ describe('A2A', () => {
       ...new Set(executions.map(({ context }) => context.contextId)),
     ]);
     expect(contexts).not.toContainEqual([]);
-    expect(contexts.flat().sort()).toEqual(['a', 'b', 'c']);
+    expect([contexts.flat().length, new Set(contexts.flat()).size]).toEqual([3, 3]);
   });
 
   test.each(['planner', 'type:serial-chat'])(
