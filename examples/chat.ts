@@ -3,8 +3,10 @@ import type { ChildProcessByStdio } from 'node:child_process';
 import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
@@ -25,8 +27,12 @@ async function main(python = '.tools/chat/bin/python'): Promise<void> {
 
   const model = await modelVariables(open);
   // The user of the console is a clerk. The back end has its own token, so a customer can't approve a refund.
-  const backendToken = randomUUID();
-  const access = ['--auth-local-groups=clerks', `--auth-tokens=${backendToken}`];
+  const [clerkToken, backendToken, workerToken] = [randomUUID(), randomUUID(), randomUUID()];
+  const folder = await mkdtemp(join(tmpdir(), 'agenthub-chat-'));
+  open.defer(() => rm(folder, { recursive: true }));
+  const admins = join(folder, 'admin-tokens');
+  await writeFile(admins, `${clerkToken} clerk clerks\n`);
+  const access = [`--auth-admin-tokens-file=${admins}`, `--auth-tokens=${backendToken},${workerToken}`];
   // With a short grace period, the task of a killed worker is soon delivered again.
   const broker = open.use(await startBroker({ flags: ['--session-grace-ms=500ms', ...access] }));
   open.defer(() => stop.abort());
@@ -34,22 +40,24 @@ async function main(python = '.tools/chat/bin/python'): Promise<void> {
   // The user's own AGENTHUB_* variables describe another broker.
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('AGENTHUB_'));
   const env = { ...Object.fromEntries(inherited), ...model, AGENTHUB_BROKER_ADDR: broker.address };
-  const start = (module: string[], credentials: NodeJS.ProcessEnv = {}): Child =>
+  const start = (module: string[], token: string): Child =>
     spawn(resolve(python), ['-m', ...module], {
       cwd: join(import.meta.dirname, 'chat'),
-      env: { ...env, ...credentials, PYTHONPATH: join(import.meta.dirname, 'support') },
+      env: { ...env, AGENTHUB_CLIENT_TOKEN: token, PYTHONPATH: join(import.meta.dirname, 'support') },
       stdio: ['ignore', 'ignore', 'pipe'],
       signal: stop.signal,
       // The tasks end with the broker, so a graceful stop would only delay the exit.
       killSignal: 'SIGKILL',
     });
 
-  say(`Console at ${broker.url} where you approve refunds as a clerk, under Questions.`);
+  say(
+    `Console at ${broker.url} where you approve refunds under Questions. Sign in as a clerk with the token ${clerkToken}`,
+  );
   await Promise.race([
     stopped,
     broker.failed,
-    runBackend(start(BACKEND, { AGENTHUB_CLIENT_TOKEN: backendToken })),
-    keepWorkerRunning(() => start(WORKER)),
+    runBackend(start(BACKEND, backendToken)),
+    keepWorkerRunning(() => start(WORKER, workerToken)),
   ]);
 }
 

@@ -16,8 +16,9 @@ func TestClientWithoutAgentRequestsAsItsUser(t *testing.T) {
 		}
 		return path
 	}
-	policy := file("rules: [{who: ['token:*'], be: ['#caller'], publish: ['*']}, {who: [loopback], be: ['*'], work: ['*']}]")
-	b := startBroker(t, "--auth-tokens-file", file(token+" ann"), "--auth-policy-file", policy)
+	policy := file("rules: [{who: ['token:ann'], be: ['#caller'], publish: ['*']}, {who: ['token:worker'], be: ['*'], work: ['*']}]")
+	b := startBroker(t, "--auth-tokens-file", file(token+" ann\n"+token+"-2 worker"), "--auth-policy-file", policy)
+	t.Setenv("AGENTHUB_CLIENT_TOKEN", token+"-2")
 	worker, _ := connectWithLog(t, b.address, "worker")
 	startWorker(t, worker, "type:think", echo, nil)
 	t.Setenv("AGENTHUB_CLIENT_TOKEN", token)

@@ -273,8 +273,8 @@ export class AdminClient {
   async describeNats(): Promise<NatsReport> {
     const caller = this.#caller;
     caller.require({ verb: 'admin', resource: 'describeCluster' }, '');
-    const why = caller.currentPermissions().whyConfined('describeCluster');
-    if (why) caller.refuse(new HubError('permission', `NATS serves all namespaces, so ${why}`));
+    const message = 'NATS serves all namespaces, so its state is shown only in the default namespace';
+    if (!caller.permissions.seesAllNamespaces) caller.refuse(new HubError('permission', message));
     return await this.#services.nats.describe();
   }
 

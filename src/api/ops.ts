@@ -41,7 +41,7 @@ export class OpsApi {
       caller = await this.#authorize(call, 'metrics').catch(() => undefined);
     const seesNames =
       caller !== undefined &&
-      !caller.permissions.whyConfined('listMailboxes') &&
+      caller.permissions.seesAllNamespaces &&
       caller.permissions.may({ verb: 'admin', resource: 'listMailboxes' });
     const report = await target.capacity();
     return seesNames ? report : withoutMailboxNames(report);

@@ -78,5 +78,5 @@ export function locate(cluster: ClusterInfo, mailbox: string, caller: Caller): p
 /** Callers outside the default namespace see no load, because the load includes other namespaces. */
 export function describeCluster(cluster: ClusterInfo, caller: Caller): Promise<pb.DescribeClusterResponse> {
   requireOperation(caller, 'describeCluster');
-  return cluster.describe(!caller.currentPermissions().whyConfined('describeCluster'));
+  return cluster.describe(caller.permissions.seesAllNamespaces);
 }

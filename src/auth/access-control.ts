@@ -9,7 +9,9 @@ import type { Done } from '../std/done.ts';
 import { HubError } from '../std/errors.ts';
 import type { Tenant } from '../core/overload/fair-shares.ts';
 import type { CallInfo } from '../transport/call-info.ts';
+import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { NamespaceMapper } from '../wire/native/namespace-mapper.ts';
+import { pathOf } from '../wire/native/service.ts';
 import type { Actor, Audit, AuditTarget } from './audit.ts';
 import type { Authenticator } from './authenticator.ts';
 import { Namespaces } from './policy/namespaces.ts';
@@ -26,6 +28,8 @@ const MAX_CACHED = 10_000;
 const NAMESPACE_KEY = 'agenthub-namespace';
 
 const CHOOSE_NAMESPACE: Action = { verb: 'admin', resource: CHOOSE_NAMESPACE_VERB };
+
+const OPEN_SESSION = pathOf(Broker.method.connect);
 
 /** An authenticated caller. */
 export interface Caller {
@@ -68,8 +72,10 @@ export interface AccessControlOptions {
   readonly namespaces?: (() => Namespaces) | undefined;
   /** Whether credentials can name a namespace. */
   readonly showNamespaces?: (() => boolean) | undefined;
-  /** Whether a JWT whose tenant is unknown is refused, unless a rule for the platform names it. */
-  readonly requireNamespace?: boolean | undefined;
+  /** The Kubernetes namespaces whose service accounts are admitted, besides those that `namespaces` names. Default: all. */
+  readonly kubernetesNamespaces?: readonly string[] | undefined;
+  /** Whether no file that grants access is invalid or has just changed. Default: true. */
+  readonly isSettled?: (() => boolean) | undefined;
 }
 
 /** Authenticates callers, and determines their namespace and permissions. */
@@ -86,28 +92,35 @@ export class AccessControl {
 
   /** Whether there may be namespaces other than the default one. */
   get multiTenant(): boolean {
-    const { namespaces, showNamespaces } = this.options;
-    return showNamespaces?.() === true || namespaces?.().empty === false;
+    return this.options.showNamespaces?.() === true || !this.namespaces.empty;
   }
 
-  /** Authenticates a call. The error is `unauthenticated` or, for the namespace that it names, `permission` or `invalid`. */
+  /**
+   * Authenticates a call. The error is `unauthenticated` or, for its namespace, `permission` or `invalid`. A session
+   * gets `unavailable` instead while a file may be half written, because a refusal ends its client for good.
+   */
   authenticate(call: CallInfo, done: Done<Caller>): void {
     const { peer, action, namespace: requested } = call;
     const { authenticator, audit } = this.options;
     authenticator.authenticate(call, (error, principal) => {
       if (error) {
         audit.refused({ who: '', peer }, action, error);
-        return done(error, undefined);
+        return done(this.provisional(error, action), undefined);
       }
       const ownNamespace = this.namespaceOf(principal);
       const namespace = requested === undefined ? ownNamespace : namespaceNamed(requested);
       const refusal = this.namespaceRefusal(principal, namespace);
       if (refusal) {
         audit.refused(actorIn(ownNamespace, principal, peer), action, refusal);
-        return done(refusal, undefined);
+        return done(this.provisional(refusal, action), undefined);
       }
       done(undefined, new AuthenticatedCaller(this, principal, namespace, peer, action));
     });
+  }
+
+  /** Whether a policy is configured. */
+  get hasPolicy(): boolean {
+    return this.options.policy() !== undefined;
   }
 
   /** A caller whose credentials carry its permissions, which no change of the configured policy affects. */
@@ -121,7 +134,7 @@ export class AccessControl {
       multiTenant: this.multiTenant,
       permissionsOf: () => permissions,
       renewed: () => principal,
-      isStillValid: () => true,
+      isStillValid: () => this.options.authenticator.renewed(principal) !== undefined,
       mayChooseNamespace: () => false,
     };
     return new AuthenticatedCaller(authority, principal, principal.namespace, peer, action);
@@ -138,32 +151,45 @@ export class AccessControl {
     return this.permissionsOf(principal, this.namespaceOf(principal)).may(CHOOSE_NAMESPACE);
   }
 
-  /** The principal's own namespace: the one in its credentials or, if they name none, the one configured for it. */
-  private namespaceOf(principal: Principal): string {
-    return principal.namespace !== ''
-      ? principal.namespace
-      : (this.options.namespaces?.().of(principal) ?? DEFAULT_NAMESPACE);
+  private provisional(refusal: HubError, action: string): HubError {
+    if (action !== OPEN_SESSION || this.options.isSettled?.() !== false) return refusal;
+    const message = `an access file of the broker is invalid or has just changed, so try again; at present ${refusal.message}`;
+    return new HubError('unavailable', message, { retryAfterMs: 1000 });
   }
 
-  private whyTenantIsUnknown(principal: Principal): string | undefined {
-    return (this.options.namespaces?.() ?? Namespaces.none).whyTenantIsUnknown(principal);
+  private get namespaces(): Namespaces {
+    return this.options.namespaces?.() ?? Namespaces.none;
+  }
+
+  /** The principal's own namespace: the one in its credentials or, if they name none, the one configured for it. */
+  private namespaceOf(principal: Principal): string {
+    return principal.namespace !== '' ? principal.namespace : this.namespaces.of(principal);
+  }
+
+  /** The reason why valid credentials give the principal no namespace at all, or `undefined`. */
+  private whyNotAdmitted(principal: Principal): string | undefined {
+    const { namespaces } = this;
+    const { name, source } = principal;
+    if (namespaces.hasWithdrawn(principal))
+      return `${name} has no namespace, because auth.namespacesFile is invalid and lacks its entry; correct that file`;
+    const admitted = this.options.kubernetesNamespaces;
+    if (source === 'serviceaccount' && admitted && !namespaces.has(principal)) {
+      if (admitted.some((own) => name.startsWith(`serviceaccount:${own}/`))) return undefined;
+      const who =
+        admitted.length > 0 ? `of the Kubernetes namespace ${admitted.join(', ')}` : 'in auth.namespacesFile';
+      return `${name} is not admitted: without a policy, only the service accounts ${who} are; give it a rule in auth.policyFile`;
+    }
+    const why = namespaces.whyTenantIsUnknown(principal);
+    return why !== undefined && this.permissionsOf(principal, DEFAULT_NAMESPACE).isEmpty
+      ? `${name} has no namespace: ${why}; ${membershipAdvice(name)}`
+      : undefined;
   }
 
   /** The reason why the principal may not use that namespace, or `undefined` if it may. */
   private namespaceRefusal(principal: Principal, namespace: string): HubError | undefined {
+    const why = this.whyNotAdmitted(principal);
+    if (why !== undefined) return new HubError('permission', why);
     const ownNamespace = this.namespaceOf(principal);
-    const why = this.whyTenantIsUnknown(principal);
-    if (
-      why !== undefined &&
-      this.options.requireNamespace &&
-      this.permissionsOf(principal, ownNamespace).isEmpty
-    ) {
-      const { name } = principal;
-      return new HubError(
-        'permission',
-        `${name} has no namespace (jwt.requireNamespace): ${why}; ${membershipAdvice(name)}`,
-      );
-    }
     if (namespace === ownNamespace) return undefined;
     const field = NAMESPACE_KEY;
     if (ownNamespace !== DEFAULT_NAMESPACE) {
@@ -187,20 +213,14 @@ export class AccessControl {
     if (policy !== this.cachedPolicy || this.cache.size >= MAX_CACHED) this.cache.clear();
     this.cachedPolicy = policy;
     const { role, name, groups, unknownGroups } = principal;
-    const why = this.whyTenantIsUnknown(principal);
+    const why = this.namespaces.whyTenantIsUnknown(principal);
     const key = [namespace, why, unknownGroups, role, name, ...groups].join('\n');
     let permissions = this.cache.get(key);
     if (permissions === undefined) {
       permissions =
         why === undefined
           ? Permissions.of(principal, policy, namespace)
-          : Permissions.ofUnknownTenant(
-              principal,
-              policy,
-              namespace,
-              why,
-              this.options.requireNamespace === true,
-            );
+          : Permissions.ofUnknownTenant(principal, policy, namespace, why);
       this.cache.set(key, permissions);
     }
     return permissions;

@@ -12,7 +12,7 @@ import { issuerOf } from './jwt.ts';
 import { isLocalPeer } from '../transport/local-caller.ts';
 import { expiredCertificate } from '../transport/tls/expired-certificate.ts';
 import type { Tokens } from './tokens.ts';
-import { principalOfToken, taskTokenIn } from './tokens.ts';
+import { hasCredential, principalOfToken, taskTokenIn } from './tokens.ts';
 
 /** The part of a verified client certificate that names the principal. With `none`, certificates don't authenticate. */
 export type CertificateName = 'none' | 'cn' | 'dns' | 'uri';
@@ -25,7 +25,7 @@ export interface AuthenticatorOptions {
   readonly adminTokens: () => readonly Tokens[];
   readonly issuers: readonly JwtIssuer[];
   readonly certificates: CertificateName;
-  /** The groups of local callers without credentials. */
+  /** The groups of local callers. */
   readonly localGroups?: readonly string[] | undefined;
   /** Accepts anonymous callers, provided that no credentials are configured for agents. */
   readonly insecure: boolean;
@@ -52,7 +52,8 @@ const MAX_TOKEN = 32 * 1024;
 
 /**
  * Authenticates callers. Several kinds of credentials can be accepted at once: static bearer tokens (RFC 6750), tokens
- * of an issuer (JWT) and client certificates. If none of them is configured, local callers are accepted.
+ * of an issuer (JWT) and client certificates. Only if none of them is configured, and without `insecure`, are local
+ * callers trusted: a proxy on the same host makes every caller look local.
  *
  * | presents | if | is authenticated as |
  * |---|---|---|
@@ -61,9 +62,8 @@ const MAX_TOKEN = 32 * 1024;
  * | a task token | always | rejected, because it names no principal |
  * | any other token | always | rejected; but if no tokens are configured, it is ignored |
  * | a verified certificate | certificates name principals | that agent; rejected once the certificate has expired |
- * | nothing | local, and there are no admin tokens | an administrator |
- * | nothing | local, there are admin tokens, and agents need no credentials | an agent |
  * | nothing | `insecure`, and agents need no credentials | an agent |
+ * | nothing | local, and no credentials are configured | an administrator |
  * | nothing | otherwise | rejected |
  *
  * {@link isLocalPeer} decides which callers are local. Only the hashes of static tokens are kept in memory.
@@ -95,15 +95,21 @@ export class Authenticator {
 
   /**
    * The current version of an authenticated principal, whose groups may have changed. Returns `undefined` if its token
-   * was removed, or now belongs to another name or namespace. Another token with the same name does not count.
+   * or signing key was removed, or its token has another name or namespace. Another token with that name does not count.
    */
   renewed(principal: Principal): Principal | undefined {
-    const { token, role, name, namespace } = principal;
-    if (token === undefined) return principal;
-    const { tokens, adminTokens } = this.#options;
+    const { token, credential, role } = principal;
+    if (credential === undefined) return principal;
+    const { tokens, adminTokens, issuers } = this.#options;
+    if (token === undefined) {
+      const isKnown =
+        issuers.some((issuer) => issuer.hasKey(credential)) ||
+        [...tokens(), ...adminTokens()].some((each) => hasCredential(each, credential));
+      return isKnown ? principal : undefined;
+    }
     const known = role === 'admin' ? adminTokens() : tokens();
     const now = known.map((each) => each.get(token)).find((one) => one !== undefined);
-    return now?.name === name && now.namespace === namespace ? now : undefined;
+    return now?.credential === credential ? now : undefined;
   }
 
   #find({ authorization, address, certificate }: Credentials) {
@@ -124,13 +130,16 @@ export class Authenticator {
       return principal('cert', nameIn(peerCertificate, certificates), { expiresAt });
     }
     const credentialsOptional = !agents && certificates === 'none';
-    if (address !== undefined && isLocalPeer(address)) {
-      if (!admins) return loopback('admin', localGroups);
-      if (credentialsOptional) return loopback('agent', localGroups);
-    }
     if (insecure && credentialsOptional) return ANONYMOUS;
+    const isLocal = address !== undefined && isLocalPeer(address);
+    if (isLocal && credentialsOptional && !admins) return loopback('admin', localGroups);
     const needed = certificates === 'none' ? 'a token' : 'a token or a valid client certificate';
-    throw new HubError('unauthenticated', `${needed} is needed; send "authorization: Bearer <token>"`);
+    const why = isLocal ? ': a broker with credentials requires them also on its own machine' : '';
+    const forAgents = credentialsOptional ? ' with a token of auth.tokensFile or auth.adminTokens' : '';
+    throw new HubError(
+      'unauthenticated',
+      `${needed} is needed${why}; send "authorization: Bearer <token>"${forAgents}`,
+    );
   }
 
   #findByToken(authorization: string) {
@@ -171,7 +180,8 @@ export class Authenticator {
     const { clock } = this.#options;
     const key = hash('sha256', token, 'hex') + (resource ?? '');
     const known = this.#verifiedJwts.get(key);
-    if (known && clock.now() < known.until) return done(undefined, known.principal);
+    if (known && clock.now() < known.until && this.renewed(known.principal))
+      return done(undefined, known.principal);
     this.#verifiedJwts.delete(key);
     issuer.verify(token, resource).then(
       (tokenPrincipal) => {

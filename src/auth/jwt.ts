@@ -1,4 +1,5 @@
-import type { JSONWebKeySet, JWTPayload, JWTVerifyGetKey } from 'jose';
+import { createPublicKey, KeyObject } from 'node:crypto';
+import type { CryptoKey, JSONWebKeySet, JWTPayload, JWTVerifyGetKey } from 'jose';
 import { createLocalJWKSet, errors, jwtVerify } from 'jose';
 import type { RequiredClaims } from '../config/required-claims.ts';
 import { DEFAULT_NAMESPACE, namespaceNamed } from '../core/namespace.ts';
@@ -8,6 +9,7 @@ import type { Principal } from './policy/principal.ts';
 import { principal } from './policy/principal.ts';
 import { claimAt, groupsIn, quotedClaim, unmetClaim } from './claims.ts';
 import { remoteKeys } from './jwks.ts';
+import { credentialId } from './tokens.ts';
 import type { WatchContext } from '../config/watched-file.ts';
 import { WatchedFile } from '../config/watched-file.ts';
 
@@ -41,14 +43,20 @@ export interface IssuerOptions {
 
 /** The accepted signature algorithms: all common ones except symmetric keys and `none`. */
 const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA'];
-const SERVICE_ACCOUNT = 'system:serviceaccount:';
+
+/** The keys in a file. */
+interface FileKeys {
+  readonly find: JWTVerifyGetKey;
+  readonly ids: ReadonlySet<string>;
+}
 
 /** Verifies the tokens of one issuer (RFC 7519, RFC 8725). */
 export class JwtIssuer {
   readonly issuer: string;
+  /** The file with the keys, unless they come from a URL. */
+  readonly file: WatchedFile<FileKeys> | undefined;
   private readonly options: IssuerOptions;
   private readonly clock: Clock;
-  private readonly file: WatchedFile<JWTVerifyGetKey> | undefined;
   private readonly remote: JWTVerifyGetKey | undefined;
 
   /** @throws HubError `invalid` if the file with the keys can't be read or is not accepted. */
@@ -62,7 +70,13 @@ export class JwtIssuer {
       this.remote = remoteKeys({ ...options, clock, logger });
     } else {
       const what = `${section}.jwks: the file ${jwks}`;
-      this.file = new WatchedFile({ path: jwks, what, ...parts, read: (text) => readKeys(text, what) });
+      this.file = new WatchedFile({
+        path: jwks,
+        what,
+        ...parts,
+        read: (text) => readKeys(text, what),
+        remaining: () => readKeys('{"keys":[]}', what),
+      });
     }
   }
 
@@ -75,15 +89,24 @@ export class JwtIssuer {
    */
   async verify(token: string, resource?: string): Promise<Principal> {
     try {
-      const payload = await this.payloadOf(token, resource);
+      const { payload, key } = await this.verified(token, resource);
       this.requireClaims(payload);
-      return this.principalOf(payload);
+      const credential = this.file && keyId(KeyObject.from(key as CryptoKey));
+      return { ...this.principalOf(payload), credential };
     } catch (error) {
       throw error instanceof HubError ? error : refusal(error, this.options.section);
     }
   }
 
-  private async payloadOf(token: string, resource: string | undefined): Promise<JWTPayload> {
+  /** Whether its file has the key with this `Principal.credential`. */
+  hasKey(credential: string): boolean {
+    return this.file?.value.ids.has(credential) === true;
+  }
+
+  private async verified(
+    token: string,
+    resource: string | undefined,
+  ): Promise<{ payload: JWTPayload; key: unknown }> {
     const { source, issuer, audience, clockSkewMs } = this.options;
     const expected = {
       issuer,
@@ -94,13 +117,13 @@ export class JwtIssuer {
       requiredClaims: ['exp'],
     };
     try {
-      return (await jwtVerify(token, this.remote ?? this.file!.value, expected)).payload;
+      return await jwtVerify(token, this.remote ?? this.file!.value.find, expected);
     } catch (error) {
       if (!(error instanceof errors.JWKSMultipleMatchingKeys)) throw error;
       // The token has no `kid`, so each key is tried.
       for await (const key of error) {
         try {
-          return (await jwtVerify(token, key, expected)).payload;
+          return { ...(await jwtVerify(token, key, expected)), key };
         } catch (mismatch) {
           if (!(mismatch instanceof errors.JWSSignatureVerificationFailed)) throw mismatch;
         }
@@ -149,16 +172,21 @@ export class JwtIssuer {
         ...(typeof namespaces === 'string' && !namespaceClaim && { missingNamespaceClaim: namespaces }),
       });
     }
-    const [namespace = '', account, ...more] = name.slice(SERVICE_ACCOUNT.length).split(':');
-    if (!name.startsWith(SERVICE_ACCOUNT) || !account || more.length > 0) {
-      throw new HubError('unauthenticated', 'the token is not a Kubernetes service account token');
-    }
+    const found = serviceAccountIn(name);
+    if (!found) throw new HubError('unauthenticated', 'the token is not a Kubernetes service account token');
+    const { namespace, account } = found;
     return principal(source, `${namespace}/${account}`, {
       groups: [`serviceaccounts:${namespace}`],
       namespace: namespaces === true ? namespaceNamed(namespace) : DEFAULT_NAMESPACE,
       expiresAt,
     });
   }
+}
+
+/** The service account that the claim `sub` names, or `undefined` if it names none. */
+export function serviceAccountIn(subject: string): { namespace: string; account: string } | undefined {
+  const [, namespace, account] = /^system:serviceaccount:([^:/]+):([^:]+)$/.exec(subject) ?? [];
+  return namespace && account ? { namespace, account } : undefined;
 }
 
 /** The issuer that a token names, which is not verified yet. Returns `undefined` if the token is not a JWT. */
@@ -173,12 +201,27 @@ export function issuerOf(token: string): string | undefined {
   }
 }
 
-function readKeys(text: string, what: string): JWTVerifyGetKey {
+function readKeys(text: string, what: string): FileKeys {
   try {
-    return createLocalJWKSet(JSON.parse(text) as JSONWebKeySet);
+    const set = JSON.parse(text) as JSONWebKeySet;
+    return { find: createLocalJWKSet(set), ids: new Set(set.keys.flatMap(idsOf)) };
   } catch (cause) {
     throw new HubError('invalid', `${what} is not a JSON Web Key Set: {"keys": […]}`, { cause });
   }
+}
+
+/** None for a key that can't verify a token, such as a symmetric one. */
+function idsOf(key: object): string[] {
+  try {
+    return [keyId(createPublicKey({ key: { ...key }, format: 'jwk' }))];
+  } catch {
+    return [];
+  }
+}
+
+/** Independent of `kid`, which may be missing, or reused for a new key. */
+function keyId(key: KeyObject): string {
+  return credentialId(key.export({ type: 'spki', format: 'der' }).toString('hex'));
 }
 
 function refusal(error: unknown, section: string): HubError {

@@ -1,4 +1,4 @@
-import { documentIn } from '../config/document.ts';
+import { documentIn, recoveredItems } from '../config/document.ts';
 import { Namespaces } from './policy/namespaces.ts';
 import { Policy } from './policy/policy.ts';
 
@@ -9,6 +9,16 @@ import { Policy } from './policy/policy.ts';
  */
 export function readPolicy(text: string, path: string): Policy {
   return Policy.read(documentIn(text, path), path);
+}
+
+/** What is left of the accepted policy in the text of an invalid file. */
+export function remainingPolicy(text: string, accepted: Policy): Policy {
+  return accepted.remainingIn(recoveredItems(text, 'rules'));
+}
+
+/** What is left of the accepted namespaces in the text of an invalid file. */
+export function remainingNamespaces(text: string, accepted: Namespaces): Namespaces {
+  return accepted.remainingIn(recoveredItems(text, 'namespaces'));
 }
 
 /**

@@ -1,7 +1,9 @@
 import { hash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import { advice, token as tokenKind } from '../config/kinds.ts';
 import { contentLines } from '../config/lines.ts';
-import { DEFAULT_NAMESPACE } from '../core/namespace.ts';
+import { nameMistake } from '../config/names.ts';
+import { DEFAULT_NAMESPACE, namespaceNamed } from '../core/namespace.ts';
 import { HubError, toHubError } from '../std/errors.ts';
 import type { Principal, Role } from './policy/principal.ts';
 import { principal } from './policy/principal.ts';
@@ -14,12 +16,20 @@ export const TASK_TOKEN_PREFIX = 'aht_';
 /** Matches the whole form, so that a static token may begin with the same prefix. */
 const TASK_TOKEN_HEADER = new RegExp(`^bearer +(${TASK_TOKEN_PREFIX}eyJ[\\w-]*\\.[\\w-]*\\.[\\w-]*) *$`, 'i');
 
+/** How many lines an error names. */
+const MAX_MISTAKES = 5;
+
 /** Principals by the hash of their token. */
 export type Tokens = ReadonlyMap<string, Principal>;
 
 /** The hash of a token in the format of token files. A fast hash is enough because tokens are long and random. */
 export function hashedToken(token: string): string {
   return `sha256:${digestOf(token)}`;
+}
+
+/** The `Principal.credential` for a text that identifies a credential. */
+export function credentialId(text: string): string {
+  return digestOf(text).slice(0, 16);
 }
 
 /** The task token in an `authorization` header, or `undefined` if the header has other credentials. */
@@ -29,7 +39,7 @@ export function taskTokenIn(authorization: string | undefined): string | undefin
 
 /** The tokens listed in the configuration itself. Each principal is named after the first digits of the hash. */
 export function listedTokens(tokens: readonly string[], role: Role): Tokens {
-  return new Map(tokens.map((token) => entryOf(digestOf(token), [], role)));
+  return new Map(tokens.map((token) => entryOf(digestOf(token), role)));
 }
 
 /**
@@ -37,18 +47,41 @@ export function listedTokens(tokens: readonly string[], role: Role): Tokens {
  * among them sets the namespace. A `#` at the start of a word begins a comment.
  *
  * @param fileName the name of the file in error messages.
- * @throws HubError `invalid`, naming the line but never the token.
+ * @param accepted the tokens that the file had before, if it is reloaded.
+ * @throws HubError `invalid`, naming the lines but none of their words.
  */
-export function readTokens(text: string, role: Role, fileName: string): Tokens {
+export function readTokens(text: string, role: Role, fileName: string, accepted?: Tokens): Tokens {
+  const { tokens, mistakes } = readLines(text, role, accepted);
+  if (mistakes.length === 0) return tokens;
+  throw new HubError('invalid', `${fileName}, ${mistakes.slice(0, MAX_MISTAKES).join('. In ')}`);
+}
+
+/** The tokens in the valid lines of a file that {@link readTokens} refuses. */
+export function remainingTokens(text: string, role: Role, accepted: Tokens): Tokens {
+  return readLines(text, role, accepted).tokens;
+}
+
+function readLines(text: string, role: Role, accepted?: Tokens): { tokens: Tokens; mistakes: string[] } {
   const tokens = new Map<string, Principal>();
-  for (const { number, content } of contentLines(text)) {
+  const mistakes: string[] = [];
+  const lines = contentLines(text);
+  const unterminated = /[\r\n]$/.test(text) ? undefined : lines.at(-1);
+  for (const line of lines) {
     try {
-      tokens.set(...readLine(content, role));
+      const [digest, holder] = readLine(line.content, role);
+      if (!isDeepStrictEqual(tokens.get(digest) ?? holder, holder))
+        throw new HubError('invalid', 'an earlier line has the same token; remove one of them');
+      if (line === unterminated && (accepted?.get(digest) ?? holder).namespace !== holder.namespace)
+        throw new HubError(
+          'invalid',
+          'the namespace has changed, but the line may be cut off; end it with a line break',
+        );
+      tokens.set(digest, holder);
     } catch (error) {
-      throw new HubError('invalid', `${fileName}, line ${number}: ${toHubError(error).message}`);
+      mistakes.push(`line ${line.number}: ${toHubError(error).message}`);
     }
   }
-  return tokens;
+  return { tokens, mistakes };
 }
 
 /**
@@ -58,6 +91,18 @@ export function readTokens(text: string, role: Role, fileName: string): Tokens {
 export function principalOfToken(tokens: Tokens, token: string): Principal | undefined {
   return tokens.get(digestOf(token));
 }
+
+/** Whether one of the tokens has this `Principal.credential`. */
+export function hasCredential(tokens: Tokens, credential: string): boolean {
+  let ids = CREDENTIALS.get(tokens);
+  if (ids === undefined) {
+    ids = new Set(tokens.values().map((holder) => holder.credential));
+    CREDENTIALS.set(tokens, ids);
+  }
+  return ids.has(credential);
+}
+
+const CREDENTIALS = new WeakMap<Tokens, ReadonlySet<string | undefined>>();
 
 /** Whether any token belongs to a namespace other than the default one. */
 export function usesNamespaces(tokens: Tokens): boolean {
@@ -78,30 +123,50 @@ const USES_NAMESPACES = new WeakMap<Tokens, boolean>();
  */
 const FOREIGN_COMMENT = /\s(\/[/*]|;|--)|\s\S*(#(?!\d)|;|(?<!:)\/\/)\S*\s/;
 
-/** Whether a name or group can be written into a tokens file, where no part of it would be taken for a comment. */
-export function isPlainWord(word: string): boolean {
-  return /^(?!#)[^\s\p{Cc}]+$/u.test(word) && !FOREIGN_COMMENT.test(` ${word} `);
+/** Why a name or group can't be written into a tokens file, or `undefined`. Never quotes the word. */
+export function wordMistake(word: string): string | undefined {
+  return FOREIGN_COMMENT.test(` ${word} `) ? 'would look like a comment; remove it' : nameMistake(word);
 }
 
+const NAMESPACE = 'namespace=';
+
 function readLine(content: string, role: Role): [string, Principal] {
-  const [token = '', ...words] = content.split(/\s+/);
+  // Separators that an editor may show as line breaks stay inside the words, which are then refused.
+  const [token = '', ...words] = content.split(/[\t\p{Zs}]+/u);
   const hashed = HASHED.exec(token)?.[1];
   if (hashed === undefined && tokenKind.parse(token) === undefined) {
     const message = `the token is not accepted; ${advice(tokenKind)}, or sha256: and the hash of one`;
     throw new HubError('invalid', message);
   }
+  // Otherwise the holder of a token that is commented out like this could send it with those characters.
+  if (/^(\/\/|--)/.test(token))
+    throw new HubError('invalid', 'a comment must begin with #; if this is a token, write its sha256: hash');
   if (FOREIGN_COMMENT.test(content))
     throw new HubError('invalid', 'a comment must begin with a space and #, or its words would be groups');
-  return entryOf(hashed ?? digestOf(token), words, role);
+  const at = words.findIndex((word) => word.startsWith(NAMESPACE) && word !== NAMESPACE);
+  for (const [index, word] of words.entries()) {
+    if (index === at) continue;
+    const mistake =
+      at >= 0 && word.startsWith(NAMESPACE) ? 'is a second namespace; remove one' : nameMistake(word);
+    if (mistake) throw new HubError('invalid', `word ${index + 2} ${mistake}`);
+  }
+  const names = words.filter((_, index) => index !== at);
+  return entryOf(
+    hashed ?? digestOf(token),
+    role,
+    names,
+    namespaceNamed(words[at]?.slice(NAMESPACE.length) ?? ''),
+  );
 }
 
-const NAMESPACE = 'namespace=';
-
-function entryOf(digest: string, words: readonly string[], role: Role): [string, Principal] {
-  const namespace = words.find((word) => word.startsWith(NAMESPACE))?.slice(NAMESPACE.length);
-  const [name, ...groups] = words.filter((word) => !word.startsWith(NAMESPACE));
-  const more = { groups, role, token: digest, ...(namespace === undefined ? {} : { namespace }) };
-  return [digest, principal('token', name ?? digest.slice(0, 8), more)];
+function entryOf(
+  digest: string,
+  role: Role,
+  [name = digest.slice(0, 8), ...groups]: readonly string[] = [],
+  namespace = DEFAULT_NAMESPACE,
+): [string, Principal] {
+  const credential = credentialId([digest, name, namespace].join(' '));
+  return [digest, principal('token', name, { groups, role, namespace, token: digest, credential })];
 }
 
 function digestOf(token: string): string {

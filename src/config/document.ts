@@ -25,6 +25,17 @@ export function documentIn(text: string, source: string): unknown {
   }
 }
 
+/** The items of a top-level list, as far as the parser recovers from the errors in the text. */
+export function recoveredItems(text: string, list: string): readonly unknown[] {
+  try {
+    const document = parseDocument(withLineFeeds(text), { merge: true, logLevel: 'silent' });
+    const items = (document.toJS() as Readonly<Record<string, unknown>> | null)?.[list];
+    return Array.isArray(items) ? items : [];
+  } catch {
+    return [];
+  }
+}
+
 /** A document that {@link documentIn} accepts, with each value except null as the text written there: `0123`, not 123. */
 export function writtenIn(text: string): unknown {
   const document = parseDocument(withLineFeeds(text), {

@@ -11,7 +11,7 @@ import { deliverySection } from './sections/delivery.ts';
 import { grpcSection } from './sections/grpc.ts';
 import { historySection } from './sections/history.ts';
 import { httpSection } from './sections/http.ts';
-import { jwtSection } from './sections/jwt.ts';
+import { checkIssuer, jwtSection } from './sections/jwt.ts';
 import { limitsSection } from './sections/limits.ts';
 import { logSection } from './sections/log.ts';
 import { metricsSection } from './sections/metrics.ts';
@@ -54,7 +54,11 @@ export function configSchema(memoryBytes: number, cores = 1) {
       jwt: jwtSection(),
       sso: ssoSection(),
       serviceAccounts: serviceAccountsSection(),
-      insecure: key(flag, 'false', 'Whether to accept agents without any credentials, from anywhere.'),
+      insecure: key(
+        flag,
+        'false',
+        'Whether to accept agents without any credentials, from anywhere. Administration then needs an admin token.',
+      ),
       log: logSection(),
       data: dataSection(),
       nats: natsSection(),
@@ -96,6 +100,7 @@ export function configSchema(memoryBytes: number, cores = 1) {
       check.addIssue({ code: 'custom', path: ['tls', 'clientCaFile'], message });
     })
     .superRefine(({ sso, jwt }, check) => checkSso(check, sso, jwt))
+    .superRefine(({ auth, jwt }, check) => checkIssuer(check, jwt, auth.policyFile))
     .superRefine(({ workers, data, grpc, cluster }, check) => {
       const addIssue = (path: [string, string] | [string], message: string): void =>
         check.addIssue({ code: 'custom', path, message });

@@ -1,21 +1,20 @@
 import { AccessControl } from '../auth/access-control.ts';
 import { Audit } from '../auth/audit.ts';
-import { checkListenAddress, Authenticator } from '../auth/authenticator.ts';
+import { Authenticator } from '../auth/authenticator.ts';
+import { checkLocalTrust, hasCredentials } from '../auth/configured.ts';
 import type { IssuerOptions } from '../auth/jwt.ts';
 import { JwtIssuer } from '../auth/jwt.ts';
-import { readNamespaces, readPolicy } from '../auth/policy-file.ts';
+import { readNamespaces, readPolicy, remainingNamespaces, remainingPolicy } from '../auth/policy-file.ts';
 import { Namespaces } from '../auth/policy/namespaces.ts';
 import type { Role } from '../auth/policy/principal.ts';
-import { tenantWarnings } from '../auth/tenant-warnings.ts';
 import type { Tokens } from '../auth/tokens.ts';
-import { listedTokens, readTokens, usesNamespaces } from '../auth/tokens.ts';
+import { listedTokens, readTokens, remainingTokens, usesNamespaces } from '../auth/tokens.ts';
 import type { Config } from '../config/schema.ts';
+import type { WatchContext } from '../config/watched-file.ts';
 import { WatchedFile } from '../config/watched-file.ts';
 import type { ReloadParts } from './file-reloads.ts';
 import { countingReloads } from './file-reloads.ts';
-
-/** Where Kubernetes mounts the credentials for its API server. */
-const SERVICE_ACCOUNT_DIR = '/var/run/secrets/kubernetes.io/serviceaccount';
+import { admittedNamespaces, SERVICE_ACCOUNT_DIR, serviceAccountIssuer } from './service-accounts.ts';
 
 type AuthFile = 'tokensFile' | 'adminTokensFile' | 'policyFile' | 'namespacesFile';
 
@@ -27,7 +26,7 @@ export interface AuthSetup {
   /** The current namespaces. */
   readonly namespaces: () => Namespaces;
   /**
-   * Sets the listener for changes of the policy, the tokens or the namespaces, so that sessions can be reauthorized.
+   * Sets the listener for changes of the policy, the tokens, the keys or the namespaces, so that sessions can be reauthorized.
    */
   watch(reauthorize: () => void): void;
   /** Stops watching files. */
@@ -37,82 +36,64 @@ export interface AuthSetup {
 /**
  * Sets up authentication and authorization. Files are reloaded when they change.
  *
- * @throws HubError `invalid` if a file is invalid, or if a port would accept remote callers without authentication and
- * `insecure` is not set.
+ * @param accountDir the folder with the credentials of the pod's service account
+ * @throws HubError `invalid` if a file is invalid, or if the settings would admit strangers.
  */
-export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
+export function createAuth(config: Config, parts: ReloadParts, accountDir = SERVICE_ACCOUNT_DIR): AuthSetup {
+  checkLocalTrust(config);
+  const kubernetesNamespaces = admittedNamespaces(config, accountDir);
   const { clock, logger, metrics } = parts;
   let reauthorize = (): void => {};
   const { auth, jwt, serviceAccounts, insecure } = config;
   const audit = new Audit(logger, metrics, clock, auth.policyFile);
   // The files are closed at once if the setup fails.
   using open = new DisposableStack();
-  const watchFile = <T>(name: AuthFile, read: (text: string, path: string, what: string) => T) => {
+  const files: { readonly isSettled: boolean }[] = [];
+  const reloadsOf = (key: string): WatchContext =>
+    countingReloads(parts, (error) => {
+      audit.record({ who: 'broker', peer: '' }, 'reload', key, error);
+      reauthorize();
+    });
+  const watchFile = <T>(
+    name: AuthFile,
+    read: (text: string, path: string, what: string, accepted?: T) => T,
+    remaining: (text: string, accepted: T) => T,
+  ) => {
     const path = auth[name];
     if (path === undefined) return undefined;
     const what = `auth.${name}: the file ${path}`;
-    const file = new WatchedFile({
+    const file = new WatchedFile<T>({
       path,
       what,
-      read: (text) => read(text, path, what),
-      ...countingReloads(parts, (error) => {
-        audit.record({ who: 'broker', peer: '' }, 'reload', `auth.${name}`, error);
-        if (error) return;
-        if (name === 'policyFile' || name === 'namespacesFile') warnOfTenants();
-        reauthorize();
-      }),
+      read: (text, accepted) => read(text, path, what, accepted),
+      remaining,
+      ...reloadsOf(`auth.${name}`),
     });
     open.defer(() => file.close());
+    files.push(file);
     return file;
   };
   const tokensOf = (list: 'tokens' | 'adminTokens', role: Role): (() => readonly Tokens[]) => {
     const listed = listedTokens(auth[list], role);
-    const file = watchFile(`${list}File`, (text, _path, what) => readTokens(text, role, what));
+    const file = watchFile<Tokens>(
+      `${list}File`,
+      (text, _path, what, accepted) => readTokens(text, role, what, accepted),
+      (text, accepted) => remainingTokens(text, role, accepted),
+    );
     return () => (file ? [listed, file.value] : [listed]);
-  };
-  const issuerOf = (options: IssuerOptions): JwtIssuer => {
-    const issuer = new JwtIssuer(options, countingReloads(parts));
-    open.defer(() => issuer.close());
-    return issuer;
   };
   const tokens = tokensOf('tokens', 'agent');
   const adminTokens = tokensOf('adminTokens', 'admin');
-  const issuers: JwtIssuer[] = [];
-  if (jwt.issuer !== undefined) {
-    const { issuer, jwks, namespaceClaim: namespaces = false } = jwt;
-    issuers.push(issuerOf({ ...jwt, source: 'jwt', section: 'jwt', issuer, jwks: jwks!, namespaces }));
-  }
-  if (serviceAccounts.issuer !== undefined) {
-    issuers.push(
-      issuerOf({
-        ...serviceAccounts,
-        source: 'serviceaccount',
-        section: 'serviceAccounts',
-        issuer: serviceAccounts.issuer,
-        jwks: serviceAccounts.jwks ?? 'https://kubernetes.default.svc/openid/v1/jwks',
-        ...(serviceAccounts.jwks === undefined
-          ? { caFile: `${SERVICE_ACCOUNT_DIR}/ca.crt`, tokenFile: `${SERVICE_ACCOUNT_DIR}/token` }
-          : { caFile: serviceAccounts.caFile }),
-        nameClaim: 'sub',
-        groupsClaim: 'groups',
-        namespaces: serviceAccounts.namespaced,
-      }),
-    );
-  }
-  const known = [...tokens(), ...adminTokens()].some(({ size }) => size > 0);
-  const acceptsCredentials = known || issuers.length > 0 || auth.certificates !== 'none';
-  const isOpen = !acceptsCredentials && !insecure;
-  checkListenAddress(config.grpc.host, 'grpc.host', isOpen);
-  checkListenAddress(config.http.host, 'http.host', isOpen);
-  if (config.http.privatePort !== undefined)
-    checkListenAddress(config.http.privateHost, 'http.privateHost', isOpen);
-  const policy = watchFile('policyFile', readPolicy);
-  const namespaceSettings = watchFile('namespacesFile', readNamespaces);
+  const issuers = [jwtIssuer(config), serviceAccountIssuer(config, accountDir)].flatMap((options) => {
+    if (options === undefined) return [];
+    const issuer = new JwtIssuer(options, reloadsOf(`${options.section}.jwks`));
+    open.defer(() => issuer.close());
+    if (issuer.file) files.push(issuer.file);
+    return issuer;
+  });
+  const policy = watchFile('policyFile', readPolicy, remainingPolicy);
+  const namespaceSettings = watchFile('namespacesFile', readNamespaces, remainingNamespaces);
   const namespaces = (): Namespaces => namespaceSettings?.value ?? Namespaces.none;
-  function warnOfTenants(): void {
-    for (const warning of tenantWarnings(jwt, policy?.value, namespaces())) logger.warn({}, warning);
-  }
-  warnOfTenants();
   const hasNamespaceClaims = jwt.namespaceClaim !== undefined || serviceAccounts.namespaced;
   const authenticator = new Authenticator({
     tokens,
@@ -130,15 +111,21 @@ export function createAuth(config: Config, parts: ReloadParts): AuthSetup {
       audit,
       policy: () => policy?.value,
       namespaces,
-      requireNamespace: jwt.requireNamespace,
+      kubernetesNamespaces,
+      isSettled: () => files.every(({ isSettled }) => isSettled),
       showNamespaces: () => hasNamespaceClaims || [...tokens(), ...adminTokens()].some(usesNamespaces),
     }),
-    // A tokens file that is empty may get tokens later.
-    hasCredentials: acceptsCredentials || (auth.tokensFile ?? auth.adminTokensFile) !== undefined,
+    hasCredentials: hasCredentials(config),
     namespaces,
     watch: (listener) => {
       reauthorize = listener;
     },
     close: () => closing.dispose(),
   };
+}
+
+function jwtIssuer({ jwt }: Config): IssuerOptions | undefined {
+  const { issuer, jwks, namespaceClaim: namespaces = false } = jwt;
+  if (issuer === undefined) return undefined;
+  return { ...jwt, source: 'jwt', section: 'jwt', issuer, jwks: jwks!, namespaces };
 }

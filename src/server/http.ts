@@ -177,8 +177,9 @@ export function watchCertificates(
 ): CertificateReloader | undefined {
   const { certFile, keyFile, clientCaFile, clientCertificates, reloadMs } = config.tls;
   if (certFile === undefined || keyFile === undefined) return undefined;
+  const admitsAllClients = config.auth.certificates !== 'none' && config.auth.policyFile === undefined;
   return new CertificateReloader({
-    files: { certFile, keyFile, clientCaFile },
+    files: { certFile, keyFile, clientCaFile, admitsAllClients },
     clientCertificates,
     reloadMs,
     clock: systemClock,

@@ -182,14 +182,14 @@ describe('chatHandler', () => {
     const policyFile = join(broker.dir, 'policy.yaml');
     const rules = [
       { who: ['token:web'], publish: ['type:a'], read: ['type:a'], manage: ['type:a'] },
-      { who: ['loopback'], be: ['*'], publish: ['*'], work: ['*'] },
+      { who: ['token:worker'], be: ['*'], publish: ['*'], work: ['*'] },
     ];
     writeFileSync(policyFile, JSON.stringify({ rules }));
     const token = 'the-token-of-the-back-end';
     const tokensFile = join(broker.dir, 'tokens');
-    writeFileSync(tokensFile, `${token} web\n`);
+    writeFileSync(tokensFile, `${token} web\n${token}-2 worker\n`);
     const guarded = await start({ auth: { policyFile, tokensFile } });
-    await using workers = await hubOf(guarded);
+    await using workers = await hubOf(guarded, `${token}-2`);
     await using web = await hubOf(guarded, token);
     await workers.work('type:a', async (_task, { request }) => (await request({ to: 'type:b' })).text());
     await workers.work('type:b', (_task, { ask }) =>

@@ -6,6 +6,7 @@ import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Page } from 'playwright-core';
 import { supportReply } from '../../examples/chat/script.ts';
+import { signIn } from '../console/support/page.ts';
 import type { Site } from '../support/browser/browser.ts';
 import { sharedBrowser, startSite } from '../support/browser/browser.ts';
 import { NO_TELEMETRY } from '../support/frameworks/environments.ts';
@@ -47,6 +48,7 @@ test('make chat shows all parts of a refund despite a reload and a killed worker
     await page.getByText('Waiting for a colleague').waitFor();
     expect(await page.getByRole('button', { name: 'Approve' }).count()).toBe(0);
     const clerk = await browser.open(demo.consoleUrl);
+    await signIn(clerk, demo.clerkToken);
     await clerk.getByRole('link', { name: 'Questions' }).first().click();
     await clerk.getByRole('button', { name: 'Yes' }).click();
     await until(async () => (await answerOf(page)).includes('Refunded'));
@@ -171,8 +173,10 @@ async function startDemo(env: Readonly<Record<string, string>>) {
   });
   const urls = new Inbox<string>();
   const pids = new Inbox<number>();
+  let clerkToken = '';
   createInterface(child.stdout).on('line', (line) => {
     const [, url, pid] = / at (http\S+)|kill -9 (\d+)/.exec(line) ?? [];
+    clerkToken ||= /with the token (\S+)/.exec(line)?.[1] ?? '';
     if (url) urls.push(url);
     if (pid) pids.push(Number(pid));
   });
@@ -185,6 +189,7 @@ async function startDemo(env: Readonly<Record<string, string>>) {
   return {
     consoleUrl: await urls.next(),
     pageUrl: await urls.next(),
+    clerkToken,
     nextWorkerPid: () => pids.next(),
     /** Signals the whole group, as Ctrl-C does. */
     stop() {

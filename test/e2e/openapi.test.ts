@@ -13,7 +13,7 @@ const TOKEN = 'token-of-the-admin';
 const own = brokers();
 
 test('schemathesis finds no response that contradicts the OpenAPI document', async () => {
-  const broker = await own.start({ auth: { adminTokens: TOKEN } });
+  const broker = await own.start({ auth: { adminTokens: TOKEN }, insecure: true });
   const { httpPort, grpcPort } = broker.embedded;
   await using hub = await connect({ address: `127.0.0.1:${grpcPort}`, logger: silent });
   await hub.work('type:chat', async ({ id }, { emit, step, ask }) => {

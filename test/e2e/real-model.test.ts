@@ -3,6 +3,7 @@ import { join, resolve } from 'node:path';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
 import { Sandbox } from '../release/sandbox.ts';
+import { signIn } from '../console/support/page.ts';
 import { brokers } from '../support/brokers/broker.ts';
 import { CliProcess } from '../support/brokers/serve.ts';
 import { sharedBrowser, startSite } from '../support/browser/browser.ts';
@@ -72,7 +73,7 @@ test.each([
       if (event.kind === 'end') return event.result.error || event.result.text();
       if (event.kind !== 'question') continue;
       questions.push(event.content.json());
-      await hub.answer(stream, true);
+      await hub.answer(stream, true, { question: event.number });
     }
     throw new Error('the stream has no end');
   }
@@ -91,12 +92,14 @@ test('make chat shows the refund that a clerk has approved, and the answer', asy
   const env = { ...NO_TELEMETRY, LLM_URL: `${origin}/v1`, LLM_MODEL: MODEL };
   const demo = new CliProcess(['examples/chat.ts', pythonOf('chat')], env, [process.execPath]);
   try {
-    const [consoleUrl, pageUrl] = (await demo.waitForOutput('Ctrl-C')).match(/http\S+/g)!;
+    const output = await demo.waitForOutput('Ctrl-C');
+    const [consoleUrl, pageUrl] = output.match(/http\S+/g)!;
     const page = await browser.open(pageUrl);
     await page.getByLabel('Message').fill(REQUEST);
     await page.getByRole('button', { name: 'Send' }).click();
     await until(() => page.getByText('Waiting for a colleague').isVisible());
     const clerk = await browser.open(consoleUrl);
+    await signIn(clerk, /with the token (\S+)/.exec(output)![1]!);
     await clerk.getByRole('link', { name: 'Questions' }).first().click();
     await clerk.getByRole('button', { name: 'Yes' }).click();
     await until(() => page.getByText(ANSWER).isVisible());

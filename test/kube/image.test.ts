@@ -24,7 +24,8 @@ describe("the Dockerfile's image, with the Compose file of the install page", ()
   let url: string;
 
   async function start(): Promise<void> {
-    await cluster.apply(manifestsOf('broker', composedBroker({ AGENTHUB_CLIENT_TOKEN: token })));
+    const variables = { AGENTHUB_CLIENT_TOKEN: token, ADMIN_TOKEN: `admin-${token}` };
+    await cluster.apply(manifestsOf('broker', composedBroker(variables)));
     await cluster.kubectl('wait', '--for=condition=Ready', WAIT_TIMEOUT, 'pod/broker');
   }
 

@@ -16,6 +16,18 @@ const MAX_PATTERN = 512;
 /** Name of the entry for all namespaces that have none of their own. */
 const FALLBACK_ENTRY = '*';
 
+/** A principal or a group, or a pattern that begins with a wildcard. A member that matches nobody would stay in the default namespace. */
+const MEMBER = /^(loopback|anonymous|(group|token|jwt|serviceaccount|cert):\S(.*\S)?|[a-z]*[*?](.*\S)?)$/;
+const SECOND_MEMBER = /[,;\s](group|token|jwt|serviceaccount|cert):|[\p{Cc}\p{Cf}]/u;
+
+const memberSchema = z
+  .string()
+  .max(MAX_PATTERN)
+  .refine(
+    (text) => MEMBER.test(text) && !SECOND_MEMBER.test(text),
+    'must be one principal or group, such as token:planner or group:acme',
+  );
+
 const limitSchema = z.number().int().min(0).max(Number.MAX_SAFE_INTEGER).optional();
 
 const namespaceSchema = z.strictObject({
@@ -25,7 +37,7 @@ const namespaceSchema = z.strictObject({
       (name) => isNamespace(name) || name === FALLBACK_ENTRY || name === DEFAULT_NAMESPACE_NAME,
       NAMESPACE_ADVICE,
     ),
-  who: z.array(z.string().min(1).max(MAX_PATTERN)).max(MAX_PATTERNS).default([]),
+  who: z.array(memberSchema).max(MAX_PATTERNS).default([]),
   weight: z.number().int().min(1).max(1000).default(1),
   limits: z
     .strictObject({
@@ -39,6 +51,10 @@ const namespaceSchema = z.strictObject({
 });
 
 const documentSchema = z.strictObject({ namespaces: z.array(namespaceSchema).max(MAX_NAMESPACES) });
+
+type Entry = z.output<typeof namespaceSchema>;
+
+const membersSchema = z.object({ name: z.string(), who: z.array(z.unknown()) });
 
 /** Limits of a namespace. `Infinity`: unlimited. */
 export interface NamespaceLimits {
@@ -78,8 +94,13 @@ export class Namespaces {
   private readonly cache = new WeakMap<object, string | undefined>();
   /** Whether some group makes its members tenants. */
   private readonly assignsByGroup: boolean;
+  private readonly entries: readonly Entry[];
+  /** The members that an invalid file no longer has. */
+  private readonly withdrawn: PrincipalMatcher;
 
-  private constructor(entries: z.output<typeof documentSchema>['namespaces']) {
+  private constructor(entries: readonly Entry[], withdrawn: readonly string[] = []) {
+    this.entries = entries;
+    this.withdrawn = new PrincipalMatcher(withdrawn);
     this.assignsByGroup = entries.some(
       ({ name, who }) => isNamespace(name) && who.some((pattern) => pattern.startsWith('group:')),
     );
@@ -113,6 +134,29 @@ export class Namespaces {
     throw new HubError('invalid', `${source} is not a valid namespaces file: ${problems.join('; ')}`);
   }
 
+  /**
+   * These namespaces while their file is invalid. Members that are missing among its items are withdrawn, because
+   * leaving them out would move them to the default namespace.
+   */
+  remainingIn(items: readonly unknown[]): Namespaces {
+    const found = items.flatMap((item) => membersSchema.safeParse(item).data ?? []);
+    const kept = new Map(found.map(({ name, who }) => [name, who]));
+    const withdrawn = this.entries.flatMap(({ name, who }) =>
+      who.filter((one) => !kept.get(name)?.includes(one)),
+    );
+    return new Namespaces(this.entries, withdrawn);
+  }
+
+  /** Whether the file decides the principal's namespace, but is invalid and no longer names it. */
+  hasWithdrawn(principal: Principal): boolean {
+    return principal.namespace === DEFAULT_NAMESPACE && this.withdrawn.has(principal);
+  }
+
+  /** Whether an entry names the principal. */
+  has(principal: Principal): boolean {
+    return this.assignedTo(principal) !== undefined;
+  }
+
   /** Whether no namespaces are configured. */
   get empty(): boolean {
     return this.settings.size === 0;
@@ -126,8 +170,7 @@ export class Namespaces {
   /** What a JWT lacks, if the JWT may be that of a tenant and would otherwise get the default namespace. */
   whyTenantIsUnknown(principal: Principal): string | undefined {
     const { source, namespace, missingNamespaceClaim, groups, unknownGroups } = principal;
-    if (source !== 'jwt' || namespace !== DEFAULT_NAMESPACE || this.assignedTo(principal) !== undefined)
-      return undefined;
+    if (source !== 'jwt' || namespace !== DEFAULT_NAMESPACE || this.has(principal)) return undefined;
     if (missingNamespaceClaim !== undefined)
       return `the token's claim ${missingNamespaceClaim} is missing or empty (jwt.namespaceClaim)`;
     return this.assignsByGroup && (groups.length === 0 || unknownGroups !== undefined)
@@ -151,7 +194,7 @@ export class Namespaces {
   }
 }
 
-function problemsOf(entries: z.output<typeof documentSchema>['namespaces']): string[] {
+function problemsOf(entries: readonly Entry[]): string[] {
   const seen = new Set<string>();
   return entries.flatMap(({ name, who }) => {
     if (seen.has(name)) return [`${name} is listed twice`];

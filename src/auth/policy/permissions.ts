@@ -108,17 +108,20 @@ export class Permissions {
     policy: Policy | undefined,
     namespace: string,
     why: string,
-    onlyPlatform: boolean,
   ): Permissions {
     const { name, unknownGroups } = principal;
-    const rules = policy?.rulesWithoutTenant(principal, onlyPlatform) ?? [];
-    const blanket = policy || onlyPlatform ? undefined : 'all but administration';
+    const rules = policy?.rulesWithoutTenant(principal) ?? [];
     const problem = [
       why,
       ...(unknownGroups === 'overage' ? [GROUP_OVERAGE] : []),
       membershipAdvice(name),
     ].join('; ');
-    return new Permissions(name, namespace, blanket, policy?.source ?? '', rules, problem);
+    return new Permissions(name, namespace, undefined, policy?.source ?? '', rules, problem);
+  }
+
+  /** Whether the broker has a policy, even one that does not limit this principal. */
+  get hasPolicy(): boolean {
+    return this.limited || this.source !== '';
   }
 
   /** Whether no action is allowed, because no rule applies. */
@@ -141,9 +144,7 @@ export class Permissions {
       return { allowed: true, rule: 0, why: `${this.who} is an administrator` };
     if (this.blanket !== undefined) {
       if (action.verb === 'admin' && !AGENT_ACTIONS.has(action.resource))
-        return { allowed: false, rule: 0, why: 'only an administrator may' };
-      if (action.verb === 'admin' && this.tokenProblem && !NAMESPACE_ACTIONS.has(action.resource))
-        return { allowed: false, rule: 0, why: `it affects all namespaces, and ${this.tokenProblem}` };
+        return { allowed: false, rule: 0, why: 'only an administrator may; use a token of auth.adminTokens' };
       return { allowed: true, rule: 0, why: 'without a policy, agents may do this' };
     }
     if (action.verb === 'publish' && action.requester !== '' && !this.actAsRule(action.requester)) {
@@ -219,13 +220,9 @@ export class Permissions {
     return this.rules.flatMap(({ grants }) => grants.manage.texts);
   }
 
-  /** The reason why the report of an allowed verb must leave out what concerns all namespaces, or `undefined`. */
-  whyConfined(verb: string): string | undefined {
-    if (this.namespace !== DEFAULT_NAMESPACE) return 'its state is shown only in the default namespace';
-    const isUnconfined = this.rules.some(
-      ({ isConfined, grants }) => !isConfined && grants.admin.matches(verb),
-    );
-    return isUnconfined || !this.tokenProblem ? undefined : `its state is not shown: ${this.tokenProblem}`;
+  /** Whether the report of an allowed verb may include what concerns all namespaces. */
+  get seesAllNamespaces(): boolean {
+    return this.namespace === DEFAULT_NAMESPACE;
   }
 
   /** Whether the principal may do everything, in all namespaces. */
@@ -366,7 +363,7 @@ function describeAction(action: Action): string {
         ? 'read all mailboxes; name a mailbox, or a requester that it may act as'
         : `read ${resource}`;
     case 'manage':
-      return `cancel, replay or purge tasks in ${resource}`;
+      return `answer, wake, cancel, replay or purge tasks in ${resource}`;
     case 'admin':
       return `administer (${resource})`;
   }

@@ -1,4 +1,4 @@
-import { Glob, hasWildcard } from '../../std/glob.ts';
+import { hasWildcard } from '../../std/glob.ts';
 
 /** Administrative actions that can be limited to one namespace. */
 export const NAMESPACE_ACTIONS: ReadonlySet<string> = new Set([
@@ -19,30 +19,18 @@ export const NAMESPACE_ACTIONS: ReadonlySet<string> = new Set([
 /** The verb that allows a call to name any namespace. */
 export const CHOOSE_NAMESPACE_VERB = 'namespaces';
 
-const DOMAIN_PATTERN = /^jwt:\*@[^*?]+$/;
+/** One principal, or those of an e-mail domain. */
+const NAMED_JWTS = /^jwt:(\*@)?[^*?]+$/;
 
 /**
- * The patterns of a rule's `who` that count in full for a token whose tenant is unknown. Any other pattern may have been written
- * for tenants, who would get its rights in the default namespace, and through `admin: ['*']` in all namespaces.
+ * The patterns of a rule's `who` that count for a token whose tenant is unknown. The rule must spell out a verb that no
+ * tenant can use. Any other rule may have been written for tenants, who would get its rights in the default namespace,
+ * and through `admin: ['*']` in all namespaces.
  */
 export function platformPatterns(who: readonly string[], admin: readonly string[]): readonly string[] {
   if (admin.includes(CHOOSE_NAMESPACE_VERB)) return who;
-  return who.filter((pattern) =>
-    hasWildcard(pattern) ? hasClusterVerb(admin) && DOMAIN_PATTERN.test(pattern) : pattern.startsWith('jwt:'),
-  );
-}
-
-/** Whether a rule's `admin` spells out a verb that no tenant can use. */
-export function hasClusterVerb(admin: readonly string[]): boolean {
-  return admin.some((verb) => !hasWildcard(verb) && !NAMESPACE_ACTIONS.has(verb));
-}
-
-/** A rule's `admin`, with each wildcard replaced by the verbs that it gives a tenant. */
-export function confinedVerbs(admin: readonly string[]): readonly string[] {
-  return admin.flatMap((pattern) => {
-    const glob = new Glob(pattern);
-    return glob.literal ? pattern : [...NAMESPACE_ACTIONS].filter((verb) => glob.matches(verb));
-  });
+  const hasClusterVerb = admin.some((verb) => !hasWildcard(verb) && !NAMESPACE_ACTIONS.has(verb));
+  return hasClusterVerb ? who.filter((pattern) => NAMED_JWTS.test(pattern)) : [];
 }
 
 /** How to give a principal whose tenant is unknown all of its rights. */

@@ -2,7 +2,7 @@ import { z } from 'zod';
 import { Glob } from '../../std/glob.ts';
 import { BROADCAST } from '../../core/mailbox-name.ts';
 import { HubError } from '../../std/errors.ts';
-import { CHOOSE_NAMESPACE_VERB, confinedVerbs, hasClusterVerb, platformPatterns } from './platform.ts';
+import { CHOOSE_NAMESPACE_VERB, platformPatterns } from './platform.ts';
 import type { Principal } from './principal.ts';
 
 const MAX_RULES = 10_000;
@@ -29,6 +29,8 @@ const ruleSchema = z.strictObject({
   admin: patterns.default([]),
 });
 
+type WrittenRule = z.output<typeof ruleSchema>;
+
 const policySchema = z.strictObject({ rules: z.array(ruleSchema).max(MAX_RULES) });
 
 /** The permissions that a rule can grant. Task types only narrow `publish`. */
@@ -48,8 +50,6 @@ export interface Rule {
   readonly types: Patterns;
   /** Whether each principal may be its own requester. */
   readonly grantsOwnRequester: boolean;
-  /** Whether the rule may be for tenants, and applies to a principal whose tenant is unknown. */
-  readonly isConfined?: boolean;
 }
 
 /** A list of globs. */
@@ -93,38 +93,45 @@ export class PrincipalMatcher {
   }
 }
 
+interface CompiledRule {
+  readonly rule: Rule;
+  readonly who: PrincipalMatcher;
+  readonly platform: PrincipalMatcher;
+  readonly written: WrittenRule;
+}
+
+function compile(written: WrittenRule, index: number): CompiledRule {
+  const { name, who, types, ...grants } = written;
+  return {
+    rule: {
+      number: index + 1,
+      label: `rule ${index + 1}${name === undefined ? '' : ` (${name})`}`,
+      grants: {
+        be: new Patterns(grants.be.filter((pattern) => pattern !== CALLER)),
+        publish: new Patterns(grants.publish),
+        work: new Patterns(grants.work),
+        read: new Patterns(grants.read),
+        manage: new Patterns(grants.manage),
+        admin: new Patterns(grants.admin),
+      },
+      types: new Patterns(types),
+      grantsOwnRequester: grants.be.includes(CALLER),
+    },
+    who: new PrincipalMatcher(who),
+    platform: new PrincipalMatcher(platformPatterns(who, grants.admin)),
+    written,
+  };
+}
+
 /** The authorization rules. Everything that no rule grants is denied. */
 export class Policy {
   /** Name in error messages. */
   readonly source: string;
-  private readonly rules: readonly {
-    readonly rule: Rule;
-    readonly who: PrincipalMatcher;
-    readonly platform: PrincipalMatcher;
-    readonly written: { readonly who: readonly string[]; readonly admin: readonly string[] };
-  }[];
+  private readonly rules: readonly CompiledRule[];
 
-  private constructor(source: string, rules: z.output<typeof policySchema>['rules']) {
+  private constructor(source: string, rules: readonly CompiledRule[]) {
     this.source = source;
-    this.rules = rules.map(({ name, who, types, ...grants }, index) => ({
-      rule: {
-        number: index + 1,
-        label: `rule ${index + 1}${name === undefined ? '' : ` (${name})`}`,
-        grants: {
-          be: new Patterns(grants.be.filter((pattern) => pattern !== CALLER)),
-          publish: new Patterns(grants.publish),
-          work: new Patterns(grants.work),
-          read: new Patterns(grants.read),
-          manage: new Patterns(grants.manage),
-          admin: new Patterns(grants.admin),
-        },
-        types: new Patterns(types),
-        grantsOwnRequester: grants.be.includes(CALLER),
-      },
-      who: new PrincipalMatcher(who),
-      platform: new PrincipalMatcher(platformPatterns(who, grants.admin)),
-      written: { who, admin: grants.admin },
-    }));
+    this.rules = rules;
   }
 
   /**
@@ -135,7 +142,7 @@ export class Policy {
    */
   static read(document: unknown, source: string): Policy {
     const result = policySchema.safeParse(document ?? {});
-    if (result.success) return new Policy(source, result.data.rules);
+    if (result.success) return new Policy(source, result.data.rules.map(compile));
     const problems = result.error.issues.map(({ path, message }) => `${formatPath(path)}: ${message}`);
     throw new HubError('invalid', `${source} is not a valid policy: ${problems.join('; ')}`, {
       field: formatPath(result.error.issues[0]?.path ?? []),
@@ -148,29 +155,22 @@ export class Policy {
   }
 
   /**
-   * Like {@link rulesFor}, for a principal whose tenant is unknown. An administrator of all namespaces keeps all rules.
-   *
-   * @param onlyPlatform whether the rules that may be for tenants are left out, instead of confined to the namespace
+   * Like {@link rulesFor}, for a principal whose tenant is unknown: only the rules for the platform apply. An
+   * administrator of all namespaces keeps all rules.
    */
-  rulesWithoutTenant(principal: Pick<Principal, 'name' | 'groups'>, onlyPlatform: boolean): readonly Rule[] {
-    const named = this.rules.filter(({ who }) => who.has(principal));
-    const keepsAll = named.some(
-      ({ rule, platform }) => platform.has(principal) && rule.grants.admin.matches(CHOOSE_NAMESPACE_VERB),
-    );
-    return named.flatMap(({ rule, platform, written }) => {
-      if (keepsAll || platform.has(principal)) return rule;
-      if (onlyPlatform) return [];
-      return {
-        ...rule,
-        isConfined: !hasClusterVerb(written.admin),
-        grants: { ...rule.grants, admin: new Patterns(confinedVerbs(written.admin)) },
-      };
-    });
+  rulesWithoutTenant(principal: Pick<Principal, 'name' | 'groups'>): readonly Rule[] {
+    const rules = this.rules.filter(({ platform }) => platform.has(principal)).map(({ rule }) => rule);
+    const keepsAll = rules.some(({ grants }) => grants.admin.matches(CHOOSE_NAMESPACE_VERB));
+    return keepsAll ? this.rulesFor(principal) : rules;
   }
 
-  /** The `who` and `admin` of each rule, as in the file. */
-  get adminGrants(): readonly { label: string; who: readonly string[]; admin: readonly string[] }[] {
-    return this.rules.map(({ rule, written }) => ({ label: rule.label, ...written }));
+  /** This policy with only those of its rules that are unchanged among the items of an invalid file. */
+  remainingIn(items: readonly unknown[]): Policy {
+    const texts = new Set(items.map((item) => JSON.stringify(ruleSchema.safeParse(item).data)));
+    return new Policy(
+      this.source,
+      this.rules.filter(({ written }) => texts.has(JSON.stringify(written))),
+    );
   }
 }
 

@@ -25,6 +25,8 @@ export interface Principal {
   readonly expiresAt: number;
   /** Hash of its static token, if it used one. */
   readonly token?: string | undefined;
+  /** Identifies what can be revoked: its static token, or the key in a file that has signed its JWT. Not secret. */
+  readonly credential?: string | undefined;
   /** The claim that should have named the namespace, if that claim is missing or empty. */
   readonly missingNamespaceClaim?: string | undefined;
   /** Why `groups` may be incomplete. Then the absence of a group must grant nothing. */
@@ -66,7 +68,7 @@ export function principal(
   return { name: `${source}:${name}`, source, namespace, groups, role, expiresAt, token, ...claimProblems };
 }
 
-/** The principal of callers from this machine without credentials. */
+/** The principal of callers from this machine, if the broker has no credentials. */
 export function loopback(role: Role, groups: readonly string[] = []): Principal {
   return {
     name: 'loopback',

@@ -1,4 +1,5 @@
-import { oneOf, text, texts, tokens } from '../kinds.ts';
+import { oneOf, text, tokens } from '../kinds.ts';
+import { groups } from '../names.ts';
 import { key, optional, section } from './builders.ts';
 
 /** The configuration keys `auth.*`. */
@@ -9,18 +10,14 @@ export function authSection() {
       text,
       'File with more agent tokens, one per line: the token or its `sha256:` hash, then optionally a name and groups. Reloaded when it changes.',
     ),
-    adminTokens: key(
-      tokens,
-      '',
-      'Bearer tokens of administrators. Without any, clients that connect from 127.0.0.1 or ::1 are administrators.',
-    ),
+    adminTokens: key(tokens, '', 'Bearer tokens of administrators.'),
     adminTokensFile: optional(
       text,
       'File with more administrator tokens, in the format of `auth.tokensFile`.',
     ),
     localGroups: optional(
-      texts,
-      'Groups of all local callers without credentials, so that a developer can answer as a clerk. Not for production.',
+      groups,
+      'Groups of all callers of a broker without credentials, so that a developer can answer as a clerk.',
     ),
     certificates: key(
       oneOf('none', 'cn', 'dns', 'uri'),

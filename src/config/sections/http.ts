@@ -67,7 +67,7 @@ export function httpSection() {
     corsOrigins: key(
       origins,
       '',
-      'Origins of the web pages that may call the API (CORS). Without credentials, their requests from this machine count as local.',
+      'Origins of the web pages that may call the API (CORS). On a broker without credentials, their requests from this machine count as local.',
     ),
     allowedHosts: key(
       hostNames,

@@ -1,3 +1,4 @@
+import type { z } from 'zod';
 import { duration, flag, text, texts } from '../kinds.ts';
 import { requiredClaims } from '../required-claims.ts';
 import { HOUR, key, optional, section, together } from './builders.ts';
@@ -19,7 +20,7 @@ export function jwtSection() {
       requiredClaims: key(
         requiredClaims,
         '',
-        'Claims that a token must have, each with one of its accepted values. With a public issuer, set this or `auth.policyFile`.',
+        'Claims that a token must have, each with one of its accepted values. An issuer needs this or `auth.policyFile`.',
       ),
       nameClaim: key(text, 'sub', 'Claim with the name of the agent.'),
       groupsClaim: key(text, 'groups', 'Claim with the groups of the agent: a string, or a list of strings.'),
@@ -29,11 +30,27 @@ export function jwtSection() {
       ),
       requireNamespace: key(
         flag,
-        'false',
-        'Whether a token that lacks its namespace claim, or the groups that decide its namespace, is refused unless a rule for the platform names it. Otherwise it is confined to the default namespace.',
+        'true',
+        'Must be true: a token that lacks its namespace claim, or the groups that decide its namespace, is refused unless a rule for the platform names it.',
       ),
     },
   ).superRefine((jwt, check) => {
     together(check, jwt, 'issuer', 'jwks');
+    if (jwt.requireNamespace) return;
+    const message =
+      "can't be false; remove it, and list the users without a tenant under the name default in auth.namespacesFile";
+    check.addIssue({ code: 'custom', path: ['requireNamespace'], message });
   });
+}
+
+/** Refuses an issuer whose tokens would all be accepted. Others may get tokens for any audience from it. */
+export function checkIssuer(
+  check: z.RefinementCtx,
+  { issuer, requiredClaims: claims }: z.output<ReturnType<typeof jwtSection>>,
+  policyFile: string | undefined,
+): void {
+  if (issuer === undefined || policyFile !== undefined || Object.keys(claims).length > 0) return;
+  const message =
+    'is missing, so every token of jwt.issuer could read all tasks; name a claim that only your agents have, or set auth.policyFile';
+  check.addIssue({ code: 'custom', path: ['jwt', 'requiredClaims'], message });
 }

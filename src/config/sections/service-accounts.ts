@@ -6,7 +6,7 @@ export function serviceAccountsSection() {
   return section('Agents in Kubernetes that authenticate with the token of their service account.', {
     issuer: optional(
       text,
-      'Issuer of the tokens, as in `kubectl get --raw /.well-known/openid-configuration`. Without it they are not accepted.',
+      'Issuer of the tokens, as in `kubectl get --raw /.well-known/openid-configuration`. Without it they are not accepted. Without a policy or `namespaced`, only the Kubernetes namespace of the broker is admitted.',
     ),
     audience: key(texts, 'agenthub', 'Accepted audiences, one of which pods must request.'),
     namespaced: key(

@@ -1,7 +1,7 @@
 import { constants, createPrivateKey, X509Certificate } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { createSecureContext } from 'node:tls';
+import { createSecureContext, rootCertificates } from 'node:tls';
 import type { SecureContextOptions } from 'node:tls';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { pemIn } from '../../std/text.ts';
@@ -11,6 +11,8 @@ export interface TlsFiles {
   readonly certFile: string;
   readonly keyFile: string;
   readonly clientCaFile?: string | undefined;
+  /** Whether every certificate of the client CAs is an agent without limits. A public CA is then refused. */
+  readonly admitsAllClients?: boolean;
 }
 
 /** The contents of the files, or the errors that occurred while reading them. */
@@ -95,6 +97,11 @@ export function checkTls(files: TlsFiles, contents: TlsContents, now: number): T
     // Bundles often contain expired CAs. One valid CA is enough.
     if (authorities.every((each) => each.validToDate.getTime() <= now))
       checkValidity(caFile, authorities[0]!, now);
+    if (files.admitsAllClients && hasPublicAuthority(authorities))
+      throw invalidFile(
+        caFile,
+        'has a public CA, whose customers could all read every task; set auth.policyFile',
+      );
   }
   const material = {
     cert,
@@ -112,7 +119,24 @@ export function checkTls(files: TlsFiles, contents: TlsContents, now: number): T
 
 /** The CA certificates in a PEM file that was already checked. */
 export function authoritiesIn(pem: Buffer): readonly X509Certificate[] {
-  return certificatesIn({ field: 'tls.clientCaFile', path: '' }, pem);
+  return blocksIn(pem).map((block) => new X509Certificate(block));
+}
+
+/** Those of the accepted client CAs that a file still has, while the files are refused. May be empty. */
+export function remainingAuthorities(accepted: Buffer, content: Buffer | Error): Buffer {
+  const present = content instanceof Error ? [] : blocksIn(content);
+  const blocks = blocksIn(accepted);
+  const kept = blocks.filter((block) => present.includes(block));
+  return kept.length === blocks.length ? accepted : Buffer.from(kept.map((block) => `${block}\n`).join(''));
+}
+
+function hasPublicAuthority(authorities: readonly X509Certificate[]): boolean {
+  const roots = new Set(rootCertificates.map((pem) => new X509Certificate(pem).fingerprint256));
+  return authorities.some(({ fingerprint256 }) => roots.has(fingerprint256));
+}
+
+function blocksIn(pem: Buffer): readonly string[] {
+  return pem.toString('latin1').match(CERTIFICATE) ?? [];
 }
 
 function read(path: string): Buffer | Error {
@@ -131,11 +155,12 @@ function readable(file: NamedFile, content: Buffer | Error): Buffer {
   throw invalidFile(file, `can't be read (${content.message}); check the path and its permissions`, content);
 }
 
-const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
+/** Like OpenSSL, ignores a block whose first line is commented out. */
+const CERTIFICATE = /^-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/gm;
 
 function certificatesIn(file: NamedFile, pem: Buffer): readonly X509Certificate[] {
-  const blocks = pem.toString('latin1').match(CERTIFICATE);
-  if (blocks === null) {
+  const blocks = blocksIn(pem);
+  if (blocks.length === 0) {
     throw invalidFile(file, 'contains no PEM certificate (-----BEGIN CERTIFICATE-----)');
   }
   try {

@@ -2,7 +2,7 @@ import type { Clock, Timer } from '../../std/clock.ts';
 import { toHubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { TlsContents, TlsFiles, TlsMaterial } from './certificates.ts';
-import { checkTls, readTlsFiles } from './certificates.ts';
+import { checkTls, readTlsFiles, remainingAuthorities } from './certificates.ts';
 
 /** Whether client certificates are required or optional. */
 export type ClientCertificates = 'require' | 'request';
@@ -33,8 +33,8 @@ export interface CertificateReloaderOptions {
  *
  * The files are polled instead of watched, because polling also works with renamed files, swapped symlinks and network
  * file systems. Invalid files may be half written, so they are rejected and logged only if they are unchanged at the
- * next check. The previous certificates stay in use. Rejected files are retried at each check, because their validity
- * may start later.
+ * next check. The previous certificates stay in use, except client CAs that are gone from their file. Rejected files are
+ * retried at each check, because their validity may start later.
  */
 export class CertificateReloader implements TlsSource {
   readonly clientCertificates: ClientCertificates;
@@ -100,9 +100,25 @@ export class CertificateReloader implements TlsSource {
       this.outcome = same ? 'refused' : 'unconfirmed';
       if (!same || previous === 'refused') return;
       const { message, field } = toHubError(error);
-      logger.error({ field }, `rejected the new certificates; the previous ones stay in use: ${message}`);
+      logger.error(
+        { field },
+        `rejected the new certificates; the previous ones stay in use, except removed client CAs: ${message}`,
+      );
       counted('refused');
+      this.dropRemovedAuthorities(contents);
     }
+  }
+
+  private dropRemovedAuthorities(contents: TlsContents): void {
+    const accepted = this.material.clientCa;
+    if (accepted === null || contents.clientCa === null) return;
+    const clientCa = remainingAuthorities(accepted, contents.clientCa);
+    if (clientCa !== accepted) this.apply({ ...this.material, clientCa });
+  }
+
+  private apply(material: TlsMaterial): void {
+    this.material = material;
+    for (const changed of this.listeners) changed(material);
   }
 
   private use(material: TlsMaterial): void {
@@ -114,8 +130,7 @@ export class CertificateReloader implements TlsSource {
       (material.clientCa ?? Buffer.alloc(0)).equals(clientCa ?? Buffer.alloc(0));
     // For example, a broken file was replaced by the previous one.
     if (unchanged) return;
-    this.material = material;
-    for (const changed of this.listeners) changed(material);
+    this.apply(material);
     const days = Math.floor((material.expiresAt - clock.now()) / 86_400_000);
     logger.info({ expires: new Date(material.expiresAt).toISOString(), days }, 'loaded new certificates');
     counted('reloaded');

@@ -1,4 +1,4 @@
-/** Who may answer, and who has answered, as all SDKs share it. The drivers are the principal `loopback`. */
+/** Who may answer, and who has answered, as all SDKs share it. The drivers are the principal `token:driver`. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
@@ -12,6 +12,7 @@ import { Driver, DRIVERS } from './driver.ts';
 import type { Step } from './protocol.ts';
 
 const TOKEN = 'the-token-of-the-clerk-eva';
+const AS_DRIVER = { AGENTHUB_CLIENT_TOKEN: 'the-token-of-the-driver' };
 const CLERKS = ['group:clerks'];
 const NOTES: Step = { do: 'returnNotes' };
 const YES = { text: 'yes' };
@@ -20,6 +21,12 @@ const restricted = (wait: 'ask' | 'receive' | 'take', name: string, answerers?: 
   do: 'restricted',
   wait,
   name,
+  answerers,
+});
+const suspendFor = (answerers: string[]): Step => ({
+  do: 'suspend',
+  inputs: 0,
+  question: { text: 'Pay?' },
   answerers,
 });
 const addressOf = ({ embedded }: TestBroker): string => `127.0.0.1:${embedded.grpcPort}`;
@@ -34,7 +41,9 @@ let scenarios = 0;
 beforeAll(async () => {
   await held.start();
   const tokensFile = join(held.dir, 'tokens');
-  writeFileSync(tokensFile, `${TOKEN} eva clerks\n`);
+  writeFileSync(tokensFile, `${TOKEN} eva clerks\n${AS_DRIVER.AGENTHUB_CLIENT_TOKEN} driver\n`);
+  const rules = [{ who: ['token:driver'], be: ['worker-*'], publish: ['type:*'], work: ['type:*'] }];
+  writeFileSync(join(held.dir, 'policy.json'), JSON.stringify({ rules }));
   broker = new TestBroker({ auth: { tokensFile } });
   await broker.start();
   clerk = await connect({ address: addressOf(broker), token: TOKEN, env: {}, logger: false });
@@ -64,10 +73,12 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
       return found?.state === 'suspended' && found.question?.content?.text().includes(name) === true;
     });
 
+  const numberAt = async (reader: Agent) => (await reader.getQuestion(task))!.number;
+
   beforeAll(async () => {
     const command = await DRIVERS[sdk]!(broker.dir);
-    driver = new Driver(command);
-    if (IS_FULL_FORM) stricter = new Driver(command, { ANSWERERS: JSON.stringify(CLERKS) });
+    driver = new Driver(command, AS_DRIVER);
+    if (IS_FULL_FORM) stricter = new Driver(command, { ...AS_DRIVER, ANSWERERS: JSON.stringify(CLERKS) });
   }, 600_000);
 
   beforeEach(async () => {
@@ -81,7 +92,7 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
   test('only the answerers reach a wait, and a later run gets the recorded sender and time', async () => {
     const steps = [
       restricted('ask', 'Pay?', CLERKS),
-      restricted('receive', 'paid', ['*', '!loopback']),
+      restricted('receive', 'paid', ['*', '!token:driver']),
       restricted('take', 'hint', CLERKS),
       restricted('ask', 'Happy?'),
       NOTES,
@@ -97,17 +108,41 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
     await untilAsked('Happy?');
     const [asked] = await clerk.steps(task);
     expect(asked).toMatchObject({ answerers: CLERKS, answeredBy: 'token:eva', onBehalfOf: 'bob' });
-    await agent.answer({ ...task, content: YES, onBehalfOf: 'ann' });
+    await agent.answer({ ...task, content: YES, onBehalfOf: 'ann', question: await numberAt(agent) });
     expect((await ended).value).toEqual([
       ['no', 'token:eva', 'bob', asked!.endedAtMs],
       note('paid', 'token:eva'),
       note('hint', 'token:eva'),
-      note('yes', 'loopback', 'ann'),
+      note('yes', 'token:driver', 'ann'),
     ]);
   });
 
+  test('suspend has answerers', async () => {
+    const ended = agent.request({
+      task: { ...task, steps: [suspendFor(CLERKS), { do: 'returnContinuation' }] },
+    });
+    await untilAsked('Pay?');
+    await expect(agent.answer({ ...task, content: YES })).rejects.toThrow('group:clerks');
+    await clerk.answer(task, 'no');
+    expect((await ended).value).toMatchObject({ inputs: [{ text: 'no' }] });
+  });
+
+  test("under a policy, a requester's callback gets the questions that name it, and another one fails the request", async () => {
+    const limited = await start({
+      auth: { policyFile: join(held.dir, 'policy.json'), tokensFile: join(held.dir, 'tokens') },
+    });
+    task.mailbox = 'type:shop';
+    const customer = await startWorker(driver, limited);
+    const steps = [restricted('ask', 'Size?', ['requester']), restricted('ask', 'Refund?'), NOTES];
+    const ended = customer.request({ task: { ...task, steps }, answers: { 'Size?': YES, 'Refund?': YES } });
+    await expect(ended).rejects.toThrow(/"manage".*"requester"/);
+    expect(driver.events).toContain(`${customer.name}: Size?`);
+    expect(driver.events).not.toContain(`${customer.name}: Refund?`);
+    await customer.close({});
+  });
+
   longTest("a requester's callback gets only the questions that it may answer", async () => {
-    const steps = [restricted('ask', 'Pay?', CLERKS), restricted('ask', 'Happy?', ['loopback']), NOTES];
+    const steps = [restricted('ask', 'Pay?', CLERKS), restricted('ask', 'Happy?', ['token:driver']), NOTES];
     const ended = agent.request({ task: { ...task, steps }, answers: { 'Happy?': YES } });
     await untilAsked('Pay?');
     // The callback of this later request shows that the first request has had time to see its question.
@@ -116,7 +151,7 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
       answers: { 'Happy?': YES },
     });
     await clerk.answer(task, 'no');
-    expect((await ended).value).toEqual([note('no', 'token:eva'), note('yes', 'loopback')]);
+    expect((await ended).value).toEqual([note('no', 'token:eva'), note('yes', 'token:driver')]);
     expect(driver.events).not.toContain(`${agent.name}: Pay?`);
   });
 
@@ -130,12 +165,12 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
       await agent.answer({ ...task, content: YES });
       await untilAsked('pay');
       await agent.stop({ mailbox: task.mailbox });
-      const name = wait === 'receive' ? 'pay' : undefined;
-      await agent.answer({ ...task, name, content: YES });
+      const target = async () => (wait === 'receive' ? { name: 'pay' } : { question: await numberAt(agent) });
+      await agent.answer({ ...task, ...(await target()), content: YES });
       await startWorker(stricter);
       await untilAsked('pay');
-      await clerk.answer(task, 'no', { name });
-      expect((await ended).value).toEqual([note('yes', 'loopback'), note('no', 'token:eva')]);
+      await clerk.answer(task, 'no', await target());
+      expect((await ended).value).toEqual([note('yes', 'token:driver'), note('no', 'token:eva')]);
     },
   );
 
@@ -162,7 +197,7 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
     await startWorker(stricter);
     await agent.wake(task);
     await until(async () => (await clerk.getTask(task))?.question?.answerers !== undefined);
-    await clerk.answer(task, 'no');
+    await clerk.answer(task, 'no', { question: await numberAt(agent) });
     expect((await ended).value).toEqual([[[note('no', 'token:eva')], []]]);
   });
 
@@ -186,11 +221,11 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
     await upgraded.start();
 
     const worker = await startWorker(stricter, upgraded);
-    await worker.answer({ ...task, content: YES });
+    await worker.answer({ ...task, content: YES, question: await numberAt(worker) });
     await untilOpen(worker);
     await expect(worker.answer({ ...task, content: YES })).rejects.toThrow('group:clerks');
     await using eva = await connect({ address: addressOf(upgraded), token: TOKEN, env: {}, logger: false });
-    await eva.answer(task, 'no');
+    await eva.answer(task, 'no', { question: await numberAt(worker) });
     expect((await worker.events(task)).events.at(-1)).toMatchObject({
       value: [note('yes', ''), note('no', 'token:eva')],
     });
@@ -201,6 +236,8 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
     const old = await startWorker(driver, held);
     const ended = await old.request({ task: { ...task, steps: [restricted('ask', 'Pay?', CLERKS)] } });
     expect(ended.error).toContain('answerers need feature level 5');
+    const suspended = await old.request({ task: { ...task, id: 'suspends', steps: [suspendFor(CLERKS)] } });
+    expect(suspended.error).toContain('answerers need feature level 5');
     await expect(old.answer({ ...task, content: YES, onBehalfOf: 'ann' })).rejects.toThrow('feature level 5');
   });
 });

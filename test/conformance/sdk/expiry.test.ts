@@ -6,7 +6,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, tes
 import { silent } from '../../../src/std/logger.ts';
 import { brokerClock, systemClock } from '../../../src/std/system.ts';
 import { Authority } from '../../support/access/authority.ts';
-import { ISSUER, keySet, Signer } from '../../support/access/signer.ts';
+import { keySet, Signer, trustingIssuer } from '../../support/access/signer.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { replacedFile } from '../../support/replaced-file.ts';
 import type { Agent } from './driver.ts';
@@ -47,7 +47,7 @@ describe.each(CASES)('when its %s expires, the %s SDK', (kind, _sdk, prepare) =>
   beforeAll(async () => {
     dir = mkdtempSync(join(tmpdir(), 'agenthub-expiry-'));
     signer = await Signer.make();
-    const jwt = { issuer: ISSUER, jwks: replacedFile(dir, 'keys.json', keySet(signer)) };
+    const jwt = trustingIssuer(replacedFile(dir, 'keys.json', keySet(signer)));
     const logger = { ...silent, warn, child: () => logger };
     const { cert, key } = authority.issue();
     const tls = {

@@ -10,7 +10,7 @@ import type { Server, TLSSocket } from 'node:tls';
 import { createServer } from 'node:tls';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import { Authority } from '../../support/access/authority.ts';
-import { ISSUER, keySet, Signer } from '../../support/access/signer.ts';
+import { keySet, Signer, trustingIssuer } from '../../support/access/signer.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { until } from '../../support/inbox.ts';
 import type { Agent, Command } from './driver.ts';
@@ -64,9 +64,7 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
     write('ca', authority.cert);
     // After this age, the session keeps its connection, and each other call needs a new one.
     const grpc = { maxConnectionAgeMs: 1000 };
-    // Otherwise a local client needs no token.
-    const auth = { adminTokens: ['token-of-the-administrator'] };
-    broker = new TestBroker({ jwt: { issuer: ISSUER, jwks: join(dir, 'keys.json') }, auth, grpc });
+    broker = new TestBroker({ jwt: trustingIssuer(join(dir, 'keys.json')), grpc });
     await broker.start();
     const tls = { ...authority.issue(), ca: authority.cert, requestCert: true, ALPNProtocols: ['h2'] };
     proxy = createServer(tls, (near) => {

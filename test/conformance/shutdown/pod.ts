@@ -14,7 +14,7 @@ import { until } from '../../support/inbox.ts';
 import type { Proxy } from '../../support/network/proxy.ts';
 import { startProxy } from '../../support/network/proxy.ts';
 import { replacedFile } from '../../support/replaced-file.ts';
-import { ISSUER, keySet, Signer } from '../../support/access/signer.ts';
+import { keySet, Signer, trustingIssuer } from '../../support/access/signer.ts';
 import type { Command } from '../sdk/driver.ts';
 import type { WorkerProgram } from './workers.ts';
 
@@ -142,7 +142,7 @@ export class Pod implements AsyncDisposable {
       data: { log: 'file' },
       session,
       auth: { adminTokens: [ADMIN_TOKEN] },
-      jwt: { issuer: ISSUER, jwks, clockSkewMs: '0' },
+      jwt: { ...trustingIssuer(jwks), clockSkewMs: '0' },
     });
     this.resources.defer(() => this.broker.remove());
     await this.broker.start();

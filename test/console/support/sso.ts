@@ -10,7 +10,7 @@ export const AUDIENCE = 'urn:agenthub';
 /** The configuration of a broker whose console signs in at the provider. */
 export function ssoSettings(provider: TestProvider, { jwt = {}, sso = {} } = {}): Settings {
   return {
-    jwt: { ...provider.jwt, audience: AUDIENCE, ...jwt },
+    jwt: { ...provider.jwt, audience: AUDIENCE, requiredClaims: { iss: provider.issuer }, ...jwt },
     sso: { clientId: CLIENT_ID, parameters: `resource=${AUDIENCE}`, ...sso },
   };
 }

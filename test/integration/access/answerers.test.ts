@@ -25,6 +25,7 @@ rules:
 `;
 const USERS = { customer: '', worker: '', ann: 'clerks', bob: 'clerks', tenant: 'clerks namespace=acme' };
 const CLERKS = ['group:clerks'];
+const ANYONE = ['requester', '*'];
 const question = textContent('Pay?');
 const tokenOf = (name: string) => `the-secret-token-of-${name}`;
 const as = (name: string) => ({ authorization: `Bearer ${tokenOf(name)}` });
@@ -126,7 +127,7 @@ test('only an answerer answers, and the events, the steps, the CLI and the audit
   );
   expect(refusals.map((reply) => reply.status)).toEqual([403, 403, 403, 404]);
   expect(refusals[0]!.text).toContain('its answerers are group:clerks, !token:bob');
-  expect((await http('customer').post(`${path}/wake`)).text).toContain('does not sleep');
+  expect((await http('ann').post(`${path}/wake`)).text).toContain('does not sleep');
   for (const [user, actions] of [
     ['customer', ['cancel']],
     ['ann', ['cancel', 'answer']],
@@ -265,7 +266,9 @@ test.each(['HTTP', 'A2A'])('an answer over %s is checked and decoded for a sub-t
 test("an invalid early input does not hide another sender's input with its id", async () => {
   const task = await published();
   for (const user of ['customer', 'ann']) await task.send(user, 'name=paid', 'order-1');
-  await (await hold(task)).suspend({ step: 'r', question, inputName: 'paid', schema: '{"const":"ann"}' });
+  await (
+    await hold(task)
+  ).suspend({ step: 'r', question, inputName: 'paid', schema: '{"const":"ann"}', answerers: ANYONE });
   expect(await task.senders()).toEqual(['token:ann']);
 });
 
@@ -281,7 +284,7 @@ test('early inputs keep their senders through a restart and a restore, and on ev
   await run.open('a', WaitKind.RECEIVE, CLERKS);
   await run.open('b', WaitKind.TAKE, CLERKS);
   await run.open('c', WaitKind.RECEIVE, CLERKS);
-  await run.open('d', WaitKind.TAKE, []);
+  await run.open('d', WaitKind.TAKE, ANYONE);
   expect(await task.senders()).toEqual([
     'token:ann',
     'token:bob',
@@ -297,7 +300,7 @@ test('an input goes to the first wait that accepts its sender, also after a with
   const task = await published();
   const run = await hold(task);
   await run.open('clerk', WaitKind.RECEIVE, CLERKS);
-  await run.open('anyone', WaitKind.RECEIVE, []);
+  await run.open('anyone', WaitKind.RECEIVE, ANYONE);
   await task.send('customer', 'name=paid');
   expect(await task.senders()).toEqual(['waiting', 'token:customer']);
   await run.withdraw('anyone');
@@ -319,19 +322,19 @@ test('a sender that fills the task with early inputs does not keep an answerer o
 test.each([
   ['paid', CLERKS, 'token:ann'],
   ['note', CLERKS, 'token:ann'],
-  ['paid', [], 'token:customer'],
+  ['paid', ANYONE, 'token:customer'],
 ])(
   'after another sender has used its id for %s, an input counts once for %j',
   async (name, answerers, sender) => {
     const task = await published();
     const run = await hold(task);
     await task.send('customer', `name=${name}`, 'order-1', 'ann');
-    await run.open('note', WaitKind.RECEIVE, [], 'note');
+    await run.open('note', WaitKind.RECEIVE, ANYONE, 'note');
     const send = async () => (await task.send('ann', 'name=paid', 'order-1')).json.duplicate;
     expect([await send(), await send()]).toEqual([false, true]);
     await run.open('a', WaitKind.TAKE, answerers);
     expect(await send()).toBe(true);
-    await run.open('b', WaitKind.TAKE, []);
+    await run.open('b', WaitKind.TAKE, ANYONE);
     expect((await task.senders()).slice(1)).toEqual([sender]);
   },
 );
@@ -398,6 +401,7 @@ test('feature level 4 stores no sender, and never asks without the restriction',
   await start({ cluster: { featureLevel: 4 } });
   const task = await published();
   expect((await task.send('ann', 'name=paid&onBehalfOf=kim')).text).toContain('needs feature level 5');
+  expect((await task.send('customer', 'name=paid')).text).toContain('needs feature level 5');
   await task.send('ann', 'name=paid');
   await (await hold(task)).suspend({ step: 'q', question, answerers: CLERKS });
   const { text } = await http('ann').get(`${task.path}/events`);
@@ -441,10 +445,9 @@ test("an input that only the handler's type refuses is one warning, with its sen
   expect(text).not.toContain('secret');
 });
 
-test('auth.localGroups lets a local caller answer, but not a local back end with a token', async () => {
-  await start({ auth: { tokensFile: join(dir, 'tokens'), localGroups: 'clerks' } });
+test('auth.localGroups lets a local caller answer as a clerk', async () => {
+  await start({ auth: { localGroups: 'clerks' } });
   const task = await asking();
-  expect((await task.send('customer')).status).toBe(403);
   await new HttpClient(broker.embedded.httpPort).post(`${task.path}/input`, 'yes');
   expect(await task.senders()).toEqual(['loopback']);
 });

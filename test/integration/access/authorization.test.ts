@@ -207,10 +207,10 @@ describe('authorization of sessions', () => {
     expect(done).toEqual(['a']);
   });
 
-  test('an invalid policy leaves the previous one in force', async () => {
+  test('an invalid policy keeps its unchanged rules in force, and adds none', async () => {
     const broker = await start();
     const worker = await Agent.connect(broker, {}, WORKER);
-    put('policy.yaml', 'rules: [{ who: [], everything: yes }]');
+    put('policy.yaml', `${POLICY}  - { who: [], everything: yes }\n  - { who: ['*'], be: ['*'] }`);
     await until(async () => {
       const response = await fetch(`http://127.0.0.1:${broker.embedded.httpPort}/metrics`, {
         headers: as(ADMIN),
@@ -444,7 +444,7 @@ test('an empty admin tokens file does not make local callers administrators', as
   expect((await stats(as(ADMIN))).code).toBe(OK);
   put('admins', '# nobody\n');
   await until(async () => (await stats(as(ADMIN))).code === UNAUTHENTICATED);
-  expect((await stats()).code).toBe(PERMISSION_DENIED);
+  expect((await stats()).code).toBe(UNAUTHENTICATED);
 });
 
 test('a session loses the groups that are removed from its token, and stays open', async () => {

@@ -17,7 +17,7 @@ import type { Settings, TestBroker } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { until } from '../../support/inbox.ts';
 import { replacedFile } from '../../support/replaced-file.ts';
-import { ISSUER, keySet, Signer } from '../../support/access/signer.ts';
+import { ISSUER, keySet, Signer, trustingIssuer } from '../../support/access/signer.ts';
 
 const running = brokers();
 
@@ -42,7 +42,7 @@ afterEach(() => {
 const put = (name: string, text: string): string => replacedFile(dir, name, text);
 
 function start(settings: Settings = {}, jwks = put('keys.json', keySet(signer))): Promise<TestBroker> {
-  return running.start({ jwt: { issuer: ISSUER, jwks, clockSkewMs: '0' }, ...settings });
+  return running.start({ jwt: { ...trustingIssuer(jwks), clockSkewMs: '0' }, ...settings });
 }
 
 /** The status of a call with that token. */

@@ -9,7 +9,7 @@ import type { TestBroker } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { until } from '../../support/inbox.ts';
 import { replacedFile } from '../../support/replaced-file.ts';
-import { ISSUER, keySet, Signer } from '../../support/access/signer.ts';
+import { keySet, Signer, trustingIssuer } from '../../support/access/signer.ts';
 import type { SteadyLoad } from '../../support/load/steady-load.ts';
 import { steadyLoad } from '../../support/load/steady-load.ts';
 import { TestTerminal } from '../../support/brokers/terminal.ts';
@@ -88,7 +88,7 @@ describe('credential rotation under load', () => {
     const [one, two] = [await Signer.make('one'), await Signer.make('two')];
     const jwks = put('keys.json', keySet(one));
     const broker = await start({
-      jwt: { issuer: ISSUER, jwks, clockSkewMs: '0' },
+      jwt: { ...trustingIssuer(jwks), clockSkewMs: '0' },
       metrics: { public: true },
       session: { heartbeatMs: '100ms', graceMs: '10s' },
     });
@@ -110,8 +110,8 @@ describe('credential rotation under load', () => {
     await until(() => asked >= connections + 2);
     expect(await refused(broker)).toBe(before);
     put('keys.json', keySet(two));
-    // A new token each time, because verified tokens are cached.
-    await until(async () => !(await accepts(broker, await one.sign('probe', { expires: 600 }))));
+    const fromOne = await one.sign('probe', { expires: 600 });
+    await until(async () => !(await accepts(broker, fromOne)));
     await awaitProgress(load);
     expect(await load.stop()).toBeGreaterThan(100);
   }, 60_000);

@@ -35,6 +35,7 @@ async function encrypted(
   const { certFile, keyFile, clientCaFile } = secret;
   const broker = await start({
     tls: { certFile, keyFile, reloadMs: '50ms', ...(mutual ? { clientCaFile } : {}), ...more },
+    insecure: mutual,
   });
   return { broker, secret };
 }
@@ -258,10 +259,22 @@ describe('certificate rotation', () => {
   });
 });
 
+test('an emptied file of client CAs ends the sessions and admits nobody, until it is back', async () => {
+  const { broker, secret } = await encrypted({ mutual: true });
+  const { sessions } = broker.embedded.broker;
+  const hub = await hubOf(broker, agent);
+  secret.write(server, '');
+  await until(() => [...sessions.values()].every(({ connected }) => !connected));
+  await expect(hubOf(broker, agent, 500)).rejects.toMatchObject({ code: 'unavailable' });
+  secret.write(server, authority.cert);
+  await hub.work('echo', () => 'back');
+  expect((await hub.request({ to: 'echo' })).text()).toBe('back');
+});
+
 test('the CLI uses TLS with a client certificate and an expected server name', async () => {
   const { broker } = await encrypted({ mutual: true });
   const at = ['--broker', `127.0.0.1:${broker.embedded.grpcPort}`];
-  const list = ['mailboxes', 'list', ...at, ...flagsFor(broker, agent)];
+  const list = ['agents', ...at, ...flagsFor(broker, agent)];
   expect(await new TestTerminal().run(...list)).toMatchObject({ code: 0 });
   const publish = ['task', 'publish', 'x', 'hello', ...at, ...flagsFor(broker, agent)];
   expect(await new TestTerminal().run(...publish, '--server-name', 'localhost')).toMatchObject({ code: 0 });

@@ -54,9 +54,13 @@ beforeAll(async () => {
   });
   await broker.start();
   worker = await hubOf(await user('worker', { groups: ['admins'] }));
-  await worker.work('type:hr', async (_task, { ask }) => void (await ask('Go on?')), {
-    description: 'Asks.',
-  });
+  await worker.work(
+    'type:hr',
+    async (_task, { ask }) => void (await ask('Go on?', { answerers: ['requester'] })),
+    {
+      description: 'Asks.',
+    },
+  );
   await worker.work('type:whoami', ({ requester }) => requester);
 });
 
@@ -282,7 +286,7 @@ describe("be: ['#caller']", () => {
   });
 });
 
-describe('the claims of a token, with jwt.requireNamespace', () => {
+describe('the claims of a token', () => {
   test.each<[string, unknown, unknown, number[]]>([
     ['ann', 'acme', ['admins'], [200, 403, 403]],
     ['ann', 'default', ['admins'], [200, 200, 200]],
@@ -295,7 +299,8 @@ describe('the claims of a token, with jwt.requireNamespace', () => {
     ['ann', undefined, ['admins', 'internal'], [200, 200, 200]],
     ['ann', undefined, ['platform'], [200, 200, 403]],
     ['ann', undefined, ['platform', 'admins'], [200, 200, 200]],
-    ['root', undefined, undefined, [200, 200, 200]],
+    ['root', undefined, undefined, [403, 403, 403]],
+    ['root', 'default', ['internal'], [200, 200, 200]],
     ['named', undefined, ['admins'], [403, 403, 403]],
     ['ann@ops.example.org', undefined, [], [403, 403, 200]],
     ['ann@acme.example.org', undefined, [], [403, 403, 403]],

@@ -448,7 +448,7 @@ function filesIn(response: Buffer): string[] {
 test.each([{ 'x-forwarded-for': '192.0.2.7' }, { forwarded: 'for=192.0.2.7' }])(
   'a caller behind a local proxy is not trusted as local: %j',
   async (metadata) => {
-    const broker = await hub.start({ auth: { tokens: 'agent-token-0123456789' } });
+    const broker = await hub.start();
     await broker.call(method.stats, {});
     expect(await failure(broker.call(method.stats, {}, metadata))).toMatchObject({ code: 16 });
   },

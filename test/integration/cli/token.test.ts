@@ -62,7 +62,7 @@ test('a command without a session reconnects with a renewed certificate', async 
     replacedFile(dir, 'cert', cert);
     replacedFile(dir, 'key', key);
     const clientCaFile = replacedFile(dir, name, authority.cert);
-    return start({ tls: { certFile, keyFile, clientCaFile }, grpc: { port } });
+    return start({ tls: { certFile, keyFile, clientCaFile }, auth: { certificates: 'cn' }, grpc: { port } });
   };
   const first = await renew('old', 0);
   const port = first.embedded.grpcPort;

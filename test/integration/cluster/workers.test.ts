@@ -309,6 +309,7 @@ test(
         'guarded',
         ...['--workers', '2', '--port', `${port}`, '--cluster-address', `127.0.0.1:${port}`],
         ...['--nats-servers', guarded.url, '--nats-nkey-file', nkey, '--auth-tokens-file', tokens],
+        '--metrics-public',
       ).ready();
       const own = [1, 2].map((index) => `127.0.0.1:${port + index}`);
 

@@ -35,7 +35,9 @@ describe.each(['plain text', 'TLS', 'mutual TLS'])(
         ...(security === 'plain text'
           ? []
           : ['--tls-cert-file', secret.certFile, '--tls-key-file', secret.keyFile]),
-        ...(security === 'mutual TLS' ? ['--tls-client-ca-file', secret.clientCaFile] : []),
+        ...(security === 'mutual TLS'
+          ? ['--tls-client-ca-file', secret.clientCaFile, '--auth-certificates=cn']
+          : []),
       ]);
       stack.defer(async () => void (await broker.end('SIGKILL')));
       broker.signal('SIGSTOP');

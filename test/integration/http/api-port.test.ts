@@ -188,12 +188,16 @@ describe('who is served', () => {
       ]);
   });
 
-  test('where gRPC requires a client certificate, the API does too, and health checks do not', async () => {
+  test('where gRPC requires a client certificate, the API does too, health checks do not, and a foreign page needs a token', async () => {
     const authority = new Authority();
     const secret = new MountedSecret(authority.issue(), authority.cert);
     try {
       const { certFile, keyFile, clientCaFile } = secret;
-      const { port } = await start({ tls: { certFile, keyFile, clientCaFile } });
+      const { port } = await start({
+        tls: { certFile, keyFile, clientCaFile },
+        auth: { certificates: 'cn' },
+        http: { corsOrigins: APP },
+      });
       const without = new HttpClient(port, { ca: authority.cert });
       const holder = new HttpClient(port, { ca: authority.cert, ...authority.issue('ann') });
       const task = await holder.publish('planner');
@@ -204,6 +208,7 @@ describe('who is served', () => {
       });
       expect((await without.get(`${task}?token=${token}`)).status).toBe(401);
       expect((await without.get('/healthz')).status).toBe(200);
+      expect((await holder.post(TASKS, 'from a page', { origin: APP })).status).toBe(401);
     } finally {
       secret.remove();
     }

@@ -302,9 +302,10 @@ describe('the Python SDK', () => {
     const dir = mkdtempSync(join(tmpdir(), 'agenthub-python-'));
     const tokensFile = replacedFile(dir, 'tokens', 'the-former-token');
     const session = { heartbeatMs: '100ms', graceMs: '2s' };
-    const address = `127.0.0.1:${(await start({ auth: { tokensFile }, session })).embedded.grpcPort}`;
+    const token = 'the-token-of-the-asker';
+    const address = `127.0.0.1:${(await start({ auth: { tokensFile, tokens: token }, session })).embedded.grpcPort}`;
     const worker = startProgram('renewed_token.py', address, tokensFile);
-    const hub = await connect({ address, agent: 'asker' });
+    const hub = await connect({ address, agent: 'asker', token });
     const renew = (): unknown => replacedFile(dir, 'tokens', 'the-current-token');
     const thought = await hub.request({ capability: 'think' }, { onProgress: renew });
     expect(thought).toMatchObject({ attempts: 1, executor: 'thinker' });

@@ -11,7 +11,7 @@ import { clusters } from '../../support/brokers/cluster.ts';
 import { mainJob } from '../../support/load/main-job.ts';
 import { NatsServer } from '../../support/nats/server.ts';
 import { OtlpReceiver } from '../../support/obs/otlp.ts';
-import { ISSUER, keySet, Signer } from '../../support/access/signer.ts';
+import { keySet, Signer, trustingIssuer } from '../../support/access/signer.ts';
 
 type Value = string | number | boolean;
 /** Sections of which this test sets only some keys, or none: they concern clients, or need servers or files. */
@@ -142,7 +142,7 @@ describe('a cluster', () => {
     const { brokers } = await start(nats, 2, {
       ...others,
       tls: { certFile: put('tls.crt', CERTIFICATE), keyFile: put('tls.key', KEY) },
-      jwt: { issuer: ISSUER, jwks: put('keys.json', keySet(signer)), namespaceClaim: 'tenant' },
+      jwt: { ...trustingIssuer(put('keys.json', keySet(signer))), namespaceClaim: 'tenant' },
     });
     const token = await signer.sign('someone', { tenant: 'acme' });
     await mainJob(brokers[0]!, brokers[1], { token, tls: { ca: CERTIFICATE } });

@@ -4,6 +4,11 @@ import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 /** The issuer that the brokers in tests trust. */
 export const ISSUER = 'https://id.example.org';
 
+/** The section `jwt` of a broker that accepts every token of {@link ISSUER}, whose keys are at `jwks`. */
+export function trustingIssuer(jwks: string) {
+  return { issuer: ISSUER, jwks, requiredClaims: { iss: ISSUER } };
+}
+
 /** The public keys of these signers, as an issuer publishes them. */
 export function keySet(...signers: readonly Signer[]): string {
   return JSON.stringify({ keys: signers.map(({ jwk }) => jwk) });

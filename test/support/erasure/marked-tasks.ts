@@ -18,6 +18,9 @@ const filled = (marker: string, bytes: number) => Buffer.alloc(bytes, `${marker}
 const aborted = (signal: AbortSignal) =>
   new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }));
 
+/** The token of everybody but the persons. */
+export const ADMIN_TOKEN = 'the-token-of-the-administrator';
+
 /** The token, the principal and the group with which a person answers, and the user for whom. */
 export const senderOf = ({ marker }: Pick<Person, 'marker'>) => `sender-${marker}`;
 
@@ -203,7 +206,7 @@ async function publishWithCallback(httpUrl: string, callback: string, { name, ma
   });
   const response = await fetch(`${httpUrl}/v1/mailboxes/type:nobody/tasks?${query.toString()}`, {
     method: 'POST',
-    headers: { 'idempotency-key': `${name}-webhook` },
+    headers: { 'idempotency-key': `${name}-webhook`, authorization: `Bearer ${ADMIN_TOKEN}` },
     body: marker,
   });
   if (!response.ok) throw new Error(await response.text());

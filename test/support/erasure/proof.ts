@@ -16,7 +16,7 @@ import { steadyLoad } from '../load/steady-load.ts';
 import { eventually } from '../nats/fixtures.ts';
 import { unmarkedFields } from './marked-fields.ts';
 import type { Person, Published } from './marked-tasks.ts';
-import { markedFields, publishMarked, senderOf, workOnMarked } from './marked-tasks.ts';
+import { ADMIN_TOKEN, markedFields, publishMarked, senderOf, workOnMarked } from './marked-tasks.ts';
 import { messagesWith, turnOver } from './nats-search.ts';
 import { Site } from './site.ts';
 
@@ -59,6 +59,7 @@ export async function proveErasure({ brokers, selectors }: ProofOptions): Promis
   const site = cleanup.use(
     new Site({
       AGENTHUB_AUTH_TOKENS_FILE: join(secrets, 'tokens'),
+      AGENTHUB_AUTH_ADMIN_TOKENS: ADMIN_TOKEN,
       AGENTHUB_DATA_CACHE_BYTES: '1MiB',
       AGENTHUB_DATA_SEGMENT_BYTES: '8MiB',
       AGENTHUB_RETENTION_PAYLOAD_GRACE_MS: '3s',
@@ -67,7 +68,7 @@ export async function proveErasure({ brokers, selectors }: ProofOptions): Promis
     }),
   );
   await site.start(brokers);
-  const hubOf = async (agent: string, token?: string) =>
+  const hubOf = async (agent: string, token = ADMIN_TOKEN) =>
     cleanup.adopt(await connect({ address: site.address, agent, token, logger: false }), (one) =>
       one.close({ graceMs: 0 }),
     );
@@ -155,7 +156,8 @@ async function crashRunner(hub: Hub, site: Site): Promise<void> {
 /** All that a search, a list and the reads of these tasks return, as text. */
 async function readAll(hub: Hub, site: Site, published: Published): Promise<string> {
   const read = async (path: string) => {
-    const reader = (await fetch(site.httpUrl + path)).body!.getReader();
+    const headers = { authorization: `Bearer ${ADMIN_TOKEN}` };
+    const reader = (await fetch(site.httpUrl + path, { headers })).body!.getReader();
     // The events of an unfinished task don't end.
     const { value = '' } = await reader.read().finally(() => reader.cancel());
     return Buffer.from(value).toString('latin1');
@@ -171,7 +173,7 @@ async function readAll(hub: Hub, site: Site, published: Published): Promise<stri
 }
 
 async function backup(site: Site): Promise<Buffer> {
-  const { code, stderr, bytes } = await backUpToPipe(['--broker', site.address]);
+  const { code, stderr, bytes } = await backUpToPipe(['--broker', site.address, '--token', ADMIN_TOKEN]);
   expect({ code, stderr }).toEqual({ code: 0, stderr: expect.not.stringContaining('error') });
   return bytes;
 }

@@ -41,13 +41,13 @@ describe('authentication', () => {
     ['nothing configured, remote', OPEN, undefined, REMOTE, rejected],
     ['nothing configured, unknown address', OPEN, undefined, undefined, rejected],
     ['nothing configured, an unneeded token, local', OPEN, `Bearer ${AGENT}`, LOCAL, admin('loopback')],
-    ['agent tokens, local, no token', AGENTS, undefined, LOCAL, admin('loopback')],
+    ['agent tokens, local, no token', AGENTS, undefined, LOCAL, rejected],
     ['agent tokens, through a sidecar, no token', AGENTS, undefined, SIDECAR, rejected],
     ['insecure, through a sidecar', INSECURE, undefined, SIDECAR, agent('anonymous')],
     ['agent tokens, remote, no token', AGENTS, undefined, REMOTE, rejected],
     ['agent tokens, remote, a valid token', AGENTS, `Bearer ${AGENT}`, REMOTE, agent('token')],
     ['agent tokens, local, a wrong token', AGENTS, 'Bearer wrong', LOCAL, rejected],
-    ['admin tokens, local, no token', ADMINS, undefined, LOCAL, agent('loopback')],
+    ['admin tokens, local, no token', ADMINS, undefined, LOCAL, rejected],
     ['admin tokens, remote, no token', ADMINS, undefined, REMOTE, rejected],
     ['admin tokens, remote, a valid token', ADMINS, `Bearer ${ADMIN}`, REMOTE, admin('token')],
     ['both, local, no token', BOTH, undefined, LOCAL, rejected],
@@ -60,7 +60,7 @@ describe('authentication', () => {
     ['both, the scheme in another case', BOTH, `bearer ${AGENT}`, REMOTE, agent('token')],
     ['both, a huge token', BOTH, `Bearer ${'x'.repeat(1_000_000)}`, REMOTE, rejected],
     ['insecure, remote', INSECURE, undefined, REMOTE, agent('anonymous')],
-    ['insecure, local', INSECURE, undefined, LOCAL, admin('loopback')],
+    ['insecure, local', INSECURE, undefined, LOCAL, agent('anonymous')],
     ['insecure with agent tokens, remote', { ...BOTH, insecure: true }, undefined, REMOTE, rejected],
     [
       'insecure with admin tokens, remote',
@@ -78,7 +78,7 @@ describe('authentication', () => {
 
   test.each<[string, AuthenticatorSettings, string | undefined, string, string | undefined]>([
     ['an agent with a token', BOTH, `Bearer ${AGENT}`, REMOTE, 'permission'],
-    ['an agent on this machine', ADMINS, undefined, LOCAL, 'permission'],
+    ['a local caller without a token', ADMINS, undefined, LOCAL, 'unauthenticated'],
     ['an anonymous caller', INSECURE, undefined, REMOTE, 'permission'],
     ['an unauthenticated caller', BOTH, undefined, REMOTE, 'unauthenticated'],
     ['an administrator', BOTH, `Bearer ${ADMIN}`, REMOTE, undefined],

@@ -4,7 +4,9 @@ import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
 import { Throttles } from '../../../src/core/throttles.ts';
 import { openThrottles } from '../../../src/server/throttles.ts';
-import { principalOfToken, readTokens } from '../../../src/auth/tokens.ts';
+import { readNamespaces } from '../../../src/auth/policy-file.ts';
+import { hashedToken, principalOfToken, readTokens } from '../../../src/auth/tokens.ts';
+import { loadConfig } from '../../../src/config/load.ts';
 import { Metrics } from '../../../src/obs/metrics.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
@@ -48,6 +50,93 @@ test.each([
 ])('a line of a tokens file with the malformed comment %j is refused', (comment) => {
   expect(() => holder(`# agents\n${TOKEN} worker${comment}`)).toThrow(/line 2: a comment must begin with/);
 });
+
+test.each([
+  'namespace = acme',
+  'namespace =acme',
+  'namespace= acme',
+  'namespace:acme',
+  'namespace: acme',
+  'namespace acme',
+  'Namespace=acme',
+  'namespaces=acme',
+  'namspace=acme',
+  'ns=acme',
+  'NS:acme',
+  'tenant=acme',
+  '-n acme',
+  'namespace=',
+  'namespace="acme"',
+  '"namespace=acme"',
+  'namespace\uff1dacme',
+  '\u200bnamespace=acme',
+  'namespace=acme namespace=beta',
+  'planners,namespace=acme',
+  'planners, clerks',
+  'planners,clerks',
+  'planners;clerks',
+  'planners | clerks',
+  'groups=a,b',
+  'groups: a b',
+  'group:clerks',
+  '[planners clerks]',
+  '"support team"',
+  '\u201cclerks\u201d',
+  'role=admin',
+  `\u2028${OTHER} ops`,
+  hashedToken(OTHER),
+])('a line of a tokens file that ends with %j is refused by its number alone', (words) => {
+  const read = () => holder(`# agents\n${TOKEN} worker ${words}\n`);
+  expect(read).toThrow(/^the file, line 2: /);
+  expect(read).not.toThrow(/token-0123456/);
+});
+
+test.each([`//${TOKEN} worker`, `--${TOKEN} worker`, `${TOKEN} token:worker`, `${OTHER} ops admins`])(
+  'the line %j of a tokens file is refused',
+  (line) => {
+    expect(() => holder(`${OTHER} ops\n${line}\n`)).toThrow(/^the file, line 2: /);
+  },
+);
+
+test.each([
+  ['\tworker\u00a0ocr  namespace=acme\r\n', { groups: ['ocr'], namespace: 'acme' }],
+  [' namespace=acme worker', { groups: [], namespace: 'acme' }],
+  [' worker namespace=default', { groups: [], namespace: '' }],
+  [' worker system:masters tenant:acme', { groups: ['system:masters', 'tenant:acme'], namespace: '' }],
+  [
+    " worker /org/a o'neil bot[ci] namespace-admins",
+    { groups: ['/org/a', "o'neil", 'bot[ci]', 'namespace-admins'] },
+  ],
+  [' worker admin', { groups: ['admin'], role: 'agent' }],
+  [` worker\n${hashedToken(TOKEN)} worker`, { groups: [] }],
+])('a token followed by %j means %j', (words, meaning) => {
+  expect(holder(`\ufeff${TOKEN}${words}`)).toMatchObject({ name: 'token:worker', ...meaning });
+});
+
+test.each([
+  ['auth-tokens', `${TOKEN} namespace=acme`],
+  ['auth-tokens', `${TOKEN},namespace=acme`],
+  ['auth-admin-tokens', `"${TOKEN}"`],
+  ['auth-admin-tokens', hashedToken(TOKEN)],
+  ['auth-local-groups', 'planners clerks'],
+  ['auth-local-groups', 'group:clerks'],
+  ['auth-local-groups', '[planners,clerks]'],
+  ['auth-local-groups', 'clerks,namespace=acme'],
+])('--%s %j is refused', (flag, value) => {
+  const load = () => loadConfig({ env: {}, flags: { [flag]: value } });
+  expect(load).toThrow(`--${flag}`);
+  expect(load).not.toThrow(/token-0123456/);
+});
+
+test.each(['acme', 'Group:acme', 'groups:acme', 'group: acme', 'group:acme ', 'group:a, group:b', 'group:'])(
+  'a namespaces file with the member %j, who would stay in the default namespace, is refused',
+  (who) => {
+    const text = JSON.stringify({
+      namespaces: [{ name: 'acme', who: ['group:Our Team', '*@acme.example', who] }],
+    });
+    expect(() => readNamespaces(text, 'the file')).toThrow(/file: namespaces\.0\.who\.2: /);
+  },
+);
 
 test.each(['\n', '\r\n', '\r'])('%j ends a line, and its comment, in a tokens file', (end) => {
   const text = [`${TOKEN} worker`, '# operations', `${OTHER} ops admins`].join(end);

@@ -384,6 +384,7 @@ describe('configRows', () => {
     const env = {
       AGENTHUB_NATS_SERVERS: 'nats://joe:secret@one:4222,joe:secret@two,nats://secret@three',
       AGENTHUB_JWT_ISSUER: 'https://id.example.org',
+      AGENTHUB_AUTH_POLICY_FILE: 'policy.yaml',
       AGENTHUB_JWT_JWKS: 'https://joe:secret@id.example.org/keys?of=a@b',
     };
     const rows = configRows(load({ env }));
@@ -394,7 +395,12 @@ describe('configRows', () => {
 });
 
 describe('single sign-on', () => {
-  const flags = { ssoClientId: 'console', jwtIssuer: 'https://id.example.org', jwtJwks: 'jwks.json' };
+  const flags = {
+    ssoClientId: 'console',
+    jwtIssuer: 'https://id.example.org',
+    jwtJwks: 'jwks.json',
+    authPolicyFile: 'policy.yaml',
+  };
 
   test('scopes are separated by commas or spaces, and an issuer on localhost needs no HTTPS', () => {
     const given = {

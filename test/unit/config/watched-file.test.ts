@@ -11,9 +11,9 @@ const dir = mkdtempSync(join(tmpdir(), 'agenthub-live-'));
 
 afterAll(() => rmSync(dir, { recursive: true, force: true }));
 
-test('a deleted file keeps its value, and causes one warning until it is back', async () => {
+test('a deleted file keeps its value, and causes one error until it is back', async () => {
   const path = join(dir, 'tokens');
-  const warnings: string[] = [];
+  const errors: string[] = [];
   let polls = 0;
   const after = (_ms: number, run: () => void) => {
     polls++;
@@ -24,20 +24,20 @@ test('a deleted file keeps its value, and causes one warning until it is back', 
     path,
     what: 'auth.tokensFile',
     clock: { ...systemClock, after },
-    logger: { ...silent, warn: (_fields, message) => warnings.push(message) },
+    logger: { ...silent, error: (_fields, message) => errors.push(message) },
     read: (text) => text,
   });
   try {
     rmSync(path);
-    await until(() => warnings.length > 0);
+    await until(() => errors.length > 0);
     const seen = polls;
     await until(() => polls > seen + 3);
-    expect(warnings).toEqual([expect.stringContaining("auth.tokensFile can't be read any more")]);
+    expect(errors).toEqual([expect.stringContaining("auth.tokensFile can't be read any more")]);
     expect(file.value).toBe('one');
     writeFileSync(path, 'two');
     await until(() => file.value === 'two');
     rmSync(path);
-    await until(() => warnings.length === 2);
+    await until(() => errors.length === 2);
   } finally {
     file.close();
   }

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { hashedToken, isPlainWord } from '../../../auth/tokens.ts';
+import { hashedToken, wordMistake } from '../../../auth/tokens.ts';
 import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_ADVICE, namespaceNamed } from '../../../core/namespace.ts';
 import { HubError } from '../../../std/errors.ts';
 import type { Cli } from '../../cli.ts';
@@ -22,14 +22,10 @@ export function addAuthToken(auth: Command, cli: Cli): void {
     )
     .action((name: string, groups: readonly string[]) => {
       for (const word of [name, ...groups]) {
-        if (isPlainWord(word)) continue;
-        throw new HubError(
-          'invalid',
-          'names and groups must not be empty, have spaces, or look like a comment',
-          {
-            field: 'name',
-          },
-        );
+        const mistake = wordMistake(word);
+        if (mistake === undefined) continue;
+        const advice = /^(namespace|ns)\b/i.test(word) ? 'is no group; use --namespace' : mistake;
+        throw new HubError('invalid', `${JSON.stringify(word)} ${advice}`, { field: 'name' });
       }
       const namespace = namespaceNamed(globalFlags(command).namespace ?? DEFAULT_NAMESPACE);
       if (namespace !== DEFAULT_NAMESPACE && !isNamespace(namespace))

@@ -55,8 +55,15 @@ export function isLoopbackHost(host: string | undefined): boolean {
   return LOOPBACK_NAME.test(hostName(host));
 }
 
-/** Browsers send `Sec-Fetch-Site` only over HTTPS and to loopback. It is right even if a proxy rewrites `Host`. */
-function isCrossOrigin({ origin, host, 'sec-fetch-site': site = 'none' }: IncomingHttpHeaders): boolean {
+/**
+ * Whether a page of another origin has sent the request. Browsers send `Sec-Fetch-Site` only over HTTPS and to loopback.
+ * It is right even if a proxy rewrites `Host`.
+ */
+export function isCrossOrigin({
+  origin,
+  host,
+  'sec-fetch-site': site = 'none',
+}: IncomingHttpHeaders): boolean {
   if (site !== 'none') return site !== 'same-origin';
   return origin !== undefined && URL.parse(origin)?.host !== (host ?? '').toLowerCase();
 }

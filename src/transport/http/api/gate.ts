@@ -8,7 +8,7 @@ import type { Peer } from '../peer.ts';
 import { peerOf } from '../peer.ts';
 import type { Mount } from '../route.ts';
 import type { BrowserPolicy } from './browser-policy.ts';
-import { isLoopbackHost, pageRefusal } from './browser-policy.ts';
+import { isCrossOrigin, isLoopbackHost, pageRefusal } from './browser-policy.ts';
 import type { ExchangeHandler } from './exchange.ts';
 import { ExchangeSignals } from './exchange.ts';
 import { sendProblem } from './problem.ts';
@@ -86,7 +86,15 @@ export class ApiGate implements Mount {
     const isDirect = isLoopbackHost(headers.host) && !isProxied((name) => headers[name] !== undefined);
     const peer = peerOf(socket, isDirect);
     this.#checkPeer(socket.remoteAddress ?? '', peer);
-    await handle({ request, response, peer, servesAdministration, signal: this.#signals.open(response) });
+    // A browser adds its user's certificate to the requests of any page, so a page of another origin needs a token.
+    const caller = isCrossOrigin(headers) ? { ...peer, certificate: () => undefined } : peer;
+    await handle({
+      request,
+      response,
+      peer: caller,
+      servesAdministration,
+      signal: this.#signals.open(response),
+    });
   }
 
   #limitConnection(request: IncomingMessage, response: ServerResponse): void {

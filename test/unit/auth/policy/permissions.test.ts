@@ -99,7 +99,9 @@ describe('permissions under a policy', () => {
       { verb: 'admin', resource: 'stats' },
       '',
     );
-    expect(idle?.message).toBe('token:x may not administer (stats): only an administrator may');
+    expect(idle?.message).toBe(
+      'token:x may not administer (stats): only an administrator may; use a token of auth.adminTokens',
+    );
   });
 
   test('a decision names its rule by number and name', () => {

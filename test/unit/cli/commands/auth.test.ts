@@ -50,6 +50,16 @@ test.each(['#admins', '//team', 'team#', ';team'])(
   },
 );
 
+test.each([
+  ['planners,', 'one group per word'],
+  ['namespace=acme', 'use --namespace'],
+  ['ns:acme', 'use --namespace'],
+  ['group:clerks', 'has a label'],
+])('auth token refuses the group %s', async (group, advice) => {
+  const { code, stderr } = await agenthub('token', 'planner', group);
+  expect([code, stderr]).toEqual([2, expect.stringContaining(advice)]);
+});
+
 test('a repeated --jwt-required-claims keeps both restrictions', async () => {
   const flags = ['--jwt-required-claims', 'hd=example.org', '--jwt-required-claims', 'role=agent'];
   const jwt = ['--jwt-issuer', 'https://issuer.example', '--jwt-jwks', 'keys.json'];

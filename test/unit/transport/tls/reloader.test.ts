@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test } from '@jest/globals';
 import { rmSync, writeFileSync } from 'node:fs';
 import type { TlsMaterial } from '../../../../src/transport/tls/certificates.ts';
+import { authoritiesIn } from '../../../../src/transport/tls/certificates.ts';
 import { CertificateReloader } from '../../../../src/transport/tls/reloader.ts';
 import type { Logger } from '../../../../src/std/logger.ts';
 import { silent } from '../../../../src/std/logger.ts';
@@ -80,7 +81,6 @@ describe('CertificateReloader', () => {
     ],
     ['have expired', () => secret.write(authority.issue('old', { days: -1 }), authority.cert), /has expired/],
     ['are missing', () => rmSync(secret.certFile), /can't be read/],
-    ['have an empty CA file', () => secret.write(second, ''), /tls\.clientCaFile: .*no PEM certificate/],
   ])(
     'certificates that %s are rejected, logged and counted once, and the previous ones stay in use',
     (_, change, why) => {
@@ -92,6 +92,28 @@ describe('CertificateReloader', () => {
       expect(watch.current.cert.toString()).toBe(first.cert);
     },
   );
+
+  test.each<[string, (kept: string) => void, boolean]>([
+    ['its file is emptied', () => secret.write(first, ''), false],
+    ['its file is deleted', () => rmSync(secret.clientCaFile), false],
+    ['the key is wrong', (kept) => secret.write({ ...first, key: second.key }, kept), true],
+    ['another CA is malformed', (kept) => secret.write(first, kept + second.cert.replace('MII', '')), true],
+    [
+      'its lines are comments',
+      (kept) => secret.write(first, authority.cert.replace(/^(?=.)/gm, '# ') + kept),
+      true,
+    ],
+    ['its first line is a comment', (kept) => secret.write(first, `# ${authority.cert}${kept}`), true],
+  ])('a removed client CA is not trusted if %s', (_, change, keepsOther) => {
+    const other = new Authority('other');
+    secret.write(first, authority.cert + other.cert);
+    clock.advance(RELOAD_MS);
+    change(other.cert);
+    clock.advance(2 * RELOAD_MS);
+    const trusted = () => authoritiesIn(watch.current.clientCa!).map(({ subject }) => subject);
+    expect(trusted()).toEqual(keepsOther ? ['CN=other'] : []);
+    expect(watch.current.cert.toString()).toBe(first.cert);
+  });
 
   test('rejected certificates are loaded once they are fixed', () => {
     secret.write({ cert: second.cert, key: first.key }, authority.cert);
