@@ -1,7 +1,5 @@
 import { EventKind } from '../../../core/shard/event-kinds.ts';
 import type { TaskStream } from '../../../core/shard/task-streams.ts';
-import type { TaskWait } from '../../../core/shard/task-waits.ts';
-import { isOpen } from '../../../core/shard/task-waits.ts';
 import { HubError } from '../../../std/errors.ts';
 import { WaitKind } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
@@ -40,14 +38,10 @@ export class AskedQuestions {
   /**
    * @param first the number of the first event of the question that would get the answer
    * @param shown its number for readers
-   * @throws HubError `precondition` if the task has had another question. Later ones that wait for their turn don't count.
+   * @throws HubError `precondition` if the task has had another question.
    */
-  requireOnly(first: number, shown: number, waits: readonly TaskWait[] = []): void {
-    const next = waits.filter(
-      (wait) => isOpen(wait) && wait.number > first && wait.questionNumbers.length === 0,
-    );
-    const harmless = new Set([first, ...next.map(({ number }) => number)]);
-    if (!this.isDamaged && this.texts.keys().every((number) => harmless.has(number))) return;
+  requireOnly(first: number, shown: number): void {
+    if (!this.isDamaged && this.texts.keys().every((number) => number === first)) return;
     const open = `the open question has the number ${shown}${this.texts.get(first) ?? ''}`;
     const message = `the task has had another question, so the answer must name its question; ${open}`;
     throw new HubError('precondition', message, { field: 'question_number' });
@@ -58,7 +52,7 @@ export class AskedQuestions {
     if (event.case === 'question')
       this.texts.set(event.value.openedNumber || number, quoted(event.value.content));
     else if (event.case === 'subtaskQuestion') this.texts.set(number, quoted(event.value.question?.content));
-    // The view of a running task has such a question before any event shows it.
+    // The task's view and its steps have such a question before its `question` event.
     else if (event.case === 'waitOpened' && event.value.kind === WaitKind.ASK)
       this.texts.set(number, quoted(event.value.question));
   }

@@ -220,13 +220,13 @@ function inputOf({ inputId: id, content, name, sender, onBehalfOf }: SendInputRe
 
 function answerOf(
   request: SendInputRequest,
-  { header, waits }: JournalSummary,
+  { header }: JournalSummary,
   { question: { schema, answerers, openedNumber }, number }: NumberedQuestion,
   asked: AskedQuestions | undefined,
 ): SentInput {
   const { content, sender } = request;
   requireAnswerer(answerers, sender);
-  asked?.requireOnly(openedNumber || number, number, waits);
+  asked?.requireOnly(openedNumber || number, number);
   return { ...inputOf(request), ...(content && schema !== '' && conforming(content, schema, !header)) };
 }
 

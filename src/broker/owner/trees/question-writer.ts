@@ -102,7 +102,7 @@ export class QuestionWriter {
     const [node] = asking;
     if (!node) return;
     const input = { node: node.number, event: ledger.openQuestionOf(node) };
-    asked?.requireOnly(input.event, input.event, events.journalOf(slot).waits);
+    asked?.requireOnly(input.event, input.event);
     trees.change(slot, { nodes: [], routedInputs: new Map([[hash, input]]) });
   }
 
