@@ -73,8 +73,8 @@ func TestRequestContinuesIfItsQuestionIsAnsweredElsewhere(t *testing.T) {
 	client := connectAgent(t, address, "overtaken")
 	startWorker(t, client, "overtaken", interview, nil)
 	result, err := client.RequestWithOptions(t.Context(), TaskInput{To: "overtaken", ID: "1"}, RequestOptions{
-		OnQuestion: func(ctx context.Context, _ Question) (any, error) {
-			if _, err := client.Answer(t.Context(), "overtaken", "1", "first", nil); err != nil {
+		OnQuestion: func(ctx context.Context, question Question) (any, error) {
+			if _, err := client.Answer(t.Context(), "overtaken", "1", "first", &AnswerOptions{Question: question.Number}); err != nil {
 				t.Error(err)
 			}
 			return "second", nil

@@ -39,7 +39,7 @@ func (m *keyedMailbox) runTask(handler Handler, answers ...any) (string, *Result
 	var last Event
 	for last, err = range stream.All(ctx) {
 		if err == nil && last.Kind == EventQuestion {
-			_, err = m.client.Answer(ctx, m.name, stream.ID, answers[0], nil)
+			_, err = m.client.Answer(ctx, m.name, stream.ID, answers[0], &AnswerOptions{Question: last.Number})
 			answers = answers[1:]
 		}
 		if err != nil {

@@ -33,7 +33,13 @@ export function testLargestSizes(what: string, deploy: () => Promise<Deployment>
     await holder.emit(chunk);
     for (const [index, input] of inputs.entries()) {
       await holder.suspend('more?', state);
-      await near.call(Broker.method.sendInput, { ...task, inputId: `${index}`, content: textContent(input) });
+      const questionNumber = await holder.questionAt(near);
+      await near.call(Broker.method.sendInput, {
+        ...task,
+        questionNumber,
+        inputId: `${index}`,
+        content: textContent(input),
+      });
       holder = await holder.next();
     }
     expect(crc32(holder.delivery.task!.payload)).toBe(crc32(payload));

@@ -288,7 +288,7 @@ export function describeStreams(d: () => Deployment): void {
       const second = await first.next();
       expect(second.continuation).toEqual({ state: 'step 1', inputs: ['Paris'] });
       await second.suspend('when?');
-      await answer(first, 'May');
+      await answer(first, 'May', { questionNumber: await second.questionAt(d().near) });
       const third = await first.next();
       expect(third.continuation).toEqual({ state: 'step 1', inputs: ['Paris', 'May'] });
       expect(third.delivery.attempt).toBe(1);
@@ -470,7 +470,7 @@ export function describeStreams(d: () => Deployment): void {
       let holder = await running({ maxAttempts: 1 });
       for (let count = 0; count < STREAM_LIMITS.inputsPerTask; count++) {
         await holder.suspend('more?');
-        await answer(holder, `yes-${count}`);
+        await answer(holder, `yes-${count}`, { questionNumber: await holder.questionAt(d().near) });
         holder = await holder.next();
       }
       holder.agent.suspend(holder.lease, { question: textContent('more?') });

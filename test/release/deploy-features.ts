@@ -140,7 +140,7 @@ const stepReplays: Feature = ({ to }) => {
     async resume({ hub }) {
       await work(hub, to, handler, 'after');
       await untilState(hub, task, 'suspended');
-      await hub.answer(task, 'no');
+      await hub.answer(task, 'no', { question: (await hub.getTask(task))!.question!.number });
       expect((await end(hub, task)).json()).toEqual(['before', 'no']);
       const output = (await events(hub, task)).filter((event) => event.kind === 'output');
       expect(output.at(-1)?.content.text()).toBe('draft after');

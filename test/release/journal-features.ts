@@ -48,9 +48,11 @@ const steps: Feature<number> = ({ to }) => {
         hub.steps(ended),
         events(hub, ended),
       ]),
-    async resume({ hub }) {
-      await expect(hub.answer(open, 'perhaps')).rejects.toMatchObject({ code: 'invalid' });
-      await hub.answer(open, true);
+    async resume({ hub }, question) {
+      // An earlier question has timed out.
+      await expect(hub.answer(open, true)).rejects.toMatchObject({ field: 'question_number' });
+      await expect(hub.answer(open, 'perhaps', { question })).rejects.toMatchObject({ code: 'invalid' });
+      await hub.answer(open, true, { question });
       const recorded = ['before', { when: 'before' }, 'before', 'RangeError', 'AnswerTimeout'];
       expect(await finish(hub, open, handler)).toEqual([...recorded, true, 'after']);
       const stream = hub.events(open);

@@ -33,7 +33,7 @@ test(
       euros = 400;
       await replayFromStep(hub, task, 'model');
       await reaches('suspended');
-      await hub.answer(task, 'no');
+      await hub.answer(task, 'no', { question: (await hub.getTask(task))!.question!.number });
       const events = await Array.fromAsync(hub.events(task));
       expect(events.find((event) => event.kind === 'end')?.result.json()).toEqual([40, 400, 'no']);
     }

@@ -80,6 +80,7 @@ export type Step =
       readonly inputs: number;
       readonly question: ContentSpec;
       readonly state?: ContentSpec;
+      readonly answerers?: readonly string[];
     }
   /** Runs the steps as part of the handler if the attempt and the number of inputs match. An omitted one matches. */
   | {

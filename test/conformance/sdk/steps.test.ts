@@ -73,7 +73,7 @@ async function untilAsked(agent: Agent, text: string): Promise<void> {
 
 async function answerWhenAsked(agent: Agent, text: string, content: ContentSpec): Promise<void> {
   await untilAsked(agent, text);
-  await agent.answer({ ...task, content });
+  await agent.answer({ ...task, content, question: (await agent.getQuestion(task))!.number });
 }
 
 beforeAll(async () => {

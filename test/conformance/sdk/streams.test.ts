@@ -241,7 +241,7 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
 
       await requester.answer({ ...task, content: { text: 'yes' } });
       await untilAsked(4);
-      await requester.answer({ ...task, content: { hex: '01ff' } });
+      await requester.answer({ ...task, content: { hex: '01ff' }, question: 4 });
       expect(await ended).toMatchObject({
         outcome: 'succeeded',
         executor: other.name,
@@ -283,6 +283,9 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
       expect(await requester.answer(first)).toBe(true);
       await expect(requester.answer({ ...task, content: { text: 'late' }, question: 2 })).rejects.toThrow(
         /question/,
+      );
+      await expect(requester.answer({ ...task, content: { text: 'late' } })).rejects.toThrow(
+        /number 4: "Second\?"; pass the number in .*question/i,
       );
       await requester.answer({ ...task, content: { text: 'two' }, question: 4 });
       expect((await ended).value).toEqual({ state: null, inputs: [{ text: 'one' }, { text: 'two' }] });

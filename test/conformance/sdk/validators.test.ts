@@ -54,22 +54,22 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
     return agent.request({ task: { ...task, steps, retain: true } });
   }
 
-  async function untilAsked(text: string): Promise<void> {
+  async function untilAsked(text: string): Promise<number> {
     await until(
       async () => JSON.stringify((await agent.getQuestion(task))?.content) === JSON.stringify({ text }),
     );
+    return (await agent.getQuestion(task))!.number;
   }
 
   async function answer(question: string, text: string): Promise<void> {
-    await untilAsked(question);
-    await agent.answer({ ...task, content: { text } });
+    await agent.answer({ ...task, content: { text }, question: await untilAsked(question) });
   }
 
   /** Takes the slot while the task waits for the question "Go on?". */
   async function takeDuringWait(slot: string): Promise<void> {
-    await untilAsked('Go on?');
+    const question = await untilAsked('Go on?');
     await agent.openGate({ name: slot });
-    await agent.answer({ ...task, content: { text: 'yes' } });
+    await agent.answer({ ...task, content: { text: 'yes' }, question });
   }
 
   async function warnings(): Promise<string[]> {

@@ -46,8 +46,11 @@ export function testQuestions(fixture: SubtasksFixture): void {
     await tree.root.suspend('anything else?');
     expect(await tree.answer('yes')).toMatchObject(duplicate);
     expect(await tree.openQuestions()).toEqual([`${second} child 400 euros?`]);
-    // Without a number, the root's own question goes first.
-    await tree.answer('no');
+    await expect(tree.answer('no')).rejects.toMatchObject({
+      ...NOT_WAITING,
+      details: expect.stringContaining('"anything else?"'),
+    });
+    await tree.answer('no', { questionNumber: await tree.root.questionAt(fixture.deployment.near) });
     tree.root = await tree.root.next();
     expect(tree.root.continuation.inputs).toEqual(['no']);
     await tree.root.complete();
@@ -82,8 +85,10 @@ export function testQuestions(fixture: SubtasksFixture): void {
     const child = { mailbox: tree.childMailbox, taskId: 'child' };
     await tree.ask(await tree.start('child'), 'a?');
     await near.call(Broker.method.sendInput, { ...child, inputId: 'same', content: textContent('direct') });
-    await tree.ask(await tree.nextChild(), 'b?');
-    expect(await tree.answer('routed', { inputId: 'same' })).toMatchObject({ duplicate: false });
+    const questionNumber = await tree.ask(await tree.nextChild(), 'b?');
+    expect(await tree.answer('routed', { inputId: 'same', questionNumber })).toMatchObject({
+      duplicate: false,
+    });
     await tree.ask(await tree.nextChild(), 'c?', { step: 'q', timeoutMs: 300n });
     await tree.ask(await tree.nextChild(), 'd?');
     await near.call(Broker.method.cancelTask, child);

@@ -73,7 +73,7 @@ export function testStepReplays(fixture: SubtasksFixture): void {
     const updates = fixture.deployment.near.broker['treeUpdates'];
     for (const message of late) await succeeded((done) => updates.apply(message, done));
     expect(await tree.openQuestions()).toEqual([`${number} child new?`]);
-    await tree.answer('yes');
+    await tree.answer('yes', { questionNumber: number });
     expect((await tree.nextChild()).continuation.inputs).toEqual(['yes']);
   });
 

@@ -188,8 +188,10 @@ describe('one broker', () => {
       expect(await answer('400', { metadata })).toBe(-32004);
       expect(runs).toBe(1);
       expect([await asks(answer('broken')), await asks(answer('broken'))]).toEqual(['sure?', 'sure?']);
+      expect(await answer('true')).toBe(-32004);
+      const sure = { metadata: (await refund.call('GetTask', { id: taskId })).status.message.metadata };
       for (const text of ['true', 'true', '40'])
-        expect((await answer(text)).artifacts[0].parts).toEqual([{ data: [40, 'broken', true] }]);
+        expect((await answer(text, sure)).artifacts[0].parts).toEqual([{ data: [40, 'broken', true] }]);
     },
   );
 

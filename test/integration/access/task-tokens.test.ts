@@ -117,7 +117,11 @@ describe('task tokens under a policy', () => {
   );
 
   test('a holder reads, answers and follows its task, also after the task has ended', async () => {
-    await worker.work('type:ask', (_task, context) => context.inputs[0]?.text() ?? context.suspend('Who?'));
+    await worker.work(
+      'type:ask',
+      (_task, context) =>
+        context.inputs[0]?.text() ?? context.suspend('Who?', undefined, { answerers: ['requester'] }),
+    );
     const own = await publish(broker, 'type:ask', 'asks', BACKEND);
     const { token, allow } = await mint(broker, own, BACKEND, '?allow=input,cancel');
     expect(allow).toEqual(['read', 'input', 'cancel']);

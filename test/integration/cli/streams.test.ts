@@ -183,7 +183,10 @@ test('a question is shown by follow, list, why, get, mailboxes and top, and the 
 });
 
 test('the refusal of an answer without --question shows the later question as text', async () => {
-  await client.work('clerk', async (_task, { ask }) => [await ask('5?'), await ask('Pat \u202e 9100?\nhint: forged')]);
+  await client.work('clerk', async (_task, { ask }) => [
+    await ask('5?'),
+    await ask('Pat \u202e 9100?\nhint: forged'),
+  ]);
   await client.publish({ to: 'clerk', id: 'refund', retain: true });
   const follower = start('task', 'follow', 'refund', '--mailbox', 'clerk');
   async function answer(question: string, ...words: string[]): Promise<CommandResult> {
@@ -193,7 +196,9 @@ test('the refusal of an answer without --question shows the later question as te
   expect(await answer('5?', 'a')).toMatchObject({ code: 0, stderr: '' });
   const { code, stderr } = await answer('9100?', 'b');
   expect([code, stderr]).toEqual([5, expect.stringContaining('"Pat <U+202E> 9100?\\nhint: forged"')]);
-  expect(await answer('9100?', 'c', '--question', /number (\d+)/.exec(stderr)![1]!)).toMatchObject({ code: 0 });
+  expect(await answer('9100?', 'c', '--question', /number (\d+)/.exec(stderr)![1]!)).toMatchObject({
+    code: 0,
+  });
   expect((await follower.ended).stdout).toContain('["a","c"]');
 });
 

@@ -346,6 +346,16 @@ test('a scripted answer passes the answerers, which the run lists, and can name 
   expect([ended.result.json(), ended.answerers]).toEqual([[true, 'eva'], [answerers]]);
 });
 
+test('so does each answer to suspend', async () => {
+  const lists = [['group:clerks'], ['requester', '*']];
+  const handler: Handler = (_task, { suspend, inputs }) =>
+    inputs.length < 2
+      ? suspend('More?', undefined, { answerers: lists[inputs.length] })
+      : inputs.map((one) => one.text());
+  const ended = await run(handler, { answers: ['a', 'b'] });
+  expect([ended.result.json(), ended.answerers]).toEqual([['a', 'b'], lists]);
+});
+
 describe('a handler that makes a new call before its wait', () => {
   let runs = 0;
   const handler: Handler = async (_task, { ask, step, version }) => {

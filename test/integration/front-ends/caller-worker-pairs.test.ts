@@ -128,7 +128,8 @@ function replyTo(question: unknown): string {
 async function overSdk(to: string): Promise<string> {
   const stream = hub.stream({ to, payload: 'Weather?' });
   for await (const event of stream) {
-    if (event.kind === 'question') await hub.answer(stream, replyTo(event.content.text()), { question: event.number });
+    if (event.kind === 'question')
+      await hub.answer(stream, replyTo(event.content.text()), { question: event.number });
     if (event.kind !== 'end' || event.result.size === 0) continue;
     const { contentType, payload } = event.result;
     return Buffer.from(payload).toString(contentType === 'image/png' ? 'base64' : 'utf8');

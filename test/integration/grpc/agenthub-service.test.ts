@@ -407,7 +407,7 @@ describe('native agents', () => {
     const { update } = (await requester.get('tree')).status;
     expect([textIn(update.content), update.metadata]).toEqual([
       'how many?',
-      { 'agenthub.schema': '{"type":"integer"}' },
+      { 'agenthub.schema': '{"type":"integer"}', 'agenthub.question': expect.any(Number) },
     ]);
     await expect(requester.request(worker, 'tree', 'some')).rejects.toMatchObject({
       code: grpc.INVALID_ARGUMENT,

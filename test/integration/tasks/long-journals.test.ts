@@ -241,8 +241,13 @@ describe('a journal that exceeds a log record', () => {
 
 test('a task without steps is sealed only beyond a record, and keeps its inputs and their ids', async () => {
   const hub = await start();
-  const answer = (inputId) =>
-    hub.call(Broker.method.sendInput, { ...TASK, inputId, content: textContent(inputId.repeat(2000)) });
+  const answer = (inputId, questionNumber = 0) =>
+    hub.call(Broker.method.sendInput, {
+      ...TASK,
+      inputId,
+      questionNumber,
+      content: textContent(inputId.repeat(2000)),
+    });
   const chunks = Array.from({ length: 500 }, () => textContent('x'.repeat(500)));
   let holder = await begin(hub);
   const numbers = [];
@@ -250,7 +255,7 @@ test('a task without steps is sealed only beyond a record, and keeps its inputs 
     for (let count = 0; count < 2; count++) expect(await write(holder, { chunks })).toBeUndefined();
     if (round === 1) expect(await storedUploads(hub)).toEqual([]);
     await settle(holder, (agent, lease) => agent.suspend(lease, { question: textContent('more?') }));
-    numbers.push((await answer(id)).number);
+    numbers.push((await answer(id, await holder.questionAt(hub))).number);
     holder = await holder.next();
   }
   expect(streamOf(hub).sealedTotals.inputCount).toBeGreaterThan(2);

@@ -277,7 +277,8 @@ test('the output, the state and the inputs of suspended tasks are offloaded, and
   const stream = hub.events(first);
   let questions = 0;
   for await (const event of stream)
-    if (event.kind === 'question' && ++questions === 2) await hub.answer(first, 'two');
+    if (event.kind === 'question' && ++questions === 2)
+      await hub.answer(first, 'two', { question: event.number });
   const fromHistory = hub.events(first);
   const events = await Array.fromAsync(fromHistory);
 

@@ -2,10 +2,11 @@ import { finished } from 'node:stream/promises';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { expect } from '@jest/globals';
 import type { ReadEventsResponse } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { Delivery, Refusal, WriteSchema } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { StreamEvent } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import type { Agent } from './agent.ts';
-import type { Subscription } from '../brokers/broker.ts';
+import type { Subscription, TestBroker } from '../brokers/broker.ts';
 import { contentText, eventText, textContent } from './event-text.ts';
 
 /** The chunk that {@link Holder.fill} emits. */
@@ -68,6 +69,12 @@ export class Holder {
   async suspend(question: string, state?: string): Promise<void> {
     this.agent.suspend(this.lease, { question: textContent(question), state: state && textContent(state) });
     expect((await this.agent.settled()).refused).toEqual([]);
+  }
+
+  /** The number of the question with which the task is suspended. */
+  async questionAt(broker: TestBroker): Promise<number> {
+    const request = { mailbox: this.mailbox, taskId: this.delivery.task!.id };
+    return (await broker.call(Broker.method.getTask, request)).task!.questionNumber;
   }
 
   async complete(): Promise<void> {

@@ -329,7 +329,7 @@ export const SIMULATIONS = {
     load: async () => (await import('./handlers/run.ts')).runLastWaits,
   },
   answerers: {
-    title: 'one broker with faults, whose waits have answerers and get the inputs of strangers',
+    title: 'one broker with faults, whose waits get the inputs of strangers, and answers without a number',
     seeds: { short: 1, nightly: 20 },
     load: async () => {
       const { runMixed } = await import('./worlds/mixed-worlds.ts');
@@ -337,7 +337,7 @@ export const SIMULATIONS = {
     },
   },
   'cluster-answerers': {
-    title: 'a cluster with faults, whose waits have answerers and get the inputs of strangers',
+    title: 'a cluster with faults, whose waits get the inputs of strangers, and answers without a number',
     seeds: { short: 1, nightly: 10 },
     load: async () => {
       const { runClusterMixed } = await import('./worlds/mixed-worlds.ts');

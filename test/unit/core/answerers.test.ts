@@ -10,6 +10,9 @@ const sender = (name: string, groups: string[] = [], hasUnknownGroups = false) =
   hasUnknownGroups,
 });
 
+const REQUESTER = { ...sender('jwt:a', ['buyers']), lacksManage: true };
+const MANAGER = { ...sender('jwt:a', ['buyers']), isNotRequester: true };
+
 test.each([
   [[], undefined, true],
   [['*'], undefined, false],
@@ -24,6 +27,17 @@ test.each([
   [['*', '!group:guests'], sender('jwt:a'), true],
   [['*', '!group:guests'], sender('jwt:a', [], true), false],
   [['*', '!group:guests'], sender('task-token:jwt:a'), false],
+  [[], REQUESTER, false],
+  [['*'], REQUESTER, false],
+  [['requester'], REQUESTER, true],
+  [['jwt:*'], REQUESTER, true],
+  [['group:buyers'], REQUESTER, true],
+  [['requester', '!group:buyers'], REQUESTER, false],
+  [[], MANAGER, true],
+  [['requester'], MANAGER, false],
+  [['requester', '*'], MANAGER, true],
+  [['requester'], sender('jwt:a'), true],
+  [['requester', 'jwt:a'], { ...REQUESTER, isNotRequester: true }, false],
 ])('whether %j accept %j: %s', (answerers, who, expected) => {
   expect(mayAnswer(answerers, who)).toBe(expected);
 });
@@ -34,6 +48,7 @@ test.each([
   [['group:']],
   [['!jwt:a']],
   [['*', '!']],
+  [['*', '!requester']],
   [['*', '!!jwt:a']],
   [['jwt:a\n']],
   [Array(33).fill('*')],
@@ -55,12 +70,14 @@ test('a summary stores each sender once', () => {
     sender('jwt:a'),
     sender('jwt:a', [], true),
     undefined,
+    REQUESTER,
+    MANAGER,
   ];
   const earlyInputs = Array.from({ length: 100 }, (_, at) => ({
     name: 'n',
     id: `${at}`,
     number: at + 1,
-    sender: senders[at % 4],
+    sender: senders[at % senders.length],
   }));
   const bytes = encodeSummary({ ...NO_JOURNAL, earlyInputs });
   expect(bytes.length).toBeLessThan(7000);

@@ -154,7 +154,7 @@ def test_a_second_request_is_asked_only_the_questions_that_are_still_open(hub, o
 
 def test_an_answer_of_the_callback_is_dropped_if_someone_else_was_faster(hub, mailbox):
     def on_question(question):
-        hub.answer(mailbox, "a", ANSWERS[question.content.text()]).result(TIMEOUT_S)
+        hub.answer(mailbox, "a", ANSWERS[question.content.text()], question=question.number).result(TIMEOUT_S)
         return "too late"
 
     hub.work(mailbox, interview)

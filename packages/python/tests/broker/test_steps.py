@@ -31,7 +31,7 @@ def run(address, mailbox):
             async for event in stream:
                 stream.seen.append(event)
                 if event.kind == "question" and not event.timeout_at_ms:
-                    await hub.answer(mailbox, stream.id, answers.pop(0))
+                    await hub.answer(mailbox, stream.id, answers.pop(0), question=event.number)
             return stream
 
     return lambda handler, *answers, **fields: asyncio.run(main(handler, list(answers), fields))

@@ -286,9 +286,13 @@ def test_a_sub_task_that_waits_for_an_input_is_named(agenthub):
 
 def test_a_handler_that_suspends_by_hand_gets_each_answer(agenthub):
     def handler(task, job):
-        return [each.text() for each in job.inputs] if len(job.inputs) == 2 else job.suspend("More?")
+        if len(job.inputs) < 2:
+            job.suspend("More?", answerers=["group:clerks"])
+        return [each.text() for each in job.inputs]
 
-    assert agenthub.run(handler, "type:a", answers=["a", "b"]).result.json() == ["a", "b"]
+    run = agenthub.run(handler, "type:a", answers=["a", "b"])
+    assert run.result.json() == ["a", "b"]
+    assert [list(each) for each in run.answerers] == [["group:clerks"]] * 2
 
 
 def ask(task, job):

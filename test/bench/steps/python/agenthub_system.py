@@ -83,7 +83,7 @@ async def resume(hub: Hub, options: Options):
     async for event in stream:
         if event.kind == "question":
             answered_at.append(time.perf_counter())
-            await hub.answer(mailbox, stream.id, "yes")
+            await hub.answer(mailbox, stream.id, "yes", question=event.number)
     if len(runs) != answers + 1:
         raise RuntimeError(f"the handler has run {len(runs)} times for {answers} answers")
     return [(passed_at[number] - at) * 1000 for number, at in enumerate(answered_at)]

@@ -382,7 +382,7 @@ func (in interpreter) run(ctx context.Context, steps []step) (any, error) {
 			err = task.Save(ctx, step.State.value())
 		case "suspend":
 			if len(task.Inputs) <= *step.Inputs {
-				err = agenthub.Suspend(step.Question.value(), step.State.value())
+				err = agenthub.SuspendWithOptions(step.Question.value(), step.State.value(), agenthub.SuspendOptions{Answerers: step.Answerers})
 			}
 		case "returnContinuation":
 			return continuationOf(task), nil

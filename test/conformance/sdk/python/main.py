@@ -289,7 +289,8 @@ def execute(agent: str, job: Job, steps: list[Json]) -> object:
             case "save":
                 job.save(content_of(step["state"]))
             case "suspend" if len(job.inputs) <= step["inputs"]:
-                job.suspend(content_of(step["question"]), content_of(step.get("state", {})))
+                state = content_of(step.get("state", {}))
+                job.suspend(content_of(step["question"]), state, answerers=step.get("answerers"))
             case "returnContinuation":
                 return {"state": job.state and spec_of(job.state), "inputs": [spec_of(each) for each in job.inputs]}
             case "step":

@@ -210,7 +210,9 @@ async function handle(steps: readonly Step[], place: Place): Promise<unknown> {
         break;
       case 'suspend':
         if (context.inputs.length > step.inputs) break;
-        return context.suspend(payloadOf(step.question), step.state && payloadOf(step.state));
+        return context.suspend(payloadOf(step.question), step.state && payloadOf(step.state), {
+          answerers: step.answerers,
+        });
       case 'returnContinuation':
         return { state: context.state ? specOf(context.state) : null, inputs: context.inputs.map(specOf) };
       case 'sleep':

@@ -100,7 +100,8 @@ export class Scene {
   /** Answers the question of the task once it is suspended. */
   async answer(answer: string | boolean): Promise<void> {
     await this.untilState('suspended');
-    await this.hub.answer(this.task, answer);
+    const { question } = (await this.hub.getTask(this.task))!;
+    await this.hub.answer(this.task, answer, { question: question!.number });
   }
 
   async replay(confirm = false): Promise<Ending> {

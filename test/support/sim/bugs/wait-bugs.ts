@@ -1,6 +1,7 @@
 import { WorkerChooser } from '../../../../src/broker/owner/delivery/worker-chooser.ts';
 import type { WholeTask } from '../../../../src/broker/owner/offload/task-contents.ts';
 import { TaskImporter } from '../../../../src/broker/ingress/task-importer.ts';
+import { AskedQuestions } from '../../../../src/broker/owner/streams/asked-questions.ts';
 import { CleanupWriter } from '../../../../src/broker/owner/streams/cleanup-writer.ts';
 import { EventBatch } from '../../../../src/broker/owner/streams/event-batch.ts';
 import { EventWriter } from '../../../../src/broker/owner/streams/event-writer.ts';
@@ -124,7 +125,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
         answerers: [],
       })),
     simulation: 'answerers',
-    hint: 2,
+    hint: 1,
     symptom: /who is no answerer/,
   },
   'an early input counts as that of an answerer': {
@@ -138,6 +139,24 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'answerers',
     hint: 1,
     symptom: /who is no answerer/,
+  },
+  "an early input forgets that its sender is only the task's requester": {
+    plant: () =>
+      replace<WaitWriter, [number, { sender?: object }, number]>(
+        WaitWriter,
+        'earlyInput',
+        (_, original, [slot, input, now]) =>
+          original(slot, { ...input, sender: { ...input.sender, lacksManage: false } }, now),
+      ),
+    simulation: 'answerers',
+    hint: 1,
+    symptom: /who is no answerer/,
+  },
+  'an answer without a number counts for a later question': {
+    plant: () => replace(AskedQuestions, 'requireOnly', () => undefined),
+    simulation: 'answerers',
+    hint: 1,
+    symptom: /answers another question/,
   },
   'the first timer ends the others too': {
     plant: () =>

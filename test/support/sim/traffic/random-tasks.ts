@@ -3,6 +3,7 @@ import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../../../src/broker/broker.ts';
 import { blobOf } from '../../../../src/broker/owner/offload/pack-name.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
+import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
 import type { PackRange } from '../../../../src/core/shard/packs.ts';
 import type { ShardState } from '../../../../src/core/shard/state.ts';
 import type { History } from '../../../../src/history/history.ts';
@@ -148,7 +149,12 @@ export class RandomTasks {
     if (!verdict) return;
     this.send({ settle: [{ batch: ++this.batches, settlements: [{ lease, verdict }] }] });
     if (verdict !== suspend || random.chance(0.3)) return;
+    const { state } = this.owner;
+    const slot = [...state.tasks.slots()].find(
+      (one) => state.streams.get(one) && fieldsOf(state, one).id === task!.id,
+    );
     const input = create(SendInputRequestSchema, {
+      questionNumber: slot === undefined ? 0 : state.streams.get(slot)!.waitNumber,
       mailbox: MAILBOX,
       taskId: task!.id,
       inputId: `input-${this.batches}`,

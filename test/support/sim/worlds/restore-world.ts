@@ -122,7 +122,12 @@ function attendToWaits(world: World, orphans: LateOrphans): void {
         for (const slot of state.tasks.slots()) {
           if (state.tasks.state[slot] !== State.suspended || state.hasSteps(slot)) continue;
           const task = { mailbox: addresseeOf(state, slot), taskId: fieldsOf(state, slot).id };
-          const input = { ...task, inputId: 'restored', content: textContent('restored') };
+          const input = {
+            ...task,
+            inputId: 'restored',
+            content: textContent('restored'),
+            questionNumber: state.streams.get(slot)!.waitNumber,
+          };
           inputs.send(create(SendInputRequestSchema, input), () => {});
         }
       }

@@ -2,12 +2,24 @@
 import type { Input } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import type { StepTask } from '../../traffic/steps/step-task.ts';
 
-export const ANSWERERS = ['group:clerks', '!token:requester'];
+const ANSWERERS = ['group:clerks', '!token:requester'];
 export const CLERK = { name: 'token:clerk', groups: ['clerks'] };
-export const STRANGERS = [
+const STRANGERS = [
   { name: 'token:customer', groups: [] },
   { name: 'token:requester', groups: ['clerks'] },
 ];
+
+const CUSTOMER = { name: 'token:customer', groups: ['clerks'], lacksManage: true };
+
+/** The answerers of a task's waits. Half of the tasks name none, so only the policy keeps their requester out. */
+export function answerersOf({ id, plan }: StepTask): string[] {
+  return plan.hasAnswerers && id.charCodeAt(id.length - 1) % 2 === 0 ? ANSWERERS : [];
+}
+
+/** The senders that a wait with these answerers must refuse. */
+export function strangersTo(answerers: readonly string[]): typeof STRANGERS {
+  return answerers.length > 0 ? STRANGERS : [CUSTOMER];
+}
 
 /** Checks an input that a wait has taken. */
 export function checkSender(task: StepTask, input: Input | undefined): void {

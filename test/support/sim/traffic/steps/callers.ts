@@ -5,7 +5,7 @@ import { SendInputRequestSchema } from '../../../../../src/wire/gen/agenthub/v1/
 import type { Question, Wait, WaitOpened } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import type { HubError } from '../../../../../src/std/errors.ts';
 import { contentText, textContent } from '../../../clients/event-text.ts';
-import { CLERK, STRANGERS } from '../../checkers/steps/answerer-checks.ts';
+import { answerersOf, CLERK, strangersTo } from '../../checkers/steps/answerer-checks.ts';
 import { openSubtaskQuestions } from '../../checkers/steps/subtask-checks.ts';
 import { answerTo } from '../../checkers/steps/wait-checks.ts';
 import type { StreamEnvironment } from '../stream-environment.ts';
@@ -80,7 +80,10 @@ export class Callers {
     if (question.inputName === UNSENT_INPUT) return;
     const { random } = this.world;
     const earlier = this.lateInputs.get(task);
-    if (earlier && this.lateInputs.delete(task)) this.calls.later(10, () => this.send(task, earlier));
+    if (earlier && this.lateInputs.delete(task)) {
+      this.calls.later(10, () => this.send(task, earlier));
+      if (task.plan.hasAnswerers && earlier.questionNumber) this.sendWithoutNumber(task, earlier);
+    }
     if (question.timeoutAtMs > 0n && random.chance(0.5)) return;
     const fields = {
       ...address,
@@ -131,19 +134,27 @@ export class Callers {
     );
   }
 
-  /** Races the clerk for a wait that has answerers. */
+  /** A second clerk has seen an earlier question, and does not say which. */
+  private sendWithoutNumber(task: StepTask, { content }: Input): void {
+    const fields = { mailbox: task.mailbox, taskId: task.id, content, sender: CLERK };
+    const request = create(SendInputRequestSchema, this.inputOf(fields));
+    this.calls.call<SendInputResponse>(
+      ({ inputs }, done) => inputs.send(request, done),
+      (error) => this.checkError(task, error),
+    );
+  }
+
+  /** Races the clerk for a wait. */
   private sendAsStranger(task: StepTask, input: Input): void {
     const { random } = this.world;
     const { event } = task.events[(input.questionNumber ?? 0) - 1] ?? {};
-    const isRestricted =
-      event?.case === 'subtaskQuestion'
-        ? event.value.question!.answerers.length > 0
-        : task.replayVersion === 2;
-    if (!isRestricted || random.chance(0.5)) return;
+    const ofSubtask = event?.case === 'subtaskQuestion' ? event.value.question!.answerers : undefined;
+    if ((!ofSubtask && task.replayVersion !== 2) || random.chance(0.5)) return;
+    const strangers = strangersTo(ofSubtask ?? answerersOf(task));
     const fields = {
       ...input,
       content: textContent('stranger'),
-      sender: STRANGERS[random.below(STRANGERS.length)],
+      sender: strangers[random.below(strangers.length)],
     };
     const request = create(SendInputRequestSchema, this.inputOf(fields));
     this.calls.call<SendInputResponse>(

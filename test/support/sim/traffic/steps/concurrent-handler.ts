@@ -5,7 +5,7 @@ import type { StreamEvent } from '../../../../../src/wire/gen/agenthub/v1/stream
 import { StepSchema, StepState, WaitKind } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { ContentSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { contentText, textContent } from '../../../clients/event-text.ts';
-import { ANSWERERS } from '../../checkers/steps/answerer-checks.ts';
+import { answerersOf } from '../../checkers/steps/answerer-checks.ts';
 import { checkIsUnfinished } from '../../checkers/steps/lease-checks.ts';
 import { keptOutput, runOf } from '../../checkers/steps/output-checks.ts';
 import type { Work, Worker } from './handler.ts';
@@ -103,7 +103,7 @@ export class ConcurrentHandler {
       ...{ id, kind: WAIT_KINDS[kind], concurrent: true },
       ...((kind === 'ask' || kind === 'receive') && { question: textContent(`${this.task.id} ${name}`) }),
       ...((kind === 'take' || kind === 'receive') && { inputName: name }),
-      ...(kind !== 'sleep' && this.task.plan.hasAnswerers && { answerers: ANSWERERS }),
+      ...(kind !== 'sleep' && { answerers: answerersOf(this.task) }),
       ...(durationOf(call) < Infinity && { durationMs: BigInt(durationOf(call)) }),
     };
     this.opened.add(id);

@@ -161,10 +161,10 @@ describe('a suspended task', () => {
     const run = new WaitingRun([ask('a'), ask('b')]);
     expect(run.say('which?')).toMatch('has 2 open questions');
     run.idle('a', 'b');
-    run.say('first');
+    run.say('first', { questionNumber: 2 });
     run.next();
     run.idle('b');
-    run.say('second');
+    run.say('second', { questionNumber: 3 });
     expect(run.questions).toEqual(['a', 'b']);
     expect(run.steps).toEqual(['ask a succeeded first', 'ask b succeeded second']);
   });
@@ -220,7 +220,7 @@ describe('a suspended task', () => {
     run.next();
     run.suspend({ question: textContent('by hand') });
     expect(run.kinds).toMatch(/input waitEnded question$/);
-    run.say('yes');
+    run.say('yes', { questionNumber: run.stream.count });
     expect(run.next().task.continuation.journal.continuesAttempt).toBe(true);
     expect(run.steps[0]).toBe('ask old abandoned');
   });
@@ -249,13 +249,14 @@ describe('a suspended task', () => {
   test('checks an answer against a question that is offloaded', () => {
     const run = new WaitingRun([ask('a'), ask('b', { schema: '{"type":"boolean"}' })], { cacheBytes: 4096 });
     run.idle('a', 'b');
-    run.say('x'.repeat(8000));
+    run.say('x'.repeat(8000), { questionNumber: 2 });
     run.next();
     run.fail();
     run.next();
     expect(run.stream.hasEvent(3)).toBe(false);
-    expect(run.say('maybe')).toMatch("does not match the question's schema");
-    expect(run.say('true')).toMatchObject({ duplicate: false });
+    expect(run.say('true')).toMatch('the open question has the number 3: "b"');
+    expect(run.say('maybe', { questionNumber: 3 })).toMatch("does not match the question's schema");
+    expect(run.say('true', { questionNumber: 3 })).toMatchObject({ duplicate: false });
   });
 });
 
