@@ -49,7 +49,7 @@ def assert_released_steps(harness, provider, request):
         provider.reset(model)
         world = differential.World(provider, lambda *_: True, durable=True)
         with Hub(harness.address, namespace=harness.namespace) as hub:
-            differential.run_durably(harness, hub, program, world, None, {})
+            differential.run_durably(harness, hub, program, world, None, {}, output=None)
             if world.error:
                 raise world.error
             steps = hub.steps(differential.MAILBOX, world.run.result.task_id).result()

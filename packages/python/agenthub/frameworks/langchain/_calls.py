@@ -56,7 +56,7 @@ class Call(Listener):
                 "the agent has a checkpointer, which would get the input again in every run of the handler: "
                 "start the agent with `run_turn`, or remove the checkpointer, which approvals don't need here",
             )
-        self.is_in_turn = is_in_turn()
+        self.is_in_turn, self.output_in_turn = is_in_turn(), "none"
         self.settings, self.node_task, self.invocation = settings, node_task(), current_invocation()
         name, is_legacy = config.get("metadata", {}).get("lc_agent_name", ""), not run_of(job).recorder.is_ordered
         self._agent, self._values, self._fingerprint = name or "", state, fingerprint
@@ -75,10 +75,6 @@ class Call(Listener):
         """Whether the step of a model emits the response."""
         self.results = Results(settings.types, state["messages"], is_legacy=is_legacy)
         self.effects = Effects(job, state, self.results)
-
-    @property
-    def hides_calls(self) -> bool:
-        return not self.is_shown
 
     @property
     def run(self) -> AgentRun:

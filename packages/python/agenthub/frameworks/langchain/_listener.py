@@ -21,7 +21,7 @@ from agenthub._workers.job import Job
 from agenthub.frameworks._shared import parts
 from agenthub.frameworks._shared.calling import setting
 from agenthub.frameworks._shared.options import ModelUsage, Options
-from agenthub.frameworks._shared.output import Output
+from agenthub.frameworks._shared.output import Output, OutputMode
 from agenthub.frameworks._shared.stalls import StreamStalled, note_chunk, note_stream_end
 from agenthub.frameworks.langchain._finish_reasons import guard_caches, reported_error
 from agenthub.frameworks.langchain._parts import OWN_OUTPUT, content_chunks, reasoning_of
@@ -63,10 +63,13 @@ class Listener(BaseCallbackHandler):
         self.is_in_turn: bool = self.node_texts is not None
         """Whether `run_turn` has started the graph, which then continues at its checkpoint."""
         self.turn: Listener | None = self if node_texts is not None else outer and outer.turn
-        # A forked sub-agent has the middleware of its parent.
-        option = None if outer and outer.given is options and not self.is_in_turn else options.output
+        # A turn emits for the agents inside it. A forked sub-agent has the middleware of its parent.
+        is_silent = self.turn is not self if self.turn else outer and outer.given is options
+        option = None if is_silent else options.output
         self.given: Options = options
         self.output: Output = Output(job, option, outer.output if outer else None)
+        self.output_in_turn: OutputMode | None = None
+        """The most that a turn shows of the model calls that this listener observes."""
         self.refusals: list[tuple[str, Any, str]] = []
         """In a turn: the tools and arguments that an answer has just refused, each with the reason."""
         self.graph_run = ""
@@ -81,11 +84,6 @@ class Listener(BaseCallbackHandler):
         """Whether a response was dropped after its first text."""
         self._calls: dict[UUID, ModelCall] = {}
         self._errors: list[BaseException] = outer._errors if outer else []  # noqa: SLF001
-
-    @property
-    def hides_calls(self) -> bool:
-        """Whether a turn omits the model calls that this listener observes, unless they are in a `run_output`."""
-        return False
 
     def begin_response(self) -> None:
         self.streamed, self.has_emitted, self._blocks = [], False, self.output.blocks()
@@ -117,8 +115,8 @@ class Listener(BaseCallbackHandler):
         # A call without a parent does not have the graph's callbacks.
         is_shown = run.get("parent_run_id") and TAG_NOSTREAM not in (run.get("tags") or ())
         if self.turn and self.turn.output.has_text:
-            option = "none" if self.hides_calls else None
-            own = "none" if is_shown and INTERNAL_CALL in known else Output(self.job, option, self.turn.output).chosen
+            chosen = Output(self.job, self.output_in_turn, self.turn.output).chosen
+            own = "none" if is_shown and INTERNAL_CALL in known else chosen
             if own == "none" or (own == "text" and self.turn.output.has_parts):
                 # The graph's stream has this dictionary with each token.
                 call.own_output = known[OWN_OUTPUT] = own

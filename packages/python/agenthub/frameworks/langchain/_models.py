@@ -57,7 +57,7 @@ async def model_step(job: Job, settings: Settings, request: ModelRequest[Any], h
         return await resolved(handler(request))
     fingerprint = fingerprint_of(request)
     call = Call(job, request.state, replace(settings, types=(*settings.types, *schemas_of(request))), fingerprint)
-    call.functions = own_functions(request)
+    call.functions, call.output_in_turn = own_functions(request), settings.options.output or "none"
     agents = state_of(job, call.suffix, SameNameAgents)
     fingerprint = digest(fingerprint, *map(agents.bindings.hash_of, call.functions))[:12]
     agents.running.add(fingerprint)

@@ -26,8 +26,8 @@ def chat(world, name="main", **fields):
     return ChatOpenAI(model=name, base_url=world.url, api_key="unused", max_retries=0, **fields)
 
 
-def agent_of(world, tools=(), middleware=(), *, model=None, state=None, **arguments):
-    middleware = durable(middleware, state=state) if world.durable else middleware
+def agent_of(world, tools=(), middleware=(), *, model=None, state=None, output=None, **arguments):
+    middleware = durable(middleware, state=state, output=output) if world.durable else middleware
     return create_agent(model or chat(world), list(tools), middleware=middleware, **arguments)
 
 

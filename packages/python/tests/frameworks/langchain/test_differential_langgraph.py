@@ -146,7 +146,8 @@ def test_an_agent_with_a_refusal(compare):
 @pytest.mark.parametrize("place", ["agent", "graph around it"])
 def test_an_agent_without_checkpoints_does_not_repeat_its_tools(compare, place):
     async def program(world):
-        agent = agent_of(world, [effect_tool(world, "pay")], checkpointer=False if place == "agent" else None)
+        checkpointer = False if place == "agent" else None
+        agent = agent_of(world, [effect_tool(world, "pay")], output="text", checkpointer=checkpointer)
         inner = agent if place == "agent" else chain(agent, schema=MessagesState).compile(checkpointer=False)
         return last_text(await turn(world, chain(inner, schema=MessagesState).compile(), asking()))
 

@@ -526,7 +526,7 @@ def test_an_agent_without_checkpoints_asks_once_for_an_approval(hub, is_approved
         return "Paid."
 
     model = model_of(reply("Paying. ", call("pay")), reply("Done."))
-    middleware = durable([HumanInTheLoopMiddleware({"pay": True})])
+    middleware = durable([HumanInTheLoopMiddleware({"pay": True})], output="text")
     agent = create_agent(model, [pay], middleware=middleware, checkpointer=False)
     outcome = run(hub, handler_of(graph_of(agent, checkpointer=InMemorySaver())), lambda question: is_approved)
     assert outcome.text == "Paying. Done."

@@ -192,8 +192,7 @@ def test_a_node_hides_its_calls_and_a_subgraph_keeps_its_order(reader):
             with run_output("none"):
                 return {"messages": [await chat(world, "side").ainvoke("Sure?")]}
 
-        agent = create_agent(chat(world), [find], middleware=durable(output="parts"))
-        graph = StateGraph(MessagesState).add_sequence([screen, ("agent", agent)])
+        graph = StateGraph(MessagesState).add_sequence([screen, ("agent", agent_of(world, [find], output="parts"))])
         await turn(world, graph.add_edge(START, "screen").compile(), asking("Hello"))
 
     def model(request):

@@ -158,7 +158,7 @@ def test_a_node_gets_the_tokens_of_its_own_stream(hub, provider):
         return last_text(await run_turn(graph, asking(), output="none"))
 
     provider.reset(turns("One two"))
-    assert run(hub, handler).value == "One| two"
+    assert run(hub, handler, output=None).value == "One| two"
 
 
 def test_the_error_of_a_tool_is_not_that_of_the_hook_around_it(hub, provider):

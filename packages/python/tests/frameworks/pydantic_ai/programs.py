@@ -19,7 +19,7 @@ def model_of(world, name="mock", api=OpenAIChatModel, **options):
     return api(name, provider=OpenAIProvider(openai_client=client), **options)
 
 
-def agent_of(world, *capabilities, state=None, **options):
+def agent_of(world, *capabilities, state=None, stream=None, **options):
     def decision(call):
         answer = world.answer(call.tool_name, call.args_as_dict())
         return ToolDenied(answer.reason) if answer.reason else answer.approved
@@ -28,7 +28,7 @@ def agent_of(world, *capabilities, state=None, **options):
         approvals = {call.tool_call_id: decision(call) for call in requests.approvals}
         return requests.build_results(approvals=approvals) if approvals else None
 
-    last = AgentHubDurability(state=state) if world.durable else HandleDeferredToolCalls(ask)
+    last = AgentHubDurability(state=state, stream=stream) if world.durable else HandleDeferredToolCalls(ask)
     return Agent(**{"model": model_of(world)} | options, capabilities=[*capabilities, last])
 
 

@@ -115,7 +115,8 @@ def test_the_parts_are_those_of_pydantic_ai(reader, provider, case):
     provider.reset(model)
     program = asking(*capabilities, **options)
     original = parts_of(asyncio.run(without_adapter()))
-    assert reader.check(program, model) == [(*each[:2], FAILED) if each[0] == "broken" else each for each in original]
+    masked = [(*each[:2], FAILED) if "'error'" in str(each[2:]) else each for each in original]
+    assert reader.check(program, model) == masked
     assert "secret" not in reader.run(program, model).stored + reader.run(program, model, output="text").stored
 
 
