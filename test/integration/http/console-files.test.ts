@@ -25,7 +25,11 @@ const SCRIPT = assetOf('js');
 const own = brokers();
 
 test('with single sign-on, the console gets its settings and may connect to the provider', async () => {
-  const jwt = { issuer: 'https://id.example.org/acme', jwks: 'http://127.0.0.1:1/never-fetched' };
+  const jwt = {
+    issuer: 'https://id.example.org/acme',
+    jwks: 'http://127.0.0.1:1/never-fetched',
+    requiredClaims: 'org=acme',
+  };
   const sso = { clientId: 'console', providerOrigins: 'https://tokens.example.org' };
   const http = new HttpClient((await own.start({ jwt, sso })).embedded.httpPort);
   const origins = ['https://id.example.org', 'https://tokens.example.org'];

@@ -231,7 +231,7 @@ describe('logging', () => {
     }
     expect(broker.threshold.level).toBe('debug');
     const locked = await start({}, { adminTokens: [ADMIN] });
-    expect((await call(locked.port, '/log-level', put('debug'))).status).toBe(403);
+    expect((await call(locked.port, '/log-level', put('debug'))).status).toBe(401);
     expect(locked.broker.threshold.level).toBe('info');
   });
 

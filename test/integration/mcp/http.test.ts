@@ -8,7 +8,7 @@ import { z } from 'zod';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect, PermanentError } from '../../../src/client/index.ts';
 import { Registry } from '../../../src/wire/gen/agenthub/v1/registry_pb.ts';
-import { ISSUER, keySet, Signer } from '../../support/access/signer.ts';
+import { ISSUER, keySet, Signer, trustingIssuer } from '../../support/access/signer.ts';
 import { brokers, TestBroker } from '../../support/brokers/broker.ts';
 import { TestCluster } from '../../support/brokers/cluster.ts';
 import { HttpClient } from '../../support/clients/http-api.ts';
@@ -267,7 +267,7 @@ describe('with an issuer and a public URL', () => {
   const METADATA = '/.well-known/oauth-protected-resource';
   const PAGE = 'https://page.example';
   const dir = mkdtempSync(join(tmpdir(), 'agenthub-mcp-'));
-  const jwt = { issuer: ISSUER, jwks: join(dir, 'jwks.json') };
+  const jwt = trustingIssuer(join(dir, 'jwks.json'));
   const broker = new TestBroker({
     jwt,
     sso: { mcpScopes: 'tasks groups' },
