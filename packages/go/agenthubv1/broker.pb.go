@@ -770,7 +770,9 @@ type GetTaskRequest struct {
 	// Return the failed attempts that the task's shard knows.
 	IncludeFailures bool `protobuf:"varint,7,opt,name=include_failures,json=includeFailures,proto3" json:"include_failures,omitempty"`
 	// Patterns like `Question.answerers`, which `is_answerer` compares with the caller. For a question without any, pass `*`.
-	Answerers     []string `protobuf:"bytes,8,rep,name=answerers,proto3" json:"answerers,omitempty"`
+	Answerers []string `protobuf:"bytes,8,rep,name=answerers,proto3" json:"answerers,omitempty"`
+	// The caller would answer for an end user, so under a policy `is_answerer` ignores what only `manage` allows.
+	ForEndUser    bool `protobuf:"varint,9,opt,name=for_end_user,json=forEndUser,proto3" json:"for_end_user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -859,6 +861,13 @@ func (x *GetTaskRequest) GetAnswerers() []string {
 		return x.Answerers
 	}
 	return nil
+}
+
+func (x *GetTaskRequest) GetForEndUser() bool {
+	if x != nil {
+		return x.ForEndUser
+	}
+	return false
 }
 
 type GetTaskResponse struct {
@@ -4344,7 +4353,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x11dead_public_error\x18% \x01(\tR\x0fdeadPublicError\"g\n" +
 	"\x13OpenSubtaskQuestion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x128\n" +
-	"\bquestion\x18\x02 \x01(\v2\x1c.agenthub.v1.SubtaskQuestionR\bquestion\"\x99\x02\n" +
+	"\bquestion\x18\x02 \x01(\v2\x1c.agenthub.v1.SubtaskQuestionR\bquestion\"\xbb\x02\n" +
 	"\x0eGetTaskRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12!\n" +
@@ -4353,7 +4362,9 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x0einclude_result\x18\x05 \x01(\bR\rincludeResult\x12'\n" +
 	"\x0finclude_history\x18\x06 \x01(\bR\x0eincludeHistory\x12)\n" +
 	"\x10include_failures\x18\a \x01(\bR\x0fincludeFailures\x12\x1c\n" +
-	"\tanswerers\x18\b \x03(\tR\tanswerers\"\xc6\x02\n" +
+	"\tanswerers\x18\b \x03(\tR\tanswerers\x12 \n" +
+	"\ffor_end_user\x18\t \x01(\bR\n" +
+	"forEndUser\"\xc6\x02\n" +
 	"\x0fGetTaskResponse\x12)\n" +
 	"\x04task\x18\x01 \x01(\v2\x15.agenthub.v1.TaskViewR\x04task\x12)\n" +
 	"\x04wait\x18\x02 \x01(\v2\x15.agenthub.v1.TaskWaitR\x04wait\x12+\n" +
