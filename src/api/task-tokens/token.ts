@@ -2,6 +2,7 @@ import { decodeProtectedHeader, errors, jwtVerify, SignJWT } from 'jose';
 import { z } from 'zod';
 import { TASK_TOKEN_PREFIX } from '../../auth/tokens.ts';
 import { HubError } from '../../std/errors.ts';
+import { decrypt, encrypt } from './encryption.ts';
 import type { SigningKeys } from './signing-key.ts';
 
 /** What a task token can allow. */
@@ -11,6 +12,7 @@ export const TASK_GRANTS = ['read', 'input', 'cancel'] as const;
 export type TaskGrant = (typeof TASK_GRANTS)[number];
 
 const ALGORITHM = 'HS256';
+const PURPOSE = 'credentials in task tokens';
 
 const FLAG = z.boolean().exactOptional();
 
@@ -33,13 +35,16 @@ const CLAIMS = z.object({
   exp: z.number(),
 });
 
-/** The content of a task token. The holder can read it. */
+/** The content of a task token. The holder can read it, except `credential`, which would let it test guesses of a token. */
 export type TaskClaims = Readonly<z.infer<typeof CLAIMS>>;
 
 /** Creates a task token: a prefix and a JWT. Rejects with the errors of the store. */
 export async function signToken(claims: TaskClaims, keys: SigningKeys): Promise<string> {
-  const { id, secret } = await keys.current();
-  const jwt = await new SignJWT(claims).setProtectedHeader({ alg: ALGORITHM, kid: id }).sign(secret);
+  const key = await keys.current();
+  const credential = claims.credential && (await encrypt(claims.credential, key, PURPOSE));
+  const jwt = await new SignJWT({ ...claims, credential })
+    .setProtectedHeader({ alg: ALGORITHM, kid: key.id })
+    .sign(key.secret);
   return TASK_TOKEN_PREFIX + jwt;
 }
 
@@ -61,7 +66,8 @@ export async function verifyToken(token: string, keys: SigningKeys, now: number)
   if (!key) throw notAccepted();
   try {
     const options = { algorithms: [ALGORITHM], currentDate: new Date(now) };
-    return CLAIMS.parse((await jwtVerify(jwt, key.secret, options)).payload);
+    const claims = CLAIMS.parse((await jwtVerify(jwt, key.secret, options)).payload);
+    return { ...claims, credential: claims.credential && (await decrypt(claims.credential, key, PURPOSE)) };
   } catch (error) {
     throw error instanceof errors.JWTExpired ? tokenExpired() : notAccepted();
   }

@@ -1,7 +1,10 @@
-import { webcrypto } from 'node:crypto';
-import { compactDecrypt, CompactEncrypt, decodeProtectedHeader } from 'jose';
-import type { SigningKey, SigningKeys } from '../task-tokens/signing-key.ts';
+import { decodeProtectedHeader } from 'jose';
+import { decrypt, encrypt } from '../task-tokens/encryption.ts';
+import type { SigningKeys } from '../task-tokens/signing-key.ts';
 import type { Subscription } from './subscription.ts';
+
+/** Stored subscriptions depend on this text. */
+const PURPOSE = 'webhook subscriptions';
 
 /**
  * Encrypts and authenticates subscriptions with a key of the cluster. So the log, the history and dead letters show no
@@ -16,11 +19,7 @@ export class Seal {
 
   /** Returns the payload of the subscription's task, a JWE. */
   async close(subscription: Subscription): Promise<Uint8Array> {
-    const key = await this.#keys.current();
-    const jwe = await new CompactEncrypt(Buffer.from(JSON.stringify(subscription)))
-      .setProtectedHeader({ alg: 'dir', enc: 'A256GCM', kid: key.id })
-      .encrypt(await encryptionKey(key));
-    return Buffer.from(jwe);
+    return Buffer.from(await encrypt(JSON.stringify(subscription), await this.#keys.current(), PURPOSE));
   }
 
   /** Returns the subscription in a task, or `undefined` if this cluster has not sealed the payload for that id. */
@@ -28,16 +27,10 @@ export class Seal {
     const jwe = Buffer.from(payload).toString();
     const key = await this.#keys.find(keyIdOf(jwe) ?? '');
     if (!key) return undefined;
-    const opened = await compactDecrypt(jwe, await encryptionKey(key), {
-      keyManagementAlgorithms: ['dir'],
-    }).catch(() => undefined);
-    const subscription = opened && (JSON.parse(Buffer.from(opened.plaintext).toString()) as Subscription);
+    const text = await decrypt(jwe, key, PURPOSE).catch(() => undefined);
+    const subscription = text === undefined ? undefined : (JSON.parse(text) as Subscription);
     return subscription?.id === id ? subscription : undefined;
   }
-}
-
-async function encryptionKey({ secret }: SigningKey): Promise<Uint8Array> {
-  return new Uint8Array(await webcrypto.subtle.sign('HMAC', secret, Buffer.from('webhook subscriptions')));
 }
 
 function keyIdOf(jwe: string): string | undefined {

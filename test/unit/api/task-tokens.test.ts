@@ -52,6 +52,14 @@ describe('task tokens', () => {
     await expect(verifyToken(token, broker(), NOW + 60_000)).rejects.toThrow('has expired');
   });
 
+  test("hides its creator's credential, with which the holder could test guesses of a static token", async () => {
+    const { broker } = cluster();
+    const claims = { ...CLAIMS, credential: '0123456789abcdef' };
+    const token = await signToken(claims, broker());
+    expect(Buffer.from(token.split('.')[1]!, 'base64url').toString()).not.toContain(claims.credential);
+    expect(await verifyToken(token, broker(), NOW)).toEqual(claims);
+  });
+
   test.each<[string, (parts: string[]) => string | Promise<string>]>([
     ['changed claims', ([head, , mac]) => `${head}.${encoded({ ...CLAIMS, allow: ['cancel'] })}.${mac}`],
     ['no signature', ([head, claims]) => `${head}.${claims}.`],
