@@ -62,7 +62,8 @@ export class World implements AsyncDisposable {
   async start(more: Readonly<Record<string, object>> = {}): Promise<void> {
     const { files, backEnd } = this.configuration;
     const webhooks = { allow: (await this.receiver.start()).origin, secrets: webhookSecret() };
-    const settings = { webhooks, delivery: { maxAttempts: 3 }, ...more };
+    // A broker that closes an idle connection could reset a request that has just been sent.
+    const settings = { webhooks, http: { idleTimeoutMs: '1h' }, delivery: { maxAttempts: 3 }, ...more };
     this.hub = new TestBroker(settings);
     for (const [section, texts] of Object.entries(files))
       for (const [key, text] of Object.entries(texts)) {
@@ -104,8 +105,8 @@ export class World implements AsyncDisposable {
     owner: string,
     { toAgent, replies, hasCard, answerers = [] }: TaskOptions,
   ): Promise<Task> {
-    // All numbers have the same length, so that no mailbox is a prefix of another.
-    const number = 1_000_000 + this.nextNumber();
+    // MCP has tools only for the first cards, so the latest mailbox sorts first. No name is a prefix of another.
+    const number = 999_999 - this.nextNumber();
     const mailbox = `${toAgent ? 'worker' : 'type:job'}-${number}`;
     if (hasCard) await this.call(Registry.method.putCard, { mailbox, card: { description: mark('card') } });
     // Callers that read results at the same time must not take each other's.
