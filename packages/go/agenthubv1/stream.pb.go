@@ -818,7 +818,7 @@ type Step struct {
 	Name  string    `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Key   string    `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	State StepState `protobuf:"varint,4,opt,name=state,proto3,enum=agenthub.v1.StepState" json:"state,omitempty"`
-	// Set if the step has failed.
+	// Set if the step has failed, except for end users.
 	Error *StepError `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	// How many chunks the step and the steps inside it have emitted. They are the last ones with these ids.
 	ChunkCount uint32 `protobuf:"varint,6,opt,name=chunk_count,json=chunkCount,proto3" json:"chunk_count,omitempty"`

@@ -335,7 +335,7 @@ export type Step = Message<"agenthub.v1.Step"> & {
   state: StepState;
 
   /**
-   * Set if the step has failed.
+   * Set if the step has failed, except for end users.
    *
    * @generated from field: agenthub.v1.StepError error = 5;
    */
