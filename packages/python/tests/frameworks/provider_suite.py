@@ -52,7 +52,11 @@ class ProviderSuite:
             provider.reset(model)
             world = differential.World(provider, None, durable=True)
             async with Hub(address) as hub, asyncio.timeout(TIMEOUT_S):
-                hub.work(mailbox, differential.with_output(handler, "text"), defaults=defaults)
+                hub.work(
+                    mailbox,
+                    differential.with_output(handler, None if "output" in options else "text"),
+                    defaults=defaults,
+                )
                 stream = hub.stream(mailbox, backoff_ms=1, max_attempts=2, **fields or {})
                 async for _ in stream:
                     pass
@@ -100,19 +104,20 @@ class ProviderSuite:
     @pytest.mark.parametrize(
         ("options", "is_streamed"),
         [
-            ({}, True),
+            pytest.param({"output": None}, False, marks=pytest.mark.short),
+            ({"output": None, "stream": "always"}, False),
+            ({"output": None, "defaults": "0.5", "fields": {"id": CHAT_TURN}}, False),
             ({"output": "none"}, False),
-            pytest.param({"defaults": "0.5"}, False, marks=pytest.mark.short),
-            ({"defaults": "0.5", "stream": "always"}, True),
-            ({"defaults": "0.5", "output": "text"}, True),
-            ({"defaults": "0.5", "fields": {"id": CHAT_TURN}}, True),
-            ({"defaults": "0.5", "fields": {"id": CHAT_TURN}, "output": "none"}, False),
+            ({"output": "text"}, True),
+            ({"output": "text", "defaults": "0.5"}, True),
+            ({"output": "text", "stream": "auto"}, False),
+            ({"output": "text", "stream": "auto", "fields": {"id": CHAT_TURN}}, True),
         ],
     )
     def test_the_options_decide_whether_a_request_streams(self, task, options, is_streamed):
         seen = task("chat", turns(ANSWER), **options)
         assert [(each.is_streamed, "stream_options" in each.body) for each in seen.requests] == [(is_streamed,) * 2]
-        assert (seen.result[0], seen.output) == (ANSWER, "" if options.get("output") == "none" else ANSWER)
+        assert (seen.result[0], seen.output) == (ANSWER, ANSWER if options["output"] == "text" else "")
 
     @pytest.mark.parametrize("streams", [("always", "auto"), ("auto", "always")])
     def test_a_journal_continues_with_the_other_option(self, compare, program, streams):
