@@ -4,7 +4,11 @@ import type { Metrics } from '../../../obs/metrics.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Delivery, NO_BYTES } from '../../../wire/native/frames/delivery.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
-import { continuationOf, withContinuation } from '../../../wire/native/streams/continuation.ts';
+import {
+  continuationOf,
+  withContinuation,
+  withoutContinuation,
+} from '../../../wire/native/streams/continuation.ts';
 import { withRaisedBudget } from '../../../wire/native/tasks/task-budget.ts';
 import { afterLabels } from '../../../wire/native/tasks/task-labels.ts';
 import { afterLineage } from '../../../wire/native/tasks/task-lineage.ts';
@@ -106,7 +110,8 @@ export class DeliveryWriter {
           continuationOf(stream, this.options.events.earlierOutput(slot)),
         ));
     if (body) {
-      delivery.bytes = body;
+      // A listener may read the mailbox, but perhaps not the task's state and inputs.
+      delivery.bytes = lease || !stream ? body : withoutContinuation(body);
       delivery.start = 0;
       delivery.end = delivery.bytes.length;
     }

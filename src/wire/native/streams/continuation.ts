@@ -56,6 +56,15 @@ export function withContinuation(task: Uint8Array, continuation: Uint8Array): Ui
   return writer.written();
 }
 
+/** The inverse of {@link withContinuation}. */
+export function withoutContinuation(task: Uint8Array): Uint8Array {
+  let end = 0;
+  scanner.open(task, 0, task.length);
+  while (scanner.next() && scanner.field !== TaskField.continuation) end = scanner.at;
+  scanner.close();
+  return task.subarray(0, end);
+}
+
 function writeJournal(writer: ByteWriter, stream: TaskStream, output: EarlierOutput): void {
   writer.u8((ContinuationField.journal << 3) | 2);
   const lengthAt = writer.reserveLength();
