@@ -330,7 +330,7 @@ export class Permissions {
     const naming = rules.length === 1 ? `rule ${numbers} names` : `rules ${numbers} name`;
     const named =
       rules.length === 0
-        ? `no rule of the policy names ${who}`
+        ? `no rule of the policy names ${who}; add one that grants "${grant}"`
         : `no rule of the policy grants "${grant}" for it; ${naming} ${who}`;
     const own = this.ownRequester && `its own requester is ${this.ownRequester}`;
     const which = [named, own, this.tokenProblem].filter(Boolean).join('; ');

@@ -11,6 +11,7 @@ import type { PageRequest } from './content.ts';
 import { blocksOfParts, blocksOfUpload, message } from './content.ts';
 import { textPart } from './parts.ts';
 import { outputBefore, wholeOutput } from './task-output.ts';
+import { unreadableQuestion } from '../tasks/answers.ts';
 import type { Question } from '../tasks/task-runner.ts';
 
 /** The broker fails a task whose result is too large to keep, and sends the result with this error. */
@@ -47,8 +48,7 @@ export async function questionReply(
   source: OutputSource,
 ): Promise<CallToolResult> {
   const { id, mailbox, number, content, subtask, schema, timeoutAtMs } = question;
-  if (content === undefined)
-    return message(`Task ${id} waits for the answer to a question that you may not read.`);
+  if (content === undefined) throw unreadableQuestion(question);
   const page = { id, mailbox, offset, isQuoted: true };
   const output = await outputBefore(number, eventsOf(page, source));
   const advice = nextAction(question, needsPerson);

@@ -1,6 +1,7 @@
 import { hash } from 'node:crypto';
 import type { OpenQuestion, Payload, TaskInfo } from '../../../client/index.ts';
 import { stringifyJson } from '../../../client/values/json.ts';
+import { REQUESTER_OR_MANAGER } from '../../../core/answerers.ts';
 import type { TaskName } from '../../../core/task-name.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { HubError } from '../../../std/errors.ts';
@@ -29,7 +30,7 @@ export async function sendAnswer(
 export async function isAnswerer(
   broker: BrokerClient,
   { mailbox, id }: TaskName,
-  { answerers = [] }: OpenQuestion,
+  { answerers = [] }: Pick<OpenQuestion, 'answerers'>,
 ): Promise<boolean> {
   const request = {
     mailbox,
@@ -64,15 +65,19 @@ export async function findQuestion(
       : (shown.find((each) => each.number === number && each.content) ??
         (await search(broker, clock, { mailbox, id }, number)));
   if (question?.content) return question;
-  if (question)
-    throw new HubError(
-      'permission',
-      `you may not read the question of task ${id}; that needs the permission read on ${mailbox}`,
-    );
+  // A caller that may answer nothing does not see the questions of descendants.
+  if (question ?? (info && !(await isAnswerer(broker, { mailbox, id }, { answerers: REQUESTER_OR_MANAGER }))))
+    throw unreadableQuestion({ mailbox, id });
   throw new HubError(
     'precondition',
     `task ${id} does not wait for this answer; get_result returns its next question with the number`,
   );
+}
+
+/** The error for a caller that may see a task, but not its question. */
+export function unreadableQuestion({ mailbox, id }: TaskName): HubError {
+  const message = `you may not read or answer the questions of task ${id}; that needs the permission manage on ${mailbox}`;
+  return new HubError('permission', message);
 }
 
 async function search(

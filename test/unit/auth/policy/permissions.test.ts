@@ -93,7 +93,7 @@ describe('permissions under a policy', () => {
       'task.to',
     );
     expect(refused?.message).toBe(
-      'token:x may not publish tasks of type ocr to planner: no rule of the policy names token:x',
+      'token:x may not publish tasks of type ocr to planner: no rule of the policy names token:x; add one that grants "publish"',
     );
     const idle = Permissions.of(principal('token', 'x'), undefined).refusal(
       { verb: 'admin', resource: 'stats' },
