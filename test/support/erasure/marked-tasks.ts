@@ -43,10 +43,9 @@ export async function workOnMarked(hub: Hub): Promise<void> {
   const handlers = {
     echo: (task) => task.text(),
     'large-result': (task) => upload(Buffer.from(filled(markerOf(task), UPLOAD_BYTES))),
-    fails: (task, { attempt }) => {
-      throw attempt === 1
-        ? new Error(`first ${markerOf(task)}`)
-        : new PermanentError(`last ${markerOf(task)}`);
+    fails: (task, { attempt, step }) => {
+      if (attempt === 1) throw new Error(`first ${markerOf(task)}`);
+      return step('refuse', () => Promise.reject(new PermanentError(`last ${markerOf(task)}`)));
     },
     // The journal is long enough to be sealed, both in the task that ends and in the one that waits.
     steps: async (task, { step, emit, ask }) => {

@@ -32,7 +32,7 @@ stepResults       -        -       -    ?         ?    -       -     -        - 
 read              -        -       -    -         -    -       -     -        -      yes    yes     -     yes      0      yes   yes
 listMailbox       -        -       ?    ?         ?    -       -     -        -      yes    yes     ?     yes      0      yes   yes
 listRequester     -        -       ?    yes       yes  -       -     -        -      ?      ?       ?     ?        0      yes   yes
-listQuestions     -        ?       ?    yes       yes  -       -     -        -      ?      ?       yes   yes      0      yes   yes
+listQuestions     -        ?       ?    ?         yes  -       -     -        -      ?      ?       yes   yes      0      yes   yes
 searchMailbox     -        -       ?    ?         ?    -       -     -        -      ?      ?       yes   yes      0      yes   yes
 cancel            -        -       -    yes       yes  -       yes   yes      yes    -      -       yes   yes      -      yes   yes
 wake              -        -       -    -         -    -       -     -        -      -      -       yes   yes      -      yes   yes
