@@ -125,7 +125,8 @@ export const GO_SERVICES: readonly Operation[] = [
   rpc(hub.getTask, 'task', ({ task }) => ({ taskId: task.id }), {
     on: STATES,
     shows: 'payload output question result permanent exception',
-    mayRefuse: ['worker', 'auditor'],
+    // The request has no mailbox, so an ended task is found only by a search of the caller's own tasks, or of all.
+    mayRefuse: ['worker', 'auditor', 'operator'],
   }),
   rpc(hub.cancelTask, 'cancel', ({ task }) => ({ taskId: task.id }), {
     on: ['retrying'],
