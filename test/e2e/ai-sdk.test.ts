@@ -140,7 +140,7 @@ describe.each(WAYS)('%s', (_name, begin) => {
     const now = jest.fn(() => ({ at: new Date(7), link: new URL('https://example.test/a') }));
     const seen = [];
     const { text, cost } = await run(async (context) => {
-      const steps = await (await begin(durable(context, { model, tools: { now: toolOf(now) } }))).steps;
+      const steps = await (await begin(durable(context, { model, tools: { now: toolOf(now) } }, TEXT))).steps;
       seen.push(
         steps.map(({ response: { id, timestamp, messages }, usage, toolResults, sources }) => {
           return {

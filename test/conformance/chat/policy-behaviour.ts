@@ -85,7 +85,7 @@ export function policyBehaviour(
         const { page, fetch, task } = await chat(answerers);
         expect([page.turnState, page.answer]).toEqual(['waiting', []]);
         const found = (await clerk.getTask(task))!;
-        const { number } = found.question ?? found.subtaskQuestions![0]!;
+        const { number } = found.question ?? found.subtaskQuestions[0]!;
         const id = `${task.id}:${number}`;
         const part = { type: 'tool-refund', toolCallId: id, input: {}, state: 'approval-responded' };
         const messages = structuredClone(page.messages);
