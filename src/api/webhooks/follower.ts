@@ -180,6 +180,7 @@ export class Follower implements Waiter {
     using _turn = await slots.turn(origin, this, this.#signal);
     const message = {
       id,
+      namespace: this.namespace,
       url,
       headers: { ...headers, 'content-type': contentType },
       body: Buffer.from(body()),

@@ -104,6 +104,8 @@ export interface SenderOptions {
 export interface Message {
   /** The same in every attempt. */
   readonly id: string;
+  /** Of the task, which selects the secrets. */
+  readonly namespace: string;
   readonly url: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly body: Uint8Array;

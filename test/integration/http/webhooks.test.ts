@@ -2,11 +2,13 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect, RetryLater, upload } from '../../../src/client/index.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { brokers, TestBroker } from '../../support/brokers/broker.ts';
+import { TestTerminal } from '../../support/brokers/terminal.ts';
 import { HttpClient } from '../../support/clients/http-api.ts';
 import { until } from '../../support/inbox.ts';
 import type { Received } from '../../support/clients/webhook-receiver.ts';
@@ -104,6 +106,12 @@ async function endsOf(taskId: string, count: number): Promise<string[]> {
   }
 }
 
+/** The secret that an operator gives a tenant. */
+async function secretOf(namespace: string): Promise<string> {
+  const terminal = new TestTerminal({}, Readable.from([Buffer.from(`${SECRET}\r\n`)]));
+  return JSON.parse((await terminal.run('auth', 'webhook-secret', namespace, '-o', 'json')).stdout).secret;
+}
+
 describe('the callback of a task that is published over HTTP', () => {
   test('a callback gets the signed document that a wait returns', async () => {
     const waited = await publish(as('alice'), 'upper', `${receiver.origin}/done?k=v`, undefined, '&wait=30s');
@@ -140,7 +148,10 @@ describe('the callback of a task that is published over HTTP', () => {
     await publish(as('alice'), 'offline', `${receiver.origin}/default`, 'same');
     await publish(as('tenant'), 'offline', `${receiver.origin}/acme`, 'same', '&requester=alice');
     await as('tenant').post('/v1/mailboxes/offline/tasks/same/cancel');
-    const document = verified(await receiver.answer('/acme'), SECRET);
+    const request = await receiver.answer('/acme');
+    for (const other of [SECRET, await secretOf('globex')])
+      expect(() => verified(request, other)).toThrow('No matching signature');
+    const document = verified(request, await secretOf('acme'));
     expect(document).toMatchObject({
       id: 'same',
       namespace: 'acme',
@@ -354,7 +365,7 @@ describe('the push notifications of A2A', () => {
       JSON.stringify({ message: message('m'), configuration }),
       { 'content-type': 'application/json', 'a2a-version': '1.0' },
     );
-    const { statusUpdate } = verified(await receiver.answer('/forged'), SECRET);
+    const { statusUpdate } = verified(await receiver.answer('/forged'), await secretOf('acme'));
     expect(statusUpdate.metadata).toEqual({ 'agenthub.namespace': 'acme', own: 1 });
   });
 

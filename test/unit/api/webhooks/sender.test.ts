@@ -37,7 +37,10 @@ function setUp(answers: (string[] | Promise<string[]>)[], timeoutMs = 60_000) {
   const allowList = new AllowList(origins, ['192.0.2.0/24']);
   const sender = new Sender({ allowList, network, secrets: () => SECRETS, timeoutMs, clock: systemClock });
   const send = (url: string, signal = new AbortController().signal) =>
-    sender.send({ id: 'msg_1', url, headers: {}, body: Buffer.from('{"text":"Grüße"}') }, signal);
+    sender.send(
+      { id: 'msg_1', namespace: '', url, headers: {}, body: Buffer.from('{"text":"Grüße"}') },
+      signal,
+    );
   return { calls, send };
 }
 
