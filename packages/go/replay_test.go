@@ -79,7 +79,17 @@ func (r *trial) expectWarnings(want ...string) {
 
 func (r *trial) send(name string, input any) {
 	r.t.Helper()
-	if _, err := r.client.Answer(r.t.Context(), r.name, "task", input, &AnswerOptions{Name: name}); err != nil {
+	options := &AnswerOptions{Name: name}
+	if name == "" {
+		info, err := r.client.GetTask(r.t.Context(), r.name, "task", nil)
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		if info.Question != nil {
+			options.Question = info.Question.Number
+		}
+	}
+	if _, err := r.client.Answer(r.t.Context(), r.name, "task", input, options); err != nil {
 		r.t.Error(err)
 	}
 }

@@ -149,12 +149,12 @@ func testScript(t *testing.T, h *Harness) {
 	})
 	expect(t, "late visa eva 2 Pay? [[] [group:clerks !loopback]]", string(run.Result.Payload), len(run.Steps), run.Questions[1].Text(), run.Answerers)
 
-	run = h.Run(t, func(_ context.Context, task *agenthub.Task) (any, error) {
+	run = h.Run(t, program(0, func(_ context.Context, task *agenthub.Task, _ any) (any, error) {
 		if len(task.Inputs) < 2 {
 			return nil, agenthub.SuspendWithOptions("More?", nil, agenthub.SuspendOptions{Answerers: []string{"group:clerks"}})
 		}
 		return task.Inputs[1].Text(), nil
-	}, input, &Options{Answers: []any{"a", "b"}})
+	}), input, &Options{Answers: []any{"a", "b"}})
 	expect(t, "b [[group:clerks] [group:clerks]]", string(run.Result.Payload), run.Answerers)
 
 	attempt := func(ctx context.Context, task *agenthub.Task, previous any) (any, error) {

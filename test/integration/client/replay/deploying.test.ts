@@ -441,7 +441,7 @@ describe('a changed question', () => {
     const old = await scene.start(around(asks('Refund 40 euros?')));
     await until(async () => (await scene.hub.getTask(scene.task))!.state === 'suspended');
     await old.close();
-    await scene.hub.answer(scene.task, true);
+    await scene.answer(true);
     const worker = await scene.work(around(asks('Refund €40?')), HOLD);
     expect(await reason()).toBe(
       'the task has asked "Refund 40 euros?", but the handler now asks "Refund €40?"; nothing is lost; ' +

@@ -38,7 +38,8 @@ class Deployments:
     def begin(self, handler, **options):
         """Runs the handler until its question, and answers that."""
         assert self.run(handler, **options).released.HasField("suspension")
-        self.hub.answer(self.mailbox, "a", True).result(TIMEOUT_S)
+        question = self.hub.get_task(self.mailbox, "a").result(TIMEOUT_S).question
+        self.hub.answer(self.mailbox, "a", True, question=question.number).result(TIMEOUT_S)
 
     def held_by(self, handler, **options):
         return self.run(handler, **options).released.held
