@@ -869,7 +869,7 @@ export interface components {
             timeoutAt?: string;
             /** @description The task waits for an input with this name. */
             inputName?: string;
-            /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+            /** @description Only these may answer: principals, groups, or the `requester`. A pattern that begins with `!` excludes. */
             answerers?: string[];
             /** @description The number of its `waitOpened` event. An input may name that number, too. */
             openedNumber?: number;
@@ -1054,7 +1054,7 @@ export interface components {
             timeoutAt?: string;
             /** @description The task waits for an input with this name. */
             inputName?: string;
-            /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+            /** @description Only these may answer: principals, groups, or the `requester`. A pattern that begins with `!` excludes. */
             answerers?: string[];
             /** @description The descendant that asks. */
             subtask: {
@@ -1081,7 +1081,7 @@ export interface components {
             /** @description A JSON Schema for the answer. */
             schema?: unknown;
             inputName?: string;
-            /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+            /** @description Only these may answer: principals, groups, or the `requester`. A pattern that begins with `!` excludes. */
             answerers?: string[];
             /** @description The `earlyInput` events that the wait has dropped, as invalid or as copies. */
             droppedInputNumbers?: number[];
@@ -1235,7 +1235,7 @@ export interface components {
                 timeoutAt?: string;
                 /** @description The task waits for an input with this name. */
                 inputName?: string;
-                /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+                /** @description Only these may answer: principals, groups, or the `requester`. A pattern that begins with `!` excludes. */
                 answerers?: string[];
                 /** @description The number of its `waitOpened` event. An input may name that number, too. */
                 openedNumber?: number;
@@ -1277,7 +1277,7 @@ export interface components {
                 timeoutAt?: string;
                 /** @description The task waits for an input with this name. */
                 inputName?: string;
-                /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+                /** @description Only these may answer: principals, groups, or the `requester`. A pattern that begins with `!` excludes. */
                 answerers?: string[];
                 /** @description The descendant that asks. */
                 subtask: {
@@ -1428,7 +1428,7 @@ export interface components {
             /** @description For a failed try: the delay before the next one. */
             retryAfterMs?: number;
             question?: components["schemas"]["Content"];
-            /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+            /** @description Only these may answer: principals, groups, or the `requester`. A pattern that begins with `!` excludes. */
             answerers?: string[];
             /** @description The principal that has sent the input. */
             answeredBy?: string;
@@ -2083,7 +2083,7 @@ export interface operations {
                             timeoutAt?: string;
                             /** @description The task waits for an input with this name. */
                             inputName?: string;
-                            /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+                            /** @description Only these may answer: principals, groups, or the `requester`. A pattern that begins with `!` excludes. */
                             answerers?: string[];
                             /** @description The number of its `waitOpened` event. An input may name that number, too. */
                             openedNumber?: number;
@@ -2125,7 +2125,7 @@ export interface operations {
                             timeoutAt?: string;
                             /** @description The task waits for an input with this name. */
                             inputName?: string;
-                            /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+                            /** @description Only these may answer: principals, groups, or the `requester`. A pattern that begins with `!` excludes. */
                             answerers?: string[];
                             /** @description The descendant that asks. */
                             subtask: {
@@ -2664,7 +2664,7 @@ export interface operations {
             query?: {
                 /** @description A task token, for clients that can send no header, such as `EventSource`. */
                 token?: string;
-                /** @description Refuse the input unless it answers the question with this number. Default: the task's own question, or else the only open question of its descendants. */
+                /** @description The number of the question that the input answers. Without it and a `name`, the input is refused if the task has had another question. */
                 question?: number;
                 /** @description The name under which the handler receives the input. The task keeps the input until then. */
                 name?: string;
@@ -3079,7 +3079,7 @@ export interface operations {
                         /** @description For a failed try: the delay before the next one. */
                         retryAfterMs?: number;
                         question?: components["schemas"]["Content"];
-                        /** @description Only these principals and groups may answer. A pattern that begins with `!` excludes. */
+                        /** @description Only these may answer: principals, groups, or the `requester`. A pattern that begins with `!` excludes. */
                         answerers?: string[];
                         /** @description The principal that has sent the input. */
                         answeredBy?: string;

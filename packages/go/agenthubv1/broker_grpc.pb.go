@@ -80,7 +80,7 @@ type BrokerClient interface {
 	ReserveCost(ctx context.Context, in *ReserveCostRequest, opts ...grpc.CallOption) (*ReserveCostResponse, error)
 	// Returns the ended waits of a leased task. If there are none, it waits a few seconds. Needs feature level 5.
 	ReadWaitEnds(ctx context.Context, in *ReadWaitEndsRequest, opts ...grpc.CallOption) (*ReadWaitEndsResponse, error)
-	// Ends the sleep of a task, or tries a held task now. FAILED_PRECONDITION for other tasks.
+	// Ends the sleep of a task, or tries a held task now. FAILED_PRECONDITION for other tasks. A policy must grant `manage`.
 	WakeTask(ctx context.Context, in *WakeTaskRequest, opts ...grpc.CallOption) (*WakeTaskResponse, error)
 	// Publishes a copy of an ended task, with an empty journal. FAILED_PRECONDITION if the task is unfinished, has `no_replay`,
 	// or is not stored whole.
@@ -350,7 +350,7 @@ type BrokerServer interface {
 	ReserveCost(context.Context, *ReserveCostRequest) (*ReserveCostResponse, error)
 	// Returns the ended waits of a leased task. If there are none, it waits a few seconds. Needs feature level 5.
 	ReadWaitEnds(context.Context, *ReadWaitEndsRequest) (*ReadWaitEndsResponse, error)
-	// Ends the sleep of a task, or tries a held task now. FAILED_PRECONDITION for other tasks.
+	// Ends the sleep of a task, or tries a held task now. FAILED_PRECONDITION for other tasks. A policy must grant `manage`.
 	WakeTask(context.Context, *WakeTaskRequest) (*WakeTaskResponse, error)
 	// Publishes a copy of an ended task, with an empty journal. FAILED_PRECONDITION if the task is unfinished, has `no_replay`,
 	// or is not stored whole.

@@ -2660,7 +2660,7 @@ export const Broker: GenService<{
     output: typeof ReadWaitEndsResponseSchema;
   },
   /**
-   * Ends the sleep of a task, or tries a held task now. FAILED_PRECONDITION for other tasks.
+   * Ends the sleep of a task, or tries a held task now. FAILED_PRECONDITION for other tasks. A policy must grant `manage`.
    *
    * @generated from rpc agenthub.v1.Broker.WakeTask
    */
