@@ -124,7 +124,7 @@ describe('the documentation', () => {
         ([first, second]) =>
           first === noun && (second === undefined || verb === undefined || second === verb),
       );
-    expect(unknown(/(?<![\w/])agenthub ([a-z]+)(?: ([a-z]+)\b)?/g, exists)).toEqual([]);
+    expect(unknown(/(?<![\w/])agenthub ([a-z]+)(?: ([a-z]+(?:-[a-z]+)*)\b)?/g, exists)).toEqual([]);
   });
 
   test('every documented configuration key exists', () => {

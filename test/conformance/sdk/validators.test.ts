@@ -1,6 +1,5 @@
 /** A replay validates recorded values again. A gate stands for the outside data that a validator reads. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
-import { SDK_VERSION } from '../../../src/client/version.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { until } from '../../support/inbox.ts';
@@ -10,8 +9,8 @@ import type { Operations, Step, TaskEnd, ValueType } from './protocol.ts';
 
 /** The first run compiles the Go SDK, or installs the Python SDK. */
 const PREPARE_MS = 600_000;
-/** Each release from 0.5 up to this one, which is a valid value of `defaults`. */
-const RELEASES = Array.from({ length: Number(SDK_VERSION.split('.')[1]) - 4 }, (_, at) => `0.${5 + at}`);
+/** The values of `defaults`. */
+const RELEASES = ['0.5', '0.6', '0.7', '0.8'];
 const NAMES_CURE = /earlier run.*accepts the stored value \(see "Validators"\)/s;
 
 const step = (name: string, value: unknown, type?: ValueType): Step => ({

@@ -62,7 +62,7 @@ beforeAll(async () => {
   });
   await hub.work('upper', (task) => task.text().toUpperCase());
   await hub.work('asker', async (_task, { inputs, emit, suspend }) => {
-    if (inputs.length === 0) suspend('Which seat?');
+    if (inputs.length === 0) suspend('Which seat?', undefined, { answerers: ['requester', '*'] });
     await emit('booked');
   });
 });

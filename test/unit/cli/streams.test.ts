@@ -1,6 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { answerCommand } from '../../../src/core/task-commands.ts';
-import { quoted } from '../../../src/std/shell-word.ts';
+import { answerCommand, quoted } from '../../../src/client/task-commands.ts';
 import { Cli } from '../../../src/cli/cli.ts';
 import { run } from '../../../src/cli/run.ts';
 import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
