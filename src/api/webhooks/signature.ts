@@ -1,5 +1,5 @@
 import { createHmac } from 'node:crypto';
-import { keyOf, secretOfNamespace } from '../../core/webhook-secret.ts';
+import { keyOf, secretOfNamespace } from '../../auth/webhook-secret.ts';
 
 /**
  * The headers of Standard Webhooks (https://www.standardwebhooks.com) for one request, with a signature for each secret.

@@ -2,7 +2,7 @@ import { text } from 'node:stream/consumers';
 import { advice } from '../../../config/kinds.ts';
 import { webhookSecrets } from '../../../config/sections/webhooks.ts';
 import { isNamespace, NAMESPACE_ADVICE } from '../../../core/namespace.ts';
-import { secretOfNamespace } from '../../../core/webhook-secret.ts';
+import { secretOfNamespace } from '../../../auth/webhook-secret.ts';
 import { HubError } from '../../../std/errors.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';

@@ -2,12 +2,12 @@ import { until } from '../../../support/inbox.ts';
 import type { Call } from './call.ts';
 import { PATIENCE_MS } from './call.ts';
 import type { Caller } from './configurations.ts';
-import type { State } from './life.ts';
+import type { State, Task } from './life.ts';
 import { ENDED, Life } from './life.ts';
 import type { Aim, Operation } from './operation.ts';
 import { admissionOf } from './operation.ts';
 import { SNAPSHOTS } from './snapshots.ts';
-import type { Task, World } from './world.ts';
+import type { World } from './world.ts';
 
 /** What a caller has got from an operation on one task. */
 export interface Observation {

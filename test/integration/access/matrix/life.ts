@@ -1,12 +1,15 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, toBinary } from '@bufbuild/protobuf';
+import type { TaskView } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { SettlementSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { StepState, WaitKind } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import type { PayloadRef } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { ContentSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
+import type { Agent } from '../../../support/clients/agent.ts';
+import type { TestBroker } from '../../../support/brokers/broker.ts';
 import { textContent } from '../../../support/clients/event-text.ts';
 import { mark } from './markers.ts';
-import type { Task, World } from './world.ts';
 
 /** The ends of a handler. `failed` has a permanent error, and `dead` has used up its attempts with exceptions. */
 export const ENDINGS = ['succeeded', 'failed', 'dead'] as const;
@@ -36,13 +39,35 @@ type Verdict = NonNullable<MessageInitShape<typeof SettlementSchema>['verdict']>
 
 const HOUR_MS = 3_600_000;
 
+/** A task with markers. Each has its own mailbox. */
+export interface Task {
+  readonly mailbox: string;
+  readonly id: string;
+  readonly owner: string;
+  readonly requester: string;
+  readonly state: State;
+  readonly answerers: string[];
+  /** The lease of its latest delivery. */
+  lease?: Uint8Array;
+}
+
+/** What a {@link Life} needs of its world. */
+interface BackEnd {
+  readonly worker: Agent;
+  readonly call: TestBroker['call'];
+  attach(mailbox: string, types?: string[]): Promise<number>;
+  upload(first: { mailbox: string; isResult?: boolean }, marker: string): Promise<PayloadRef>;
+  until(task: Task, holds: (view: TaskView) => boolean): Promise<void>;
+  nextNumber(): number;
+}
+
 /** The handler of a task, frame by frame. It leaves a marker wherever a handler can leave content. */
 export class Life {
-  readonly #world: World;
+  readonly #world: BackEnd;
   readonly #task: Task;
   #writes = 0;
 
-  constructor(world: World, task: Task) {
+  constructor(world: BackEnd, task: Task) {
     this.#world = world;
     this.#task = task;
   }

@@ -1,9 +1,9 @@
 import type { Call } from './call.ts';
 import type { Caller } from './configurations.ts';
-import type { Life, State } from './life.ts';
+import type { Life, State, Task } from './life.ts';
 import type { SNAPSHOTS } from './snapshots.ts';
 import { MAY } from './table.ts';
-import type { Task, TaskOptions, World } from './world.ts';
+import type { TaskOptions, World } from './world.ts';
 
 /** One caller, and the task that it aims at. */
 export interface Aim {

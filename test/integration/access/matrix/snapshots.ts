@@ -1,7 +1,8 @@
 import { Admin } from '../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Registry } from '../../../../src/wire/gen/agenthub/v1/registry_pb.ts';
-import type { Task, World } from './world.ts';
+import type { Task } from './life.ts';
+import type { World } from './world.ts';
 
 /** What the back end sees of a task, or of a part of its mailbox. A call that has had no effect leaves it equal. */
 export const SNAPSHOTS = {

@@ -13,22 +13,10 @@ import { WebhookReceiver, webhookSecret } from '../../../support/clients/webhook
 import { until } from '../../../support/inbox.ts';
 import type { Caller, Configuration } from './configurations.ts';
 import { bearer } from './configurations.ts';
-import type { LifeOptions, State } from './life.ts';
+import type { LifeOptions, State, Task } from './life.ts';
 import { ENDED, Life } from './life.ts';
 import { mark } from './markers.ts';
 import { OpenApiShapes } from './shapes.ts';
-
-/** A task with markers. Each has its own mailbox. */
-export interface Task {
-  readonly mailbox: string;
-  readonly id: string;
-  readonly owner: string;
-  readonly requester: string;
-  readonly state: State;
-  readonly answerers: string[];
-  /** The lease of its latest delivery. */
-  lease?: Uint8Array;
-}
 
 /** What an operation needs of its task, besides the state. */
 export interface TaskOptions {

@@ -1,5 +1,5 @@
 import { createHmac } from 'node:crypto';
-import { DEFAULT_NAMESPACE } from './namespace.ts';
+import { DEFAULT_NAMESPACE } from '../core/namespace.ts';
 
 const PREFIX = 'whsec_';
 
