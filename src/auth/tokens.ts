@@ -130,6 +130,9 @@ export function wordMistake(word: string): string | undefined {
 
 const NAMESPACE = 'namespace=';
 
+/** As `agenthub auth token` and `openssl rand` print it. */
+const GENERATED_TOKEN = /^([\da-f]{32,}|(?=.*[A-Z])(?=.*[a-z])[\w+/-]{43}=?)$/;
+
 function readLine(content: string, role: Role): [string, Principal] {
   // Separators that an editor may show as line breaks stay inside the words, which are then refused.
   const [token = '', ...words] = content.split(/[\t\p{Zs}]+/u);
@@ -141,6 +144,14 @@ function readLine(content: string, role: Role): [string, Principal] {
   // Otherwise the holder of a token that is commented out like this could send it with those characters.
   if (/^(\/\/|--)/.test(token))
     throw new HubError('invalid', 'a comment must begin with #; if this is a token, write its sha256: hash');
+  if (words.some((word) => /^--(namespace|ns)\b/i.test(word)))
+    throw new HubError('invalid', `a namespace is written as ${NAMESPACE}acme, without dashes`);
+  // With the first two words swapped, the name would be the credential, and the secret would be in logs.
+  if (hashed === undefined && GENERATED_TOKEN.test(words[0] ?? ''))
+    throw new HubError(
+      'invalid',
+      'word 2 has the form of a token; begin the line with the token, or with its sha256: hash',
+    );
   if (FOREIGN_COMMENT.test(content))
     throw new HubError('invalid', 'a comment must begin with a space and #, or its words would be groups');
   const at = words.findIndex((word) => word.startsWith(NAMESPACE) && word !== NAMESPACE);

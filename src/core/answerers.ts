@@ -30,6 +30,8 @@ export const REQUESTER_OR_MANAGER: readonly string[] = [REQUESTER, '*'];
 const GROUP_PREFIX = 'group:';
 const LOCAL_ADVICE =
   'send a token, or give local callers a group for development: --auth-local-groups, or --local-groups with --dev';
+const TASK_TOKEN_ADVICE =
+  "a task token has neither its creator's name nor groups, so answer with your own token";
 const MAX_PATTERNS = 32;
 const MAX_PATTERN_BYTES = 512;
 const PATTERN = /^!?(\*|loopback|anonymous|(group|token|jwt|serviceaccount|cert|task-token):\P{Cc}+)$/u;
@@ -85,7 +87,8 @@ export function standingRefusal(
 export function requireAnswerer(answerers: readonly string[] | undefined, sender: Sender | undefined): void {
   if (mayAnswer(answerers, sender)) return;
   const who = sender?.name ?? 'an unknown sender';
-  const advice = who === 'loopback' ? `; ${LOCAL_ADVICE}` : '';
+  const tokenAdvice = who.startsWith(TASK_TOKEN_PREFIX) ? `; ${TASK_TOKEN_ADVICE}` : '';
+  const advice = who === 'loopback' ? `; ${LOCAL_ADVICE}` : tokenAdvice;
   const why = standingRefusal(answerers, sender) ?? `its answerers are ${answerers?.join(', ')}${advice}`;
   throw new HubError('permission', `${who} may not answer this question; ${why}`, { field: 'answerers' });
 }

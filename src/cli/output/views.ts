@@ -114,6 +114,7 @@ export function taskFields(info: TaskInfo, now: number): Fields {
     'on hold since': info.hold && ago(info.hold.sinceMs),
     asked: info.question && ago(info.question.atMs),
     question: info.question?.content && payloadText(info.question.content),
+    'question number': info.question?.number,
     schema: info.question?.schema && schemaText(info.question.schema),
     answerers: info.question?.answerers?.join(', '),
     'times out': timeOf(info.question?.timeoutAtMs),

@@ -99,6 +99,14 @@ test.each([`//${TOKEN} worker`, `--${TOKEN} worker`, `${TOKEN} token:worker`, `$
 );
 
 test.each([
+  [`refund-service-worker ${'f9'.repeat(32)}`, 'word 2 has the form of a token'],
+  [`refund-service-worker ${'aB-'.repeat(14)}c clerks`, 'word 2 has the form of a token'],
+  [`${TOKEN} worker --namespace acme`, 'a namespace is written as namespace=acme'],
+])('the line %j of a tokens file is refused with its cure', (line, cure) => {
+  expect(() => holder(`${line}\n`)).toThrow(cure);
+});
+
+test.each([
   ['\tworker\u00a0ocr  namespace=acme\r\n', { groups: ['ocr'], namespace: 'acme' }],
   [' namespace=acme worker', { groups: [], namespace: 'acme' }],
   [' worker namespace=default', { groups: [], namespace: '' }],

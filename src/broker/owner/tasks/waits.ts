@@ -231,7 +231,7 @@ function answerOf(
 }
 
 function otherQuestion(open: number, given: number): HubError {
-  const message = `the task waits for the answer to question ${open}, not ${given}`;
+  const message = `the task waits for the answer to question ${open}, not ${given}; read that question first`;
   return new HubError('precondition', message, { field: 'question_number' });
 }
 

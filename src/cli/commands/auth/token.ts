@@ -31,7 +31,8 @@ export function addAuthToken(auth: Command, cli: Cli): void {
       if (namespace !== DEFAULT_NAMESPACE && !isNamespace(namespace))
         throw invalidFlag('--namespace', `is invalid: ${NAMESPACE_ADVICE}`);
       const membership = namespace === DEFAULT_NAMESPACE ? [] : [`namespace=${namespace}`];
-      const token = randomBytes(TOKEN_BYTES).toString('base64url');
+      // After a flag, a leading dash would look like another flag.
+      const token = randomBytes(TOKEN_BYTES).toString('base64url').replace(/^-/, '_');
       const line = [hashedToken(token), name, ...groups, ...membership].join(' ');
       cli.output(command).item({ token, line }, { 'for the agent': token, 'for auth.tokensFile': line });
     });

@@ -1,5 +1,4 @@
 import { text } from 'node:stream/consumers';
-import { advice } from '../../../config/kinds.ts';
 import { webhookSecrets } from '../../../config/sections/webhooks.ts';
 import { isNamespace, NAMESPACE_ADVICE } from '../../../core/namespace.ts';
 import { secretOfNamespace } from '../../../auth/webhook-secret.ts';
@@ -26,7 +25,10 @@ export function addAuthWebhookSecret(auth: Command, cli: Cli): void {
       }
       const [given, ...others] = webhookSecrets.parse((await text(cli.terminal.stdin)).trim()) ?? [];
       if (given === undefined || others.length > 0)
-        throw new HubError('invalid', `standard input must have one secret; ${advice(webhookSecrets)}`);
+        throw new HubError(
+          'invalid',
+          'standard input must have exactly one secret of the broker, such as whsec_…',
+        );
       const secret = secretOfNamespace(given, namespace);
       cli.output(command).item({ secret }, { secret });
     });

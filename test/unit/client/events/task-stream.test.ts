@@ -187,6 +187,7 @@ describe('answers', () => {
   test('onQuestion skips a question whose input is in the next response', async () => {
     const { broker, hub } = await connected();
     const asked: string[] = [];
+    broker.link.answer = { isAnswerer: true };
     void hub.request({ to: 'w' }, { onQuestion: ({ content }) => asked.push(content.text()) });
     for (const events of [[1, question('First?')], [2, input('one'), question('Second?')], [4]] as const) {
       await broker.settle();
@@ -195,7 +196,10 @@ describe('answers', () => {
     }
     await broker.settle();
     expect(asked).toEqual(['Second?']);
-    expect(broker.link.calls).toMatchObject([{ inputId: 'question-3', questionNumber: 3 }]);
+    expect(broker.link.calls).toMatchObject([
+      { answerers: ['*'] },
+      { inputId: 'question-3', questionNumber: 3 },
+    ]);
   });
 
   test('a request without onQuestion reads no events', async () => {

@@ -75,7 +75,7 @@ WaitOpened.id WaitOpened.schema WaitOpened.input_name WaitEnded.id ReplayWarning
 ReplayPlan.confirmation ReplayDeadLettersResponse.unconfirmed_reason ReplayDeadLettersResponse.unraised_reason
 ReplayDeadLettersResponse.warning TaskView.rerun_id RerunTaskRequest.task_id RerunTaskRequest.new_id RerunTaskResponse.id
 RunScheduleRequest.task_id RunScheduleResponse.id TaskView.unfinished_run
-Failed.public_error Result.public_error StepError.public_error TaskView.dead_public_error ImportedTask.dead_public_error
+GetTaskResponse.answer_refusal Failed.public_error Result.public_error StepError.public_error TaskView.dead_public_error ImportedTask.dead_public_error
 ReplayFromStepRequest.task_ids ReplayFromStepRequest.group ReplayFromStepRequest.step ReplayFromStepRequest.confirmations
 StepReplay.task_id StepReplay.cautions StepReplay.confirmation RepeatedCall.id RepeatedCall.name RepeatedCall.key SkippedReplay.task_id
 `;

@@ -17,7 +17,7 @@ test.each([
   ['a running task asks', NativeState.RUNNING, []],
 ])('the status shows a question that %s, because the next message answers it', (_name, state, shown) => {
   const events = shown.map((value) => create(StreamEventSchema, { event: { case: 'question', value } }));
-  const view = create(TaskViewSchema, { state, question: SECOND });
+  const view = create(TaskViewSchema, { state, question: SECOND, questionNumber: 3 });
   expect(foldTask(create(MessageSchema), view, events).status).toMatchObject({
     state: TaskState.INPUT_REQUIRED,
     update: { content: [{ part: { value: 'Second?' } }] },
