@@ -6,6 +6,7 @@ import { basename, join } from 'node:path';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { afterAll, afterEach, beforeAll, expect, test } from '@jest/globals';
+import { secretOfNamespace } from '../../../src/auth/webhook-secret.ts';
 import type { Handler, Hub } from '../../../src/client/index.ts';
 import { connect, PermanentError, upload } from '../../../src/client/index.ts';
 import { HubError } from '../../../src/std/errors.ts';
@@ -166,8 +167,9 @@ test('webhooks and task tokens keep working in a cluster that has keys of its ow
   for (const link of links)
     expect((await new HttpClient(target.embedded.httpPort).get(link)).json.state).toBe('queued');
   await (await hubOf(target, ACME)).work('echo', (task) => task.text());
+  const ofAcme = secretOfNamespace(secret, 'acme');
   for (const index of [0, 1])
-    expect(verified(await receiver.answer(`/${index}`), secret).result.text).toBe(`task ${index}`);
+    expect(verified(await receiver.answer(`/${index}`), ofAcme).result.text).toBe(`task ${index}`);
 });
 
 test('a task that has started keeps its serial key after a restore', async () => {

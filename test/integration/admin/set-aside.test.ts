@@ -103,10 +103,10 @@ test.each([
       expect.objectContaining({ setAside: true }),
     );
 
-    expect(await agentLines(healthy)).toMatch(/^type:render\S* \(\d+ free, \d+ busy, \d+ set aside\)$/m);
-    expect(await agentLines(healthy)).not.toMatch(/^type:other.*set aside/m);
-    if (spread === 1)
-      expect(await agentLines(healthy)).toContain('type:render (1 free, 0 busy, 2 set aside)');
+    const listing = (await agentLines(healthy)).join('\n');
+    expect(listing).toMatch(/^type:render\S* \(\d+ free, \d+ busy, \d+ set aside\)$/m);
+    expect(listing).not.toMatch(/^type:other.*set aside/m);
+    if (spread === 1) expect(listing).toContain('type:render (1 free, 0 busy, 2 set aside)');
 
     // Like a broker before 0.7.0.
     expect(brokers[0].broker.router.options.peers.handlers.delete('ListSetAside')).toBe(true);

@@ -194,7 +194,7 @@ describe('tasks under a policy', () => {
     ended = await as('planner').publish('type:ocr', 'scan', 'context=policy');
     await as('planner').post(`${ended}/cancel`);
     asking = await as('planner').publish('type:ocr', 'scan', 'context=policy');
-    await hub.work('type:ocr', (_task, { suspend }) => suspend('Which one?'));
+    await hub.work('type:ocr', (_task, { ask }) => ask('Which one?', { answerers: ['requester', '*'] }));
     await until(async () => (await as('planner').get(asking)).json.state === 'suspended');
   });
 
