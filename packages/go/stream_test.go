@@ -228,6 +228,8 @@ func TestStreamWithProgressHasTheReportsBetweenItsEvents(t *testing.T) {
 		task.Progress(10, "reading", nil)
 		<-gate
 		err := task.Emit(ctx, "a")
+		// A report is not stored, so it could overtake a chunk that is not yet durable.
+		<-gate
 		task.Progress(60, "writing", nil)
 		<-gate
 		return nil, err
@@ -250,6 +252,9 @@ func TestStreamWithProgressHasTheReportsBetweenItsEvents(t *testing.T) {
 				break
 			}
 			seen = append(seen, fmt.Sprint(event.Number, " ", event.Kind))
+			if event.Kind == EventOutput {
+				gate <- true
+			}
 		}
 	}
 	if want := []string{"0 reading", "1 attempt", "2 output", "2 writing", "3 end"}; !slices.Equal(seen, want) {
