@@ -18,7 +18,11 @@ export function testDecisions(fixture: ConsoleFixture): void {
     await fixture.own.expectTask(task, { state: 'suspended' });
     return task;
   }
-  const answer = async (task, value) => (await fixture.own.agent('colleague')).answer(task, value);
+  async function answer(task, value) {
+    const colleague = await fixture.own.agent('colleague');
+    const { question } = await colleague.getTask(task);
+    await colleague.answer(task, value, { question: question.number });
+  }
 
   test('a new question goes to the end, and one that moves under the pointer needs another click', async () => {
     await work();
