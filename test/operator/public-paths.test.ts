@@ -31,6 +31,7 @@ beforeAll(async () => {
     AGENTHUB_AUTH_ADMIN_TOKENS: ADMIN_TOKEN,
     AGENTHUB_JWT_ISSUER: ISSUER,
     AGENTHUB_JWT_JWKS: join(dir, 'jwks.json'),
+    AGENTHUB_JWT_REQUIRED_CLAIMS: 'hd=example.org',
     AGENTHUB_SSO_CLIENT_ID: 'console',
     AGENTHUB_HTTP_PUBLIC_URL: 'https://hub.example.org',
   };

@@ -27,7 +27,14 @@ type Removed<Old, New> = Exclude<
 const IMPORT = /^import .*\n/gm;
 
 /** Arguments for the exported types whose parameters have no default. */
-const TYPE_ARGUMENTS: Readonly<Record<string, string>> = { TypedTask: '<unknown>', Stored: '<string>' };
+const TYPE_ARGUMENTS: Readonly<Record<string, string>> = {
+  ContractEvent: '<unknown>',
+  ContractOutcome: '<unknown>',
+  ContractResult: '<unknown>',
+  Stored: '<string>',
+  TypedResult: '<unknown>',
+  TypedTask: '<unknown>',
+};
 
 describe.each(testedReleases())('the TypeScript SDK of $name', (release) => {
   test(
