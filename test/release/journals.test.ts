@@ -40,7 +40,8 @@ function upgradeFrom(release: Release, chats = new Map<(typeof CHAT_LANGUAGES)[n
       ...Array.from(chats, ([language, each]) => each.begin(sandbox, released, language)),
     ]);
     await released.stop('SIGTERM');
-    upgraded.broker = await sandbox.serve(CURRENT.cli, ...flags);
+    // From release 0.5.0 on, only clerks may approve the refund of the examples.
+    upgraded.broker = await sandbox.serve(CURRENT.cli, ...flags, '--auth-local-groups', 'clerks');
   });
 
   afterAll(() => upgraded.requester.close({ graceMs: 0 }));

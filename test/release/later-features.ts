@@ -109,6 +109,7 @@ const manualRuns: Feature<string> = ({ to }) => {
     read: ({ hub }, id) => lookUp(hub, { mailbox: to, id }),
     async resume({ hub }, id) {
       expect(await finish(hub, { mailbox: to, id }, async (_context, when) => [when])).toEqual(['after']);
+      await hub.cancel({ mailbox: to, id: schedule.taskId });
     },
   };
 };
