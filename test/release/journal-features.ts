@@ -49,8 +49,6 @@ const steps: Feature<number> = ({ to }) => {
         events(hub, ended),
       ]),
     async resume({ hub }, question) {
-      // An earlier question has timed out.
-      await expect(hub.answer(open, true)).rejects.toMatchObject({ field: 'question_number' });
       await expect(hub.answer(open, 'perhaps', { question })).rejects.toMatchObject({ code: 'invalid' });
       await hub.answer(open, true, { question });
       const recorded = ['before', { when: 'before' }, 'before', 'RangeError', 'AnswerTimeout'];

@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
 import { erasures, indexedFeaturesOf } from '../release/indexed-features.ts';
+import type { BrokerProcess } from '../release/sandbox.ts';
 import { TIMEOUT_MS } from '../release/sandbox.ts';
 import { expectTasksToContinue } from '../release/stored-data.ts';
 import { backedUpFeaturesOf } from '../release/stored-features.ts';
@@ -20,6 +21,13 @@ function recordedFeaturesOf(release: Release) {
   };
 }
 
+/** The open task of the feature `steps` has had an earlier question, which has timed out. */
+async function expectAnswerToNeedNumber({ grpc }: BrokerProcess): Promise<void> {
+  await using hub = await CURRENT.connect(grpc, 'clerk');
+  const answered = hub.answer({ mailbox: '0-steps', id: 'open' }, true);
+  await expect(answered).rejects.toMatchObject({ field: 'question_number' });
+}
+
 test.each(RELEASES)(
   'the data folder of $name is fully readable, and its work continues',
   async (release) => {
@@ -31,6 +39,7 @@ test.each(RELEASES)(
 
     const broker = await setup.serve();
     await data.expectIntact(broker);
+    if (release.level >= 4) await expectAnswerToNeedNumber(broker);
     await Promise.all([expectTasksToContinue(CURRENT, broker, tasks), data.expectToResume(broker)]);
     expect(await broker.stop('SIGTERM')).toBe(0);
   },
@@ -52,6 +61,7 @@ test.each(LEVEL_3_RELEASES)(
     if (code !== 0) throw new Error(stderr);
     const features = backedUpFeaturesOf(release);
     await data.expectIntact(broker, features);
+    if ('steps' in features) await expectAnswerToNeedNumber(broker);
     await Promise.all([expectTasksToContinue(CURRENT, broker, tasks), data.expectToResume(broker, features)]);
     expect(await broker.stop('SIGTERM')).toBe(0);
   },
