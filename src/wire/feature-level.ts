@@ -1,6 +1,9 @@
 /** The highest feature level that this version supports. A cluster runs at the lowest feature level of its brokers. */
 export const FEATURE_LEVEL = 6;
 
+/** The feature level of the previous release. No broker serves below it. */
+export const MIN_FEATURE_LEVEL = 6;
+
 /** The range of `cluster.featureLevel`. Brokers of level 4 ignore the setting, so a lower level can't be held. */
 export const HELD_LEVELS = { min: 4, max: 1000 } as const;
 
