@@ -1,6 +1,6 @@
+import semver from 'semver';
 import type { Layout } from './pools.ts';
 import { DEFAULT_POOL, shardsOf } from './pools.ts';
-import { compareVersions } from '../../std/semver.ts';
 
 /** Which broker should own which shard: one document for the whole cluster. */
 export interface Assignment {
@@ -172,6 +172,7 @@ function assignOrphans(owners: string[], members: readonly Assignable[]): string
   });
 }
 
+/** A broker whose version is not valid counts as the oldest. */
 function newerFirst(a: { readonly version: string }, b: { readonly version: string }): number {
-  return compareVersions(b.version, a.version);
+  return semver.compare(semver.valid(b.version) ?? '0.0.0', semver.valid(a.version) ?? '0.0.0');
 }
