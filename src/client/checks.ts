@@ -5,6 +5,12 @@ import { HubError, messageOf } from '../std/errors.ts';
 /** The largest count, and the longest time in milliseconds, that fits into a field of the protocol. */
 const MAX_UINT32 = 0xffff_ffff;
 
+/** Why each of these options was removed. */
+const REMOVED_OPTIONS = new Map([
+  ['defaults', 'its behaviour is now the only one'],
+  ['hookErrors', "'final' is now the only behaviour"],
+]);
+
 /** An `invalid` error that names the field. */
 export function invalidField(field: string, what: string): HubError {
   return new HubError('invalid', `${field} ${what}`, { field });
@@ -25,6 +31,11 @@ export function checkOptionNames(options: object, known: ReadonlySet<string>, ow
     throw invalidField(owner || 'options', `must be an object, not ${messageOf(options)}`);
   for (const given in options) {
     if (known.has(given)) continue;
+    const reason = owner === '' && REMOVED_OPTIONS.get(given);
+    if (reason)
+      throw new HubError('invalid', `\`${given}\` was removed, because ${reason}; remove the argument`, {
+        field: given,
+      });
     const suggestion = closest(given, known);
     const hint =
       suggestion === undefined ? `the options are ${[...known].join(', ')}` : `did you mean ${suggestion}?`;

@@ -46,7 +46,7 @@ export class WebhookWorker {
         const worker = await this.#hub.work(
           SUBSCRIPTIONS_MAILBOX,
           (task, context) => this.#handle(task, context),
-          { concurrency, window: concurrency },
+          { concurrency, window: concurrency, agent: '' },
         );
         await worker.closed;
       }

@@ -145,7 +145,7 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
   };
   const attach = async (card: WorkOptions<never, never>): Promise<Worker | undefined> => {
     if (ending.signal.aborted) return undefined;
-    const options = { ...card, concurrency: Math.min(concurrency, limit), types, agent };
+    const options = { ...card, concurrency: Math.min(concurrency, limit), types, agent: agent ?? '' };
     // Attaching blocks while no broker owns the mailbox, so it must be interruptible.
     const worker = await Promise.race([hub.work(mailbox, reporter.wrap(handle), options), ended]);
     idleTimer.update({ isAttached: worker !== undefined });

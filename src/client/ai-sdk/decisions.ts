@@ -59,7 +59,7 @@ function ignoringRefusals(turns: Turns, condition: Condition): Condition {
     const run = turns.runWithSteps(steps);
     if (!run?.refusals.size) return condition({ steps });
     const { changes, journal } = job.currentRun as OrderedRun;
-    // A worker of an earlier release may have stopped here, and have continued with the handler.
+    // The journal may show that an earlier run has stopped here, and has continued with the handler.
     const hasStopped =
       !journal.progress.hasCall(job.scope.ids.peekStep(...run.nextModelStep)) &&
       changes.unrepeatedAfter(job.scope, Math.max(...run.refusals.values())).size > 0;

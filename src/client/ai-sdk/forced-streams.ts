@@ -8,7 +8,7 @@ type Model = ModelCall['model'];
 
 /** The argument of `wrapStream`. Another copy of `ai` may be minified differently, but a minifier keeps property names. */
 const CALLS_MIDDLEWARE = /\{\s*doGenerate\b[^]*\bdoStream\b[^]*\bparams\s*:/;
-export const GEMINI_PROVIDERS = ['google.generative-ai', 'google.vertex.chat'];
+const GEMINI_PROVIDERS = ['google.generative-ai', 'google.vertex.chat'];
 
 /** A stream would bypass a middleware's `wrapGenerate`, such as a guardrail. */
 export function streamsAlike(model: Model): boolean {
@@ -29,14 +29,10 @@ export function hasMiddleware(model: Model): boolean {
 export function askingForUsage(model: Model): Model {
   const config: unknown = Reflect.get(model, 'config');
   if (!isObject(config) || !('includeUsage' in config) || config['includeUsage'] !== undefined) return model;
-  return withConfig(model, { ...config, includeUsage: true });
-}
-
-/** A copy of a provider's model with another private `config`, or else the model itself. */
-export function withConfig(model: Model, config: object): Model {
   // A copy would lack the private fields of a subclass.
   const isSubclass = 'prototype' in Reflect.getPrototypeOf(model.constructor)!;
-  return isSubclass ? model : (Object.create(model, { config: { value: config } }) as Model);
+  if (isSubclass) return model;
+  return Object.create(model, { config: { value: { ...config, includeUsage: true } } }) as Model;
 }
 
 /** Whether a plain request may still succeed. Example: OpenAI refuses the streams of an unverified organization. */

@@ -1,20 +1,11 @@
-/** The option `hookErrors`. A guardrail that is asked again may pass a request that it has refused. */
+/** Which errors of hooks are final. A guardrail that is asked again may pass a request that it has refused. */
 import { HubError } from '../../std/errors.ts';
 import { StepError } from '../failures.ts';
 import type { Job } from '../job.ts';
 import { isRecorded } from '../steps/errors.ts';
-import { defaultsOf } from '../steps/handler-options.ts';
 import { diagnose } from '../steps/service-errors.ts';
 import { errorsIn, failureOf } from '../workers/handler-error.ts';
 import { isTransientDatabaseError } from './database-errors.ts';
-import type { DurableOptions } from './options.ts';
-
-/** Replay version 1 can't record a final error. */
-export function hasFinalHooks(job: Job, options: DurableOptions): boolean {
-  return (
-    job.isOrdered && (options.hookErrors ?? defaultsOf(job.currentRun.deps, true).hookErrors) === 'final'
-  );
-}
 
 /** Whether the error of a hook is neither transient, nor one for which the SDK has its own rule. */
 export function mayBeRefusal(job: Job, error: unknown): boolean {

@@ -1,6 +1,6 @@
 /** Runs the program's hooks so that each decides only once. */
 import { idempotencyKeyOf } from '../steps/step-ids.ts';
-import { hasFinalHooks, mayBeRefusal } from './hook-errors.ts';
+import { mayBeRefusal } from './hook-errors.ts';
 import type { AgentRun } from './runs.ts';
 import { runStatefulStep } from './state.ts';
 import { errorOf, recordOf } from './steps.ts';
@@ -61,7 +61,7 @@ export async function guarded<T>(
   try {
     result = await hook();
   } catch (error) {
-    if (!hasFinalHooks(agent.job, agent.options) || !mayBeRefusal(agent.job, error)) throw error;
+    if (!agent.job.isOrdered || !mayBeRefusal(agent.job, error)) throw error;
     return refuseRun(run, name, key, error);
   }
   return recordOf(agent.job, name, key) ? refuseRun(run, name, key) : result;

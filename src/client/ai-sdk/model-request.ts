@@ -2,7 +2,6 @@
 import { InvalidResponseDataError } from 'ai';
 import { systemClock } from '../../std/system.ts';
 import { unlessAborted } from '../../std/timeout.ts';
-import { defaultsOf } from '../steps/handler-options.ts';
 import { askingForUsage, asPlainResponse, isStreamRefused, streamsAlike } from './forced-streams.ts';
 import { streamOf } from './output/chunks.ts';
 import type { StepOutput } from './output/step-output.ts';
@@ -10,7 +9,6 @@ import type { ModelCall, ModelResponse, ModelStream, StreamPart } from './respon
 import { cutStream, FINISH_ADVICE, ResponseBuilder } from './response.ts';
 import { withRetries } from './retries.ts';
 import type { Agent } from './steps.ts';
-import { mayAddRawChunks, watchingDoneLine } from './stream-ends.ts';
 
 /** Gets the stream of a model call that is not recorded. */
 export interface Listener {
@@ -72,19 +70,11 @@ export class ModelRequest {
   private async stream(model: ModelCall['model']): Promise<ModelResponse> {
     const { params } = this.call;
     const { maxRetries, signal, listener, output } = this.options;
-    const { scope, currentRun, isOrdered } = this.agent.job;
-    // An explicit `true` equals the default, as in release 0.4.0.
-    const requiresFinishReason =
-      this.agent.options.requiresFinishReason !== false &&
-      defaultsOf(currentRun.deps, isOrdered).requiresFinishReason;
+    const { scope } = this.agent.job;
+    const { requiresFinishReason = true } = this.agent.options;
     const stall = new AbortController();
     const abortSignal = AbortSignal.any([signal, stall.signal]);
-    const addsRaw = requiresFinishReason === undefined && !params.includeRawChunks && mayAddRawChunks(model);
-    const request = { ...params, abortSignal, ...(addsRaw && { includeRawChunks: true }) };
-    let isDone = false;
-    const watched =
-      requiresFinishReason === undefined ? watchingDoneLine(model, () => (isDone = true)) : model;
-    const opened = await withRetries(maxRetries, signal, () => watched.doStream(request));
+    const opened = await withRetries(maxRetries, signal, () => model.doStream({ ...params, abortSignal }));
     scope.signal.throwIfAborted();
     listener?.onOpen(opened);
     const builder = new ResponseBuilder();
@@ -92,8 +82,7 @@ export class ModelRequest {
     for await (let part of this.partsOf(opened, stall, abortSignal)) {
       scope.signal.throwIfAborted();
       if (part.type === 'error' && isMissingEnd(part.error)) {
-        const mayLackReason = requiresFinishReason === false || isDone;
-        lacksReason = mayLackReason && part.error.message.includes('finish reason');
+        lacksReason = !requiresFinishReason && part.error.message.includes('finish reason');
         if (lacksReason) continue;
         Object.assign(part.error, { cause: cutStream(), message: `${part.error.message} ${FINISH_ADVICE}` });
       }
@@ -101,14 +90,13 @@ export class ModelRequest {
       if (lacksReason && part.type === 'finish')
         part = { ...part, finishReason: { unified: 'other', raw: undefined } };
       builder.add(part);
-      if (addsRaw && part.type === 'raw') continue;
       this.hasOutput ||= !NO_OUTPUT.has(part.type);
       // The handler has these parts, so the next try needs a new run of the handler.
       if (listener && this.hasOutput) scope.addOutput(0);
       listener?.onPart(part);
       if (output && this.hasOutput) await output.add(part);
     }
-    const built = builder.build({ requiresFinishReason: !isDone && requiresFinishReason });
+    const built = builder.build({ requiresFinishReason });
     return { ...built, request: opened.request ?? {}, response: { ...built.response, ...opened.response } };
   }
 

@@ -36,10 +36,7 @@ export interface DurableOptions {
    * times as long. Each failure of a call doubles these limits, at most three times. Default: 120 s. May be `Infinity`.
    */
   readonly stallTimeoutMs?: number | undefined;
-  /**
-   * Whether a stream without a finish reason counts as cut. Default: true. Without `defaults: '0.5'`,
-   * the usage at the end of the stream is enough too, and so is `[DONE]`.
-   */
+  /** Whether a stream without a finish reason counts as cut. Pass false for a server that never sends one. Default: true. */
   readonly requiresFinishReason?: boolean | undefined;
   /**
    * What the agent emits to all readers of the task. Default: `none`. The agents in its tools don't inherit this option.
@@ -48,11 +45,6 @@ export interface DurableOptions {
   readonly output?: Output | undefined;
   /** When `generateText` requests a stream for an agent that emits. `auto`: only for the turn of a chat. Default: `always`. */
   readonly stream?: 'always' | 'auto' | undefined;
-  /**
-   * With `final`, the error of a hook, such as `toolApproval`, `prepareStep` or a middleware, is retried only if it is transient.
-   * With `inferred`, it is retried like any other error. Default: `inferred`, or `final` with `defaults: '0.5'`.
-   */
-  readonly hookErrors?: 'inferred' | 'final' | undefined;
   /** Who may approve tool calls, also those of agents inside tools. Default: as for `ask`. */
   readonly answerers?: Answerers | undefined;
   /** Your own classes of errors that tools or models throw, so that `instanceof` also holds for a recorded error. */
@@ -69,13 +61,11 @@ const NAMES = optionNames<DurableOptions>({
   answerers: true,
   output: true,
   stream: true,
-  hookErrors: true,
 });
 
 const CHOICES = {
   output: ['text', 'parts', 'none'],
   stream: ['always', 'auto'],
-  hookErrors: ['inferred', 'final'],
 };
 
 /** @throws HubError `invalid`, naming the field. */

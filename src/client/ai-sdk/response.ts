@@ -1,6 +1,5 @@
 /** The response of a model, as a step records it. Pure. */
 import type { LanguageModelMiddleware } from 'ai';
-import { isObject } from './stored-values.ts';
 
 /** The arguments of a middleware. The package `ai` does not export the types of models. */
 export type ModelCall = Parameters<NonNullable<LanguageModelMiddleware['wrapStream']>>[0];
@@ -13,9 +12,6 @@ type Progress = Extract<StreamPart, { type: `tool-input-${string}` | 'ping' | 'r
 type Block = Extract<ModelResponse['content'][number], { type: 'text' | 'reasoning' }>;
 type BlockPart = Extract<StreamPart, { type: `${Block['type']}-${'start' | 'delta' | 'end'}` }>;
 
-/** Chat Completions and Bedrock send these fields last. */
-const FINAL_COUNTS = ['completion_tokens', 'outputTokens'];
-
 export const FINISH_ADVICE =
   'If the server never sends a finish reason, pass requiresFinishReason: false to durable()';
 
@@ -26,8 +22,6 @@ export class ResponseBuilder {
   private warnings: ModelResponse['warnings'] = [];
   private readonly metadata: Metadata = {};
   private finish: Extract<StreamPart, { type: 'finish' }> | undefined;
-  /** Whether the first raw chunk has the usage. */
-  private repeatsUsage: boolean | undefined;
 
   /** @throws the error of an `error` part. */
   add(part: StreamPart): void {
@@ -35,28 +29,15 @@ export class ResponseBuilder {
     if (part.type === 'stream-start') this.warnings = part.warnings;
     else if (part.type === 'response-metadata') this.addMetadata(part);
     else if (part.type === 'finish') this.finish = part;
-    else if (part.type === 'raw')
-      this.repeatsUsage ??=
-        isObject(part.rawValue) && isObject(part.rawValue['usage'] ?? part.rawValue['usageMetadata']);
     else if (isOfBlock(part)) this.addToBlock(part);
     else if (!isProgress(part)) this.content.push(part);
   }
 
   /** @throws Error if the stream was cut off. */
-  build({ requiresFinishReason }: { readonly requiresFinishReason?: boolean | undefined }): ModelResponse {
-    if (this.finish === undefined || (isMadeUp(this.finish) && (requiresFinishReason ?? !this.endsWithUsage)))
-      throw cutStream();
+  build({ requiresFinishReason }: { readonly requiresFinishReason: boolean }): ModelResponse {
+    if (this.finish === undefined || (requiresFinishReason && isMadeUp(this.finish))) throw cutStream();
     const { type, ...finish } = this.finish;
     return { content: this.content, warnings: this.warnings, response: this.metadata, ...finish };
-  }
-
-  /** The usage marks the end, unless the server sends it from the beginning, as Gemini does. */
-  private get endsWithUsage(): boolean {
-    if (this.repeatsUsage || this.finish?.usage.outputTokens.total === undefined) return false;
-    const { finishReason, usage } = this.finish;
-    const isLast =
-      this.repeatsUsage === false || FINAL_COUNTS.some((name) => usage.raw?.[name] !== undefined);
-    return isLast || finishReason.unified !== 'interrupted';
   }
 
   private addMetadata({ id, timestamp, modelId }: Metadata): void {

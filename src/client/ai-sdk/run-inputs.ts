@@ -12,7 +12,7 @@ export interface RunInput {
   readonly timeless: readonly string[];
 }
 
-/** Replaces each large context by its sample. The others keep the hashes that release 0.4.0 has stored. */
+/** Replaces each large context by its sample. The others stay as they are, because journals contain their hashes. */
 export function sampledContexts({ runtimeContext, toolsContext }: Contexts): {
   contexts: Contexts;
   skipped: unknown[];

@@ -2,7 +2,6 @@
 import type { ModelMessage } from 'ai';
 import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
 import { shared } from '../brand.ts';
-import { defaultsOf } from '../steps/handler-options.ts';
 import type { Scope } from '../steps/scope.ts';
 import { idOf } from '../workers/subtask-ids.ts';
 import type { TappedTurn } from './output/tapped-turn.ts';
@@ -35,7 +34,7 @@ interface Start {
 export interface RunHashes {
   /**
    * The hashes of its prompt: with its contexts, with those but without times, and alone. Large contexts may have the first
-   * two twice: whole, for release 0.4.0, and as samples, for release 0.5.0.
+   * two twice: whole, and as samples.
    */
   readonly identity: readonly string[];
   readonly input: RunInput;
@@ -45,7 +44,7 @@ interface RecordedRun {
   readonly number: number;
   /** Of its prompt and its contexts. */
   readonly hash: string;
-  /** Release 0.4.0 has not stored it. */
+  /** A record without it has hashes of whole contexts. */
   readonly input: RunInput | undefined;
   readonly isConcurrent: boolean;
 }
@@ -181,16 +180,14 @@ class Runs {
     this.agent = agent;
   }
 
-  /** Release 0.4.0 has hashed whole contexts, so its tasks continue to do that. */
+  /** Replaces large contexts by samples. A task whose records have hashes of whole contexts continues to compare those. */
   bounded(start: Start): Start {
     this.search();
     if (this.byNumber.values().some(({ input }) => input === undefined)) return start;
     const { contexts, skipped } = sampledContexts(start.contexts);
-    const readsWhole =
-      this.hasWholeHashes || !defaultsOf(this.agent.job.currentRun.deps, true).samplesContexts;
     const wholeContexts =
-      skipped.length > 0 && readsWhole && isHashable(start.contexts) ? start.contexts : undefined;
-    const unread = wholeContexts && this.hasWholeHashes ? start.unread : [...start.unread, ...skipped];
+      skipped.length > 0 && this.hasWholeHashes && isHashable(start.contexts) ? start.contexts : undefined;
+    const unread = wholeContexts ? start.unread : [...start.unread, ...skipped];
     return { ...start, contexts, wholeContexts, unread };
   }
 

@@ -13,7 +13,7 @@ import type { OrderedRun } from '../steps/ordered-run.ts';
 import { ROLE } from '../steps/outages.ts';
 import type { Scope } from '../steps/scope.ts';
 import { typeOf } from '../workers/handler-error.ts';
-import { hasFinalHooks, mayBeRefusal } from './hook-errors.ts';
+import { mayBeRefusal } from './hook-errors.ts';
 import type { DurableOptions } from './options.ts';
 import type { Rejection } from './rejections.ts';
 import { markStored, unstoredRejections } from './rejections.ts';
@@ -34,7 +34,7 @@ export interface AgentCall<Notes> {
   readonly name: string;
   readonly key: string;
   readonly callsModel?: boolean;
-  /** Whether the option `hookErrors` applies to an error of the body. */
+  /** Whether an error of the body comes from a hook, so that it is final unless it is transient. */
   readonly isOfHook?: (error: unknown) => boolean;
   /** Whether the adapter emits the output of the step again in each run. */
   readonly hasOwnOutput?: boolean;
@@ -65,9 +65,9 @@ const optionsByScope = shared('optionsByScope', () => new WeakMap<Scope, Durable
 /** The options that an agent takes from the agent around it, so that both count cost in the same unit. */
 export function inheritedOptions(scope: Scope | undefined): DurableOptions {
   if (scope === undefined) return {};
-  const { cost, stallTimeoutMs, requiresFinishReason, errors, stream, hookErrors } =
+  const { cost, stallTimeoutMs, requiresFinishReason, errors, stream } =
     optionsByScope.get(scope) ?? inheritedOptions(scope.outer);
-  return { cost, stallTimeoutMs, requiresFinishReason, errors, stream, hookErrors };
+  return { cost, stallTimeoutMs, requiresFinishReason, errors, stream };
 }
 
 /** Uses the worker's defaults for `retry` and `timeoutMs`. Rejects only with errors that are not recorded. */
@@ -96,16 +96,11 @@ export async function runStep<Notes extends object>(
       // A model may throw the same object again.
       if (call.callsModel) standsFor.delete(error as Error);
       original = { error };
-      const isOfHook = call.isOfHook?.(error) === true && mayBeRefusal(job, error);
-      const carrier = carrierOf(agent, name, error, {
-        ...call.notes?.(original),
-        ...(isOfHook && { isOfHook }),
-      });
-      isFinal = isOfHook && hasFinalHooks(job, agent.options);
+      const carrier = carrierOf(agent, name, error, call.notes?.(original) ?? {});
+      isFinal = call.isOfHook?.(error) === true && mayBeRefusal(job, error);
       if (isFinal) makeFinal(name, carrier);
       throw carrier;
     }
-    if (call.isOfHook) checkEarlierRefusal(job, name);
     rejections = unstoredRejections(scope);
     return job.isOrdered ? withNotes(value, { ...call.notes?.(), rejections }) : value;
   }
@@ -206,16 +201,6 @@ function makeFinal(step: string, carrier: Error): void {
   const { name: type, message, cause } = carrier;
   if (isError(cause)) carrier.stack = cause.stack ?? '';
   standsFor.set(carrier, new StepError(step, { type, message, permanent: false, final: true }));
-}
-
-/** Call in a step that is about to succeed. Only the replay of a dead letter repeats a final error, and that is intended. */
-function checkEarlierRefusal(job: Job, step: string): void {
-  const error = job.currentRun.journal.lastErrors.get(job.scope.id);
-  if (error && !error.final && 'isOfHook' in (detailsOf(decodeFields(error)).notes ?? {}))
-    warn(
-      job,
-      `a hook has thrown in ${step}, and has passed when it was retried; to refuse a request, throw a PermanentError, or pass hookErrors: 'final' to durable()`,
-    );
 }
 
 function detailsOf({ [DETAILS]: json }: StepError['fields']): { thrown?: StoredError; notes?: object } {

@@ -4,7 +4,6 @@
  */
 import { shared } from '../brand.ts';
 import type { Job } from '../job.ts';
-import { defaultsOf } from '../steps/handler-options.ts';
 import type { Run } from '../steps/run.ts';
 import type { Scope } from '../steps/scope.ts';
 import type { Patch } from './json-patches.ts';
@@ -36,18 +35,15 @@ interface Version extends Place {
   readonly json: string;
 }
 
-/** Release 0.4.0 would take a delta for a deletion. It fails the task if an owner is unknown, and quotes that owner. */
+/** Marks the owner of a field with a delta. Journals contain this text, so it must not change. */
 const OWNER_SUFFIX = ' in the format of release 0.5.0';
-/** Smaller fields stay readable for that release. */
+/** Up to this size, a field is stored whole. */
 const MAX_WHOLE_CHARS = 1_024;
-/** A tenth of the default `limits.journalBytes`. */
-const MAX_UNPATCHED_BYTES = 32 * 1024 * 1024;
 const HASH_DIGITS = 16;
 
 const versionsByScope = shared('fieldVersionsByScope', () => new WeakMap<Scope, Map<string, Version>>());
 /** The JSON of each step's stored fields. The journal lacks the handler's steps that this run has finished. */
 const recordsByRun = shared('fieldRecordsByRun', () => new WeakMap<Run, Map<string, string>>());
-const unpatchedBytesByRun = shared('unpatchedBytesByRun', () => new WeakMap<Run, number>());
 
 /** Call after a step has succeeded. A failed step is no base, because a retry may discard it. */
 export function noteFields(
@@ -70,7 +66,7 @@ export function toStoredField(job: Job, field: Field): StoredField {
   const { owner, name, value, origins } = field;
   const latest = latestVersion(job.scope, field);
   const json = JSON.stringify(value ?? null);
-  if (json.length <= MAX_WHOLE_CHARS || !usesPatches(job.currentRun, json) || !latest) return field;
+  if (json.length <= MAX_WHOLE_CHARS || !latest) return field;
   const old: unknown = JSON.parse(latest.json);
   const { step, index } = latest;
   const delta = { base: { step, index }, patch: patchOf(old, value), hash: hashOf(json) };
@@ -78,21 +74,6 @@ export function toStoredField(job: Job, field: Field): StoredField {
   return isExact && JSON.stringify(delta).length < json.length
     ? { owner: owner + OWNER_SUFFIX, name, origins, delta }
     : field;
-}
-
-/** Call once for each stored value. Without the recommended defaults, patches only prevent a full journal. */
-function usesPatches(run: Run, json: string): boolean {
-  if (!run.deps.session.hasHoldLevel) return false;
-  if (defaultsOf(run.deps, true).patchesState) return true;
-  const earlier =
-    unpatchedBytesByRun.get(run) ??
-    run.journal.steps
-      .values()
-      .flatMap(({ parts }) => parts)
-      .reduce((sum, part) => sum + part.length, 0);
-  const bytes = earlier + Buffer.byteLength(json);
-  unpatchedBytesByRun.set(run, bytes);
-  return bytes > MAX_UNPATCHED_BYTES;
 }
 
 /** The inverse of {@link toStoredField}. Fails the task if the journal lacks the base. */

@@ -27,7 +27,6 @@ export interface RunObserver {
     step: { readonly name: string; readonly schema: unknown },
     returned: unknown,
     stored: unknown,
-    options: HandlerOptions,
   ): void;
   /** Gets the warning about a question that a handler of the mailbox has never awaited. */
   questionIgnored(mailbox: string, warning: ReplayWarning): void;

@@ -2,7 +2,6 @@ import { create } from '@bufbuild/protobuf';
 import type { Timer } from '../../std/clock.ts';
 import { Broker, GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { IDLE_PREFIX } from '../../wire/native/streams/idle-position.ts';
-import { defaultsOf } from './handler-options.ts';
 import type { HandOver } from './journal/hand-overs.ts';
 import type { Call } from './order/call.ts';
 import type { Run } from './run.ts';
@@ -35,8 +34,7 @@ export class IdleParent {
 
   /** Call when the broker has accepted a request. */
   start(): void {
-    const { deps } = this.run;
-    const mayHold = (deps.onChange ?? defaultsOf(deps, true).onChange) !== 'continue';
+    const mayHold = this.run.deps.onChange !== 'continue';
     this.roundMs = FIRST_LOOKUP_ROUND_MS;
     if (mayHold) this.schedule(1);
   }

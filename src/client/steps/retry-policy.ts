@@ -26,7 +26,7 @@ export const OUTAGE_RETRY: RetryOptions = Object.freeze({ outageMs: 3_600_000 })
 export interface StepDefaults {
   /**
    * Runs the body again after an error, so that the handler gets only a final error. A number is `maxAttempts`. Default:
-   * false.
+   * true for the handler's own steps, and false for those of an adapter.
    */
   readonly retry?: boolean | number | RetryOptions | undefined;
   /** Milliseconds after which a try fails with an error of the type `StepTimeout`. Default: `Infinity`. */

@@ -5,7 +5,6 @@ import { TaskSuspended, unrecordedErrors } from '../failures.ts';
 import type { SizedContent } from '../workers/lease-writer.ts';
 import type { Method } from './call-name.ts';
 import type { RunDependencies, RunHost, Thrown } from './host.ts';
-import { defaultsOf } from './handler-options.ts';
 import type { Journal } from './journal.ts';
 import { LooseEnds } from './loose-ends.ts';
 import type { Call } from './order/call.ts';
@@ -203,12 +202,7 @@ export abstract class Run {
       if (runsAgain === 'retry') this.recorder.discard(call);
     }
     for (const call of scope.failures.rejectedBy(thrown.error))
-      this.recorder.discard(call, this.earlierRejectionsOf(call.id));
-  }
-
-  private earlierRejectionsOf(step: string): number {
-    const { rejections, isOrdered } = this.journal;
-    return defaultsOf(this.deps, isOrdered).countsRejections ? (rejections.get(step) ?? 0) : 0;
+      this.recorder.discard(call, this.journal.rejections.get(call.id));
   }
 
   /** Like {@link close}, for the handler. */

@@ -205,7 +205,7 @@ export class StepTry {
     if (this.step.role === undefined && schema === undefined && hasLostBigint(returned, value))
       this.run.recorder.warn(WARNINGS.bigint(describeCall(this.step)));
     if (this.step.role === undefined)
-      this.run.deps.observer?.stepReturned(this.run.host.taskId, this.step, returned, value, this.run.deps);
+      this.run.deps.observer?.stepReturned(this.run.host.taskId, this.step, returned, value);
     await this.record(scope, { state: StepState.SUCCEEDED, result });
     return { kind: 'value', value };
   }

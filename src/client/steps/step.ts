@@ -9,7 +9,6 @@ import { runHandler } from '../workers/generator-handler.ts';
 import type { StepBody, StepOptions } from './context.ts';
 import { OWN_OUTPUT } from './context.ts';
 import { stepErrorOf } from './errors.ts';
-import { defaultsOf } from './handler-options.ts';
 import type { RecordedStep } from './journal.ts';
 import type { Outcome } from './order/call.ts';
 import type { CallSite } from './ordered-run.ts';
@@ -53,16 +52,15 @@ export function step(
     const key = shortName(options.key ?? '', 'key');
     if (outer.depth === MAX_DEPTH)
       throw new HubError('invalid', `steps can be nested at most ${MAX_DEPTH} levels deep`);
-    const { retry } = defaultsOf(run.deps, run.journal.isOrdered);
     const isOwn = options[ROLE] === undefined;
     return {
       estimate: count(options.cost, 'cost'),
-      retry: retryPolicyOf(options.retry ?? run.deps.steps?.retry ?? (isOwn && retry)),
+      retry: retryPolicyOf(options.retry ?? run.deps.steps?.retry ?? isOwn),
       timeoutMs: timeoutOf(options.timeoutMs ?? run.deps.steps?.timeoutMs),
       role: options[ROLE],
       hasOwnOutput: options[OWN_OUTPUT] === true,
       hasOwnRetry: Boolean(options.retry),
-      hasRetry: [options.retry, run.deps.steps?.retry ?? retry].some(Boolean),
+      hasRetry: [options.retry, run.deps.steps?.retry ?? true].some(Boolean),
       id: outer.ids.step(name, key),
       method: 'step',
       name,

@@ -81,16 +81,10 @@ export class Probe implements RunObserver {
     }
   }
 
-  readonly stepReturned: RunObserver['stepReturned'] = (
-    taskId,
-    { name, schema },
-    returned,
-    stored,
-    options,
-  ) => {
+  readonly stepReturned: RunObserver['stepReturned'] = (taskId, { name, schema }, returned, stored) => {
     if (taskId !== this.root.id) return;
     // A schema selects and converts properties on purpose.
-    const refusesLoss = options.defaults !== undefined && schema === undefined;
+    const refusesLoss = schema === undefined;
     for (const { text, isLoss } of resultChanges(returned, stored))
       this.timeline.resultChanges.set(`step '${name}': ${text}`, isLoss && refusesLoss);
   };

@@ -72,8 +72,8 @@ export interface WorkOptions<In extends Schema = Schema, Out extends Schema = Sc
   /** Only tasks of these types. Default: all. */
   readonly types?: readonly string[] | undefined;
   /**
-   * Name of the worker in results; `''` means the mailbox. Default: the agent of the connection, or the mailbox. With
-   * `defaults: '0.5'`, a worker without either option is `client-<host>-<random>`, if the policy allows that name.
+   * Name of the worker in results; `''` means the mailbox. Default: the agent of the connection, or else
+   * `client-<host>-<random>` if the policy allows that name, or else the mailbox. `workBatch` and `listen` generate no name.
    */
   readonly agent?: string | undefined;
 }

@@ -10,7 +10,7 @@ import type { ReceivedTask } from '../messages.ts';
 import { GENERATED_NAME_PREFIX } from '../publishing/request.ts';
 import { cardOf } from '../queries/card.ts';
 import type { RegistryClient } from '../queries/registry.ts';
-import { defaultsOf, handlerOptionsOf } from '../steps/handler-options.ts';
+import { handlerOptionsOf } from '../steps/handler-options.ts';
 import type { Schema } from '../values/schema.ts';
 import type { BatchHandler } from './batch-worker.ts';
 import { BatchWorker } from './batch-worker.ts';
@@ -59,16 +59,15 @@ export class Workers {
     const { concurrency, window, prefetch } = sizesOf(options);
     const [types, agent, card] = [typesOf(options), this.agentFor(options), cardOf(options)];
     const validating = withValidation(handler as Handler, options);
-    const handlerOptions = handlerOptionsOf(options, this.deps);
     const worker = new TaskWorker(taskMailboxName(mailbox), validating, {
       ...this.deps,
-      ...handlerOptions,
+      ...handlerOptionsOf(options, this.deps),
       concurrency,
       prefetch,
       hasServed: this.hasServed,
     });
     if (card !== undefined) await this.deps.registry.register(worker.mailbox, card);
-    const isGenerated = agent === '' && options.agent !== '' && defaultsOf(handlerOptions, true).namesWorkers;
+    const isGenerated = agent === '' && options.agent !== '';
     try {
       await this.start(worker, () =>
         worker.attach(window, types, isGenerated ? this.generatedName() : agent),

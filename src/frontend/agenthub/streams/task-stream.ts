@@ -71,7 +71,7 @@ export class TaskStream {
       release = await client.notices.hold(agent, holder.report);
       if (!stream.isOpen) return release();
       const types = [...this.#types];
-      const worker = await hub.work(agent, holder.handle, { window: WINDOW, types });
+      const worker = await hub.work(agent, holder.handle, { window: WINDOW, types, agent: '' });
       worker.closed.catch((error: unknown) => stream.fail(error));
     }
     if (!isCapability(agent)) this.#forwardResults(hub).catch((error: unknown) => stream.fail(error));
