@@ -5,13 +5,9 @@ import { durable } from '../../src/client/ai-sdk/index.ts';
 import { readTurn } from '../../src/client/chat/index.ts';
 import { hub, rules, support } from '../support/with-ai-sdk.ts';
 
-await hub.work(
-  'type:chat',
-  async (task, context) => {
-    const { uiMessages } = await readTurn<UIMessage>(task);
-    const messages = await convertToModelMessages(uiMessages);
-    const agent = new ToolLoopAgent(durable(context, support, { ...rules, output: 'parts' }));
-    return (await agent.generate({ messages })).text;
-  },
-  { defaults: '0.5' },
-);
+await hub.work('type:chat', async (task, context) => {
+  const { uiMessages } = await readTurn<UIMessage>(task);
+  const messages = await convertToModelMessages(uiMessages);
+  const agent = new ToolLoopAgent(durable(context, support, { ...rules, output: 'parts' }));
+  return (await agent.generate({ messages })).text;
+});

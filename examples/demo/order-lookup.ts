@@ -27,7 +27,6 @@ export function startOrderLookup(hub: Hub): Promise<Worker> {
     examples: ['{"order": 48213, "trackParcel": true}'],
     input,
     concurrency: 4,
-    defaults: '0.5',
   });
 }
 

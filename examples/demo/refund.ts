@@ -31,7 +31,6 @@ export function startRefunds(hub: Hub): Promise<Worker> {
   return hub.work({ capability: 'refund' }, decide, {
     description: `Decides on a simulated refund. Above €${APPROVAL_ABOVE}, it asks a person for approval.`,
     tags: ['payments', 'human-in-the-loop'],
-    defaults: '0.5',
     examples: ['{"customer": "Maya Okafor", "order": 48210, "amount": 349, "reason": "damaged"}'],
     input,
     concurrency: 2,

@@ -35,7 +35,6 @@ export function startTriage(hub: Hub): Promise<Worker> {
     ],
     input,
     concurrency: 8,
-    defaults: '0.5',
   });
 }
 

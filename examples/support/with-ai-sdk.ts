@@ -44,7 +44,7 @@ const policy = { model, instructions: shop.POLICY_PROMPT };
 
 export const rules = { answerers: shop.CLERKS, output: 'text' } as const;
 
-export const hub = await connect({ defaults: '0.5', steps: { retry: 3 } });
+export const hub = await connect({ steps: { retry: 3 } });
 process.on('SIGTERM', () => void hub.close());
 
 await hub.work('type:support', async (task, context) => {
