@@ -9,7 +9,7 @@ from agenthub import App, SyncJob
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "settings")
 django.setup()
-app = App(defaults="0.5")
+app = App()
 
 
 class Account(models.Model):

@@ -6,7 +6,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column, sessionmaker
 
 from agenthub import App, SyncJob
 
-app = App(defaults="0.5")
+app = App()
 engine = create_engine("postgresql+psycopg://", pool_pre_ping=True)
 Session = sessionmaker(engine)
 

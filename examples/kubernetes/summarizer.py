@@ -9,7 +9,7 @@ from agenthub import App, Job
 MODEL_S = float(os.environ.get("MODEL_SECONDS", "30"))
 
 # The address and the token file come from the environment.
-app = App(defaults="0.5")
+app = App()
 
 
 def call_model(text: str) -> Iterator[str]:

@@ -19,7 +19,7 @@ async def lifespan(_app: App) -> AsyncIterator[None]:
         yield
 
 
-app = App(defaults="0.5", lifespan=lifespan, grace_s=60)
+app = App(lifespan=lifespan, grace_s=60)
 
 
 @app.handler(REPORT)

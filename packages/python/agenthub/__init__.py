@@ -7,11 +7,10 @@ with the generated protobuf code.
 PYTEST_DONT_REWRITE: otherwise pytest warns if this package was imported before the plugin of its distribution.
 """
 
-from agenthub import _released
 from agenthub._app.app import App
 from agenthub._base.enums import BusyPolicy, CancelOutcome, Outcome, Priority, TaskState, WaitCause
 from agenthub._base.errors import HubError, InvalidResultError, LargePayloadError, PermanentError, RetryLater, Suspended
-from agenthub._base.futures import Answer, HubFuture
+from agenthub._base.futures import HubFuture
 from agenthub._hub import Hub
 from agenthub._payloads.payload_reader import PayloadReader
 from agenthub._payloads.upload import Upload
@@ -59,7 +58,6 @@ from agenthub._workers.worker import Worker
 __all__ = [
     "OUTAGE_RETRY",
     "AgentInfo",
-    "Answer",
     "AnswerTimeout",
     "Answered",
     "App",
@@ -152,5 +150,3 @@ for _error in (
     TaskFailedError,
 ):
     _error.__module__ = __name__
-
-globals().update(_released.register_modules({name: globals()[name] for name in __all__}))

@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import os
 import uuid
-from abc import ABC
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
@@ -42,7 +41,7 @@ from agenthub._requests.publishing import PublishAck, log_failure
 from agenthub._requests.questions import InputAck, OnQuestion, send_input
 from agenthub._requests.request import OnProgress, Request, TypedRequest
 from agenthub._requests.sender import Sender
-from agenthub._steps.handler_options import NO_OPTIONS, DefaultsOption, OnChangeOption
+from agenthub._steps.handler_options import NO_OPTIONS, OnChangeOption, refuses_defaults
 from agenthub._steps.listing import StepInfo
 from agenthub._steps.retry_policy import RetryOption, Timeout
 from agenthub._tasks.content import encode_content
@@ -70,8 +69,7 @@ RESULTS_WINDOW = 256
 SIGNAL_CHECK_S = 0.25
 
 
-# `ABC` is a base class because it was one in release 0.2.0, where a subclass could declare abstract methods.
-class Hub(ABC):
+class Hub:
     """A thread-safe connection that works on, publishes and requests tasks as an agent.
 
     It reconnects automatically; workers, requests and publishes continue on the new connection. Without `agent`,
@@ -93,18 +91,17 @@ class Hub(ABC):
     `tracer` is an OpenTelemetry tracer, or False for none. Default: that of the global provider, if one is already set.
 
     `step_retry` and `step_timeout_s` are the defaults for `retry` and `timeout_s` of the steps of all handlers.
-
-    `defaults="0.5"` selects the recommended values of that release for the options that are not set: `retry` for the
-    handlers' own steps, and `on_change="hold"`.
+    Without `step_retry`, a handler's own steps have five tries, and those of adapters have one.
 
     `on_change` applies if a handler makes a new call before it has reached the point where its task has waited. With
-    "continue", the default, the call gives a replay warning. With "hold", it does not start, and the task waits for
-    other code. A function gets the task, and returns one of these. If it raises, the task is held.
+    "hold", the default, the call does not start, and the task waits for other code. With "continue", it gives a replay
+    warning. A function gets the task, and returns one of these. If it raises, the task is held.
 
     `version` is that of the handlers' code, by default 0. A task keeps the version with which it began, as
-    `job.version`. A worker holds the tasks of higher versions. The option needs feature level 6.
+    `job.version`. A worker holds the tasks of higher versions.
     """
 
+    @refuses_defaults
     def __init__(
         self,
         address: str | None = None,
@@ -118,11 +115,10 @@ class Hub(ABC):
         tracer: "Tracer | Literal[False] | None" = None,
         step_retry: RetryOption = None,
         step_timeout_s: Timeout = None,
-        defaults: DefaultsOption = None,
         on_change: OnChangeOption = None,
         version: int | None = None,
     ) -> None:
-        self._handler_options = NO_OPTIONS.overridden(defaults, on_change, version, step_retry, step_timeout_s)
+        self._handler_options = NO_OPTIONS.overridden(on_change, version, step_retry, step_timeout_s)
         self._agent = checked_text(agent, "agent") or generated_name()
         settings = resolve_settings(dict(os.environ), address, token, tls, namespace)
         prepare_grpc()
@@ -185,7 +181,6 @@ class Hub(ABC):
         a2a_card: Mapping[str, Any] | None = None,
         step_retry: RetryOption = None,
         step_timeout_s: Timeout = None,
-        defaults: DefaultsOption = None,
         on_change: OnChangeOption = None,
         version: int | None = None,
     ) -> Worker: ...
@@ -207,7 +202,6 @@ class Hub(ABC):
         a2a_card: Mapping[str, Any] | None = None,
         step_retry: RetryOption = None,
         step_timeout_s: Timeout = None,
-        defaults: DefaultsOption = None,
         on_change: OnChangeOption = None,
         version: int | None = None,
     ) -> Worker: ...
@@ -227,11 +221,11 @@ class Hub(ABC):
         a2a_card: Mapping[str, Any] | None = None,
         step_retry: RetryOption = None,
         step_timeout_s: Timeout = None,
-        defaults: DefaultsOption = None,
         on_change: OnChangeOption = None,
         version: int | None = None,
     ) -> Worker: ...
 
+    @refuses_defaults
     def work(
         self,
         mailbox: Target,
@@ -248,7 +242,6 @@ class Hub(ABC):
         a2a_card: Mapping[str, Any] | None = None,
         step_retry: RetryOption = None,
         step_timeout_s: Timeout = None,
-        defaults: DefaultsOption = None,
         on_change: OnChangeOption = None,
         version: int | None = None,
     ) -> Worker:
@@ -277,7 +270,7 @@ class Hub(ABC):
         `a2a_card` declares that the handler speaks A2A: it gets every A2A request whole, as `application/a2a+json`. The
         dict has any fields of an A2A 1.0 agent card, such as `skills`; `{}` only declares A2A.
 
-        `step_retry`, `step_timeout_s`, `defaults`, `on_change` and `version` replace those of the hub for this handler.
+        `step_retry`, `step_timeout_s`, `on_change` and `version` replace those of the hub for this handler.
         """
         if isinstance(mailbox, Contract):
             if input is not None or output is not None:
@@ -295,7 +288,7 @@ class Hub(ABC):
             agent=checked_text(agent, "agent") or self._agent,
             types=checked_texts(types, "types"),
         )
-        options = self._handler_options.overridden(defaults, on_change, version, step_retry, step_timeout_s)
+        options = self._handler_options.overridden(on_change, version, step_retry, step_timeout_s)
         handle = replace(self._prepare(handler, input, output), options=options)
         if card is None:
             return self._workers.attach(handle, attach)
@@ -543,7 +536,7 @@ class Hub(ABC):
         """Iterates over unfinished tasks and dead letters, with `for` or `async for`. Default: those of all mailboxes.
 
         The states `succeeded` and `cancelled` list the tasks whose results are kept. `page_size` is at most 1000.
-        With `held`, it lists only held tasks, which needs feature level 6.
+        With `held`, it lists only held tasks.
         """
         query = message_of(
             broker_pb2.ListTasksRequest,

@@ -15,7 +15,7 @@ from agenthub._base.logs import log
 from agenthub._connection.session import DEFAULT_GRACE_S
 from agenthub._connection.settings import Tls, Token
 from agenthub._hub import Hub
-from agenthub._steps.handler_options import NO_OPTIONS, DefaultsOption, OnChangeOption
+from agenthub._steps.handler_options import NO_OPTIONS, OnChangeOption, refuses_defaults
 from agenthub._steps.retry_policy import RetryOption, Timeout
 from agenthub._tasks.contracts import Contract, In, Out, Target, mailbox_of
 from agenthub._workers.worker import Worker
@@ -38,7 +38,6 @@ class HubOptions(TypedDict, total=False):
     tracer: "Tracer | Literal[False] | None"
     step_retry: RetryOption
     step_timeout_s: Timeout
-    defaults: DefaultsOption
     on_change: OnChangeOption
     version: int | None
 
@@ -46,13 +45,14 @@ class HubOptions(TypedDict, total=False):
 class App:
     """A set of handlers. Run it with `python -m agenthub run module:app`, or inside a program with `async with app`.
 
-    An app connects only when it runs. `hub_options` are the arguments of its `Hub`, such as `address` and `defaults`.
+    An app connects only when it runs. `hub_options` are the arguments of its `Hub`, such as `address` and `on_change`.
     When the app stops, running handlers have `grace_s` seconds to finish.
 
     `lifespan(app)` returns an async context manager for resources such as a database pool. It is entered on the event
     loop of the handlers before the app connects, and left after the app has disconnected.
     """
 
+    @refuses_defaults
     def __init__(
         self,
         *,
@@ -92,6 +92,7 @@ class App:
     @overload
     def handler(self, mailbox: Contract[In, Out], **options: Unpack[WorkOptions]) -> ContractDecorator[In, Out]: ...
 
+    @refuses_defaults
     def handler(self, mailbox: Target, **options: Unpack[WorkOptions]) -> Callable[[Any], Any]:
         """A decorator that makes a function the handler of a mailbox, and returns the function unchanged.
 

@@ -10,7 +10,7 @@ from agenthub._base.arguments import checked_count, checked_texts
 from agenthub._base.docstrings import docstring_of
 from agenthub._hub import Hub
 from agenthub._queries.cards import build_card
-from agenthub._steps.handler_options import NO_OPTIONS, DefaultsOption, OnChangeOption
+from agenthub._steps.handler_options import NO_OPTIONS, OnChangeOption
 from agenthub._steps.retry_policy import RetryOption, Timeout
 from agenthub._tasks.contracts import Contract, Target, check_readable, mailbox_of
 from agenthub._workers.emitting import is_async
@@ -29,7 +29,6 @@ class WorkOptions(TypedDict, total=False):
     a2a_card: Mapping[str, Any]
     step_retry: RetryOption
     step_timeout_s: Timeout
-    defaults: DefaultsOption
     on_change: OnChangeOption
     version: int | None
 
@@ -92,7 +91,7 @@ def handler_of(
 
 def shared_options(options: Mapping[str, Any]) -> dict[str, Any]:
     """The options that are set, of those that both an app and a handler have."""
-    names = "defaults", "on_change", "version", "step_retry", "step_timeout_s"
+    names = "on_change", "version", "step_retry", "step_timeout_s"
     return {name: options[name] for name in names if options.get(name) is not None}
 
 

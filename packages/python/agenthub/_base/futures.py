@@ -64,10 +64,6 @@ class HubFuture(Future[T]):
         """Hook that is called before a callback of the program is added."""
 
 
-Answer = HubFuture
-"""The name of `HubFuture` in releases 0.1.0 and 0.2.0."""
-
-
 def until_done(future: Future[Any]) -> Generator[Any, None, None]:
     """For `__await__`. Like `asyncio.wrap_future`, which would wake the loop once for each future."""
     loop = asyncio.get_running_loop()

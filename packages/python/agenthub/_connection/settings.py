@@ -1,6 +1,5 @@
 """Where and how to connect: the arguments of a `Hub`, completed from the environment."""
 
-import codecs
 import functools
 import re
 from collections.abc import Callable, Mapping
@@ -162,11 +161,12 @@ def read_pem(env: Environment, variable: str) -> bytes | None:
 
 
 def read_text(env: Environment, variable: str) -> str | None:
-    """The content of the file that the variable names, in UTF-8 or UTF-16, or None if the variable is unset."""
+    """The content of the file that the variable names, or None if the variable is unset."""
     if not (path := value_of(env, variable)):
         return None
     try:
-        content = Path(path).read_bytes()
-        return content.decode("utf-16" if content[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) else "utf-8-sig")
-    except (OSError, UnicodeError) as error:
+        return Path(path).read_text("utf-8-sig")
+    except UnicodeError:
+        raise ValueError(f"{variable}: {path!r} is not valid UTF-8; save it as UTF-8") from None
+    except OSError as error:
         raise ValueError(f"{variable}: can't read {path!r}: {error}") from error

@@ -17,9 +17,9 @@ is_empty_allowed = ContextVar("agenthub.empty_rows", default=False)
 
 
 @contextlib.contextmanager
-def empty_rows(*, allowed: bool) -> Iterator[None]:
-    """For a value that a working program may ignore, as in `job.step("save", lambda: save(row))`."""
-    token = is_empty_allowed.set(allowed)
+def empty_rows() -> Iterator[None]:
+    """Allows empty rows in the output of a tool, with a warning."""
+    token = is_empty_allowed.set(True)
     try:
         yield
     finally:
@@ -44,7 +44,7 @@ def load_expired_rows(value: T) -> T:
 
 def load_tool_rows(output: object) -> None:
     """A framework accepts an empty row from a tool, so its adapter does too."""
-    with empty_rows(allowed=True):
+    with empty_rows():
         load_expired_rows(output)
 
 

@@ -82,14 +82,13 @@ def is_json(content_type: str) -> bool:
     return content_type.partition(";")[0].strip().lower() == "application/json"
 
 
-def parse_input(model: Any, payload: bytes, *, allows_incomplete_rows: bool = False) -> Any:
+def parse_input(model: Any, payload: bytes) -> Any:
     """Raises PermanentError, because a retry would get the same payload.
 
     As in `json()`, an empty payload is null, and a byte order mark is skipped.
     """
     try:
-        parsed = model.model_validate_json(payload.removeprefix(codecs.BOM_UTF8) or b"null")
-        return validate_rows(parsed, allows_incomplete=allows_incomplete_rows)
+        return validate_rows(model.model_validate_json(payload.removeprefix(codecs.BOM_UTF8) or b"null"))
     except ValueError as error:
         raise PermanentError(f"invalid input: {describe_problems(error)}") from None
 

@@ -72,11 +72,10 @@ def input_parser(input: Schema) -> Callable[[Task], object]:
         # The SDKs send a string as text, not as JSON.
         is_text = takes_text and not is_json(task.content_type)
         payload = json.dumps(task.text()).encode() if is_text else task.payload
-        is_strict = isinstance(job := running_job(), RunningJob) and job.defaults.requires_whole_rows
         try:
-            parsed = parse_input(model, payload, allows_incomplete_rows=not is_strict)
+            parsed = parse_input(model, payload)
         except PermanentError as error:
-            if isinstance(job, RunningJob) and job.has_earlier_run:
+            if isinstance(job := running_job(), RunningJob) and job.has_earlier_run:
                 raise PermanentError(f"{error}; the task has had an earlier run, so {ACCEPT_STORED}") from None
             raise
         return parsed if model is input else parsed.root

@@ -9,7 +9,6 @@ from agenthub._base.event_loops import running_loop
 from agenthub._base.logs import LimitedLog
 from agenthub._connection.session import Session
 from agenthub._steps import warnings
-from agenthub._steps.handler_options import Defaults
 from agenthub._steps.outages import EscapedOutage
 from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.job import Job
@@ -64,12 +63,6 @@ class RunningJob(Job):
     def has_earlier_run(self) -> bool:
         """Whether the task has failed an attempt, or has stored something."""
         return self.attempt > 1 or not self._is_new
-
-    @property
-    def defaults(self) -> Defaults:
-        """Those of the worker. Reading them does not load the journal."""
-        assert self._run_options
-        return self._run_options(self).handler.defaults
 
     @property
     def suspension(self) -> session_pb2.Suspension | None:

@@ -75,10 +75,10 @@ class Probe:
         with self._lock:
             self.runs[step_id] += 1
 
-    def step_returned(self, name: str, refuses_loss: bool, returned: object, stored: object) -> None:
+    def step_returned(self, name: str, returned: object, stored: object) -> None:
         with self._keeping_mistakes():
             for text, is_loss in result_changes(returned, stored):
-                self.timeline.result_changes[f"step {name!r}: {text}"] = is_loss and refuses_loss
+                self.timeline.result_changes[f"step {name!r}: {text}"] = is_loss
 
     def step_ended(self, step_id: str, name: str, key: str) -> bool:
         """Called when the outcome of a step is stored. Returns whether the worker must crash now."""

@@ -10,7 +10,6 @@ from agenthub._app.app import HubOptions
 from agenthub._base.event_loops import OneWakeUp
 from agenthub._connection.send_queue import Item
 from agenthub._hub import Hub
-from agenthub._steps.handler_options import RELEASED
 from agenthub._steps.retry_policy import Retry
 from agenthub._tasks.contracts import Target, mailbox_of
 from agenthub._tasks.tracing import Span
@@ -140,8 +139,7 @@ class ProbedStep(UndelayedStep):
         super().__init__(*arguments)
         self._hub = hub
         if self.role == "handler":
-            refuses_loss = self._run.defaults is not RELEASED
-            self._result.on_encoded = partial(hub.probe.step_returned, self._name, refuses_loss)
+            self._result.on_encoded = partial(hub.probe.step_returned, self._name)
 
     async def _run_and_record(self, runner: Runner, scope: Scope) -> Any:
         self._hub.probe.step_started(self._id)

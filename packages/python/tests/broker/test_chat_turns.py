@@ -286,6 +286,6 @@ def test_a_wait_in_on_finish_does_not_hold_the_turn(hub, mailbox):
         current_job().sleep(0)
         saved.append(turn.state)
 
-    hub.work(mailbox, with_on_finish(hub, lambda task, job: "Hello", save), defaults="0.5")
+    hub.work(mailbox, with_on_finish(hub, lambda task, job: "Hello", save))
     asyncio.run(asyncio.wait_for(post(route_of(hub, mailbox), HI), TIMEOUT_S))
     assert saved == ["succeeded"]

@@ -111,7 +111,7 @@ from agenthub import App
 from agenthub._steps import time_limits
 
 time_limits.HOLD_DELAY_MS = 1
-app = App(defaults="0.5", namespace="acme")
+app = App(namespace="acme")
 
 @app.handler("type:shop")
 def shop(task, job):

@@ -68,7 +68,7 @@ def test_each_reload_has_its_own(run, source):
     assert "closes second" in command.output
 
 
-def recording_app(log, mailbox, **options):
+def recording_app(log, mailbox):
     @contextlib.asynccontextmanager
     async def lifespan(_app):
         task = asyncio.current_task()
@@ -79,7 +79,7 @@ def recording_app(log, mailbox, **options):
         assert asyncio.current_task() is task
         log.append("close")
 
-    app = App(lifespan=lifespan, **options)
+    app = App(lifespan=lifespan)
 
     @app.handler(mailbox)
     async def handle(task, job):
@@ -103,10 +103,9 @@ def test_it_surrounds_the_handlers_inside_a_program_that_fails(address, mailbox)
     assert log == ["open", "first", "second", "close"]
 
 
-@pytest.mark.parametrize("options", [{}, {"defaults": "0.5"}])
-def test_each_worker_of_a_test_has_its_own(agenthub, options):
+def test_each_worker_of_a_test_has_its_own(agenthub):
     log = []
-    agenthub.run(recording_app(log, "type:a", **options), "type:a", crash_after=1)
+    agenthub.run(recording_app(log, "type:a"), "type:a", crash_after=1)
     assert log == ["open", "first", "close", "open", "second", "close"]
 
 

@@ -70,7 +70,7 @@ def test_an_unsafe_edit_is_found(agenthub, old, new, kinds):
 
 def test_findings_fail_an_async_test_with_one_message(agenthub):
     def app_with(name):
-        app = App(defaults="0.5")
+        app = App()
 
         @app.handler("type:a")
         async def handler(task, job):
@@ -102,6 +102,7 @@ def test_the_check_does_not_pass_without_a_switch_or_with_unused_answers(agenthu
 def test_a_new_call_before_a_wait_fails_a_run_only_if_it_is_held(agenthub):
     looks = []
     calls = [lambda job, _: job.step("look", lambda: looks.append(1), key="later" if looks else "first"), ask]
-    assert len(agenthub.run(app_of(calls), "type:a", answers=[True], check_replay=looks.clear).steps) == 2
+    accepting = app_of(calls, on_change="continue")
+    assert len(agenthub.run(accepting, "type:a", answers=[True], check_replay=looks.clear).steps) == 2
     with pytest.raises(AssertionError, match=r"a task of type:a is held: .*look.*later"):
-        agenthub.run(app_of(calls, defaults="0.5"), "type:a", answers=[True], check_replay=looks.clear)
+        agenthub.run(app_of(calls), "type:a", answers=[True], check_replay=looks.clear)

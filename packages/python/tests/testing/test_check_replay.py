@@ -200,23 +200,17 @@ class Doubled(BaseModel):
     double = field_validator("euros")(lambda euros: 2 * euros)
 
 
-def recommended(handler):
-    app = App(defaults="0.5")
-    app.handler("type:a")(handler)
-    return app
-
-
-def test_lost_content_fails_the_check_only_with_the_recommended_defaults(agenthub):
+def test_lost_content_fails_the_check(agenthub):
     def handler(task, job):
         quote = Quote()
         quote._cents = 4000
         job.step("price", lambda: [quote, Offer()], result=list[Quote])
         job.step("total", lambda: Doubled(euros=1), result=Doubled)
 
-    listed = agenthub.run(handler, "type:a", check_replay=True).changed_results
+    listed = agenthub.run(handler, "type:a").changed_results
     assert "step 'price': result[1].discount is lost" in listed
     with pytest.raises(AssertionError, match="a result changes by being stored") as failure:
-        agenthub.run(recommended(handler), "type:a", check_replay=True)
+        agenthub.run(handler, "type:a", check_replay=True)
     assert str(failure.value).splitlines()[1:-1] == [
         "  step 'price': result[0]._cents changes from 4000 to 0",
         "  step 'price': result[1].discount is lost",
@@ -229,7 +223,7 @@ def test_documented_conversions_pass_and_are_listed(agenthub):
         job.step("load", lambda: {"due": datetime.date(2030, 1, 2), "pair": (1, 2), 7: None, "same": [1.5]})
         job.step("price", lambda: Quote(token="t"), result=Quote)
 
-    assert agenthub.run(recommended(handler), "type:a", check_replay=True).changed_results == [
+    assert agenthub.run(handler, "type:a", check_replay=True).changed_results == [
         "step 'load': result.due changes from date to str",
         "step 'load': result.pair changes from tuple to list",
         "step 'load': the key 7 of result changes",

@@ -1,4 +1,4 @@
-"""What the recommended defaults change for the rows of SQLModel."""
+"""Rows of SQLModel that lack columns."""
 
 import pytest
 from sqlmodel import Field, Session, SQLModel, create_engine
@@ -12,8 +12,8 @@ class Parcel(SQLModel, table=True):
     courier: str
 
 
-def outcome_of(agenthub, handler, defaults, payload=None):
-    (app := App()).handler("type:a", defaults=defaults)(handler)
+def outcome_of(agenthub, handler, payload=None):
+    (app := App()).handler("type:a")(handler)
     result = agenthub.run(app, "type:a", payload, check=False).result
     return result.error or result.text()
 
@@ -35,32 +35,30 @@ def save():
 
 
 @pytest.mark.parametrize(
-    ("defaults", "payload", "expected"),
+    ("payload", "expected"),
     [
-        (None, {"grams": 5}, "Ann has 5"),
-        (None, {"grams": 5, "courier": None}, "Ann has 5"),
-        (None, {"grams": "heavy"}, "invalid input: grams"),
-        ("0.5", {"grams": 5}, "invalid input: courier"),
+        ({"grams": 5, "courier": "Ann"}, "Ann has 5"),
+        ({"grams": 5}, "invalid input: courier"),
+        ({"grams": 5, "courier": None}, "invalid input: courier"),
+        ({"grams": "heavy", "courier": "Ann"}, "invalid input: grams"),
     ],
 )
-def test_a_handler_may_complete_its_input(agenthub, defaults, payload, expected):
+def test_an_input_needs_whole_rows(agenthub, payload, expected):
     def handler(parcels: list[Parcel]):
-        parcels[0].courier = "Ann"
         return f"{parcels[0].courier} has {parcels[0].grams}"
 
-    assert expected in outcome_of(agenthub, handler, defaults, [payload])
+    assert expected in outcome_of(agenthub, handler, [payload])
 
 
-@pytest.mark.parametrize(("defaults", "expected"), [(None, "saved"), ("0.5", "refresh the row")])
-def test_a_step_reports_a_row_without_columns(agenthub, caplog, save, defaults, expected):
+def test_a_step_reports_a_row_without_columns(agenthub, caplog, save):
     def handler(task, job):
         job.step("save", save)
         return "saved"
 
-    assert expected in outcome_of(agenthub, handler, defaults)
+    assert "refresh the row" in outcome_of(agenthub, handler)
     assert "refresh the row" in caplog.text
 
 
 def test_a_result_without_columns_fails_without_a_retry(agenthub, save):
-    assert "refresh the row" in outcome_of(agenthub, lambda task, job: save(), None)
+    assert "refresh the row" in outcome_of(agenthub, lambda task, job: save())
     assert save.calls == 1

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agenthub import Answer, HubFuture
+from agenthub import HubFuture
 
 
 def supported_pythons():
@@ -38,7 +38,3 @@ def test_callbacks_run_once_and_in_order_unless_removed_and_also_after_one_has_r
 
 def test_a_future_without_callbacks_has_none_to_remove():
     assert HubFuture().remove_done_callback(print) == 0
-
-
-def test_answer_is_the_released_name():
-    assert Answer is HubFuture

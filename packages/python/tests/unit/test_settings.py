@@ -32,7 +32,7 @@ def test_arguments_win_over_the_environment_even_if_they_are_empty():
     assert (settings.token(), settings.credentials(), settings.namespace) == ("", None, "")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_the_token_file_wins_over_the_token_and_is_read_for_each_connection(tmp_path, encoding):
     file = tmp_path / "token"
     file.write_text("first\r\n", encoding)
@@ -40,6 +40,15 @@ def test_the_token_file_wins_over_the_token_and_is_read_for_each_connection(tmp_
     assert settings.token() == "first"
     file.write_text(" second", encoding)
     assert settings.token() == "second"
+
+
+@pytest.mark.parametrize("variable", ["AGENTHUB_CLIENT_TOKEN_FILE", "AGENTHUB_CLIENT_CA_FILE"])
+@pytest.mark.parametrize("encoding", ["utf-16", "latin-1"])
+def test_a_file_in_another_encoding_is_refused_by_name(tmp_path, variable, encoding):
+    (file := tmp_path / "secret").write_text("é", encoding)
+    with pytest.raises(ValueError) as raised:
+        resolve_settings({variable: str(file)})
+    assert str(raised.value) == f"{variable}: {str(file)!r} is not valid UTF-8; save it as UTF-8"
 
 
 def test_a_token_file_that_has_always_been_empty_means_no_token(tmp_path):

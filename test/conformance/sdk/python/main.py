@@ -247,7 +247,7 @@ def timeout_of(step: Json) -> float | None:
 
 
 def work(hub: Hub, agent: str, args: Json) -> Worker:
-    mailbox, options = args["mailbox"], {"step_retry": args.get("retry"), "defaults": args.get("defaults")}
+    mailbox, options = args["mailbox"], {"step_retry": args.get("retry"), "on_change": args.get("onChange")}
     if args.get("checksInput"):
         checked = Annotated[list[Json], AfterValidator(partial(unless_taken, mailbox))]
         return hub.work(mailbox, lambda steps, job: execute(agent, job, steps), input=checked, **options)

@@ -48,6 +48,8 @@ class Recorder:
         self._has_version = version > 0
         self.is_ordered = header.replay_version > 1
         """Whether the journal has replay version 2."""
+        self.began_in_version_1 = header.replay_version != 2
+        """Whether the journal has begun in replay version 1. Adapters then keep the step names and keys of that version."""
         self.key_namespace = header.key_namespace
         self.journal = Journal(header.replay_version or 1)
         self.stored = READY

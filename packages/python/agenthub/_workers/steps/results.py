@@ -3,7 +3,6 @@
 from collections.abc import Callable
 from typing import Any
 
-from agenthub._payloads.expired_rows import empty_rows
 from agenthub._payloads.schemas import Schema
 from agenthub._payloads.tables import check_same_tables
 from agenthub._payloads.upload import Upload
@@ -41,8 +40,7 @@ class StepResult:
     def encode(self, returned: object) -> tuple[bytes, Any]:
         """The serialized result, and the value that a later run would get."""
         try:
-            with empty_rows(allowed=not self._run.defaults.requires_whole_rows):
-                content = self._codec.encode(returned)
+            content = self._codec.encode(returned)
             value = self._codec.decode_result(content)
             if self._codec is not UNTYPED:
                 check_same_tables(returned, value)

@@ -16,7 +16,7 @@ from agenthub._base.grace_period import GracePeriod
 from agenthub._base.logs import LimitedLog
 from agenthub._base.threads import Threads
 from agenthub._connection.session import Session
-from agenthub._steps.handler_options import RELEASED, HandlerOptions
+from agenthub._steps.handler_options import SINCE_0_5, HandlerOptions
 from agenthub._steps.warnings import describe_call
 from agenthub._tasks.answers import Input
 from agenthub._tasks.messages import Payload, Task
@@ -100,8 +100,8 @@ class Run:
         self.release = session_pb2.Released()
         """What the task is settled with after a restart."""
         self.recorder = Recorder(options.session, options.delivery, output, options.version)
-        self.policy = options.handler.own_steps(is_ordered=self.recorder.is_ordered)
-        self.defaults = options.handler.defaults if self.recorder.is_ordered else RELEASED
+        self.policy = options.handler.own_steps
+        self.defaults = SINCE_0_5
         self.adapter_policy = options.handler.steps
         self.changes = ChangeGuard(options.handler, options.task, self.hold)
         self.journal = self.recorder.journal

@@ -97,7 +97,7 @@ class Results:
     def _serialized(self, value: Any) -> dict[str, Any]:
         """The form of release 0.3.0, and of values that only their own serializer or that of LangGraph can store."""
         if type(value) is not Document and (isinstance(value, BaseModel) or dataclasses.is_dataclass(value)):
-            with empty_rows(allowed=True):
+            with empty_rows():
                 fields = json.loads(encode(value, "value")[0])
             return {TAG: "object", "class": type(value).__qualname__, "value": fields}
         kind, data = self._serializer.dumps_typed([value])

@@ -1,4 +1,4 @@
-"""Deploying other code while a task waits: `defaults`, `on_change` and `version`."""
+"""Deploying other code while a task waits: `on_change` and `version`."""
 
 import asyncio
 import contextlib
@@ -20,8 +20,6 @@ from agenthub._workers.steps.step import Step
 from agenthub.v1.broker_pb2 import ReadJournalRequest
 from agenthub.v1.session_pb2 import Settlement, Write
 
-RECOMMENDED = {"defaults": "0.5"}
-
 
 class Deployments:
     """Runs one task with a series of handlers. Each handler gets one delivery."""
@@ -33,7 +31,7 @@ class Deployments:
     def run(self, handler, **options):
         """Returns the settlement, once the broker has it. `writes` has what the run has written."""
         self.writes = []
-        return asyncio.run(asyncio.wait_for(self._run(handler, RECOMMENDED | options), TIMEOUT_S))
+        return asyncio.run(asyncio.wait_for(self._run(handler, options), TIMEOUT_S))
 
     def begin(self, handler, **options):
         """Runs the handler until its question, and answers that."""
@@ -55,7 +53,6 @@ class Deployments:
     async def _run(self, handler, options):
         settled = running_future()
         async with Hub(self.hub._link.route.address, connect_timeout_s=TIMEOUT_S) as hub:
-            hub._link.cluster_level = options.pop("level", hub._link.cluster_level)
             send = hub._session.send_reliably
 
             def observe(item):
@@ -94,17 +91,16 @@ def checkout(effects, name="charge"):
     return handler
 
 
-def test_the_defaults_hold_a_task_that_has_begun_without_them_until_a_rollback(deploy, effects):
-    deploy.begin(checkout(effects), defaults=None)
+def test_a_changed_handler_holds_its_task_until_a_rollback(deploy, effects):
+    deploy.begin(checkout(effects), on_change="continue")
     assert deploy.held_by(checkout(effects, "pay")).startswith('step("pay") is new to this task')
     assert deploy.finish(checkout(effects)) == ["held"]
     assert effects == {"charge": 1, "ship": 1}
 
 
-@pytest.mark.parametrize("options", [{"defaults": None}, {"on_change": "continue"}])
-def test_an_accepted_change_runs_with_a_warning(deploy, effects, options):
+def test_an_accepted_change_runs_with_a_warning(deploy, effects):
     deploy.begin(checkout(effects))
-    assert deploy.finish(checkout(effects, "pay"), **options) == ["diverged"]
+    assert deploy.finish(checkout(effects, "pay"), on_change="continue") == ["diverged"]
     assert effects == {"charge": 2, "ship": 1}
 
 
@@ -112,7 +108,7 @@ def test_a_function_decides_for_each_task_and_its_failure_holds(deploy, effects,
     deploy.begin(checkout(effects))
     changed = checkout(effects, "pay")
     for on_change in lambda task: "hold", lambda task: True, lambda task: 1 / 0:
-        assert deploy.held_by(changed, on_change=on_change, defaults=None)
+        assert deploy.held_by(changed, on_change=on_change)
     assert caplog.text.count("on_change has failed") == 2
     assert deploy.finish(changed, on_change=lambda task: {"a": "continue"}[task.id]) == ["held", "diverged"]
 
@@ -296,12 +292,6 @@ def test_a_branch_on_the_version_keeps_the_calls_of_an_old_task(deploy, effects)
     assert effects == {"charge": 1, "ship": 1}
 
 
-def test_a_version_that_the_cluster_can_not_store_holds_new_tasks(deploy, effects):
-    assert "feature level 6" in deploy.held_by(checkout(effects), version=1, level=5)
-    assert deploy.writes == ["warning"]
-    assert effects == {}
-
-
 async def cancels_steps(task, job):
     await race(job.step("slow", forever), job.step("fast", int))
     later = job.step("later", int)
@@ -390,13 +380,13 @@ def test_another_order_warns_if_a_step_is_omitted_or_has_no_key(deploy, monkeypa
 @pytest.mark.parametrize(
     ("of_hub", "of_app", "of_handler", "tries"),
     [
-        (RECOMMENDED, {}, {}, [5, 1]),
-        ({}, RECOMMENDED, {"defaults": None}, [5, 1]),
-        ({"step_retry": False}, {}, RECOMMENDED, [1, 1]),
-        ({}, {"step_retry": 2}, RECOMMENDED, [2, 2]),
+        ({}, {}, {}, [5, 1]),
+        ({}, {}, {"step_retry": None, "step_timeout_s": 60}, [5, 1]),
+        ({"step_retry": False}, {}, {}, [1, 1]),
+        ({}, {"step_retry": 2}, {}, [2, 2]),
     ],
 )
-def test_the_recommended_retry_is_for_own_steps_without_an_option(
+def test_the_default_retry_is_for_own_steps_without_an_option(
     address, mailbox, effects, of_hub, of_app, of_handler, tries
 ):
     app = App(**of_app)
@@ -413,8 +403,7 @@ def test_the_recommended_retry_is_for_own_steps_without_an_option(
     assert list(effects.values()) == tries
 
 
-@pytest.mark.parametrize(("level", "tries"), [(4, 1), (5, 5)])
-def test_the_recommended_retry_applies_to_the_rest_of_a_journal_of_version_2(deploy, effects, level, tries):
+def test_the_default_retry_applies_to_the_rest_of_a_journal_that_has_begun_without_retry(deploy, effects):
     def handler(task, job):
         for name in "before", "after":
             with pytest.raises(StepError):
@@ -422,14 +411,14 @@ def test_the_recommended_retry_applies_to_the_rest_of_a_journal_of_version_2(dep
             if name == "before":
                 job.ask("Ship?")
 
-    deploy.begin(handler, defaults=None, level=level)
+    deploy.begin(handler, step_retry=False)
     assert deploy.finish(handler) == []
-    assert effects == {"before": 1, "after": tries}
+    assert effects == {"before": 1, "after": 5}
 
 
 @pytest.mark.parametrize(
     ("name", "values"),
-    [("defaults", [0.5, "0.4", []]), ("on_change", ["stop", True, forever]), ("version", [-1, 1.5, "1", True, 2**32])],
+    [("on_change", ["stop", True, forever]), ("version", [-1, 1.5, "1", True, 2**32])],
 )
 def test_an_invalid_option_is_refused_at_every_level(address, hub, mailbox, effects, name, values):
     def decorate(**options):
@@ -439,6 +428,15 @@ def test_an_invalid_option_is_refused_at_every_level(address, hub, mailbox, effe
         for value in values:
             with pytest.raises(TypeError, match=f"{name} must be"):
                 create(**{name: value})
+
+
+@pytest.mark.parametrize("value", ["0.5", "0.8", None])
+def test_the_argument_defaults_is_refused_at_every_level(address, hub, mailbox, effects, value):
+    message = "^`defaults` was removed, because its behaviour is now the only one; remove the argument$"
+    work, decorator = partial(hub.work, mailbox, checkout(effects)), partial(App().handler, mailbox)
+    for create in App, partial(Hub, address), work, decorator:
+        with pytest.raises(TypeError, match=message):
+            create(defaults=value)
 
 
 def in_handler(handler):
@@ -506,7 +504,7 @@ def run_until_idle(hub, mailbox, effects):
 
     def run(handler):
         with Hub(hub._link.route.address, connect_timeout_s=TIMEOUT_S) as old:
-            old.work(mailbox, handler, **RECOMMENDED)
+            old.work(mailbox, handler)
             try:
                 until(is_idle)
             finally:
