@@ -71,7 +71,7 @@ class ChatTasks:
 
     async def _unfinished(self, conversation: str) -> list[TaskInfo]:
         """The unfinished turns, newest first."""
-        # The serial key saves a scan. Older brokers ignore it, and select by the context id.
+        # The serial key saves a scan.
         query = ListTasksRequest(
             mailbox=self._mailbox, states=state_names(UNFINISHED), context_id=conversation, serial_key=conversation
         )
@@ -144,10 +144,6 @@ class ChatTasks:
                 question=question,
                 on_behalf_of=recorded_name(user),
             )
-            return
-        # Below feature level 5, an answer can't name its user.
-        if user:
-            await self.answer(id, question, decision)
 
     async def decision_on(self, asked: SubtaskQuestionEvent) -> Decision | None:
         """Reads from a sub-task's events how its closed question was answered; None if they can't be read."""

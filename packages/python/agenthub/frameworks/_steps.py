@@ -3,12 +3,6 @@
 from agenthub._workers.steps.scope import current_scope
 
 
-def can_wait() -> bool:
-    """In a journal of release 0.3.0, only the handler itself can wait, and no step."""
-    scope = current_scope.get()
-    return scope is None or scope.shared.recorder.is_ordered
-
-
 def is_muted() -> bool:
     """Whether readers already have what the running step emits now."""
     scope = current_scope.get()

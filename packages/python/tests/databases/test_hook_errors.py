@@ -1,4 +1,4 @@
-"""With `hook_errors="final"`, an unavailable database is no refusal."""
+"""An unavailable database is no refusal of a hook."""
 
 import contextlib
 import errno
@@ -8,7 +8,7 @@ import pytest
 import sqlalchemy
 from django import db
 
-from agenthub.frameworks._shared.hook_errors import may_be_refusal
+from agenthub.frameworks._shared.hook_errors import is_refusal
 
 
 @pytest.fixture(params=["psycopg", "sqlalchemy", "django"])
@@ -31,7 +31,7 @@ def execute(request):
 def test_a_lost_connection_is_retried_but_a_refused_query_is_final(execute, query, is_final):
     with pytest.raises((psycopg.Error, sqlalchemy.exc.DBAPIError, db.Error)) as caught:
         execute(query)
-    assert may_be_refusal(caught.value) == is_final
+    assert is_refusal(caught.value) == is_final
 
 
 @pytest.mark.parametrize(
@@ -46,4 +46,4 @@ def test_a_lost_connection_is_retried_but_a_refused_query_is_final(execute, quer
     ],
 )
 def test_the_errors_of_other_drivers(error, is_final):
-    assert may_be_refusal(error) == is_final
+    assert is_refusal(error) == is_final

@@ -11,7 +11,6 @@ from agenthub._workers.job import Job
 from agenthub.frameworks._shared.calling import Function, dispatch, resolved
 from agenthub.frameworks._shared.changes import invalid_response
 from agenthub.frameworks._shared.fingerprints import Bindings, input_of, subject_hash
-from agenthub.frameworks._shared.hook_errors import GuardStep
 from agenthub.frameworks._shared.identity import Identity, deps_budget
 from agenthub.frameworks._shared.numbering import DepsHashes
 from agenthub.frameworks._shared.options import Options
@@ -31,7 +30,7 @@ class AgentRun(Identity):
     `prompt` tells the run from others of the agent. With `step_errors`, the errors of steps are also `StepError`s.
     `input` is the part of the prompt that a deployment does not change: no instructions, model or tools.
     Among equal prompts, `deps` and the values to which the program's `functions` are bound decide.
-    `numbered_in_v1` says that the adapter of release 0.3.0 has already numbered its runs.
+    `is_always_numbered` says that the adapter's keys have the run's number in replay version 1 too.
     """
 
     def __init__(
@@ -46,7 +45,7 @@ class AgentRun(Identity):
         functions: Iterable[object] = (),
         key: str = "",
         step_errors: bool = False,
-        numbered_in_v1: bool = False,
+        is_always_numbered: bool = False,
     ) -> None:
         self.job, self.options, self._step_errors = job, options, step_errors
         state = self._shared_state = state_for(job, deps, options.state)
@@ -62,15 +61,14 @@ class AgentRun(Identity):
                 return hash_with(state.thorough_fingerprint())
             return hash_with("" if deps is whole else fingerprint_of([whole], ThoroughSnapshot))
 
-        sampled = hash_with(state.fingerprint if state else "")
-        hashes = DepsHashes(sampled, thorough_hash, run_of(job).defaults.samples_deps)
+        hashes = DepsHashes(hash_with(state.fingerprint if state else ""), thorough_hash)
         given = input_of(
             [prompt if input is None else input, state.subject if state else deps], functions, deps_budget(job)
         )
         prompt = [prompt, None if state else deps]
-        super().__init__(job, agent, prompt, hashes, given, key, numbered_in_v1=numbered_in_v1)
+        super().__init__(job, agent, prompt, hashes, given, key, is_always_numbered=is_always_numbered)
         self._scope = run_of(job).call_scope()
-        self._is_silent = not (options.output or current_block.get() or self.is_legacy)
+        self._is_silent = not (options.output or current_block.get())
         self._caller = state.delegate(self._scope.id) if state else None
         # The last response, and the steps that have succeeded since.
         self._turn: list[tuple[Kind, FrameworkStep]] = []
@@ -128,23 +126,17 @@ class AgentRun(Identity):
         key: str = "",
         *,
         is_permanent: IsPermanent = None,
-        is_guard: bool = False,
-        released: bool = False,
+        is_always_step: bool = False,
         functions: Sequence[object] = (),
         hook: Function | None = None,
     ) -> Any:
-        """A callback that may decide differently next time. `released` says that release 0.3.0 had this step.
+        """A callback that may decide differently next time. In replay version 1, it is a step only with `is_always_step`.
 
         A later run calls the `hook` if it lacks the step's changes in undeclared deps or in the closures of `functions`.
-        With `is_guard`, the step warns if it passes after a possible refusal.
         """
-        if self.is_legacy and not released:
+        if self.began_in_version_1 and not is_always_step:
             return dispatch(resolved(function()))
-        return dispatch(
-            self._record(
-                "decision", name, function, key, is_permanent, functions=functions, hook=hook, is_guard=is_guard
-            )
-        )
+        return dispatch(self._record("decision", name, function, key, is_permanent, functions=functions, hook=hook))
 
     def step(
         self,
@@ -153,11 +145,10 @@ class AgentRun(Identity):
         key: str = "",
         *,
         is_permanent: IsPermanent = None,
-        is_guard: bool = False,
         retry: bool | None = None,
     ) -> Any:
         """A step that does not depend on the last response."""
-        return dispatch(self._record("other", name, function, key, is_permanent, retry, is_guard=is_guard))
+        return dispatch(self._record("other", name, function, key, is_permanent, retry))
 
     def check_rejection(self, *, is_new: bool = False) -> None:
         """Holds the task or warns if an earlier run has gone past the last response, which this run rejects.
@@ -194,7 +185,7 @@ class AgentRun(Identity):
             self._scope.prepare()
             for kind, step in turn:
                 if kind != "other":
-                    earlier = run.journal.rejections.get(step.id, 0) if run.defaults.counts_rejections else 0
+                    earlier = run.journal.rejections.get(step.id, 0)
                     self._scope.failures.add(
                         Failure("step", step.id, error, step.name, was_handled=was_handled, earlier_rejections=earlier)
                     )
@@ -211,7 +202,7 @@ class AgentRun(Identity):
     def _calls_after_response(self, *, was_accepted: bool = False) -> set[str]:
         """The calls that an earlier run has made after the last response, and that this run has not reached."""
         run, turn = run_of(self.job), {step.id: step for _, step in self._turn}
-        if self.is_legacy or not turn or (response := self._turn[0][1]).has_run:
+        if not turn or (response := self._turn[0][1]).has_run:
             return set()
         with run.lock:
             # The calls after an error that has ended the earlier run say nothing about the response.
@@ -245,7 +236,6 @@ class AgentRun(Identity):
         retry: bool | None = None,
         *,
         has_state: bool = True,
-        is_guard: bool = False,
         functions: Sequence[object] = (),
         hook: Function | None = None,
         note: Note | None = None,
@@ -253,18 +243,12 @@ class AgentRun(Identity):
         is_model = kind == "model"
         step = FrameworkStep(self.job, name, function, key, is_model, self._step_errors, is_permanent, retry=retry)
         step.state = self._shared_state if has_state else None
-        step.functions = () if self.is_legacy else functions
+        step.functions = functions
         # Another call would repeat the changes of declared state.
         step.hook = None if step.state and step.state.has_declared_fields else hook
-        if note and not self.is_legacy:
+        if note:
             step.new_note = note.copy
-        if not is_guard:
-            return await self._call(kind, step)
-        guard = GuardStep(self.job, name, key, is_permanent)
-        step.is_permanent, step.new_note = guard.is_permanent, guard.note
-        value = await self._call(kind, step)
-        guard.passed()
-        return value
+        return await self._call(kind, step)
 
     async def _call(self, kind: Kind, step: FrameworkStep) -> Any:
         # A later run does not reach the steps inside a finished one.

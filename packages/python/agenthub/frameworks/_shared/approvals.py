@@ -21,7 +21,6 @@ from agenthub.frameworks._shared.refusals import run_of
 # The key with which the value of an `interrupt` passes the answerers of an approval to `run_turn`.
 ANSWERERS_KEY = "agenthub_answerers"
 
-# Not `anyOf`, which the console of release 0.3.0 can't show as a form.
 APPROVAL_SCHEMA: dict[str, Any] = {
     "type": ["boolean", "object"],
     "properties": {"approved": {"type": "boolean"}, "reason": {"type": "string"}},

@@ -14,8 +14,6 @@ REJECTED_RESPONSE = "the agent rejects a response that it has accepted before"
 async def report_change(job: Job, change: str, cure: str = TO_CONTINUE) -> None:
     """Holds the task and raises `Suspended`, or warns and returns. `cure` continues a held task."""
     run = run_of(job)
-    if not run.recorder.is_ordered:
-        return
     if not run.changes.holds():
         warn(job, "diverged", f'{change}; on_change="hold" stops such a task (see "Held tasks")')
         return

@@ -89,7 +89,7 @@ def attributes_of(error: BaseException) -> dict[str, Any]:
 
 
 def described(error: BaseException, value_bytes: int, causes: int = MAX_CAUSES) -> Description:
-    """Release 0.3.0 has written the members `class`, `args`, `attributes` and `members`."""
+    """A stored description may have only the members `class`, `args`, `attributes` and `members`."""
     own: Any = original_of(error)
     kind = next(each for each in type(own).__mro__ if DERIVED not in vars(each))
 

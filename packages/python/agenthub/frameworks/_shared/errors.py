@@ -12,10 +12,10 @@ from agenthub._steps.service_errors import diagnose
 from agenthub._tasks.step_errors import StepError, link_failure, step_error
 from agenthub._workers.job import Job
 from agenthub._workers.step_methods import adapter_step
-from agenthub._workers.steps.outcomes import FIELDS_BYTES, shortened
+from agenthub._workers.steps.outcomes import FIELDS_BYTES
 from agenthub.frameworks._shared.calling import resolved
 from agenthub.frameworks._shared.error_forms import also_step_error, described, original_of, rebuilt
-from agenthub.frameworks._shared.refusals import run_of, warn
+from agenthub.frameworks._shared.refusals import began_in_version_1, run_of, warn
 from agenthub.v1 import stream_pb2
 
 # The body of an HTTP error may be a web page.
@@ -23,8 +23,6 @@ VALUE_BYTES = 32 * 1024
 SHORT_VALUE_BYTES = 400
 PUBLIC_FIELDS_BYTES = 1024
 NOTE_BYTES = FIELDS_BYTES - PUBLIC_FIELDS_BYTES - 256
-# In replay version 1, an error has no fields. So the last line of its message describes it.
-LEGACY_TEXT_BYTES = 1000
 
 
 async def carrier_of(
@@ -34,13 +32,6 @@ async def carrier_of(
     run = run_of(job)
     carrier = step_error(run.scope().name, recorded)
     is_own = type(error) is not StepError
-    if not run.recorder.is_ordered:
-        if "state" in note:
-            warn(job, "unrecorded", f"replay version 1 can't keep the `state` of the failed step {carrier.step!r}")
-        if is_own and not step_errors:
-            description = json.dumps(described(error, SHORT_VALUE_BYTES, 0), ensure_ascii=False)
-            carrier.message = f"{shortened(carrier.message, LEGACY_TEXT_BYTES)}\n{description}"
-        return carrier
     carrier.fields = dict(each for each in carrier.fields.items() if 'headers"' not in json.dumps(each).lower())
     while len(json.dumps(carrier.fields)) > PUBLIC_FIELDS_BYTES:
         carrier.fields.popitem()
@@ -63,8 +54,9 @@ def take_note(job: Job, failure: StepError) -> Note:
     note: Note = failure.fields.pop(NOTE, {})
     if details := run.journal.steps.get(note.get("details", "")):
         return note | note_of(details)
+    # An error of replay version 1 has no fields. So the last line of its message describes it.
     text, _, line = failure.message.rpartition("\n")
-    if not run.recorder.is_ordered and line.startswith('{"class": '):
+    if not note and began_in_version_1(job) and line.startswith('{"class": '):
         with contextlib.suppress(ValueError):
             note["error"], failure.message = json.loads(line), text
     return note
@@ -82,7 +74,7 @@ def own_error(
         except (AttributeError, LookupError, TypeError, ValueError):
             advice = "define or import the class at the top of a module"
             warn(job, "unrecorded", f"a later run gets a StepError instead of a {failure.type}: {advice}")
-    elif error is None and step_errors and not run_of(job).recorder.is_ordered:
+    elif error is None and step_errors and began_in_version_1(job):
         error = failure.__cause__
     if error is None or type(error) is StepError:
         return failure

@@ -17,8 +17,8 @@ from agenthub.frameworks._shared.budgets import Budget
 from agenthub.frameworks._shared.calling import setting
 from agenthub.frameworks._shared.fingerprints import prompt_hash
 from agenthub.frameworks._shared.numbering import DepsHashes, Input, Numbering, Start, Swapped
-from agenthub.frameworks._shared.refusals import refuse, run_of, warn
-from agenthub.frameworks._shared.snapshots import ReleasedSnapshot, Snapshot, ThoroughSnapshot
+from agenthub.frameworks._shared.refusals import began_in_version_1, refuse, run_of, warn
+from agenthub.frameworks._shared.snapshots import Snapshot, ThoroughSnapshot, UnboundedSnapshot
 
 ADVICE = "start each run inside `with agenthub.frameworks.run_key(...)`"
 # A record also names other runs that have no record yet, because a crash may cut off their first steps.
@@ -57,7 +57,8 @@ class Series:
         self.numbering = Numbering(starts, {number: Input(*hashes) for number, *hashes in inputs})
         self.running: set[int] = set()
         self.has_overlapped = False
-        self.legacy_keys: defaultdict[str, UniqueKeys] = defaultdict(UniqueKeys)
+        self.shared_keys: defaultdict[str, UniqueKeys] = defaultdict(UniqueKeys)
+        """In replay version 1, the runs have no numbers, and so draw their keys from one sequence."""
 
 
 class ScopeRuns:
@@ -86,35 +87,41 @@ def notes_by_series(job: Job) -> dict[str, list[Note]]:
     return notes
 
 
-def has_released_hashes(job: Job) -> bool:
-    """Whether release 0.4.0 has begun the journal. It has hashed deps of any size, and has stored no `input`."""
+def has_unbounded_hashes(job: Job) -> bool:
+    """Whether the journal's hashes cover deps of any size. Its first note of `runs` then lacks `input`."""
     run = run_of(job)
-    if "has_released_hashes" not in vars(run):
+    if "has_unbounded_hashes" not in vars(run):
         notes = map(note_of, run.journal.steps.copy().values())
-        vars(run)["has_released_hashes"] = next(("input" not in each for each in notes if "runs" in each), False)
-    return bool(vars(run)["has_released_hashes"])
+        vars(run)["has_unbounded_hashes"] = next(("input" not in each for each in notes if "runs" in each), False)
+    return bool(vars(run)["has_unbounded_hashes"])
 
 
-def snapshot_types(job: Job) -> tuple[type[Snapshot], type[Snapshot]]:
-    """The type with which this run hashes what a hook changes, and the type that an earlier run may have used."""
-    thorough = ReleasedSnapshot if has_released_hashes(job) else ThoroughSnapshot
-    return (Snapshot, thorough) if run_of(job).defaults.samples_deps else (thorough, Snapshot)
+def recorded_snapshot_types(job: Job) -> tuple[type[Snapshot], type[Snapshot]]:
+    """The types with which a record may have hashed what a hook has changed. New records use `Snapshot`."""
+    return Snapshot, UnboundedSnapshot if has_unbounded_hashes(job) else ThoroughSnapshot
 
 
 def deps_budget(job: Job) -> Budget:
     """For what a run's deps say about its subject."""
-    return Budget() if has_released_hashes(job) else Budget(SUBJECT_VALUES)
+    return Budget() if has_unbounded_hashes(job) else Budget(SUBJECT_VALUES)
 
 
 class Identity:
-    """The keys of one run's steps. The first run of an agent has those of release 0.3.0."""
+    """The keys of one run's steps. Those of an agent's first run have no suffix."""
 
     def __init__(
-        self, job: Job, agent: str, prompt: object, deps: DepsHashes, input: Input, key: str, *, numbered_in_v1: bool
+        self,
+        job: Job,
+        agent: str,
+        prompt: object,
+        deps: DepsHashes,
+        input: Input,
+        key: str,
+        *,
+        is_always_numbered: bool,
     ) -> None:
         key, runs = joined_key(key), state_of(job, "", ScopeRuns)
-        self.is_legacy = not run_of(job).recorder.is_ordered
-        """Whether the journal has replay version 1."""
+        self.began_in_version_1 = began_in_version_1(job)
         self._name, self._lock = digest(agent, key)[:12], runs.lock
         hashed, self._input = prompt_hash(prompt), input
         subject = f"runs of the agent {agent!r}" if agent else "runs of agents without a name"
@@ -126,7 +133,7 @@ class Identity:
                 raise refuse(job, f"{subject} have started in another order than before: {ADVICE}") from None
             series.has_overlapped |= bool(series.running)
             series.running.add(number := self._start.number)
-        is_shared = self.is_legacy and not (numbered_in_v1 or key)
+        is_shared = self.began_in_version_1 and not (is_always_numbered or key)
         if series.has_overlapped and is_shared:
             raise refuse(job, f"two {subject} run at the same time in a journal of replay version 1: {ADVICE}")
         if series.has_overlapped and series.numbering.has_guessed:
@@ -137,9 +144,9 @@ class Identity:
             advice = f"read what decides about the runs and their prompts in a step, or {ADVICE}"
             warn(job, "changed", f"one of the {subject} gets the steps of a run with another prompt or deps: {advice}")
         self.suffix = (key and f"@{key}") + ("" if is_shared or number == 1 else f"#{number}")
-        self._keys = series.legacy_keys if is_shared else defaultdict[str, UniqueKeys](UniqueKeys)
+        self._keys = series.shared_keys if is_shared else defaultdict[str, UniqueKeys](UniqueKeys)
         self._counts: Counter[str] = Counter()
-        self._is_stored = self.is_legacy
+        self._is_stored = False
 
     def counted_key(self, name: str) -> str:
         """The key for the next of the run's steps with this name, which must follow each other."""

@@ -33,11 +33,10 @@ class Input(NamedTuple):
 
 
 class DepsHashes(NamedTuple):
-    """The two hashes that a `Start` may have. They differ only for large deps."""
+    """The two hashes that a `Start` may have. They differ only for large deps. A new `Start` gets the sampled one."""
 
     sampled: str
     thorough: Callable[[], str]
-    prefers_sample: bool
 
 
 class Swapped(Exception):
@@ -48,7 +47,7 @@ class Numbering:
     """The runs of one agent in one scope. A prompt may contain the time, so an unknown one goes by the order."""
 
     def __init__(self, recorded: Iterable[Start] = (), inputs: Mapping[int, Input] | None = None) -> None:
-        """`inputs` are by number. Release 0.4.0 has stored none."""
+        """`inputs` are by number. A journal may have starts without them."""
         self._inputs = inputs or {}
         self._recorded = {each.number: each for each in recorded}
         self._by_prompt: defaultdict[str, list[Start]] = defaultdict(list)
@@ -62,11 +61,11 @@ class Numbering:
         """Whether a run has taken a number that was recorded for another prompt, or for other deps."""
 
     def hash_for(self, prompt: str, deps: DepsHashes) -> str:
-        """The hash that an earlier run has recorded, or else the preferred one."""
+        """The hash that an earlier run has recorded, or else the sampled one."""
         recorded = {each.deps for each in self._by_prompt.get(prompt, [])}
         if recorded - {deps.sampled} and (thorough := deps.thorough()) in recorded:
             return thorough
-        return deps.sampled if deps.prefers_sample or deps.sampled in recorded else deps.thorough()
+        return deps.sampled
 
     def start(self, prompt: str, deps: str, input: Input | None = None) -> Start:
         """Raises Swapped."""

@@ -1,14 +1,13 @@
 """The options that all adapters have."""
 
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, SupportsFloat
 
 from agenthub._base.arguments import InvalidArgument, invalid
 from agenthub._base.errors import StepMisuse
 from agenthub._steps.answerers import checked_answerers
-from agenthub._steps.handler_options import HookErrors
 from agenthub._tasks.cost import MAX_COST
 from agenthub._workers.current import current_job
 from agenthub.frameworks._shared.approvers import AnswerersOption
@@ -31,7 +30,6 @@ class ModelUsage:
 
 
 StateOption = bool | Collection[str] | None
-HookErrorsOption = HookErrors | None
 CostFunction = Callable[[str, ModelUsage], SupportsFloat]
 
 
@@ -45,7 +43,6 @@ class Options:
     answerers: AnswerersOption = None
     output: OutputMode | None = None
     stream: StreamOption = None
-    hook_errors: HookErrorsOption = None
 
     def __post_init__(self) -> None:
         state, seconds = self.state, self.stall_timeout_s
@@ -58,10 +55,10 @@ class Options:
             raise invalid("stall_timeout_s", "a positive number of seconds, or None", seconds)
         if self.output is not None:
             check_output(self.output)
+        if isinstance(self.stream, bool):
+            raise InvalidArgument(f"`stream={self.stream}` was removed, because it is the default; remove the argument")
         if self.stream not in (None, "always", "auto"):
             raise invalid("stream", '"always" or "auto"', self.stream)
-        if self.hook_errors not in (None, "inferred", "final"):
-            raise invalid("hook_errors", '"inferred" or "final"', self.hook_errors)
         if self.answerers is not None and not callable(self.answerers):
             try:
                 checked_answerers(self.answerers)
@@ -77,7 +74,6 @@ class Options:
             stall_timeout_s=timed.stall_timeout_s,
             answerers=self.answerers or outer.answerers,
             stream=self.stream or outer.stream,
-            hook_errors=self.hook_errors or outer.hook_errors,
         )
 
     def report_usage(self, model: str, usage: ModelUsage) -> None:
@@ -86,7 +82,7 @@ class Options:
         try:
             cost = whole_cost(self.cost(model, usage) if self.cost else usage.input_tokens + usage.output_tokens)
         except Exception as error:
-            # Release 0.4.0 has not called the function for a response without usage, so the function may rely on `raw`.
+            # The function may rely on `raw`, which a response without usage lacks.
             if usage != ModelUsage(0, 0):
                 raise refuse(job, f"the function `cost` has failed for the model {model!r}: {error!r}") from error
             cost = 0
@@ -95,6 +91,14 @@ class Options:
             advice = "make the provider report usage, or return an estimate from the option `cost`"
             warn(job, "unrecorded", f"{problem}: {advice}")
         job.report_cost(cost)
+
+
+def check_removed(arguments: Mapping[str, object], function: str = "") -> None:
+    """Raises TypeError for `hook_errors`. With the name of a `function`, also for any other argument."""
+    if "hook_errors" in arguments:
+        raise TypeError('`hook_errors` was removed, because "final" is now the only behaviour; remove the argument')
+    if function and arguments:
+        raise TypeError(f"{function}() got an unexpected keyword argument {next(iter(arguments))!r}")
 
 
 def whole_cost(cost: object) -> int:

@@ -16,7 +16,7 @@ from agenthub.chat._output import emit_part
 from agenthub.chat._request import TURN_ID
 from agenthub.frameworks._shared.calling import setting
 from agenthub.frameworks._shared.parts import Blocks, Chunk
-from agenthub.frameworks._shared.refusals import run_of, warn
+from agenthub.frameworks._shared.refusals import began_in_version_1, run_of, warn
 
 OutputMode = Literal["text", "parts", "none"]
 StreamOption = Literal["always", "auto"] | None
@@ -63,8 +63,8 @@ class Output:
         self.chosen: OutputMode | None = option
         """What the program has asked for."""
         mode = option or "none"
-        # Release 0.3.0 may have recorded the first steps, or may run the next ones.
-        self.mode: OutputMode = "text" if mode == "parts" and not run_of(job).recorder.is_ordered else mode
+        # The recorded steps of replay version 1 have only text.
+        self.mode: OutputMode = "text" if mode == "parts" and began_in_version_1(job) else mode
 
     @property
     def has_text(self) -> bool:

@@ -13,6 +13,11 @@ def run_of(job: Job) -> Run:
     return job._open_run()  # noqa: SLF001 - not public, so not a method.
 
 
+def began_in_version_1(job: Job) -> bool:
+    """Such a journal has other names and keys for some steps, and no steps for most hooks. All its runs keep those."""
+    return run_of(job).recorder.began_in_version_1
+
+
 def refuse(job: Job, message: str) -> StepMisuse:
     """Returns an error that fails the task even if the program or the framework catches it."""
     return run_of(job).fail(message)

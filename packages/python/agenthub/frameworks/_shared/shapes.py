@@ -96,7 +96,7 @@ def is_of_runtime(module: str) -> bool:
 
 @functools.cache
 def is_of_program(module: str) -> bool:
-    """The rule of release 0.4.0, on which stored hashes and programs with `state=True` depend. Don't add uses.
+    """Stored hashes and programs with `state=True` depend on this rule. Don't add uses.
 
     A program may be installed like a library, but only the program imports the SDK.
     """

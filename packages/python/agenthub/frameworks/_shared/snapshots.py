@@ -144,13 +144,13 @@ class Snapshot(Dumper):
 
 
 class ThoroughSnapshot(Snapshot):
-    """Reads 16 MB of a field instead of 1 MB. Up to that size, its hashes are those of release 0.4.0."""
+    """Reads 16 MB of a field instead of 1 MB. Only for the comparison with hashes that a journal has."""
 
     budget_factor = 16
 
 
-class ReleasedSnapshot(Snapshot):
-    """Reads all texts and buffers, as release 0.4.0 has done for its fingerprints."""
+class UnboundedSnapshot(Snapshot):
+    """Reads all texts and buffers. Only for a journal with such hashes."""
 
     has_budget = False
 

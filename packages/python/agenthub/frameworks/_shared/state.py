@@ -11,21 +11,21 @@ from agenthub._steps.notes import Note
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared.budgets import Budget
 from agenthub.frameworks._shared.fingerprints import amounts_of, subject_of
-from agenthub.frameworks._shared.identity import deps_budget, has_released_hashes
+from agenthub.frameworks._shared.identity import deps_budget, has_unbounded_hashes
 from agenthub.frameworks._shared.options import StateOption
 from agenthub.frameworks._shared.plain_objects import is_readable, parts_in
 from agenthub.frameworks._shared.refusals import refuse, run_of, warn
 from agenthub.frameworks._shared.snapshots import (
     UNDECLARED_PARTS,
     WHOLE,
-    ReleasedSnapshot,
     Snapshot,
     ThoroughSnapshot,
+    UnboundedSnapshot,
     apply_changes,
     fields_of,
 )
 from agenthub.frameworks._shared.state_snapshots import Declaration, StateSnapshot
-from agenthub.frameworks._shared.stored_fields import StoredFields, uses_patches
+from agenthub.frameworks._shared.stored_fields import StoredFields
 
 # How many parts of a field are compared if only a warning depends on them.
 WARNING_PARTS = 250
@@ -62,14 +62,12 @@ class State:
         self._epoch, self._count = run_of(job).delivery.task.continuation.journal.event_count, itertools.count()
         self._versions: dict[str, list[int]] = {}
         # What a later run will have when it applies the next changes.
-        self._base = (ReleasedSnapshot if has_released_hashes(job) else Snapshot)(root, self._declared.covers)
+        self._base = (UnboundedSnapshot if has_unbounded_hashes(job) else Snapshot)(root, self._declared.covers)
         self.fingerprint = digest(*self._base.texts.values())[:8]
         """Tells runs with equal prompts apart."""
         fields = self._base.fields_of(root)
         self.subject = subject_of(fields, deps_budget(job)) + amounts_of(fields, deps_budget(job))
-        self._thorough = self.fingerprint if has_released_hashes(job) else ""
-        if not (self._thorough or run_of(job).defaults.samples_deps):
-            self._thorough = fingerprint_of(root, ThoroughSnapshot)
+        self._thorough = self.fingerprint if has_unbounded_hashes(job) else ""
 
     def thorough_fingerprint(self) -> str:
         """Like `fingerprint`, but reads more of large deps. Both describe the deps before the first change."""
@@ -159,10 +157,9 @@ class State:
             self._base, version = now, [self._epoch, next(self._count)]
             self._versions |= dict.fromkeys(names, version)
             writer.version, writer.values = version, changes["values"]
-            if uses_patches(run_of(self._job), writer.values):
-                changes["values"] = {
-                    name: self._stored.compact(step_id, name, value) for name, value in writer.values.items()
-                }
+            changes["values"] = {
+                name: self._stored.compact(step_id, name, each) for name, each in writer.values.items()
+            }
             beside = {each.id: each.name for each in writer.beside if each.may_have_changed and not each.delegations}
             return {"state": changes | {"beside": beside}, "version": version}
 

@@ -12,28 +12,13 @@ from agenthub._base.digests import digest
 from agenthub._steps.ids import scope_of, with_outer_ids
 from agenthub._steps.journal import RecordedStep
 from agenthub._steps.notes import note_of
-from agenthub._workers.steps.run import Run
 from agenthub.frameworks._shared.patches import patch_of, patched
 from agenthub.frameworks._shared.values import TAG
 
-# Release 0.4.0 takes this tag for an unknown class, and fails the task.
 PATCH = "state-patch"
 MIN_SAVED_BYTES = 1024
 # Concurrent steps have an older base than the latest value.
 KEPT_VALUES = 8
-# A tenth of the default `limits.journalBytes`.
-MAX_UNPATCHED_BYTES = 32 * 1024 * 1024
-
-
-def uses_patches(run: Run, values: dict[str, Any]) -> bool:
-    """Called once for the values of each step. Without the recommended defaults, patches only prevent a full journal."""
-    if not (run.recorder.is_ordered and run.link.has_hold_level):
-        return False
-    if run.defaults.patches_state:
-        return True
-    size: int = vars(run).get("unpatched_bytes") or sum(len(each.result) for each in run.journal.steps.copy().values())
-    vars(run)["unpatched_bytes"] = size = size + len(json.dumps(values))
-    return size > MAX_UNPATCHED_BYTES
 
 
 class StoredFields:

@@ -20,7 +20,7 @@ from langgraph.graph.state import CompiledStateGraph
 
 from agenthub._workers.current import running_job
 from agenthub.frameworks._shared.approvers import AnswerersOption
-from agenthub.frameworks._shared.options import DEFAULT_STALL_TIMEOUT_S, CostFunction, HookErrorsOption, StateOption
+from agenthub.frameworks._shared.options import DEFAULT_STALL_TIMEOUT_S, CostFunction, StateOption, check_removed
 from agenthub.frameworks._shared.output import OutputMode, StreamOption
 from agenthub.frameworks._shared.refusals import refuse
 from agenthub.frameworks.langchain import durable
@@ -44,14 +44,14 @@ def create_deep_agent(
     answerers: AnswerersOption = None,
     output: OutputMode | None = None,
     stream: StreamOption = None,
-    hook_errors: HookErrorsOption = None,
     **arguments: Any,
 ) -> CompiledStateGraph[Any, Any, Any, Any]:
     """Like the function of Deep Agents. In a handler, the agent and its sub-agents record their calls as steps.
 
     Their files, summaries and memory survive a crash, and `interrupt_on` asks through `Job.ask`. The options from
-    `types` to `hook_errors` are those of `agenthub.frameworks.langchain.durable`.
+    `types` to `stream` are those of `agenthub.frameworks.langchain.durable`.
     """
+    check_removed(arguments)
     model = deepagents.graph.get_default_model() if model is None else model
     adapt = partial(
         durable,
@@ -61,7 +61,6 @@ def create_deep_agent(
         stall_timeout_s=stall_timeout_s,
         answerers=answerers,
         stream=stream,
-        hook_errors=hook_errors,
     )
     backend, given = arguments.pop("backend", None) or StateBackend(), list(arguments.get("middleware") or ())
     if (sources := arguments.get("memory")) is not None:

@@ -5,6 +5,7 @@ from agenthub.frameworks._shared.versions import require_versions
 require_versions("langchain")
 
 from collections.abc import Iterable
+from typing import Never
 
 from langchain.agents.middleware import HumanInTheLoopMiddleware
 
@@ -12,9 +13,9 @@ from agenthub.frameworks._shared.approvers import AnswerersOption
 from agenthub.frameworks._shared.options import (
     DEFAULT_STALL_TIMEOUT_S,
     CostFunction,
-    HookErrorsOption,
     Options,
     StateOption,
+    check_removed,
 )
 from agenthub.frameworks._shared.output import OutputMode, StreamOption
 from agenthub.frameworks.langchain._adapting import adapted, has_own_model_hook
@@ -37,7 +38,7 @@ def durable(
     answerers: AnswerersOption = None,
     output: OutputMode | None = None,
     stream: StreamOption = None,
-    hook_errors: HookErrorsOption = None,
+    **removed: Never,
 ) -> list[Middleware]:
     """The `middleware` for `create_agent`, with which an agent in a handler records its model and tool calls as steps.
 
@@ -54,12 +55,12 @@ def durable(
     `output` says what the agent emits: "text", "parts" for a chat page, or by default "none". An agent that emits calls
     its model with streaming, but with `stream="auto"` only for a chat.
 
-    With `hook_errors="final"`, only the transient errors of hooks are retried. With "inferred", so are those from other
-    modules. The handler's `defaults` select the default.
+    The error of a hook fails the task, unless it is transient.
     """
+    check_removed(removed, "durable")
     given = list(middleware)
     settings = Settings(
-        Options(state, cost, stall_timeout_s, answerers, output, stream, hook_errors),
+        Options(state, cost, stall_timeout_s, answerers, output, stream),
         tuple(types),
         any(map(has_own_model_hook, given)),
         Transformers(factory for each in given for factory in getattr(each, "transformers", ())),

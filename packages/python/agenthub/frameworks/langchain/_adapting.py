@@ -31,7 +31,7 @@ def adapted(middleware: Middleware, settings: Settings) -> Middleware:
     """A copy whose hooks call those of the original, so that the original keeps its own state."""
     recorded = {form: hook for name in NODE_HOOKS for form, hook in recorded_hooks(middleware, name, settings).items()}
     hooks = {name: getattr(middleware, name) for name in HOOKS} | recorded
-    hooks |= keeping_commands(middleware, settings) | watching_tool_hooks(middleware, settings)
+    hooks |= keeping_commands(middleware, settings) | watching_tool_hooks(middleware)
     if isinstance(middleware, HumanInTheLoopMiddleware):
         hooks |= without_interrupts(middleware)
     clone, kind = copy.copy(middleware), type(middleware)
@@ -58,9 +58,9 @@ def warning_of_changes(middleware: Middleware) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def judging_errors(middleware: Middleware, settings: Settings, handler: Hook) -> Iterator[Hook]:
+def judging_errors(middleware: Middleware, handler: Hook) -> Iterator[Hook]:
     """Gives the handler for a `wrap_*` hook. An error is the hook's own unless its last call of the handler has failed."""
-    if not (job := running_job()) or is_built_in(middleware):
+    if not running_job() or is_built_in(middleware):
         yield handler
         return
     is_own = True
@@ -76,17 +76,17 @@ def judging_errors(middleware: Middleware, settings: Settings, handler: Hook) ->
         yield lambda request: dispatch(call(request))
     except Exception as error:
         if is_own:
-            judge_error(job, settings, middleware.name, error, lambda *_: False)
+            judge_error(error)
         raise
 
 
-def watching_tool_hooks(middleware: Middleware, settings: Settings) -> dict[str, Hook]:
+def watching_tool_hooks(middleware: Middleware) -> dict[str, Hook]:
     def wrap_tool_call(request: ToolCallRequest, handler: Hook) -> Any:
-        with warning_of_changes(middleware), judging_errors(middleware, settings, handler) as inner:
+        with warning_of_changes(middleware), judging_errors(middleware, handler) as inner:
             return middleware.wrap_tool_call(request, inner)
 
     async def awrap_tool_call(request: ToolCallRequest, handler: Hook) -> Any:
-        with warning_of_changes(middleware), judging_errors(middleware, settings, handler) as inner:
+        with warning_of_changes(middleware), judging_errors(middleware, handler) as inner:
             return await middleware.awrap_tool_call(request, inner)
 
     return {"wrap_tool_call": wrap_tool_call, "awrap_tool_call": awrap_tool_call}
@@ -116,14 +116,14 @@ def keeping_commands(middleware: Middleware, settings: Settings) -> dict[str, Ho
 
     def wrap_model_call(request: ModelRequest[Any], handler: Hook) -> Any:
         def inside_step(own: ModelRequest[Any]) -> Any:
-            with warning_of_changes(middleware), judging_errors(middleware, settings, handler) as inner:
+            with warning_of_changes(middleware), judging_errors(middleware, handler) as inner:
                 return kept(middleware.wrap_model_call(own, restarting(inner)))
 
         return steps.wrap_model_call(request, inside_step)
 
     async def awrap_model_call(request: ModelRequest[Any], handler: Hook) -> Any:
         async def inside_step(own: ModelRequest[Any]) -> Any:
-            with warning_of_changes(middleware), judging_errors(middleware, settings, handler) as inner:
+            with warning_of_changes(middleware), judging_errors(middleware, handler) as inner:
                 return kept(await middleware.awrap_model_call(own, restarting(inner)))
 
         return await steps.awrap_model_call(request, inside_step)

@@ -18,7 +18,7 @@ from agenthub.frameworks._shared.budgets import Budget
 from agenthub.frameworks._shared.calling import dispatch, resolved
 from agenthub.frameworks._shared.fingerprints import subject_of
 from agenthub.frameworks._shared.options import Options
-from agenthub.frameworks._shared.refusals import refuse, run_of
+from agenthub.frameworks._shared.refusals import began_in_version_1, refuse
 from agenthub.frameworks.langchain._effects import Effects
 from agenthub.frameworks.langchain._errors import NO_INTERRUPTS, Signal, recording_subtasks, wrapping_signals
 from agenthub.frameworks.langchain._invocations import current_invocation, warn_of_bare_calls, warn_of_missing_events
@@ -58,10 +58,10 @@ class Call(Listener):
             )
         self.is_in_turn, self.output_in_turn = is_in_turn(), "none"
         self.settings, self.node_task, self.invocation = settings, node_task(), current_invocation()
-        name, is_legacy = config.get("metadata", {}).get("lc_agent_name", ""), not run_of(job).recorder.is_ordered
+        name = config.get("metadata", {}).get("lc_agent_name", "")
         self._agent, self._values, self._fingerprint = name or "", state, fingerprint
-        # Release 0.3.0 has appended "None" for a deep agent without a name.
-        self.suffix = f":{name}" if name else "None" if name is None and is_legacy else ""
+        # In replay version 1, the steps of a deep agent without a name end with "None".
+        self.suffix = f":{name}" if name else "None" if name is None and began_in_version_1(job) else ""
         """What the names or keys of the agent's steps end with."""
         self.tool_key = ""
         self.has_asked = False
@@ -73,7 +73,7 @@ class Call(Listener):
         self.has_run = False
         self.is_shown = False
         """Whether the step of a model emits the response."""
-        self.results = Results(settings.types, state["messages"], is_legacy=is_legacy)
+        self.results = Results(settings.types, state["messages"])
         self.effects = Effects(job, state, self.results)
 
     @property

@@ -50,7 +50,6 @@ class Effects:
             warn(self._job, "unrecorded", f"later runs lack {kind} of a step that can't be stored: use plain data")
 
     def added_to(self, result: Any) -> Any:
-        """An object keeps its members, so that release 0.3.0 can read it."""
         effects = self._stored | ({"files": files} if (files := changed_files(self._values)) else {})
         if not effects:
             return result

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from langgraph.errors import GraphBubbleUp
 
 from agenthub._tasks.failures import chain_of
+from agenthub.frameworks._shared.hook_errors import is_refusal
 from agenthub.frameworks._shared.refusals import is_signal, needs_higher_budget
 
 # By name, because some belong to optional packages. Each attempt would get a whole limit, or a new decision.
@@ -18,7 +19,6 @@ FINAL_ERRORS = {
     "PIIDetectionError",
     "ToolCallLimitExceededError",
 }
-FRAMEWORKS = "agenthub", "langchain", "langchain_core", "deepagents"
 NO_INTERRUPTS = (
     "nobody can answer the agent's `interrupt`: pass HumanInTheLoopMiddleware through `durable`; for `interrupt_on`, "
     "import `create_deep_agent` from agenthub.frameworks.deepagents; or else add a checkpointer, and use `run_turn`"
@@ -29,11 +29,8 @@ def is_final(error: BaseException) -> bool:
     return any(each.__name__ in FINAL_ERRORS for each in type(error).__mro__)
 
 
-def is_from_hook(error: Exception, modules: list[str]) -> bool:
-    """For `hook_errors="inferred"`: whether a hook's own module has raised the error, and not a client that it calls."""
-    if any(isinstance(each, OSError) and not isinstance(each, PermissionError) for each in (error, error.__context__)):
-        return False
-    return next((each for each in modules if each.partition(".")[0] not in FRAMEWORKS), None) == modules[-1]
+def is_final_in_hook(error: Exception) -> bool:
+    return is_final(error) or is_refusal(error)
 
 
 class Signal(BaseException):

@@ -10,10 +10,9 @@ from agenthub._tasks.failures import mark_permanent
 from agenthub._workers.current import running_job
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared.calling import resolved
-from agenthub.frameworks._shared.hook_errors import is_refusal, may_be_refusal, warn_of_retried_hook
 from agenthub.frameworks.langchain._calls import Call, Hook, Settings, blocking, is_in_turn
 from agenthub.frameworks.langchain._decisions import decided
-from agenthub.frameworks.langchain._errors import is_final, is_from_hook
+from agenthub.frameworks.langchain._errors import is_final_in_hook
 from agenthub.frameworks.langchain._listener import current_listener
 from agenthub.frameworks.langchain._middleware import Middleware
 
@@ -50,14 +49,10 @@ def recorded_hooks(middleware: Middleware, name: str, settings: Settings) -> dic
     return {name: in_thread, f"a{name}": on_loop}
 
 
-def judge_error(job: Job, settings: Settings, name: str, error: Exception, is_own: Hook) -> None:
-    """For a hook without a step of its own. No record would show that it passes later, so this warns at once."""
-    if isinstance(error, GraphBubbleUp) or not (listener := current_listener.get()):
-        return
-    if is_final(error) or is_refusal(job, settings.options.hook_errors or listener.options.hook_errors, is_own, error):
+def judge_error(error: Exception) -> None:
+    """For a hook without a step of its own."""
+    if current_listener.get() and not isinstance(error, GraphBubbleUp) and is_final_in_hook(error):
         mark_permanent(error)
-    elif may_be_refusal(error):
-        warn_of_retried_hook(job, name)
 
 
 async def hook_step(
@@ -68,7 +63,7 @@ async def hook_step(
         try:
             return await resolved(hook(state, **injected))
         except Exception as error:
-            judge_error(job, settings, f"{name}:{middleware.name}", error, is_from_hook)
+            judge_error(error)
             raise
     call = Call(job, state, settings, middleware.name)
     call.functions = [getattr(hook, "__func__", hook)]
@@ -78,6 +73,6 @@ async def hook_step(
     if isinstance(middleware, SummarizationMiddleware) and name == "before_model":
         step = f"summary{call.suffix}"
         return await call.step(call.run.model, step, function, call.run.counted_key(step))
-    if call.run.is_legacy:
+    if call.run.began_in_version_1:
         return await resolved(function())
     return await decided(call, f"{name}:{middleware.name}{call.suffix}", middleware, function, state)

@@ -55,7 +55,7 @@ class Invocation:
     model_key: str = ""
     """The key of the next step of the model, after the first one."""
     routes_refusals: bool = False
-    """Whether the step of the last response has noted that its release does not end the agent at a refusal."""
+    """Whether the step of the last response has noted that a refusal does not end the agent."""
 
     def expect(self, messages: Sequence[BaseMessage], suffix: str) -> None:
         """Gives keys to the tool calls of a response in their order, because the calls begin in any order."""

@@ -25,7 +25,7 @@ from agenthub.frameworks._shared.refusals import refuse, run_of
 from agenthub.frameworks._shared.stalls import watched
 from agenthub.frameworks._shared.steps import is_recorded, next_step_id, recorded_step
 from agenthub.frameworks.langchain._calls import Call, Hook, Settings, is_in_turn, open_call
-from agenthub.frameworks.langchain._errors import FRAMEWORKS, is_final, wrapping_signals
+from agenthub.frameworks.langchain._errors import is_final, wrapping_signals
 from agenthub.frameworks.langchain._listener import Listener, current_listener
 from agenthub.frameworks.langchain._new_fields import add_defaults
 from agenthub.frameworks.langchain._parts import HIDDEN_CALLS, reasoning_of
@@ -33,6 +33,7 @@ from agenthub.frameworks.langchain._restarts import can_discard_output, discard_
 from agenthub.frameworks.langchain._showing import Showing
 from agenthub.frameworks.langchain._transforms import CHANGED
 
+FRAMEWORKS = "agenthub", "langchain", "langchain_core", "deepagents"
 # Keeps a response while the run restarts.
 KEPT_STEP = "kept-response"
 # Marks the only kind of stream to which a graph applies its transformers.

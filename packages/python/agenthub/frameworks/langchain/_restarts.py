@@ -6,8 +6,7 @@ from agenthub.frameworks._shared.refusals import run_of
 
 
 def can_discard_output(job: Job) -> bool:
-    run = run_of(job)
-    return run.recorder.is_ordered and run.scope().chunk_count > 0
+    return run_of(job).scope().chunk_count > 0
 
 
 async def discard_output(job: Job) -> None:

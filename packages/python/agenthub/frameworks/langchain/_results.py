@@ -44,9 +44,7 @@ class ListingLoader(Loader):
 class Results:
     """`types` are the user's classes. `history` has the agent's messages when the step begins."""
 
-    def __init__(self, types: Iterable[type], history: Sequence[BaseMessage], *, is_legacy: bool = False) -> None:
-        self.is_legacy = is_legacy
-        """Whether release 0.3.0 must be able to read the results."""
+    def __init__(self, types: Iterable[type], history: Sequence[BaseMessage]) -> None:
         self._types = {kind.__qualname__: kind for kind in types}
         self._serializer = JsonPlusSerializer(allowed_msgpack_modules=list(self._types.values()))
         self._ids = [message.id for message in history]
@@ -65,10 +63,9 @@ class Results:
         """Raises TypeError for a value that LangGraph can't store either."""
         if value is None or type(value) in (bool, int, str) or (type(value) is float and math.isfinite(value)):
             return value
-        if type(value) is list or (self.is_legacy and isinstance(value, list)):
+        if type(value) is list:
             return [self.dump(item) for item in value]
-        is_dict = type(value) is dict or (self.is_legacy and isinstance(value, dict))
-        if is_dict and all(type(key) is str and key != TAG for key in value):
+        if type(value) is dict and all(type(key) is str and key != TAG for key in value):
             return {key: self.dump(item) for key, item in value.items()}
         if type(value) is tuple:
             return {TAG: "tuple", "value": self.dump(list(value))}
@@ -78,24 +75,18 @@ class Results:
             return self._dump_response(value)
         if type(value) in CONTAINERS.values():
             return {TAG: type(value).__name__, "value": self.dump(fields_of(value))}
-        exact = {}
         with contextlib.suppress(TypeError):
             exact = {TAG: "exact", "exact": self._dump_exactly(value)}
             self._loader.classes[class_id(type(value))] = type(value)
-        if exact and not self.is_legacy:
             return exact
-        stored = exact | self._serialized(value)
-        if (
-            stored[TAG] == "object"
-            and not self.is_legacy
-            and repr(validated(type(value), stored["value"])) != repr(value)
-        ):
+        stored = self._serialized(value)
+        if stored[TAG] == "object" and repr(validated(type(value), stored["value"])) != repr(value):
             problem = f"a {type(value).__name__} can be stored only as JSON, which changes it"
             warn(current_job(), "unrecorded", f"{problem}: return data without clients and excluded fields")
         return stored
 
     def _serialized(self, value: Any) -> dict[str, Any]:
-        """The form of release 0.3.0, and of values that only their own serializer or that of LangGraph can store."""
+        """The form of values that only their own serializer or that of LangGraph can store."""
         if type(value) is not Document and (isinstance(value, BaseModel) or dataclasses.is_dataclass(value)):
             with empty_rows():
                 fields = json.loads(encode(value, "value")[0])
@@ -144,7 +135,7 @@ class Results:
     def _dump_message(self, message: BaseMessage) -> dict[str, Any]:
         if id(message) in self._positions:
             return {TAG: "history", "position": self._positions[id(message)]}
-        fields = message.model_dump(exclude={"artifact"}) if self.is_legacy else dict(message)
+        fields = dict(message)
         # Without an id, the message would get another one in each run.
         fields["id"] = message.id or str(uuid.uuid4())
         if hasattr(message, "artifact"):

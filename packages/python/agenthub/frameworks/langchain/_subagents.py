@@ -9,6 +9,7 @@ from typing import Any
 from langchain.agents.middleware import ModelRequest, ToolCallRequest
 from langchain_core.language_models import BaseChatModel
 
+from agenthub.frameworks._shared.refusals import began_in_version_1
 from agenthub.frameworks.langchain._calls import Call, Hook, Settings, open_call
 from agenthub.frameworks.langchain._listener import current_listener
 from agenthub.frameworks.langchain._middleware import Middleware, ModelSteps, ToolSteps
@@ -36,9 +37,9 @@ class SubAgentSteps(Middleware):
 
 
 def parent_settings() -> Settings | None:
-    """In a journal of release 0.3.0, the tools of a sub-agent keep the idempotency key of the parent's tool."""
+    """In replay version 1, the tools of a sub-agent have no steps, and keep the idempotency key of the parent's tool."""
     call = current_listener.get()
-    if not isinstance(call, Call) or not call.tool_key or call.results.is_legacy or open_call():
+    if not isinstance(call, Call) or not call.tool_key or began_in_version_1(call.job) or open_call():
         return None
     # The parent's declaration of state covers only the parent's context.
     return Settings(replace(call.options, state=None, output=None), call.settings.types)

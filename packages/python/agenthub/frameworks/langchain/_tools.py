@@ -30,7 +30,6 @@ from agenthub.frameworks._shared.output import Output
 from agenthub.frameworks._shared.refusals import refuse
 from agenthub.frameworks._shared.stalls import watched
 from agenthub.frameworks._shared.steps import is_recorded, recorded_step
-from agenthub.frameworks._steps import can_wait
 from agenthub.frameworks.langchain._calls import Call, Hook, Settings, open_call
 from agenthub.frameworks.langchain._errors import is_final
 from agenthub.frameworks.langchain._invocations import Rules
@@ -72,7 +71,7 @@ async def refusal_of(call: Call, rules: Sequence[Rules], request: ToolCallReques
 
 
 def has_ended_at_refusal(call: Call) -> bool:
-    """Whether release 0.6.0 or an older one has ended the agent here, and has then suspended the task."""
+    """Whether an earlier run has ended the agent here, and has then suspended the task. Its response lacks `routes`."""
     if call.is_in_turn or call.invocation.routes_refusals or not is_catching_up(call.job):
         return False
     return not is_recorded(call.job, f"model{call.suffix}", call.invocation.model_key)
@@ -110,8 +109,6 @@ async def needs_approval(call: Call, all_rules: Sequence[Rules], request: ToolCa
         applying = [rule for rule in rules if not (when := rule.get("when")) or when(request)]
         if any(not {"approve", "reject"} <= set(rule["allowed_decisions"]) for rule in applying):
             raise refuse(job, f"the approval of {name!r} is yes or no: allow the decisions 'approve' and 'reject'")
-        if applying and call.outer and not call.is_in_turn and not can_wait():
-            raise refuse(job, f"an agent inside a tool can't ask for the approval of {name!r}: make it a sub-task")
         return bool(applying)
 
     # A question that the task has asked stays, even if its rule is gone. `run_turn` asks outside the step of the node.
@@ -125,7 +122,7 @@ async def needs_approval(call: Call, all_rules: Sequence[Rules], request: ToolCa
     has_step = is_recorded(job, step, call.tool_key) or (any(rule.get("when") for rule in rules) and not was_asked)
     if call.is_in_turn or not has_step:
         return was_asked or decide()
-    return bool(await resolved(call.run.decide(step, decide, call.tool_key, released=True)))
+    return bool(await resolved(call.run.decide(step, decide, call.tool_key, is_always_step=True)))
 
 
 async def ask(call: Call, tool: ToolCall) -> Approval:

@@ -11,7 +11,7 @@ import contextlib
 import dataclasses
 import itertools
 import urllib.parse
-from typing import Any
+from typing import Any, Never
 
 from langchain_core.messages import BaseMessage
 from langchain_core.runnables import RunnableConfig
@@ -27,9 +27,9 @@ from agenthub.frameworks._shared.fingerprints import without_instructions
 from agenthub.frameworks._shared.options import (
     DEFAULT_STALL_TIMEOUT_S,
     CostFunction,
-    HookErrorsOption,
     Options,
     StateOption,
+    check_removed,
 )
 from agenthub.frameworks._shared.output import OutputMode, StreamOption
 from agenthub.frameworks._shared.refusals import refuse
@@ -59,7 +59,7 @@ async def run_turn(
     answerers: AnswerersOption = None,
     output: OutputMode | None = None,
     stream: StreamOption = None,
-    hook_errors: HookErrorsOption = None,
+    **removed: Never,
 ) -> Any:
     """Runs a graph that has a checkpointer for the task of the current handler, and returns the graph's output.
 
@@ -71,10 +71,11 @@ async def run_turn(
 
     `answerers` says who may answer: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
     """
+    check_removed(removed, "run_turn")
     answerers = answerers_of(graph) if answerers is None else answerers
     output = marked_output(graph) if output is None else output
     job, config = current_job(), config or {}
-    options = Options(state, cost, stall_timeout_s, answerers, output, stream, hook_errors)
+    options = Options(state, cost, stall_timeout_s, answerers, output, stream)
     if graph.checkpointer in (None, False, True):
         raise refuse(job, "`run_turn` needs a graph with its own checkpointer, which all workers share")
     graphs: list[Any] = [graph, *dict(graph.get_subgraphs(recurse=True)).values()]
@@ -97,8 +98,8 @@ async def run_turn(
     with AgentRun(
         job, "run_turn", prompt, options, input=given, deps=context, functions=values, step_errors=True
     ) as run:
-        if run.is_legacy:
-            # Release 0.3.0 has allowed concurrent turns.
+        if run.began_in_version_1:
+            # Turns may be concurrent although they share their keys, because the step `thread` tells them apart.
             run.end()
         begun = await run.step("thread", begin, run.counted_key("thread"))
         # `merge_configs` drops a limit that equals the default of LangChain, which is not that of LangGraph.

@@ -18,7 +18,7 @@ from agents.run import RunOptions
 from agenthub._base.event_loops import running_loop
 from agenthub._workers.current import running_job
 from agenthub.frameworks._shared.approvers import AnswerersOption
-from agenthub.frameworks._shared.options import CostFunction, HookErrorsOption, StateOption
+from agenthub.frameworks._shared.options import CostFunction, StateOption, check_removed
 from agenthub.frameworks._shared.output import OutputMode, StreamOption
 from agenthub.frameworks.openai_agents._agent_tools import AgentToolRunner
 from agenthub.frameworks.openai_agents._internals import wrap_default_runner
@@ -37,7 +37,6 @@ class _Options(RunOptions[Any], total=False):
     answerers: AnswerersOption
     output: OutputMode | None
     stream: StreamOption
-    hook_errors: HookErrorsOption
     requires_finish_reason: bool
 
 
@@ -52,7 +51,6 @@ class Runner:
     - `stall_timeout_s`: how long a stream that has begun may be silent. The default is 120, and `None` is no limit.
     - `answerers`: who may approve: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
     - `stream`: by default or with "always", a run that emits streams its requests. With "auto", only for a chat.
-    - `hook_errors`: with "final", only the transient errors of guardrails and callbacks are retried. With "inferred", all.
     - `requires_finish_reason`: False for a server whose complete streams have no finish reason, usage or `[DONE]`.
 
     The option `output` says what this run emits, also after a handoff: "text", "parts" for a chat page, or by default
@@ -81,6 +79,7 @@ class Runner:
 
 
 def _start(method: Callable[..., object], start: Callable[[RunnerCall], object], *args: Any, **kwargs: Any) -> object:
+    check_removed(kwargs)
     own = {each.name: kwargs.pop(each.name) for each in dataclasses.fields(RunnerOptions) if each.name in kwargs}
     if (job := running_job()) is None:
         RunnerOptions(**own)  # Validates them.

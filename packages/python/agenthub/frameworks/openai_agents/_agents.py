@@ -8,7 +8,6 @@ from typing import Any
 from agents import Agent, FunctionTool, Handoff, RunContextWrapper
 
 from agenthub._tasks.failures import mark_permanent
-from agenthub.frameworks._shared.hook_errors import may_be_refusal, warn_of_retried_hook
 from agenthub.frameworks.openai_agents._decisions import decide, recorded_condition, recorded_guardrails
 from agenthub.frameworks.openai_agents._errors import is_final_in_hook
 from agenthub.frameworks.openai_agents._handoffs import recorded_handoff
@@ -54,10 +53,8 @@ class Wrappers:
             try:
                 return await call_program(getattr(hooks, name), *originals, **kwargs)
             except Exception as error:
-                if is_final_in_hook(self.recording, error):
+                if is_final_in_hook(error):
                     mark_permanent(error)
-                elif may_be_refusal(error):
-                    warn_of_retried_hook(self.recording.job, name)
                 raise
 
         methods = {name: partial(call, name) for name in dir(hooks) if name.startswith("on_")}

@@ -11,7 +11,7 @@ from agents import RunContextWrapper
 
 from agenthub._workers.job import Job
 from agenthub.frameworks._keys import bounded_key
-from agenthub.frameworks._shared.identity import snapshot_types
+from agenthub.frameworks._shared.identity import recorded_snapshot_types
 from agenthub.frameworks._shared.refusals import is_signal, refuse, run_of, warn
 from agenthub.frameworks._shared.repeats import call_again, warn_of_lost_change
 from agenthub.frameworks._shared.steps import next_step_id
@@ -36,18 +36,17 @@ async def decide(
     `callback` is the program's own function, if `function` wraps it. If a later run lacks what the callback has changed
     in memory, that run calls the function again, and keeps the recorded value.
     """
-    if recording.run.is_legacy:
+    if recording.run.began_in_version_1:
         return await call_program(function, *args)
     name, live = bounded_key(name), []
     context = args[0] if isinstance(args[0], RunContextWrapper) else RunContextWrapper(None)
 
     watched, deps = (None, None) if recording.has_state else (callback or function, recording.deps)
     hashes = partial(hashes_of, watched, recording.agent, deps)
-    kind, other_kind = snapshot_types(recording.job)
     has_repeated = False
 
     def any_hashes() -> set[tuple[str, str]]:
-        return hashes(kind).items() | hashes(other_kind).items()
+        return {each for kind in recorded_snapshot_types(recording.job) for each in hashes(kind).items()}
 
     async def invoke() -> tuple[Any, dict[str, Any]]:
         with counting_usage(own := copy.copy(context)) as usage:
@@ -59,23 +58,17 @@ async def decide(
         await invoke()
 
     async def call() -> dict[str, Any]:
-        before = hashes(kind)
+        before = hashes()
         value, stored = await invoke()
         live.append(value)
-        if changes := dict(sorted(before.items() - hashes(kind).items())):
-            # Release 0.4.0 reads `has_calls`.
+        if changes := dict(sorted(before.items() - hashes().items())):
             stored |= {"changes": changes, "has_calls": run_of(recording.job).scope().has_calls}
         return stored | dumped(recording, name, live[-1])
 
     try:
         step_id = next_step_id(recording.job, name, key := recording.next_key(name, call_id))
         stored = await recording.run.decide(
-            name,
-            call,
-            key,
-            is_permanent=partial(is_final_in_hook, recording),
-            is_guard=True,
-            hook=None if recording.has_state else repeat,
+            name, call, key, is_permanent=is_final_in_hook, hook=None if recording.has_state else repeat
         )
     except Exception as error:
         if is_signal(error):

@@ -48,10 +48,9 @@ def error_of_run(recording: Recording, error: Exception) -> Exception:
     return error
 
 
-def is_final_in_hook(recording: Recording, error: Exception) -> bool:
+def is_final_in_hook(error: Exception) -> bool:
     """An invalid response to the agent of a guardrail is requested again."""
-    is_invalid = isinstance(error, agents.ModelBehaviorError)
-    return not is_invalid and is_refusal(recording.job, recording.options.hook_errors, lambda *_: False, error)
+    return not isinstance(error, agents.ModelBehaviorError) and is_refusal(error)
 
 
 def invalid_call(recording: Recording, step: str, message: str) -> Exception:

@@ -15,7 +15,7 @@ from agenthub.frameworks.openai_agents._proxies import Proxy, original
 
 # OpenAI's client documents `_request_id` as public.
 RESPONSE_DETAILS = {"request_id": "_request_id", "raw_usage": "_agents_sdk_raw_usage"}
-# Release 0.30 has added them.
+# Version 0.30 of the Agents SDK has added them.
 TURN_DETAILS = ("end_turn", "checkpoint_reason") if hasattr(agents.ModelResponse, "end_turn") else ()
 CHAT_MODELS = "OpenAIChatCompletionsModel", "LitellmModel"
 

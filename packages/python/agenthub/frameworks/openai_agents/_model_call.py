@@ -95,7 +95,7 @@ class ModelCall:
         return self._deadline is not None
 
     async def _try(self) -> Json:
-        if self._first_event() and not self._recording.run.is_legacy:
+        if self._first_event():
             # The program has read a part of a failed try, and only a new run of the handler discards that part.
             raise RetryLater(0.001)
         self._events, self._held, self._has_begun, self._has_reported = [], [], False, False

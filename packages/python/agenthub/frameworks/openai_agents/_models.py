@@ -39,8 +39,8 @@ def runner_settings(recording: Recording, settings: ModelSettings | None) -> Mod
     """The timeout applies inside the step, so that its error is recorded."""
     if settings and settings.timeout:
         settings = dataclasses.replace(settings, timeout=None)
-    if settings and settings.retry and settings.retry.max_retries and recording.run.is_legacy:
-        # A worker of release 0.3.0 does not retry, so it would give later steps other keys.
+    if settings and settings.retry and settings.retry.max_retries and recording.run.began_in_version_1:
+        # Replay version 1 has no retries of the runner, which would give later steps other keys.
         settings = dataclasses.replace(settings, retry=None)
     return settings
 
@@ -70,7 +70,7 @@ class RecordedModel(Proxy):
                 yield (last := event)
         finally:
             # A program that cancels the run has acted on the events so far, so a later run needs them.
-            if not (recording.is_stream_cancelled and not recording.run.is_legacy and (call.stop() or last)):
+            if not (recording.is_stream_cancelled and (call.stop() or last)):
                 step.cancel()
             await asyncio.shield(asyncio.gather(step, return_exceptions=True))
         if not last and (begun := getattr(step.exception(), "first_stream_event", None)):

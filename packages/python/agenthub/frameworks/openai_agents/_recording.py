@@ -20,7 +20,7 @@ from agenthub.frameworks.openai_agents._output import RunOutput
 
 current_recording: ContextVar["Recording | None"] = ContextVar("agenthub.current_recording", default=None)
 
-UNSET_IF_NONE = "answerers", "stream", "hook_errors"
+UNSET_IF_NONE = "answerers", "stream"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -75,11 +75,11 @@ class Recording:
             deps=self.deps,
             functions=[conversation_of(arguments), agent.instructions, *map(function_of, agent.tools)],
             step_errors=True,
-            numbered_in_v1=True,
+            is_always_numbered=True,
         )
         guardrails = len(agent.input_guardrails) + len(config.input_guardrails or ())
         target = Output(job, self.options.output, self.outer.output.target if self.outer else None)
-        self.output: RunOutput = RunOutput(target, 0 if self.run.is_legacy else guardrails)
+        self.output: RunOutput = RunOutput(target, 0 if self.run.began_in_version_1 else guardrails)
         self._prefix: str = name + self.run.suffix
         self._counts: Counter[tuple[str, str]] = Counter()
 

@@ -15,7 +15,7 @@ from agenthub.v1 import task_pb2
 
 # An entry of this type says how many outcomes the program has got since the beginning of the stream.
 OUTCOMES = "agenthub.outcomes"
-# The pause after an outcome. Released programs rely on it, but no pause is long enough for every reaction.
+# The pause after an outcome. No pause is long enough for every reaction.
 REACTION_S = 0.02
 TIMING = (
     "other calls have ended during a model's stream, and a replay does not repeat their timing: if such a call decides "

@@ -95,21 +95,18 @@ class Invoker(Proxy):
 
     async def _call(self, context: ToolContext[Any], arguments: str, inexact: list[object]) -> dict[str, Any]:
         """`inexact` gets an output that can't be stored with its type."""
-        is_legacy = self._recording.run.is_legacy
         try:
             with counting_usage(context) as stored:
                 output = await self._invoke(context, arguments, stored)
         except agents.ModelBehaviorError as error:
-            if is_legacy or not has_invalid_arguments(error):
+            if not has_invalid_arguments(error):
                 raise
             return {"invalid": error.message}
         load_tool_rows(output)
-        if not is_legacy:
-            if exact := exact_form(context.tool_call, output):
-                return stored | exact
-            inexact.append(output)
-            stored["is_inexact"] = True
-        return stored | model_form(self._tool, context.tool_call, output)
+        if exact := exact_form(context.tool_call, output):
+            return stored | exact
+        inexact.append(output)
+        return stored | {"is_inexact": True} | model_form(self._tool, context.tool_call, output)
 
     async def _invoke(self, context: ToolContext[Any], arguments: str, stored: dict[str, Any]) -> object:
         recording, tool = self._recording, self._tool

@@ -6,7 +6,6 @@ from pydantic_ai import DeferredToolRequests, DeferredToolResults, ToolCallPart,
 
 from agenthub.frameworks._shared.approvals import ask_approval, earlier_answerers, is_asked
 from agenthub.frameworks._shared.approvers import AnswerersOption
-from agenthub.frameworks._steps import can_wait
 from agenthub.frameworks.pydantic_ai._run import Run
 
 
@@ -45,6 +44,6 @@ def answerers_of(run: Run, call: ToolCallPart) -> AnswerersOption:
 
 def has_earlier_question(run: Run, call: ToolCallPart) -> bool:
     """Whether an earlier run has asked about the call, and this one has not."""
-    if not can_wait() or call.tool_call_id in run.approved.keys() & run.asked:
+    if call.tool_call_id in run.approved.keys() & run.asked:
         return False
     return is_asked(run.job, call.tool_name, run.upcoming_call_key(call.tool_call_id), call.args_as_dict())

@@ -107,7 +107,7 @@ class StepOperation(BoundDurableOperation[Params, Wire, Result]):
         name, key = run.next_step(name, call_id) if run else (counted_name(name, self._agent), "")
         record = partial(self._recorder(run, call_id), name, body, key, is_permanent=is_hopeless)
         if run and isinstance(kind, ToolsetValidateToolArgumentsId):
-            record = partial(record, is_permanent=lambda each: is_hopeless(each) or is_final(run, each), is_guard=True)
+            record = partial(record, is_permanent=lambda each: is_hopeless(each) or is_final(each))
         return operation.result_codec.load(await record())
 
     def _recorder(self, run: Run | None, call_id: str) -> Callable[..., Any]:
@@ -117,7 +117,7 @@ class StepOperation(BoundDurableOperation[Params, Wire, Result]):
         if isinstance(kind, ModelCompactMessagesId | ModelCountTokensId):
             return run.steps.model
         depends_on_response = call_id or isinstance(kind, EventStreamHandlerId)
-        return partial(run.steps.decide, released=True) if depends_on_response else run.steps.step
+        return partial(run.steps.decide, is_always_step=True) if depends_on_response else run.steps.step
 
 
 def running_run(params: object) -> Run | None:

@@ -6,7 +6,7 @@ import itertools
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Mapping
 from dataclasses import replace
 from datetime import datetime
-from typing import Any, Self, cast
+from typing import Any, Never, Self, cast
 
 from pydantic_ai import (
     AgentRunResult,
@@ -40,7 +40,6 @@ from pydantic_ai.models.wrapper import WrapperModel
 from pydantic_ai.output import OutputContext
 from pydantic_ai.tools import AgentDepsT
 
-from agenthub._base.arguments import invalid
 from agenthub._base.errors import Suspended
 from agenthub._workers.current import current_job, running_job
 from agenthub.frameworks._shared.approvers import AnswerersOption
@@ -48,9 +47,9 @@ from agenthub.frameworks._shared.calling import setting
 from agenthub.frameworks._shared.options import (
     DEFAULT_STALL_TIMEOUT_S,
     CostFunction,
-    HookErrorsOption,
     Options,
     StateOption,
+    check_removed,
 )
 from agenthub.frameworks._shared.output import OutputMode, StreamOption
 from agenthub.frameworks._shared.refusals import refuse
@@ -92,11 +91,10 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
     is silent for `stall_timeout_s` counts as an outage. `name` replaces the agent's name in the names of steps.
     `models` and `event_stream_handler` are those of Pydantic AI's other durable engines.
 
-    `output` says what the agent emits: "text", "parts" for a chat page, or by default "none", as with `stream=False`.
+    `output` says what the agent emits: "text", "parts" for a chat page, or by default "none".
     `run` streams the requests of an agent that emits, but with `stream="auto"` only for a chat turn.
 
-    With `hook_errors="final"`, the error of a hook fails the task unless its class is transient. With "inferred", it
-    does so only if the hook's own module has raised it. The handler's `defaults` select the default.
+    The error of a hook fails the task, unless it is transient.
 
     `answerers` says who may approve: a list as in `Job.ask`, or a function from an `ApprovalRequest` to a list.
     """
@@ -118,8 +116,7 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         self,
         *,
         name: str | None = None,
-        stream: StreamOption | bool = None,
-        hook_errors: HookErrorsOption = None,
+        stream: StreamOption = None,
         state: StateOption = None,
         cost: CostFunction | None = None,
         stall_timeout_s: float | None = DEFAULT_STALL_TIMEOUT_S,
@@ -127,14 +124,11 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         output: OutputMode | None = None,
         models: Mapping[str, Model] | None = None,
         event_stream_handler: EventStreamHandler[AgentDepsT] | None = None,
+        **removed: Never,
     ) -> None:
+        check_removed(removed, "AgentHubDurability")
         super().__init__(name=name, models=models, event_stream_handler=event_stream_handler)
-        if stream is False and output not in (None, "none"):
-            raise invalid("output", '"none" if `stream` is False', output)
-        if isinstance(stream, bool):
-            output = output if stream else "none"
-            stream = "always" if stream else None
-        self._options = Options(state, cost, stall_timeout_s, answerers, output, stream, hook_errors)
+        self._options = Options(state, cost, stall_timeout_s, answerers, output, stream)
         self._decisions: HookDecisions | None = None
         self._given_models = dict(models or {})
         self._given_handler = event_stream_handler
@@ -198,7 +192,7 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         return cast(Self, bound.capabilities[-1] if isinstance(bound, CombinedCapability) else bound)
 
     def _with_decisions(self) -> AbstractCapability[AgentDepsT]:
-        if not self._run or self._run.is_legacy:
+        if not self._run or self._run.began_in_version_1:
             return self
         self._decisions = HookDecisions(self._run, self._dispatcher(), self._record_leaf)
         return CombinedCapability([self._decisions, self])
@@ -220,8 +214,8 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
             with contextlib.suppress(UserError):
                 if durable := BaseDurabilityCapability.get_wrapper_toolset(self._bound_with(leaf), leaf):
                     return durable
-                # Release 0.3.0 has recorded no other class, so the steps of such tools are not nested.
-                if run.is_legacy:
+                # Replay version 1 has no step around the tools of other classes, so their own steps are not nested.
+                if run.began_in_version_1:
                     return leaf
         else:
             run.functions.extend(tool.function for tool in leaf.tools.values())
@@ -348,8 +342,8 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
         if not (run := self._run):
             return await handler(args)
         if has_earlier_question(run, call):
-            # Release 0.3.0 has asked here, and its journals have the keys that follow from that.
-            if not (ctx.tool_call_approved or run.is_legacy):
+            # A journal of replay version 1 has the keys that follow from asking here.
+            if not (ctx.tool_call_approved or run.began_in_version_1):
                 raise ApprovalRequired
             if denial := await denial_of(run, call):
                 return denial

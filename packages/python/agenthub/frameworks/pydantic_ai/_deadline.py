@@ -54,9 +54,9 @@ class TimedRun(AgentRun):
         finally:
             for timer in self._timers:
                 timer.cancel()
-            # Up to release 0.7.0, a timeout has no step, and a new one before the last wait would hold the task.
+            # A journal may have a timeout without a step, and a new step before the last wait would hold the task.
             is_new = self._cancellation.timed_out and (self._has_resumed or not is_catching_up(self.job))
-            if self._fired_at or (is_new and not self.is_legacy):
+            if self._fired_at or (is_new and not self.began_in_version_1):
                 # The record may precede the outcome of the tool that has waited, which is no change of the handler.
                 run_of(self.job).journal.progress.calls.add(next_step_id(self.job, name, key))
                 # Pydantic AI cancels the running steps only afterwards.
@@ -83,7 +83,7 @@ class TimedRun(AgentRun):
             await self.check_deadline()
             return await resolved(function())
 
-        step.function, step.new_note = checked, lambda: note() | ({} if self.is_legacy else {"time": time.time()})
+        step.function, step.new_note = checked, lambda: note() | {"time": time.time()}
         is_new = next_step_id(self.job, step.name, step.key) not in run.journal.progress.calls
         may_lack_record = is_new and not self._has_times and is_catching_up(self.job)
         if may_lack_record or self._cancellation.timed_out or self._progress["begun"] == self._fired_at.get("begun"):

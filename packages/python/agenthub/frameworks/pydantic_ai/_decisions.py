@@ -64,7 +64,7 @@ async def decide(run: Run, step: tuple[str, str], function: Callable[[], object]
 
     With `repeats`, a later run calls the function again if it lacks what the function has changed in memory.
     """
-    if run.is_legacy:
+    if run.began_in_version_1:
         return await resolved(function())
     name, key = step
     live: Outcome | None = None
@@ -85,8 +85,7 @@ async def decide(run: Run, step: tuple[str, str], function: Callable[[], object]
         name,
         body,
         key,
-        is_permanent=lambda error: is_hopeless(error) or is_final(run, error),
-        is_guard=True,
+        is_permanent=lambda error: is_hopeless(error) or is_final(error),
         functions=run.callbacks,
         hook=repeat if repeats else None,
     )
@@ -109,11 +108,9 @@ def keep(run: Run, step: tuple[str, str], outcome: Outcome) -> Awaitable[Any]:
     if outcome.error is None or isinstance(outcome.error, INSTRUCTIONS) or is_recorded(run.job, *step):
         return decide(run, step, outcome.get)
     # An earlier run has passed this hook. Its failure is no change of the agent, so it must not make a new step.
-    if is_catching_up(run.job) and not is_final(run, outcome.error):
+    if is_catching_up(run.job) and not is_final(outcome.error):
         raise outcome.error
-    failure: Awaitable[Any] = run.steps.step(
-        step[0], outcome.get, step[1], retry=False, is_permanent=partial(is_final, run), is_guard=True
-    )
+    failure: Awaitable[Any] = run.steps.step(step[0], outcome.get, step[1], retry=False, is_permanent=is_final)
     return failure
 
 

@@ -1,7 +1,5 @@
 """Decides what an error of Pydantic AI means for the task."""
 
-import itertools
-
 from pydantic_ai import AgentRunError, UnexpectedModelBehavior, UserError
 from pydantic_ai.durable_exec import is_non_retryable
 from pydantic_ai.exceptions import ContentFilterError, RunCancelled
@@ -16,9 +14,6 @@ from agenthub.frameworks.pydantic_ai._run import Run
 
 # Pydantic AI has no class for the features that it refuses in a durable run.
 REFUSAL_TEXTS = "AgentHub", "durable step"
-# The modules that call hooks and output validators, and those that pass such a call to a thread.
-GUARDRAIL_CALLERS = "pydantic_ai.capabilities.", "pydantic_ai._output."
-THREAD_HELPERS = "pydantic_ai._utils.", "anyio.", "asyncio.", "concurrent."
 
 
 def is_hopeless(error: Exception) -> bool:
@@ -35,15 +30,9 @@ def is_from_hook(error: Exception) -> bool:
     return is_from_program(error) and not isinstance(error, AgentRunError | UserError)
 
 
-def is_final(run: Run, error: Exception) -> bool:
+def is_final(error: Exception) -> bool:
     """For the error of a hook or of another callback."""
-    return is_from_hook(error) and is_refusal(run.job, run.options.hook_errors, is_raised_by_hook, error)
-
-
-def is_raised_by_hook(error: Exception, modules: list[str]) -> bool:
-    names = (f"{each}." for each in modules)
-    callers = [name for name, _ in itertools.groupby(each for each in names if not each.startswith(THREAD_HELPERS))]
-    return not isinstance(error, OSError) and len(callers) > 1 and callers[-2].startswith(GUARDRAIL_CALLERS)
+    return is_from_hook(error) and is_refusal(error)
 
 
 def has_continued_before(run: Run) -> bool:

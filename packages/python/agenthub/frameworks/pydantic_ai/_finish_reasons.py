@@ -26,6 +26,6 @@ def check_finish_reason(response: ModelResponse, *, allows_text: bool) -> None:
 def check_empty_output(run: Run, last: ModelMessage) -> None:
     """An agent with an optional output would take an empty response for the result None."""
     failure = isinstance(last, ModelResponse) and failure_in(last)
-    # An older worker may have accepted the response, and the task has continued with that result.
+    # An earlier run may have accepted the response, and the task has continued with that result.
     if failure and (not is_catching_up(run.job) or run.has_record("model")):
         raise ModelRetry(failure.message)

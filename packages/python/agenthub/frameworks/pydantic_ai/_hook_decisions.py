@@ -34,7 +34,6 @@ from pydantic_ai.exceptions import RetryModelRequest, SkipToolExecution
 from pydantic_ai.models import ModelRequestContext
 
 from agenthub.frameworks._shared.calling import setting
-from agenthub.frameworks._shared.hook_errors import GuardStep
 from agenthub.frameworks._shared.refusals import is_signal
 from agenthub.frameworks._shared.steps import is_recorded
 from agenthub.frameworks.pydantic_ai._approvals import ask_about_all
@@ -76,7 +75,6 @@ class HookDecisions(AbstractCapability[Any]):
                 await keep(self._run, self._run.next_step(STOPPED), Outcome(error=error))
             raise
         await repeat_stop(self._run)
-        GuardStep(self._run.job, *self._run.upcoming_step(STOPPED)).passed()
         return await self._run.showing.end(result)
 
     @property
@@ -164,8 +162,6 @@ class HookDecisions(AbstractCapability[Any]):
             raise error
         if call.was_blocked:
             return await keep(run, blocked, outcome)
-        if call.has_step:
-            GuardStep(run.job, *blocked).passed()
         is_instruction = isinstance(error, INSTRUCTIONS)
         if isinstance(error, ApprovalRequired | RetryModelRequest) or (
             error and not is_instruction and not is_from_hook(error)
@@ -177,7 +173,6 @@ class HookDecisions(AbstractCapability[Any]):
         is_rejected = error and (not is_instruction or (call_id is MODEL_CALL and isinstance(error, ModelRetry)))
         if is_rejected or is_recorded(run.job, *rejected):
             return await keep(run, rejected, outcome)
-        GuardStep(run.job, *rejected).passed()
         return outcome.get()
 
     async def handle_deferred_tool_calls(

@@ -77,7 +77,7 @@ async def model_step(
             extras["held"] = held | {"finish": getattr(result, "response", result).finish_reason}
         if events and isinstance(result, ModelResponse):
             extras["events"] = await dump_events(events, result, params.model_request_parameters)
-        return payload if run.is_legacy else payload | {EXTRAS: extras}
+        return payload | {EXTRAS: extras}
 
     name, key = run.next_step("model")
     # In other runs, a changed system prompt is usual: it may contain the time.

@@ -18,7 +18,7 @@ from agenthub.frameworks._keys import state_of
 from agenthub.frameworks._shared.calling import setting
 from agenthub.frameworks._shared.options import Options
 from agenthub.frameworks._shared.output import Output
-from agenthub.frameworks._shared.refusals import run_of
+from agenthub.frameworks._shared.refusals import began_in_version_1, run_of
 from agenthub.frameworks._shared.steps import is_recorded, next_step_id
 from agenthub.frameworks.pydantic_ai._deadline import Clock, TimedRun, starting_clock
 from agenthub.frameworks.pydantic_ai._names import UNNAMED, counted_name
@@ -50,7 +50,7 @@ class Run:
         self.job, self.agent, self.id, self.usage = current_job(), agent, ctx.run_id, ctx.usage
         self.outer = current_run.get()
         """The run whose tool, hook or output function has started this one."""
-        self.is_legacy = not run_of(self.job).recorder.is_ordered
+        self.began_in_version_1 = began_in_version_1(self.job)
         self.clock = starting_clock.get(Clock(None))
         self.peers = state_of(self.job, "", Peers)
         self.calls: dict[str | None, GuardedCall] = {}
@@ -113,8 +113,8 @@ class Run:
     def has_record(self, name: str, place: str = "") -> bool:
         """Whether the step that `next_step` would name has a record."""
         if place:
-            return not self.is_legacy and self._is_in_turn(name, self.steps.peek_call_key(self._qualified(place), name))
-        return not self.is_legacy and is_recorded(self.job, *self.upcoming_step(name))
+            return self._is_in_turn(name, self.steps.peek_call_key(self._qualified(place), name))
+        return is_recorded(self.job, *self.upcoming_step(name))
 
     def next_call_key(self, call_id: str) -> str:
         return self.approved.pop(call_id, "") or self.steps.call_key(self._qualified(call_id))

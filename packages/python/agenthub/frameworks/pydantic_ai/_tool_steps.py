@@ -56,7 +56,7 @@ async def tool_step(
         payload: Any = operation.result_codec.dump(result)
         # A cancellation may keep the result from the agent.
         run.has_acted |= payload["kind"] not in RETRY_KINDS
-        extras = stored_usage(before, usage) | ({} if run.is_legacy else exact_values(result))
+        extras = stored_usage(before, usage) | exact_values(result)
         return payload | {EXTRAS: extras} if extras else payload
 
     try:
