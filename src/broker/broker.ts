@@ -165,7 +165,7 @@ export class Broker {
     this.logger = options.logger;
     const history = (this.history = options.history ?? NO_HISTORY);
     const streamLimits = (this.streamLimits = streamLimitsOf(options.limits));
-    this.cache = new ContentCache({ log, limit: options.cacheBytes ?? Infinity, level: () => cluster.level });
+    this.cache = new ContentCache({ log, limit: options.cacheBytes ?? Infinity });
     this.sealedStore = new SealedBlobs({ ...parts, cache: this.cache });
     this.memory = new MemoryWatermark({
       ...parts,

@@ -339,7 +339,7 @@ export class Owner {
     this.state.mailboxes.release(consumer.mailbox);
   }
 
-  /** Pauses or resumes deliveries. A pause sends the direct results through the outbox. */
+  /** Pauses or resumes deliveries. A pause sends the direct results through the outbox, because no owner may follow. */
   pause(paused: boolean): void {
     this.delivery.dispatcher.pause(paused);
     this.tasks.awaitedResults.reconsider();

@@ -55,7 +55,7 @@ export function message<Desc extends DescMessage>(schema: Desc): Codec<MessageSh
   };
 }
 
-/** A JSON document. Unknown properties are dropped, so a later release can add some. */
+/** A JSON document. Unknown properties are dropped, so adding one is a compatible change. */
 export function json<T>(what: string, schema: z.ZodType<T>): Codec<T> {
   return {
     write: (value) => Buffer.from(JSON.stringify(value)),

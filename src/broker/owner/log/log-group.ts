@@ -29,7 +29,7 @@ export class LogGroup implements Lifecycle {
   appliedBytes = 0;
 
   constructor(
-    options: GroupOptions<'log' | 'shardMap' | 'textCache' | 'groupCommit' | 'forward' | 'level'>,
+    options: GroupOptions<'log' | 'shardMap' | 'textCache' | 'groupCommit' | 'forward'>,
     state: ShardState,
     {
       leaseTag,

@@ -7,7 +7,6 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import { Outcome } from '../../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../../core/shard/task-table.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
-import { DIRECT_RESULTS_LEVEL, ERASURE_LEVEL, JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
 import {
   beginEntry,
@@ -35,7 +34,7 @@ import { bodyOf, keysOf, treeOf } from '../tasks/task-fields.ts';
 const PAUSE_US = 1_000_000;
 /** Logs accept records of 8 MiB, and a kept result appears twice in its record. */
 const MAX_KEPT_BYTES = 3 * 1024 * 1024;
-/** Older brokers read kept results as dead letters, which need a reason. */
+/** A kept result is stored like a dead letter, which needs a reason. */
 const KEPT = { reason: 'retention', error: '' } as const;
 
 const REPLY = replyMailbox('');
@@ -54,8 +53,6 @@ export interface OutboxWriterOptions {
   readonly logWriter: LogWriter;
   /** Caches decoded names. */
   readonly textCache: TextCache;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
   readonly random: Random;
   /** Whether a session can take results from the reply queue with this name in this shard. */
   readonly isServed: (queue: string) => boolean;
@@ -133,18 +130,17 @@ export class OutboxWriter {
     outcome: ResultOutcome,
     output: ResultPayload | undefined,
   ): void {
-    const { state, level } = this.options;
+    const { state } = this.options;
     const { tasks, batches } = state;
     const flags = tasks.flags[slot]!;
     const hasLabels = this.fields.hasHeaders || (flags & (Flag.child | Flag.once)) !== 0;
-    if (hasLabels && !outcome.isErased && level() >= ERASURE_LEVEL)
-      writeLabels(writer, bodyOf(state, slot), (flags & Flag.once) !== 0);
+    if (hasLabels && !outcome.isErased) writeLabels(writer, bodyOf(state, slot), (flags & Flag.once) !== 0);
     writeResult(writer, batches.bytes(tasks.batch[slot]!), this.fields, outcome, output);
   }
 
   /** Begins a result for the reply mailbox or reply queue `to`, whose name is also available as `bytes`. */
   private beginResult(bytes: Uint8Array, to: string, type: string, now: number): ByteWriter {
-    return this.isDirect(to)
+    return this.options.isServed(to)
       ? this.beginDirect(Kind.result, to, type)
       : this.begin(Kind.result, this.options.shardMap.shardOfBytes(bytes, to), to, type, now);
   }
@@ -159,17 +155,11 @@ export class OutboxWriter {
     type: string,
     now: number,
   ): ByteWriter {
-    if (message.outcome !== Outcome.succeeded || !this.isDirect(to))
+    if (message.outcome !== Outcome.succeeded || !this.options.isServed(to))
       return this.beginTreeMessage(destination, { ...message, recipient: to.slice(REPLY.length) }, type, now);
     writeTreeMessage(this.beginDirect(Kind.treeMessage, TREE_MESSAGES_MAILBOX, ''), message);
     this.options.logWriter.record.endPost();
     return this.beginDirect(Kind.result, to, type);
-  }
-
-  /** Whether a result for this reply mailbox or reply queue can stay in this shard. */
-  private isDirect(to: string): boolean {
-    const { isServed, level } = this.options;
-    return isServed(to) && level() >= DIRECT_RESULTS_LEVEL;
   }
 
   /** Whether the requester wants a result. */
@@ -216,7 +206,7 @@ export class OutboxWriter {
     this.writeResult(encoded, slot, resultOutcome, output);
     if (!resultOutcome.isErased) writePartitionKey(encoded, keysOf(state, slot));
     const parent = treeOf(state, slot);
-    if (parent && this.options.level() >= JOURNAL_LEVEL) writeRootOf(encoded, parent);
+    if (parent) writeRootOf(encoded, parent);
     endEntry(encoded, at);
     logWriter.record.copy(
       {

@@ -1,6 +1,5 @@
 import type { Log } from '../../../log/log.ts';
 import { BoundedCache } from '../../../std/collections/bounded-cache.ts';
-import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
 
 /** How many shards write a pack at a time. */
 const MAX_WRITERS = 4;
@@ -22,8 +21,6 @@ export interface ContentCacheOptions {
   readonly log: Log;
   /** `data.cacheBytes`. With `Infinity`, nothing is offloaded. */
   readonly limit: number;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
 }
 
 /**
@@ -58,8 +55,7 @@ export class ContentCache {
 
   /** Whether contents can be offloaded. */
   get isEnabled(): boolean {
-    const { log, level } = this.options;
-    return this.limit < Infinity && log.blobs !== undefined && level() >= STREAMS_VERSION;
+    return this.limit < Infinity && this.options.log.blobs !== undefined;
   }
 
   /** The size of the contents that are not offloaded. */

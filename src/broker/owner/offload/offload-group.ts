@@ -17,7 +17,7 @@ export class OffloadGroup implements Lifecycle {
   readonly offloader: Offloader;
 
   constructor(
-    options: GroupOptions<'log' | 'cache' | 'sealedStore' | 'level'>,
+    options: GroupOptions<'log' | 'cache' | 'sealedStore'>,
     state: ShardState,
     { logWriter, readBarrier }: LogGroup,
   ) {

@@ -6,7 +6,6 @@ import type { Clock } from '../../../std/clock.ts';
 import type { HubError } from '../../../std/errors.ts';
 import { limitReached, retryable } from '../../../std/errors.ts';
 import type { Logger } from '../../../std/logger.ts';
-import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import { splitEvents } from '../../../wire/native/streams/sealed-events.ts';
 import { inputIdsOf } from '../../../wire/native/streams/stream-events.ts';
 import type { LogWriter } from '../log/log-writer.ts';
@@ -34,8 +33,6 @@ export interface SealerOptions {
   readonly readBarrier: ReadBarrier;
   readonly contents: TaskContents;
   readonly sealedStore: SealedStore;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
   readonly clock: Clock;
   readonly logger: Logger;
 }
@@ -68,7 +65,7 @@ export class Sealer {
 
   /** Whether events can be sealed. */
   get isEnabled(): boolean {
-    return this.options.sealedStore.isEnabled && this.options.level() >= JOURNAL_LEVEL;
+    return this.options.sealedStore.isEnabled;
   }
 
   /** The blobs to which the state does not refer yet. They must not be deleted. */

@@ -149,18 +149,15 @@ export class Gate {
     this.runningChanged();
   }
 
-  /**
-   * A running task stops counting against limits on the number of running tasks. With `yieldsCost`, it also leaves cost to
-   * steps and sub-tasks.
-   */
-  releaseSlot(slot: number, yieldsCost: boolean): void {
+  /** A running task stops counting against limits on the number of running tasks, and leaves cost to steps and sub-tasks. */
+  releaseSlot(slot: number): void {
     const run = this.runs.get(slot);
     this.resuming.delete(slot);
     if (!run || this.slotless.has(slot)) return;
     this.slotless.add(slot);
     this.runningChanged();
     this.line.withdraw(slot);
-    this.change(slot, { ...run, awaitsChildren: yieldsCost });
+    this.change(slot, { ...run, awaitsChildren: true });
   }
 
   /** Whether a running task has its slot and its cost again. If not, it gets them before any new task. */

@@ -61,7 +61,6 @@ export class QueueGroup implements Lifecycle {
       | 'isKeyMoving'
       | 'throttles'
       | 'reportUsage'
-      | 'level'
     >,
     state: ShardState,
     { logWriter, uncommitted }: LogGroup,

@@ -7,7 +7,6 @@ import type { Limit, MailboxLimits } from '../../../core/throttles.ts';
 import { sharedName, Throttles } from '../../../core/throttles.ts';
 import type { Clock, Timer } from '../../../std/clock.ts';
 import type { Done } from '../../../std/done.ts';
-import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 import type { AbortedLeases } from './aborted-leases.ts';
 import { leaseKey } from './aborted-leases.ts';
@@ -37,8 +36,6 @@ export interface ThrottlingOptions {
   readonly reportUsage: ReportUsage;
   /** Dispatches the mailbox. */
   readonly poll: (mailbox: number) => void;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
   readonly clock: Clock;
 }
 
@@ -126,8 +123,7 @@ export class Throttling {
 
   /** Call when the handler of a task begins to wait for sub-tasks. */
   releaseSlot(slot: number): void {
-    // The divider of an earlier release would count the cost twice when the handler asks for it again.
-    this.gateOfTask(slot)?.releaseSlot(slot, this.options.level() >= JOURNAL_LEVEL);
+    this.gateOfTask(slot)?.releaseSlot(slot);
   }
 
   /** Whether such a handler may continue. If not, call again later. */

@@ -34,8 +34,8 @@ export function readingFor(content: Content | undefined, schema: string, isRelax
 }
 
 /**
- * Leaves the inexact rules of a type's schema to the worker. In replay version 1, the worker may be one of release 0.3.0,
- * which does not mark such a schema. So each schema counts as a type's there, and a mismatch is a warning.
+ * Leaves the inexact rules of a type's schema to the worker. A journal of replay version 1 may not mark such a schema. So
+ * each schema counts as a type's there, and a mismatch is a warning.
  */
 export function validationOf(content: Content | undefined, schema: string, isVersion1: boolean): Validation {
   const strict = readingFor(content, schema);
@@ -44,7 +44,7 @@ export function validationOf(content: Content | undefined, schema: string, isVer
   if (!isMarked && !isVersion1) return strict;
   const relaxed = readingFor(content, schema, true);
   if (typeof relaxed === 'object') return relaxed;
-  const warning = `an answer that does not match its schema was left to the handler to check, as in release 0.3.0: ${strict.refusal}`;
+  const warning = `an answer that does not match its schema was left to the handler to check: ${strict.refusal}`;
   return { isJson: relaxed !== content?.value.case, ...(!isMarked && { warning }) };
 }
 
@@ -72,7 +72,7 @@ export function uncheckedKeywords(text: string, isVersion1: boolean): readonly s
   const schema = withinCpuLimit(CHECK_MS, () => new AnswerSchema(text));
   if (!schema) throw invalid('schema', 'of the answer is too complex');
   if (schema.isCheckedByWorker) return schema.errors;
-  // Release 0.3.0 has accepted wrong schemas.
+  // Replay version 1 allows wrong schemas.
   if (isVersion1) return [...schema.errors, ...schema.unchecked];
   if (schema.errors[0]) throw invalid('schema', `of the answer is wrong: ${schema.errors[0]}`);
   return schema.unchecked;

@@ -8,7 +8,6 @@ import type { TaskWait } from '../../../core/shard/task-waits.ts';
 import type { RunEvent } from '../../../obs/run-counters.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
-import { REPLAY_LEVEL } from '../../../wire/feature-level.ts';
 import type { Question, Step } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepSchema, StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
@@ -32,7 +31,7 @@ export interface SentInput {
   readonly id: string;
   readonly content: Content | undefined;
   readonly name: string;
-  /** Unset below feature level 5. Events have only its name, as `answeredBy`. */
+  /** Events have only its name, as `answeredBy`. */
   readonly sender?: Sender | undefined;
   readonly answeredBy?: string;
   readonly onBehalfOf?: string;
@@ -57,9 +56,9 @@ export class EventBatch implements StreamPosition {
   /** The schemas of the waits that this batch has opened, by event number. */
   schemas: Map<number, string> | undefined;
   readonly checks: EarlyChecks;
-  private readonly level: () => number;
+  /** The feature level of the cluster. */
+  readonly level: () => number;
 
-  /** @param level the feature level of the cluster */
   constructor(checks: EarlyChecks, level: () => number) {
     this.checks = checks;
     this.level = level;
@@ -91,7 +90,6 @@ export class EventBatch implements StreamPosition {
   addEarlyInput(event: Extract<NewEvent, { case: 'earlyInput' }>): void {
     const before = this.events.length;
     this.add(event);
-    if (this.level() < REPLAY_LEVEL) return;
     const { count = 0, bytes = 0 } = this.journal.early ?? {};
     this.update({ early: { count: count + 1, bytes: bytes + this.events.length - before } });
   }
@@ -102,7 +100,6 @@ export class EventBatch implements StreamPosition {
     const { warnings = [] } = this.journal;
     if (warnings.some(({ message }) => message === warning.message)) return;
     (this.notices ??= []).push(warning);
-    if (this.level() < REPLAY_LEVEL) return;
     const oldest = warnings.filter(({ kind }) => kind === warning.kind).at(-NOTICES_PER_KIND);
     this.update({ warnings: [...warnings.filter((one) => one !== oldest), warning] });
   }
@@ -158,7 +155,7 @@ export class EventBatch implements StreamPosition {
       if (step.state === StepState.SUCCEEDED) attemptsAtProgress = attempts;
       else if (step.earlierRejections > 0)
         attemptsAtProgress = Math.min(attemptsAtProgress, Math.max(0, attempts - step.earlierRejections));
-      // Not stored, so that the field needs no feature level.
+      // Only the summary needs this field, so it is not stored.
       step.earlierRejections = 0;
       step.atMs = milliseconds(now);
       this.copy(EventKind.step, toBinary(StepSchema, step));

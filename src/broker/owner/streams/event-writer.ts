@@ -2,7 +2,7 @@ import { bareName } from '../../../core/namespace.ts';
 import type { StreamPosition } from '../../../core/shard/event-kinds.ts';
 import { EventKind, FROM_OUTSIDE } from '../../../core/shard/event-kinds.ts';
 import type { JournalSummary } from '../../../core/shard/journal-summary.ts';
-import { needsHoldLevel, NO_JOURNAL } from '../../../core/shard/journal-summary.ts';
+import { NO_JOURNAL } from '../../../core/shard/journal-summary.ts';
 import { NO_TOTALS } from '../../../core/shard/sealed-parts.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { StreamWriter } from '../../../core/shard/task-streams.ts';
@@ -10,7 +10,6 @@ import { isOpen, isQuestion } from '../../../core/shard/task-waits.ts';
 import type { Metrics } from '../../../obs/metrics.ts';
 import type { Logger } from '../../../std/logger.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
-import { HOLD_LEVEL, JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import type { JournalEntry } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import { SlotChange } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Step, SubtaskQuestion } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
@@ -20,7 +19,6 @@ import { checkContent } from '../../../wire/native/frames/write-scan.ts';
 import type { EarlierOutput } from '../../../wire/native/streams/continuation.ts';
 import { checkedEntries } from '../../../wire/native/streams/journal-entries.ts';
 import { holdOf } from '../../../wire/records/journal-summary.ts';
-import { requireFeature } from '../../base/feature-gate.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import { stepCounter } from '../mailbox-labels.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
@@ -150,20 +148,20 @@ export class EventWriter {
 
   /** For the next delivery. A postponed or held task runs again and again, and usually emits the same each time. */
   earlierOutput(slot: number): EarlierOutput {
-    const { leaseTable, outages, level } = this.options;
+    const { leaseTable, outages } = this.options;
     const { writer, journal } = this.tailOf(slot);
     const continuesAttempt = this.continuesAttempt(slot);
     const repeatsRun =
       (journal.hold ?? outages.of(slot)) !== undefined && writer?.attempt === leaseTable.attempts(slot) + 1;
-    const isSupported = journal.header !== undefined && level() >= HOLD_LEVEL;
-    return { continuesAttempt, mayKeepOutput: repeatsRun && isSupported && !continuesAttempt };
+    const hasHeader = journal.header !== undefined;
+    return { continuesAttempt, mayKeepOutput: repeatsRun && hasHeader && !continuesAttempt };
   }
 
   /**
    * Appends the entries, the chunks and the steps of the holder's next write, and saves its state. Returns the tries of
    * steps that have ended.
    *
-   * @throws HubError `invalid`, `precondition` below the feature level of steps, or `exhausted` for a limit.
+   * @throws HubError `invalid`, or `exhausted` for a limit.
    */
   write(
     slot: number,
@@ -255,14 +253,13 @@ export class EventWriter {
   /** Call when the task has used up its attempts. See `agenthub.v1.JournalSummary.was_interrupted`. */
   markLastAttempt(slot: number, isInterrupted: boolean): void {
     const { hasSteps, wasInterrupted = false } = this.journalOf(slot);
-    if (hasSteps && isInterrupted !== wasInterrupted && this.options.level() >= HOLD_LEVEL)
+    if (hasSteps && isInterrupted !== wasInterrupted)
       this.appendAlways(slot, (batch) => batch.update({ wasInterrupted: isInterrupted || undefined }));
   }
 
   /** Call when a limit has refused a write permanently. The worker then stores no further outcome of the run. */
   markRefusal(slot: number): void {
-    if (this.journalOf(slot).hasSteps && this.options.level() >= HOLD_LEVEL)
-      this.appendAlways(slot, (batch) => addWarning(batch, REFUSED));
+    if (this.journalOf(slot).hasSteps) this.appendAlways(slot, (batch) => addWarning(batch, REFUSED));
   }
 
   /** Call when the holder has read the ends of waits up to this event. */
@@ -406,12 +403,11 @@ export class EventWriter {
   }
 
   private append(slot: number, writer?: StreamWriter, state?: Uint8Array): void {
-    const { logWriter, metrics, level, room, ledgerBytes, state: shard } = this.options;
+    const { logWriter, metrics, room, ledgerBytes, state: shard } = this.options;
     const { kinds, count, lastKind, waitNumber } = this.batch;
     const tail = this.tailOf(slot);
     const events = this.batch.events.written();
     const journal = this.batch.journal === tail.journal ? undefined : this.batch.journal;
-    if (journal) requireFeature(level(), needsHoldLevel(journal) ? HOLD_LEVEL : JOURNAL_LEVEL);
     logWriter.record.events(shard.tasks.order[slot]!, shard.tasks.tag[slot]!, slot, {
       events,
       writer,

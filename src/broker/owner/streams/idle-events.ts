@@ -57,7 +57,7 @@ export function keepAwaited(batch: EventBatch, ids: ReadonlySet<string>, now: nu
   return awaited;
 }
 
-/** A reader of release 0.3.0 takes any output or step for the end of a question, so the question is repeated after those. */
+/** Any output or step ends a question in the stream, so the question is repeated after those. */
 function show(batch: EventBatch, wait: TaskWait, asked: Question): Question {
   const question = { ...asked, repeated: wait.questionNumbers.length > 0 };
   if (wait.isShown && batch.lastKind === EventKind.question && batch.waitNumber > 0) return question;

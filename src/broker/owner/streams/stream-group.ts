@@ -76,7 +76,6 @@ export class StreamGroup implements Lifecycle {
       quota,
       events: this.events,
       waitQuestions,
-      level: options.level,
     });
     this.waiters = new EventWaiters(options.clock);
     this.watchBuffer = new WatchBuffer({ ...options, state, leaseTable });

@@ -4,7 +4,7 @@
  */
 export const MAX_TASK_WITH_EVENTS_BYTES = 7 * 1024 * 1024;
 
-/** The default of `limits.streamBytes` where events can't be sealed. Up to this size, release 0.2.0 can read a task. */
+/** The default of `limits.streamBytes` where events can't be sealed. */
 const UNSEALED_STREAM_BYTES = 3 * 1024 * 1024;
 /** A write crosses links in one frame. */
 const MAX_RECORD_BYTES = 6 * 1024 * 1024;

@@ -87,7 +87,7 @@ export class StreamRoom {
   }
 }
 
-/** A task without steps is first sealed when it has to be, because release 0.2.0 can read it until then. */
+/** A task without steps is first sealed when it has to be, because sealed events count against the limits of its mailbox. */
 function maySealAhead({ journal, sealed }: TaskStream): boolean {
   return journal.hasSteps || sealed.length > 0;
 }

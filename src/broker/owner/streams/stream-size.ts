@@ -59,12 +59,7 @@ export function earlyRefusal(size: StreamSize, limits: StreamLimits, canSeal: bo
     { ...size.journal, earlyInputs: earlyInputs.slice(0, -1) },
     earlyInputs.at(-1)?.sender,
   );
-  // Below feature level 5, and without sealing, early inputs share their room with the task's own events.
-  const ownRoom = Math.min(
-    outputRoom(size, limits, canSeal),
-    limits.journalBytes - size.eventBytes + size.journal.repeatedBytes,
-  );
-  const fitsLimit = early ? early.bytes <= limit * factor : ownRoom >= limit * RESUME_SHARE;
+  const fitsLimit = (early?.bytes ?? 0) <= limit * factor;
   const fitsRecord = canSeal || unsealedBytes(size) <= limits.recordBytes * (1 - RESUME_SHARE);
   if (fitsLimit && fitsRecord) return undefined;
   return limitReached(

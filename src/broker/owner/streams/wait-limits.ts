@@ -38,7 +38,7 @@ export function earlyFactor(journal: JournalSummary, sender: Sender | undefined)
   return hasReservedRoom(journal, sender) ? 2 : 1;
 }
 
-/** Below feature level 5, only the untaken ones are known. */
+/** A stored summary may lack `early`. Then only the untaken ones are known. */
 function earlyCountOf({ early, earlyInputs }: JournalSummary): number {
   return Math.max(early?.count ?? 0, earlyInputs.length);
 }

@@ -4,7 +4,6 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import type { TaskWait } from '../../../core/shard/task-waits.ts';
 import { invalid } from '../../../std/errors.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
-import { SENDER_LEVEL } from '../../../wire/feature-level.ts';
 import type { Idle, Suspension } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import { QuestionSchema } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Content } from '../../../wire/gen/agenthub/v1/task_pb.ts';
@@ -12,7 +11,6 @@ import { ContentSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { checkContent } from '../../../wire/native/frames/write-scan.ts';
 import { checkIdle } from '../../../wire/native/streams/journal-entries.ts';
 import { checkWait } from '../../../wire/native/streams/step-events.ts';
-import { requireFeature } from '../../base/feature-gate.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import { checkUnambiguous } from './answer-check.ts';
 import { requireHeader } from './entry-events.ts';
@@ -32,8 +30,6 @@ export interface WaitWriterOptions {
   readonly quota: StreamQuota;
   readonly events: EventWriter;
   readonly waitQuestions: WaitQuestions;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
 }
 
 /** Writes the events of suspensions, inputs and timers, with the contract of {@link EventWriter}. */
@@ -46,11 +42,9 @@ export class WaitWriter {
 
   /** Appends the holder's question or wait, and saves its state. Throws like `EventWriter.write`. */
   suspension(slot: number, holder: Holder, given: Suspension, now: number): WrittenWait {
-    const { events, leaseTable, level } = this.options;
+    const { events, leaseTable } = this.options;
     checkWait(given);
-    if (given.answerers.length > 0) requireFeature(level(), SENDER_LEVEL, 'answerers');
-    const namesRequester = given.admitsRequester && level() >= SENDER_LEVEL;
-    const suspension = namesRequester ? { ...given, answerers: [...REQUESTER_OR_MANAGER] } : given;
+    const suspension = given.admitsRequester ? { ...given, answerers: [...REQUESTER_OR_MANAGER] } : given;
     const saved = suspension.state && this.checked(suspension.state, 'state');
     return events.suspension(slot, holder, saved, now, (batch) => {
       const { idle, step } = suspension;

@@ -8,7 +8,6 @@ import type { ResultOutcome, ResultPayload } from '../../../wire/native/tasks/re
 import { writeResult } from '../../../wire/native/tasks/result.ts';
 import type { RecordSource } from '../../../wire/native/streams/task-record.ts';
 import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
-import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
 import type { FailedAttempt } from '../../../wire/records/failure-list.ts';
 import { storableErrors } from '../../../wire/native/streams/storable-record.ts';
 import type { EventWaiters } from '../streams/event-waiters.ts';
@@ -40,8 +39,6 @@ export interface EndedTasksOptions {
   readonly summaries: SummaryBatcher;
   readonly trees: TreeWriter;
   readonly history: History;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
 }
 
 /**
@@ -83,7 +80,7 @@ export class EndedTasks {
     isPosted: boolean,
     failure: FailedAttempt | undefined,
   ): void {
-    const { state, logWriter, leaseTable, events, waiters, summaries, trees, history, level } = this.options;
+    const { state, logWriter, leaseTable, events, waiters, summaries, trees, history } = this.options;
     const { tasks } = state;
     const { fields } = this;
     if (tasks.kind[slot] !== Kind.task) return;
@@ -91,7 +88,7 @@ export class EndedTasks {
     fields.read(task, 0, task.length);
     const eventCount = events.count(slot);
     const isRoot = (trees.ledgerOf(slot)?.nodes.length ?? 0) > 0;
-    const isRetained = eventCount > 0 || isRoot || (fields.retain && level() >= STREAMS_VERSION);
+    const isRetained = eventCount > 0 || isRoot || fields.retain;
     const outputBytes = output ? output.payloadEnd - output.payloadStart : 0;
     const isIndexed = summaries.admit(
       outcome.to,

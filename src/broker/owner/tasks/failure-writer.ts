@@ -1,7 +1,6 @@
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { History } from '../../../history/history.ts';
 import { BoundedCache } from '../../../std/collections/bounded-cache.ts';
-import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
 import type { FailedAttempt } from '../../../wire/records/failure-list.ts';
 import { encodeFailure, joinFailures } from '../../../wire/records/failure-list.ts';
 import type { LogWriter } from '../log/log-writer.ts';
@@ -18,8 +17,6 @@ export interface FailureWriterOptions {
   readonly logWriter: Pick<LogWriter, 'record'>;
   readonly quota: Pick<StreamQuota, 'failureBytes'>;
   readonly history: Pick<History, 'records'>;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
   /** Whether the log is so full that it must be compacted first. */
   readonly deliveryBlocked: () => boolean;
 }
@@ -88,10 +85,9 @@ export class FailureWriter {
     this.unlogged.delete(this.options.state.tasks.order[slot]!);
   }
 
-  /** Without a history, a task that uses no feature of level 3 leaves the log readable for release 0.1.0. */
+  /** Failures are logged for the history, so none are while that is off. */
   private get isEnabled(): boolean {
-    const { history, level } = this.options;
-    return history.records !== undefined && level() >= STREAMS_VERSION;
+    return this.options.history.records !== undefined;
   }
 
   private write(slot: number, failure: Uint8Array): void {

@@ -4,7 +4,6 @@ import type { Subscriptions } from '../../../core/shard/subscription.ts';
 import { acceptsType } from '../../../core/shard/subscription.ts';
 import { Kind } from '../../../core/shard/task-table.ts';
 import type { Clock, Timer } from '../../../std/clock.ts';
-import { HOLD_LEVEL } from '../../../wire/feature-level.ts';
 import type { Consumer } from '../delivery/consumer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { EventWriter, Holder } from '../streams/event-writer.ts';
@@ -47,8 +46,6 @@ export interface HoldsOptions {
   readonly leaseTable: LeaseTable;
   readonly events: EventWriter;
   readonly clock: Clock;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
 }
 
 /**
@@ -79,10 +76,10 @@ export class Holds {
     return this.get(slot)?.isAdmitted === true;
   }
 
-  /** Holds a leased task, if the cluster's level allows that. Returns the least delay for its requeue, in milliseconds. */
+  /** Holds a leased task. Returns the least delay for its requeue, in milliseconds. */
   hold(slot: number, holder: Holder, reason: string, now: number): number {
-    const { state, subscriptions, leaseTable, events, level } = this.options;
-    if (level() < HOLD_LEVEL || state.tasks.kind[slot] !== Kind.task) return 0;
+    const { state, subscriptions, leaseTable, events } = this.options;
+    if (state.tasks.kind[slot] !== Kind.task) return 0;
     const since = events.hold(slot, holder, reason, now);
     const known = this.get(slot);
     const { mailbox, tried } = known ?? this.add(slot);

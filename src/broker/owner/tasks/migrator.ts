@@ -1,7 +1,6 @@
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { IdKey } from '../../../std/hash/id-hash.ts';
 import { broadcastMailboxFor } from '../../../core/namespace.ts';
-import { namedPartition } from '../../../core/placement/partition-id.ts';
 import { parsePartition } from '../../../core/placement/rules.ts';
 import { capabilityMailbox, sourceMailbox } from '../../../core/mailbox-name.ts';
 import { movingKeyHash } from '../../../core/shard/moving-keys.ts';
@@ -32,7 +31,6 @@ import type { TreeWriter } from '../trees/tree-writer.ts';
 import { addresseeOf, entryOf, fieldsOf, keysOf, placementOf } from './task-fields.ts';
 import { serialKeyOf } from './serial-key.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
-import { RETURN_LEVEL, SUGGESTION_LEVEL } from '../../../wire/feature-level.ts';
 import { decodeExtensions, encodeExtensions, snapshotOf } from '../../../wire/records/task-snapshot.ts';
 
 /** Time between two steps, in milliseconds. */
@@ -69,8 +67,6 @@ export interface MigratorOptions {
   readonly keyScheduler: KeyScheduler;
   readonly serialKeys: SerialKeys;
   readonly awaitedResults: AwaitedResults;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
 }
 
 /** The orders of tasks that may have to move, and how many of them have been checked. */
@@ -360,7 +356,7 @@ export class Migrator {
 
   /** Where the task should be, if not here. */
   private destination(slot: number): { readonly mailbox: string; readonly shard: number } | undefined {
-    const { state, shardMap, shard: here, idKey, level } = this.options;
+    const { state, shardMap, shard: here, idKey } = this.options;
     const { tasks, mailboxes } = state;
     if (tasks.kind[slot] === Kind.broadcast || tasks.kind[slot] === Kind.treeMessage) return undefined;
     const name = mailboxes.name(tasks.mailbox[slot]!);
@@ -372,8 +368,6 @@ export class Migrator {
         const { id, to } = fieldsOf(state, slot);
         // The mailbox is a partition, unless the publisher addressed that name itself.
         const named = part && to === part.base ? part.base : mailbox;
-        // A broker of release 0.2.0 would hash the id, and send the task back.
-        const isDisputed = level() < SUGGESTION_LEVEL && namedPartition(id) !== undefined;
         // A run stays in the partition of its schedule, which has to see when the run ends.
         const task = {
           mailbox: named,
@@ -381,8 +375,7 @@ export class Migrator {
           keys: keysOf(state, slot),
           placement: placementOf(state, slot),
         };
-        if (!isDisputed || !shardMap.partitions(named).includes(mailbox))
-          mailbox = partitionOfTask(shardMap, idKey, task);
+        mailbox = partitionOfTask(shardMap, idKey, task);
       }
     }
     mailbox = prefix + mailbox;
@@ -391,7 +384,7 @@ export class Migrator {
   }
 
   private move(slot: number, { entry, extensions }: WholeTask): void {
-    const { state, transitions, clock, level } = this.options;
+    const { state, transitions, clock } = this.options;
     const { tasks, mailboxes, types } = state;
     const { mailbox, shard } = this.destination(slot)!;
     const hash = entryHash(entry, 0);
@@ -400,8 +393,7 @@ export class Migrator {
     const from = tasks.flags[slot]! & Flag.once ? broadcastMailboxFor(name) : name;
     if (tasks.kind[slot] !== Kind.result || tasks.state[slot] === State.dead)
       hash[0] = rehashed(hash[0]!, from, sourceMailbox(mailbox));
-    const isMarked =
-      tasks.flags[slot]! & Flag.serial && tasks.kind[slot] === Kind.task && level() >= RETURN_LEVEL;
+    const isMarked = tasks.flags[slot]! & Flag.serial && tasks.kind[slot] === Kind.task;
     const snapshot = snapshotOf(state, slot);
     const task = {
       kind: tasks.kind[slot]!,

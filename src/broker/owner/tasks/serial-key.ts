@@ -16,7 +16,7 @@ export function serialKeyOf(state: StateView, slot: number): string {
 
 /**
  * Whether the task is a run of a schedule, and has no serial key of its own. A publisher may choose an id that looks like
- * that of a run. But its id is the first field, whereas every release appends the id of a run, see `runOf`.
+ * that of a run. But its id is the first field, whereas the id of a run is the last one, see `runOf`.
  */
 export function hasRunKey(state: StateView, slot: number): boolean {
   const { tasks, batches } = state;

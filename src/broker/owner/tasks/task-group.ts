@@ -53,7 +53,6 @@ export class TaskGroup implements Lifecycle {
       | 'shardMap'
       | 'delivery'
       | 'history'
-      | 'level'
       | 'deliveryBlocked'
       | 'poisonDetector'
       | 'isAway'

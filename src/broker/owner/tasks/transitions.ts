@@ -20,7 +20,6 @@ import type { OutboxMessageFields } from '../../../wire/records/owner-record.ts'
 import type { ResultOutcome, ResultPayload } from '../../../wire/native/tasks/result.ts';
 import { outputText } from '../../../wire/native/tasks/result.ts';
 import { endedState } from '../../../wire/native/tasks/task-state.ts';
-import { REPLAY_LEVEL } from '../../../wire/feature-level.ts';
 import { hasRunKey } from './serial-key.ts';
 import { addresseeOf, deadLetterOutcome, fieldsOf, recipientOf } from './task-fields.ts';
 import type { Outages, Postponement } from '../queues/outages.ts';
@@ -91,8 +90,6 @@ export interface TransitionsOptions {
   readonly delivery: DeliveryDefaults;
   readonly metrics: Metrics;
   readonly random: Random;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
 }
 
 /**
@@ -209,7 +206,6 @@ export class Transitions {
     if (this.options.events.journalOf(slot).hold)
       return this.expire(slot, 'deadline', 'the deadline passed while the task was held', now);
     const failure = this.failureOf(slot);
-    // The SDK manual of release 0.1.0 shows this text as program output, so the text must not change.
     const wait = isServed ? 'before it was delivered' : 'while nobody was there to work on it';
     const when = failure === '' ? wait : `after an attempt that failed: ${failure}`;
     this.expire(slot, 'deadline', `the deadline passed ${when}`, now);
@@ -270,7 +266,7 @@ export class Transitions {
 
   /**
    * Returns a dead letter to its mailbox. Returns false if the slot holds no dead letter, or the task has run out of
-   * delivery numbers. `budget` replaces the task's budget, and needs `REPLAY_LEVEL`.
+   * delivery numbers. `budget` replaces the task's budget.
    */
   redrive(slot: number, now: number, budget?: number, discards?: readonly Discard[]): boolean {
     const { state, uncommitted, logWriter, events, trees } = this.options;
@@ -284,7 +280,7 @@ export class Transitions {
     trees.warnIfLate(slot, now);
     this.dropRecordOf(slot);
     // The redrive itself marks only a task with a serial key of its own.
-    if (this.options.level() >= REPLAY_LEVEL && hasRunKey(state, slot))
+    if (hasRunKey(state, slot))
       logWriter.record.events(tasks.order[slot]!, tasks.tag[slot]!, slot, { serialFlags: Flag.replayed });
     logWriter.record.redrive(tasks.order[slot]!, tasks.tag[slot]!, slot);
     trees.replayed(slot, now, budget);

@@ -14,9 +14,7 @@ import { stepRefusal } from '../../../core/shard/tree-limits.ts';
 import type { Metrics } from '../../../obs/metrics.ts';
 import { BoundedCache } from '../../../std/collections/bounded-cache.ts';
 import type { HubError } from '../../../std/errors.ts';
-import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
-import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import { leaseKey } from '../queues/aborted-leases.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
@@ -49,8 +47,6 @@ export interface CostWriterOptions {
   readonly writer: TreeWriter;
   readonly updates: BudgetUpdates;
   readonly metrics: Metrics;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
 }
 
 /** Writes what the deliveries of a task report, and what its steps reserve of a budget, to the task's ledger. */
@@ -78,8 +74,8 @@ export class CostWriter {
 
   /** Counts the whole cost of a delivery. Call before the transition that ends the delivery. */
   settle(slot: number, lease: LeaseId, cost: number): void {
-    const { state, writer, level } = this.options;
-    if (state.tasks.kind[slot] !== Kind.task || level() < STREAMS_VERSION) return;
+    const { state, writer } = this.options;
+    if (state.tasks.kind[slot] !== Kind.task) return;
     const own = this.ownCost(slot);
     this.count(addresseeOf(state, slot), cost - (this.reportOf(slot, lease) ?? 0));
     if (!own.account) return writer.change(slot, { reportedCost: (own.reportedCost ?? 0) + cost, nodes: [] });
@@ -130,8 +126,8 @@ export class CostWriter {
 
   /** Call when the holder of a task is told to abort. The handler may report more until its lease is settled. */
   aborted(slot: number): void {
-    const { state, leaseTable, writer, level } = this.options;
-    if (state.tasks.kind[slot] !== Kind.task || level() < JOURNAL_LEVEL) return;
+    const { state, leaseTable, writer } = this.options;
+    if (state.tasks.kind[slot] !== Kind.task) return;
     const member = memberAt(state, slot);
     const lease = leaseTable.leaseOf(slot);
     const { reportedCost = 0, descendantCost = 0 } = writer.ledgerOf(slot) ?? {};

@@ -7,7 +7,6 @@ import type { TreeNode } from '../../../core/shard/tree-ledger.ts';
 import { inputHash } from '../../../core/shard/tree-ledger.ts';
 import { HubError } from '../../../std/errors.ts';
 import { decode } from '../../../wire/codec/decode.ts';
-import { JOURNAL_LEVEL } from '../../../wire/feature-level.ts';
 import type { SendInputRequest } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Question } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { QuestionSchema, SubtaskQuestionSchema } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
@@ -30,8 +29,6 @@ export interface QuestionWriterOptions {
   readonly outbox: OutboxWriter;
   readonly events: EventWriter;
   readonly trees: TreeWriter;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
 }
 
 /**
@@ -107,9 +104,9 @@ export class QuestionWriter {
   }
 
   private report(slot: number, number: number, question: Question | undefined, now: number): void {
-    const { state, shardMap, outbox, level } = this.options;
+    const { state, shardMap, outbox } = this.options;
     const parent = parentOf(state, slot);
-    if (!parent || parent.detached || parent.answersQuestions || level() < JOURNAL_LEVEL) return;
+    if (!parent || parent.detached || parent.answersQuestions) return;
     const message = {
       kind: 'question',
       ...memberOf(addresseeOf(state, slot), fieldsOf(state, slot).id, parent),

@@ -26,7 +26,7 @@ export class TreeGroup implements Lifecycle {
   private readonly clock: Clock;
 
   constructor(
-    options: GroupOptions<'log' | 'shardMap' | 'treeLimits' | 'applyTreeMessage' | 'updateBudget' | 'level'>,
+    options: GroupOptions<'log' | 'shardMap' | 'treeLimits' | 'applyTreeMessage' | 'updateBudget'>,
     state: ShardState,
     { logWriter, outbox, uncommitted }: LogGroup,
     { leaseTable }: QueueGroup,

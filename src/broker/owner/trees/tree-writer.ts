@@ -10,7 +10,6 @@ import { nodeBytes, ROOT, TreeLedger } from '../../../core/shard/tree-ledger.ts'
 import type { TreeLimits } from '../../../core/shard/tree-limits.ts';
 import { treeRefusal } from '../../../core/shard/tree-limits.ts';
 import { HubError } from '../../../std/errors.ts';
-import { JOURNAL_LEVEL, REPLAY_LEVEL, RETURN_LEVEL } from '../../../wire/feature-level.ts';
 import type { ResultOutcome } from '../../../wire/native/tasks/result.ts';
 import { neverPublished, readTaskParent } from '../../../wire/native/tasks/task-parent.ts';
 import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
@@ -59,8 +58,6 @@ export interface TreeWriterOptions extends OverdraftOptions {
   readonly quota: StreamQuota;
   readonly events: EventWriter;
   readonly treeLimits: TreeLimits;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
 }
 
 /**
@@ -101,8 +98,8 @@ export class TreeWriter {
 
   /** Whether the task is a sub-task that has begun, so that its state must outlast its cancellation. */
   mayContinue(slot: number): boolean {
-    const { state, leaseTable, events, level } = this.options;
-    if ((state.tasks.flags[slot]! & Flag.child) === 0 || level() < REPLAY_LEVEL) return false;
+    const { state, leaseTable, events } = this.options;
+    if ((state.tasks.flags[slot]! & Flag.child) === 0) return false;
     return leaseTable.issued(slot) > 0 || events.count(slot) > 0;
   }
 
@@ -120,8 +117,8 @@ export class TreeWriter {
    * results may crash its worker before the broker learns that the handler runs again.
    */
   waitsForChildren(slot: number): boolean {
-    const { leaseTable, level } = this.options;
-    if (level() < REPLAY_LEVEL || !leaseTable.windows.isWaiting(slot)) return false;
+    const { leaseTable } = this.options;
+    if (!leaseTable.windows.isWaiting(slot)) return false;
     const published = this.published.get(slot);
     return published?.delivery !== leaseTable.delivery(slot) || published.isAnyOpen;
   }
@@ -151,7 +148,7 @@ export class TreeWriter {
    * @throws HubError `precondition` if its parent has ended, `exhausted` for a limit or the budget, or `not_found`.
    */
   addChild(slot: number, child: NewChild, isOverLimit: boolean, now: number): boolean {
-    const { state, outbox, quota, events, treeLimits, level } = this.options;
+    const { state, outbox, quota, events, treeLimits } = this.options;
     const ledger = this.ledgerOf(slot) ?? new TreeLedger();
     const { replays } = ledger;
     const body = entryBody(child.entry, 0);
@@ -170,7 +167,7 @@ export class TreeWriter {
       startedAt: 0,
       finishedAt: 0,
       ...(replays > 0 && { replays }),
-      ...(this.fields.keepResult && level() >= JOURNAL_LEVEL && { keepsResult: true }),
+      ...(this.fields.keepResult && { keepsResult: true }),
     };
     const roomBytes = events.maxLedgerBytes(slot);
     const refusal = treeRefusal({ cost, budget, ledger, roomBytes }, node, child.depth, treeLimits);
@@ -249,7 +246,7 @@ export class TreeWriter {
    * returns the report that the caller must send to its root.
    */
   end(slot: number, { outcome, finishedAtMs, isErased = false }: ResultOutcome): TreeReport | undefined {
-    const { state, shardMap, leaseTable, level } = this.options;
+    const { state, shardMap, leaseTable } = this.options;
     const ledger = this.ledgerOf(slot);
     if (!ledger && (state.tasks.flags[slot]! & Flag.child) === 0) return undefined;
     const { id, cost: estimate } = fieldsOf(state, slot);
@@ -265,7 +262,7 @@ export class TreeWriter {
     const hasRun = leaseTable.delivery(slot) > 0 || outcome === Outcome.succeeded;
     const { cost, costReported } = finalCost(ledger ?? {}, hasRun ? estimate : 0);
     const hasSteps = this.keepsTree(slot);
-    const affectsReplay = (hasSteps || outcome !== Outcome.succeeded) && level() >= REPLAY_LEVEL;
+    const affectsReplay = hasSteps || outcome !== Outcome.succeeded;
     const message = {
       kind: 'ended',
       ...memberOf(addresseeOf(state, slot), id, parent),
@@ -296,15 +293,14 @@ export class TreeWriter {
 
   /** Call when an ended task is about to continue. Records its {@link lateWarningOf}, once. */
   warnIfLate(slot: number, now: number): void {
-    const { events, level } = this.options;
-    const message = level() < REPLAY_LEVEL ? '' : this.lateWarningOf(slot, now);
+    const { events } = this.options;
+    const message = this.lateWarningOf(slot, now);
     if (message !== '') events.appendAlways(slot, (batch) => addWarning(batch, { kind: 'expired', message }));
   }
 
   /** Call right after the replay of a dead letter is written. Closes the questions that were open at its end. */
   replayed(slot: number, now: number, budget?: number): void {
-    const { state, logWriter, level } = this.options;
-    if (level() < RETURN_LEVEL) return;
+    const { state, logWriter } = this.options;
     const { order, tag, accepted } = state.tasks;
     const ledger = this.ledgerOf(slot);
     for (const node of ledger?.asking() ?? []) this.closeQuestion(slot, node, now);
@@ -347,8 +343,8 @@ export class TreeWriter {
 
   /** A sub-task continues when it is published again, which a finished step does not do. */
   private warnOfLeftBehind(slot: number, ledger: TreeLedger): void {
-    const { events, level } = this.options;
-    const node = level() < REPLAY_LEVEL ? undefined : ledger.leftBehind();
+    const { events } = this.options;
+    const node = ledger.leftBehind();
     if (!node) return;
     const message = `the sub-task ${node.id} in ${node.mailbox} has not continued after the replay; publish sub-tasks outside steps`;
     events.appendAlways(slot, (batch) => addWarning(batch, { kind: 'subtask', message }));

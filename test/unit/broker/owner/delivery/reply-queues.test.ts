@@ -7,6 +7,7 @@ import {
   ListMailboxesRequestSchema,
   PurgeMailboxRequestSchema,
 } from '../../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
+import { FEATURE_LEVEL } from '../../../../../src/wire/feature-level.ts';
 import type { SimClient } from '../../../../support/sim/fakes/sim-brokers.ts';
 import { SimBrokers } from '../../../../support/sim/fakes/sim-brokers.ts';
 
@@ -100,8 +101,8 @@ describe.each(['the owner of the tasks', 'another broker'] as const)(
   'direct results for a session at %s',
   (where) => {
     /** Three capabilities in shards of their own, other than that of ann's reply mailbox. */
-    function setUpDirect({ level = 4, window = 10, resultBytes = 2000 } = {}) {
-      const world = new SimBrokers(12, { level, taskBytes: 1_000_000 });
+    function setUpDirect({ window = 10, resultBytes = 2000 } = {}) {
+      const world = new SimBrokers(12, { level: FEATURE_LEVEL, taskBytes: 1_000_000 });
       world.start('a', 'b', 'c');
       const { broker } = world.brokers[0];
       const names = Array.from({ length: 50 }, (_, index) => `type:t${index}`);
@@ -161,11 +162,8 @@ describe.each(['the owner of the tasks', 'another broker'] as const)(
     const times = (count: number, mailboxes: readonly string[]) =>
       Array.from({ length: count }, () => mailboxes).flat();
 
-    test.each([
-      { level: 4, commits: 2, copies: 1, shards: 1 },
-      { level: 3, commits: 3, copies: 2, shards: 2 },
-    ])('at level $level, a round trip waits for $commits commits', ({ level, commits, copies, shards }) => {
-      const { world, mailboxes, requester, request } = setUpDirect({ level });
+    test('a round trip waits for 2 commits', () => {
+      const { world, mailboxes, requester, request } = setUpDirect();
       const extents = () => Array.from({ length: 12 }, (_, shard) => world.log.extent(shard));
       // An idle owner confirms its ownership with one more commit.
       request([mailboxes[0]]);
@@ -184,11 +182,7 @@ describe.each(['the owner of the tasks', 'another broker'] as const)(
         commits: sum('records'),
         copies: Math.floor(sum('bytes') / 2000),
         shards: written.length,
-      }).toEqual({
-        commits,
-        copies,
-        shards,
-      });
+      }).toEqual({ commits: 2, copies: 1, shards: 1 });
     });
 
     test('one window covers the results of all shards, and can be widened', () => {
@@ -310,8 +304,8 @@ describe.each(['the owner of the tasks', 'another broker'] as const)(
       },
     );
 
-    test.each([3, 4])('at level %d, a reply queue counts as one mailbox with one worker', async (level) => {
-      const { world, mailboxes, request, owners } = setUpDirect({ level });
+    test('a reply queue counts as one mailbox with one worker', async () => {
+      const { world, mailboxes, request, owners } = setUpDirect();
       request(mailboxes);
       world.clock.advance(100);
       const totals = await resolved(world, mailboxTotals(owners(), world.clock));
@@ -339,8 +333,8 @@ describe.each(['the owner of the tasks', 'another broker'] as const)(
   },
 );
 
-test('a broker that stops leaves no unleased direct result, which release 0.2.0 would skip', () => {
-  const world = new SimBrokers(4, { level: 4 });
+test('a broker that stops without a successor leaves no unleased direct result', () => {
+  const world = new SimBrokers(4, { level: FEATURE_LEVEL });
   const [only] = world.start('a');
   const { broker } = only;
   const requester = only.connect({ hello: { incarnation: 1 }, attach: RESULTS });

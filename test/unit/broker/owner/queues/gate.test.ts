@@ -181,7 +181,7 @@ test('a task can have a thousand steps with estimates at a time', () => {
 test('a waiting parent leaves a limit without a period to sub-tasks, and takes it back before new tasks', () => {
   const { gate } = gateWith('100 cost');
   gate.start(100, 0);
-  gate.releaseSlot(0, true);
+  gate.releaseSlot(0);
   expect([gate.allowsStart(1, 1), gate.allowsStart(90, 1, CHILD)]).toEqual([false, true]);
   gate.start(90, 1);
   expect([gate.acquireSlot(0), gate.allowsStart(1, 1, CHILD)]).toEqual([false, false]);
@@ -196,6 +196,6 @@ test.each([
   const { gate, used } = gateWith('1000 cost/1m');
   gate.start(500, 0);
   if (reported !== undefined) gate.report(0, reported);
-  gate.releaseSlot(0, true);
+  gate.releaseSlot(0);
   expect([used(), gate.acquireSlot(0), used()]).toEqual([held, true, 500]);
 });

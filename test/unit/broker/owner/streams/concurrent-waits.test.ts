@@ -272,13 +272,12 @@ describe('a journal of replay version 2', () => {
     expect(run.next().attempt).toBe(1);
   });
 
-  test("can't begin after a step, or below feature level 5", () => {
-    const [begun, old] = [new Run(), new Run({}, { level: 4 })];
-    for (const run of [begun, old]) run.next();
+  test("can't begin after a step", () => {
+    const begun = new Run();
+    begun.next();
     begun.write({ steps: [stepOf('a')] });
     expect(begun.write({ entries: [HEADER] })).toMatch("its header can't change");
     expect(begun.write({ entries: [ask('q')] })).toMatch('needs a header');
-    expect(old.write({ entries: [HEADER] })).toMatch('have an earlier version');
   });
 
   test('follows its plan at a replay, and asks its open questions anew', () => {
@@ -308,7 +307,7 @@ describe('a journal of replay version 2', () => {
     expect(run.stream.journal.warnings.map(({ message }) => message)).toEqual(['one', 'é'.repeat(256)]);
   });
 
-  test('has a summary that survives its encoding, under a tag that release 0.3.0 refuses', () => {
+  test('has a summary that survives its encoding, under the tag 15', () => {
     const run = new WaitingRun([ask('q'), receive('r', 'm'), sleep('s', HOUR), warning('one')]);
     run.idle('q', 'r', 's');
     run.say('a', { name: 'm' });

@@ -21,8 +21,8 @@ function started(options = {}, limits = {}) {
   return run;
 }
 
-test.each([4, 5])('replay version 1 gets an early text as JSON, at feature level %i', (level) => {
-  const run = started({ level });
+test('replay version 1 gets an early text as JSON', () => {
+  const run = started();
   send(run, 'do not pay');
   const refusal = { name: 'ok', inputId: 'i', content: textContent('false') };
   run.answer(refusal);
@@ -31,7 +31,7 @@ test.each([4, 5])('replay version 1 gets an early text as JSON, at feature level
   expect(content.value).toEqual({ case: 'json', value: 'false' });
   expect(run.answer(refusal)).toMatchObject({ number: 2, duplicate: true });
   expect(streamOf(run).journal.earlyInputs).toEqual([]);
-  expect(streamOf(run).journal.warnings?.[0].kind).toBe(level === 5 ? 'input' : undefined);
+  expect(streamOf(run).journal.warnings?.[0].kind).toBe('input');
 });
 
 test('offloaded inputs are read for the check', () => {

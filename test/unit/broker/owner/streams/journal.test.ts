@@ -63,15 +63,6 @@ describe('steps', () => {
     expect(run.kinds).toBe('');
   });
 
-  test('a cluster with an earlier release refuses steps and named inputs', () => {
-    const run = new Run({}, { level: 3 });
-    run.next();
-    expect(run.write({ steps: [stepOf('a')] })).toMatch('without steps');
-    expect(run.write({ chunks: [{ ...textContent('a'), step: 'a' }] })).toMatch('without steps');
-    expect(run.answer({ name: 'paid', content: json(true) })).toMatch('without steps');
-    expect(run.kinds).toBe('');
-  });
-
   test('a task with steps waits for a worker that reads journals, and blocks no other task', () => {
     const run = new Run();
     run.next();

@@ -21,7 +21,6 @@ function fixture(options: Partial<FailureWriterOptions> = {}) {
     logWriter: { record },
     quota: { failureBytes: 1_000_000 },
     history: { records: { put() {}, get() {} } },
-    level: () => 3,
     deliveryBlocked: () => false,
     ...options,
   });
@@ -59,11 +58,8 @@ test.each([true, false])(
   },
 );
 
-test.each<[string, Partial<FailureWriterOptions>]>([
-  ['below feature level 3', { level: () => 2 }],
-  ['without a history', { history: { records: undefined } }],
-])('%s nothing is written, and only the last failure is known', (_, options) => {
-  const { writer, record, slot } = fixture(options);
+test('without a history nothing is written, and only the last failure is known', () => {
+  const { writer, record, slot } = fixture({ history: { records: undefined } });
   writer.add(slot, failure(1));
   writer.add(slot, failure(2));
   expect(attemptsIn(writer.listOf(slot))).toEqual([2]);

@@ -154,12 +154,9 @@ describe('a held task', () => {
     expect.assertions(2);
   });
 
-  test.each([
-    [5, 15, WaitCause.BACKOFF],
-    [6, 16, WaitCause.HELD],
-  ])('at feature level %i has the snapshot tag %i', (level, tag, cause) => {
-    const { journal, wait } = new HeldRun({}, { level }).hold();
-    expect([encodeExtensions({ journal })[0], wait.cause]).toEqual([tag, cause]);
+  test('has the snapshot tag 16', () => {
+    const { journal, wait } = new HeldRun().hold();
+    expect([encodeExtensions({ journal })[0], wait.cause]).toEqual([16, WaitCause.HELD]);
   });
 });
 
@@ -190,12 +187,6 @@ describe('the version of a handler', () => {
     run.fail(false);
     run.replay();
     expect(version()).toBe(7);
-  });
-
-  test('is refused below feature level 6', () => {
-    const run = new Run({}, { level: 5 });
-    run.next();
-    expect(run.write(header(7))).toContain('needs feature level 6');
   });
 });
 

@@ -19,7 +19,6 @@ import { Outcome, ShardState } from '../../../../../src/core/shard/state.ts';
 import { Subscriptions } from '../../../../../src/core/shard/subscription.ts';
 import { Flag, State } from '../../../../../src/core/shard/task-table.ts';
 import { Metrics } from '../../../../../src/obs/metrics.ts';
-import { FEATURE_LEVEL } from '../../../../../src/wire/feature-level.ts';
 import { entryBody, entryHash } from '../../../../../src/wire/records/entry.ts';
 import { readFailure } from '../../../../../src/wire/records/failure-text.ts';
 import { ResultSchema, type Result } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
@@ -92,7 +91,6 @@ class TransitionsFixture {
     state: this.state,
     logWriter: this.logWriter,
     textCache: new TextCache(64),
-    level: () => FEATURE_LEVEL,
   });
   readonly transitions = new Transitions({
     state: this.state,
