@@ -11,7 +11,7 @@ from agenthub.frameworks import run_output
 APPROVAL_FIELDS = "id", "approved", "reason"
 
 
-@app.handler("type:chat", defaults="0.5")
+@app.handler("type:chat")
 async def chat(task: Task) -> str:
     """Answers a turn of the chat page."""
     turn = await read_turn(task)

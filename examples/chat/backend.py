@@ -9,7 +9,7 @@ from fastapi.staticfiles import StaticFiles
 from agenthub import App
 from agenthub.chat import ChatRoute
 
-app = App(defaults="0.5")
+app = App()
 api = FastAPI(lifespan=app.lifespan)
 # A real back end returns the id of the signed-in user. This one serves only its own machine.
 api.mount("/api/chat", ChatRoute(app, "type:chat", user=lambda scope: "demo", parts=True, shorten=True))

@@ -24,7 +24,7 @@ async def ask_policy(question: str) -> str:
     return (await current_job().request("type:policy", question)).text()
 
 
-app = App(defaults="0.5", step_retry=3)
+app = App(step_retry=3)
 model = ChatOpenAI(model=shop.MODEL, use_responses_api=False)
 support_agent = create_agent(
     model,

@@ -60,7 +60,7 @@ async def explain_policy(state: MessagesState) -> MessagesState:
 support_graph = StateGraph(MessagesState).add_node("model", call_model).add_node("tools", ToolNode(tools))
 support_graph.add_edge(START, "model").add_conditional_edges("model", route_calls).add_edge("tools", "model")
 policy_graph = StateGraph(MessagesState).add_node("model", explain_policy).add_edge(START, "model")
-app = App(defaults="0.5", step_retry=3)
+app = App(step_retry=3)
 
 
 async def answer(graph: StateGraph[MessagesState], question: str) -> str:

@@ -9,7 +9,7 @@ from agenthub.frameworks.openai_agents import Runner
 # Most OpenAI-compatible servers lack the Responses API.
 set_default_openai_api("chat_completions")
 
-app = App(defaults="0.5", step_retry=3)
+app = App(step_retry=3)
 
 
 @function_tool

@@ -8,7 +8,7 @@ from agenthub.frameworks.pydantic_ai import AgentHubDurability
 
 MODEL = f"openai-chat:{shop.MODEL}"
 
-app = App(defaults="0.5", step_retry=3)
+app = App(step_retry=3)
 durability = AgentHubDurability(answerers=shop.CLERKS, output="text")
 support_agent = Agent(MODEL, instructions=shop.SUPPORT_PROMPT, capabilities=[durability])
 policy_agent = Agent(MODEL, instructions=shop.POLICY_PROMPT, capabilities=[AgentHubDurability()])

@@ -75,7 +75,7 @@ def test_another_payload_is_no_turn(hub, mailbox, payload):
     assert failure.value.result.attempts == 1
 
 
-def test_a_turn_with_the_released_fields_can_be_hashed_and_compared():
+def test_a_turn_can_be_hashed_and_compared():
     turn = Turn("ann", "c", "Hi", ())
     assert {turn} == {replace(turn, ui_messages=[HI], body={"id": "c"})}
 

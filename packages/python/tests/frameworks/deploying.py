@@ -100,7 +100,7 @@ class Site:
             return "held" if is_held else task.state == "suspended" and "suspended"
 
         async def work():
-            worker = self.hub.work(self.mailbox, self.handler(code), **{"defaults": "0.5"} | options)
+            worker = self.hub.work(self.mailbox, self.handler(code), **options)
             try:
                 return await asyncio.to_thread(until, outcome)
             finally:

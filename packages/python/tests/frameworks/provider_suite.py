@@ -45,18 +45,14 @@ class ProviderSuite:
     def task(self, address, mailbox, provider, program):
         """Runs the program in a handler that catches nothing, on a broker that waits in outages. Returns the world."""
 
-        async def run(api, model, *, defaults=None, fields=None, **options):
+        async def run(api, model, *, fields=None, **options):
             async def handler(task, job):
                 world.result = await program(world, api, **options)
 
             provider.reset(model)
             world = differential.World(provider, None, durable=True)
             async with Hub(address) as hub, asyncio.timeout(TIMEOUT_S):
-                hub.work(
-                    mailbox,
-                    differential.with_output(handler, None if "output" in options else "text"),
-                    defaults=defaults,
-                )
+                hub.work(mailbox, differential.with_output(handler, None if "output" in options else "text"))
                 stream = hub.stream(mailbox, backoff_ms=1, max_attempts=2, **fields or {})
                 async for _ in stream:
                     pass
@@ -106,10 +102,9 @@ class ProviderSuite:
         [
             pytest.param({"output": None}, False, marks=pytest.mark.short),
             ({"output": None, "stream": "always"}, False),
-            ({"output": None, "defaults": "0.5", "fields": {"id": CHAT_TURN}}, False),
+            ({"output": None, "fields": {"id": CHAT_TURN}}, False),
             ({"output": "none"}, False),
             ({"output": "text"}, True),
-            ({"output": "text", "defaults": "0.5"}, True),
             ({"output": "text", "stream": "auto"}, False),
             ({"output": "text", "stream": "auto", "fields": {"id": CHAT_TURN}}, True),
         ],
@@ -139,11 +134,10 @@ class ProviderSuite:
         assert (seen.output, seen.ended.attempts) == (ANSWER, 1), seen.ended.error
         assert seen.result[0] == ANSWER
 
-    @pytest.mark.parametrize("defaults", [None, "0.5"])
     @pytest.mark.parametrize(("api", "reason", "attempts"), FAILURES)
-    def test_a_reported_failure_is_requested_again(self, task, api, reason, attempts, defaults):
+    def test_a_reported_failure_is_requested_again(self, task, api, reason, attempts):
         failed = Reply("The refund of 4", REFUNDS, finish=reason)
-        seen = task(api, lambda request: ANSWER if request.repeats or request.turn else failed, defaults=defaults)
+        seen = task(api, lambda request: ANSWER if request.repeats or request.turn else failed)
         assert (seen.output, seen.effects, seen.ended.attempts) == (ANSWER, [], attempts), seen.ended.error
 
     def test_a_request_above_the_rate_limit_is_no_outage(self, task):
@@ -177,24 +171,21 @@ class ProviderSuite:
         assert seen.result[0] == ANSWER
 
     @pytest.mark.parametrize("has_step", [True, False])
-    @pytest.mark.parametrize(
-        ("options", "cause", "outcome", "warnings"),
-        [
-            ({}, KeyError, "succeeded", 1),
-            ({"defaults": "0.5"}, KeyError, "failed", 0),
-            ({"hook_errors": "final"}, KeyError, "failed", 0),
-            ({"hook_errors": "final"}, ConnectionError, "succeeded", 0),
-        ],
-    )
-    def test_a_hook_that_has_refused_does_not_pass_silently(self, task, has_step, options, cause, outcome, warnings):
+    @pytest.mark.parametrize(("cause", "outcome"), [(KeyError, "failed"), (ConnectionError, "succeeded")])
+    def test_a_hook_that_has_refused_does_not_pass_silently(self, task, has_step, cause, outcome):
         def check():
             if causes:
                 raise ValueError("blocked") from causes.pop()
 
         causes = [cause()]
-        seen = task("chat", turns(ANSWER), guard=(check, has_step), **options)
-        assert seen.ended.outcome == outcome
-        assert ["hook_errors" in each for each in seen.warnings] == [True] * warnings
+        seen = task("chat", turns(ANSWER), guard=(check, has_step))
+        assert (seen.ended.outcome, seen.warnings) == (outcome, [])
+
+    @pytest.mark.short
+    @pytest.mark.parametrize("value", ["final", "inferred"])
+    def test_the_option_hook_errors_is_refused(self, task, value):
+        seen = task("chat", turns(ANSWER), hook_errors=value)
+        assert '`hook_errors` was removed, because "final" is now the only behaviour; remove the' in seen.ended.error
 
 
 def without_status(body):

@@ -32,7 +32,7 @@ def assert_repaired(hub, mailbox, run_agent, expected):
                 hub.answer(mailbox, task_id, {"approved": euros > 40}, question=event.number).result()
         return event, questions
 
-    hub.work(mailbox, handler, defaults="0.5")
+    hub.work(mailbox, handler)
     hub.publish(mailbox, id="old", retain=True).result()
     failure, _ = finish("old")
     assert "the amount is wrong" in failure.result.error
@@ -61,7 +61,7 @@ def assert_group(hub, mailbox, run_agent, *, skips=""):
         raise PermanentError("the answer is wrong")
 
     async def fail():
-        hub.work(mailbox, handler, defaults="0.5")
+        hub.work(mailbox, handler)
         await hub.request(mailbox, max_attempts=1, budget=10_000)
 
     with pytest.raises(TaskFailedError, match=r"budget|the answer is wrong|tripwire"):

@@ -4,7 +4,7 @@ import json
 
 # The fields in which the adapters keep hashes and state.
 FIELDS = {"runs", "state", "opening", "results", "agent", "follows", "changes", "calls"}
-# From release 0.7.0 on, the fields by which a later run knows how an earlier one has judged a response.
+# The fields by which a later run knows how an earlier one has judged a response.
 VERDICT_FIELDS = {"schema", "routes"}
 
 

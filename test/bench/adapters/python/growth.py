@@ -115,7 +115,7 @@ ROWS = {
 
 
 async def main(port, sizes):
-    async with Hub(f"127.0.0.1:{port}", defaults="0.5") as hub:
+    async with Hub(f"127.0.0.1:{port}") as hub:
         for row in ROWS.values():
             await row(hub, sizes[0])
         return {name: [1000 * await row(hub, size) for size in sizes] for name, row in ROWS.items()}

@@ -38,7 +38,7 @@ def measure(run, alone, adapted):
         return await run(adapted, large if task.text() == "large" else small)
 
     async def main():
-        async with Hub(f"127.0.0.1:{LOAD['port']}", defaults="0.5") as hub:
+        async with Hub(f"127.0.0.1:{LOAD['port']}") as hub:
             hub.work("agent", handler)
             for cpu_ms in rounds:
                 # Otherwise a full collection of the imported modules would count for one variant.

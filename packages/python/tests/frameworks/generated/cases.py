@@ -31,7 +31,8 @@ class Case:
     timeout: str = ""
     """It fires only in a slow response or a slow tool."""
     wait: str = ""
-    defaults: str | None = "0.5"
+    release_defaults: str | None = "0.5"
+    """The argument `defaults` of the worker that begins the task in the disturbance "release"."""
     disturbance: str = "crash"
     """There is a trial for each point at which it can occur."""
     hour: bool = False
@@ -89,7 +90,7 @@ def draw(rng, builder, disturbances):
         allowance=one_of(1, 2, 3, 4) if limit else 1,
         timeout=timeout,
         wait=maybe("question", "sleep"),
-        defaults=one_of("0.5", None),
+        release_defaults=one_of("0.5", None),
         disturbance=one_of(*disturbances),
         hour=one_of(False, True, True, True),
     )

@@ -66,7 +66,7 @@ def serve():
 def run_once(builder, case, origin, connection, task_id, crash_after):
     provider = SimpleNamespace(origin=origin, url=f"{origin}/v1", requests=[])
     world, task = CaseWorld(case, None, provider, is_approved, durable=True), TaskKey(differential.MAILBOX, task_id)
-    app = differential.app_of(program_of(builder), world, {"defaults": case.defaults})
+    app = differential.app_of(program_of(builder), world, {"defaults": case.release_defaults})
     timeline = Timeline(Point("step", crash_after))
     probe = Probe(task, Script(world.reply_to, {}), timeline, contextvars.copy_context(), ())
     worker = AppWorker(Code(app, app), connection, background_loop(), probe)

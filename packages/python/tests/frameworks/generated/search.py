@@ -45,10 +45,10 @@ def release_for(builder):
 
 def failure_of(compare, builder, case):
     release = release_for(builder) if case.disturbance == "release" else None
-    world_of, options = partial(CaseWorld, case, release), {"answer": is_approved, "defaults": case.defaults}
+    world_of = partial(CaseWorld, case, release)
     try:
         with CLOCK.installed():
-            compare(program_of(builder), None, normalize=without_random_ids, world_of=world_of, **options)
+            compare(program_of(builder), None, normalize=without_random_ids, world_of=world_of, answer=is_approved)
     except (AssertionError, TaskFailedError) as failure:
         return failure
     return None

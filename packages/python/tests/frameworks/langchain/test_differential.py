@@ -143,7 +143,7 @@ def test_the_refusal_of_a_tool_that_returns_directly(compare, calls, mode, answe
         return last_text(till(world, mode).invoke(asking())) if world.durable else asyncio.run(on_loop(world))
 
     program, model = on_loop if is_async else in_thread, turns(calls_of(calls), "Sorry.")
-    assert compare(program, model, answer=only_tea, defaults="0.5").result == answer
+    assert compare(program, model, answer=only_tea).result == answer
 
 
 def test_a_refusal_that_follows_a_direct_result_goes_to_the_model(harness, provider):
@@ -173,7 +173,7 @@ def test_a_task_of_a_release_that_ends_the_agent_at_a_refusal(harness, provider,
         return False
 
     provider.reset(turns(calls_of("pay gold"), "Sorry."))
-    world, respond, app = World(provider, None, durable=True), _models.respond, App(defaults="0.5")
+    world, respond, app = World(provider, None, durable=True), _models.respond, App()
     app.handler("type:till")(handler)
     with pytest.MonkeyPatch.context() as release:
         release.setattr(_models, "respond", released_response)
@@ -544,4 +544,4 @@ def test_a_hook_fills_the_context_from_its_own_steps(compare):
         await suspend(world)
         return context
 
-    assert compare(program, echo, defaults="0.5").result == {"account": "A-17"}
+    assert compare(program, echo).result == {"account": "A-17"}

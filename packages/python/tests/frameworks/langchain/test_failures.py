@@ -134,12 +134,11 @@ class ModerationError(Exception):
 @pytest.mark.parametrize("is_turn", [False, True])
 @pytest.mark.parametrize(
     ("error", "outcome"),
-    [(each, "failed") for each in (ValueError, PermissionError, partial(ModerationError, 403))]
+    [(each, "failed") for each in (ValueError, OSError, PermissionError, partial(ModerationError, 403))]
     + [
         (each, "succeeded")
         for each in (
             ConnectionError,
-            OSError,
             partial(RetryLater, 0.001),
             partial(ModerationError, 503),
             partial(ReadTimeout, ""),
@@ -153,8 +152,8 @@ def test_a_guardrail_is_asked_again_after_a_failure_but_not_after_a_verdict(hub,
             raise errors.pop()()
 
     errors, (kind, middleware) = [error], ("run_turn", durable([guard])) if is_turn else ("invoke", [guard])
-    handler, warns = handler_of(kind, chat(provider), middleware=middleware), "hook_errors" if error is OSError else ""
-    assert run(hub, handler, defaults=RETRY, warns=warns).result.outcome == outcome
+    handler = handler_of(kind, chat(provider), middleware=middleware)
+    assert run(hub, handler, defaults=RETRY).result.outcome == outcome
 
 
 def test_a_hook_is_retried_after_an_error_of_native_code(hub, provider, tmp_path):

@@ -400,9 +400,8 @@ def test_reading_calls_no_constructor_and_creates_only_data():
         Results([], []).load({"$": "exact", "exact": {"$": "subprocess.Popen"}})
 
 
-def test_a_journal_of_replay_version_1_keeps_the_released_form_of_an_object():
+def test_an_object_that_is_stored_as_json_is_read():
     released = {"$": "object", "class": "Order", "value": {"items": [{"dueDate": "2030-01-02"}]}}
-    assert Results([], [], is_legacy=True).dump(ORDER).items() >= released.items()
     assert Results([Order], []).load(released) == ORDER
 
 

@@ -124,7 +124,7 @@ GRAPHS = {
 @pytest.mark.parametrize("build", GRAPHS.values(), ids=GRAPHS)
 def test_the_neighbour_of_a_waiting_node_runs_once(hub, build):
     graph = build(mailer := Mailer(), InMemorySaver())
-    outcome = run(hub, handler_of(graph), str.upper, defaults={"defaults": "0.5"})
+    outcome = run(hub, handler_of(graph), str.upper)
     assert outcome.value == ["SHIP", "sent"]
     assert len(mailer.keys) == 1
 
@@ -142,7 +142,7 @@ def test_a_node_that_has_its_answer_ends_before_the_next_question(hub, config):
         return node
 
     graph = parallel(asking("a"), asking("b"), checkpointer=InMemorySaver())
-    outcome = run(hub, handler_of(graph, config), str.upper, defaults={"defaults": "0.5"})
+    outcome = run(hub, handler_of(graph, config), str.upper)
     assert outcome.value == ["A", "B"]
     assert sorted(outcome.questions) == ["a", "b"]
     assert len(mailer.keys) == 2

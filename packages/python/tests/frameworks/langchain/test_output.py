@@ -311,7 +311,7 @@ def test_what_a_tool_runs_is_hidden(reader, start, inner):
 
 @pytest.mark.parametrize("modes", [("parts", None), (None, "parts"), ("text", "parts")])
 def test_a_task_that_waits_for_an_approval_continues_with_another_output(harness, provider, modes):
-    app, runs = App(defaults="0.5"), []
+    app, runs = App(), []
 
     @app.handler("type:a")
     async def handler(task):

@@ -172,5 +172,5 @@ def test_the_error_of_a_tool_is_not_that_of_the_hook_around_it(hub, provider):
 
     divisors = [1, 0]
     provider.reset(turns(Call("look"), ANSWER))
-    agent = create_agent(chat(provider), [look], middleware=durable([around], hook_errors="final"))
+    agent = create_agent(chat(provider), [look], middleware=durable([around]))
     assert run(hub, lambda task, job: last_text(agent.invoke(asking()))).value == ANSWER

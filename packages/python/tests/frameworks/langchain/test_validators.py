@@ -41,7 +41,7 @@ def start(kind, provider, tools, **arguments):
 
 
 def app_of(handler, **options):
-    app = App(defaults="0.5")
+    app = App()
     app.handler(MAILBOX, **options)(handler)
     return app
 

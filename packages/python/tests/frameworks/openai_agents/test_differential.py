@@ -286,7 +286,7 @@ def test_a_callback_fills_the_context_from_its_own_steps(compare, place):
     model = by_agent(
         a=turns(Call("transfer_to_b")), b=turns("", Call("pay"), "Done."), finder=turns(Call("find"), "A-17")
     )
-    assert compare(program, model, defaults="0.5").result == {"account": "A-17"}
+    assert compare(program, model).result == {"account": "A-17"}
 
 
 def test_hooks_get_the_programs_own_objects_and_may_change_the_agent(compare):

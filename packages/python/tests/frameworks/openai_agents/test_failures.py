@@ -202,7 +202,7 @@ def test_an_invalid_response_is_requested_again(run, provider, handler_of, inval
 
 def test_a_response_that_stays_invalid_uses_up_the_attempts(run, provider, handler_of):
     provider.reset(lambda request: "Sure:")
-    result = run(handler_of(agent_of(provider, output_type=Order)), defaults={"defaults": "0.5"}, max_attempts=3).result
+    result = run(handler_of(agent_of(provider, output_type=Order)), max_attempts=3).result
     assert result.outcome == "failed"
     assert result.attempts == 3
     assert len(provider.requests) == 3

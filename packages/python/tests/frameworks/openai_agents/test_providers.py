@@ -54,7 +54,7 @@ class TestProviders(ProviderSuite):
         assert tokens == [5, 5]
 
     @pytest.mark.short
-    @pytest.mark.parametrize("options", [{}, {"defaults": "0.5"}, {"requires_finish_reason": False}])
+    @pytest.mark.parametrize("options", [{}, {"requires_finish_reason": False}])
     @pytest.mark.parametrize(("api", "reason", "attempts"), [each for each in FAILURES if each[0] not in PREFIXES])
     def test_a_reported_failure_is_requested_again(self, task, api, reason, attempts, options):
         """any-llm drops the reasons of the other APIs."""

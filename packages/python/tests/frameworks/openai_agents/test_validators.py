@@ -20,7 +20,6 @@ from waiting import TIMEOUT_S
 from agenthub import RetryLater, current_job
 from agenthub.frameworks.openai_agents import Runner
 
-RECOMMENDED = {"defaults": "0.5"}
 INVALID = "no longer valid, although an earlier run has continued"
 
 
@@ -62,7 +61,7 @@ def test_the_arguments_of_a_finished_tool_stay_valid_or_invalid(run, cause, appr
         await replay(cause)
         return result.new_items[-2].output
 
-    stream = run(handler, True, True, defaults=RECOMMENDED)
+    stream = run(handler, True, True)
     assert stream.output == "booked 1B"
     assert taken == ["1B"]
     assert len(stream.questions) == (2 if approval else 0)
@@ -88,7 +87,7 @@ def test_an_accepted_output_stays_valid(run, cause, place):
         await replay(cause)
         return seat
 
-    assert run(handler, defaults=RECOMMENDED).output == "1A"
+    assert run(handler).output == "1A"
     assert taken == ["1A"]
 
 
@@ -109,7 +108,7 @@ def test_a_rejected_output_stays_invalid(run):
         await replay("sleep")
         return result.final_output.seat
 
-    assert run(handler, defaults=RECOMMENDED).output == "1B"
+    assert run(handler).output == "1B"
 
 
 def test_a_tool_whose_arguments_become_invalid_during_its_wait_is_held(hub, mailbox, provider):
@@ -223,7 +222,7 @@ def test_an_output_that_was_never_valid_is_not_held_after_an_edit(run, edit):
         except agents.ModelBehaviorError:
             return str(await current_job().ask({"euros": "?"}, answer=int))
 
-    assert run(handler, 40, defaults=RECOMMENDED).output == "40"
+    assert run(handler, 40).output == "40"
     assert len(model.calls) == 1
 
 
@@ -239,7 +238,7 @@ def test_a_type_whose_choices_come_from_outside_data_is_no_change(run):
         await replay("sleep")
         return str(result.final_output.seat)
 
-    assert run(handler, defaults=RECOMMENDED).output == "1"
+    assert run(handler).output == "1"
 
 
 @pytest.mark.parametrize("error", [RetryLater(0.001), ConnectionError()], ids=["RetryLater", "error"])
@@ -264,7 +263,7 @@ def test_a_tool_in_a_thread_keeps_its_result_if_a_parallel_tool_raises(run, hand
 
     model = model_of([call("pay"), call("check")], "Done.")
     tools = [function_tool(pay), function_tool(check, failure_error_function=None)]
-    stream = run(handler_of(Agent("a", model=model, tools=tools)), 40, defaults=RECOMMENDED)
+    stream = run(handler_of(Agent("a", model=model, tools=tools)), 40)
     assert (stream.output, payments, outputs_seen(model)) == ("Done.", [40], ["paid", "in stock"])
 
 
@@ -281,5 +280,5 @@ def test_a_tool_that_is_rejected_from_the_start_is_not_held_after_its_approval(r
     async def handler():
         return (await Runner.run(Agent("a", model=model, tools=[tool]), "Hello")).final_output
 
-    assert run(handler, True, defaults=RECOMMENDED).output == "Sorry."
+    assert run(handler, True).output == "Sorry."
     assert outputs_seen(model) == ["noted"]

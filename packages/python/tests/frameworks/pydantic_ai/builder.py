@@ -34,14 +34,8 @@ TIMEOUTS = {
 
 
 def is_supported(case):
-    # Without a stream, Pydantic AI gives a call of this API and its result different ids. The old defaults stream.
-    if (case.api, case.ids, case.defaults) == ("responses", "missing", None):
-        return False
     # Pydantic AI refuses equal ids in one response, except in some responses with approvals. The manual has that limit.
     if case.ids == "equal" and case.approvals and any(isinstance(turn, list) and turn[1:] for turn in case.turns):
-        return False
-    # Release 0.7.0 can't stream from a FallbackModel.
-    if case.disturbance == "release" and case.streams and case.fallback == "framework":
         return False
     # Only a stream has a first event.
     return case.timeout != "first_event_timeout" or case.streams

@@ -200,7 +200,7 @@ def test_a_retry_for_which_the_time_was_too_short_is_not_made_in_a_replay(shop):
 
 
 def test_a_timeout_without_a_record_replays_as_one(shop, monkeypatch):
-    """Release 0.7.0 has recorded only the cancellation of the step."""
+    """Such a journal has only the cancellation of the step."""
     until_deadline = TimedRun.until_deadline
     monkeypatch.setattr(
         TimedRun, "until_deadline", lambda *all: until_deadline(*all) if shop.outcomes else contextlib.nullcontext()

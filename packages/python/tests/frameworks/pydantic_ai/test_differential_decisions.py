@@ -87,7 +87,7 @@ def test_a_callback_fills_the_deps_from_its_own_steps(compare, place):
             await current_job().ask("Send?")
         return deps, result.usage.requests
 
-    assert compare(program, turns("A-17"), defaults="0.5").result == ({"account": "A-17"}, 2)
+    assert compare(program, turns("A-17")).result == ({"account": "A-17"}, 2)
 
 
 class Ticket(BaseModel):

@@ -12,7 +12,7 @@ from agenthub._steps.service_errors import Diagnosis, diagnose
 from agenthub.frameworks.pydantic_ai import AgentHubDurability
 
 each_api = pytest.mark.parametrize("api", MODELS)
-each_default = pytest.mark.parametrize(("defaults", "stream"), [(None, "always"), ("0.5", "auto")])
+each_stream = pytest.mark.parametrize("stream", ["always", "auto"])
 PAYMENTS = [Call("pay", {"euros": 4}), Call("pay", {"euros": 40})]
 
 
@@ -31,9 +31,9 @@ def paying(api, stream=None):
 
 
 @each_api
-@each_default
-def test_reasoning_and_parallel_calls(compare, api, defaults, stream):
-    world = compare(paying(api, stream), turns(Reply("I pay. ", PAYMENTS, "Two orders."), report), defaults=defaults)
+@each_stream
+def test_reasoning_and_parallel_calls(compare, api, stream):
+    world = compare(paying(api, stream), turns(Reply("I pay. ", PAYMENTS, "Two orders."), report))
     assert world.result == ("paid 4; paid 40", "stop", 30)
     assert (world.run.output, world.run.cost) == ("I pay. paid 4; paid 40", 30)
     assert [each.is_streamed for each in world.requests] == [stream == "always"] * 2
@@ -45,10 +45,10 @@ def test_parallel_calls_without_their_own_indexes(compare, indexes):
 
 
 @each_api
-@each_default
+@each_stream
 @pytest.mark.parametrize(("text", "finish"), [("Half", "length"), ("Half", "content_filter"), ("", "blocked_prompt")])
-def test_an_answer_that_the_provider_stops(compare, api, defaults, stream, text, finish):
-    world = compare(paying(api, stream), turns(Reply(text, finish=finish)), defaults=defaults)
+def test_an_answer_that_the_provider_stops(compare, api, stream, text, finish):
+    world = compare(paying(api, stream), turns(Reply(text, finish=finish)))
     assert (world.error, len(world.requests)) == (None, 1)
 
 
@@ -77,14 +77,14 @@ def test_an_outage_leaves_no_part_of_an_answer(run, provider, api, fault):
     assert [each.repeats for each in provider.requests] == [0, 1]
 
 
-@each_default
+@each_stream
 @pytest.mark.parametrize(("api", "reason"), [each[:2] for each in FAILURES])
 @pytest.mark.parametrize("text", [pytest.param("Half", marks=pytest.mark.short), ""])
-def test_a_reported_failure_is_no_result(run, provider, api, reason, text, defaults, stream):
+def test_a_reported_failure_is_no_result(run, provider, api, reason, text, stream):
     replies = iter([Reply(text, finish=reason), "All of it."])
     provider.reset(lambda request: next(replies))
     agent = Agent(MODELS[api](provider), output_type=str | None, capabilities=[AgentHubDurability(stream=stream)])
-    ended = run(answering(agent), defaults={"defaults": defaults})
+    ended = run(answering(agent))
     assert ended.output == "All of it."
     # Pydantic AI itself retries Anthropic's failure, so the streamed text stays, as after any `ModelRetry`.
     assert ended.text == ended.output or api == "anthropic"

@@ -70,9 +70,9 @@ def test_an_error_hook_does_not_handle_retry_later(run):
 
 
 def test_the_error_of_a_hook_that_ends_the_attempt_does_not_hold(run):
-    fail_once = failing(OSError("no database"))
+    fail_once = failing(ConnectionError("no database"))
     agent = durable(Script(["Done."]), Hooks(before_run=lambda ctx: fail_once()))
-    assert run(answering(agent), warns="hook_errors").output == "Done."
+    assert run(answering(agent)).output == "Done."
 
 
 def test_a_hook_that_changes_a_result_differently_warns(run):
@@ -141,18 +141,18 @@ def test_the_transient_error_of_a_hook_is_retried_and_holds_nothing(run, place, 
         await job.sleep(0.001)
         return output
 
-    assert run(handler, defaults={"defaults": "0.5"}).output == "Done."
+    assert run(handler).output == "Done."
     assert calls == [1]
 
 
-def test_an_error_of_the_code_that_reads_a_stream_is_retried(run):
+def test_a_transient_error_of_the_code_that_reads_a_stream_is_retried(run):
     async def handler(task, job):
         async with durable(Script(["Done."])).run_stream("Hello") as stream:
             if job.attempt == 1:
-                raise ValueError("busy")
+                raise ConnectionError("busy")
             return await stream.get_output()
 
-    assert run(handler, warns="hook_errors").output == "Done."
+    assert run(handler).output == "Done."
 
 
 class Order(BaseModel):

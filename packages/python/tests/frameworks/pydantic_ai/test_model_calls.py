@@ -137,7 +137,7 @@ def test_a_model_with_a_name_is_built_once_for_a_run(run, monkeypatch):
 
 
 def test_without_streaming_nothing_is_emitted(run):
-    ended = run(answering(Agent(FunctionModel(whole), capabilities=[AgentHubDurability(stream=False)])), output=None)
+    ended = run(answering(Agent(FunctionModel(whole), capabilities=[AgentHubDurability(output="none")])), output=None)
     assert (ended.output, ended.chunks, ended.cost) == ("whole", [], 34)
 
 

@@ -1,4 +1,4 @@
-"""The options `stream` and `hook_errors`."""
+"""The option `stream`, and the errors of hooks."""
 
 import json
 
@@ -12,7 +12,6 @@ from scripted import Script, answering, call, durable, failing
 from agenthub import Retry
 from agenthub.frameworks.pydantic_ai import AgentHubDurability
 
-NEW = {"defaults": "0.5"}
 TURN = {"id": f"chat-{'a' * 32}-{'b' * 32}"}
 
 
@@ -24,18 +23,28 @@ TURN = {"id": f"chat-{'a' * 32}-{'b' * 32}"}
         ({}, {"headers": {"agenthub-output": "parts"}}, False),
         ({"stream": "always"}, {}, False),
         ({"output": "text"}, {}, True),
-        ({"output": "text", "stream": True}, {}, True),
+        ({"output": "text", "stream": "always"}, {}, True),
         ({"output": "text", "stream": "auto"}, {}, False),
         ({"output": "text", "stream": "auto"}, TURN, True),
         ({"stream": "always", "output": "none"}, {}, False),
     ],
 )
-@pytest.mark.parametrize("defaults", [None, NEW])
-def test_when_a_request_streams(run, provider, options, fields, streams, defaults):
+def test_when_a_request_streams(run, provider, options, fields, streams):
     agent = Agent(model_of(provider), capabilities=[AgentHubDurability(**options)])
-    ended = run(answering(agent), defaults=defaults, output=None, **fields)
+    ended = run(answering(agent), output=None, **fields)
     assert (ended.output, ended.text) == ("done", "done" if options.get("output") == "text" else "")
     assert [each.is_streamed for each in provider.requests] == [streams]
+
+
+@pytest.mark.parametrize("value", [False, True])
+def test_a_boolean_is_refused_for_stream(value):
+    with pytest.raises(ValueError, match=f"`stream={value}` was removed, because it is the default; remove the"):
+        AgentHubDurability(stream=value)
+
+
+def test_an_unknown_option_is_refused():
+    with pytest.raises(TypeError, match=r"AgentHubDurability\(\) got an unexpected keyword argument 'outptu'"):
+        AgentHubDurability(outptu="text")
 
 
 @pytest.mark.parametrize("values", [("always", "auto"), ("auto", "always")])
@@ -53,7 +62,7 @@ def test_a_journal_continues_with_the_other_value_of_stream(run, provider, value
 HOOKS = "before_run", "before_model_request", "after_model_request", "before_tool_execute", "after_run"
 
 
-def guarded(place, check, **options):
+def guarded(place, check):
     async def hook(ctx, value=None, *, response=None, args=None, result=None, **_):
         await check()
         return value or response or result or args
@@ -64,7 +73,7 @@ def guarded(place, check, **options):
     hooks = [Hooks(**{place: hook})] if place in HOOKS else []
     tool = Tool(note, args_validator=hook if place == "arguments" else None)
     model = Script([call("note", "a")], ["Done."])
-    agent = Agent(model, tools=[tool], capabilities=[*hooks, AgentHubDurability(**options)])
+    agent = Agent(model, tools=[tool], capabilities=[*hooks, AgentHubDurability()])
     if place == "validator":
         agent.output_validator(hook)
     return agent
@@ -72,18 +81,17 @@ def guarded(place, check, **options):
 
 @pytest.mark.short
 @pytest.mark.parametrize("place", [*HOOKS, "arguments", "validator"])
-def test_a_refusal_from_another_module_is_final_or_warns(run, place):
-    result = run(answering(guarded(place, failing(ValueError("refused")))), defaults=NEW).result
+def test_a_refusal_from_another_module_is_final(run, place):
+    result = run(answering(guarded(place, failing(ValueError("refused"))))).result
     assert result.outcome == "failed"
     assert result.attempts == 1
     assert "refused" in result.error
-    assert run(answering(guarded(place, failing(ValueError()))), warns="hook_errors").output == "Done."
 
 
-def test_a_refusal_that_its_step_retries_warns(run):
-    agent = guarded("validator", failing(ValueError()), hook_errors="inferred")
-    ended = run(answering(agent), defaults=NEW | {"step_retry": Retry(backoff_s=0)}, warns="hook_errors")
-    assert (ended.output, ended.result.attempts) == ("Done.", 1)
+def test_a_step_does_not_retry_a_refusal(run):
+    agent = guarded("validator", failing(ValueError("refused")))
+    result = run(answering(agent), defaults={"step_retry": Retry(backoff_s=0)}).result
+    assert (result.outcome, result.attempts) == ("failed", 1)
 
 
 @pytest.mark.parametrize(
@@ -97,26 +105,26 @@ def test_a_refusal_that_its_step_retries_warns(run):
     ids=repr,
 )
 def test_only_a_transient_class_is_retried(run, error, outcome):
-    agent = guarded("before_model_request", failing(error), hook_errors="final")
+    agent = guarded("before_model_request", failing(error))
     assert run(answering(agent)).result.outcome == outcome
 
 
 def test_the_error_of_a_tool_is_no_refusal(run):
     agent = durable(Script([call("fail", "a")], ["Done."]), tools=[failing(ValueError())])
-    assert run(answering(agent), defaults=NEW).output == "Done."
+    assert run(answering(agent)).output == "Done."
 
 
-def test_an_agent_in_a_tool_inherits_hook_errors(run):
+def test_the_refusal_of_an_agent_in_a_tool_is_final(run):
     async def delegate():
         await inner.run("Inner")
 
     inner = guarded("before_model_request", failing(ValueError("refused")))
     model = Script([call("delegate", "a")], ["Done."])
-    agent = Agent(model, tools=[delegate], capabilities=[AgentHubDurability(hook_errors="final")])
+    agent = Agent(model, tools=[delegate], capabilities=[AgentHubDurability()])
     assert "refused" in run(answering(agent)).result.error
 
 
-def test_a_hooks_own_refusal_for_a_missing_file_is_final_with_the_released_default(run, tmp_path):
+def test_a_hooks_own_refusal_for_a_missing_file_is_final(run, tmp_path):
     async def require_consent(ctx):
         try:
             (tmp_path / "consent").stat()

@@ -270,7 +270,6 @@ def test_a_change_after_the_stream_gives_a_warning(reader, hooks, caplog):
 def test_invalid_options_are_refused():
     for make in (
         lambda: AgentHubDurability(output="all"),
-        lambda: AgentHubDurability(output="parts", stream=False),
         run_output(None).__enter__,
     ):
         with pytest.raises(ValueError, match="output"):
@@ -314,7 +313,7 @@ def test_an_agent_that_loses_its_option_takes_its_text_back(run, cause):
         durability = AgentHubDurability(output="text" if len(runs) == 1 else None)
         return (await Agent(model, tools=[wait], capabilities=[durability]).run("Hello")).output
 
-    ended = run(handler, defaults={"defaults": "0.5"}, output=None)
+    ended = run(handler, output=None)
     assert (ended.output, ended.text, ended.chunks[0], len(model.requests)) == ("Done.", "", "Let me look. ", 2)
 
 

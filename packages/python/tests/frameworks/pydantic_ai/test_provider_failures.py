@@ -42,7 +42,7 @@ def test_an_outage_is_logged_and_the_line_of_a_tool_names_its_step(run, provider
 
 def test_a_cut_stream_of_the_program_is_requested_again(run, provider):
     provider.reset(lambda request: "All of it." if request.repeats else Reply("Half of", cut=True))
-    agent = Agent(model_of(provider), capabilities=[AgentHubDurability(stream=False)])
+    agent = Agent(model_of(provider), capabilities=[AgentHubDurability(output="none")])
 
     async def handler(task, job):
         async with agent.run_stream("Hello") as stream:
@@ -114,15 +114,10 @@ def test_a_response_that_stays_invalid_uses_up_the_attempts(run, provider, reply
 
     provider.reset(lambda request: reply)
     agent = durable(model_of(provider), output_type=int, tools=[fail], retries=0)
-    result = run(answering(agent), defaults=defaults | {"defaults": "0.5"}, max_attempts=3).result
+    result = run(answering(agent), defaults=defaults, max_attempts=3).result
     assert result.outcome == "failed"
     assert result.attempts == 3
     assert len(provider.requests) == 3
-
-
-def test_without_the_recommended_defaults_each_invalid_response_resets_the_attempts(run, provider):
-    provider.reset(lambda request: Call("final_result", {"response": 7 if request.repeats == 3 else "many"}))
-    assert run(answering(durable(model_of(provider), output_type=int, retries=0)), max_attempts=2).output == "7"
 
 
 def test_a_function_computes_the_cost(run, provider):
@@ -162,16 +157,15 @@ def test_a_transient_error_that_a_hook_raises_itself_is_retried(run, provider, p
         try:
             if errors:
                 raise errors.pop()
-        except ConnectionError:
-            raise RuntimeError("no moderation") from None
+        except ConnectionError as error:
+            raise RuntimeError("no moderation") from error
         return value
 
     errors, hooks = [kind()], [Hooks(before_model_request=moderate)] if place == "hook" else []
     agent = Agent(model_of(provider), capabilities=[*hooks, AgentHubDurability()])
     agent.output_validator(moderate)
     provider.reset(lambda request: "Done.")
-    # Neither the class of the RuntimeError nor a cause shows that it is transient.
-    ended = run(answering(agent), warns="hook_errors" if kind is ConnectionError else "")
+    ended = run(answering(agent))
     assert ended.output == "Done."
     assert ended.result.attempts == 2
     assert len(provider.requests) == 1

@@ -64,7 +64,7 @@ def test_a_replay_from_a_later_call_warns_if_it_ignores_a_correction(hub, mailbo
             raise PermanentError("the answer is wrong")
         return output
 
-    hub.work(mailbox, handler, defaults="0.5")
+    hub.work(mailbox, handler)
     hub.publish(mailbox, id="a", retain=True).result()
     *_, failure = hub.events(mailbox, "a")
     options = correction
@@ -90,7 +90,7 @@ def test_a_replay_from_the_model_names_the_risk_of_a_cancelled_tool(hub, mailbox
             await paying_agent(pay).run("Pay.")
 
     async def fail():
-        hub.work(mailbox, handler, defaults="0.5")
+        hub.work(mailbox, handler)
         await hub.request(mailbox, id="a", max_attempts=1, on_question=lambda _: "yes")
 
     with pytest.raises(TaskFailedError, match="TimeoutError"):
@@ -103,7 +103,7 @@ def test_a_replay_from_the_model_names_the_risk_of_a_tool_whose_result_was_not_s
     def pay() -> object:
         return object()
 
-    hub.work(mailbox, lambda task, job: paying_agent(pay).run_sync("Pay.").output, defaults="0.5")
+    hub.work(mailbox, lambda task, job: paying_agent(pay).run_sync("Pay.").output)
     with pytest.raises(TaskFailedError):
         hub.request(mailbox, id="a", max_attempts=1).result()
     [listed] = from_step(hub, mailbox, "a", "model").tasks

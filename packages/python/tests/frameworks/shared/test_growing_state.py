@@ -4,20 +4,19 @@ import asyncio
 import contextlib
 import itertools
 import json
+import math
 import random
 from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
-from agenthub import App, Hub
-from agenthub._connection.link import Link
+from agenthub import Hub
 from agenthub.frameworks._shared import stored_fields
 from agenthub.frameworks._shared.agent_run import AgentRun
 from agenthub.frameworks._shared.options import Options
 from agenthub.frameworks._shared.patches import patch_of, patched
 from agenthub.frameworks._shared.stored_fields import StoredFields
-from agenthub.frameworks._shared.values import load_value
 
 
 def page(title):
@@ -26,11 +25,6 @@ def page(title):
 
 def start(job, notes):
     return AgentRun(job, "", "", Options(["notes"]), deps={"notes": notes})
-
-
-def recommended(handler):
-    (app := App()).handler("type:a", defaults="0.5")(handler)
-    return app
 
 
 def records_of(harness, run):
@@ -59,7 +53,7 @@ def test_the_bytes_of_a_call_do_not_grow(harness):
         job.sleep(3600)
         return notes == expected
 
-    run = harness.run(recommended(handler), "type:a", crash_after=20)
+    run = harness.run(handler, "type:a", crash_after=20)
     sizes = list(map(len, records_of(harness, run)))
     assert run.result.json() is True
     assert max(sizes[4:]) < 1.1 * sizes[4]
@@ -92,7 +86,7 @@ def test_failed_nested_and_concurrent_steps_and_the_handlers_own_changes(harness
         return "".join(sorted(map(str.strip, notes)))
 
     runs = itertools.count()
-    assert harness.run(recommended(handler), "type:a").result.text() == "0abcdefghijklmnopq"
+    assert harness.run(handler, "type:a").result.text() == "0abcdefghijklmnopq"
 
 
 def test_a_step_of_a_rejected_response_is_no_base(harness):
@@ -110,11 +104,10 @@ def test_a_step_of_a_rejected_response_is_no_base(harness):
         return len(notes)
 
     tries = itertools.count()
-    assert harness.run(recommended(handler), "type:a").result.json() == 2
+    assert harness.run(handler, "type:a").result.json() == 2
 
 
-@pytest.mark.parametrize("has_level", [True, False])
-def test_patches_need_level_6_and_survive_the_removal_of_their_base_from_the_handler(harness, monkeypatch, has_level):
+def test_patches_survive_the_removal_of_their_base_from_the_handler(harness):
     def handler(task, job):
         run = start(job, notes := [])
         for title in next(versions):
@@ -122,26 +115,26 @@ def test_patches_need_level_6_and_survive_the_removal_of_their_base_from_the_han
         return list(map(str.strip, notes))
 
     versions = iter(["abc", "c"])
-    monkeypatch.setattr(Link, "has_hold_level", has_level)
-    run = harness.run(recommended(handler), "type:a", crash_after=3)
+    run = harness.run(handler, "type:a", crash_after=3)
     assert run.result.json() == ["a", "b", "c"]
-    assert (b"state-patch" in records_of(harness, run)[-1]) == has_level
+    assert b"state-patch" in records_of(harness, run)[-1]
 
 
 @pytest.mark.short
-@pytest.mark.parametrize("crash_after", [None, 2])
-def test_without_the_recommended_defaults_only_a_large_journal_gets_patches(harness, monkeypatch, crash_after):
+def test_a_field_that_was_stored_whole_is_the_base_of_a_patch(harness, monkeypatch):
     def handler(task, job):
         run = start(job, notes := [])
-        for title in "abcde":
+        for title in "abcd":
             run.tool("add", partial(notes.append, page(title)), title)
-        job.sleep(3600)
+            if title == "b":
+                monkeypatch.undo()
+            job.sleep(3600)
         return "".join(map(str.strip, notes))
 
-    monkeypatch.setattr(stored_fields, "MAX_UNPATCHED_BYTES", 12_000, raising=False)
-    run = harness.run(handler, "type:a", crash_after=crash_after)
-    assert run.result.text() == "abcde"
-    assert [b"state-patch" in each for each in records_of(harness, run)] == [False, False, False, True, True]
+    monkeypatch.setattr(stored_fields, "MIN_SAVED_BYTES", math.inf)
+    run = harness.run(handler, "type:a")
+    assert run.result.text() == "abcd"
+    assert [b"state-patch" in each for each in records_of(harness, run)] == [False, False, True, True]
 
 
 def test_a_patch_is_refused_without_its_base():
@@ -153,9 +146,6 @@ def test_a_patch_is_refused_without_its_base():
     for reader in fields, StoredFields():
         with pytest.raises(LookupError, match="discarded"):
             reader.expand("notes", stored, {})
-    # Release 0.4.0 reads the field in this way.
-    with pytest.raises(LookupError, match="state-patch"):
-        load_value(stored)
 
 
 @pytest.mark.short

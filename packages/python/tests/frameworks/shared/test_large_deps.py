@@ -11,12 +11,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from agenthub import App
-from agenthub._steps.handler_options import RECOMMENDED, RELEASED
 from agenthub.frameworks._shared import budgets, fingerprints, identity, snapshots, state
 from agenthub.frameworks._shared.agent_run import AgentRun
+from agenthub.frameworks._shared.numbering import Numbering
 from agenthub.frameworks._shared.options import Options
-from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks._shared.values import Dumper
 
 
@@ -66,8 +64,7 @@ def test_ten_times_the_size_is_not_read(harness, reads, kind):
         AgentRun(job, "", "", Options(), deps=LARGE[kind](task.json())).tool("read", dict, "1")
         return dict(reads)
 
-    (app := App()).handler("type:a", defaults="0.5")(handler)
-    small, large = (harness.run(app, "type:a", size).result.json() for size in (1, 10))
+    small, large = (harness.run(handler, "type:a", size).result.json() for size in (1, 10))
     assert large["bytes"] < 2 * small["bytes"]
     assert large["values"] < small["values"] + snapshots.UNDECLARED_PARTS
 
@@ -106,7 +103,7 @@ def test_a_change_beside_a_large_field_warns(harness):
         harness.run(handler, "type:a", check_replay=True)
 
 
-def test_runs_with_large_deps_find_the_steps_of_release_0_4(harness, monkeypatch):
+def test_runs_with_large_deps_find_the_steps_of_a_journal_with_unbounded_hashes(harness, monkeypatch):
     def handler(task, job):
         names = next(orders)
         runs = {name: AgentRun(job, "", "", Options(), deps=Deps(name * 1_100_000)) for name in names}
@@ -121,7 +118,7 @@ def test_runs_with_large_deps_find_the_steps_of_release_0_4(harness, monkeypatch
     orders = iter(["ab", "ba"])
     monkeypatch.setattr(AgentRun, "_starts_to_store", without_input)
     for module in identity, state:
-        monkeypatch.setattr(module, "has_released_hashes", lambda job: True)
+        monkeypatch.setattr(module, "has_unbounded_hashes", lambda job: True)
     assert harness.run(handler, "type:a").result.json() == ["A", "B"]
 
 
@@ -141,20 +138,20 @@ def test_long_texts_hide_neither_a_small_field_nor_an_object(harness):
 
 
 @pytest.mark.parametrize("wrap", [Deps, str])
-@pytest.mark.parametrize(
-    ("before", "after", "indent"), [(None, None, 100), (None, "0.5", 100), ("0.5", None, 0), ("0.5", "0.5", 0)]
-)
-def test_one_character_of_large_deps_tells_runs_apart(harness, wrap, before, after, indent):
-    """A sample has the first character of a text, but not the one at 100."""
+@pytest.mark.parametrize(("is_thorough", "indent"), [(True, 100), (False, 0)])
+def test_one_character_of_large_deps_tells_runs_apart(harness, monkeypatch, wrap, is_thorough, indent):
+    """A sample has the first character of a text, but not the one at 100. A journal may have thorough hashes."""
 
     def handler(task, job):
-        names, defaults = next(deployments)
-        run_of(job).defaults = RECOMMENDED.get(defaults, RELEASED)
+        names = next(orders)
         texts = {name: (" " * indent + name).ljust(2_000_000) for name in names}
         runs = {name: AgentRun(job, "", "", Options(), deps=wrap(texts[name])) for name in names}
         results = [runs[name].tool("name", name.upper, runs[name].call_key("1")) for name in "ab"]
+        monkeypatch.undo()
         job.sleep(3600)
         return results
 
-    deployments = iter([("ab", before), ("ba", after)])
+    orders = iter(["ab", "ba"])
+    if is_thorough:
+        monkeypatch.setattr(Numbering, "hash_for", lambda _, prompt, deps: deps.thorough())
     assert harness.run(handler, "type:a").result.json() == ["A", "B"]

@@ -168,7 +168,7 @@ def test_a_faulty_cost_function_fails_the_task(harness, prices):
 
 @pytest.mark.parametrize(
     ("name", "value"),
-    [("state", "cart"), ("state", [1]), ("cost", 1), ("stall_timeout_s", 0), ("stream", "on"), ("hook_errors", "")],
+    [("state", "cart"), ("state", [1]), ("cost", 1), ("stall_timeout_s", 0), ("stream", "on")],
 )
 def test_an_invalid_option_is_refused(name, value):
     with pytest.raises(ValueError, match=name):

@@ -76,7 +76,7 @@ def test_errors_are_equal_in_every_run_also_through_an_outer_step(harness, step_
     assert "secret" not in str([step.error.fields for step in run.steps if step.error])
 
 
-def test_a_program_of_the_release_still_catches_a_step_error(harness):
+def test_a_program_catches_a_step_error(harness):
     def handler(task, job):
         try:
             recorded_step(job, "pay", lambda: throw(ValueError("no")), step_errors=True)

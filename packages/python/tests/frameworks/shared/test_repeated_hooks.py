@@ -37,7 +37,7 @@ def test_its_steps_questions_subtasks_and_output_are_not_repeated(harness):
         await job.step("thank", lambda: job.emit("Thanks. "))
         await job.emit("Bye.")
 
-    run = harness.run(app_of(hook, defaults="0.5"), "type:a", answers=[True], check_replay=True)
+    run = harness.run(app_of(hook), "type:a", answers=[True], check_replay=True)
     assert run.result.json() == {"account": "A-17", "is_sure": True, "decision": None}
     assert run.output == "Hello. Thanks. Bye."
 

@@ -1,22 +1,21 @@
-"""Journals of replay version 1 keep the keys and the stored forms of release 0.3.0."""
+"""A journal that began in replay version 1 keeps the keys of that version, and its errors are read."""
 
 import pytest
 
 from agenthub import Hub, StepError, TaskFailedError
-from agenthub._workers.steps import recorder
+from agenthub._workers.steps.recorder import Recorder
 from agenthub.frameworks._shared.agent_run import AgentRun
 from agenthub.frameworks._shared.options import Options
 from agenthub.frameworks._shared.output import Output
 from agenthub.frameworks._shared.steps import recorded_step
-from agenthub.v1 import task_pb2
 
 
 @pytest.fixture(autouse=True)
 def version_1(monkeypatch):
-    monkeypatch.setattr(recorder, "header_of", lambda *_: task_pb2.JournalHeader())
+    monkeypatch.setattr(Recorder, "began_in_version_1", property(lambda _: True, lambda *_: None), raising=False)
 
 
-def test_runs_share_their_keys_and_add_neither_notes_nor_decisions(harness):
+def test_runs_share_their_keys_and_decisions_are_no_steps(harness):
     def handler(task, job):
         for prompt in "ab":
             with AgentRun(job, "", prompt, Options()) as run:
