@@ -17,7 +17,7 @@ import type { TaskTraces } from './ingress/tracing.ts';
 import type { CompactionPolicy } from './owner/log/compactor.ts';
 import type { StreamSettings } from './owner/streams/stream-limits.ts';
 import type { Retention } from './owner/tasks/retention.ts';
-import type { DeliveryDefaults } from './owner/tasks/transitions.ts';
+import type { DeliveryDefaults } from './owner/base/delivery-defaults.ts';
 import type { FailoverTimes } from './sessions/failover.ts';
 
 /** Limits on what a broker accepts. Errors name the configuration key of the limit that was reached. */

@@ -8,7 +8,7 @@ import type { CompactionPolicy } from '../../src/broker/owner/log/compactor.ts';
 import { Compactor } from '../../src/broker/owner/log/compactor.ts';
 import { Replayer } from '../../src/broker/owner/log/replay.ts';
 import { NO_LISTENER } from '../../src/broker/owner/log/state-machine.ts';
-import { fieldsOf } from '../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../src/broker/owner/base/task-fields.ts';
 import { DEFAULT_POOL } from '../../src/core/placement/pools.ts';
 import { ShardState } from '../../src/core/shard/state.ts';
 import { Kind } from '../../src/core/shard/task-table.ts';

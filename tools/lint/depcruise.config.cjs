@@ -78,6 +78,17 @@ const BROKER_FLOORS = [
   ['admin', 'balancing', 'drain', 'erasure'],
 ];
 
+/** The folders of src/broker/owner, like BROKER_FLOORS. */
+const OWNER_FLOORS = [
+  ['base'],
+  ['log'],
+  ['offload', 'queues'],
+  ['streams'],
+  ['trees'],
+  ['tasks'],
+  ['delivery'],
+];
+
 // fingerprint.ts uses node:crypto, but its results depend only on its arguments.
 const PURE = [
   '^src/std/(?!(system|files|hash/fingerprint)\\.ts)',
@@ -96,37 +107,39 @@ const direction = Object.entries(ALLOWED).map(([folder, allowed]) => ({
   },
 }));
 
-const brokerFolder = (folder) => `^src/broker/${folder}/`;
-
-const floors = BROKER_FLOORS.flatMap((folders, floor) =>
-  folders.map((folder) => ({
-    name: `broker-${folder}-imports-only-lower-floors`,
-    comment: 'Move the shared code to a lower floor, or declare the interface that this folder needs.',
+/** The rules for the floors of a folder of src. `topFiles` connect its parts, and no part imports them. */
+function floorRules(root, floors, topFiles) {
+  const name = root.replaceAll('/', '-');
+  const pathOf = (folder) => `^src/${root}/${folder}/`;
+  const directions = floors.flatMap((folders, floor) =>
+    folders.map((folder) => ({
+      name: `${name}-${folder}-imports-only-lower-floors`,
+      comment: 'Move the shared code to a lower floor, or declare the interface that this folder needs.',
+      severity: 'error',
+      from: { path: pathOf(folder) },
+      to: { path: `^src/${root}/`, pathNot: [folder, ...floors.slice(0, floor).flat()].map(pathOf) },
+    })),
+  );
+  const placement = {
+    name: `${name}-files-are-on-a-floor`,
+    comment: `Move the file into a folder on a floor of src/${root}, or add its folder to those floors.`,
     severity: 'error',
-    from: { path: brokerFolder(folder) },
-    to: {
-      path: '^src/broker/',
-      pathNot: [folder, ...BROKER_FLOORS.slice(0, floor).flat()].map(brokerFolder),
+    from: {},
+    module: {
+      path: `^src/${root}/`,
+      pathNot: [...topFiles.map((file) => `^src/${root}/${file}$`), ...floors.flat().map(pathOf)],
+      // A rule about modules needs a limit. This is the highest that dependency-cruiser accepts.
+      numberOfDependentsLessThan: 100,
     },
-  })),
-);
+  };
+  return [...directions, placement];
+}
 
 module.exports = {
   forbidden: [
     ...direction,
-    ...floors,
-    {
-      name: 'broker-files-are-on-a-floor',
-      comment: 'Move the file into a folder of BROKER_FLOORS, or add its folder to that list.',
-      severity: 'error',
-      from: {},
-      module: {
-        path: '^src/broker/',
-        pathNot: ['^src/broker/broker(-options)?\\.ts$', ...BROKER_FLOORS.flat().map(brokerFolder)],
-        // A rule about modules needs a limit. This is the highest that dependency-cruiser accepts.
-        numberOfDependentsLessThan: 100,
-      },
-    },
+    ...floorRules('broker', BROKER_FLOORS, ['broker.ts', 'broker-options.ts']),
+    ...floorRules('broker/owner', OWNER_FLOORS, ['owner.ts', 'options.ts', 'listener.ts', 'view.ts']),
     {
       name: 'front-ends-import-only-types-from-the-api',
       comment: 'A front end gets its Api from src/server, and its clients from Api.authenticate.',
@@ -189,12 +202,11 @@ module.exports = {
     },
     {
       name: 'operator-sees-only-std-core-wire-config',
-      comment: 'The operator also creates the keys of managed NATS.',
       severity: 'error',
       from: { path: '^operator/' },
       to: {
         path: '^(src|test|examples|tools)/',
-        pathNot: ['^src/(std|core|wire|config)/', '^src/nats/nkeys\\.ts$'],
+        pathNot: '^src/(std|core|wire|config)/',
       },
     },
     {

@@ -1,5 +1,5 @@
 import type { Broker } from '../../broker/broker.ts';
-import { LEASE_LOST } from '../../broker/owner/delivery/consumer.ts';
+import { LEASE_LOST } from '../../broker/owner/queues/consumer.ts';
 import type { Deliveries } from '../../broker/owner/queues/lease-table.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';

@@ -1,5 +1,5 @@
 import type { Broker } from '../../broker/broker.ts';
-import type { ConsumerSpec } from '../../broker/owner/delivery/consumer.ts';
+import type { ConsumerSpec } from '../../broker/owner/queues/consumer.ts';
 import type { Binding } from '../../broker/sessions/binding.ts';
 import { createBinding } from '../../broker/sessions/binding.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';

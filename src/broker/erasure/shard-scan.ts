@@ -17,7 +17,7 @@ import {
 } from '../../wire/erasure/items.ts';
 import { splitRecord } from '../../wire/records/offloaded.ts';
 import type { Owner } from '../owner/owner.ts';
-import { addresseeOf, bodyOf, entryOf } from '../owner/tasks/task-fields.ts';
+import { addresseeOf, bodyOf, entryOf } from '../owner/base/task-fields.ts';
 
 /** The work between two turns of the event loop, and in one page. Visiting a small item is one unit, of about 10 µs. */
 const SLICE_WORK = 150;

@@ -14,7 +14,7 @@ import {
   TRACESTATE,
   writeContext,
 } from '../../wire/native/tasks/trace-context.ts';
-import type { DeliveryInfo, OwnerTraces } from '../owner/traces.ts';
+import type { DeliveryInfo, OwnerTraces } from '../owner/base/traces.ts';
 import type { CallMetadata, Ingress, PublishContext } from './ingress.ts';
 import { hasParent } from '../../wire/native/tasks/task-parent.ts';
 import { BatchAck } from './batch-ack.ts';

@@ -3,17 +3,16 @@ import { isDue, isOverdue } from '../../core/shard/ready-queues.ts';
 import type { ShardState } from '../../core/shard/state.ts';
 import { Kind, NONE, State, sequenceOf } from '../../core/shard/task-table.ts';
 import type { Metrics } from '../../obs/metrics.ts';
-import type { Assert } from './assert.ts';
+import type { Assert } from './base/assert.ts';
 import type { DeliveryGroup } from './delivery/delivery-group.ts';
 import type { LogGroup } from './log/log-group.ts';
 import type { StateListener } from './log/state-machine.ts';
 import { PendingTransition } from './log/uncommitted.ts';
 import type { OffloadGroup } from './offload/offload-group.ts';
-import type { GroupOptions } from './options.ts';
 import type { QueueGroup } from './queues/queue-group.ts';
-import { timeoutOf } from './streams/open-wait.ts';
+import { timeoutOf } from './base/open-wait.ts';
 import type { StreamGroup } from './streams/stream-group.ts';
-import { addresseeOf, fieldsOf } from './tasks/task-fields.ts';
+import { addresseeOf, fieldsOf } from './base/task-fields.ts';
 import type { TaskGroup } from './tasks/task-group.ts';
 import type { TreeGroup } from './trees/tree-group.ts';
 
@@ -53,7 +52,7 @@ export class TaskListener implements StateListener {
   constructor(
     state: ShardState,
     groups: Groups,
-    { metrics, assert }: GroupOptions<never>,
+    { metrics, assert }: { readonly metrics: Metrics; readonly assert: Assert },
     epochBegan: () => void,
   ) {
     this.state = state;

@@ -10,12 +10,12 @@ import { HubError } from '../../std/errors.ts';
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { BusyPolicy } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { LeaseId } from '../../wire/native/frames/lease.ts';
-import type { Assert } from './assert.ts';
-import type { ConsumerSpec, Sink } from './delivery/consumer.ts';
-import { Consumer } from './delivery/consumer.ts';
+import type { Assert } from './base/assert.ts';
+import type { ConsumerSpec, Sink } from './queues/consumer.ts';
+import { Consumer } from './queues/consumer.ts';
 import { DeliveryGroup } from './delivery/delivery-group.ts';
-import type { Suspect } from './delivery/poison-detector.ts';
-import type { Lifecycle } from './lifecycle.ts';
+import type { Suspect } from './queues/poison-detector.ts';
+import type { Lifecycle } from './base/lifecycle.ts';
 import { TaskListener } from './listener.ts';
 import type { Waiter } from './log/log-writer.ts';
 import { LogGroup } from './log/log-group.ts';
@@ -24,7 +24,7 @@ import type { OwnerOptions } from './options.ts';
 import type { Deliveries } from './queues/lease-table.ts';
 import { QueueGroup } from './queues/queue-group.ts';
 import { StreamGroup } from './streams/stream-group.ts';
-import { keysOf } from './tasks/task-fields.ts';
+import { keysOf } from './base/task-fields.ts';
 import { TaskGroup } from './tasks/task-group.ts';
 import { TreeGroup } from './trees/tree-group.ts';
 
@@ -78,7 +78,7 @@ export class Owner {
     this.countedLayout = options.shardMap.layout;
     const isHome = (replyQueue: string): boolean => options.shardMap.shardOf(replyQueue) === this.shard;
     const state = (this.state = new ShardState(options.log.shards, options.dedupCapacity, isHome));
-    // A group is built from the groups above it. The callbacks are its only way to the groups below it.
+    // A group is built from those on lower floors. The callbacks are its only way to higher floors.
     const log = (this.log = new LogGroup(options, state, {
       leaseTag: (lease) => queues.leaseTable.tagOf(lease),
       fenced: (error) => this.stop(error),

@@ -12,9 +12,9 @@ import { bind, resize, resume, unbind } from '../sessions/binding.ts';
 import type { LocalSession, SessionRegistry } from '../sessions/registry.ts';
 import { settle } from '../owner/delivery/settlement.ts';
 import type { ShardManager } from '../shards/shard-manager.ts';
-import type { PoisonDetector } from '../owner/delivery/poison-detector.ts';
+import type { PoisonDetector } from '../owner/queues/poison-detector.ts';
 import { WriteScan } from '../../wire/native/frames/write-scan.ts';
-import { applyWrite } from '../owner/streams/write.ts';
+import { applyWrite } from '../owner/delivery/write.ts';
 
 /** Binds the attachments of local sessions to the owners of their mailboxes, local or remote. */
 export class Binder {

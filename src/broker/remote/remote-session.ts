@@ -6,7 +6,7 @@ import type { RelayedSession } from '../../wire/peer/gateway-ops.ts';
 import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { LeaseId } from '../../wire/native/frames/lease.ts';
 import type { OwnerOps } from '../../wire/peer/owner-ops.ts';
-import type { Consumer, Progress } from '../owner/delivery/consumer.ts';
+import type { Consumer, Progress } from '../owner/queues/consumer.ts';
 import type { RemoteLender } from '../owner/queues/borrower.ts';
 import type { Binding } from '../sessions/binding.ts';
 import { resume, unbind } from '../sessions/binding.ts';

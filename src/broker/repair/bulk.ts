@@ -8,7 +8,7 @@ import type { HubError } from '../../std/errors.ts';
 import { invalid } from '../../std/errors.ts';
 import { runSliced } from '../../std/slices.ts';
 import type { Owner } from '../owner/owner.ts';
-import { addresseeOf, fieldsOf, parentOf } from '../owner/tasks/task-fields.ts';
+import { addresseeOf, fieldsOf, parentOf } from '../owner/base/task-fields.ts';
 import { scanTasks } from '../scans/scan.ts';
 import type { ReplaySurvey, SubtaskReasons } from '../trees/replay-survey.ts';
 import { findTaskIn } from '../tasks/views.ts';

@@ -5,7 +5,7 @@ import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { Progress } from '../owner/delivery/consumer.ts';
+import type { Progress } from '../owner/queues/consumer.ts';
 import type { Codec } from './method.ts';
 import { nothing, text } from './method.ts';
 import type { BrokerRpc, Router } from './router.ts';

@@ -4,9 +4,9 @@ import type { StateView } from '../../core/shard/state-view.ts';
 import { NONE, State } from '../../core/shard/task-table.ts';
 import type { Throttles } from '../../core/throttles.ts';
 import { sharedName } from '../../core/throttles.ts';
-import type { Consumer } from '../owner/delivery/consumer.ts';
+import type { Consumer } from '../owner/queues/consumer.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
-import { fieldsOf } from '../owner/tasks/task-fields.ts';
+import { fieldsOf } from '../owner/base/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
 
 /** The tasks and workers of a mailbox, or of a part of it. */

@@ -1,6 +1,6 @@
 import { Share } from '../../core/lending/shared-window.ts';
 import { isReplyQueue, replyMailbox } from '../../core/mailbox-name.ts';
-import type { Consumer, ConsumerSpec } from '../owner/delivery/consumer.ts';
+import type { Consumer, ConsumerSpec } from '../owner/queues/consumer.ts';
 import type { Owner } from '../owner/owner.ts';
 
 /** An attachment on one shard, as its session sees it, wherever the owner is. */

@@ -9,9 +9,9 @@ import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { ProgressUpdate } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Lease } from '../../wire/native/frames/lease.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
-import { addresseeOf, fieldsOf, originOf } from '../owner/tasks/task-fields.ts';
+import { addresseeOf, fieldsOf, originOf } from '../owner/base/task-fields.ts';
 import type { Owner } from '../owner/owner.ts';
-import type { Progress } from '../owner/delivery/consumer.ts';
+import type { Progress } from '../owner/queues/consumer.ts';
 import type { RelayedProgress, ProgressRelay } from '../rpc/progress-relay.ts';
 import type { SessionRegistry } from './registry.ts';
 

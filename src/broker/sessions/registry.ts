@@ -5,7 +5,7 @@ import type { Counter, Labelled } from '../../obs/instruments.ts';
 import type { Throttles } from '../../core/throttles.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
-import type { Sink } from '../owner/delivery/consumer.ts';
+import type { Sink } from '../owner/queues/consumer.ts';
 import type { Binding } from './binding.ts';
 
 /** Number of ended sessions that are remembered. */

@@ -11,7 +11,7 @@ import type { Surplus } from '../owner/tasks/count-limits.ts';
 import { surplusByNamespace } from '../owner/tasks/count-limits.ts';
 import type { Retention } from '../owner/tasks/retention.ts';
 import { RetentionSweeper } from '../owner/tasks/retention.ts';
-import type { SubtaskResultsOptions } from '../owner/trees/subtask-results.ts';
+import type { SubtaskResultsOptions } from '../owner/tasks/subtask-results.ts';
 
 /** Options of {@link MaintenanceScheduler}. */
 export interface MaintenanceOptions extends SubtaskResultsOptions {

@@ -5,7 +5,7 @@ import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
 import type { EventPage } from '../../wire/native/streams/event-page.ts';
 import { endedPage, livePage } from '../../wire/native/streams/event-page.ts';
-import type { Progress } from '../owner/delivery/consumer.ts';
+import type { Progress } from '../owner/queues/consumer.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { SharedPage } from '../owner/streams/event-waiters.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';

@@ -5,8 +5,8 @@ import type { TreeName } from '../../wire/records/tree-message.ts';
 import type { Owner } from '../owner/owner.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
-import { parentOf } from '../owner/tasks/task-fields.ts';
-import { isInTree } from '../owner/trees/membership.ts';
+import { parentOf } from '../owner/base/task-fields.ts';
+import { isInTree } from '../owner/base/membership.ts';
 import type { TaskCall, TaskResponse } from './task-rpc.ts';
 import { Presence } from './task-rpc.ts';
 

@@ -3,7 +3,7 @@ import { bareName, broadcastMailboxFor, isIn } from '../../core/namespace.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import { Kind } from '../../core/shard/task-table.ts';
 import type { Failure } from '../owner/tasks/transitions.ts';
-import { fieldsOf, originOf } from '../owner/tasks/task-fields.ts';
+import { fieldsOf, originOf } from '../owner/base/task-fields.ts';
 import type { Owner } from '../owner/owner.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import { findTaskIn } from './views.ts';

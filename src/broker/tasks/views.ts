@@ -23,7 +23,7 @@ import { endedState } from '../../wire/native/tasks/task-state.ts';
 import { entryBody, entryHash, entryMaxAttempts } from '../../wire/records/entry.ts';
 import { readFailure } from '../../wire/records/failure-text.ts';
 import type { Owner } from '../owner/owner.ts';
-import { openQuestion, questionOfRun } from '../owner/streams/open-wait.ts';
+import { openQuestion, questionOfRun } from '../owner/base/open-wait.ts';
 import { firstSkipped, unfinishedRunOf } from '../owner/tasks/schedule-status.ts';
 import {
   addresseeOf,
@@ -31,7 +31,7 @@ import {
   deadLetterOutcome,
   fieldsOf,
   keysOf,
-} from '../owner/tasks/task-fields.ts';
+} from '../owner/base/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
 import { scanTasks } from '../scans/scan.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';

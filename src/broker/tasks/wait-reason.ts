@@ -7,10 +7,10 @@ import { openWaits } from '../../core/shard/task-waits.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import type { TaskWaitSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { Consumer } from '../owner/delivery/consumer.ts';
+import type { Consumer } from '../owner/queues/consumer.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
-import { openSleep, timeoutOf } from '../owner/streams/open-wait.ts';
-import { addresseeOf, claimantOf, fieldsOf } from '../owner/tasks/task-fields.ts';
+import { openSleep, timeoutOf } from '../owner/base/open-wait.ts';
+import { addresseeOf, claimantOf, fieldsOf } from '../owner/base/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
 
 /** What a task is waiting for, as the API shows it. */

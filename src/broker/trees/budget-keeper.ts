@@ -2,7 +2,7 @@ import { z } from 'zod';
 import { stepRefusal } from '../../core/shard/tree-limits.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Owner } from '../owner/owner.ts';
-import { fieldsOf } from '../owner/tasks/task-fields.ts';
+import { fieldsOf } from '../owner/base/task-fields.ts';
 import type { BudgetUpdate } from '../owner/trees/budget-updates.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import { json, nothing } from '../rpc/method.ts';

@@ -10,7 +10,7 @@ import { ByteReader, ByteWriter } from '../../wire/codec/bytes.ts';
 import type { TreeName } from '../../wire/records/tree-message.ts';
 import { readTaskName, writeTaskName } from '../../wire/records/tree-message.ts';
 import type { Owner } from '../owner/owner.ts';
-import { parentOf } from '../owner/tasks/task-fields.ts';
+import { parentOf } from '../owner/base/task-fields.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { MailboxLocator, TaskCall, TaskResponse } from '../tasks/task-rpc.ts';

@@ -1,21 +1,29 @@
 import type { ShardState } from '../../../core/shard/state.ts';
-import type { Lifecycle } from '../lifecycle.ts';
+import type { Lifecycle } from '../base/lifecycle.ts';
 import type { LogGroup } from '../log/log-group.ts';
+import type { OwnershipCheckOptions } from '../log/ownership-check.ts';
 import { OwnershipCheck } from '../log/ownership-check.ts';
 import type { OffloadGroup } from '../offload/offload-group.ts';
-import type { GroupOptions } from '../options.ts';
+import type { PoisonDetector } from '../queues/poison-detector.ts';
 import type { QueueGroup } from '../queues/queue-group.ts';
 import type { StreamGroup } from '../streams/stream-group.ts';
-import type { TaskGroup } from '../tasks/task-group.ts';
+import type { TaskGroup, TaskGroupOptions } from '../tasks/task-group.ts';
 import { DeliveryWriter } from './delivery-writer.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { ListenerDelivery } from './listener-delivery.ts';
-import type { PoisonDetector } from './poison-detector.ts';
+import type { NamespaceScheduler } from './namespace-scheduler.ts';
 import { Prefetcher } from './prefetcher.ts';
 import { ReplyQueues } from './reply-queues.ts';
 import { WorkerAffinity } from './worker-affinity.ts';
 import { WorkerChooser } from './worker-chooser.ts';
 import { WorkerHealth } from './worker-health.ts';
+
+/** Options of {@link DeliveryGroup}. */
+export interface DeliveryGroupOptions extends TaskGroupOptions {
+  /** Shared by all owners of a broker. */
+  readonly scheduler: NamespaceScheduler;
+  readonly cluster: OwnershipCheckOptions['cluster'];
+}
 
 /** Delivers the tasks and results of a shard to its attachments. */
 export class DeliveryGroup implements Lifecycle {
@@ -28,17 +36,7 @@ export class DeliveryGroup implements Lifecycle {
   readonly poisonDetector: PoisonDetector;
 
   constructor(
-    options: GroupOptions<
-      | 'cache'
-      | 'delivery'
-      | 'scheduler'
-      | 'poisonDetector'
-      | 'isAway'
-      | 'cluster'
-      | 'recoveryGraceUntil'
-      | 'deliveryBlocked'
-      | 'traces'
-    >,
+    options: DeliveryGroupOptions,
     state: ShardState,
     { logWriter, readBarrier, outboxRelay }: LogGroup,
     { contents, packReader }: OffloadGroup,

@@ -17,8 +17,8 @@ import type { LeaseTable } from '../queues/lease-table.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { WatchBuffer } from '../streams/watch-buffer.ts';
 import type { Requeues } from '../tasks/requeues.ts';
-import type { OwnerTraces } from '../traces.ts';
-import type { Consumer } from './consumer.ts';
+import type { OwnerTraces } from '../base/traces.ts';
+import type { Consumer } from '../queues/consumer.ts';
 import type { Prefetcher } from './prefetcher.ts';
 
 /** The fixed cost of a delivery in addition to the size of its task, in bytes. */

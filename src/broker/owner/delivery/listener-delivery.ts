@@ -7,9 +7,9 @@ import type { Clock } from '../../../std/clock.ts';
 import { payloadRefIn, unreadablePayload } from '../../../wire/native/tasks/payload-ref.ts';
 import { entryBodyStart } from '../../../wire/records/entry.ts';
 import type { Gate } from '../queues/gate.ts';
-import { claimantOf, fieldsOf } from '../tasks/task-fields.ts';
+import { claimantOf, fieldsOf } from '../base/task-fields.ts';
 import type { Transitions } from '../tasks/transitions.ts';
-import type { Consumer } from './consumer.ts';
+import type { Consumer } from '../queues/consumer.ts';
 import type { DeliveryWriter } from './delivery-writer.ts';
 import type { Prefetcher } from './prefetcher.ts';
 

@@ -1,7 +1,7 @@
 import { sessionOfQueue } from '../../../core/mailbox-name.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Subscriptions } from '../../../core/shard/subscription.ts';
-import type { Consumer } from './consumer.ts';
+import type { Consumer } from '../queues/consumer.ts';
 
 const NO_QUEUES: ReadonlySet<number> = new Set();
 

@@ -9,8 +9,8 @@ import type { Lease } from '../../../wire/native/frames/lease.ts';
 import type { ResultPayload } from '../../../wire/native/tasks/result.ts';
 import type { WrittenWait } from '../streams/event-batch.ts';
 import type { Holder } from '../streams/event-writer.ts';
-import type { Owner } from '../owner.ts';
 import { reportLateCost } from './cost.ts';
+import type { OwnerParts } from './owner-parts.ts';
 
 /**
  * Applies the settlement in `bytes` to a lease. Call `Owner.settled` afterwards. Only the current holder may fail,
@@ -21,7 +21,7 @@ import { reportLateCost } from './cost.ts';
  * @throws HubError `precondition` if the lease has ended, or `exhausted` with a retry delay if a suspension has to wait.
  */
 export function settle(
-  owner: Owner,
+  owner: OwnerParts,
   session: string,
   lease: Lease,
   scan: SettlementScan,
@@ -41,7 +41,7 @@ export function settle(
 }
 
 function applyVerdict(
-  owner: Owner,
+  owner: OwnerParts,
   slot: number,
   { session, lease }: Holder,
   scan: SettlementScan,
@@ -106,7 +106,7 @@ function applyVerdict(
 
 /** Writes the question or the wait of a suspension. Returns the error if it can never be stored, and throws any other. */
 function addWait(
-  { state, tasks, trees }: Owner,
+  { state, tasks, trees }: OwnerParts,
   slot: number,
   holder: Holder,
   suspension: Uint8Array,

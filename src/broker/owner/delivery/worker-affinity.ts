@@ -4,8 +4,8 @@ import type { Subscriptions } from '../../../core/shard/subscription.ts';
 import { Flag } from '../../../core/shard/task-table.ts';
 import { BoundedCache } from '../../../std/collections/bounded-cache.ts';
 import { fnv1aText } from '../../../std/hash/fnv1a.ts';
-import type { Consumer } from './consumer.ts';
-import { keysOf } from '../tasks/task-fields.ts';
+import type { Consumer } from '../queues/consumer.ts';
+import { keysOf } from '../base/task-fields.ts';
 
 /** The minimum number of keys that a shard remembers. */
 const CAPACITY = 20_000;

@@ -15,9 +15,10 @@ import type { LeaseTable } from '../queues/lease-table.ts';
 import type { Eligible } from '../queues/partition-workers.ts';
 import type { Partitions } from '../queues/partitions.ts';
 import type { Holds } from '../tasks/holds.ts';
-import type { DeliveryDefaults, Transitions } from '../tasks/transitions.ts';
-import type { Consumer } from './consumer.ts';
-import type { PoisonDetector } from './poison-detector.ts';
+import type { DeliveryDefaults } from '../base/delivery-defaults.ts';
+import type { Transitions } from '../tasks/transitions.ts';
+import type { Consumer } from '../queues/consumer.ts';
+import type { PoisonDetector } from '../queues/poison-detector.ts';
 import type { WorkerAffinity } from './worker-affinity.ts';
 import type { WorkerHealth } from './worker-health.ts';
 

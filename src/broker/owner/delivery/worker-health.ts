@@ -8,8 +8,9 @@ import { backoff } from '../../../std/backoff.ts';
 import type { Clock } from '../../../std/clock.ts';
 import type { Step } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
-import type { DeliveryDefaults, Transitions } from '../tasks/transitions.ts';
-import type { Consumer } from './consumer.ts';
+import type { DeliveryDefaults } from '../base/delivery-defaults.ts';
+import type { Transitions } from '../tasks/transitions.ts';
+import type { Consumer } from '../queues/consumer.ts';
 
 /** The failures of a worker since its last success. */
 interface Streak {

@@ -5,8 +5,8 @@ import type { Clock } from '../../../std/clock.ts';
 import type { OwnerRecordWriter } from '../../../wire/records/owner-record-writer.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import { checkpointBytes as sizeOfCheckpoint, writeCheckpoint } from './checkpoint.ts';
-import type { Owner } from '../owner.ts';
-import { copiedTask, entryOf } from '../tasks/task-fields.ts';
+import { copiedTask, entryOf } from '../base/task-fields.ts';
+import type { LogGroup } from './log-group.ts';
 
 /** The thresholds at which checkpoints and copies are worth their cost, and the amount of work per step. */
 export interface CompactionPolicy {
@@ -71,6 +71,14 @@ const DEFAULT_POLICY: CompactionPolicy = {
   idleMs: 10_000,
 };
 
+/** What a {@link Compactor} needs of its owner. */
+interface CompactedOwner {
+  readonly shard: number;
+  readonly serving: boolean;
+  readonly state: ShardState;
+  readonly log: LogGroup;
+}
+
 /**
  * Keeps the log of a shard short.
  *
@@ -78,7 +86,7 @@ const DEFAULT_POLICY: CompactionPolicy = {
  * truncation would lose, and old live entries are copied forward so that they don't pin their records.
  */
 export class Compactor {
-  private readonly owner: Owner;
+  private readonly owner: CompactedOwner;
   private readonly log: Log;
   private readonly clock: Clock;
   private readonly compaction: CompactionPolicy;
@@ -113,7 +121,7 @@ export class Compactor {
    *   megabyte, and allocating that much would block the event loop for longer than writing it.
    */
   constructor(
-    owner: Owner,
+    owner: CompactedOwner,
     log: Log,
     clock: Clock,
     compaction: Partial<CompactionPolicy> = {},

@@ -2,16 +2,26 @@ import { RecentDuplicates } from '../../../core/shard/recent-duplicates.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { IdKey } from '../../../std/hash/id-hash.ts';
 import { idKey } from '../../../std/hash/id-hash.ts';
-import type { Lifecycle } from '../lifecycle.ts';
-import type { GroupOptions } from '../options.ts';
+import type { Assert } from '../base/assert.ts';
+import type { Environment } from '../base/environment.ts';
+import type { Lifecycle } from '../base/lifecycle.ts';
+import type { GroupCommitWindow } from './group-commit.ts';
 import type { LogWriterOptions } from './log-writer.ts';
 import { LogWriter } from './log-writer.ts';
+import type { Forward } from './outbox-relay.ts';
 import { OutboxRelay } from './outbox-relay.ts';
 import type { OutboxWriterOptions } from './outbox-writer.ts';
 import { OutboxWriter } from './outbox-writer.ts';
 import { ReadBarrier } from './read-barrier.ts';
 import { Replayer } from './replay.ts';
 import { Uncommitted } from './uncommitted.ts';
+
+/** Options of {@link LogGroup}. */
+export interface LogGroupOptions extends Environment {
+  /** Shared by all owners of a broker. */
+  readonly groupCommit: GroupCommitWindow;
+  readonly forward: Forward;
+}
 
 /** Reads and writes the log of a shard, including the outbox with its messages for other shards. */
 export class LogGroup implements Lifecycle {
@@ -29,7 +39,7 @@ export class LogGroup implements Lifecycle {
   appliedBytes = 0;
 
   constructor(
-    options: GroupOptions<'log' | 'shardMap' | 'textCache' | 'groupCommit' | 'forward'>,
+    options: LogGroupOptions & { readonly assert: Assert },
     state: ShardState,
     {
       leaseTag,

@@ -28,7 +28,7 @@ import { writeRootOf } from '../../../wire/native/tasks/task-parent.ts';
 import type { TaskEnded, TreeMessage } from '../../../wire/records/tree-message.ts';
 import { writeTreeMessage } from '../../../wire/records/tree-message.ts';
 import type { LogWriter } from './log-writer.ts';
-import { bodyOf, keysOf, treeOf } from '../tasks/task-fields.ts';
+import { bodyOf, keysOf, treeOf } from '../base/task-fields.ts';
 
 /** The minimum silence of an owner before its shard can be taken over, in microseconds. */
 const PAUSE_US = 1_000_000;

@@ -46,8 +46,8 @@ import { rangesOf } from '../../../core/shard/packs.ts';
 import { splitRecord } from '../../../wire/records/offloaded.ts';
 import { decodeLedger } from '../../../wire/records/tree-ledger.ts';
 import { readTreeMessage } from '../../../wire/records/tree-message.ts';
-import { bodyOf, buildRecord, parentOf } from '../tasks/task-fields.ts';
-import { isEarlierRun } from '../trees/membership.ts';
+import { bodyOf, buildRecord, parentOf } from '../base/task-fields.ts';
+import { isEarlierRun } from '../base/membership.ts';
 
 /** Notifies the serving owner of the changes that each record makes. A replay has no listener. */
 export interface StateListener {

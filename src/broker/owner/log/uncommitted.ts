@@ -1,7 +1,7 @@
 import type { TaskTable } from '../../../core/shard/task-table.ts';
 import { Kind, NONE, State } from '../../../core/shard/task-table.ts';
 import { grown } from '../../../std/collections/typed-array.ts';
-import type { Assert } from '../assert.ts';
+import type { Assert } from '../base/assert.ts';
 
 /** The transition of a task that the owner has made but the log has not committed yet. */
 export const PendingTransition = {

@@ -1,12 +1,22 @@
 import type { ShardState } from '../../../core/shard/state.ts';
-import type { Lifecycle } from '../lifecycle.ts';
+import type { Environment } from '../base/environment.ts';
+import type { Lifecycle } from '../base/lifecycle.ts';
 import type { LogGroup } from '../log/log-group.ts';
-import type { GroupOptions } from '../options.ts';
+import type { ContentCache } from './content-cache.ts';
 import { Offloader } from './offloader.ts';
 import { PackReader } from './pack-reader.ts';
 import { PackStore } from './pack-store.ts';
+import type { SealedStore } from './sealed-store.ts';
 import { Sealer } from './sealer.ts';
 import { TaskContents } from './task-contents.ts';
+
+/** Options of {@link OffloadGroup}. */
+export interface OffloadGroupOptions extends Environment {
+  /** Shared by all owners of a broker. */
+  readonly cache: ContentCache;
+  /** Shared by all owners of a broker. */
+  readonly sealedStore: SealedStore;
+}
 
 /** Moves payloads and events from memory into packs and sealed parts, and reads them back. */
 export class OffloadGroup implements Lifecycle {
@@ -16,11 +26,7 @@ export class OffloadGroup implements Lifecycle {
   readonly sealer: Sealer;
   readonly offloader: Offloader;
 
-  constructor(
-    options: GroupOptions<'log' | 'cache' | 'sealedStore'>,
-    state: ShardState,
-    { logWriter, readBarrier }: LogGroup,
-  ) {
+  constructor(options: OffloadGroupOptions, state: ShardState, { logWriter, readBarrier }: LogGroup) {
     const packReader = new PackReader(options);
     const packStore = new PackStore({ ...options, state, logWriter, packReader });
     this.packReader = packReader;

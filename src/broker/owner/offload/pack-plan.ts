@@ -6,7 +6,7 @@ import { withoutPayload } from '../../../wire/records/offloaded.ts';
 import type { OwnerRecordWriter } from '../../../wire/records/owner-record-writer.ts';
 import type { Extensions } from '../../../wire/records/task-snapshot.ts';
 import { encodeExtensions, extensionsOf } from '../../../wire/records/task-snapshot.ts';
-import { copiedTask, entryOf } from '../tasks/task-fields.ts';
+import { copiedTask, entryOf } from '../base/task-fields.ts';
 
 /** What a copy of a task consists of. */
 interface Copy {

@@ -10,7 +10,7 @@ import { splitEvents } from '../../../wire/native/streams/sealed-events.ts';
 import { inputIdsOf } from '../../../wire/native/streams/stream-events.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { ReadBarrier } from '../log/read-barrier.ts';
-import { addresseeOf } from '../tasks/task-fields.ts';
+import { addresseeOf } from '../base/task-fields.ts';
 import type { SealedStore } from './sealed-store.ts';
 import { StorageWait } from './storage-wait.ts';
 import type { TaskContents } from './task-contents.ts';

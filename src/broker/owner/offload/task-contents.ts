@@ -13,7 +13,7 @@ import { asFailedResult, splitRecord } from '../../../wire/records/offloaded.ts'
 import type { Extensions } from '../../../wire/records/task-snapshot.ts';
 import { applyExtensions, encodeExtensions, extensionsOf } from '../../../wire/records/task-snapshot.ts';
 import { decodeLedger } from '../../../wire/records/tree-ledger.ts';
-import { currentBodyOf, encodeRecord, entryOf } from '../tasks/task-fields.ts';
+import { currentBodyOf, encodeRecord, entryOf } from '../base/task-fields.ts';
 import type { PackReader, RangeBytes } from './pack-reader.ts';
 import type { SealedStore } from './sealed-store.ts';
 import { loadInputs, loadPart } from './sealed-store.ts';

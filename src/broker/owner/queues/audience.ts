@@ -2,7 +2,7 @@ import { namespaceOf } from '../../../core/namespace.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Subscriptions } from '../../../core/shard/subscription.ts';
 import { acceptsType } from '../../../core/shard/subscription.ts';
-import type { Consumer } from '../delivery/consumer.ts';
+import type { Consumer } from './consumer.ts';
 
 /**
  * The recipients of broadcasts in a shard: the attached agents, indexed by namespace, so that a broadcast costs time

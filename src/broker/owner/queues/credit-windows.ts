@@ -1,6 +1,6 @@
 import type { TaskTable } from '../../../core/shard/task-table.ts';
 import { NONE } from '../../../core/shard/task-table.ts';
-import type { Consumer } from '../delivery/consumer.ts';
+import type { Consumer } from './consumer.ts';
 import type { Uncommitted } from '../log/uncommitted.ts';
 
 /** The attachments of one session in a shard. */

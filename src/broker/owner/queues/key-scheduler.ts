@@ -7,7 +7,7 @@ import type { Clock } from '../../../std/clock.ts';
 import type { AbortedLeases } from './aborted-leases.ts';
 import type { LeaseTable } from './lease-table.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
-import { hasRunKey } from '../tasks/serial-key.ts';
+import { hasRunKey } from '../base/serial-key.ts';
 
 /** Options of {@link KeyScheduler}. */
 export interface KeySchedulerOptions {

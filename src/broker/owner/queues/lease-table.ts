@@ -5,15 +5,15 @@ import { Flag, Kind, NONE, State } from '../../../core/shard/task-table.ts';
 import { HubError } from '../../../std/errors.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 import { SUSPECT_SLOT } from '../../../wire/native/frames/lease.ts';
-import type { TaskTimers } from '../tasks/task-timers.ts';
-import type { Consumer, Sink } from '../delivery/consumer.ts';
-import { fieldsOf } from '../tasks/task-fields.ts';
+import type { TaskTimers } from './task-timers.ts';
+import type { Consumer, Sink } from './consumer.ts';
+import { fieldsOf } from '../base/task-fields.ts';
 import type { Uncommitted } from '../log/uncommitted.ts';
 import { PendingTransition } from '../log/uncommitted.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { PendingLease } from '../log/pending-leases.ts';
-import type { PoisonDetector } from '../delivery/poison-detector.ts';
-import type { Assert } from '../assert.ts';
+import type { PoisonDetector } from './poison-detector.ts';
+import type { Assert } from '../base/assert.ts';
 import { CreditWindows } from './credit-windows.ts';
 
 /** A lease with the sink of its holder, and the number of the attachment that it was delivered through, or 0. */

@@ -3,8 +3,8 @@ import { withoutPartition } from '../../../core/placement/rules.ts';
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Clock, Timer } from '../../../std/clock.ts';
-import { keysOf } from '../tasks/task-fields.ts';
-import type { TaskTimers } from '../tasks/task-timers.ts';
+import { keysOf } from '../base/task-fields.ts';
+import type { TaskTimers } from './task-timers.ts';
 import { DueTasks } from './due-tasks.ts';
 import type { Throttling } from './throttling.ts';
 

@@ -3,7 +3,7 @@ import { isOutdated } from '../../../core/lending/backlog.ts';
 import type { Share } from '../../../core/lending/shared-window.ts';
 import type { Balance } from '../../../core/shard/subscription.ts';
 import { Subscriptions } from '../../../core/shard/subscription.ts';
-import type { Consumer } from '../delivery/consumer.ts';
+import type { Consumer } from './consumer.ts';
 import type { BorrowingPartition, LendingGateway, RemoteLender, Request } from './borrower.ts';
 import { Borrower, GROUP_MAILBOX } from './borrower.ts';
 

@@ -5,7 +5,7 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import type { Balance } from '../../../core/shard/subscription.ts';
 import { Flag } from '../../../core/shard/task-table.ts';
 import type { Clock } from '../../../std/clock.ts';
-import type { Consumer } from '../delivery/consumer.ts';
+import type { Consumer } from './consumer.ts';
 import type { CreditWindows } from './credit-windows.ts';
 import type { PartitionWorkersOptions } from './partition-workers.ts';
 import { PartitionWorkers } from './partition-workers.ts';

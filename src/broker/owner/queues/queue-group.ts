@@ -1,17 +1,22 @@
 import { FairTurns } from '../../../core/shard/fair-turns.ts';
+import type { IsKeyMoving } from '../../../core/shard/moving-keys.ts';
 import { ReadyQueues } from '../../../core/shard/ready-queues.ts';
 import { SerialKeys } from '../../../core/shard/serial-keys.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
+import type { Balance } from '../../../core/shard/subscription.ts';
 import { Subscriptions } from '../../../core/shard/subscription.ts';
-import type { Consumer } from '../delivery/consumer.ts';
-import type { Lifecycle } from '../lifecycle.ts';
+import type { Throttles } from '../../../core/throttles.ts';
+import type { Assert } from '../base/assert.ts';
+import type { DeliveryDefaults } from '../base/delivery-defaults.ts';
+import type { Environment } from '../base/environment.ts';
+import type { Lifecycle } from '../base/lifecycle.ts';
+import { serialKeyOf } from '../base/serial-key.ts';
+import { keysOf } from '../base/task-fields.ts';
 import type { LogGroup } from '../log/log-group.ts';
-import type { GroupOptions } from '../options.ts';
-import { serialKeyOf } from '../tasks/serial-key.ts';
-import { keysOf } from '../tasks/task-fields.ts';
-import { TaskTimers } from '../tasks/task-timers.ts';
+import type { AbortedLeasesOptions } from './aborted-leases.ts';
 import { AbortedLeases } from './aborted-leases.ts';
 import { Audience } from './audience.ts';
+import type { Consumer } from './consumer.ts';
 import type { KeySchedulerOptions } from './key-scheduler.ts';
 import { KeyScheduler } from './key-scheduler.ts';
 import { LeaseSlots } from './lease-slots.ts';
@@ -20,8 +25,23 @@ import { LeaseTable } from './lease-table.ts';
 import { Outages } from './outages.ts';
 import type { PartitionsOptions } from './partitions.ts';
 import { Partitions } from './partitions.ts';
+import type { PoisonDetector } from './poison-detector.ts';
 import { StepReservations } from './step-reservations.ts';
+import { TaskTimers } from './task-timers.ts';
+import type { ReportUsage } from './throttling.ts';
 import { Throttling } from './throttling.ts';
+
+/** Options of {@link QueueGroup}. */
+export interface QueueGroupOptions extends Environment {
+  readonly balance: Balance;
+  readonly delivery: DeliveryDefaults;
+  readonly abortGraceMs?: AbortedLeasesOptions['abortGraceMs'];
+  /** Shared by all owners of a broker. */
+  readonly poisonDetector: PoisonDetector;
+  readonly isKeyMoving: IsKeyMoving;
+  readonly throttles: () => Throttles;
+  readonly reportUsage: ReportUsage;
+}
 
 /** The calls from the queues to groups that are built later. */
 interface QueueCallbacks
@@ -52,16 +72,7 @@ export class QueueGroup implements Lifecycle {
   readonly stepReservations: StepReservations;
 
   constructor(
-    options: GroupOptions<
-      | 'balance'
-      | 'delivery'
-      | 'shardMap'
-      | 'abortGraceMs'
-      | 'poisonDetector'
-      | 'isKeyMoving'
-      | 'throttles'
-      | 'reportUsage'
-    >,
+    options: QueueGroupOptions & { readonly assert: Assert },
     state: ShardState,
     { logWriter, uncommitted }: LogGroup,
     {

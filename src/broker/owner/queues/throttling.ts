@@ -13,7 +13,7 @@ import { leaseKey } from './aborted-leases.ts';
 import { Gate } from './gate.ts';
 import type { LeaseTable } from './lease-table.ts';
 import type { Amounts } from './shared-credit.ts';
-import { fieldsOf } from '../tasks/task-fields.ts';
+import { fieldsOf } from '../base/task-fields.ts';
 
 /** At this many gates, the idle gates of deleted mailboxes are removed; then again each time the number has doubled. */
 const MIN_PRUNE_SIZE = 1000;

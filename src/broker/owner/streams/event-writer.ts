@@ -20,7 +20,7 @@ import type { EarlierOutput } from '../../../wire/native/streams/continuation.ts
 import { checkedEntries } from '../../../wire/native/streams/journal-entries.ts';
 import { holdOf } from '../../../wire/records/journal-summary.ts';
 import type { LogWriter } from '../log/log-writer.ts';
-import { stepCounter } from '../mailbox-labels.ts';
+import { stepCounter } from '../base/mailbox-labels.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { Outages } from '../queues/outages.ts';
 import type { EarlyChecks } from './early-checks.ts';

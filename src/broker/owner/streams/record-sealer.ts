@@ -4,7 +4,7 @@ import { splitEvents } from '../../../wire/native/streams/sealed-events.ts';
 import { inputIdsOf } from '../../../wire/native/streams/stream-events.ts';
 import { readTaskRecord } from '../../../wire/native/streams/task-record.ts';
 import type { SealedStore } from '../offload/sealed-store.ts';
-import { encodeRecord } from '../tasks/task-fields.ts';
+import { encodeRecord } from '../base/task-fields.ts';
 
 /** Fewer bytes of step results stay in a record, because each blob costs a flush, and memory at the collector. */
 const MIN_RESULT_BYTES = 256 * 1024;

@@ -1,8 +1,8 @@
 import type { ShardState } from '../../../core/shard/state.ts';
-import type { Lifecycle } from '../lifecycle.ts';
+import type { History } from '../../../history/history.ts';
+import type { Lifecycle } from '../base/lifecycle.ts';
 import type { LogGroup } from '../log/log-group.ts';
-import type { OffloadGroup } from '../offload/offload-group.ts';
-import type { GroupOptions } from '../options.ts';
+import type { OffloadGroup, OffloadGroupOptions } from '../offload/offload-group.ts';
 import type { QueueGroup } from '../queues/queue-group.ts';
 import { Archiver } from './archiver.ts';
 import { CleanupWriter } from './cleanup-writer.ts';
@@ -10,11 +10,22 @@ import { EarlyChecks } from './early-checks.ts';
 import { EventWaiters } from './event-waiters.ts';
 import type { EventWriterOptions } from './event-writer.ts';
 import { EventWriter } from './event-writer.ts';
+import type { StreamLimits } from './stream-limits.ts';
 import { StreamQuota } from './stream-quota.ts';
 import { StreamRoom } from './stream-room.ts';
 import { WaitQuestions } from './wait-questions.ts';
 import { WaitWriter } from './wait-writer.ts';
 import { WatchBuffer } from './watch-buffer.ts';
+
+/** Options of {@link StreamGroup}. */
+export interface StreamGroupOptions extends OffloadGroupOptions {
+  readonly streamLimits: StreamLimits;
+  readonly history: History;
+  /** The feature level of the cluster. */
+  readonly level: () => number;
+  /** Whether the log is so full that no task may be delivered. */
+  readonly deliveryBlocked: () => boolean;
+}
 
 /** Writes the events of tasks, serves their readers and watchers, and moves the records of ended tasks to the history. */
 export class StreamGroup implements Lifecycle {
@@ -29,16 +40,7 @@ export class StreamGroup implements Lifecycle {
   private readonly room: StreamRoom;
 
   constructor(
-    options: GroupOptions<
-      | 'log'
-      | 'streamLimits'
-      | 'deliveryBlocked'
-      | 'history'
-      | 'level'
-      | 'sealedStore'
-      | 'shardMap'
-      | 'textCache'
-    >,
+    options: StreamGroupOptions,
     state: ShardState,
     { idKey, logWriter, outbox, uncommitted }: LogGroup,
     { contents, sealer }: OffloadGroup,

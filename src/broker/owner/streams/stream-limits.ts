@@ -1,8 +1,4 @@
-/**
- * The largest size of a task or a result together with the task's events, in bytes. Copy-forward and migration write
- * them into one record, and logs accept 8 MiB.
- */
-export const MAX_TASK_WITH_EVENTS_BYTES = 7 * 1024 * 1024;
+import { MAX_TASK_WITH_EVENTS_BYTES } from '../base/task-fields.ts';
 
 /** The default of `limits.streamBytes` where events can't be sealed. */
 const UNSEALED_STREAM_BYTES = 3 * 1024 * 1024;

@@ -4,7 +4,7 @@ import { HubError } from '../../../std/errors.ts';
 import type { Question } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StorageWait } from '../offload/storage-wait.ts';
 import type { TaskContents } from '../offload/task-contents.ts';
-import { questionIn } from './open-wait.ts';
+import { questionIn } from '../base/open-wait.ts';
 
 const RETRY_MS = 1000;
 

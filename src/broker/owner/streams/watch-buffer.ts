@@ -17,7 +17,7 @@ import {
 import { TaskSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import { EventRing } from './event-ring.ts';
-import { addresseeOf, bodyOf, fieldsOf } from '../tasks/task-fields.ts';
+import { addresseeOf, bodyOf, fieldsOf } from '../base/task-fields.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 
 /** How long a mailbox is recorded after its events were last read, in milliseconds. */

@@ -3,7 +3,7 @@ import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Subscriptions } from '../../../core/shard/subscription.ts';
 import type { Clock } from '../../../std/clock.ts';
-import type { Consumer } from '../delivery/consumer.ts';
+import type { Consumer } from '../queues/consumer.ts';
 import type { OutboxRelay } from '../log/outbox-relay.ts';
 
 /** How long a direct result waits for credit of its session, in milliseconds. */

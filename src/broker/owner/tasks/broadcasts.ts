@@ -7,11 +7,11 @@ import { entryHash } from '../../../wire/records/entry.ts';
 import type { Audience, Recipient } from '../queues/audience.ts';
 import { mailboxesFor } from '../queues/audience.ts';
 import type { FanOutPacer } from './fan-out-pacer.ts';
-import type { TaskTimers } from './task-timers.ts';
+import type { TaskTimers } from '../queues/task-timers.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import type { Transitions } from './transitions.ts';
 import type { LogWriter } from '../log/log-writer.ts';
-import { entryOf } from './task-fields.ts';
+import { entryOf } from '../base/task-fields.ts';
 
 /** Maximum number of copies in one operation. */
 const MAX_FANOUT = 4000;

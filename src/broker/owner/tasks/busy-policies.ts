@@ -5,7 +5,7 @@ import { BusyPolicy } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { KeyScheduler } from '../queues/key-scheduler.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
-import { fieldsOf, keysOf } from './task-fields.ts';
+import { fieldsOf, keysOf } from '../base/task-fields.ts';
 import type { Transitions } from './transitions.ts';
 
 /** Options of {@link BusyPolicies}. */

@@ -4,7 +4,7 @@ import { namespaceOf } from '../../../core/namespace.ts';
 import type { DeadLetterInfo, DeadLetterReason, ShardState } from '../../../core/shard/state.ts';
 import { Kind } from '../../../core/shard/task-table.ts';
 import type { Sliced } from '../../../std/slices.ts';
-import { addresseeOf } from './task-fields.ts';
+import { addresseeOf } from '../base/task-fields.ts';
 
 /** How many dead letters are indexed per turn of the event loop. */
 const SLICE = 1000;

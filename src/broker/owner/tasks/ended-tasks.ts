@@ -18,7 +18,7 @@ import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { TaskContents } from '../offload/task-contents.ts';
 import type { SummaryBatcher } from './summary-batcher.ts';
-import { currentBodyOf, offloadedPayloadBytes } from './task-fields.ts';
+import { currentBodyOf, offloadedPayloadBytes } from '../base/task-fields.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
 
 /** How many bytes of summaries may wait for their offloaded payloads. Further summaries are indexed without payloads. */

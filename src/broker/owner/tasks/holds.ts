@@ -4,10 +4,10 @@ import type { Subscriptions } from '../../../core/shard/subscription.ts';
 import { acceptsType } from '../../../core/shard/subscription.ts';
 import { Kind } from '../../../core/shard/task-table.ts';
 import type { Clock, Timer } from '../../../std/clock.ts';
-import type { Consumer } from '../delivery/consumer.ts';
+import type { Consumer } from '../queues/consumer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { EventWriter, Holder } from '../streams/event-writer.ts';
-import type { TaskTimers } from './task-timers.ts';
+import type { TaskTimers } from '../queues/task-timers.ts';
 
 /** The delay before a trial run, as a share of the time since the hold began or a worker attached. */
 const DELAY_SHARE = 1 / 2;

@@ -28,8 +28,8 @@ import type { OutboxRelay } from '../log/outbox-relay.ts';
 import type { CleanupWriter } from '../streams/cleanup-writer.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
-import { addresseeOf, entryOf, fieldsOf, keysOf, placementOf } from './task-fields.ts';
-import { serialKeyOf } from './serial-key.ts';
+import { addresseeOf, entryOf, fieldsOf, keysOf, placementOf } from '../base/task-fields.ts';
+import { serialKeyOf } from '../base/serial-key.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import { decodeExtensions, encodeExtensions, snapshotOf } from '../../../wire/records/task-snapshot.ts';
 

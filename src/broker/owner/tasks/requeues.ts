@@ -8,7 +8,7 @@ import type { Clock } from '../../../std/clock.ts';
 import type { Logger } from '../../../std/logger.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
-import { fieldsOf } from './task-fields.ts';
+import { fieldsOf } from '../base/task-fields.ts';
 
 /** A shard logs at most this often, in milliseconds. */
 const LOG_EVERY_MS = 10_000;

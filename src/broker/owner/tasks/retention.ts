@@ -1,13 +1,15 @@
 import { isIn, WEBHOOKS_NAMESPACE } from '../../../core/namespace.ts';
 import { Flag, Kind, State } from '../../../core/shard/task-table.ts';
 import type { Clock } from '../../../std/clock.ts';
-import type { Owner } from '../owner.ts';
 import { PendingTransition } from '../log/uncommitted.ts';
-import type { SubtaskResultsOptions } from '../trees/subtask-results.ts';
-import { SubtaskResults } from '../trees/subtask-results.ts';
-import { timeoutOf } from '../streams/open-wait.ts';
+import type { ResultsOwner, SubtaskResultsOptions } from './subtask-results.ts';
+import { SubtaskResults } from './subtask-results.ts';
+import { timeoutOf } from '../base/open-wait.ts';
 import type { CountLimits, Excess } from './count-limits.ts';
 import { excessesOf } from './count-limits.ts';
+import type { LogGroup } from '../log/log-group.ts';
+import type { StreamGroup } from '../streams/stream-group.ts';
+import type { TreeGroup } from '../trees/tree-group.ts';
 
 /** Scanning this many slots takes less than a millisecond. */
 const DEFAULT_SLOTS_PER_SWEEP = 20_000;
@@ -31,9 +33,16 @@ export interface Retention extends CountLimits {
   readonly restoreMs?: number;
 }
 
+/** What a {@link RetentionSweeper} needs of its owner. */
+interface SweptOwner extends ResultsOwner {
+  readonly log: Pick<LogGroup, 'uncommitted'>;
+  readonly streams: Pick<StreamGroup, 'quota'>;
+  readonly trees: TreeGroup;
+}
+
 /** Enforces {@link Retention} in a shard: dead-letters old tasks, and deletes old or surplus results and dead letters. */
 export class RetentionSweeper {
-  private readonly owner: Owner;
+  private readonly owner: SweptOwner;
   private readonly clock: Clock;
   private readonly retention: Retention;
   private readonly slotsPerSweep: number;
@@ -45,7 +54,7 @@ export class RetentionSweeper {
   private readonly firstSeen = new Map<number, { order: number; delivery: number; at: number }>();
 
   constructor(
-    owner: Owner,
+    owner: SweptOwner,
     clock: Clock,
     retention: Retention,
     trees: SubtaskResultsOptions,

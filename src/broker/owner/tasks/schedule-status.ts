@@ -5,7 +5,7 @@ import { NONE } from '../../../core/shard/task-table.ts';
 import type { IdKey } from '../../../std/hash/id-hash.ts';
 import { taskHash } from '../../../wire/native/tasks/task-scan.ts';
 import { entryHash } from '../../../wire/records/entry.ts';
-import { fieldsOf } from './task-fields.ts';
+import { fieldsOf } from '../base/task-fields.ts';
 
 /** What {@link unfinishedRunOf} reads. */
 interface Shard {

@@ -18,14 +18,14 @@ import {
 } from '../../../wire/records/entry.ts';
 import { MAX_DATE_MS, runOf, taskHash } from '../../../wire/native/tasks/task-scan.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
-import { scheduleCountersOf } from '../mailbox-labels.ts';
-import type { OwnerTraces } from '../traces.ts';
+import { scheduleCountersOf } from '../base/mailbox-labels.ts';
+import type { OwnerTraces } from '../base/traces.ts';
 import { firstSkipped, unfinishedRunOf } from './schedule-status.ts';
-import { fieldsOf, keysOf } from './task-fields.ts';
+import { fieldsOf, keysOf } from '../base/task-fields.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxWriter } from '../log/outbox-writer.ts';
-import type { TaskTimers } from './task-timers.ts';
+import type { TaskTimers } from '../queues/task-timers.ts';
 
 /** The flags that a run inherits from its schedule. */
 const INHERITED = Flag.wantsResult | Flag.runLimit | KEY_FLAGS | Flag.busyPolicy;

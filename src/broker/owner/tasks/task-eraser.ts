@@ -14,7 +14,7 @@ import type { EventWaiters } from '../streams/event-waiters.ts';
 import type { WatchBuffer } from '../streams/watch-buffer.ts';
 import type { TreeMessages } from '../trees/tree-messages.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
-import { addresseeOf, bodyOf, fieldsOf } from './task-fields.ts';
+import { addresseeOf, bodyOf, fieldsOf } from '../base/task-fields.ts';
 import type { Transitions } from './transitions.ts';
 
 /** Options of {@link TaskEraser}. */

@@ -1,11 +1,12 @@
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Clock } from '../../../std/clock.ts';
-import type { Lifecycle } from '../lifecycle.ts';
+import type { Lifecycle } from '../base/lifecycle.ts';
+import type { OwnerTraces } from '../base/traces.ts';
 import type { LogGroup } from '../log/log-group.ts';
 import type { OffloadGroup } from '../offload/offload-group.ts';
-import type { GroupOptions } from '../options.ts';
-import type { QueueGroup } from '../queues/queue-group.ts';
-import type { StreamGroup } from '../streams/stream-group.ts';
+import type { QueueGroup, QueueGroupOptions } from '../queues/queue-group.ts';
+import type { TaskTimers } from '../queues/task-timers.ts';
+import type { StreamGroup, StreamGroupOptions } from '../streams/stream-group.ts';
 import type { TreeGroup } from '../trees/tree-group.ts';
 import type { AwaitedResultsOptions } from './awaited-results.ts';
 import { AwaitedResults } from './awaited-results.ts';
@@ -14,6 +15,7 @@ import { BusyPolicies } from './busy-policies.ts';
 import { DeadLetterIndex } from './dead-letter-index.ts';
 import { EndedTasks } from './ended-tasks.ts';
 import { FailureWriter } from './failure-writer.ts';
+import type { FanOutPacer } from './fan-out-pacer.ts';
 import { Holds } from './holds.ts';
 import { LostWork, PENDING_REPLIES } from './lost-work.ts';
 import { Migrator } from './migrator.ts';
@@ -21,9 +23,25 @@ import { Requeues } from './requeues.ts';
 import { Schedules } from './schedules.ts';
 import { SummaryBatcher } from './summary-batcher.ts';
 import { TaskEraser } from './task-eraser.ts';
-import type { TaskTimers } from './task-timers.ts';
 import { Transitions } from './transitions.ts';
 import { Waits } from './waits.ts';
+
+/** Options of {@link TaskGroup}. */
+export interface TaskGroupOptions extends QueueGroupOptions, StreamGroupOptions {
+  /** Whether the session is disconnected but may still resume. */
+  readonly isAway: (session: string) => boolean;
+  /** Shared by all owners of a broker. */
+  readonly pacer: FanOutPacer;
+  /** `undefined`: nothing is traced. */
+  readonly traces: OwnerTraces | undefined;
+  /** How long sessions have to reconnect after a restart, in milliseconds. */
+  readonly graceMs: number;
+  /**
+   * Until when sessions from before a restart may reconnect, in Unix milliseconds; `Infinity` while the broker does not
+   * accept sessions yet.
+   */
+  readonly recoveryGraceUntil: () => number;
+}
 
 /** Decides and writes the transitions of tasks, including those that no worker causes, such as a migration. */
 export class TaskGroup implements Lifecycle {
@@ -49,19 +67,7 @@ export class TaskGroup implements Lifecycle {
   private readonly clock: Clock;
 
   constructor(
-    options: GroupOptions<
-      | 'shardMap'
-      | 'delivery'
-      | 'history'
-      | 'deliveryBlocked'
-      | 'poisonDetector'
-      | 'isAway'
-      | 'isKeyMoving'
-      | 'pacer'
-      | 'traces'
-      | 'graceMs'
-      | 'recoveryGraceUntil'
-    >,
+    options: TaskGroupOptions,
     state: ShardState,
     { idKey, logWriter, outbox, outboxRelay, uncommitted }: LogGroup,
     { contents }: OffloadGroup,

@@ -20,41 +20,29 @@ import type { OutboxMessageFields } from '../../../wire/records/owner-record.ts'
 import type { ResultOutcome, ResultPayload } from '../../../wire/native/tasks/result.ts';
 import { outputText } from '../../../wire/native/tasks/result.ts';
 import { endedState } from '../../../wire/native/tasks/task-state.ts';
-import { hasRunKey } from './serial-key.ts';
-import { addresseeOf, deadLetterOutcome, fieldsOf, recipientOf } from './task-fields.ts';
+import { hasRunKey } from '../base/serial-key.ts';
+import { addresseeOf, deadLetterOutcome, fieldsOf, recipientOf } from '../base/task-fields.ts';
 import type { Outages, Postponement } from '../queues/outages.ts';
-import { runCountersOf } from '../mailbox-labels.ts';
+import { runCountersOf } from '../base/mailbox-labels.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxWriter } from '../log/outbox-writer.ts';
 import type { WatchBuffer } from '../streams/watch-buffer.ts';
-import type { Suspect, PoisonDetector } from '../delivery/poison-detector.ts';
+import type { Suspect, PoisonDetector } from '../queues/poison-detector.ts';
 import type { EndedTasks } from './ended-tasks.ts';
 import type { Discard } from '../streams/entry-events.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { Loss, LostWork } from './lost-work.ts';
 import type { FailureWriter } from './failure-writer.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
+import type { DeliveryDefaults } from '../base/delivery-defaults.ts';
 
 /** How long a dead sub-task waits for the entry that replaces it, in milliseconds. */
 const RESERVATION_MS = 60_000;
 
 /** The trial runs of a held task reuse these delivery numbers, so that the task never runs out of them. */
 const TRIAL_DELIVERIES = { first: 0x4000, last: 0x8000 } as const;
-
-/** Defaults for tasks that don't set their own values. */
-export interface DeliveryDefaults {
-  readonly maxAttempts: number;
-  readonly backoffInitialMs: number;
-  readonly backoffMaxMs: number;
-  /** The run-time limit of one attempt, in milliseconds; 0 means unlimited. */
-  readonly maxRunMs: number;
-  /** How long a task is postponed while a service is unavailable, in milliseconds. */
-  readonly maxOutageMs: number;
-  /** A worker that only fails is set aside when others have completed so many of its tasks; 0 means never. */
-  readonly setAsideAfter: number;
-}
 
 /** The executor of a failed task, and what it returned. */
 export interface Failure {

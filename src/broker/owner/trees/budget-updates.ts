@@ -8,9 +8,9 @@ import type { HubError } from '../../../std/errors.ts';
 import { mayHaveBudget } from '../../../wire/native/tasks/task-parent.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
-import { addresseeOf, fieldsOf, parentOf } from '../tasks/task-fields.ts';
-import type { TreeMember } from './membership.ts';
-import { memberOf } from './membership.ts';
+import { addresseeOf, fieldsOf, parentOf } from '../base/task-fields.ts';
+import type { TreeMember } from '../base/membership.ts';
+import { memberOf } from '../base/membership.ts';
 import type { TreeWriter } from './tree-writer.ts';
 
 /** Tells the root of a tree what a descendant costs. */

@@ -18,10 +18,10 @@ import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import { leaseKey } from '../queues/aborted-leases.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
-import { addresseeOf, fieldsOf } from '../tasks/task-fields.ts';
+import { addresseeOf, fieldsOf } from '../base/task-fields.ts';
 import type { BudgetUpdates } from './budget-updates.ts';
 import { memberAt } from './budget-updates.ts';
-import type { TreeMember } from './membership.ts';
+import type { TreeMember } from '../base/membership.ts';
 import type { TreeWriter } from './tree-writer.ts';
 
 /** How many aborted leases may still report their cost. */

@@ -15,8 +15,8 @@ import type { QuestionReport } from '../../../wire/records/tree-message.ts';
 import type { OutboxWriter } from '../log/outbox-writer.ts';
 import type { AskedQuestions } from '../streams/asked-questions.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
-import { addresseeOf, fieldsOf, parentOf } from '../tasks/task-fields.ts';
-import { memberOf } from './membership.ts';
+import { addresseeOf, fieldsOf, parentOf } from '../base/task-fields.ts';
+import { memberOf } from '../base/membership.ts';
 import type { TreeWriter } from './tree-writer.ts';
 
 /** How many event numbers the error for an ambiguous input lists. */

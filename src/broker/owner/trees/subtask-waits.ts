@@ -4,8 +4,8 @@ import { MAX_ID_BYTES } from '../../../wire/native/tasks/task-scan.ts';
 import type { AwaitTasks } from '../../../wire/records/tree-message.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxWriter } from '../log/outbox-writer.ts';
-import { addresseeOf, fieldsOf, parentOf } from '../tasks/task-fields.ts';
-import { memberOf } from './membership.ts';
+import { addresseeOf, fieldsOf, parentOf } from '../base/task-fields.ts';
+import { memberOf } from '../base/membership.ts';
 import type { TreeWriter } from './tree-writer.ts';
 
 /** No tree has more sub-tasks. */

@@ -1,17 +1,26 @@
 import type { ShardState } from '../../../core/shard/state.ts';
+import type { TreeLimits } from '../../../core/shard/tree-limits.ts';
 import type { Clock } from '../../../std/clock.ts';
-import type { Lifecycle } from '../lifecycle.ts';
+import type { Environment } from '../base/environment.ts';
+import type { Lifecycle } from '../base/lifecycle.ts';
 import type { LogGroup } from '../log/log-group.ts';
-import type { GroupOptions } from '../options.ts';
 import type { QueueGroup } from '../queues/queue-group.ts';
 import type { StreamGroup } from '../streams/stream-group.ts';
+import type { UpdateBudget } from './budget-updates.ts';
 import { BudgetUpdates } from './budget-updates.ts';
 import { CostWriter } from './cost-writer.ts';
 import { QuestionWriter } from './question-writer.ts';
 import { SubtaskWaits } from './subtask-waits.ts';
-import type { TreeMessagesOptions } from './tree-messages.ts';
+import type { ApplyTreeMessage, TreeMessagesOptions } from './tree-messages.ts';
 import { TreeMessages } from './tree-messages.ts';
 import { TreeWriter } from './tree-writer.ts';
+
+/** Options of {@link TreeGroup}. */
+export interface TreeGroupOptions extends Environment {
+  readonly treeLimits: TreeLimits;
+  readonly applyTreeMessage: ApplyTreeMessage;
+  readonly updateBudget: UpdateBudget;
+}
 
 /** Keeps the ledgers of task trees, and processes the messages between the shards of a tree. */
 export class TreeGroup implements Lifecycle {
@@ -26,7 +35,7 @@ export class TreeGroup implements Lifecycle {
   private readonly clock: Clock;
 
   constructor(
-    options: GroupOptions<'log' | 'shardMap' | 'treeLimits' | 'applyTreeMessage' | 'updateBudget'>,
+    options: TreeGroupOptions,
     state: ShardState,
     { logWriter, outbox, uncommitted }: LogGroup,
     { leaseTable }: QueueGroup,

@@ -11,7 +11,7 @@ import type { OutboxWriter } from '../log/outbox-writer.ts';
 import type { Uncommitted } from '../log/uncommitted.ts';
 import { PendingTransition } from '../log/uncommitted.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
-import { bodyOf } from '../tasks/task-fields.ts';
+import { bodyOf } from '../base/task-fields.ts';
 
 /** How long a requester has to take a `provisional` result, in milliseconds. */
 const PROVISIONAL_MS = 2000;

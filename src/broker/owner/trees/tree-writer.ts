@@ -23,12 +23,12 @@ import type { EventWriter } from '../streams/event-writer.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { OutboxWriter, TreeReport } from '../log/outbox-writer.ts';
-import { memberOf } from './membership.ts';
+import { memberOf } from '../base/membership.ts';
 import type { OverdraftOptions } from './overdraft.ts';
 import { Overdraft } from './overdraft.ts';
 import type { StreamQuota } from '../streams/stream-quota.ts';
 import { treesMustEnd } from '../streams/stream-quota.ts';
-import { addresseeOf, fieldsOf, parentOf } from '../tasks/task-fields.ts';
+import { addresseeOf, fieldsOf, parentOf } from '../base/task-fields.ts';
 
 /** A sub-task that is ready to be sent to its shard. */
 export interface NewChild {

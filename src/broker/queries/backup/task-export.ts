@@ -12,7 +12,7 @@ import { payloadRefIn } from '../../../wire/native/tasks/payload-ref.ts';
 import { entryBody, entryHash } from '../../../wire/records/entry.ts';
 import { readFailure } from '../../../wire/records/failure-text.ts';
 import { snapshotOf } from '../../../wire/records/task-snapshot.ts';
-import { fieldsOf, originOf } from '../../owner/tasks/task-fields.ts';
+import { fieldsOf, originOf } from '../../owner/base/task-fields.ts';
 import type { OwnerView } from '../../owner/view.ts';
 
 /** Where and when a task is exported. */

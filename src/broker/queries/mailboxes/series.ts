@@ -7,7 +7,7 @@ import { OTHER } from '../../../obs/instruments.ts';
 import { TopList } from '../../../std/collections/top-list.ts';
 import type { Glob } from '../../../std/glob.ts';
 import type { Sliced } from '../../../std/slices.ts';
-import { isInternal } from '../../owner/mailbox-labels.ts';
+import { isInternal } from '../../owner/base/mailbox-labels.ts';
 import type { OwnerView } from '../../owner/view.ts';
 import { scanMailboxes } from '../../scans/scan.ts';
 import type { ShardLoad } from '../../scans/shard-load.ts';

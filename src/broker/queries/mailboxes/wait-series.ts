@@ -6,8 +6,8 @@ import { nextTimeOf, shownWait } from '../../../core/shard/task-waits.ts';
 import { OTHER } from '../../../obs/instruments.ts';
 import type { Glob } from '../../../std/glob.ts';
 import type { Sliced } from '../../../std/slices.ts';
-import { isInternal, labelsOf } from '../../owner/mailbox-labels.ts';
-import { openQuestion, openSleep, questionOfRun } from '../../owner/streams/open-wait.ts';
+import { isInternal, labelsOf } from '../../owner/base/mailbox-labels.ts';
+import { openQuestion, openSleep, questionOfRun } from '../../owner/base/open-wait.ts';
 import type { OwnerView } from '../../owner/view.ts';
 import { scanMailboxes, scanTasks } from '../../scans/scan.ts';
 

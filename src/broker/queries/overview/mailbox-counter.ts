@@ -4,7 +4,7 @@ import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { Clock } from '../../../std/clock.ts';
 import type { Sliced } from '../../../std/slices.ts';
 import { awaitSliced } from '../../../std/slices.ts';
-import { addresseeOf } from '../../owner/tasks/task-fields.ts';
+import { addresseeOf } from '../../owner/base/task-fields.ts';
 import type { OwnerView } from '../../owner/view.ts';
 import { scanMailboxes } from '../../scans/scan.ts';
 import type { ShardLoad } from '../../scans/shard-load.ts';

@@ -10,7 +10,7 @@ import type { PrefetcherOptions } from '../../../../src/broker/owner/delivery/pr
 import { Prefetcher } from '../../../../src/broker/owner/delivery/prefetcher.ts';
 import type { WholeTask } from '../../../../src/broker/owner/offload/task-contents.ts';
 import { TaskContents } from '../../../../src/broker/owner/offload/task-contents.ts';
-import { entryOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { entryOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { OffloadedEntries } from '../../../../src/core/shard/offloaded-entries.ts';
 import type { PackRange, PackUsage } from '../../../../src/core/shard/packs.ts';
 import { PendingRecords } from '../../../../src/core/shard/pending-records.ts';

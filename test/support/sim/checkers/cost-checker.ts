@@ -1,6 +1,6 @@
 import type { LeaseTableOptions } from '../../../../src/broker/owner/queues/lease-table.ts';
 import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { runningCostOf } from '../../../../src/core/cost/account.ts';
 import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';

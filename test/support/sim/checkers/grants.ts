@@ -1,8 +1,8 @@
 import type { Recipient } from '../../../../src/broker/owner/queues/audience.ts';
 import { Audience } from '../../../../src/broker/owner/queues/audience.ts';
-import type { Consumer } from '../../../../src/broker/owner/delivery/consumer.ts';
+import type { Consumer } from '../../../../src/broker/owner/queues/consumer.ts';
 import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
-import { entryOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { entryOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import type { PackRange } from '../../../../src/core/shard/packs.ts';
 import type { ShardState } from '../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';

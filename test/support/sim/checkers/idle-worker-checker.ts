@@ -1,5 +1,5 @@
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { waitOf } from '../../../../src/broker/tasks/wait-reason.ts';
 import { WaitCause } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { SimBrokers } from '../fakes/sim-brokers.ts';

@@ -1,5 +1,5 @@
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { scheduleOf } from '../../../../src/core/cron.ts';
 import type { ShardState } from '../../../../src/core/shard/state.ts';
 import { Kind, State } from '../../../../src/core/shard/task-table.ts';

@@ -1,7 +1,7 @@
 import { Broker } from '../../../../src/broker/broker.ts';
 import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { SharedLimits } from '../../../../src/broker/shards/shared-limits.ts';
 import type { UsageReport } from '../../../../src/core/shared-limit.ts';
 import { GRANT_MS } from '../../../../src/core/shared-limit.ts';

@@ -2,7 +2,7 @@ import { LeaseSlots } from '../../../../src/broker/owner/queues/lease-slots.ts';
 import type { LeaseSlotsOptions } from '../../../../src/broker/owner/queues/lease-slots.ts';
 import type { LeaseTableOptions } from '../../../../src/broker/owner/queues/lease-table.ts';
 import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
-import type { Consumer } from '../../../../src/broker/owner/delivery/consumer.ts';
+import type { Consumer } from '../../../../src/broker/owner/queues/consumer.ts';
 import type { ShardState } from '../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';
 import type { Delivered } from '../traffic/frames.ts';

@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { streamOf } from '../../../../src/broker/owner/offload/task-contents.ts';
-import { entryOf, recipientOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { entryOf, recipientOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import type { PackRange } from '../../../../src/core/shard/packs.ts';
 import type { ShardState } from '../../../../src/core/shard/state.ts';
 import { Flag, State } from '../../../../src/core/shard/task-table.ts';

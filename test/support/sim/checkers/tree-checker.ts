@@ -8,7 +8,7 @@ import {
   deadLetterOutcome,
   fieldsOf,
   parentOf,
-} from '../../../../src/broker/owner/tasks/task-fields.ts';
+} from '../../../../src/broker/owner/base/task-fields.ts';
 import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';
 import type { TreeLedger, TreeNode } from '../../../../src/core/shard/tree-ledger.ts';

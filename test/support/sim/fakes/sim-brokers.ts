@@ -1,7 +1,7 @@
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { Broker } from '../../../../src/broker/broker.ts';
-import type { DeliveryDefaults } from '../../../../src/broker/owner/tasks/transitions.ts';
+import type { DeliveryDefaults } from '../../../../src/broker/owner/base/delivery-defaults.ts';
 import { BusPeers } from '../../../../src/cluster/bus-peers.ts';
 import { Links } from '../../../../src/cluster/links.ts';
 import { Membership } from '../../../../src/cluster/membership.ts';

@@ -1,10 +1,10 @@
 import { create, fromBinary } from '@bufbuild/protobuf';
 import type { Broker } from '../../../../src/broker/broker.ts';
 import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
-import type { Sink } from '../../../../src/broker/owner/delivery/consumer.ts';
+import type { Sink } from '../../../../src/broker/owner/queues/consumer.ts';
 import { PendingTransition } from '../../../../src/broker/owner/log/uncommitted.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { scheduleOf } from '../../../../src/core/cron.ts';
 import { Outcome } from '../../../../src/core/shard/state.ts';
 import { Kind, State } from '../../../../src/core/shard/task-table.ts';

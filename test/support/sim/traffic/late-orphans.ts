@@ -1,6 +1,6 @@
 import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
-import { fieldsOf, parentOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf, parentOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { Kind, NONE, State } from '../../../../src/core/shard/task-table.ts';
 import type { ObserveShard } from '../checkers/shadows.ts';
 

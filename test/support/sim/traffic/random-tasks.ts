@@ -3,7 +3,7 @@ import { create } from '@bufbuild/protobuf';
 import type { Broker } from '../../../../src/broker/broker.ts';
 import { blobOf } from '../../../../src/broker/owner/offload/pack-name.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import type { PackRange } from '../../../../src/core/shard/packs.ts';
 import type { ShardState } from '../../../../src/core/shard/state.ts';
 import type { History } from '../../../../src/history/history.ts';

@@ -1,10 +1,10 @@
 import { Compactor } from '../../../../src/broker/owner/log/compactor.ts';
-import type { Consumer, Sink } from '../../../../src/broker/owner/delivery/consumer.ts';
+import type { Consumer, Sink } from '../../../../src/broker/owner/queues/consumer.ts';
 import { FanOutPacer } from '../../../../src/broker/owner/tasks/fan-out-pacer.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { Replayer } from '../../../../src/broker/owner/log/replay.ts';
 import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { ShardState } from '../../../../src/core/shard/state.ts';
 import { Flag, Kind } from '../../../../src/core/shard/task-table.ts';
 import type { Subject } from '../../../../src/log/log.ts';

@@ -1,6 +1,6 @@
 import type { Broker } from '../../../../src/broker/broker.ts';
 import type { Audience } from '../../../../src/broker/owner/queues/audience.ts';
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
 import type { RelayedLeases } from '../../../../src/broker/remote/relayed-leases.ts';
 import type { Found } from '../../../../src/broker/tasks/views.ts';

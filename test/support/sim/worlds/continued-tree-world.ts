@@ -1,6 +1,6 @@
 import type { StateListener } from '../../../../src/broker/owner/log/state-machine.ts';
 import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { replay } from '../../../../src/broker/repair/bulk.ts';
 import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';
 import { Kind, State } from '../../../../src/core/shard/task-table.ts';

@@ -3,7 +3,7 @@ import { ShardScrubs } from '../../../../src/broker/erasure/shard-scrubs.ts';
 import { ShardSweeps } from '../../../../src/broker/erasure/shard-sweeps.ts';
 import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
 import { blobOf } from '../../../../src/broker/owner/offload/pack-name.ts';
-import { bodyOf, entryOf, fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { bodyOf, entryOf, fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { digestList } from '../../../../src/core/erasure/digest.ts';
 import type { ScrubStatus } from '../../../../src/core/erasure/scrub.ts';
 import type { HashedSelector } from '../../../../src/core/erasure/selector.ts';

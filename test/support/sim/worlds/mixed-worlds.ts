@@ -1,4 +1,4 @@
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { Kind, State } from '../../../../src/core/shard/task-table.ts';
 import type { Throttle } from '../../../../src/core/throttles.ts';
 import { BusyPolicy } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';

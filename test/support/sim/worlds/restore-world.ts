@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
 import { TaskImporter } from '../../../../src/broker/ingress/task-importer.ts';
-import { addresseeOf, fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { addresseeOf, fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { State } from '../../../../src/core/shard/task-table.ts';
 import { Throttles } from '../../../../src/core/throttles.ts';
 import { idKey } from '../../../../src/std/hash/id-hash.ts';

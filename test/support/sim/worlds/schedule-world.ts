@@ -1,4 +1,4 @@
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
 import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
 import { Kind, State } from '../../../../src/core/shard/task-table.ts';

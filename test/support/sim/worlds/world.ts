@@ -1,10 +1,10 @@
 import type { Broker } from '../../../../src/broker/broker.ts';
 import type { BrokerLimits } from '../../../../src/broker/broker-options.ts';
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { findTaskIn, resultOf, viewTask } from '../../../../src/broker/tasks/views.ts';
 import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
-import { SubtaskResults } from '../../../../src/broker/owner/trees/subtask-results.ts';
+import { SubtaskResults } from '../../../../src/broker/owner/tasks/subtask-results.ts';
 import { sourceMailbox } from '../../../../src/core/mailbox-name.ts';
 import { State } from '../../../../src/core/shard/task-table.ts';
 import { Throttles } from '../../../../src/core/throttles.ts';

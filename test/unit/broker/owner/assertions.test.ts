@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { mayBegin, PendingTransition } from '../../../../src/broker/owner/log/uncommitted.ts';
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { State } from '../../../../src/core/shard/task-table.ts';
 import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';

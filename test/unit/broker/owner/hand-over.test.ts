@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import type { Sink } from '../../../../src/broker/owner/delivery/consumer.ts';
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import type { Sink } from '../../../../src/broker/owner/queues/consumer.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { MemoryLog } from '../../../../src/log/memory.ts';
 import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record-writer.ts';

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { EXPIRED } from '../../../../src/core/requeue-cause.ts';
-import type { ConsumerSpec, Sink } from '../../../../src/broker/owner/delivery/consumer.ts';
+import type { ConsumerSpec, Sink } from '../../../../src/broker/owner/queues/consumer.ts';
 import type { OwnerOptions } from '../../../../src/broker/owner/options.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { DEFAULT_NAMESPACE } from '../../../../src/core/namespace.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import type { ConsumerSpec, Sink } from '../../../../src/broker/owner/delivery/consumer.ts';
+import type { ConsumerSpec, Sink } from '../../../../src/broker/owner/queues/consumer.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { stateOf } from '../../../../src/broker/tasks/views.ts';
 import { waitOf } from '../../../../src/broker/tasks/wait-reason.ts';

@@ -1,10 +1,10 @@
 import { describe, expect, test } from '@jest/globals';
 import { GOODBYE } from '../../../../src/core/requeue-cause.ts';
-import type { ConsumerSpec } from '../../../../src/broker/owner/delivery/consumer.ts';
+import type { ConsumerSpec } from '../../../../src/broker/owner/queues/consumer.ts';
 import { createBinding } from '../../../../src/broker/sessions/binding.ts';
 import type { LocalSession } from '../../../../src/broker/sessions/registry.ts';
 import { RelayClient } from '../../../../src/broker/remote/relay-client.ts';
-import { PoisonDetector } from '../../../../src/broker/owner/delivery/poison-detector.ts';
+import { PoisonDetector } from '../../../../src/broker/owner/queues/poison-detector.ts';
 import type { Claim, Cluster } from '../../../../src/cluster/cluster.ts';
 import type { Link } from '../../../../src/cluster/link.ts';
 import { HubError } from '../../../../src/std/errors.ts';

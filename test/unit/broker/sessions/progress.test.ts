@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { qualified } from '../../../../src/core/namespace.ts';
-import type { Consumer, Progress } from '../../../../src/broker/owner/delivery/consumer.ts';
+import type { Consumer, Progress } from '../../../../src/broker/owner/queues/consumer.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
 import { ProgressFanout } from '../../../../src/broker/sessions/progress.ts';
 import { type LocalSession, SessionRegistry } from '../../../../src/broker/sessions/registry.ts';

@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
 import { TaskImporter } from '../../../../src/broker/ingress/task-importer.ts';
-import { fieldsOf } from '../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { DEFAULT_POOL } from '../../../../src/core/placement/pools.ts';
 import { Flag } from '../../../../src/core/shard/task-table.ts';
 import { idKey } from '../../../../src/std/hash/id-hash.ts';

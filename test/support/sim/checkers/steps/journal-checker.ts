@@ -1,6 +1,6 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { NO_LISTENER } from '../../../../../src/broker/owner/log/state-machine.ts';
-import { bodyOf, fieldsOf } from '../../../../../src/broker/owner/tasks/task-fields.ts';
+import { bodyOf, fieldsOf } from '../../../../../src/broker/owner/base/task-fields.ts';
 import { Outcome, ShardState } from '../../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../../src/core/shard/task-table.ts';
 import { ResultSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';

@@ -1,5 +1,5 @@
 import type { Owner } from '../../../../../src/broker/owner/owner.ts';
-import { fieldsOf } from '../../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../../src/broker/owner/base/task-fields.ts';
 import { Kind, State } from '../../../../../src/core/shard/task-table.ts';
 import type { StreamEvent } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import type { TaskFields } from '../../../../../src/wire/native/tasks/task.ts';

@@ -1,6 +1,6 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
-import type { ConsumerSpec, Sink } from '../../../../../src/broker/owner/delivery/consumer.ts';
+import type { ConsumerSpec, Sink } from '../../../../../src/broker/owner/queues/consumer.ts';
 import { Owner } from '../../../../../src/broker/owner/owner.ts';
 import { settle } from '../../../../../src/broker/owner/delivery/settlement.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';

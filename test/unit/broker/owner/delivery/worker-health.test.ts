@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { fieldsOf } from '../../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../../src/broker/owner/base/task-fields.ts';
 import { waitOf } from '../../../../../src/broker/tasks/wait-reason.ts';
 import { FEATURE_LEVEL } from '../../../../../src/wire/feature-level.ts';
 import { WaitCause } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';

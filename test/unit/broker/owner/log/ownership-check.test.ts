@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import type { Sink } from '../../../../../src/broker/owner/delivery/consumer.ts';
+import type { Sink } from '../../../../../src/broker/owner/queues/consumer.ts';
 import { Owner } from '../../../../../src/broker/owner/owner.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';
 import type { HubError } from '../../../../../src/std/errors.ts';

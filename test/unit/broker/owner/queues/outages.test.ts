@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { fieldsOf } from '../../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../../src/broker/owner/base/task-fields.ts';
 import { ShardLoad } from '../../../../../src/broker/scans/shard-load.ts';
 import { waitOf } from '../../../../../src/broker/tasks/wait-reason.ts';
 import { Throttles } from '../../../../../src/core/throttles.ts';

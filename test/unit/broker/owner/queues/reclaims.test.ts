@@ -1,8 +1,8 @@
 /** Workers that reconnect with leases which a crash has kept out of the log. */
 import { expect, test } from '@jest/globals';
-import type { Sink } from '../../../../../src/broker/owner/delivery/consumer.ts';
+import type { Sink } from '../../../../../src/broker/owner/queues/consumer.ts';
 import { Owner } from '../../../../../src/broker/owner/owner.ts';
-import { fieldsOf } from '../../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../../src/broker/owner/base/task-fields.ts';
 import { NONE } from '../../../../../src/core/shard/task-table.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';
 import type { Delivery } from '../../../../../src/wire/native/frames/delivery.ts';

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { GOODBYE } from '../../../../../src/core/requeue-cause.ts';
 import { AbortedLeases } from '../../../../../src/broker/owner/queues/aborted-leases.ts';
-import type { ConsumerSpec, Sink } from '../../../../../src/broker/owner/delivery/consumer.ts';
+import type { ConsumerSpec, Sink } from '../../../../../src/broker/owner/queues/consumer.ts';
 import type { LeaseTable } from '../../../../../src/broker/owner/queues/lease-table.ts';
 import { Owner } from '../../../../../src/broker/owner/owner.ts';
 import { Throttling } from '../../../../../src/broker/owner/queues/throttling.ts';

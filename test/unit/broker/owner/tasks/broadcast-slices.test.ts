@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
-import type { Consumer, ConsumerSpec, Sink } from '../../../../../src/broker/owner/delivery/consumer.ts';
+import type { Consumer, ConsumerSpec, Sink } from '../../../../../src/broker/owner/queues/consumer.ts';
 import { FanOutPacer } from '../../../../../src/broker/owner/tasks/fan-out-pacer.ts';
 import { Owner } from '../../../../../src/broker/owner/owner.ts';
-import { fieldsOf } from '../../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../../src/broker/owner/base/task-fields.ts';
 import { qualified } from '../../../../../src/core/namespace.ts';
 import { Kind } from '../../../../../src/core/shard/task-table.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import type { Consumer, Sink } from '../../../../../src/broker/owner/delivery/consumer.ts';
+import type { Consumer, Sink } from '../../../../../src/broker/owner/queues/consumer.ts';
 import { Owner } from '../../../../../src/broker/owner/owner.ts';
 import { qualified } from '../../../../../src/core/namespace.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';

@@ -1,5 +1,5 @@
 import { describe, expect, jest, test } from '@jest/globals';
-import type { Sink } from '../../../../../src/broker/owner/delivery/consumer.ts';
+import type { Sink } from '../../../../../src/broker/owner/queues/consumer.ts';
 import type { PlacementRule } from '../../../../../src/core/placement/rules.ts';
 import { Kind } from '../../../../../src/core/shard/task-table.ts';
 import { HubError } from '../../../../../src/std/errors.ts';

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, jest, test } from '@jest/globals';
-import { fieldsOf } from '../../../../../src/broker/owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../../../../src/broker/owner/base/task-fields.ts';
 import { CancelOutcome } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
 import { MaintenanceFixture, NEVER } from '../../../../support/fixtures/maintenance-fixture.ts';

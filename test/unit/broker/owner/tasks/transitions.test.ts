@@ -9,10 +9,10 @@ import { LeaseTable } from '../../../../../src/broker/owner/queues/lease-table.t
 import { PendingTransition, Uncommitted } from '../../../../../src/broker/owner/log/uncommitted.ts';
 import { LogWriter } from '../../../../../src/broker/owner/log/log-writer.ts';
 import { OutboxWriter } from '../../../../../src/broker/owner/log/outbox-writer.ts';
-import { TaskTimers } from '../../../../../src/broker/owner/tasks/task-timers.ts';
+import { TaskTimers } from '../../../../../src/broker/owner/queues/task-timers.ts';
 import { WatchBuffer } from '../../../../../src/broker/owner/streams/watch-buffer.ts';
 import { GroupCommitWindow } from '../../../../../src/broker/owner/log/group-commit.ts';
-import { PoisonDetector } from '../../../../../src/broker/owner/delivery/poison-detector.ts';
+import { PoisonDetector } from '../../../../../src/broker/owner/queues/poison-detector.ts';
 import { idKey } from '../../../../../src/std/hash/id-hash.ts';
 import { KeyedQueues } from '../../../../support/fixtures/keyed-queues.ts';
 import { Outcome, ShardState } from '../../../../../src/core/shard/state.ts';

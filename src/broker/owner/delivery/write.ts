@@ -7,9 +7,9 @@ import type { Lease } from '../../../wire/native/frames/lease.ts';
 import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
 import { checkedEntries } from '../../../wire/native/streams/journal-entries.ts';
 import { warningOf } from '../../../wire/records/journal-summary.ts';
-import { endSteps, reportCost, reportLateCost } from '../delivery/cost.ts';
-import type { Owner } from '../owner.ts';
-import { addWarning } from './entry-events.ts';
+import { endSteps, reportCost, reportLateCost } from './cost.ts';
+import { addWarning } from '../streams/entry-events.ts';
+import type { OwnerParts } from './owner-parts.ts';
 
 /**
  * Applies the write in `bytes` to a lease, unless it has been applied before. Its cost counts even if the rest is refused,
@@ -18,7 +18,7 @@ import { addWarning } from './entry-events.ts';
  * @throws HubError `aborted` if the session does not hold the lease, `exhausted` for a limit, or `invalid`.
  */
 export function applyWrite(
-  owner: Owner,
+  owner: OwnerParts,
   session: string,
   lease: Lease,
   scan: WriteScan,
@@ -68,7 +68,7 @@ function isFinalLimit(error: unknown): boolean {
 }
 
 /** Any finished step ends the postponement of its task, but only a paid one lets more new tasks start. */
-function countProgress({ queues }: Owner, slot: number, { steps }: WriteScan, bytes: Uint8Array): void {
+function countProgress({ queues }: OwnerParts, slot: number, { steps }: WriteScan, bytes: Uint8Array): void {
   for (let index = 0; index < steps.count; index++) {
     const { state, cost } = decode(StepSchema, bytes.subarray(steps.start(index), steps.end(index)));
     if (state !== StepState.SUCCEEDED) continue;
@@ -79,7 +79,7 @@ function countProgress({ queues }: Owner, slot: number, { steps }: WriteScan, by
 
 /** A handler may still make a call after its task was suspended. */
 function addLateWarnings(
-  { queues, streams, log }: Owner,
+  { queues, streams, log }: OwnerParts,
   lease: Lease,
   scan: WriteScan,
   bytes: Uint8Array,
@@ -94,7 +94,7 @@ function addLateWarnings(
   log.logWriter.touch();
 }
 
-function slotOfHeld({ queues }: Owner, session: string, lease: Lease): number {
+function slotOfHeld({ queues }: OwnerParts, session: string, lease: Lease): number {
   try {
     return queues.leaseTable.slotOfHeld(lease, session);
   } catch (error) {

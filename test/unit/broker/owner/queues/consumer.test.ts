@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import type { Sink } from '../../../../../src/broker/owner/delivery/consumer.ts';
-import { Consumer } from '../../../../../src/broker/owner/delivery/consumer.ts';
+import type { Sink } from '../../../../../src/broker/owner/queues/consumer.ts';
+import { Consumer } from '../../../../../src/broker/owner/queues/consumer.ts';
 
 const HOUR = 3_600_000;
 

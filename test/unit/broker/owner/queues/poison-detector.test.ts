@@ -1,8 +1,8 @@
 import { expect, test } from '@jest/globals';
 import { EXPIRED } from '../../../../../src/core/requeue-cause.ts';
-import type { ConsumerSpec, Sink } from '../../../../../src/broker/owner/delivery/consumer.ts';
+import type { ConsumerSpec, Sink } from '../../../../../src/broker/owner/queues/consumer.ts';
 import { Owner } from '../../../../../src/broker/owner/owner.ts';
-import { PoisonDetector } from '../../../../../src/broker/owner/delivery/poison-detector.ts';
+import { PoisonDetector } from '../../../../../src/broker/owner/queues/poison-detector.ts';
 import { waitOf } from '../../../../../src/broker/tasks/wait-reason.ts';
 import { MemoryLog } from '../../../../../src/log/memory.ts';
 import { WaitCause } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { TimerQueue } from '../../../../../src/broker/owner/tasks/timer-queue.ts';
+import { TimerQueue } from '../../../../../src/broker/owner/queues/timer-queue.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
 
 test('many timers with the same time fire in batches, with the event loop running in between', () => {

@@ -1,12 +1,14 @@
 import { bareName, namespaceOf, qualified } from '../../../core/namespace.ts';
+import type { ShardState } from '../../../core/shard/state.ts';
 import { NONE } from '../../../core/shard/task-table.ts';
 import type { TaskName } from '../../../core/task-name.ts';
 import { taskKey } from '../../../core/task-name.ts';
 import type { Clock } from '../../../std/clock.ts';
 import type { Done } from '../../../std/done.ts';
 import { readTaskParent } from '../../../wire/native/tasks/task-parent.ts';
-import type { Owner } from '../owner.ts';
-import { bodyOf, fieldsOf } from '../tasks/task-fields.ts';
+import { bodyOf, fieldsOf } from '../base/task-fields.ts';
+import type { TreeGroup } from '../trees/tree-group.ts';
+import type { TaskGroup } from './task-group.ts';
 
 /** How long a needed result is not checked again, in milliseconds: usually, and while space is short. */
 const RECHECK_MS = 60_000;
@@ -32,12 +34,21 @@ interface Candidates {
   readonly results: { readonly order: number; readonly task: TaskName; readonly limit: string | undefined }[];
 }
 
+/** What {@link SubtaskResults} needs of its owner. */
+export interface ResultsOwner {
+  readonly shard: number;
+  readonly serving: boolean;
+  readonly state: ShardState;
+  readonly trees: Pick<TreeGroup, 'movedIn'>;
+  readonly tasks: TaskGroup;
+}
+
 /**
  * Deletes the kept results of a shard's sub-tasks, unless their parents still need them. It asks the root's owner only when
  * a result is to be deleted. So a tree writes nothing for this, and a purged or restored root can't leave results behind.
  */
 export class SubtaskResults {
-  private readonly owner: Owner;
+  private readonly owner: ResultsOwner;
   private readonly clock: Clock;
   private readonly options: SubtaskResultsOptions;
   private readonly restoreMs: number;
@@ -51,7 +62,7 @@ export class SubtaskResults {
   private calls = 0;
 
   /** @param restoreMs see `Retention.restoreMs` */
-  constructor(owner: Owner, clock: Clock, options: SubtaskResultsOptions, restoreMs = 3_600_000) {
+  constructor(owner: ResultsOwner, clock: Clock, options: SubtaskResultsOptions, restoreMs = 3_600_000) {
     this.restoreMs = restoreMs;
     this.owner = owner;
     this.clock = clock;

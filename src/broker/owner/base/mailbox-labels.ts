@@ -4,15 +4,15 @@ import {
   isNamespace,
   nameOfNamespace,
   namespaceOf,
-} from '../../core/namespace.ts';
-import { withoutPartition } from '../../core/placement/rules.ts';
-import type { StateView } from '../../core/shard/state-view.ts';
-import { Kind } from '../../core/shard/task-table.ts';
-import type { Metrics } from '../../obs/metrics.ts';
-import type { RunCounters, RunEvent } from '../../obs/run-counters.ts';
-import type { Step } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { addresseeOf } from './tasks/task-fields.ts';
+} from '../../../core/namespace.ts';
+import { withoutPartition } from '../../../core/placement/rules.ts';
+import type { StateView } from '../../../core/shard/state-view.ts';
+import { Kind } from '../../../core/shard/task-table.ts';
+import type { Metrics } from '../../../obs/metrics.ts';
+import type { RunCounters, RunEvent } from '../../../obs/run-counters.ts';
+import type { Step } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { addresseeOf } from './task-fields.ts';
 
 /** The labels of a mailbox in metrics, which its partitions share. */
 export function labelsOf(name: string): [namespace: string, mailbox: string] {

@@ -27,9 +27,14 @@ import { joinRecord, removedPayloadBytes } from '../../../wire/records/offloaded
 import type { CopiedTask } from '../../../wire/records/owner-record.ts';
 import { snapshotOf } from '../../../wire/records/task-snapshot.ts';
 import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
-import { MAX_TASK_WITH_EVENTS_BYTES } from '../streams/stream-limits.ts';
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import type { StateView } from '../../../core/shard/state-view.ts';
+
+/**
+ * The largest size of a task or a result together with the task's events, in bytes. Copy-forward and migration write
+ * them into one record, and logs accept 8 MiB.
+ */
+export const MAX_TASK_WITH_EVENTS_BYTES = 7 * 1024 * 1024;
 
 /** The serialized task, result or tree message in this slot. An offloaded one lacks its payload. */
 export function bodyOf({ tasks, batches }: StateView, slot: number): Buffer {

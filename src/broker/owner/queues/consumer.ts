@@ -5,7 +5,7 @@ import type { Attachment } from '../../../core/shard/subscription.ts';
 import type { Delivery } from '../../../wire/native/frames/delivery.ts';
 import type { ProgressSchema } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
-import type { Borrower, RemoteLender } from '../queues/borrower.ts';
+import type { Borrower, RemoteLender } from './borrower.ts';
 
 /**
  * The receiver of an owner's deliveries: a session whose client is connected to this broker or another one.

@@ -1,9 +1,9 @@
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Flag, Kind } from '../../../core/shard/task-table.ts';
 import type { Clock } from '../../../std/clock.ts';
-import { timeoutOf } from '../streams/open-wait.ts';
+import { timeoutOf } from '../base/open-wait.ts';
 import { TimerQueue } from './timer-queue.ts';
-import { fieldsOf } from './task-fields.ts';
+import { fieldsOf } from '../base/task-fields.ts';
 
 /** The timers of a shard's tasks: when a task is due, expires, or exceeds its run-time limit. */
 export class TaskTimers {
