@@ -9,6 +9,7 @@ from golden import assert_golden
 from mock_provider import MockProvider
 
 from agenthub import Hub
+from agenthub._workers.steps.recorder import Recorder
 from agenthub.testing import Harness
 
 pytest.register_assert_rewrite("deploying", "provider_suite", "repairing")
@@ -27,6 +28,12 @@ def harness(request):
     address = os.environ.get("TEST_HARNESS_BROKER") or request.getfixturevalue("agenthub_broker").address
     with Harness(address) as harness:
         yield harness
+
+
+@pytest.fixture
+def version_1(monkeypatch):
+    """The adapters treat each journal as one that began in replay version 1."""
+    monkeypatch.setattr(Recorder, "began_in_version_1", property(lambda _: True, lambda *_: None), raising=False)
 
 
 @pytest.fixture

@@ -181,6 +181,16 @@ class ProviderSuite:
         seen = task("chat", turns(ANSWER), guard=(check, has_step))
         assert (seen.ended.outcome, seen.warnings) == (outcome, [])
 
+    @pytest.mark.usefixtures("version_1")
+    @pytest.mark.parametrize(("error", "outcome"), [(ValueError, "failed"), (ConnectionError, "succeeded")])
+    def test_in_replay_version_1_a_hook_is_no_step_but_its_refusal_is_final(self, task, error, outcome):
+        def check():
+            if errors:
+                raise errors.pop()
+
+        errors = [error()]
+        assert task("chat", turns(ANSWER), guard=(check, True)).ended.outcome == outcome
+
     @pytest.mark.short
     @pytest.mark.parametrize("value", ["final", "inferred"])
     def test_the_option_hook_errors_is_refused(self, task, value):

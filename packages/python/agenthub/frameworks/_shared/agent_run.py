@@ -8,7 +8,7 @@ from agenthub._base.digests import digest
 from agenthub._steps.notes import Note
 from agenthub._steps.scope_failures import Continuation, Failure
 from agenthub._workers.job import Job
-from agenthub.frameworks._shared.calling import Function, dispatch, resolved
+from agenthub.frameworks._shared.calling import Function, dispatch
 from agenthub.frameworks._shared.changes import invalid_response
 from agenthub.frameworks._shared.fingerprints import Bindings, input_of, subject_hash
 from agenthub.frameworks._shared.identity import Identity, deps_budget
@@ -126,16 +126,13 @@ class AgentRun(Identity):
         key: str = "",
         *,
         is_permanent: IsPermanent = None,
-        is_always_step: bool = False,
         functions: Sequence[object] = (),
         hook: Function | None = None,
     ) -> Any:
-        """A callback that may decide differently next time. In replay version 1, it is a step only with `is_always_step`.
+        """A callback that may decide differently next time.
 
         A later run calls the `hook` if it lacks the step's changes in undeclared deps or in the closures of `functions`.
         """
-        if self.began_in_version_1 and not is_always_step:
-            return dispatch(resolved(function()))
         return dispatch(self._record("decision", name, function, key, is_permanent, functions=functions, hook=hook))
 
     def step(

@@ -67,11 +67,11 @@ def is_asked(job: Job, tool: str, call_id: str, arguments: object, *, outside: b
     """Whether an earlier run has asked for this approval. With `outside`, the scopes around the running step count too."""
     run = run_of(job)
     journal, scope = run.journal, run.scope()
-    if not journal.waits and not journal.wait_records.by_id:
+    if not journal.wait_records.by_id:
         return False
     question = approval_question(tool, call_id, arguments)
     ids = (first_id_of(question, each.id) for each in (scope, *(scope.ancestors if outside else ())))
-    return any(each in journal.waits or each in journal.wait_records.by_id for each in ids)
+    return any(each in journal.wait_records.by_id for each in ids)
 
 
 def answerers_of_refusal(job: Job, question: object) -> list[str] | None:
@@ -79,13 +79,13 @@ def answerers_of_refusal(job: Job, question: object) -> list[str] | None:
     run = run_of(job)
     scope, records = run.call_scope(), run.journal.wait_records
     wait_id = first_id_of(question, scope.id)
-    wait, answer = records.by_id.get(wait_id), run.journal.waits.get(wait_id)
-    if wait and wait.input_numbers:
-        answer = records.taken_input(wait, wait.input_numbers[0])
-    is_read = scope.has_calls and wait_id in scope.questions
-    if answer is None or is_read or not is_refusal(json.loads(answer.content.json or "null")):
+    if not (wait := records.by_id.get(wait_id)) or not wait.input_numbers:
         return None
-    return list(wait.opened.answerers if wait else run.journal.answerers.get(wait_id, ()))
+    answer = records.taken_input(wait, wait.input_numbers[0])
+    is_read = scope.has_calls and wait_id in scope.questions
+    if is_read or not is_refusal(json.loads(answer.content.json or "null")):
+        return None
+    return list(wait.opened.answerers)
 
 
 def earlier_answerers(job: Job, tool: str, call_id: str, arguments: object) -> list[str] | None:
@@ -93,7 +93,7 @@ def earlier_answerers(job: Job, tool: str, call_id: str, arguments: object) -> l
     run = run_of(job)
     wait_id = first_id_of(approval_question(tool, call_id, arguments), run.call_scope().id)
     wait = run.journal.wait_records.by_id.get(wait_id)
-    return list(wait.opened.answerers if wait else run.journal.answerers.get(wait_id, ())) or None
+    return (list(wait.opened.answerers) or None) if wait else None
 
 
 def first_id_of(question: object, scope_id: str) -> str:

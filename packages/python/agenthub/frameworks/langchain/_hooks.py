@@ -13,7 +13,6 @@ from agenthub.frameworks._shared.calling import resolved
 from agenthub.frameworks.langchain._calls import Call, Hook, Settings, blocking, is_in_turn
 from agenthub.frameworks.langchain._decisions import decided
 from agenthub.frameworks.langchain._errors import is_final_in_hook
-from agenthub.frameworks.langchain._listener import current_listener
 from agenthub.frameworks.langchain._middleware import Middleware
 
 NODE_HOOKS = "before_agent", "before_model", "after_model", "after_agent"
@@ -51,8 +50,16 @@ def recorded_hooks(middleware: Middleware, name: str, settings: Settings) -> dic
 
 def judge_error(error: Exception) -> None:
     """For a hook without a step of its own."""
-    if current_listener.get() and not isinstance(error, GraphBubbleUp) and is_final_in_hook(error):
+    if not isinstance(error, GraphBubbleUp) and is_final_in_hook(error):
         mark_permanent(error)
+
+
+async def call_without_step(hook: Hook) -> Any:
+    try:
+        return await resolved(hook())
+    except Exception as error:
+        judge_error(error)
+        raise
 
 
 async def hook_step(
@@ -60,11 +67,7 @@ async def hook_step(
 ) -> Any:
     if is_in_turn():
         # The step of the node takes the place of this one.
-        try:
-            return await resolved(hook(state, **injected))
-        except Exception as error:
-            judge_error(error)
-            raise
+        return await call_without_step(functools.partial(hook, state, **injected))
     call = Call(job, state, settings, middleware.name)
     call.functions = [getattr(hook, "__func__", hook)]
     if runtime := injected.get("runtime"):
@@ -74,5 +77,5 @@ async def hook_step(
         step = f"summary{call.suffix}"
         return await call.step(call.run.model, step, function, call.run.counted_key(step))
     if call.run.began_in_version_1:
-        return await resolved(function())
+        return await call_without_step(function)
     return await decided(call, f"{name}:{middleware.name}{call.suffix}", middleware, function, state)

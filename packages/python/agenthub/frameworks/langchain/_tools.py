@@ -122,7 +122,7 @@ async def needs_approval(call: Call, all_rules: Sequence[Rules], request: ToolCa
     has_step = is_recorded(job, step, call.tool_key) or (any(rule.get("when") for rule in rules) and not was_asked)
     if call.is_in_turn or not has_step:
         return was_asked or decide()
-    return bool(await resolved(call.run.decide(step, decide, call.tool_key, is_always_step=True)))
+    return bool(await resolved(call.run.decide(step, decide, call.tool_key)))
 
 
 async def ask(call: Call, tool: ToolCall) -> Approval:

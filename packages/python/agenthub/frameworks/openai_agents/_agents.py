@@ -7,13 +7,12 @@ from typing import Any
 
 from agents import Agent, FunctionTool, Handoff, RunContextWrapper
 
-from agenthub._tasks.failures import mark_permanent
 from agenthub.frameworks.openai_agents._decisions import decide, recorded_condition, recorded_guardrails
-from agenthub.frameworks.openai_agents._errors import is_final_in_hook
+from agenthub.frameworks.openai_agents._errors import call_hook
 from agenthub.frameworks.openai_agents._handoffs import recorded_handoff
 from agenthub.frameworks.openai_agents._models import recorded_model, runner_settings
 from agenthub.frameworks.openai_agents._native_tools import recorded_native_tool, recorded_server
-from agenthub.frameworks.openai_agents._proxies import Proxy, call_program, original
+from agenthub.frameworks.openai_agents._proxies import Proxy, original
 from agenthub.frameworks.openai_agents._recording import Recording
 from agenthub.frameworks.openai_agents._structured import RecordedSchema
 from agenthub.frameworks.openai_agents._tools import recorded_function_tool
@@ -50,12 +49,7 @@ class Wrappers:
 
         async def call(name: str, *args: object, **kwargs: object) -> object:
             originals = [self._originals.get(id(each), each) for each in args]
-            try:
-                return await call_program(getattr(hooks, name), *originals, **kwargs)
-            except Exception as error:
-                if is_final_in_hook(error):
-                    mark_permanent(error)
-                raise
+            return await call_hook(getattr(hooks, name), *originals, **kwargs)
 
         methods = {name: partial(call, name) for name in dir(hooks) if name.startswith("on_")}
         return None if hooks is None else Proxy(hooks, **methods)

@@ -39,7 +39,7 @@ class Policy:
             key = recording.next_key(name, call_id) if operation else recording.key(call_id)
             was_asked = call_id in recording.asked
             has_step = is_recorded(recording.job, name, key) or (self.rule and not was_asked)
-            decision = await recording.run.decide(name, call, key, is_always_step=True) if has_step else was_asked
+            decision = await recording.run.decide(name, call, key) if has_step else was_asked
             self._decisions[subject] = decision
         return self._decisions[subject]
 

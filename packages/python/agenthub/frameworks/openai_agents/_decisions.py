@@ -17,7 +17,7 @@ from agenthub.frameworks._shared.repeats import call_again, warn_of_lost_change
 from agenthub.frameworks._shared.steps import next_step_id
 from agenthub.frameworks._shared.values import dump_value, load_value
 from agenthub.frameworks.openai_agents._changes import hashes_of
-from agenthub.frameworks.openai_agents._errors import is_final_in_hook
+from agenthub.frameworks.openai_agents._errors import call_hook, is_final_in_hook
 from agenthub.frameworks.openai_agents._proxies import Proxy, call_program
 from agenthub.frameworks.openai_agents._recording import Recording
 from agenthub.frameworks.openai_agents._usage import add_usage, counting_usage
@@ -37,7 +37,7 @@ async def decide(
     in memory, that run calls the function again, and keeps the recorded value.
     """
     if recording.run.began_in_version_1:
-        return await call_program(function, *args)
+        return await call_hook(function, *args)
     name, live = bounded_key(name), []
     context = args[0] if isinstance(args[0], RunContextWrapper) else RunContextWrapper(None)
 

@@ -1,6 +1,8 @@
 """Decides which errors are for the model, for the program and for the broker."""
 
 import asyncio
+from collections.abc import Callable
+from typing import Any
 
 import agents
 
@@ -10,7 +12,7 @@ from agenthub._tasks.step_errors import StepError, failure_of, link_failure
 from agenthub.frameworks._shared.error_forms import also_step_error
 from agenthub.frameworks._shared.hook_errors import is_refusal
 from agenthub.frameworks._shared.refusals import is_signal
-from agenthub.frameworks.openai_agents._proxies import original_fields
+from agenthub.frameworks.openai_agents._proxies import call_program, original_fields
 from agenthub.frameworks.openai_agents._recording import Recording
 
 # A later attempt would replay the same decisions and responses.
@@ -51,6 +53,16 @@ def error_of_run(recording: Recording, error: Exception) -> Exception:
 def is_final_in_hook(error: Exception) -> bool:
     """An invalid response to the agent of a guardrail is requested again."""
     return not isinstance(error, agents.ModelBehaviorError) and is_refusal(error)
+
+
+async def call_hook(hook: Callable[..., Any], /, *args: object, **kwargs: object) -> Any:
+    """For a hook without a step of its own."""
+    try:
+        return await call_program(hook, *args, **kwargs)
+    except Exception as error:
+        if is_final_in_hook(error):
+            mark_permanent(error)
+        raise
 
 
 def invalid_call(recording: Recording, step: str, message: str) -> Exception:

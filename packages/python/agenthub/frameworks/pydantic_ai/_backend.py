@@ -117,7 +117,7 @@ class StepOperation(BoundDurableOperation[Params, Wire, Result]):
         if isinstance(kind, ModelCompactMessagesId | ModelCountTokensId):
             return run.steps.model
         depends_on_response = call_id or isinstance(kind, EventStreamHandlerId)
-        return partial(run.steps.decide, is_always_step=True) if depends_on_response else run.steps.step
+        return run.steps.decide if depends_on_response else run.steps.step
 
 
 def running_run(params: object) -> Run | None:

@@ -51,7 +51,8 @@ async def judge(run: Run, error: Exception) -> None:
         return
     if isinstance(error, UnexpectedModelBehavior) and has_continued_before(run):
         await report_change(run.job, REJECTED_RESPONSE)
-    if is_hopeless(error):
+    # In replay version 1, no step records the error of a hook.
+    if is_hopeless(error) or (run.began_in_version_1 and is_final(error)):
         mark_permanent(error)
     elif isinstance(error, UnexpectedModelBehavior) and not run.steps.reject_response(
         error, with_tools=not run.has_acted

@@ -224,3 +224,8 @@ def test_an_interrupt_that_nobody_can_answer_fails_the_task_although_it_is_caugh
 def test_outside_a_handler_the_agent_interrupts_as_usual():
     agent = create_deep_agent(model_of(reply("", call("ls", path="/"))), interrupt_on={"ls": True})
     assert agent.invoke(asking())["__interrupt__"][0].value["action_requests"][0]["name"] == "ls"
+
+
+def test_the_option_hook_errors_is_refused():
+    with pytest.raises(TypeError, match="`hook_errors` was removed"):
+        create_deep_agent(model_of(), hook_errors="final")

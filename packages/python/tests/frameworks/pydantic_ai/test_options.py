@@ -42,6 +42,11 @@ def test_a_boolean_is_refused_for_stream(value):
         AgentHubDurability(stream=value)
 
 
+def test_the_option_hook_errors_is_refused():
+    with pytest.raises(TypeError, match="`hook_errors` was removed"):
+        AgentHubDurability(hook_errors="final")
+
+
 def test_an_unknown_option_is_refused():
     with pytest.raises(TypeError, match=r"AgentHubDurability\(\) got an unexpected keyword argument 'outptu'"):
         AgentHubDurability(outptu="text")
@@ -86,6 +91,14 @@ def test_a_refusal_from_another_module_is_final(run, place):
     assert result.outcome == "failed"
     assert result.attempts == 1
     assert "refused" in result.error
+
+
+@pytest.mark.usefixtures("version_1")
+@pytest.mark.parametrize("place", [*HOOKS, "validator"])
+@pytest.mark.parametrize(("error", "outcome"), [(ValueError, "failed"), (ConnectionError, "succeeded")])
+def test_in_replay_version_1_a_hook_is_no_step_but_its_refusal_is_final(run, place, error, outcome):
+    ended = run(answering(guarded(place, failing(error()))))
+    assert (ended.result.outcome, set(ended.labels()) - {"model", "tool:note a"}) == (outcome, set())
 
 
 def test_a_step_does_not_retry_a_refusal(run):

@@ -3,24 +3,20 @@
 import pytest
 
 from agenthub import Hub, StepError, TaskFailedError
-from agenthub._workers.steps.recorder import Recorder
 from agenthub.frameworks._shared.agent_run import AgentRun
 from agenthub.frameworks._shared.options import Options
 from agenthub.frameworks._shared.output import Output
 from agenthub.frameworks._shared.steps import recorded_step
 
-
-@pytest.fixture(autouse=True)
-def version_1(monkeypatch):
-    monkeypatch.setattr(Recorder, "began_in_version_1", property(lambda _: True, lambda *_: None), raising=False)
+pytestmark = pytest.mark.usefixtures("version_1")
 
 
-def test_runs_share_their_keys_and_decisions_are_no_steps(harness):
+def test_runs_share_their_keys(harness):
     def handler(task, job):
         for prompt in "ab":
             with AgentRun(job, "", prompt, Options()) as run:
                 run.model("model", prompt.upper, run.counted_key("model"))
-                run.tool("tool", run.decide("guardrail", prompt.upper).lower, run.call_key("call"))
+                run.tool("tool", prompt.lower, run.call_key("call"))
 
     with Hub(harness.address, namespace=harness.namespace) as hub:
         steps = hub.steps("type:a", harness.run(handler, "type:a", crash_after=3).result.task_id).result()
