@@ -19,6 +19,7 @@ interface Program {
   readonly file: string;
   readonly environment: string;
   readonly mailboxes: readonly string[];
+  readonly maxAttempts?: number;
 }
 
 const STORED_STEPS: Program = {
@@ -36,7 +37,7 @@ const TIMEOUTS: Program = { file: 'timeouts.py', environment: 'pydantic-ai', mai
 const taskIn = (mailbox: string): TaskRef => ({ mailbox, id: 'task' });
 
 /** Before the tests, runs a task in each mailbox on the release until it asks, and upgrades the broker and the worker. */
-function upgradeFrom(release: Version, { file, environment, mailboxes }: Program) {
+function upgradeFrom(release: Version, { file, environment, mailboxes, maxAttempts = 1 }: Program) {
   const sandbox = new Sandbox();
   let hub: Hub;
   let worker: WorkerProcess;
@@ -53,7 +54,7 @@ function upgradeFrom(release: Version, { file, environment, mailboxes }: Program
       await using requester = await release.connect(released.grpc, 'requester');
       await using first = startWorker(release, released, 'before');
       for (const to of mailboxes) {
-        await requester.publish({ to, id: 'task', maxAttempts: 1, retain: true });
+        await requester.publish({ to, id: 'task', maxAttempts, backoffMs: 1, retain: true });
         await first.during(untilState(requester, taskIn(to), 'suspended'));
       }
     }
@@ -148,5 +149,43 @@ describe.each(RELEASES.filter((each) => each.isAtLeast('0.8.0')))('an agent of $
   test('that has timed out does so again', async () => {
     expect((await hub().steps(taskIn('timed_out'))).map(({ name }) => name)).toContain('timed-out');
     expect(await finish('timed_out')).toEqual(['fallback before']);
+  });
+});
+
+describe.each([
+  { file: 'inferred_pydantic_ai.py', environment: 'pydantic-ai' },
+  { file: 'inferred_openai_agents.py', environment: 'openai-agents' },
+  { file: 'inferred_langchain.py', environment: 'langchain' },
+])('an agent in $environment that release 0.8.0 has begun without `defaults`', (program) => {
+  const { finish, recordsIn, infoIn } = upgradeFrom(
+    RELEASES.find(({ version }) => version === '0.8.0')!,
+    {
+      ...program,
+      mailboxes: ['large', 'hook_has_passed', 'hook_has_failed', 'hook_was_caught'],
+      maxAttempts: 2,
+    },
+  );
+
+  test('finds its steps by the whole of its large deps, and patches the state that was stored whole', async () => {
+    expect(await recordsIn('large')).not.toContain('"state-patch"');
+    const notes = (name: string) => ['before', 'before', 'after', 'after'].map((when) => `${name} ${when}`);
+    expect(await finish('large')).toEqual({ a: notes('a'), b: notes('b') });
+    expect(await recordsIn('large')).toContain('"state-patch"');
+    expect((await infoIn('large'))!.replayWarnings).toEqual([]);
+  });
+
+  test('continues after a hook whose refusal was retried', async () => {
+    const warnings = [{ kind: 'discarded', message: expect.stringContaining('was retried') }];
+    expect((await infoIn('hook_has_passed'))!.replayWarnings).toMatchObject(warnings);
+    expect(await finish('hook_has_passed')).toEqual(['before', 'before']);
+    expect((await infoIn('hook_has_passed'))!.replayWarnings).toMatchObject(warnings);
+  });
+
+  test('calls a hook again whose error has ended an attempt', async () => {
+    expect(await finish('hook_has_failed')).toEqual(['after', 'after']);
+  });
+
+  test('keeps the error of a hook that the handler has caught', async () => {
+    expect(await finish('hook_was_caught')).toEqual(['refused', 'fallback before']);
   });
 });

@@ -85,8 +85,8 @@ def checkpoints(task, job):
 async def main():
     async with Hub() as hub:
         for handler in rows, patches, hooks, large_deps, checkpoints:
-            defaults = "0.5" if handler is patches and when == "before" else None
-            hub.work(handler.__name__, handler, defaults=defaults)
+            options = {"defaults": "0.5"} if handler is patches and when == "before" else {}
+            hub.work(handler.__name__, handler, **options)
         await hub.wait_closed()
 
 

@@ -22,7 +22,7 @@ async def timed_out(task, job):
     def pay_once(messages, info):
         return ModelResponse([ToolCallPart("pay", {}, "a") if len(messages) == 1 else TextPart("Done.")])
 
-    agent = Agent(FunctionModel(pay_once), capabilities=[AgentHubDurability(stream=False)], tools=[pay])
+    agent = Agent(FunctionModel(pay_once), capabilities=[AgentHubDurability(output="none")], tools=[pay])
     try:
         outcome = (await agent.run("Pay.", timeout=1 if when == "before" else 600)).output
     except RunTimedOut:
@@ -33,7 +33,7 @@ async def timed_out(task, job):
 
 async def main():
     async with Hub() as hub:
-        hub.work("timed_out", timed_out, defaults="0.8")
+        hub.work("timed_out", timed_out, **({"defaults": "0.8"} if when == "before" else {}))
         await hub.wait_closed()
 
 

@@ -41,7 +41,7 @@ class Price(BaseModel):
 
 
 def agent_of(model, **options):
-    return Agent(FunctionModel(model), capabilities=[AgentHubDurability(stream=False)], **options)
+    return Agent(FunctionModel(model), capabilities=[AgentHubDurability(output="none")], **options)
 
 
 async def rejected(task, job):
@@ -78,7 +78,7 @@ def converted(task, job):
 async def main():
     async with Hub() as hub:
         for handler in rejected, changed_type, converted:
-            hub.work(handler.__name__, handler, defaults="0.7")
+            hub.work(handler.__name__, handler, **({"defaults": "0.7"} if when == "before" else {}))
         await hub.wait_closed()
 
 
