@@ -5,10 +5,10 @@ from collections.abc import AsyncIterator, Generator
 from typing import Any, Literal, assert_type
 
 from agenthub import (
-    Answer,
     App,
     Contract,
     Hub,
+    HubFuture,
     Job,
     Message,
     Outcome,
@@ -50,7 +50,7 @@ def a_field_of_another_message_is_rejected(task: Task, result: Result, progress:
     ]
 
 
-def the_annotations_of_released_programs_are_accepted(hub: Hub) -> Answer[PublishAck]:
+def a_message_is_accepted_as_an_annotation(hub: Hub) -> HubFuture[PublishAck]:
     def show(message: Message) -> None:
         print(message.task_id, message.text())
 

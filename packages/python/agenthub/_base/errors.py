@@ -73,11 +73,6 @@ class HubError(RuntimeError):
         return str(self.args[0])
 
 
-def unsupported(feature: str, version: str) -> HubError:
-    message = f"the broker (version {version}) does not support {feature}: upgrade the broker"
-    return HubError(message, grpc.StatusCode.FAILED_PRECONDITION)
-
-
 def refused(refusals: Iterable[session_pb2.Refusal], what: str = "") -> HubError:
     first, *others = refusals
     message = "; ".join(each.message for each in (first, *others))

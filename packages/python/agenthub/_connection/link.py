@@ -16,10 +16,11 @@ from typing import Any
 import grpc
 
 from agenthub._base.arguments import invalid
-from agenthub._base.errors import HubError, is_proxy_error, rpc_error, unsupported
+from agenthub._base.errors import HubError, is_proxy_error, rpc_error
 from agenthub._base.event_loops import OneWakeUp
 from agenthub._base.logs import log
 from agenthub._base.threads import start_timer
+from agenthub._connection.broker_check import refusal_of
 from agenthub._connection.channel import Channel
 from agenthub._connection.proxy_cuts import ProxyCutDetector
 from agenthub._connection.route import Route
@@ -39,14 +40,8 @@ FATAL_CODES = {
 # How gRPC reports a server without HTTP/2. It is not fatal, because a proxy may answer so until its broker is up.
 HTTP_1_SERVER = "Trying to connect an http1.x server"
 
-# The feature level from which a broker has task events, suspension, history and the registry.
-STREAMS_LEVEL = 3
-# The feature level from which a cluster has steps, waits and named inputs.
-JOURNAL_LEVEL = 4
-# The feature level with replay version 2, replay warnings and cleanups.
-REPLAY_LEVEL = 5
-# The feature level with held tasks and versions of handlers.
-HOLD_LEVEL = 6
+# How long the broker has to end the stream after a goodbye, in seconds.
+GOODBYE_S = 1
 
 # The interval of heartbeats until a broker has named its own, in seconds.
 FIRST_HEARTBEAT_S = 3.0
@@ -123,10 +118,9 @@ class Link:
         self.heartbeat_s = FIRST_HEARTBEAT_S
         self._last_frame_at = time.monotonic()
         self.limits = session_pb2.Limits()
-        self.level, self.version = 0, ""
         self.last_welcome = session_pb2.Welcome()
         self.cluster_level = 0
-        """The lowest level of all brokers, which is below `level` during a rolling upgrade."""
+        """The feature level that all brokers support."""
         self.partitions: dict[str, Iterator[int]] = {}
         """By mailbox, the partitions that the next generated ids should name, as the connected broker suggests."""
         self.welcomed = False
@@ -150,43 +144,10 @@ class Link:
                 addresses, why = ", ".join(self._settings.addresses), self._last_error or "no answer in time"
                 raise HubError(f"no broker at {addresses}: {why}", grpc.StatusCode.UNAVAILABLE)
 
-    def require(self, feature: str) -> None:
-        """Raises HubError if a feature of level 3 is named, and the broker that has welcomed the session is older."""
-        if feature and self.level < STREAMS_LEVEL:
-            raise unsupported(feature, self.version)
-
     @property
     def is_unreached(self) -> bool:
         """Whether a connection has failed, and no broker has ever welcomed the session."""
         return bool(self._last_error) and not self.last_welcome.session_id
-
-    @property
-    def has_journals(self) -> bool:
-        return self.cluster_level >= JOURNAL_LEVEL
-
-    @property
-    def has_replay_level(self) -> bool:
-        return self.cluster_level >= REPLAY_LEVEL
-
-    @property
-    def has_hold_level(self) -> bool:
-        return self.cluster_level >= HOLD_LEVEL
-
-    def require_journals(self, feature: str) -> None:
-        """Like `require`, for a feature of level 4, which all brokers of the cluster must have."""
-        if self.level < JOURNAL_LEVEL:
-            raise unsupported(feature, self.version)
-        if not self.has_journals:
-            raise HubError(
-                "some brokers of the cluster have an earlier version, without steps, waits and named inputs; "
-                "update them first",
-                grpc.StatusCode.FAILED_PRECONDITION,
-            )
-
-    def wait_for_journals(self, feature: str) -> None:
-        """Like `require_journals`, but first waits for a broker, as a `call` does."""
-        self.wait_connected(CALL_S)
-        self.require_journals(feature)
 
     @contextlib.contextmanager
     def calling(self, method: Callable[[], Callable[..., Any]], wait_s: float) -> Iterator[Callable[..., Any]]:
@@ -224,9 +185,7 @@ class Link:
                 self._renewed_at = time.monotonic()
                 self._leave()
 
-    def call(
-        self, method: Callable[[], Callable[..., Any]], request: object, feature: str = "", retry_s: float = CALL_S
-    ) -> Any:
+    def call(self, method: Callable[[], Callable[..., Any]], request: object, retry_s: float = CALL_S) -> Any:
         """Makes an idempotent unary call, also across a reconnect. `method` gives the stub's current method.
 
         A transient failure is retried during the first `retry_s` seconds. A refused token is replaced once.
@@ -236,7 +195,6 @@ class Link:
         while True:
             try:
                 with self.calling(method, started + CALL_S - time.monotonic()) as call:
-                    self.require(feature)
                     try:
                         return call(request, timeout=CALL_S)
                     except ValueError:
@@ -272,8 +230,7 @@ class Link:
             self._redirect_timer = None
         self.proxy_cuts.connected(welcome.broker, resumed=welcome.resumed)
         self.limits = self.outgoing.limits = welcome.limits
-        self.level = self.cluster_level = welcome.level
-        self.version = welcome.version
+        self.cluster_level = welcome.level
         self.heartbeat_s = welcome.heartbeat_ms / 1000
         self.session_id = welcome.session_id
 
@@ -370,6 +327,8 @@ class Link:
         while stream := self._connect():
             try:
                 for frame in itertools.chain(self._first_frame(stream), stream):
+                    if self._refuses(frame):
+                        return
                     pause, self._last_error = 0.1, ""
                     self._last_frame_at = time.monotonic()
                     with OneWakeUp(), self.lock:
@@ -392,6 +351,22 @@ class Link:
             self.terminated.wait(pause * random.uniform(0.5, 1))
             if not self._quick_dials:
                 pause = min(2 * pause, 5)
+
+    def _refuses(self, frame: session_pb2.ServerFrame) -> bool:
+        """Ends the session if the broker is too old. The goodbye requeues its deliveries without using an attempt."""
+        if not (refusal := refusal_of(frame)):
+            return False
+        log.error("%s", refusal)
+        with self.lock:
+            self.error, self.welcomed = refusal, False
+            self.send_frame(goodbye=True)
+            self.outgoing.put(None)
+        timer = start_timer(GOODBYE_S * 1000, self._stream.cancel)
+        with contextlib.suppress(grpc.RpcError):
+            for _ in self._stream:
+                pass
+        timer.cancel()
+        return True
 
     def _first_frame(self, stream: Iterable[session_pb2.ServerFrame]) -> list[session_pb2.ServerFrame]:
         """Waits for the welcome. The list is empty if the stream ends without one."""

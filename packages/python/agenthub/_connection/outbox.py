@@ -6,7 +6,7 @@ from functools import partial
 
 import grpc
 
-from agenthub._base.errors import UPLOAD_HINT, HubError, refused
+from agenthub._base.errors import UPLOAD_HINT, refused
 from agenthub._base.logs import log
 from agenthub._connection.send_queue import ENVELOPE_BYTES, Ack, Item, SendQueue
 from agenthub.v1 import session_pb2
@@ -20,12 +20,10 @@ class Outbox:
     Each item gets its own answer, so a refusal does not fail the others in its batch. But the broker acknowledges a
     batch as a whole, so a slow shard or duplicate check delays the answers to all its items.
 
-    `require(feature)` raises HubError if the broker lacks the feature. `later(ms, call)` makes the call after that
-    time, with the lock held.
+    `later(ms, call)` makes the call after that time, with the lock held.
     """
 
-    def __init__(self, require: Callable[[str], None], later: Callable[[int, Callable[[], None]], None]) -> None:
-        self._require = require
+    def __init__(self, later: Callable[[int, Callable[[], None]], None]) -> None:
         self._later = later
         # An ordered set.
         self._items: dict[Item, None] = {}
@@ -121,15 +119,10 @@ class Outbox:
 
     def _prepare(self, item: Item, queue: SendQueue) -> bool:
         """Records that the item is about to be sent. If the broker can't take it, fails it and returns False."""
-        try:
-            if item.feature:
-                self._require(item.feature)
-            if (size := len(item.data) + ENVELOPE_BYTES) > (limit := queue.limits.frame_bytes):
-                # The broker would end the connection, and the next one as well.
-                hint = f"; {UPLOAD_HINT}" if item.kind == "publish" else ""
-                raise ValueError(f"a batch of {size} bytes: grpc.maxMessageBytes is {limit}{hint}")
-        except (HubError, ValueError) as error:
-            self._answer(item, error)
+        if (size := len(item.data) + ENVELOPE_BYTES) > (limit := queue.limits.frame_bytes):
+            # The broker would end the connection, and the next one as well.
+            hint = f"; {UPLOAD_HINT}" if item.kind == "publish" else ""
+            self._answer(item, ValueError(f"a batch of {size} bytes: grpc.maxMessageBytes is {limit}{hint}"))
             return False
         if item.may_be_stored:
             # A task must not be reported as a duplicate of its own copy.

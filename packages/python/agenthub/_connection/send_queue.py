@@ -35,8 +35,6 @@ class Item:
     """The serialized message. Empty for the item that stands for a `publish_batch` without tasks."""
     on_answer: Callable[["Item"], None] | None = None
     """Called once, when `ack` or `error` is set. Must not block."""
-    feature: str = ""
-    """What the item uses of feature level 3, if anything. An older broker would ignore those fields."""
     lease: bytes = b""
     """The lease of a settlement."""
     checks_duplicate: bool = False

@@ -22,7 +22,7 @@ from agenthub._base.futures import HubFuture, running_future
 from agenthub._base.grace_period import GracePeriod
 from agenthub._base.logs import log
 from agenthub._base.threads import start_timer
-from agenthub._connection.link import Link
+from agenthub._connection.link import GOODBYE_S, Link
 from agenthub._connection.outbox import Outbox
 from agenthub._connection.own_requester import OwnRequester
 from agenthub._connection.pacer import Pacer
@@ -36,8 +36,8 @@ PERMISSION_DENIED = grpc.StatusCode.PERMISSION_DENIED.value[0]
 DENIED_RETRY_MS = 5000
 # The longest delay of `soon`, in milliseconds.
 SOON_MS = 900
-# The newest version of journals that workers can continue.
-REPLAY_VERSION = 2
+# The highest version of journals that workers can continue.
+MAX_REPLAY_VERSION = 3
 # The only task type that a paused attachment accepts. No task has it.
 PAUSED_TYPE = "agenthub.paused"
 
@@ -45,9 +45,7 @@ PAUSED_TYPE = "agenthub.paused"
 DEFAULT_GRACE_S = 10
 # How long a handler has to stop when it is aborted by `close`, in seconds.
 CLOSE_ABORT_GRACE_S = 5
-# How long `close` waits for the broker to end the stream, in seconds.
-GOODBYE_S = 1
-# The same, if the broker may still lack a settlement, a task or a release.
+# Replaces `GOODBYE_S` if the broker may still lack a settlement, a task or a release.
 LAST_DELIVERY_S = 5
 
 
@@ -107,7 +105,7 @@ class Session:
         self.held: dict[bytes, Aborted] = {}
         # When the last extension of a lease ends, on the monotonic clock. None if it has restarted the task's own limit.
         self._extended_until: WeakKeyDictionary[Aborted, float | None] = WeakKeyDictionary()
-        self._outbox = Outbox(self.link.require, self.later)
+        self._outbox = Outbox(self.later)
         self._last_release: Item | None = None
         # Unary calls that `close` waits for.
         self._unfinished: set[HubFuture[Any]] = set()
@@ -371,7 +369,7 @@ class Session:
             attachments_complete=True,
             reads_payload_refs=True,
             reads_journals=True,
-            replay_version=REPLAY_VERSION,
+            replay_version=MAX_REPLAY_VERSION,
             fails_over_quickly=True,
             settle_acks_may_wait_briefly=not self.closing,
         )

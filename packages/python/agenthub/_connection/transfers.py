@@ -56,8 +56,7 @@ class Transfer:
         """Stores a payload. Raises HubError, or what the source has raised."""
         self._link.wait_connected(CALL_S)
         if not self._link.limits.payload_bytes:
-            broker = f"the broker (version {self._link.version})"
-            message = f"{broker} accepts no uploads: upgrade the broker, or raise limits.payloadBytes"
+            message = "the broker accepts no uploads: raise limits.payloadBytes"
             raise HubError(message, grpc.StatusCode.FAILED_PRECONDITION)
         source = upload.reader()
         header = payload_pb2.UploadPayloadRequest(

@@ -148,10 +148,7 @@ class SearchResults(Listing[TaskRecord]):
     def _search(self, token: str) -> tuple[Iterable[TaskRecord], str]:
         self._query.page_token = token
         link = self._link
-        page = link.call(lambda: link.broker.SearchTasks, self._query, feature="the history", retry_s=SEARCH_RETRY_S)
-        if self._query.ignore_case and not page.HasField("partly_searched"):
-            message = "this broker is too old for ignore_case; upgrade the broker"
-            raise HubError(message, grpc.StatusCode.FAILED_PRECONDITION, "ignore_case")
+        page = link.call(lambda: link.broker.SearchTasks, self._query, retry_s=SEARCH_RETRY_S)
         self.partly_searched += page.partly_searched
         # Several pages may report the same gap, and a gap that is still open grows.
         ends = {gap.since_ms: gap.until_ms for gap in (*self.gaps, *page.gaps)}
@@ -162,7 +159,7 @@ class SearchResults(Listing[TaskRecord]):
 def get_task(link: Link, query: broker_pb2.GetTaskRequest) -> TaskInfo | None:
     """The task, or None if the broker does not know it."""
     try:
-        found = link.call(lambda: link.broker.GetTask, query, "the history" if query.include_history else "")
+        found = link.call(lambda: link.broker.GetTask, query)
     except HubError as error:
         if error.code == grpc.StatusCode.NOT_FOUND:
             return None
@@ -177,9 +174,6 @@ def list_tasks(link: Link, query: broker_pb2.ListTasksRequest) -> Listing[TaskIn
     def load(token: str) -> tuple[Iterable[TaskInfo], str]:
         query.page_token = token
         page = link.call(lambda: link.broker.ListTasks, query)
-        if query.held and not page.held:
-            message = "this broker is too old to list held tasks; upgrade the broker"
-            raise HubError(message, grpc.StatusCode.FAILED_PRECONDITION, "held")
         if page.missing_pools:
             log.warning("some tasks are not listed, because these pools have no broker: %s", page.missing_pools)
         return [task_info(link, each) for each in page.tasks], page.next_page_token

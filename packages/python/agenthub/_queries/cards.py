@@ -16,7 +16,6 @@ from agenthub._payloads.values import encode
 from agenthub._queries.browse import Listing
 from agenthub.v1 import registry_pb2
 
-FEATURE = "the registry"
 # How long storing a card is retried, in seconds. It is short, because the worker takes no tasks in the meantime.
 PUT_RETRY_S = 2
 REFUSALS = grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.PERMISSION_DENIED
@@ -86,7 +85,7 @@ def put_card(link: Link, mailbox: str, card: registry_pb2.Card) -> None:
     # Without a time limit, or a program that starts before its broker would lose its card.
     link.wait_connected(None)
     try:
-        link.call(lambda: link.registry.PutCard, request, FEATURE, PUT_RETRY_S)
+        link.call(lambda: link.registry.PutCard, request, PUT_RETRY_S)
     except HubError as error:
         if link.terminated.is_set():
             raise
@@ -100,7 +99,7 @@ def put_card(link: Link, mailbox: str, card: registry_pb2.Card) -> None:
 def get_card(link: Link, query: registry_pb2.GetCardRequest) -> Card | None:
     """The card, or None if the mailbox has none."""
     try:
-        return card_of(link.call(lambda: link.registry.GetCard, query, FEATURE).view)
+        return card_of(link.call(lambda: link.registry.GetCard, query).view)
     except HubError as error:
         if error.code == grpc.StatusCode.NOT_FOUND:
             return None
@@ -112,7 +111,7 @@ def list_cards(link: Link, query: registry_pb2.ListCardsRequest) -> Listing[Card
 
     def load(token: str) -> tuple[Iterable[Card], str]:
         query.page_token = token
-        page = link.call(lambda: link.registry.ListCards, query, FEATURE)
+        page = link.call(lambda: link.registry.ListCards, query)
         if page.missing_pools:
             log.warning(
                 "some workers and tasks are not counted, because these pools have no broker: %s", page.missing_pools
@@ -124,7 +123,7 @@ def list_cards(link: Link, query: registry_pb2.ListCardsRequest) -> Listing[Card
 
 def delete_card(link: Link, request: registry_pb2.DeleteCardRequest) -> bool:
     """Whether the mailbox had a card."""
-    return bool(link.call(lambda: link.registry.DeleteCard, request, FEATURE).deleted)
+    return bool(link.call(lambda: link.registry.DeleteCard, request).deleted)
 
 
 def card_of(view: registry_pb2.CardView) -> Card:

@@ -7,8 +7,6 @@ from agenthub._base.logs import log
 from agenthub._connection.link import Link
 from agenthub.v1 import admin_pb2
 
-FEATURE = "pauses and throttles"
-
 
 @dataclass(frozen=True)
 class Throttle:
@@ -27,17 +25,17 @@ def limit_text(limit: int | str) -> str:
 
 def pause(link: Link, request: admin_pb2.PauseMailboxRequest) -> bool:
     """Returns False if the mailbox was paused already."""
-    return bool(link.call(lambda: link.admin.PauseMailbox, request, FEATURE).changed)
+    return bool(link.call(lambda: link.admin.PauseMailbox, request).changed)
 
 
 def resume(link: Link, request: admin_pb2.ResumeMailboxRequest) -> bool:
     """Returns False if the mailbox was not paused."""
-    return bool(link.call(lambda: link.admin.ResumeMailbox, request, FEATURE).changed)
+    return bool(link.call(lambda: link.admin.ResumeMailbox, request).changed)
 
 
 def set_throttle(link: Link, request: admin_pb2.SetThrottleRequest) -> Throttle:
     """Returns the throttle as the broker has stored it, and logs the broker's warnings about it."""
-    throttle = link.call(lambda: link.admin.SetThrottle, request, FEATURE).throttle
+    throttle = link.call(lambda: link.admin.SetThrottle, request).throttle
     for warning in throttle.warnings:
         log.warning("%s", warning)
     return throttle_of(throttle)
@@ -45,12 +43,12 @@ def set_throttle(link: Link, request: admin_pb2.SetThrottleRequest) -> Throttle:
 
 def remove_throttle(link: Link, request: admin_pb2.RemoveThrottleRequest) -> bool:
     """Returns whether there was such a throttle."""
-    return bool(link.call(lambda: link.admin.RemoveThrottle, request, FEATURE).removed)
+    return bool(link.call(lambda: link.admin.RemoveThrottle, request).removed)
 
 
 def list_throttles(link: Link) -> list[Throttle]:
     """The throttles, sorted by glob."""
-    response = link.call(lambda: link.admin.ListThrottles, admin_pb2.ListThrottlesRequest(), FEATURE)
+    response = link.call(lambda: link.admin.ListThrottles, admin_pb2.ListThrottlesRequest())
     return [throttle_of(throttle) for throttle in response.throttles]
 
 

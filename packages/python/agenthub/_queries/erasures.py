@@ -7,16 +7,14 @@ import grpc
 
 from agenthub._base.arguments import PROTOBUF_ERRORS, InvalidArgument, invalid
 from agenthub._base.enums import enum_name
-from agenthub._base.errors import HubError, unsupported
-from agenthub._connection.link import CALL_S, Link
+from agenthub._base.errors import HubError
+from agenthub._connection.link import Link
 from agenthub.v1 import admin_pb2
 
 ErasureStage = Literal["started", "deleted", "done"]
 """What to wait for. `started`: the erasure is durable. `deleted`: no API returns the data.
 `done`: its bytes are gone, unless the erasure has warnings."""
 
-# The feature level from which a broker has erasures.
-ERASURE_LEVEL = 4
 # The pause between two polls doubles from the first to the second value, in seconds.
 FIRST_POLL_S = 0.05
 MAX_POLL_S = 1.0
@@ -87,13 +85,11 @@ def check_stage(until: ErasureStage) -> None:
 
 def start(link: Link, request: admin_pb2.EraseTasksRequest) -> Erasure:
     """The call is not retried, because each call starts another erasure."""
-    require_erasures(link)
     return erasure_of(link.call(lambda: link.admin.EraseTasks, request, retry_s=0).erasure)
 
 
 def get(link: Link, erasure_id: str) -> Erasure:
     """Raises HubError with NOT_FOUND for an unknown erasure."""
-    require_erasures(link)
     return erasure_of(link.call(lambda: link.admin.GetErasure, admin_pb2.GetErasureRequest(id=erasure_id)).erasure)
 
 
@@ -107,7 +103,6 @@ def find(link: Link, erasure_id: str) -> Erasure | None:
 
 
 def list_all(link: Link) -> list[Erasure]:
-    require_erasures(link)
     response = link.call(lambda: link.admin.ListErasures, admin_pb2.ListErasuresRequest())
     return [erasure_of(erasure) for erasure in response.erasures]
 
@@ -130,12 +125,6 @@ def poll(link: Link, erasure: Erasure, until: ErasureStage) -> Erasure:
 
 def has_reached(erasure: Erasure, stage: ErasureStage) -> bool:
     return stage == "started" or erasure.state == "done" or (stage == "deleted" and erasure.state == "scrubbing")
-
-
-def require_erasures(link: Link) -> None:
-    link.wait_connected(CALL_S)
-    if link.level < ERASURE_LEVEL:
-        raise unsupported("erasure", link.version)
 
 
 def erasure_of(message: admin_pb2.Erasure) -> Erasure:

@@ -9,7 +9,6 @@ from agenthub.v1 import broker_pb2
 
 def list_steps(link: Link, query: broker_pb2.ReadJournalRequest) -> list[StepInfo]:
     """Reads all events that the task has now."""
-    link.wait_for_journals("steps")
     listed = StepList()
     while (page := link.call(lambda: link.broker.ReadJournal, query)).events:
         for number, event in enumerate(page.events, page.first_number):
@@ -21,5 +20,4 @@ def list_steps(link: Link, query: broker_pb2.ReadJournalRequest) -> list[StepInf
 
 
 def wake(link: Link, request: broker_pb2.WakeTaskRequest) -> None:
-    link.wait_for_journals("steps")
     link.call(lambda: link.broker.WakeTask, request)

@@ -9,12 +9,11 @@ import grpc
 
 from agenthub._base.polling import MIN_INTERVAL_S
 from agenthub._connection.greenlets import has_green_threads
-from agenthub._connection.link import STREAMS_LEVEL
 from agenthub._queries.reader_pool import CALLS_PER_CONNECTION, ReaderPool
 from agenthub._queries.subscriptions import SILENCE_S
 from agenthub.v1 import broker_pb2, task_pb2
 
-# How long no call starts after a broker has refused one, or was too old for it, in seconds.
+# How long no call starts after a broker has refused one, in seconds.
 DECLINED_S = 60
 REFUSALS = grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.RESOURCE_EXHAUSTED
 
@@ -40,7 +39,7 @@ class ProgressReaders:
         `on_end` is called when the task has ended, the call has failed, or the task is no longer wanted. The caller
         finds out with a lookup whether the task has ended.
         """
-        is_declined = self._pool.link.level < STREAMS_LEVEL or time.monotonic() < self._declined_until
+        is_declined = time.monotonic() < self._declined_until
         if is_declined or has_green_threads() or not self._free_calls.acquire(blocking=False):
             return False
 
@@ -63,9 +62,6 @@ class ProgressReaders:
             call = await self._pool.start_call(request)
             # The broker responds at least every five seconds, which limits how long an unwanted call stays open.
             while is_wanted() and (page := await asyncio.wait_for(call.read(), SILENCE_S)) is not None:
-                if not page.HasField("progress"):  # The broker, or the owner of the task, is older than release 0.3.0.
-                    self._decline()
-                    break
                 if page.progress.updated_at_ms:
                     on_progress(page.progress)
         except grpc.RpcError as error:
@@ -73,7 +69,7 @@ class ProgressReaders:
                 self._decline()
         except TimeoutError:
             pass
-        except RuntimeError:  # The session has ended or has reached an older broker, or this process is a fork.
+        except RuntimeError:  # The session has ended, or this process is a fork.
             self._decline()
         finally:
             if call:

@@ -15,7 +15,7 @@ from agenthub._base.errors import HubError, is_proxy_error, rpc_error
 from agenthub._base.event_loops import call_on_loop
 from agenthub._base.futures import release
 from agenthub._queries.reader_pool import ReaderPool
-from agenthub._queries.subscriptions import CREDIT_BYTES, SILENCE_S, DeclinedError, Subscription
+from agenthub._queries.subscriptions import CREDIT_BYTES, SILENCE_S, Subscription
 from agenthub.v1 import broker_pb2
 
 # The range of the pause between calls that fail, in seconds.
@@ -153,9 +153,6 @@ class Reader:
         is_silent = is_from_proxy = False
         try:
             await self._until_ended(subscription)
-        except DeclinedError as declined:
-            self._pool.stop_sharing(subscription.call, declined.seconds)
-            return False
         except TimeoutError:
             failure, is_silent = HubError("the broker does not respond", grpc.StatusCode.UNAVAILABLE), True
         except grpc.RpcError as error:

@@ -8,7 +8,6 @@ import asyncio
 import contextvars
 import os
 import threading
-import time
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
@@ -20,7 +19,7 @@ from agenthub._base.logs import log
 from agenthub._connection.link import Link
 from agenthub._connection.route import Route
 from agenthub._queries.reader_connection import Call, Connection
-from agenthub._queries.subscriptions import OnPage, SharedCall, Subscription, subscribe_alone
+from agenthub._queries.subscriptions import OnPage, SharedCall, Subscription
 from agenthub._queries.wait_warnings import WaitWarnings
 from agenthub.v1 import broker_pb2, broker_pb2_grpc
 
@@ -54,8 +53,6 @@ class ReaderPool:
         # The loop keeps only weak references to its tasks.
         self._tasks: set[Future[Any] | asyncio.Task[None]] = set()
         self._shared: SharedCall | None = None
-        # The route on which each reader makes a call of its own, and until when, on the monotonic clock.
-        self._declined: tuple[Route | None, float] = None, 0
         self._last_error = ""
         self._next_check: asyncio.TimerHandle | None = None
 
@@ -84,9 +81,6 @@ class ReaderPool:
     async def subscribe(self, request: broker_pb2.ReadEventsRequest, on_page: OnPage) -> Subscription:
         """Waits until the session is connected. The caller must stop the subscription."""
         await self._wait_connected()
-        if self._declined[0] is self.link.route and time.monotonic() < self._declined[1]:
-            own = await self.start_call(request)
-            return subscribe_alone(own, on_page, partial(self.end_call, own))
         shared = self._shared
         if not (shared and shared.is_open and self._is_current(shared.call.connection)):
             call = self._start(lambda stub: stub.ReadEventStreams, reads_events=True)
@@ -95,25 +89,20 @@ class ReaderPool:
             shared.running.add_done_callback(self._tasks.discard)
         return shared.subscribe(request, on_page)
 
-    def stop_sharing(self, call: Call[Any], seconds: float) -> None:
-        """Gives each new reader a call of its own for this long, or until the session reconnects."""
-        self._declined = call.connection.route, time.monotonic() + seconds
-
     def renew_credentials(self, call: Call[Any]) -> None:
         """Makes the session replace the token of a call that was refused."""
         self.link.renew_credentials(call.connection.route)
 
     async def start_call(self, request: broker_pb2.ReadEventsRequest) -> Call[broker_pb2.ReadEventsResponse]:
-        """Calls `ReadEvents` when the session is connected. The caller must pass the call to `end_call`."""
+        """Calls `ReadEvents` for progress when the session is connected. The caller must pass the call to `end_call`."""
         await self._wait_connected()
-        return self._start(lambda stub: partial(stub.ReadEvents, request), reads_events=not request.progress_only)
+        return self._start(lambda stub: partial(stub.ReadEvents, request), reads_events=False)
 
     async def _wait_connected(self) -> None:
         self.raise_if_ended()
         while not self.link.welcomed:
             await asyncio.sleep(CONNECTED_POLL_S)
             self.raise_if_ended()
-        self.link.require("task events")
 
     def _start(self, method: Callable[[Any], Callable[..., Any]], *, reads_events: bool) -> Call[Any]:
         connection = self._free_connection(self.link.route)

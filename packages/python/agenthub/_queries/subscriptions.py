@@ -1,4 +1,4 @@
-"""Gets the pages of events from the broker: for all readers over one call or, from release 0.3.0, over one call each.
+"""Gets the pages of events from the broker, for all readers over one call.
 
 Everything here runs on the loop of the readers.
 """
@@ -6,7 +6,6 @@ Everything here runs on the loop of the readers.
 import asyncio
 import contextlib
 import itertools
-import math
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -31,22 +30,9 @@ SILENCE_S = 15
 KEEP_ALIVE_S = 10
 # How many bytes of pages the broker sends to a new reader before it waits for more credit.
 CREDIT_BYTES = 64 * 1024
-# How a broker of release 0.3.0 refuses the shared call, or a proxy that lists its methods. gRPC reports INTERNAL if the
-# refusal arrives during a write.
-UNSUPPORTED_CODES = grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INTERNAL
-# How long readers make their own calls after the shared one has exceeded a limit, in seconds.
-EXHAUSTED_S = 10
 
 OnPage = Callable[[ReadEventsResponse, int], None]
 """Gets a page and the credit that it has cost."""
-
-
-class DeclinedError(Exception):
-    """The shared call has ended, and readers need calls of their own for this long."""
-
-    def __init__(self, seconds: float) -> None:
-        super().__init__(seconds)
-        self.seconds = seconds
 
 
 @dataclass(frozen=True, eq=False)
@@ -55,32 +41,9 @@ class Subscription:
 
     call: Call[Any]
     ended: asyncio.Future[None]
-    """Raises `grpc.RpcError`, HubError for a refusal, TimeoutError for a silent broker, or DeclinedError."""
+    """Raises `grpc.RpcError`, HubError for a refusal, or TimeoutError for a silent broker."""
     add_credit: Callable[[int], None]
     stop: Callable[[], object]
-
-
-def subscribe_alone(call: Call[ReadEventsResponse], on_page: OnPage, on_end: Callable[[], None]) -> Subscription:
-    """Reads a `ReadEvents` call. While the reader has no credit, HTTP/2 holds the broker back."""
-    credit, has_more_credit = CREDIT_BYTES, asyncio.Event()
-
-    def add_credit(size: int) -> None:
-        nonlocal credit
-        credit += size
-        has_more_credit.set()
-
-    async def read() -> None:
-        nonlocal credit
-        while (page := await call.read()) is not None:
-            credit -= (size := page.ByteSize())
-            on_page(page, size)
-            while credit <= 0:
-                has_more_credit.clear()
-                await has_more_credit.wait()
-
-    reading = asyncio.create_task(read())
-    reading.add_done_callback(lambda _: on_end())
-    return Subscription(call, reading, add_credit, reading.cancel)
 
 
 class SharedCall:
@@ -95,7 +58,6 @@ class SharedCall:
         # None half-closes the call.
         self._requests: asyncio.Queue[ReadEventStreamsRequest | None] = asyncio.Queue()
         self._last_request_at = 0.0
-        self._has_responded = False
         self.running = asyncio.create_task(self._run())
         self.running.add_done_callback(lambda _: on_end())
 
@@ -132,7 +94,7 @@ class SharedCall:
             await self._read()
         except Exception as error:  # noqa: BLE001 - the readers raise it.
             for number in list(self._readers):
-                self._end(number, self._failure_of(error))
+                self._end(number, error)
         finally:
             self.is_open = False
             writing.cancel()
@@ -140,20 +102,12 @@ class SharedCall:
             for _, ended in self._readers.values():
                 ended.cancel()
 
-    def _failure_of(self, error: Exception) -> Exception:
-        code = error.code() if isinstance(error, grpc.RpcError) else None
-        if code in UNSUPPORTED_CODES and not self._has_responded:
-            return DeclinedError(math.inf)
-        # One reader may have exceeded a limit, and only a call of its own shows which.
-        return DeclinedError(EXHAUSTED_S) if code == grpc.StatusCode.RESOURCE_EXHAUSTED else error
-
     async def _read(self) -> None:
         while True:
             async with asyncio.timeout(SILENCE_S):
                 response = await self.call.read()
             if response is None:
                 raise unavailable("the broker has ended the call")
-            self._has_responded = True
             self._receive(response)
             if self.is_open and time.monotonic() - self._last_request_at >= KEEP_ALIVE_S:
                 self._send(ReadEventStreamsRequest())

@@ -47,7 +47,7 @@ class TaskTree:
 def get_task_tree(link: Link, query: broker_pb2.GetTaskTreeRequest) -> TaskTree | None:
     """The tree, or None if the broker does not know the task."""
     try:
-        found = link.call(lambda: link.broker.GetTaskTree, query, "sub-tasks")
+        found = link.call(lambda: link.broker.GetTaskTree, query)
     except HubError as error:
         if error.code == grpc.StatusCode.NOT_FOUND:
             return None

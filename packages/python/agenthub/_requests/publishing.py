@@ -87,18 +87,16 @@ class Publisher:
         task: task_pb2.Task,
         *,
         id_is_generated: bool = False,
-        feature: str = "",
         on_retry: Callable[[], None] | None = None,
     ) -> HubFuture[PublishAck]:
         """Publishes one task, and may change it. `id_is_generated` says that its id is not the caller's choice.
 
-        With `feature`, the task is not sent to a broker below feature level 3. `on_retry` is called after each
-        temporary refusal, with the lock held.
+        `on_retry` is called after each temporary refusal, with the lock held.
         """
         self._warn_if_not_kept(task)
         is_generated = self._assign_id(task) or id_is_generated
         span = self._traces.publish(task)
-        item = item_of(task, span.headers(), None, is_generated, feature)
+        item = item_of(task, span.headers(), None, is_generated)
         item.on_retry = on_retry
         future = self._future_for([item], span)
         with self._session.lock:
@@ -122,9 +120,7 @@ class Publisher:
         generated = [self._assign_id(task) for task in copies]
         span = self._traces.publish_batch(copies)
         headers = span.headers()
-        # An older broker must get none of the tasks.
-        feature = next(filter(None, map(required_feature, copies)), "")
-        items = [item_of(task, headers, None, each, feature) for task, each in zip(copies, generated, strict=True)]
+        items = [item_of(task, headers, None, each) for task, each in zip(copies, generated, strict=True)]
         if not items:
             # Only the broker's ack has the durability.
             items, counts = [Item("publish", b"")], [1]
@@ -135,7 +131,7 @@ class Publisher:
                 self._session.send_together(list(itertools.islice(remaining, count)))
         return future
 
-    def send(self, task: task_pb2.Task, on_answer: Callable[[Item], None], id_is_generated: bool, feature: str) -> None:
+    def send(self, task: task_pb2.Task, on_answer: Callable[[Item], None], id_is_generated: bool) -> None:
         """Like `publish` for a task with an id, but with a callback instead of a future. Called with the lock held."""
         span = self._traces.publish(task)
 
@@ -143,7 +139,7 @@ class Publisher:
             span.end(item.error)
             on_answer(item)
 
-        self._session.send_reliably(item_of(task, span.headers(), answered, id_is_generated, feature))
+        self._session.send_reliably(item_of(task, span.headers(), answered, id_is_generated))
 
     def guard(self, future: HubFuture[PublishAck], task: task_pb2.Task | None = None) -> HubFuture[PublishAck]:
         """Guards a publish whose caller may ignore the future: logs its failure, and in a pool worker waits for the
@@ -214,29 +210,13 @@ def item_of(
     headers: dict[str, str],
     on_answer: Callable[[Item], None] | None,
     id_is_generated: bool,
-    feature: str,
 ) -> Item:
     """A task with a generated id counts as created. For any other, the broker is asked."""
     if headers:
         task.headers.update(headers)
-    item = Item("publish", task.SerializeToString(), on_answer, feature or required_feature(task))
+    item = Item("publish", task.SerializeToString(), on_answer)
     item.checks_duplicate, item.duplicate = not id_is_generated, False if id_is_generated else None
     return item
-
-
-def required_feature(task: task_pb2.Task) -> str:
-    """What the task uses of feature level 3, or ''. An affinity key is only a preference, which a broker may ignore."""
-    if task.HasField("parent"):
-        return "sub-tasks"
-    if task.HasField("payload_ref"):
-        return "uploads of large payloads"
-    if task.budget:
-        return "budgets"
-    if task.serial_key:
-        return "serial keys"
-    if task.fairness_key:
-        return "fairness keys"
-    return "retained tasks" if task.retain else ""
 
 
 def combine_errors(items: Sequence[Item]) -> Exception | None:

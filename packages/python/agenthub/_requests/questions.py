@@ -47,16 +47,8 @@ class InputAck:
 
 def send_input(link: Link, request: broker_pb2.SendInputRequest) -> InputAck:
     """Blocks until the input is stored. The request must have an input id, which makes the retries idempotent."""
-    if request.name:
-        link.wait_for_journals("named inputs")
-    if request.on_behalf_of:
-        link.wait_for_journals("on_behalf_of")
-        # An older broker would drop the name.
-        if not link.has_replay_level:
-            message = "on_behalf_of needs feature level 5: upgrade all brokers, and see cluster.featureLevel"
-            raise HubError(message, grpc.StatusCode.FAILED_PRECONDITION)
     try:
-        response = link.call(lambda: link.broker.SendInput, request, feature="questions")
+        response = link.call(lambda: link.broker.SendInput, request)
     except HubError as error:
         if request.question_number or error.field != "question_number":
             raise

@@ -103,11 +103,8 @@ class Requester:
         """Starts the thread that detects lost results, and warns about waits."""
         threading.Thread(target=self._detect_lost_results, daemon=True).start()
 
-    def submit(self, task: task_pb2.Task, request: OpenRequest, feature: str = "") -> Pending:
-        """Publishes the task, unless another request waits for it already, and completes `request` with its result.
-
-        For `feature`, see `Publisher.publish`.
-        """
+    def submit(self, task: task_pb2.Task, request: OpenRequest) -> Pending:
+        """Publishes the task, unless another request waits for it already, and completes `request` with its result."""
         id_is_generated = not task.id
         task.id, task.requester = task.id or self._publisher.new_id(task.to), self._agent
         key = task.to, task.id
@@ -125,7 +122,7 @@ class Requester:
                 requests = {id(request): (request, span)}
                 pending = self._pending[key] = Pending(key, task.keep_result, task.HasField("parent"), requests)
                 with span.activate():
-                    self._publisher.send(task, partial(self._published, pending), id_is_generated, feature)
+                    self._publisher.send(task, partial(self._published, pending), id_is_generated)
         on_done(request, partial(self._forget, pending))
         if aborted := current_abort.get():
             aborted.cancels(request)

@@ -91,7 +91,7 @@ class Sender:
         id_is_generated = not task.id
         task.id, task.requester = task.id or self.publisher.new_id(task.to), task.requester or self.agent
         task.retain = task.no_reply = True
-        publish = partial(self.publisher.publish, task, id_is_generated=id_is_generated, feature="task events")
+        publish = partial(self.publisher.publish, task, id_is_generated=id_is_generated)
         published = self._track_upload(task, payload).then(publish) if isinstance(payload, Upload) else publish()
         self.publisher.guard(published, task)
         if (aborted := current_abort.get()) and not task.keep_result:
@@ -132,7 +132,7 @@ class Sender:
     def _submit(self, task: task_pb2.Task, request: OpenRequest, questions: QuestionCallback | None) -> Pending:
         if not self._reads_replies:
             self._start_reading_replies()
-        pending = self.requester.submit(task, request, "questions" if questions else "")
+        pending = self.requester.submit(task, request)
         if questions:
             pending.answers_questions = True
             questions.start(request, self.readers, self.requester.when_published(pending))

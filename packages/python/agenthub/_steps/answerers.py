@@ -32,12 +32,6 @@ def checked_answerers(given: object) -> list[str]:
     return list(given)
 
 
-def require_answerers_level(has_replay_level: bool) -> None:
-    """Raises StepMisuse if a broker could drop the answerers of a suspension."""
-    if not has_replay_level:
-        raise StepMisuse("answerers need feature level 5: upgrade all brokers, and see cluster.featureLevel")
-
-
 def have_changed(recorded: Collection[str], required: Collection[str]) -> bool:
     """Whether the broker has enforced other answerers than the handler now requires."""
     return bool(required) and set(recorded) != set(required)

@@ -31,7 +31,7 @@ class ScopeEnd:
 
     is_permanent: bool
     can_plan: bool
-    """Whether the scope can write a `ReplayPlan`, which only a handler with replay version 2 can."""
+    """Whether the scope can write a `ReplayPlan`, which a handler can, but not a step."""
     is_over_budget: bool = False
     """Whether its error is the refusal by a budget."""
 

@@ -16,38 +16,6 @@ T = TypeVar("T")
 OnChange = Literal["continue", "hold"]
 """Whether a call of a changed handler starts, or the task waits for a worker whose code fits its journal."""
 OnChangeOption = OnChange | Callable[[Task], OnChange] | None
-HookErrors = Literal["inferred", "final"]
-"""How an adapter decides whether the error of a hook is retried."""
-
-
-@dataclass(frozen=True, slots=True)
-class Defaults:
-    """The values for options that are not set. `retry` does not apply to the steps of adapters."""
-
-    retry: Retry | None
-    on_change: OnChange
-    hook_errors: HookErrors
-    counts_rejections: bool = False
-    """Whether a response that stays invalid uses up `max_attempts`."""
-    patches_state: bool = False
-    """Whether adapters store large state as patches, which release 0.4.0 can't read."""
-    samples_deps: bool = False
-    """Whether adapters read only a sample of deps above 1 MB."""
-    requires_whole_rows: bool = False
-    """Whether a SQLModel row that lacks columns is refused as an input, and as the result of a step without a type."""
-
-
-RELEASED = Defaults(None, "continue", "inferred")
-SINCE_0_5 = Defaults(
-    Retry(),
-    "hold",
-    "final",
-    counts_rejections=True,
-    patches_state=True,
-    samples_deps=True,
-    requires_whole_rows=True,
-)
-RECOMMENDED = {"0.5": SINCE_0_5, "0.6": SINCE_0_5, "0.7": SINCE_0_5, "0.8": SINCE_0_5}
 
 
 @dataclass(frozen=True, slots=True)

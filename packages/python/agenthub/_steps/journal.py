@@ -1,5 +1,6 @@
 """Folds the events of a task into what a new run of its handler needs."""
 
+import sys
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
@@ -13,6 +14,7 @@ from agenthub._steps.muting import Chunks, Mark, VisibleChunks, after, count_of
 from agenthub._steps.parts import ResultParts
 from agenthub._steps.progress import IDLE_PREFIX, Progress
 from agenthub._steps.unreached import Unreached
+from agenthub._steps.version_1 import Version1Waits
 from agenthub._steps.wait_records import WaitRecords
 from agenthub.v1 import stream_pb2, task_pb2
 
@@ -63,12 +65,12 @@ class Tries:
         return replace(tries, counted=self.counted + 1, delay_ms=failed.retry_after_ms)
 
 
-def fold(events: Iterable[stream_pb2.StreamEvent], continues_attempt: bool, version: int = 1) -> "Journal":
+def fold(events: Iterable[stream_pb2.StreamEvent], continues_attempt: bool) -> "Journal":
     """The journal for the events from the first one. Raises HubError with DATA_LOSS if they are incomplete."""
-    journal = Journal(version)
+    journal = Journal()
     for event in events:
         journal.add(event)
-        if version > 1 and (step := event.step).state == stream_pb2.STEP_STATE_SUCCEEDED:
+        if (step := event.step).state == stream_pb2.STEP_STATE_SUCCEEDED:
             journal.unreached.add(journal.count, step)
         elif journal.progress.suspension_number == journal.count:
             journal.unreached.end_run(journal.count, has_waited=True)
@@ -81,8 +83,7 @@ def fold(events: Iterable[stream_pb2.StreamEvent], continues_attempt: bool, vers
 class Journal:
     """What earlier runs of a handler have done. A run adds those of its own records that a later try may need."""
 
-    def __init__(self, version: int = 1) -> None:
-        self.version = version
+    def __init__(self) -> None:
         self.count = 0
         self.steps: dict[str, RecordedStep] = {}
         self.tries: dict[str, Tries] = {}
@@ -102,8 +103,6 @@ class Journal:
         """Of the last step or wait of earlier runs, which have continued after all others."""
         self.progress_number = 0
         """The number of the last event that shows progress of the handler in an earlier run."""
-        self.answerers: dict[str, Sequence[str]] = {}
-        """Of each question, by the id of its wait."""
         self._last_progress = 0
         self.followed_errors: set[str] = set()
         """The failed steps after which an earlier run has recorded a single call."""
@@ -114,32 +113,32 @@ class Journal:
         self.has_cost = self.has_omitted_output = False
         self.step_replay_number = 0
         """The number of the last event of a replay from a step, or 0."""
-        self.waits: dict[str, task_pb2.Input | None] = {}
-        """In version 1: the waits that have ended, each with its input. A sleep has None."""
-        self.visible: set[str] = set()
-        """In version 1: the steps of which readers have a chunk."""
-        self.muted_until: set[str] = set()
-        """In version 1: the handler's own output is dropped until it passes one of these steps and waits."""
         # The broker's time of the latest step. A worker's clock may differ, so durations end at this time.
         self._latest_at_ms = 0
         self._parts = ResultParts()
-        # Version 1 counts the chunks of a step from the end of all that were ever emitted.
-        self._emitted = VisibleChunks() if version == 1 else self.chunks
+        self._version_1 = Version1Waits()
         self._question_mark = self.mark
-        # The step of the last question, and that of the last question or wait. `suspend` has the step ''.
-        self._last_question = self._last_wait = ""
+        # The step of the last question. `suspend` has the step ''.
+        self._last_question = ""
         # The number of the last event of each step and wait.
         self._numbers: dict[str, int] = {}
 
     def add(self, event: stream_pb2.StreamEvent) -> None:
         number = self.count = self.count + 1
+        wait_events = self._version_1.events_for(number, event)
+        if wait_events and not event.HasField("input"):
+            # Such a suspension has no position. Readers have all that the handler emits before the outcome of this wait.
+            self.mark = Mark(number - 1, {"": sys.maxsize})
+        self._apply(number, event)
+        for each in wait_events:
+            self._apply(number, each)
+
+    def _apply(self, number: int, event: stream_pb2.StreamEvent) -> None:
         if (kind := event.WhichOneof("event")) in ("step", "wait_opened", "hand_over", "suspended"):
             self._last_progress = number
         match kind:
             case "output":
                 self.chunks.add(event.output)
-                if self.version == 1:
-                    self._emitted.add(event.output)
             case "omitted_output":
                 self.count, self.has_omitted_output = event.omitted_output.last_number, True
                 for omitted in event.omitted_output.steps:
@@ -153,17 +152,10 @@ class Journal:
                 self.mark = self._question_mark
             case "question":
                 self._add_question(event.question.step)
-                self.answerers[event.question.step] = tuple(event.question.answerers)
             case "input" if not self._last_question:
                 self.inputs.append(event.input)
-            case "input" if self.version == 1:
-                self.waits[self._last_question] = event.input
             case "input" | "early_input":
                 self.wait_records.add_input(number, event)
-            case "wait" if self.version == 1:
-                self._numbers[event.wait.step] = number
-                self._last_wait = event.wait.step
-                self.waits[event.wait.step] = self.wait_records.inputs.get(event.wait.input_number)
             case "wait_opened":
                 self._numbers[event.wait_opened.id] = number
                 self.progress.open_wait(event.wait_opened)
@@ -191,15 +183,11 @@ class Journal:
         if not continues_attempt:
             self.chunks.roll_back()
             self.mark = self._question_mark
-        if self.version == 1:
-            self.visible = self.chunks.steps()
-            if target := self._last_wait if continues_attempt else self._last_question:
-                self.muted_until = {each for each, number in self._numbers.items() if number >= self._numbers[target]}
 
     def missing_chunks(self, step_id: str) -> Sequence[task_pb2.Content]:
         """The chunks of a finished step that readers lack."""
         chunks = self.steps[step_id].chunks
-        return () if not chunks or step_id in self.visible else after(chunks, count_of(self.chunks.of(step_id)))
+        return () if not chunks else after(chunks, count_of(self.chunks.of(step_id)))
 
     def passed_ms(self, tries: Tries) -> int:
         """The time since the last failed try, as far as the journal shows."""
@@ -225,9 +213,14 @@ class Journal:
                 later[call_id] = (self.steps.get(call_id) or self.wait_records.by_id.get(call_id) or step).is_concurrent
         return list(later.items())
 
+    def lacks_order(self, call_id: str) -> bool:
+        """Whether the record of a step or a wait has a form of replay version 1, which knows no concurrent calls."""
+        step = self.steps.get(call_id)
+        return not step.is_concurrent if step else call_id not in self._version_1.opened
+
     def has_ended(self, wait_id: str) -> bool:
         wait = self.wait_records.by_id.get(wait_id)
-        return wait.end_number > 0 if wait else wait_id in self.waits
+        return wait is not None and wait.end_number > 0
 
     def _add_step(self, step: stream_pb2.Step) -> None:
         step_id, state = step.id, step.state
@@ -281,10 +274,10 @@ class Journal:
             self.followed_errors.add(failed)
 
     def _chunks_of(self, step: stream_pb2.Step, step_id: str) -> Sequence[Chunks]:
-        chunks, count = self._emitted.of(step_id), step.chunk_count
+        chunks, count = self.chunks.of(step_id), step.chunk_count
         if count and count_of(chunks) < count:
             raise data_loss(f"the journal lacks output of step {step.name!r}")
-        return chunks[len(chunks) - count if self.version == 1 else 0 :]
+        return chunks[:]
 
     def _discard(self, call_id: str, *, drops_result: bool) -> None:
         entries = self.entries[scope_of(call_id)]
@@ -303,16 +296,13 @@ class Journal:
                 self.rejections[call_id] = self.rejections.get(call_id, 0) + 1
         if tries := self.tries.get(call_id):
             self.tries[call_id] = Tries(tries.ever, error=tries.error)
-        self.waits.pop(call_id, None)
         self.wait_records.forget(call_id)
 
     def _add_question(self, step_id: str) -> None:
-        self._last_question = self._last_wait = step_id
+        self._last_question = step_id
         self._question_mark = self.mark = self.mark if step_id else Mark()
         self.chunks.commit()
         self._numbers[step_id] = self.count
-        # A question is asked again if the handler has refused its answer.
-        self.waits.pop(step_id, None)
 
     def _add_hand_over(self, event: stream_pb2.HandOver) -> None:
         scope_id = scope_of(event.id)

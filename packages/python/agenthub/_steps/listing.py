@@ -62,8 +62,10 @@ class StepList:
         self._listed: list[StepInfo] = []
         self._parts = ResultParts()
         self._inputs: dict[int, task_pb2.Input] = {}
-        # The waits of replay version 2 by id, each with its kind and its index. Questions then only show these.
+        # The opened waits by id, each with its kind and its index. Questions then only show these.
         self._waits: dict[str, tuple[StepInfo, int, int]] = {}
+        # The number of the first of them. The waits before it have replay version 1, in which one follows the other.
+        self._first_opened = 0
         # The index of the question that an input would answer.
         self._question: int | None = None
         # Set if the task has ended; 0 if the time is unknown.
@@ -97,7 +99,7 @@ class StepList:
                 self._finished_at_ms = event.end.result.finished_at_ms
 
     def _wait_at(self, wait: StepInfo, now_ms: float) -> StepInfo:
-        if self._waits:
+        if 0 < self._first_opened <= wait.number:
             return wait if self._finished_at_ms is None else abandoned(wait)
         is_last = wait is self._listed[-1]
         if wait.kind == "sleep" and (not is_last or (wait.ended_at_ms or 0) <= (self._finished_at_ms or now_ms)):
@@ -176,6 +178,7 @@ class StepList:
             question=Content(opened.question) if opened.HasField("question") else None,
             answerers=tuple(opened.answerers),
         )
+        self._first_opened, self._question = self._first_opened or number, None
         self._waits[opened.id] = listed, opened.kind, len(self._listed)
         if opened.kind in LISTED_WAITS:
             self._listed.append(listed)

@@ -58,9 +58,6 @@ class VisibleChunks:
     def of(self, step_id: str) -> Sequence[Chunks]:
         return self._chunks.get(step_id, ())
 
-    def steps(self) -> set[str]:
-        return {step_id for step_id, chunks in self._chunks.items() if chunks}
-
     def has_uncommitted(self, step_id: str) -> bool:
         return step_id in self._committed
 

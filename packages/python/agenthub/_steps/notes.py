@@ -14,7 +14,7 @@ Note = dict[str, Any]
 
 
 def with_note(value: object, note: Note) -> object:
-    """An object keeps its members. Without a note, a value keeps the form that release 0.3.0 has stored."""
+    """An object keeps its members. Without a note, a value is stored unchanged."""
     if isinstance(value, dict) and NOTE not in value:
         return value | {NOTE: note} if note else value
     return {NOTE: note, "value": value, f"{NOTE}.wraps": True} if note or isinstance(value, dict) else value

@@ -23,6 +23,11 @@ class OrderedCall:
     """It has been pending together with another call, or its record says so."""
     was_alone = False
     """It has a record that is not concurrent."""
+    is_immediate = False
+    """It has a record of replay version 1, and so gets its outcome at once, whichever calls are pending.
+
+    That version numbers the steps without a key in the resulting order. Its records also lack the number of sleeps.
+    """
     entry: Entry | None = None
     rank: int | None = None
     """None until it has an outcome."""
@@ -83,6 +88,11 @@ class Order(Generic[C]):
                 self._alone.is_concurrent = True
         self._alone = None if call.is_concurrent else call
         self.pending[call.id] = call
+
+    def count_passed(self) -> None:
+        """Counts a call that was never pending, together with its outcome."""
+        self.calls += 1
+        self.handed += 1
 
     def has_entry(self, call_id: str) -> bool:
         """Whether a call that was not added yet has an entry."""

@@ -28,7 +28,7 @@ def plan_of(decisions: Decisions, steps: Mapping[str, RecordedStep]) -> stream_p
         final_causes = [each for each in causes if errors[each].final]
         ids += [failure.id, *causes] if decision.runs_again == "replay" else final_causes
         is_marked = any(errors[each].needs_confirmation for each in (failure.id, *causes) if each in errors)
-        # Below feature level 6, only the records of inner steps show a compensation.
+        # Not every stored error has that mark, so the order of the inner steps must show a compensation too.
         if decision.needs_confirmation or is_marked or any(each != inner[scope_of(each)][-1] for each in final_causes):
             confirmation = confirmation or f"{failure.describe()} {REASON}"
     count = sum(size <= MAX_ID_BYTES for size in itertools.accumulate(map(len, ids[:MAX_IDS])))

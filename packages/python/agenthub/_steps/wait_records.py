@@ -1,4 +1,4 @@
-"""Folds the waits of replay version 2, and their inputs."""
+"""Folds the waits, and their inputs."""
 
 from collections import defaultdict
 from collections.abc import Sequence

@@ -34,9 +34,10 @@ LOCAL_TIMEOUT = ReplayWarning(
 TIMEOUT_OF_WAIT = ReplayWarning(
     "unrecorded", "the timeout of `asyncio.wait` may differ between runs: wait for `job.sleep` beside the calls instead"
 )
-HELD_FOR_LEVEL = ReplayWarning(
+HELD_VERSION_1 = ReplayWarning(
     "held",
-    "the option version needs feature level 6; upgrade all brokers, and raise cluster.featureLevel if it is set",
+    "the task's journal has replay version 1, which this SDK continues only at feature level 7; upgrade all brokers, "
+    "and raise cluster.featureLevel if it is set",
 )
 TO_CONTINUE = 'to continue, start a worker that makes the recorded calls (see "Held tasks")'
 IGNORED_ANSWER = ReplayWarning(

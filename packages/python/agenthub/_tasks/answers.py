@@ -15,7 +15,7 @@ class Answered(Generic[T]):
 
     value: T
     answered_by: str
-    """The principal that has sent the answer, such as `jwt:alice@example.org`; '' below feature level 5."""
+    """The principal that has sent the answer, such as `jwt:alice@example.org`; '' if the task has not recorded it."""
     on_behalf_of: str
     """The user whom that principal has named, or ''. The broker does not verify the name."""
     at_ms: int

@@ -54,7 +54,7 @@ class QuestionEvent:
     repeated: bool = False
     """Whether an earlier event has shown this question. The handler has run since, and the question is still open."""
     opened_number: int = 0
-    """The same in all events that show one question; 0 for `Job.suspend` and in tasks of older SDKs."""
+    """The same in all events that show one question; 0 for `Job.suspend` and in a journal of replay version 1."""
     answerers: tuple[str, ...] = ()
     """Who may answer; empty if the question does not restrict that."""
 

@@ -16,7 +16,7 @@ from agenthub._payloads.values import encode
 from agenthub._requests.publishing import PublishAck
 from agenthub._requests.questions import OnQuestion
 from agenthub._requests.request import OnProgress, Request, TypedRequest
-from agenthub._steps.answerers import Answerers, checked_answerers, require_answerers_level
+from agenthub._steps.answerers import Answerers, checked_answerers
 from agenthub._steps.warnings import describe_call
 from agenthub._tasks.answers import Input
 from agenthub._tasks.content import Content
@@ -246,11 +246,6 @@ class Job(StepMethods):
         future is done. It is identified like a sub-task, so a later run does not register it again.
         """
         child = cleanup_task(mailbox_of(mailbox), payload, on, key, fields)
-        if not self._session.link.has_replay_level:
-            raise StepMisuse(
-                "cleanups need feature level 5: upgrade all brokers of the cluster, "
-                "and raise cluster.featureLevel if it is set"
-            )
         return self._open_subtasks("cleanup", child.to).publish(self._open_run(), child, payload, key)
 
     def emit(self, chunk: object) -> HubFuture[None]:
@@ -290,7 +285,6 @@ class Job(StepMethods):
         )
         if answerers is not None:
             suspension.answerers[:] = checked_answerers(answerers)
-            require_answerers_level(self._session.link.has_replay_level)
         check_suspension(self._session.link, suspension)
         self._store_version()
         if self._run:
@@ -364,7 +358,6 @@ class Job(StepMethods):
         if not self._is_task:
             raise PermanentError("a handler of results has no task to be the parent: use the hub instead of the job")
         self._session.link.check_process()
-        self._session.link.require("sub-tasks")
         if self._run:
             self._run.check_not_suspended()
         with self._session.lock:

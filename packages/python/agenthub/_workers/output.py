@@ -245,7 +245,7 @@ class Output:
         if not self._pending or (first := self._pending[0]).item:
             return
         self.cost.attach_to(first.write)
-        first.item = Item("write", first.write.SerializeToString(), self._answered, feature="output and saved state")
+        first.item = Item("write", first.write.SerializeToString(), self._answered)
         self._session.send_reliably(first.item)
 
     def _answered(self, item: Item) -> None:

@@ -28,17 +28,14 @@ class ReportedCost:
 
     def add(self, cost: int) -> None:
         self.total = min((self.total or 0) + cost, MAX_COST)
-        if self._is_wanted():
+        if self.is_sent_early:
             self._session.soon(self._send_if_held)
             self._aborted.on_set(self._send)
 
     def attach_to(self, write: session_pb2.Write) -> None:
         """Called when a write is about to be sent."""
-        if self.total is not None and self.total != self._written and self._is_wanted():
+        if self.total is not None and self.total != self._written and self.is_sent_early:
             write.cost = self._written = self._sent = self.total
-
-    def _is_wanted(self) -> bool:
-        return self.is_sent_early and self._session.link.has_journals
 
     def _send_if_held(self) -> None:
         if self._lease in self._session.held:

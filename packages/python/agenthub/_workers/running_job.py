@@ -10,6 +10,7 @@ from agenthub._base.logs import LimitedLog
 from agenthub._connection.session import Session
 from agenthub._steps import warnings
 from agenthub._steps.outages import EscapedOutage
+from agenthub._steps.version_1 import CONTINUED_LEVEL
 from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.job import Job
 from agenthub._workers.output import Output
@@ -51,6 +52,8 @@ class RunningJob(Job):
         self._output.cost.is_sent_early = self._is_task
         continuation = delivery.task.continuation
         self._is_new = not (continuation.HasField("journal") or self.state is not None or self.inputs)
+        has_version_1 = continuation.HasField("journal") and not continuation.journal.HasField("header")
+        self._awaits_level = has_version_1 and session.link.cluster_level < CONTINUED_LEVEL
         self._worker_version = worker_version
         self.version = worker_version if self._is_new else continuation.journal.header.handler_version
 
@@ -162,14 +165,15 @@ class RunningJob(Job):
 
     def load_journal(self) -> None:
         """Called before the handler of a task that has steps. It may block."""
-        self.inputs = self._open_run().load()
+        if not self._awaits_level:
+            self.inputs = self._open_run().load()
 
     def holds_for_version(self) -> bool:
-        """Holds the task, and returns True, if the handler must not run because of the option `version`."""
+        """Holds the task, and returns True, if the handler must not run because of its version, or that of the journal."""
         if self.version > self._worker_version:
             warning = warnings.held_for_version(self.version, self._worker_version)
-        elif self.version and self._is_new and not self._session.link.has_hold_level:
-            warning = warnings.HELD_FOR_LEVEL
+        elif self._awaits_level:
+            warning = warnings.HELD_VERSION_1
         else:
             return False
         self._open_run().hold(warning)

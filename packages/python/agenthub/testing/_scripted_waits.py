@@ -74,7 +74,7 @@ class ScriptedWaits:
     def suspending(self, suspension: session_pb2.Suspension, now_s: float) -> None:
         """Raises AssertionError if nothing could continue the task."""
         with self._lock:
-            self._idle = suspension.idle if suspension.HasField("idle") else self._single_wait(suspension, now_s)
+            self._idle = suspension.idle if suspension.HasField("idle") else self._wait_of_suspend(suspension, now_s)
             if not self._idle.subtasks and all(each in self._endless for each in self._idle.waits):
                 question = quoted(self._endless[self._idle.waits[0]])
                 raise AssertionError(f"{question} can't time out, because {self._mailbox} sets no timeout_s")
@@ -103,21 +103,12 @@ class ScriptedWaits:
             self._skipped_ms = max(0, math.ceil((min(ends) - now_s) * 1000)) if len(ends) > 1 else 0
             return True
 
-    def _single_wait(self, suspension: session_pb2.Suspension, now_s: float) -> session_pb2.Idle:
-        """For `suspend`, and for the waits of replay version 1."""
-        wait_id = suspension.step
-        if suspension.HasField("question"):
-            self._assign(wait_id, suspension, suspension.timeout_ms > 0, now_s)
-        else:
-            self._sleeps[wait_id] = now_s
-        if not wait_id:
-            # So that the harness can answer.
-            suspension.ClearField("answerers")
-        if wait_id in self._unsent:
-            suspension.timeout_ms = 0
-        elif wait_id in self._timing_out:
-            suspension.timeout_ms = SHORTEST_MS
-        return session_pb2.Idle(waits=[wait_id])
+    def _wait_of_suspend(self, suspension: session_pb2.Suspension, now_s: float) -> session_pb2.Idle:
+        """The question of `suspend` has neither an id nor a timeout."""
+        self._assign("", suspension, False, now_s)
+        # So that the harness can answer.
+        suspension.ClearField("answerers")
+        return session_pb2.Idle(waits=[""])
 
     def _assign(
         self, wait_id: str, wait: stream_pb2.WaitOpened | session_pb2.Suspension, has_timeout: bool, now_s: float

@@ -6,7 +6,7 @@ import pickle
 import pytest
 from pydantic import BaseModel, Field
 
-from agenthub import App, Contract, Hub, InvalidResultError, PermanentError, TaskFailedError, Upload
+from agenthub import App, Contract, InvalidResultError, PermanentError, TaskFailedError, Upload
 from agenthub.testing import BROKER_FLAGS, Harness, LocalBroker
 
 TIMEOUT_S = 30
@@ -98,14 +98,8 @@ def test_wrong_arguments_are_refused(hub, total):
         App().handler(Contract("a", output=list[Renamed]))(add)
 
 
-@pytest.fixture(scope="module", params=[["--cluster-feature-level=4"], []], ids=["version 1", "version 2"])
-def replaying_hub(request):
-    with LocalBroker(flags=request.param) as broker, Hub(broker.address) as hub:
-        yield hub
-
-
-def test_a_retry_that_adopts_the_contract_gets_the_same_sub_tasks(replaying_hub, total):
-    hub, ran, ids = replaying_hub, [], []
+def test_a_retry_that_adopts_the_contract_gets_the_same_sub_tasks(hub, total):
+    ran, ids = [], []
 
     def child(task, job):
         ran.append(task.id)
@@ -129,8 +123,7 @@ def test_a_retry_that_adopts_the_contract_gets_the_same_sub_tasks(replaying_hub,
     assert len(ran) == 2
 
 
-def test_a_sub_task_whose_result_does_not_match_fails_its_parent_at_once(replaying_hub, total):
-    hub = replaying_hub
+def test_a_sub_task_whose_result_does_not_match_fails_its_parent_at_once(hub, total):
     hub.work(total.mailbox, lambda task, job: {})
     hub.work(f"{total.mailbox}-parent", lambda task, job: job.request(total, ORDER).result().value)
     with pytest.raises(TaskFailedError, match=MISMATCH) as failure:

@@ -6,10 +6,9 @@ import threading
 
 import grpc
 import pytest
-from waiting import TIMEOUT_S, round_trip, until
+from waiting import TIMEOUT_S, until
 
 from agenthub import HubError, TaskFailedError, task
-from agenthub._connection.send_queue import FRAME_BYTES
 
 
 class Turns:
@@ -163,16 +162,3 @@ def test_lookups_and_handlers_see_the_keys(hub, mailbox, schedule):
 def test_the_refusal_of_a_long_key_names_its_field(hub, mailbox, name):
     error = hub.publish(mailbox, **{name: "é" * 513}).exception(TIMEOUT_S)
     assert (error.code, error.field) == (grpc.StatusCode.INVALID_ARGUMENT, f"task.{name}")
-
-
-@pytest.mark.parametrize(("name", "feature"), [("serial_key", "serial keys"), ("fairness_key", "fairness keys")])
-def test_a_broker_below_level_3_gets_only_affinity_keys(hub, mailbox, name, feature):
-    round_trip(hub)
-    hub._link.level = 2
-    key = {name: "ann"}
-    split_batch = [task(mailbox, bytes(FRAME_BYTES)), task(mailbox, **key)]
-    for answer in hub.publish(mailbox, **key), hub.request(mailbox, **key), hub.publish_batch(split_batch):
-        with pytest.raises(HubError, match=f"does not support {feature}: upgrade the broker"):
-            answer.result(TIMEOUT_S)
-    hub.publish(mailbox, id="preference", affinity_key="ann").result(TIMEOUT_S)
-    assert [each.id for each in hub.list_tasks(mailbox)] == ["preference"]

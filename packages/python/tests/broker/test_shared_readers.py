@@ -1,16 +1,12 @@
-"""The readers of a hub share one call. At release 0.3.0, each makes its own, and must behave the same."""
+"""The readers of a hub share one call."""
 
 import asyncio
-import os
 import threading
 
 import pytest
 from waiting import TIMEOUT_S, until
 
 from agenthub import Hub, HubError
-
-# test/release/python-sdk.test.ts sets this with a broker of that release.
-ARE_CALLS_SEPARATE = "TEST_SEPARATE_READERS" in os.environ
 
 
 def tokens(name, count):
@@ -42,10 +38,10 @@ def test_more_readers_than_a_connection_allows_need_no_thread_each(hub, mailbox)
     async def main():
         streams = [hub.stream(mailbox) for _ in range(count)]
         *others, last = [asyncio.create_task(read(stream)) for stream in streams]
-        # The last call is the one that would be queued behind the others.
+        # With a call of its own, the last reader would be queued behind the others.
         await hub.cancel(mailbox, streams[-1].id)
         assert await last == ["end"]
-        await asyncio.to_thread(until, lambda: sum(calls_of(hub)) == (count - 1 if ARE_CALLS_SEPARATE else 1))
+        await asyncio.to_thread(until, lambda: sum(calls_of(hub)) == 1)
         assert len(set(threading.enumerate()) - earlier_threads) < count / 10
         assert not any(each.done() for each in others)
 

@@ -405,12 +405,3 @@ def test_an_aborted_step_does_not_raise_the_error_of_its_inner_step(hub, mailbox
     hub.work(mailbox, handler)
     hub.publish(mailbox)
     assert raised.get(timeout=TIMEOUT_S) is CancelledError
-
-
-def test_a_step_is_refused_before_its_function_runs_while_the_cluster_is_being_upgraded(hub, mailbox):
-    calls = []
-    hub._link.wait_connected(TIMEOUT_S)
-    hub._link.cluster_level = 3
-    hub.work(mailbox, lambda task, job: job.step("paid", lambda: calls.append(1)))
-    assert "some brokers of the cluster have an earlier version" in str(hub.request(mailbox).exception(TIMEOUT_S))
-    assert calls == []

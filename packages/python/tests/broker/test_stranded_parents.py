@@ -26,9 +26,8 @@ def lookups(monkeypatch):
     return checked
 
 
-@pytest.mark.parametrize("level", [None, 4])
 @pytest.mark.parametrize("place", ["handler", "wait", "step", "grandchild"])
-def test_a_parent_is_requeued_without_using_an_attempt(address, hub, other, mailbox, place, level):
+def test_a_parent_is_requeued_without_using_an_attempt(address, hub, other, mailbox, place):
     began, proceed = threading.Event(), threading.Event()
 
     def parent(task, job):
@@ -45,8 +44,6 @@ def test_a_parent_is_requeued_without_using_an_attempt(address, hub, other, mail
 
     hub.work(f"{mailbox}-middle", lambda task, job: job.request(f"{mailbox}-child").result())
     closing_hub = Hub(address, connect_timeout_s=TIMEOUT_S)
-    if level:
-        closing_hub._link.cluster_level = level
     closing_hub.work(f"{mailbox}-child", lambda task, job: "old")
     closing_hub.work(mailbox, parent)
     request = hub.request(mailbox, id="a")

@@ -11,7 +11,7 @@ from agenthub.v1.task_pb2 import Content
 
 
 def job_with(state=None):
-    link = SimpleNamespace(require=lambda feature: None, limits=Limits(chunk_bytes=90_000, frame_bytes=100_000))
+    link = SimpleNamespace(limits=Limits(chunk_bytes=90_000, frame_bytes=100_000))
     return Job(
         SimpleNamespace(link=link), Delivery(task={"continuation": {"state": state}}), Aborted(), create_subtasks=None
     )

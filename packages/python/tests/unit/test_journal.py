@@ -6,11 +6,13 @@ from agenthub import HubError
 from agenthub._steps.journal import fold
 from agenthub._steps.listing import StepList
 from agenthub._steps.parts import split_result
-from agenthub.v1.stream_pb2 import Step, StreamEvent
+from agenthub.v1.stream_pb2 import Step, StreamEvent, WaitEnd, WaitKind
 
 ATTEMPT = {"attempt": {"attempt": 1}}
 END = {"end": {"result": {"finished_at_ms": 20}}}
 INPUT = {"input": {"content": {"text": "yes"}, "at_ms": 9}}
+EARLY = {"early_input": {"name": "paid", "content": {"text": "early"}}}
+TIMEOUT = {"input": {"timed_out": True}}
 
 
 def chunk(step, text="x"):
@@ -33,31 +35,100 @@ def folded(*events, continues=False):
     return fold([StreamEvent(**each) for each in events], continues)
 
 
+def opened(id, **fields):
+    return {"wait_opened": {"id": id, **fields}}
+
+
+def waits_of(journal):
+    """The kind, the end, the number of that end, and the texts of the inputs."""
+    records = journal.wait_records
+    return {
+        id: (
+            WaitKind.Name(each.opened.kind).removeprefix("WAIT_KIND_"),
+            each.ended and WaitEnd.Name(each.ended.end).removeprefix("WAIT_END_"),
+            each.end_number,
+            *(records.taken_input(each, number).content.text for number in each.input_numbers),
+        )
+        for id, each in records.by_id.items()
+    }
+
+
 @pytest.mark.parametrize(
-    ("events", "continues", "visible", "muted_until"),
+    ("events", "waits"),
     [
-        ([chunk("a")], False, set(), ""),
-        ([chunk("a/b"), question("q"), INPUT], True, {"a", "a/b"}, "q"),
-        ([chunk("a"), question("q"), INPUT, chunk("b")], False, {"a"}, "q"),
-        ([chunk("a"), ATTEMPT, chunk("b"), question("q"), INPUT], True, {"b"}, "q"),
-        ([chunk("a"), question("q"), INPUT, chunk("b"), wait("s")], True, {"a", "b"}, "s"),
-        ([chunk("a"), question("q"), INPUT, chunk("b"), wait("s")], False, {"a"}, "qs"),
-        ([step("a"), question("q"), INPUT, step("b")], False, set(), "qb"),
-        ([chunk("a"), wait("s")], False, set(), ""),
-        ([chunk("a"), question("q"), INPUT, question(""), INPUT], True, {"a"}, ""),
+        ([question("q"), INPUT], {"q": ("ASK", "INPUT", 2, "yes")}),
+        ([question("q"), EARLY, INPUT], {"q": ("ASK", "INPUT", 3, "yes")}),
+        ([question("q", input_name="paid"), INPUT], {"q": ("RECEIVE", "INPUT", 2, "yes")}),
+        ([question("q"), TIMEOUT], {"q": ("ASK", "ELAPSED", 2)}),
+        ([EARLY, wait("r", input_number=1, input_name="paid")], {"r": ("RECEIVE", "INPUT", 2, "early")}),
+        ([wait("s")], {"s": ("SLEEP", "ELAPSED", 1)}),
+        ([wait("s"), wait("s", woken=True)], {"s": ("SLEEP", "ELAPSED", 1)}),
+        # No answer, a refused answer, a second answer, and a discarded timeout.
+        ([question("q")], {}),
+        ([question("q"), INPUT, question("q")], {}),
+        ([question("q"), TIMEOUT, question("q"), INPUT], {"q": ("ASK", "INPUT", 4, "yes")}),
+        ([question("q"), TIMEOUT, step("q", "DISCARDED")], {}),
+        # The answer to `suspend` belongs to no wait.
+        ([question("q"), question(""), INPUT], {}),
+        # These events only show a wait of version 2 to readers.
+        ([opened("s", kind="WAIT_KIND_SLEEP"), wait("s")], {"s": ("SLEEP", None, 0)}),
+        (
+            [question("q"), opened("q", kind="WAIT_KIND_ASK"), question("q", opened_number=2), INPUT],
+            {"q": ("ASK", None, 0)},
+        ),
     ],
 )
-def test_the_fold_knows_what_readers_have(events, continues, visible, muted_until):
+def test_the_waits_of_version_1_are_read_as_those_of_version_2(events, waits):
+    journal = folded(*events)
+    assert (waits_of(journal), journal.count) == (waits, len(events))
+
+
+def test_a_wait_of_version_1_keeps_its_terms():
+    events = question("q", answerers=["group:clerks"]), INPUT, wait("s", at_ms=10, until_ms=510)
+    asked, slept = (each.opened for each in folded(*events).wait_records.by_id.values())
+    assert (asked.question.text, asked.answerers, slept.duration_ms) == ("?", ["group:clerks"], 500)
+
+
+def test_an_early_input_that_a_wait_of_version_1_has_taken_is_not_left():
+    journal = folded(EARLY, EARLY, wait("r", input_number=1, input_name="paid"))
+    assert journal.wait_records.untaken["paid"] == {2}
+
+
+def test_only_the_records_of_version_1_lack_an_order():
+    journal = folded(step("a"), wait("s"), step("b", concurrent=True), opened("t"))
+    assert [each for each in "asbt" if journal.lacks_order(each)] == ["a", "s"]
+
+
+@pytest.mark.parametrize(
+    ("events", "continues", "visible", "unmuting"),
+    [
+        ([chunk("a")], False, "", None),
+        ([chunk("a/b"), question("q"), INPUT], True, "a", "q"),
+        ([chunk("a"), question("q"), INPUT, chunk("b")], False, "a", "q"),
+        ([chunk("a"), ATTEMPT, chunk("b"), question("q"), INPUT], True, "b", "q"),
+        ([chunk("a"), question("q"), INPUT, chunk("b"), wait("s")], True, "ab", "s"),
+        ([chunk("a"), question("q"), INPUT, chunk("b"), wait("s")], False, "a", "qs"),
+        ([step("a"), question("q"), INPUT, step("b")], False, "", "qb"),
+        ([chunk("a"), wait("s")], False, "", None),
+        ([chunk("a"), question("q"), INPUT, question(""), INPUT], True, "a", None),
+    ],
+)
+def test_the_fold_knows_what_readers_have_of_version_1(events, continues, visible, unmuting):
+    """The handler's output is dropped until it gets one of the `unmuting` outcomes. With None, nothing is dropped."""
     journal = folded(ATTEMPT, *events, continues=continues)
-    assert (journal.visible, journal.muted_until) == (visible, set(muted_until))
+    numbers = {id: each.number for id, each in journal.steps.items()}
+    numbers |= {id: each.end_number for id, each in journal.wait_records.by_id.items()}
+    later = {id for id, number in numbers.items() if not journal.mark.covers("", 1000, number)}
+    assert {id for id in "ab" if journal.chunks.of(id)} == set(visible)
+    assert (later if journal.mark.positions else None) == (unmuting and set(unmuting))
 
 
 def test_a_step_has_the_last_chunks_of_itself_and_of_its_inner_steps():
     cut_off = chunk("a", "old"), ATTEMPT
     interleaved = chunk("a", "1"), chunk("ab", "other"), chunk("a/b", "2"), chunk("", "handler"), chunk("a", "3")
-    journal = folded(*cut_off, *interleaved, step("a", chunk_count=3), chunk("a", "repeat"), step("ab"))
+    journal = folded(*cut_off, *interleaved, step("a", chunk_count=3), chunk("a", "repeat"), step("ab", chunk_count=1))
     assert [each.text for each in journal.steps["a"].chunks] == ["1", "2", "3"]
-    assert not journal.steps["ab"].chunks
+    assert [each.text for each in journal.steps["ab"].chunks] == ["other"]
 
 
 def test_a_discarded_step_is_forgotten_but_its_cost_is_not():
@@ -82,16 +153,8 @@ def test_a_missing_part_is_data_loss():
     assert raised.value.code.name == "DATA_LOSS"
 
 
-def test_an_input_belongs_to_the_latest_question_or_to_its_wait():
-    early = {"early_input": {"content": {"text": "early"}}}
-    events = early, wait("r", input_number=1), wait("s"), question(""), INPUT, question("q"), early, INPUT
-    journal = folded(*events, question("again"), INPUT, question("again"))
-    assert {id: each and each.content.text for id, each in journal.waits.items()} == {
-        "r": "early",
-        "s": None,
-        "q": "yes",
-    }
-    assert len(journal.inputs) == 1
+def test_only_the_answers_to_suspend_are_inputs_of_the_job():
+    assert len(folded(question(""), INPUT, question("q"), EARLY, INPUT).inputs) == 1
 
 
 def test_the_list_has_each_execution_and_each_wait():
@@ -122,8 +185,26 @@ def test_the_list_has_each_execution_and_each_wait():
     assert listed.steps(500)[-1].state == "succeeded"
 
 
-def test_a_discarded_question_has_no_answer():
-    assert folded(question("q"), {"input": {"timed_out": True}}, step("q", "DISCARDED")).waits == {}
+def test_the_list_keeps_the_waits_of_version_1_when_those_of_version_2_follow():
+    events = [
+        wait("s", at_ms=1, until_ms=2),
+        question("q"),
+        INPUT,
+        opened("r", kind="WAIT_KIND_ASK"),
+        question("r", opened_number=4),
+        {"input": {"content": {"text": "no"}}},
+        {"wait_ended": {"id": "r", "end": "WAIT_END_INPUT", "input_numbers": [6]}},
+        opened("t", kind="WAIT_KIND_SLEEP", duration_ms=1),
+    ]
+    listed = StepList()
+    for number, event in enumerate(events, 1):
+        listed.add(number, StreamEvent(**event))
+    assert [(each.id, each.state, each.result and each.result.text()) for each in listed.steps(20)] == [
+        ("s", "succeeded", None),
+        ("q", "succeeded", "yes"),
+        ("r", "succeeded", "no"),
+        ("t", "waiting", None),
+    ]
 
 
 @pytest.mark.parametrize(

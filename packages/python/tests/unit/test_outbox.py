@@ -16,7 +16,7 @@ EXHAUSTED, UNAVAILABLE = grpc.StatusCode.RESOURCE_EXHAUSTED.value[0], grpc.Statu
 class Client:
     def __init__(self):
         self.timers, self.delays, self.answered = [], [], []
-        self.outbox = Outbox(lambda feature: None, self.later)
+        self.outbox = Outbox(self.later)
         self.numbers = itertools.count(1)
         self.connect()
 

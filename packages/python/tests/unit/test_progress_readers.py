@@ -2,7 +2,6 @@
 
 import asyncio
 from concurrent.futures import Future
-from types import SimpleNamespace
 
 import grpc
 import pytest
@@ -19,9 +18,8 @@ REPORT = ReadEventsResponse(progress={"percent": 7, "updated_at_ms": 1})
 class Pool:
     """Also stands for its calls. `submit` runs a call to its end."""
 
-    def __init__(self, *script, level=3):
+    def __init__(self, *script):
         self.script = list(script)
-        self.link = SimpleNamespace(level=level)
         self.open = 0
 
     def submit(self, coroutine):
@@ -65,22 +63,17 @@ def no_pause(monkeypatch):
         (failure("NOT_FOUND"), True),
         (failure("UNAVAILABLE"), True),
         (TimeoutError(), True),
-        (ReadEventsResponse(), False),
         (failure("PERMISSION_DENIED"), False),
         (failure("RESOURCE_EXHAUSTED"), False),
     ],
 )
-def test_only_an_older_broker_or_a_refusal_prevents_the_next_call(ending, calls_again):
+def test_only_a_refusal_prevents_the_next_call(ending, calls_again):
     pool, seen = Pool(NOTHING_NEW, REPORT, ending), []
     readers = ProgressReaders(pool)
     assert start(readers, seen)
     assert seen == [7, "end"]
     assert pool.open == 0
     assert start(readers, []) == calls_again
-
-
-def test_a_broker_without_task_events_is_not_called():
-    assert not start(ProgressReaders(Pool(level=2)), [])
 
 
 def test_a_call_ends_when_its_task_is_no_longer_wanted():

@@ -9,7 +9,7 @@ import pytest
 from agenthub import HubError
 from agenthub._queries import reader
 from agenthub._queries.reader_pool import background_loop
-from agenthub._queries.subscriptions import DeclinedError, Subscription
+from agenthub._queries.subscriptions import Subscription
 from agenthub.v1.broker_pb2 import ReadEventsResponse
 
 SILENCE = object()
@@ -24,7 +24,6 @@ class Pool:
         self.script = list(script)
         self.cursors = []
         self.open = self.retired = 0
-        self.is_sharing = True
 
     def submit(self, coroutine):
         return asyncio.run_coroutine_threadsafe(coroutine, background_loop())
@@ -44,9 +43,6 @@ class Pool:
 
     def _stop(self):
         self.open -= 1
-
-    def stop_sharing(self, call, seconds):
-        self.is_sharing = False
 
     def retire(self, call, error):
         self.retired += 1
@@ -113,9 +109,3 @@ def test_a_reader_gives_up_a_connection_that_is_silent_or_on_which_its_calls_kee
     pool = Pool(*errors, page(1, 1), None)
     assert first_numbers(pool) == [1]
     assert pool.retired == 1
-
-
-def test_a_reader_makes_its_own_call_if_the_broker_lacks_the_shared_one():
-    pool = Pool(DeclinedError(1), page(1, 1), None)
-    assert first_numbers(pool) == [1]
-    assert pool.is_sharing is False

@@ -1,4 +1,4 @@
-"""The pure parts of replay version 2."""
+"""The pure parts of a replay."""
 
 import math
 import pickle
@@ -15,7 +15,7 @@ from agenthub._steps.scope_failures import Failure, LaterCall, ScopeFailures
 from agenthub.v1.stream_pb2 import StreamEvent
 
 ATTEMPT = {"attempt": {"attempt": 1}}
-QUESTION = {"question": {"step": "q"}}
+QUESTION = {"question": {"step": "q", "opened_number": 1}}
 
 
 def step(id, state="SUCCEEDED", **fields):
@@ -39,7 +39,7 @@ def suspended(position):
 
 
 def folded(*events, continues=False):
-    return fold([StreamEvent(**each) for each in events], continues, version=2)
+    return fold([StreamEvent(**each) for each in events], continues)
 
 
 def play(entries, script):

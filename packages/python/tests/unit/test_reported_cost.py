@@ -1,7 +1,6 @@
 """When the cost of a lease is sent, with a session whose timer the test controls."""
 
 import threading
-from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
@@ -15,7 +14,6 @@ from agenthub.v1.session_pb2 import Delivery, Write
 class Session:
     def __init__(self):
         self.lock = threading.RLock()
-        self.link = SimpleNamespace(has_journals=True)
         self.aborted = Aborted()
         self.held = {b"lease": self.aborted}
         self.cost = ReportedCost(self, b"lease", self.aborted)
@@ -63,13 +61,6 @@ def test_nothing_is_sent_after_the_settlement(session):
     session.held.clear()
     session.pass_a_second()
     assert session.writes == []
-
-
-def test_an_older_cluster_gets_the_cost_only_in_the_settlement(session):
-    session.link.has_journals = False
-    session.cost.add(1)
-    session.aborted.set()
-    assert (session.next_write(), session.timers, session.writes, session.cost.total) == (Write(), [], [], 1)
 
 
 def test_a_job_that_a_test_has_constructed_takes_reports():

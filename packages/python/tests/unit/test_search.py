@@ -32,12 +32,6 @@ def test_a_search_adds_up_the_partly_searched_tasks_of_its_pages():
     assert (list(results), results.partly_searched) == ([], 5)
 
 
-def test_a_search_fails_if_the_broker_disregards_ignore_case():
-    hub = SimpleNamespace(call=lambda method, query, **options: SearchTasksResponse())
-    with pytest.raises(HubError, match="too old for ignore_case"):
-        list(SearchResults(SimpleNamespace(link=hub), SearchTasksRequest(text="a", ignore_case=True)))
-
-
 class LinkWithoutIndexer:
     """Its broker refuses each search. Its time passes only in the pauses between the tries."""
 
@@ -47,7 +41,7 @@ class LinkWithoutIndexer:
         self.now = 0
         self.broker = SimpleNamespace(SearchTasks=self.refuse)
         self.terminated = SimpleNamespace(wait=self.pause)
-        self.check_process = self.require = lambda *_: None
+        self.check_process = lambda *_: None
 
     def calling(self, method, timeout_s):
         return nullcontext(method())

@@ -20,7 +20,6 @@ LAYERS = (
     "_requests",
     "_workers",
     "_hub",
-    "_released",
     "_local",
     "_app",
     "__main__",

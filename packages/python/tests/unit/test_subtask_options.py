@@ -1,7 +1,6 @@
 import pytest
 
 from agenthub import task
-from agenthub._requests.publishing import required_feature
 from agenthub._tasks.fields import subtask
 
 
@@ -23,8 +22,3 @@ def test_an_invalid_option_of_a_sub_task_is_named_in_the_error(mailbox, key, fie
 def test_a_budget_must_be_an_integer_in_range(budget):
     with pytest.raises(ValueError, match="a budget must be an integer from 0 to"):
         task("plan", budget=budget)
-
-
-def test_sub_tasks_and_budgets_are_not_sent_to_an_older_broker():
-    assert required_feature(subtask("search", None, "", False, {})) == "sub-tasks"
-    assert required_feature(task("plan", budget=1)) == "budgets"

@@ -13,7 +13,7 @@ from agenthub.testing._comparison import Fact, differences
 from agenthub.testing._obstacles import PATIENCE_S, Obstacles
 from agenthub.testing._script import Script, TaskKey
 from agenthub.testing._scripted_waits import ScriptedWaits
-from agenthub.v1 import session_pb2, task_pb2
+from agenthub.v1 import stream_pb2
 
 VECTORS = json.loads((Path(__file__).parents[4] / "test/conformance/sdk/test-tools.json").read_bytes())
 ROOT = TaskKey("type:a", "root")
@@ -62,16 +62,18 @@ def test_each_question_has_its_own_patience():
 
 
 @pytest.mark.parametrize("first", ["yes", AnswerTimeout])
-def test_a_question_whose_suspension_was_lost_takes_no_second_answer(first):
+def test_a_question_whose_write_was_lost_takes_no_second_answer(first):
     def asking(step):
-        return session_pb2.Suspension(step=step, question=task_pb2.Content(text="Sure?"), timeout_ms=1000)
+        return stream_pb2.WaitOpened(
+            id=step, kind=stream_pb2.WAIT_KIND_ASK, question={"text": "Sure?"}, duration_ms=1000
+        )
 
     script = Script([first, "no"], {})
-    waits, suspensions = ScriptedWaits(ROOT.mailbox, script), [asking(step) for step in "aab"]
-    for suspension in suspensions:
-        waits.suspending(suspension, 0)
+    waits, questions = ScriptedWaits(ROOT.mailbox, script), [asking(step) for step in "aab"]
+    for question in questions:
+        waits.opening(question, 0)
     times_out = first is AnswerTimeout
-    assert [each.timeout_ms for each in suspensions] == ([1, 1, 0] if times_out else [0, 0, 0])
+    assert [each.duration_ms for each in questions] == ([1, 1, 0] if times_out else [0, 0, 0])
     assert [each and each.reply.value for each in map(waits.take, "ab")] == [None if times_out else first, "no"]
     assert len(script.questions) == 2
 

@@ -229,7 +229,7 @@ def test_misuse_is_refused_with_its_cause(hub, mailbox):
 def test_a_broker_without_uploads_is_named_as_the_cause(hub, mailbox):
     hub._link.wait_connected(TIMEOUT_S)
     hub._link.limits.payload_bytes = 0
-    with pytest.raises(HubError, match="upgrade the broker"):
+    with pytest.raises(HubError, match="the broker accepts no uploads: raise limits.payloadBytes"):
         hub.publish(mailbox, Upload(DATA)).result(TIMEOUT_S)
 
 

@@ -43,7 +43,7 @@ class Checks:
     def reaction(self, call: Call | None) -> None:
         """Called for the next call after an error, or with None when the handler has returned."""
         failed, self._failed = self._failed, None
-        if not failed or not self._recorder.is_ordered:
+        if not failed:
             return
         if not call or not (call.is_subtask or call.entry or self._recorder.journal.has_seen(call.id)):
             self._recorder.warn(warnings.changed_reaction(failed.name))

@@ -30,7 +30,8 @@ async def in_turn(scope: Scope, call: Call, runner: Runner, work: Coroutine[Any,
             cancel(scope, call, cancellation)
         with lock:
             recorder.check_not_held()
-            if is_direct := call.rank != CANCELLED and not call.is_concurrent and scope.turns.is_direct(call):
+            is_alone = call.rank != CANCELLED and not call.is_concurrent
+            if is_direct := call.is_immediate or (is_alone and scope.turns.is_direct(call)):
                 scope.hand_over(call)
                 scope.resume(call)
         if not is_direct:
@@ -94,10 +95,6 @@ def cancel(scope: Scope, call: Call, cancellation: BaseException) -> None:
     failure.was_handled = call.entry is not None and call.entry.number < journal.last_number
     with scope.shared.lock:
         call.rank, call.failure = CANCELLED, failure
-        if failure.hides_error and not scope.shared.recorder.is_ordered:
-            # Without an entry, a later run would get the error.
-            scope.shared.recorder.discard(failure.discard())
-            failure.hides_error = False
 
 
 def postpone(scope: Scope, call: Call, cancellation: BaseException) -> bool:

@@ -25,8 +25,7 @@ class IdleParent:
 
     def __init__(self, root: Scope, link: Link, threads: Threads, options: HandlerOptions) -> None:
         self._root, self._link, self._threads = root, link, threads
-        may_hold = options.on_change != "continue"
-        self._is_stopped = not (may_hold and root.shared.recorder.is_ordered)
+        self._is_stopped = options.on_change == "continue"
         self._timer: Timer | None = None
         self._round_s = time_limits.FIRST_LOOKUP_ROUND_S
         self._lookups = 0

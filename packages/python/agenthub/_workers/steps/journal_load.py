@@ -8,13 +8,13 @@ from agenthub._workers.steps.lease_calls import LeaseCalls
 from agenthub.v1 import stream_pb2, task_pb2
 
 
-def load_journal(start: task_pb2.JournalStart, calls: LeaseCalls, version: int) -> tuple[Journal, OutputMatch | None]:
+def load_journal(start: task_pb2.JournalStart, calls: LeaseCalls) -> tuple[Journal, OutputMatch | None]:
     """May block. The match is set if readers may keep their output."""
     events = list(calls.journal_events())
-    journal = fold(events, start.continues_attempt, version)
+    journal = fold(events, start.continues_attempt)
     if journal.has_omitted_output and (needed := needed_output(events, journal, start)):
         events = list(with_output(events, needed, calls))
-        journal = fold(events, start.continues_attempt, version)
+        journal = fold(events, start.continues_attempt)
     return journal, OutputMatch(events) if start.may_keep_output else None
 
 

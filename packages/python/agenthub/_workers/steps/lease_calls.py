@@ -42,7 +42,7 @@ class LeaseCalls:
         yield from map(stream_pb2.StreamEvent.FromString, start.events)
         after = len(start.events)
         while after < start.event_count:
-            for event in self.events_after(after, omit_output=start.HasField("header")):
+            for event in self.events_after(after, omit_output=True):
                 if after < start.event_count:
                     yield event
                 after = event.omitted_output.last_number or after + 1

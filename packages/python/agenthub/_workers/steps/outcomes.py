@@ -36,11 +36,8 @@ def recorded_error(run: Run, scope: Scope, error: BaseException) -> stream_pb2.S
     """None for an exception that is no outcome of the step, and passes through unchanged."""
     if not run.can_record or run.unwinding or scope.has_lost_wait or is_suspension(error):
         return None
-    is_ordered = run.recorder.is_ordered
     # Otherwise the function has only waited for something else that was cancelled.
-    if is_cancellation(error) and (
-        not is_ordered or is_cancelling(current_branch()) or scope.ancestors[0].is_abandoned
-    ):
+    if is_cancellation(error) and (is_cancelling(current_branch()) or scope.ancestors[0].is_abandoned):
         return None
     classified, chain = classify(error, unreadable_of(run.delivered)), list(chain_of(error))
     if classified.retry_later_ms or any(isinstance(each, StepMisuse) or each in run.calls.refusals for each in chain):
@@ -55,7 +52,7 @@ def recorded_error(run: Run, scope: Scope, error: BaseException) -> stream_pb2.S
         type=shortened(kind, TYPE_BYTES),
         message=shortened(message, ERROR_BYTES - len(shortened(kind, TYPE_BYTES).encode())),
         permanent=classified.permanent or is_final,
-        fields=fields_of(error) if is_ordered else "",
+        fields=fields_of(error),
         final=is_final,
         public_error=shortened(public_error_of(error), ERROR_BYTES) if classified.permanent else "",
     )

@@ -9,13 +9,16 @@ from agenthub._base.errors import PermanentError, Suspended
 from agenthub._base.futures import HubFuture
 from agenthub._base.logs import log
 from agenthub._connection.send_queue import Item
-from agenthub._connection.session import REPLAY_VERSION, Session
+from agenthub._connection.session import Session
 from agenthub._steps.journal import Journal
+from agenthub._steps.version_1 import CONTINUED_VERSION
 from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.output import READY, Output
 from agenthub._workers.steps.hold import Hold
 from agenthub.v1 import session_pb2, stream_pb2, task_pb2
 
+# The version of new journals.
+REPLAY_VERSION = 2
 # Where a lease has the number of its delivery.
 DELIVERY_NUMBER = slice(14, 16)
 # The attribute of a log record that has the namespace, the mailbox and the id of a held task.
@@ -23,11 +26,13 @@ HELD_TASK = "agenthub_held_task"
 
 
 def header_of(session: Session, delivery: session_pb2.Delivery, version: int) -> task_pb2.JournalHeader:
-    """The header that the journal has, or will get. It is empty for replay version 1."""
+    """The header that the journal has, or will get."""
     continuation = delivery.task.continuation
-    if continuation.HasField("journal") or not session.link.has_replay_level:
+    if continuation.journal.HasField("header"):
         return continuation.journal.header
-    # A step that was cut off has no record, and an older worker may have run it with a key without the namespace.
+    if continuation.HasField("journal"):
+        return task_pb2.JournalHeader(replay_version=CONTINUED_VERSION)
+    # A step that was cut off has no record, and an earlier delivery may have run it with a key without the namespace.
     is_first = (
         int.from_bytes(delivery.lease[DELIVERY_NUMBER], "little") == delivery.attempt == 1
         and not continuation.first_accepted_at_ms
@@ -46,17 +51,15 @@ class Recorder:
         self._session, self._delivery, self._output = session, delivery, output
         header = header_of(session, delivery, version)
         self._has_version = version > 0
-        self.is_ordered = header.replay_version > 1
-        """Whether the journal has replay version 2."""
-        self.began_in_version_1 = header.replay_version != 2
+        self.began_in_version_1 = header.replay_version == CONTINUED_VERSION
         """Whether the journal has begun in replay version 1. Adapters then keep the step names and keys of that version."""
         self.key_namespace = header.key_namespace
-        self.journal = Journal(header.replay_version or 1)
+        self.journal = Journal()
         self.stored = READY
         """Done when the entries so far are durable, so that calls may have effects."""
-        self.has_begun = not self.is_ordered or delivery.task.continuation.HasField("journal")
+        self.has_begun = delivery.task.continuation.HasField("journal")
         """Whether the handler needs a journal. One that only collects the results of sub-tasks does not."""
-        if not self.has_begun:
+        if not delivery.task.continuation.journal.HasField("header"):
             output.header = header
         self._buffered: list[Callable[[], HubFuture[None]]] = []
         self._warnings: set[ReplayWarning] = set()
@@ -64,7 +67,7 @@ class Recorder:
     @property
     def loses_entries(self) -> bool:
         """After an abort or a refused write, the next run may get concurrent outcomes in another order."""
-        return self.is_ordered and self._output.has_failed
+        return self._output.has_failed
 
     def check_not_held(self) -> None:
         """Ends the work of a call. `in_turn` keeps the signal from the handler until the run unwinds."""
@@ -81,6 +84,11 @@ class Recorder:
             self.stored = write()
         if (self.key_namespace or self._has_version) and not buffered:
             self.stored = self._add_entries()
+
+    def write_missing_header(self) -> None:
+        """Keeps the workers that would continue a journal in version 1 from getting its task."""
+        if self._output.header:
+            self._add_entries()
 
     def step(self, step: stream_pb2.Step, result: bytes = b"") -> HubFuture[None]:
         """The future is done when the record is durable. Raises if the output has failed."""
@@ -143,7 +151,7 @@ class Recorder:
         return stored
 
     def _log_once(self, warning: ReplayWarning) -> session_pb2.JournalEntry | None:
-        """Returns the entry for a new warning, if the broker can store it."""
+        """Returns the entry for a new warning."""
         if warning in self._warnings or self._output.has_failed or self.hold:
             return None
         self._warnings.add(warning)
@@ -156,8 +164,6 @@ class Recorder:
         label = "loose end" if warning.kind in ("unawaited", "orphaned") else "replay warning"
         template = label + " (%s) for task %s of %s: %s"
         log.warning(template, warning.kind, task.id, task.to, warning.message, extra=extra)
-        if not self._session.link.has_replay_level:
-            return None
         return session_pb2.JournalEntry(warning=stream_pb2.ReplayWarning(kind=warning.kind, message=warning.message))
 
     def _before_effects(self, write: Callable[[], HubFuture[None]]) -> None:

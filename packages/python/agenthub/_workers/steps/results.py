@@ -71,7 +71,7 @@ class StepResult:
     def _check_size(self, size: int) -> None:
         link = self._run.link
         limit, name = link.limits.task_bytes, "taskBytes"
-        if size > limit and link.has_replay_level and link.limits.payload_bytes > limit:
+        if size > limit and link.limits.payload_bytes > limit:
             limit, name = link.limits.payload_bytes, "payloadBytes"
         if size > limit:
             raise self._run.fail(

@@ -16,7 +16,7 @@ from agenthub._base.grace_period import GracePeriod
 from agenthub._base.logs import LimitedLog
 from agenthub._base.threads import Threads
 from agenthub._connection.session import Session
-from agenthub._steps.handler_options import SINCE_0_5, HandlerOptions
+from agenthub._steps.handler_options import HandlerOptions
 from agenthub._steps.warnings import describe_call
 from agenthub._tasks.answers import Input
 from agenthub._tasks.messages import Payload, Task
@@ -101,7 +101,6 @@ class Run:
         """What the task is settled with after a restart."""
         self.recorder = Recorder(options.session, options.delivery, output, options.version)
         self.policy = options.handler.own_steps
-        self.defaults = SINCE_0_5
         self.adapter_policy = options.handler.steps
         self.changes = ChangeGuard(options.handler, options.task, self.hold)
         self.journal = self.recorder.journal
@@ -126,12 +125,14 @@ class Run:
 
     def load(self) -> tuple[Input, ...]:
         """Reads the journal, which may block. Returns the answers to the questions of `suspend`."""
-        journal, match = load_journal(self.delivery.task.continuation.journal, self.calls, self.journal.version)
+        journal, match = load_journal(self.delivery.task.continuation.journal, self.calls)
         self.journal = self.recorder.journal = journal
         if match:
             self.output.keep(match)
+        with self.lock:
+            self.recorder.write_missing_header()
         self.root.is_muted = "" in self.journal.mark.positions
-        self.root.is_replaying = self.recorder.is_ordered and journal.progress_number > 0
+        self.root.is_replaying = journal.progress_number > 0
         if self.journal.inputs or self.delivery.task.continuation.HasField("state"):
             self.root.continue_from_state()
         if self.journal.has_cost:
@@ -152,38 +153,21 @@ class Run:
         scope, callback = self.scope(), callback_scope.get()
         return callback if callback and callback.ancestors[0] is scope else scope
 
-    def handler_scope(self, call: str, reason: str = "") -> Scope:
-        """The scope for a call that only the handler can make. Raises StepMisuse inside a step."""
-        if (scope := self.scope()) is not self.root:
-            raise StepMisuse(
-                f"{call} is called inside the step {scope.name!r}, which can't be suspended{reason}: "
-                "return from the step, and make the call in the handler"
-            )
-        return scope
-
     def dispatch(self, scope: Scope, description: str, call: Callable[[Runner], Coroutine[Any, Any, object]]) -> Any:
         """In a thread, returns the value of the call. On an event loop, returns a coroutine for it."""
         if running_loop():
             return PendingCall(description, lambda: call(self._loop_runner), scope.unawaited)
         return run_in_thread(call(self._thread_runner))
 
-    def admit(self, runner: Runner, scope: Scope, step_id: str, label: tuple[str, str], *, is_recorded: bool) -> bool:
+    def admit(self, runner: Runner, scope: Scope, label: tuple[str, str], *, is_recorded: bool) -> bool:
         """Checks a step or a wait, with the lock held. Returns False if the caller must go on to `suspended`."""
         self.check_can_record(runner)
-        if self.unwinding and self.recorder.is_ordered:
+        if self.unwinding:
             return False
         if scope is self.root and self.suspension is not None and (scope.has_ended or not is_recorded):
             return False
         if scope.has_ended:
             raise self.refusal(scope, label, runner.cancellation)
-        if not self.recorder.is_ordered:
-            if not is_recorded:
-                try:
-                    self.link.require_journals("steps")
-                except HubError as error:
-                    raise StepMisuse(str(error)) from None
-            if not is_recorded or step_id in self.journal.muted_until:
-                self.journal.muted_until.clear()
         return True
 
     def refusal(self, scope: Scope, label: tuple[str, str], cancellation: type[BaseException]) -> BaseException:
@@ -308,8 +292,12 @@ class Run:
             await runner.wait(idle)
 
     def suspend(self, suspension: session_pb2.Suspension) -> None:
-        """Takes the suspension of `Job.suspend`."""
-        self.handler_scope("`suspend`")
+        """Takes the suspension of `Job.suspend`. Raises StepMisuse inside a step."""
+        if (scope := self.scope()) is not self.root:
+            raise StepMisuse(
+                f"`suspend` is called inside the step {scope.name!r}, which can't be suspended: "
+                "return from the step, and make the call in the handler"
+            )
         with self.lock:
             if self.suspension is None:
                 self.suspension = suspension
@@ -334,7 +322,7 @@ class Run:
         self.check_not_suspended()
         with self.lock:
             scope = self.scope().live
-            if scope.drops_chunk() or (scope is self.root and self.journal.muted_until):
+            if scope.drops_chunk():
                 return READY
             if scope.is_cancelled:
                 raise CancelledError(f"the step {scope.name!r} was cancelled, so it takes no more output")

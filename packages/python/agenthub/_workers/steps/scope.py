@@ -167,6 +167,8 @@ class Scope:
             self.catch_up.calling(self.turns.order.calls)
         if record:
             call.is_concurrent, call.was_alone = record.is_concurrent, not record.is_concurrent
+            if recorder.began_in_version_1 and not call.is_subtask and not self.turns.order.has_entry(call.id):
+                call.is_immediate = recorder.journal.lacks_order(call.id)
         elif self.catch_up and not self.catch_up.is_done and not self._expects(call):
             call.unexpected = self.catch_up.is_behind()
         if not record and not call.is_subtask:
@@ -176,7 +178,8 @@ class Scope:
             self.catch_up.called(call.id)
         if call.is_concurrent or call.burst:
             self.checks.overlap(call, self.owner)
-        if record and record.sleeps_before != sleeps_before and not (self.turns.is_closed or call.is_concurrent):
+        checks_sleeps = not (self.turns.is_closed or call.is_concurrent or call.is_immediate)
+        if record and record.sleeps_before != sleeps_before and checks_sleeps:
             # The next sleep must not get the record of a removed one.
             self.ids.sleeps += max(record.sleeps_before - sleeps_before, 0)
             recorder.warn(warnings.CHANGED_SLEEPS)
@@ -281,9 +284,9 @@ class Scope:
         if not self.has_calls or not self.failures.all:
             return
         recorder = self.shared.recorder
-        can_plan = not self.ancestors and recorder.is_ordered
+        can_plan = not self.ancestors
         decisions, self.outage = self.failures.decide(error, can_plan=can_plan)
-        if self.ancestors and recorder.is_ordered:
+        if self.ancestors:
             as_handler, _ = self.failures.decide(error, can_plan=True)
             self.needs_confirmation = any(each.needs_confirmation for each in as_handler.values())
         if can_plan and (plan := plan_of(decisions, recorder.journal.steps)):

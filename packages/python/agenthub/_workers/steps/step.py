@@ -84,7 +84,7 @@ class Step:
             run.journal.unreached.called(
                 outer.id, self._id, (self._name, self._key), is_new=not recorded, is_own=self.role == "handler"
             )
-            is_admitted = run.admit(runner, outer, self._id, ("step", self._name), is_recorded=recorded is not None)
+            is_admitted = run.admit(runner, outer, ("step", self._name), is_recorded=recorded is not None)
             has_passed = is_admitted and recorded and outer.passes_at_once(self._id, recorded, self._sleeps_before)
             if is_admitted and not has_passed:
                 self._enter(recorded)
@@ -127,7 +127,7 @@ class Step:
         self._call.is_finished = True
         self._outer.turns.skipped_ms += recorded.duration_ms
         # The output of a failed call of a model is only the beginning of a response.
-        if recorded.chunks and not (recorded.error and self.role == "model" and run.recorder.is_ordered):
+        if recorded.chunks and not (recorded.error and self.role == "model"):
             with run.lock:
                 room = run.repeat(self._outer, run.journal.missing_chunks(self._id))
             if room is not READY:
@@ -213,11 +213,11 @@ class Step:
         has_output = scope.chunk_count > 0 or self._run.journal.chunks.has_uncommitted(self._id)
         is_cut_response = self.role == "model" and not self._outer.is_abandoned
         drops_output = error.final or self._delay_ms is not None or is_cut_response
-        return self._run.recorder.is_ordered and ((has_output and drops_output) or self._is_postponed)
+        return (has_output and drops_output) or self._is_postponed
 
     async def _delay(self, runner: Runner, delay_ms: int, passed_ms: int = 0) -> None:
         run = self._run
-        if delay_ms <= time_limits.MAX_LOCAL_DELAY_MS or not run.recorder.is_ordered:
+        if delay_ms <= time_limits.MAX_LOCAL_DELAY_MS:
             await runner.sleep(max(delay_ms - passed_ms, 0) / 1000, run.aborted)
             return
         wait_id = retry_id(self._id, run.journal.tries[self._id].ever)
@@ -269,12 +269,11 @@ class Step:
                     run.check_can_record(runner)
                 raise
             self._apply_policy(scope, failure, error)
-            failure.needs_confirmation = scope.needs_confirmation and run.link.has_hold_level
+            failure.needs_confirmation = scope.needs_confirmation
             self._error = step_error(self._name, failure)
             self._error.__cause__ = error
             self._log_failure(scope, error)
-            if self._delay_ms is None or run.recorder.is_ordered:
-                await self._record_failure(runner, scope, started, failure)
+            await self._record_failure(runner, scope, started, failure)
             if self._delay_ms is None:
                 self._fail(self._error, was_handled=False)
             return None
@@ -310,19 +309,15 @@ class Step:
         if retry and not (failure.permanent or scope.is_last_attempt):
             self._delay_ms = self._retry_delay_ms(retry, scope.attempt)
         elif retry or is_compensated:
-            failure.permanent, failure.final = True, self._run.recorder.is_ordered
+            failure.permanent = failure.final = True
 
     def _postpone(self, retry: Retry, failure: stream_pb2.StepError, requested_ms: int) -> bool:
         """Returns False if the outage has lasted too long."""
-        journal, now_s = self._run.journal, time.time()
-        tries = journal.tries.get(self._id, Tries())
+        tries = self._run.journal.tries.get(self._id, Tries())
         if not is_within_outage(retry, tries):
             return False
         failure.outage_ms = requested_ms
         self._delay_ms = max(self._retry_delay_ms(retry, tries.postponed + 1), requested_ms)
-        if not self._run.recorder.is_ordered:
-            unrecorded = stream_pb2.Step(error=failure, retry_after_ms=self._delay_ms, at_ms=round(now_s * 1000))
-            journal.tries[self._id] = tries.after(unrecorded)
         return True
 
     def _count_estimate(self, scope: Scope, estimate: int) -> None:
@@ -348,15 +343,13 @@ class Step:
             duration_ms=min(round((time.monotonic() - started) * 1000), MAX_UINT32),
             retry_after_ms=self._delay_ms,
         )
-        recorder = self._run.recorder
         with self._run.lock:
             self._call.is_finished = self._delay_ms is None
-            if recorder.is_ordered:
-                if self._call.is_concurrent or self._sleeps_before:
-                    step.concurrent, step.sleeps_before = self._call.is_concurrent, self._sleeps_before
-                if not self._call.is_concurrent and not (self._error and self._has_no_outcome(scope, self._error)):
-                    self._outer.turns.unmarked = self._call
-            return recorder.step(step, result)
+            if self._call.is_concurrent or self._sleeps_before:
+                step.concurrent, step.sleeps_before = self._call.is_concurrent, self._sleeps_before
+            if not self._call.is_concurrent and not (self._error and self._has_no_outcome(scope, self._error)):
+                self._outer.turns.unmarked = self._call
+            return self._run.recorder.step(step, result)
 
     def _has_no_outcome(self, scope: Scope, error: StepError) -> bool:
         return self._delay_ms is not None or self._must_restart(scope, error)

@@ -49,8 +49,7 @@ class SubtaskCall:
         self.call.record_number = recorded.number if recorded else 0
         self._sleeps_before = scope.ids.sleeps
         self._timeout_id = ""
-        if run.recorder.is_ordered:
-            scope.enter(self.call, recorded, self._sleeps_before)
+        scope.enter(self.call, recorded, self._sleeps_before)
 
     @property
     def is_held(self) -> bool:
@@ -87,7 +86,7 @@ class SubtaskCall:
 
         Call it without the lock. The future is done when the child may be sent, and not before `stored`.
         """
-        unexpected = self.call.unexpected if self._run.link.has_hold_level else None
+        unexpected = self.call.unexpected
         if not unexpected and not self.is_held:
             return stored
         holds, may_send = self.is_held or self._run.changes.holds(), running_future()
@@ -131,7 +130,7 @@ class SubtaskCall:
         """Surrounds the code that copies the context for `on_question` and `on_progress`."""
         with self._run.lock:
             self.call.needs_worker = True
-            token = callback_scope.set(self._scope.for_callbacks(self.call) if self._run.recorder.is_ordered else None)
+            token = callback_scope.set(self._scope.for_callbacks(self.call))
         try:
             yield
         finally:

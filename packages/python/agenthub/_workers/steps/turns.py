@@ -35,7 +35,7 @@ class Shared:
 class Turns:
     """The timing around an `Order`. Call all methods with the lock held.
 
-    Once it is closed, calls start and end without an order, as they always do in replay version 1.
+    Once it is closed, calls start and end without an order.
     """
 
     unmarked: Call | None = None
@@ -62,7 +62,7 @@ class Turns:
         self._recorder = shared.recorder
         entries = shared.recorder.journal.entries.get(scope_id)
         self.order: Order[Call] = Order(entries.remaining() if entries else ())
-        self.is_closed = is_closed or not shared.recorder.is_ordered or shared.recorder.hold is not None
+        self.is_closed = is_closed or shared.recorder.hold is not None
         # Once the recorded order was given up: the later steps that the scope has not repeated.
         self._unrepeated: set[str] = set()
         self._pause = Pause(shared.lock, self.advance)
@@ -77,12 +77,14 @@ class Turns:
 
     def enter(self, call: Call, owner: Branch | None) -> None:
         """Counts a call. `owner` is the branch in which the scope has begun."""
+        self._unrepeated.discard(call.id)
+        if call.is_immediate:
+            return
         is_thread, is_aside = isinstance(call.branch, threading.Thread), call.branch is not owner
         # Two threads may run their steps one after the other in this run, and at once in the next. So a call from
         # another thread than the scope's own counts as concurrent, unless its record says otherwise.
         call.is_concurrent |= is_thread and is_aside and not call.was_alone
         self.order.add(call)
-        self._unrepeated.discard(call.id)
         if self.is_closed:
             return
         self._stalled_since, self._owner = 0.0, owner
@@ -113,8 +115,7 @@ class Turns:
         self._unrepeated.discard(call_id)
         if order.pending or order.has_entry(call_id) or self._current or self._pause.is_on or self._recorder.hold:
             return False
-        order.calls += 1
-        order.handed += 1
+        order.count_passed()
         return True
 
     def is_direct(self, call: Call) -> bool:
@@ -145,6 +146,9 @@ class Turns:
         if self.is_closed or not is_recorded:
             self._starting.pop(call, None)
             self.order.remove(call)
+            return None
+        if call.is_immediate:
+            self.order.count_passed()
             return None
         if entry := self.order.hand_over(call):
             self._current = call

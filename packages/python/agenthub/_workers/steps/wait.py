@@ -4,9 +4,9 @@ import math
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from agenthub._base.errors import StepMisuse, Suspended
+from agenthub._base.errors import Suspended
 from agenthub._base.logs import log
-from agenthub._steps.answerers import have_changed, require_answerers_level
+from agenthub._steps.answerers import have_changed
 from agenthub._steps.codecs import Codec
 from agenthub._steps.ids import scope_of
 from agenthub._steps.scope_failures import Failure
@@ -22,7 +22,7 @@ from agenthub._workers.steps.run import Run
 from agenthub._workers.steps.runners import Runner
 from agenthub._workers.steps.scope import Scope
 from agenthub._workers.steps.wait_span import trace_wait
-from agenthub.v1 import session_pb2, stream_pb2, task_pb2
+from agenthub.v1 import stream_pb2, task_pb2
 
 INVALID_INPUT = RecursionError, TypeError, ValueError
 MAX_UNUSED_ANSWERS = 32
@@ -32,7 +32,6 @@ METHODS = {
     stream_pb2.WAIT_KIND_TAKE: "take_inputs",
     stream_pb2.WAIT_KIND_SLEEP: "sleep",
 }
-OLD_JOURNAL = " in a task that has begun below feature level 5, or with an older SDK (see cluster.featureLevel)"
 
 
 class Wait:
@@ -63,15 +62,13 @@ class Wait:
         with run.lock:
             if not run.recorder.hold:
                 self._withdraw_if_outdated()
-            if is_admitted := run.admit(
-                runner, scope, self._id, call.label, is_recorded=run.journal.has_ended(self._id)
-            ):
+            if is_admitted := run.admit(runner, scope, call.label, is_recorded=run.journal.has_ended(self._id)):
                 recorded = run.journal.wait_records.by_id.get(self._id)
                 call.record_number = recorded.end_number if recorded else 0
                 scope.enter(call, recorded, self._opened.sleeps_before)
                 if call.branch is not scope.owner:
                     run.forgotten.note_call(call, call.branch)
-                if not recorded and run.recorder.is_ordered and self._opened.HasField("question"):
+                if not recorded and self._opened.HasField("question"):
                     scope.checks.without_key(call, self._opened.question.SerializeToString(), self._numbered_in)
         if not is_admitted:
             raise await run.suspended(runner)
@@ -92,7 +89,7 @@ class Wait:
             return
         if frozenset(recorded.opened.answerers) == self._run.scripted_answerers:
             return
-        if not recorded.end_number or (recorded.input_numbers and recorded.end_number > journal.progress_number):
+        if not recorded.end_number or (recorded.input_numbers and recorded.end_number >= journal.progress_number):
             self._run.ends.withdraw(self._id)
 
     async def _outcome(self, runner: Runner) -> Any:
@@ -100,7 +97,7 @@ class Wait:
         await run.changes.start(runner, self._scope, self._call)
         await run.changes.await_questions(runner, self._scope, self._call)
         while True:
-            inputs = await (self._inputs if run.recorder.is_ordered else self._inputs_in_version_1)(runner, is_refused)
+            inputs = await self._inputs(runner, is_refused)
             try:
                 return self._value_of(inputs)
             except INVALID_INPUT as error:
@@ -130,11 +127,15 @@ class Wait:
 
     async def _open(self, runner: Runner) -> None:
         run, scope, opened = self._run, self._scope, self._opened
+        # Only for a new wait, because generating a schema is slow, and a long run passes many questions.
+        opened.schema = checked_schema(self._codec)
         if opened.HasField("question"):
-            opened.schema = self._suspension().schema
-        else:
-            opened.schema = checked_schema(self._codec)
+            check_suspension(run.link, opened)
         with run.lock:
+            if self._call.is_immediate:
+                # The recorded answer was refused, so the call has to wait after all.
+                self._call.is_immediate = self._call.was_alone = False
+                scope.turns.enter(self._call, scope.owner)
             started = scope.turns.start(self._call)
         await runner.wait(started)
         with run.lock:
@@ -161,44 +162,6 @@ class Wait:
                 f"the step {scope.name!r} asks a different question than before its answer, because its function runs "
                 "again after a wait: compute the question in an inner step"
             )
-
-    async def _inputs_in_version_1(self, runner: Runner, is_refused: bool) -> Sequence[task_pb2.Input]:
-        """The first wait that the journal lacks suspends the task."""
-        run = self._run
-        if self._id in run.journal.waits and not is_refused:
-            answer = run.journal.waits[self._id]
-            if not answer or answer.timed_out:
-                return []
-            recorded = run.journal.answerers.get(self._id, ())
-            if self._id != run.journal.last_id or not have_changed(recorded, self._opened.answerers):
-                return [answer]
-        if self._opened.answerers:
-            require_answerers_level(run.link.has_replay_level)
-        # Such a journal does not record the answerers of a wait that takes an early input.
-        if self._opened.answerers and self._opened.input_name:
-            raise StepMisuse(f"`receive` can't have answerers{OLD_JOURNAL}")
-        suspension = self._suspension()
-        with run.lock:
-            if run.admit(runner, self._scope, self._id, self._call.label, is_recorded=False):
-                run.suspension = suspension
-        raise await run.suspended(runner)
-
-    def _suspension(self) -> session_pb2.Suspension:
-        """Only for a new wait, because generating a schema is slow, and a long run passes many questions."""
-        opened = self._opened
-        if opened.kind == stream_pb2.WAIT_KIND_SLEEP:
-            return session_pb2.Suspension(step=self._id, sleep_ms=opened.duration_ms)
-        suspension = session_pb2.Suspension(
-            step=self._id,
-            question=opened.question,
-            input_name=opened.input_name,
-            answerers=opened.answerers,
-            schema=checked_schema(self._codec),
-            # The broker reads 0 as no timeout.
-            timeout_ms=max(opened.duration_ms, 1) if opened.HasField("duration_ms") else 0,
-        )
-        check_suspension(self._run.link, suspension)
-        return suspension
 
     def _value_of(self, inputs: Sequence[task_pb2.Input]) -> Any:
         kind, name = self._opened.kind, self._opened.input_name

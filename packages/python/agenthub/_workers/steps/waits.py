@@ -4,7 +4,6 @@ import math
 from datetime import timedelta
 from typing import Any
 
-from agenthub._base.errors import StepMisuse
 from agenthub._payloads.schemas import Schema
 from agenthub._steps import time_limits, warnings
 from agenthub._steps.answerers import Answerers, checked_answerers
@@ -14,8 +13,7 @@ from agenthub._tasks.content import Content
 from agenthub._workers.contents import checked_content
 from agenthub._workers.steps.arguments import check_label, checked_codec, wait_ms
 from agenthub._workers.steps.run import Run
-from agenthub._workers.steps.scope import Scope
-from agenthub._workers.steps.wait import OLD_JOURNAL, Wait
+from agenthub._workers.steps.wait import Wait
 from agenthub.v1 import stream_pb2
 
 
@@ -23,7 +21,7 @@ def ask(
     run: Run, question: object, answer: Schema | None, timeout_s: Timeout, answerers: Answerers, *, with_sender: bool
 ) -> Any:
     """Like `Job.ask`."""
-    scope, codec = scope_for(run, "`ask`"), checked_codec(answer, "answer")
+    scope, codec = run.call_scope(), checked_codec(answer, "answer")
     opened = question_of(run, stream_pb2.WAIT_KIND_ASK, question, timeout_s)
     restrict(opened, answerers)
     with run.lock:
@@ -37,7 +35,7 @@ def receive(
     run: Run, name: str, answer: Schema | None, timeout_s: Timeout, answerers: Answerers, *, with_sender: bool
 ) -> Any:
     """Like `Job.receive`."""
-    scope, codec = scope_for(run, "`receive`"), checked_codec(answer, "answer")
+    scope, codec = run.call_scope(), checked_codec(answer, "answer")
     check_label(name, "the name of an input", required=True)
     opened = question_of(run, stream_pb2.WAIT_KIND_RECEIVE, f'Waiting for the input "{name}"', timeout_s)
     restrict(opened, answerers)
@@ -49,8 +47,6 @@ def receive(
 
 def take_inputs(run: Run, name: str, answer: Schema | None, answerers: Answerers, *, with_sender: bool) -> Any:
     """Like `Job.take_inputs`."""
-    if not run.recorder.is_ordered:
-        raise StepMisuse(f"`take_inputs` does not work{OLD_JOURNAL}: use `receive`")
     scope, codec = run.call_scope(), checked_codec(answer, "answer")
     check_label(name, "the name of an input", required=True)
     opened = stream_pb2.WaitOpened(kind=stream_pb2.WAIT_KIND_TAKE, input_name=name)
@@ -65,7 +61,7 @@ def take_inputs(run: Run, name: str, answer: Schema | None, answerers: Answerers
 
 def sleep(run: Run, duration: float | timedelta, key: str) -> Any:
     """Like `Job.sleep`."""
-    scope = scope_for(run, "`sleep`")
+    scope = run.call_scope()
     check_label(key, "the key of a sleep")
     duration_ms = wait_ms(duration, "the duration of a sleep")
     opened = stream_pb2.WaitOpened(kind=stream_pb2.WAIT_KIND_SLEEP, duration_ms=duration_ms)
@@ -80,10 +76,6 @@ def sleep(run: Run, duration: float | timedelta, key: str) -> Any:
 
 def is_much_longer(duration_ms: int, recorded_ms: int) -> bool:
     return duration_ms > time_limits.CHANGED_SLEEP_FACTOR * recorded_ms + time_limits.CHANGED_SLEEP_MARGIN_MS
-
-
-def scope_for(run: Run, call: str) -> Scope:
-    return run.call_scope() if run.recorder.is_ordered else run.handler_scope(call, OLD_JOURNAL)
 
 
 def question_of(run: Run, kind: stream_pb2.WaitKind, question: object, timeout_s: Timeout) -> stream_pb2.WaitOpened:

@@ -13,12 +13,10 @@ def effects():
 
 @pytest.fixture
 def run(address, mailbox):
-    """`run_task` on a hub of its own. With `level`, the hub takes the cluster for an older one."""
+    """`run_task` on a hub of its own."""
 
-    async def main(handler, level=None, **arguments):
+    async def main(handler, **arguments):
         async with Hub(address, connect_timeout_s=40) as hub:
-            if level:
-                hub._link.cluster_level = level
             return await run_task(hub, mailbox, handler, **arguments)
 
     return lambda handler, **arguments: asyncio.run(main(handler, **arguments))

@@ -1,4 +1,4 @@
-"""The cases that the table in commands/test_mistakes.py leaves out: retries, old journals, and right programs."""
+"""The cases that the table in commands/test_mistakes.py leaves out: retries and right programs."""
 
 import asyncio
 import contextlib
@@ -17,17 +17,15 @@ def refuse_task(task, job):
 
 
 WORKERS = {"child": lambda task, job: "done"}
-both_versions = pytest.mark.parametrize("level", [None, 4])
 
 
 @pytest.fixture
 def logged(caplog):
-    """The kinds of the logged warnings. Below feature level 5, the broker stores none."""
+    """The kinds of the logged warnings."""
     return lambda: [each.args[0] for each in caplog.records if each.msg.startswith("loose end")]
 
 
-@both_versions
-def test_a_child_is_orphaned_only_by_the_run_that_returns(run, mailbox, logged, level):
+def test_a_child_is_orphaned_only_by_the_run_that_returns(run, mailbox, logged):
     async def handler(task, job):
         await job.publish(f"{mailbox}-nobody")
         await job.ask("Go on?")
@@ -35,8 +33,8 @@ def test_a_child_is_orphaned_only_by_the_run_that_returns(run, mailbox, logged, 
             raise ConnectionError
         return "ok"
 
-    stream = run(handler, level=level, answers=[True])
-    assert value_of(stream, *([] if level else ["orphaned"])) == "ok"
+    stream = run(handler, answers=[True])
+    assert value_of(stream, "orphaned") == "ok"
     assert logged() == ["orphaned"]
 
 
@@ -49,8 +47,7 @@ def test_a_handler_without_a_journal_gets_the_warnings(run, mailbox):
     assert value_of(run(handler), "unawaited", "orphaned") == "ok"
 
 
-@both_versions
-def test_a_forgotten_request_and_a_forgotten_step_are_named(run, mailbox, logged, caplog, level):
+def test_a_forgotten_request_and_a_forgotten_step_are_named(run, mailbox, logged, caplog):
     async def refuse():
         await asyncio.sleep(0.05)
         raise PermanentError("no")
@@ -61,7 +58,7 @@ def test_a_forgotten_request_and_a_forgotten_step_are_named(run, mailbox, logged
         await asyncio.sleep(0)
         return "ok"
 
-    assert run(handler, level=level).result.text() == "ok"
+    assert run(handler).result.text() == "ok"
     assert logged() == ["unawaited"] * 2
     assert 'step("mail") has failed' in caplog.text
     assert f'without awaiting request("{mailbox}-nobody")' in caplog.text
@@ -97,8 +94,7 @@ def test_a_child_that_has_ended_is_no_orphan(run, mailbox, hub):
     assert value_of(run(handler, workers=WORKERS)) == "ok"
 
 
-@both_versions
-def test_a_request_that_a_caught_error_skips_is_no_loose_end(run, mailbox, logged, level):
+def test_a_request_that_a_caught_error_skips_is_no_loose_end(run, mailbox, logged):
     async def handler(task, job):
         first, second = job.request(f"{mailbox}-child"), job.request(f"{mailbox}-nobody")
         with contextlib.suppress(Exception):
@@ -106,7 +102,7 @@ def test_a_request_that_a_caught_error_skips_is_no_loose_end(run, mailbox, logge
             await second
         return "ok"
 
-    assert value_of(run(handler, level=level, workers={"child": refuse_task})) == "ok"
+    assert value_of(run(handler, workers={"child": refuse_task})) == "ok"
     assert logged() == []
 
 

@@ -35,17 +35,15 @@ def replay(hub, mailbox, **options):
 
 
 @pytest.mark.parametrize(
-    ("retry", "level", "failures", "outcome", "counts", "warnings"),
+    ("retry", "failures", "outcome", "counts", "warnings"),
     [
-        (FAST, None, 2, "succeeded", [1, 3], []),
-        (FAST, None, 3, "failed", [1, 3, 1], []),
-        (FAST, 4, 2, "succeeded", [1, 3], []),
-        (FAST, 4, 3, "failed", [1, 3, 1], []),
-        (False, None, 1, "succeeded", [1, 2, 1], ["discarded"]),
+        (FAST, 2, "succeeded", [1, 3], []),
+        (FAST, 3, "failed", [1, 3, 1], []),
+        (False, 1, "succeeded", [1, 2, 1], ["discarded"]),
     ],
 )
-def test_a_compensation_follows_only_a_final_error(run, effects, retry, level, failures, outcome, counts, warnings):
-    stream = run(booking(effects, failures), level=level, options={"step_retry": retry})
+def test_a_compensation_follows_only_a_final_error(run, effects, retry, failures, outcome, counts, warnings):
+    stream = run(booking(effects, failures), options={"step_retry": retry})
     assert (stream.result.outcome, list(effects.values()), stream.warnings) == (outcome, counts, warnings)
 
 

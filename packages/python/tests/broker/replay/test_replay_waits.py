@@ -235,31 +235,6 @@ def test_the_limit_of_inputs_counts_only_untaken_ones(run, hub):
     assert value_of(run(handler)) == 150
 
 
-def test_below_level_5_waits_take_place_one_after_the_other(run):
-    async def handler(task, job):
-        await job.emit("once")
-        return await asyncio.gather(job.ask("a"), job.sleep(0), job.step("s", int), job.ask("b"))
-
-    stream = run(handler, level=4, answers="AB")
-    assert value_of(stream) == ["A", None, 0, "B"]
-    assert stream.text() == "once"
-    assert [each.kind for each in stream.seen[2:-1]] == ["question", "input", "wait", "step", "question", "input"]
-
-
-@pytest.mark.parametrize(
-    "handler",
-    [
-        lambda task, job: job.step("tool", lambda: job.ask("Refund?")),
-        lambda task, job: job.take_inputs("steer"),
-        lambda task, job: job.cleanup("type:undo"),
-    ],
-)
-def test_below_level_5_the_new_calls_fail_at_once(run, handler):
-    result = run(handler, level=4).result
-    assert "feature level 5" in result.error
-    assert result.attempts == 1
-
-
 @pytest.mark.parametrize("timeout_s", [0, 0.001, 0.01, 0.1])
 def test_a_timeout_that_a_step_has_followed_stays_whether_or_not_the_task_was_suspended(run, timeout_s):
     def handler(task, job):
