@@ -7,6 +7,7 @@ import type {
 import { create } from '@bufbuild/protobuf';
 import type { Client } from '@grpc/grpc-js';
 import { connectivityState, Metadata } from '@grpc/grpc-js';
+import { brokerRefusal } from '../client/connection/broker-check.ts';
 import type { TlsOptions } from '../client/connection/dial.ts';
 import { callOnce } from '../client/connection/dial.ts';
 import { Dialer } from '../client/connection/dialer.ts';
@@ -16,6 +17,7 @@ import { unreachable } from '../client/connection/unreachable.ts';
 import type { Clock } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
 import { toHubError } from '../std/errors.ts';
+import { firstFrame } from './first-frame.ts';
 import { sendStream } from './transfer/send-stream.ts';
 
 /** Addresses of the brokers of one cluster, and credentials for them. */
@@ -42,6 +44,7 @@ export class Caller implements Disposable {
   private clients: readonly Client[];
   private current: Client;
   private hasCalled = false;
+  private checked: Promise<void> | undefined;
   private token: string | undefined;
   private readonly reload: () => Target;
 
@@ -60,12 +63,18 @@ export class Caller implements Disposable {
     this.current = this.clients[0]!;
   }
 
-  /** @throws HubError of the broker, or `unavailable` if there is none, or no response. */
+  /** Omits the check that the broker is new enough, for a command that shows the versions. */
+  acceptAnyVersion(): void {
+    this.checked = Promise.resolve();
+  }
+
+  /** @throws HubError of the broker; `unavailable` if there is none, or no response; `precondition` if it is too old. */
   async call<I extends DescMessage, O extends DescMessage>(
     method: UnaryMethod<I, O>,
     request: MessageInitShape<I>,
   ): Promise<MessageShape<O>> {
     await this.selectClient();
+    await (this.checked ??= this.checkBroker());
     const deadline = this.clock.now() + TIMEOUT_MS;
     const message = create(method.input, request);
     const { token } = this;
@@ -86,12 +95,20 @@ export class Caller implements Disposable {
     requests: AsyncIterable<MessageInitShape<I>>,
   ): Promise<void> {
     await this.selectClient();
+    await (this.checked ??= this.checkBroker());
     const failure = await sendStream(this.current, method, requests, this.metadata(), this.clock);
     if (failure) throw this.explain(failure);
   }
 
   [Symbol.dispose](): void {
     for (const client of this.clients) client.close();
+  }
+
+  /** A broker that is too old would ignore parts of a request. If no session opens, the call itself decides. */
+  private async checkBroker(): Promise<void> {
+    const frame = await firstFrame(this.current, this.metadata(), this.clock.now() + CONNECT_MS);
+    const refusal = frame && brokerRefusal(frame);
+    if (refusal) throw refusal;
   }
 
   /** The previous target if a file can't be read, as during a rotation. */

@@ -20,16 +20,6 @@ export const EXIT_CODES = `Exit codes:
      a task failed, a result is partial   9  damaged data
   4  not found`;
 
-/** Handles the rejection of a call that the brokers of earlier releases do not have. */
-export function explainOldBroker(feature: string): (error: unknown) => never {
-  return (error) => {
-    if (!(error instanceof HubError) || error.code !== 'unimplemented') throw error;
-    throw new HubError('precondition', `this broker is too old for ${feature}; upgrade the broker`, {
-      cause: error,
-    });
-  };
-}
-
 /** The exit code for an error. */
 export function exitCodeOf(error: unknown): number {
   if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : ERRORS.invalid.exit;

@@ -17,9 +17,8 @@ export async function stepsOf(cli: Cli, broker: Caller, info: TaskInfo): Promise
     return (await readSteps(journalOf(broker, info, { omitResults: true }), cli.clock.now())).steps;
   } catch (thrown) {
     const { code, message } = toHubError(thrown);
-    // The broker of an earlier release has no steps, and the history may keep a record without its events.
-    if (code !== 'unimplemented' && code !== 'not_found')
-      warn(cli.terminal.stderr, `the steps are not shown: ${message}`);
+    // The history may keep a record without its events.
+    if (code !== 'not_found') warn(cli.terminal.stderr, `the steps are not shown: ${message}`);
     return [];
   }
 }

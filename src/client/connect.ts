@@ -95,7 +95,8 @@ const MIB = 1024 * 1024;
  * Connects to AgentHub. From then on the connection reconnects by itself.
  *
  * @throws HubError `invalid` if an option is not valid; `unavailable` if no broker responds in time;
- *   `unauthenticated` or `permission` if it refuses the client; `precondition` on a Node older than 24.
+ *   `unauthenticated` or `permission` if it refuses the client; `precondition` on a Node older than 24, or if the broker
+ *   is too old for this SDK.
  */
 export function connect(options: ConnectOptions = {}): Promise<Hub> {
   return connectWith(options, (transport, hubOptions) => new Hub(transport, hubOptions));

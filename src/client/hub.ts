@@ -7,7 +7,6 @@ import { Broker } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import { guarded, ignorableIf } from './async/guarded.ts';
 import { brand } from './brand.ts';
 import { invalidField, checkIsTask, checkList, checkOptionNames, name, optionNames } from './checks.ts';
-import { checkStreamsLevel, requestRefusal } from './connection/feature-level.ts';
 import type { Transport, UnaryMethod } from './connection/link.ts';
 import type { SessionOptions, SessionState } from './connection/session.ts';
 import { Session } from './connection/session.ts';
@@ -145,7 +144,7 @@ export class Hub implements AsyncDisposable {
     return this.session.state;
   }
 
-  /** The feature level of the broker that was connected last. Streams, history and keys need level 3, and steps level 4. */
+  /** The feature level of the broker that was connected last. */
   get featureLevel(): number {
     return this.session.featureLevel;
   }
@@ -330,12 +329,11 @@ export class Hub implements AsyncDisposable {
    * Publishes a task at once, and returns the stream of its events. The task is retained, and its result is the last
    * event instead of a reply. If the broker refuses the task, the loop throws as `publish` does.
    *
-   * @throws HubError `invalid` with the field; `precondition` if the broker is too old.
+   * @throws HubError `invalid` with the field.
    */
   stream(task: TaskInput, options?: StreamOptions): TaskStream;
   stream(task: GivenTask, options: StreamOptions = {}): TaskStream {
     checkOptionNames(options, STREAM_OPTION_NAMES);
-    checkStreamsLevel(this.featureLevel, 'task events');
     checkIsTask(task);
     if (task.repeat)
       throw invalidField('task.repeat', "can't be streamed, because each run has its own events");
@@ -390,9 +388,8 @@ export class Hub implements AsyncDisposable {
     return listSteps(task, this.streamDeps);
   }
 
-  /** Searches the history of ended tasks. @throws HubError `invalid`; `precondition` if the broker is too old. */
+  /** Searches the history of ended tasks. @throws HubError `invalid`. */
   search(filters: SearchFilters = {}): TaskSearch {
-    checkStreamsLevel(this.featureLevel, 'searching the history');
     return new TaskSearch(
       filters,
       (request) => this.call(Broker.method.searchTasks, request),
@@ -491,36 +488,27 @@ export class Hub implements AsyncDisposable {
    * have received go on. Returns false if the mailbox was paused already.
    */
   async pause(mailbox: Mailbox): Promise<boolean> {
-    this.checkControlsLevel();
     return (await this.call(Admin.method.pauseMailbox, { mailbox: nameOf(mailbox) })).changed;
   }
 
   /** Ends the pause of a mailbox, and returns whether there was one. */
   async resume(mailbox: Mailbox): Promise<boolean> {
-    this.checkControlsLevel();
     return (await this.call(Admin.method.resumeMailbox, { mailbox: nameOf(mailbox) })).changed;
   }
 
   /** Limits each mailbox that matches a glob. The limits replace those that were set for the same glob. */
   async setThrottle(mailboxes: Mailbox, limits: ThrottleLimit | readonly ThrottleLimit[]): Promise<Throttle> {
-    this.checkControlsLevel();
     return setThrottle(this, nameOf(mailboxes), limits, this.options.logger);
   }
 
   /** Removes the throttle that was set for exactly this glob, and returns whether there was one. */
   async removeThrottle(mailboxes: Mailbox): Promise<boolean> {
-    this.checkControlsLevel();
     return (await this.call(Admin.method.removeThrottle, { mailboxes: nameOf(mailboxes) })).removed;
   }
 
   /** The throttles that were set at run time, sorted by glob. */
   async listThrottles(): Promise<Throttle[]> {
-    this.checkControlsLevel();
     return listThrottles(this);
-  }
-
-  private checkControlsLevel(): void {
-    checkStreamsLevel(this.featureLevel, 'pauses and throttles');
   }
 
   // ── Erasure ──────────────────────────────────────────────────────────
@@ -529,8 +517,8 @@ export class Hub implements AsyncDisposable {
    * Erases tasks with their descendants, and cancels those that are unfinished. This can't be undone. By default it
    * resolves when no API returns their data; a dry run then has its count. Aborting ends only the wait.
    *
-   * @throws HubError `invalid` with the field; `permission` without the `admin` grant `eraseTasks`; `precondition` if a
-   * broker is too old; `cancelled` after an abort.
+   * @throws HubError `invalid` with the field; `permission` without the `admin` grant `eraseTasks`; `cancelled` after
+   * an abort.
    */
   erase(selector: ErasureSelector, options: EraseOptions = {}): Promise<Erasure> {
     return this.erasures.erase(selector, options);
@@ -558,9 +546,7 @@ export class Hub implements AsyncDisposable {
     method: UnaryMethod<I, O>,
     request: MessageInitShape<I>,
   ): Promise<MessageShape<O>> {
-    const message = create(method.input, request);
-    const refusal = requestRefusal(this.featureLevel, message);
-    return refusal ? Promise.reject(refusal) : this.session.call(method, message, this.options.callMs);
+    return this.session.call(method, create(method.input, request), this.options.callMs);
   }
 
   /**

@@ -12,7 +12,6 @@ import {
   PRIORITIES,
   TASK_OPTIONS,
   unmetPrerequisite,
-  unsupportedOption,
 } from '../wire/native/tasks/task-options.ts';
 import { brand, shared } from './brand.ts';
 import {
@@ -27,7 +26,6 @@ import {
   text,
   time,
 } from './checks.ts';
-import { brokerTooOld } from './connection/feature-level.ts';
 import { Content } from './values/content.ts';
 import { parseJson } from './values/json.ts';
 import { decodeText, encodePayload } from './values/payload.ts';
@@ -512,12 +510,6 @@ export function fieldsOf(
   const unmet = unmetPrerequisite(outgoing);
   if (unmet) throw invalidField(`task.${unmet.option.name}`, `requires a ${unmet.required.name}`);
   return outgoing;
-}
-
-/** @throws HubError `precondition` if a broker of this feature level would ignore an option of the task. */
-export function checkSupported(task: OutgoingTask, level: number): void {
-  const option = unsupportedOption(task, level);
-  if (option) throw brokerTooOld(option.feature!.name, `task.${option.name}`);
 }
 
 function within(range: { min: number; max: number }, value: number | undefined, field: string): number {

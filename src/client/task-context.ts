@@ -48,7 +48,7 @@ export interface TaskContext extends StepContext {
    * the handler ignores the error.
    *
    * @throws HubError `invalid` if the chunk can't be encoded or exceeds `limits.chunkBytes`; `precondition` if the
-   * handler has ended, the task is being suspended or the broker is too old.
+   * handler has ended or the task is being suspended.
    */
   readonly emit: (chunk: unknown) => Promise<void>;
   /**
@@ -74,7 +74,7 @@ export interface TaskContext extends StepContext {
    * tasks. If the handler is aborted or ends, its pending requests reject.
    *
    * @throws what `Hub.request` throws; HubError `exhausted` with the limit if the tree is too deep, too large or over its
-   * budget; `precondition` if the handler has ended or the broker is too old.
+   * budget; `precondition` if the handler has ended.
    */
   readonly request: {
     <In extends Schema, Out extends Schema>(
@@ -93,7 +93,7 @@ export interface TaskContext extends StepContext {
    * Registers a task that the broker publishes once if this task is cancelled, expires or fails for good, also while no
    * worker has it. A later run that makes the same call registers nothing new.
    *
-   * @throws what {@link publish} throws; HubError `precondition` below feature level 5.
+   * @throws what {@link publish} throws.
    */
   readonly cleanup: SendSubtask<CleanupOptions>;
 }

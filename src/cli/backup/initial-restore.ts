@@ -1,4 +1,3 @@
-import { HubError } from '../../std/errors.ts';
 import type { InitialRestore } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Caller } from '../caller.ts';
@@ -11,6 +10,5 @@ export async function recordInitialRestore(
   state: { readonly source?: string; readonly complete?: boolean },
 ): Promise<InitialRestore> {
   const { initial } = await retries.call(() => target.call(Admin.method.restoreBackup, { initial: state }));
-  if (!initial) throw new HubError('precondition', '--once needs brokers of release 0.4.0 or later');
-  return initial;
+  return initial!;
 }

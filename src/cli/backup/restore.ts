@@ -1,4 +1,3 @@
-import { erasureWarnings, KEYS_RESTORED } from '../../api/backup/restore-warnings.ts';
 import { namespaceOf, WEBHOOKS_NAMESPACE } from '../../core/namespace.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { Screen } from '../../std/terminal.ts';
@@ -101,10 +100,7 @@ export class Restore {
   async #send(items: BackupItem[]): Promise<RestoreBackupResponse> {
     const { target, screen } = this.#options;
     const response = await target.call(Admin.method.restoreBackup, { items });
-    const [first] = items;
-    const isOldBroker =
-      first?.item.case === 'startedAtMs' && response.warnings.length + response.refused.length === 0;
-    for (const warning of isOldBroker ? [...erasureWarnings(first, []), KEYS_RESTORED] : response.warnings) {
+    for (const warning of response.warnings) {
       if (!this.warnings.has(warning)) warn(screen, warning);
       this.warnings.add(warning);
     }

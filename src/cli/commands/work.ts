@@ -2,7 +2,6 @@ import { availableParallelism } from 'node:os';
 import { Option } from 'commander';
 import { shortDuration } from '../../std/duration.ts';
 import { HubError } from '../../std/errors.ts';
-import { checkStreamsLevel } from '../../client/connection/feature-level.ts';
 import type { ReceivedTask, TaskContext, Worker, WorkOptions } from '../../client/index.ts';
 import { a2aTargetOf, createSidecar } from '../work/a2a-sidecar.ts';
 import type { Cli } from '../cli.ts';
@@ -21,6 +20,7 @@ interface Flags {
   readonly stream?: boolean;
   readonly a2a?: string;
   readonly a2aHeadersFile?: string;
+  readonly a2aSeparateContexts?: boolean;
   readonly holdMailbox?: boolean;
   readonly concurrency?: number;
   readonly type?: readonly string[];
@@ -53,7 +53,7 @@ export function addWork(program: Command, cli: Cli): void {
       '--a2a-headers-file <path>',
       'file with headers for that server, such as credentials: one "Name: value" per line',
     )
-    // Contexts are always separate. A deployment that still passes this flag must start.
+    // Only for the refusal in `checkFlags`.
     .addOption(new Option('--a2a-separate-contexts').hideHelp())
     .option(
       '--hold-mailbox',
@@ -121,9 +121,6 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
   await using hub = await cli.connect(command, agent, {
     onStateChange: (state) => idleTimer.update({ isConnected: state === 'connected' }),
   });
-  // Otherwise every task of the mailbox would fail permanently.
-  if (stream) checkStreamsLevel(hub.featureLevel, '--stream', '--stream');
-  if (target) checkStreamsLevel(hub.featureLevel, '--a2a', '--a2a');
   await using sidecar =
     target && (await createSidecar(cli, hub, target, { description, holdMailbox, mailbox }));
   const reporter = new WorkReporter({
@@ -181,6 +178,11 @@ async function work(cli: Cli, command: Command, mailbox: string, flags: Flags): 
 
 function checkFlags(flags: Flags, isTerminal: boolean): void {
   const { exec, stream, a2a, a2aHeadersFile, holdMailbox, exitWhenIdle = Infinity } = flags;
+  if (flags.a2aSeparateContexts)
+    throw invalidFlag(
+      '--a2a-separate-contexts',
+      'was removed, because contexts are always separate; remove the flag',
+    );
   if (exitWhenIdle < MIN_IDLE_MS)
     throw invalidFlag(
       '--exit-when-idle',

@@ -25,14 +25,13 @@ export async function appendCards(cli: Cli, command: Command, broker: Caller, pr
     if (cards.length > 0) output.formatted(`\n${output.table(cards, COLUMNS)}`);
   } catch (error) {
     const { code, message } = toHubError(error);
-    if (code !== 'precondition' && code !== 'unavailable')
-      warn(cli.terminal.stderr, `the cards are not shown: ${message}`);
+    if (code !== 'unavailable') warn(cli.terminal.stderr, `the cards are not shown: ${message}`);
   }
 }
 
 /** Deletes the card of a mailbox. @throws HubError `not_found` if there is none. */
 export async function deleteCard(cli: Cli, command: Command, broker: Caller, mailbox: string): Promise<void> {
-  const { deleted } = await broker.call(Registry.method.deleteCard, { mailbox }).catch(explainOldBroker);
+  const { deleted } = await broker.call(Registry.method.deleteCard, { mailbox });
   if (!deleted) throw new HubError('not_found', `${mailbox} has no card; see agenthub agents --cards`);
   cli.output(command).event({ mailbox, deleted }, `Deleted the card of ${mailbox}.`);
 }
@@ -57,18 +56,11 @@ function loadCards(cli: Cli, command: Command, broker: Caller, prefix: string): 
   const { limit } = command.opts<{ readonly limit: number }>();
   const all = paged(async (pageToken) => {
     const request = { prefix, pageSize: Math.min(limit + 1, 1000), pageToken };
-    const page = await broker.call(Registry.method.listCards, request).catch(explainOldBroker);
+    const page = await broker.call(Registry.method.listCards, request);
     cli.warnMissingPools(page.missingPools);
     return { items: page.views.map(rowOf), nextPageToken: page.nextPageToken };
   });
   return limited(cli, command, all);
-}
-
-function explainOldBroker(error: unknown): never {
-  if (toHubError(error).code !== 'unimplemented') throw error;
-  throw new HubError('precondition', 'the broker has no registry of cards; upgrade the broker', {
-    cause: error,
-  });
 }
 
 function rowOf(view: CardView) {

@@ -73,7 +73,7 @@ export class ChatTasks {
   /** The unfinished turns, newest first. */
   private async unfinished(conversation: string): Promise<TaskInfo[]> {
     const states = ['queued', 'delayed', 'running', 'suspended'] as const;
-    // The serial key saves a scan. Older brokers ignore it, and select by the context id.
+    // The serial key saves a scan.
     const tasks = listAllTasks(
       (request) => this.hub.call(Broker.method.listTasks, { ...request, serialKey: conversation }),
       { mailbox: this.mailbox, contextId: conversation, states },
@@ -149,8 +149,6 @@ export class ChatTasks {
         onBehalfOf: recordedName(user),
       });
     } catch (error) {
-      // Below feature level 5, an answer can't name its user.
-      if (user !== '' && hasCode(error, 'precondition')) return this.answer(id, question, decision);
       if (!hasCode(error, 'precondition', 'not_found')) throw error;
     }
   }

@@ -15,11 +15,11 @@ import type { Progress } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { DeliveryScan, ServerFrameVisitor } from '../../wire/native/frames/server-frame.ts';
 import { ServerFrameReader } from '../../wire/native/frames/server-frame.ts';
 import { Attachments } from './attachments.ts';
+import { brokerRefusal } from './broker-check.ts';
 import { CancelCalls } from '../publishing/cancel-calls.ts';
-import { HOLD_LEVEL, REPLAY_LEVEL, REPLAY_VERSION } from '../../wire/feature-level.ts';
+import { CONVERTED_REPLAY_VERSION } from '../../wire/feature-level.ts';
 import type { Receiver } from './delivery.ts';
 import { Delivery, Leases } from './delivery.ts';
-import { checkJournalLevel } from './feature-level.ts';
 import type { Link, LinkEvents, Transport, UnaryMethod } from './link.ts';
 import type { Logger } from '../logger.ts';
 import { LeaseUpdates } from '../workers/lease-updates.ts';
@@ -211,20 +211,6 @@ export class Session implements ServerFrameVisitor {
     return this.welcome?.limits?.window || DEFAULT_WINDOW;
   }
 
-  /** Whether all brokers support replay version 2, replay warnings and cleanups. */
-  get hasReplayLevel(): boolean {
-    return Math.min(this.featureLevel, this.writes.clusterLevel) >= REPLAY_LEVEL;
-  }
-
-  get hasHoldLevel(): boolean {
-    return Math.min(this.featureLevel, this.writes.clusterLevel) >= HOLD_LEVEL;
-  }
-
-  /** @throws HubError `precondition` unless all brokers support steps, waits and named inputs. */
-  checkJournalLevel(feature: string): void {
-    checkJournalLevel(this.featureLevel, this.writes.clusterLevel, feature);
-  }
-
   /** Connects for the first time. Rejects after `connectMs`, or at once if the error is not retryable. */
   open(): Promise<void> {
     const deadline = this.options.clock.now() + this.options.connectMs;
@@ -301,6 +287,7 @@ export class Session implements ServerFrameVisitor {
   }
 
   delivery(scan: DeliveryScan): void {
+    if (this.currentState === 'closed') return;
     let receiver = this.attachments.get(scan.attachment)?.receiver;
     if (receiver !== this.receiver) {
       this.flushDeliveries();
@@ -320,6 +307,8 @@ export class Session implements ServerFrameVisitor {
   }
 
   control(frame: ServerFrame): void {
+    const refusal = brokerRefusal(frame);
+    if (refusal !== undefined) return this.failPermanently(refusal);
     this.flushDeliveries();
     const { welcome, goAway } = frame;
     if (welcome !== undefined) this.onWelcome(welcome);
@@ -458,7 +447,7 @@ export class Session implements ServerFrameVisitor {
       attachmentsComplete: true,
       readsPayloadRefs: link.payloads !== undefined,
       readsJournals: this.options.readsJournals ?? true,
-      replayVersion: REPLAY_VERSION,
+      replayVersion: CONVERTED_REPLAY_VERSION,
       failsOverQuickly: this.transport.askAbout !== undefined,
       settleAcksMayWaitBriefly: this.settler.acksMayWait,
     };

@@ -18,6 +18,8 @@ const { downloadPayload } = serviceDefinition(Payloads, ['downloadPayload']);
 const CALLS_PER_CHANNEL = 100;
 /** How often the brokers of the channels are checked, in milliseconds. */
 const CHECK_MS = 2000;
+/** How long readers make their own calls after the shared one has exceeded a limit, in milliseconds. */
+const EXHAUSTED_MS = 10_000;
 
 type Call = SharedCall | GrpcEventCall | GrpcUploadCall;
 
@@ -45,8 +47,8 @@ export interface EventChannelsOptions {
 /**
  * The gRPC channels for the event readers or the payload transfers of a link, opened as needed.
  *
- * All readers share one call. At a broker of release 0.3.0, each needs a call of its own, as each transfer does. HTTP/2 queues
- * the calls beyond a connection's limit without an error, so they would block the unary calls on the session's connection.
+ * All readers share one call, and each transfer has its own. HTTP/2 queues the calls beyond a connection's limit without an
+ * error, so they would block the unary calls on the session's connection.
  */
 export class EventChannels implements PayloadCalls {
   private readonly options: EventChannelsOptions;
@@ -55,7 +57,7 @@ export class EventChannels implements PayloadCalls {
   private isClosed = false;
   private shared: { readonly call: SharedCall; readonly channel: Channel } | undefined;
   /** Until this time of `Clock.elapsed`, each reader makes a call of its own. */
-  private declinedUntil = -Infinity;
+  private separateUntil = -Infinity;
 
   constructor(options: EventChannelsOptions) {
     this.options = options;
@@ -63,7 +65,7 @@ export class EventChannels implements PayloadCalls {
 
   /** Starts a reader with a serialized `agenthub.v1.ReadEventsRequest`. @throws HubError `unavailable`. */
   read(request: Buffer): EventCall {
-    if (this.options.clock.elapsed() < this.declinedUntil) return this.start(request, readEvents);
+    if (this.options.clock.elapsed() < this.separateUntil) return this.start(request, readEvents);
     if (!this.shared?.call.isOpen || this.shared.channel.isRetired) this.shared = this.startShared();
     return this.shared.call.add(request);
   }
@@ -81,7 +83,7 @@ export class EventChannels implements PayloadCalls {
     const call = new SharedCall(stream, {
       clock,
       onTimeout: () => (channel.isRetired = true),
-      onDeclined: (ms) => (this.declinedUntil = clock.elapsed() + ms),
+      onExhausted: () => (this.separateUntil = clock.elapsed() + EXHAUSTED_MS),
     });
     this.track(channel, call, stream);
     return { call, channel };

@@ -11,7 +11,6 @@ import { readEventsResponse } from '../../wire/native/streams/events-response.ts
 import { unlessAborted } from '../../std/timeout.ts';
 import { nextResponse } from '../connection/link.ts';
 import { isTransient } from '../failures.ts';
-import { checkStreamsLevel } from '../connection/feature-level.ts';
 import type { EventCall, Link } from '../connection/link.ts';
 import type { Logger } from '../logger.ts';
 import type { Session } from '../connection/session.ts';
@@ -101,7 +100,6 @@ export class EventReader {
     const { session } = this.deps;
     this.link = await unlessAborted(session.currentLink(SILENCE_MS), this.closed.signal);
     this.closed.signal.throwIfAborted();
-    checkStreamsLevel(session.featureLevel, 'task events');
     const { mailbox, id: taskId } = this.task;
     const { cursor: after, withProgress } = this;
     const request = create(ReadEventsRequestSchema, { mailbox, taskId, after, withProgress });

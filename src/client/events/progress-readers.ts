@@ -3,7 +3,6 @@ import { toHubError } from '../../std/errors.ts';
 import { asBuffer } from '../../wire/codec/bytes.ts';
 import { ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { readEventsResponse } from '../../wire/native/streams/events-response.ts';
-import { STREAMS_LEVEL } from '../connection/feature-level.ts';
 import type { EventCall } from '../connection/link.ts';
 import { nextResponse } from '../connection/link.ts';
 import { TaskProgress } from '../messages.ts';
@@ -12,7 +11,7 @@ import { SILENCE_MS } from './event-reader.ts';
 
 /** As many calls as share one connection. Further requests poll, so that thousands of them open no more connections. */
 const MAX_CALLS = 100;
-/** How long no call starts after a broker has refused one, or was too old for it, in milliseconds. */
+/** How long no call starts after a broker has refused one, in milliseconds. */
 const DECLINED_MS = 60_000;
 
 /** Lets the requests of a connection wait at the broker for the progress and the end of their tasks. */
@@ -35,8 +34,7 @@ export class ProgressReaders {
     signal: AbortSignal,
   ): Promise<void> {
     const { session, clock, callMs } = this.deps;
-    const isDeclined = session.featureLevel < STREAMS_LEVEL || clock.elapsed() < this.declinedUntil;
-    if (isDeclined || this.callCount >= MAX_CALLS) return;
+    if (clock.elapsed() < this.declinedUntil || this.callCount >= MAX_CALLS) return;
     const request = create(ReadEventsRequestSchema, {
       mailbox: task.mailbox,
       taskId: task.id,
@@ -52,22 +50,16 @@ export class ProgressReaders {
       call = link.readEvents(asBuffer(toBinary(ReadEventsRequestSchema, request)));
       for (let response; (response = await nextResponse(call, clock, SILENCE_MS));) {
         const { progress } = readEventsResponse(response);
-        // The broker, or the owner of the task, is older than release 0.3.0.
-        if (progress === undefined) return this.decline();
-        if (progress.updatedAtMs !== 0n) onProgress(new TaskProgress(progress));
+        if (progress?.updatedAtMs) onProgress(new TaskProgress(progress));
       }
       call = undefined;
     } catch (error) {
       const { code } = toHubError(error);
-      if (code === 'permission' || code === 'exhausted') this.decline();
+      if (code === 'permission' || code === 'exhausted') this.declinedUntil = clock.elapsed() + DECLINED_MS;
     } finally {
       cancel();
       this.callCount--;
       signal.removeEventListener('abort', cancel);
     }
-  }
-
-  private decline(): void {
-    this.declinedUntil = this.deps.clock.elapsed() + DECLINED_MS;
   }
 }

@@ -14,8 +14,6 @@ import type { EventCall } from '../connection/link.ts';
 
 /** After this long without a request, an empty one keeps proxies from ending the call, in milliseconds. */
 const KEEP_ALIVE_MS = 10_000;
-/** How long readers make their own calls after the shared one has exceeded a limit, in milliseconds. */
-const EXHAUSTED_MS = 10_000;
 const EMPTY_REQUEST = Buffer.alloc(0);
 
 /** Options of {@link SharedCall}. */
@@ -23,8 +21,8 @@ export interface SharedCallOptions {
   readonly clock: Clock;
   /** Called when a reader has had no response for too long. */
   readonly onTimeout: () => void;
-  /** Called if readers need calls of their own for this long, in milliseconds. */
-  readonly onDeclined: (ms: number) => void;
+  /** Called when the call has exceeded a limit. */
+  readonly onExhausted: () => void;
 }
 
 /** The shared call has ended, and the reader should continue at once in a call of its own. */
@@ -43,7 +41,6 @@ export class SharedCall {
   private readonly readers = new ChurnMap<number, SharedReader>();
   private lastNumber = 0;
   private lastRequestAt = 0;
-  private hasResponded = false;
   private hasTimedOut = false;
 
   constructor(stream: ClientDuplexStream<Buffer, Buffer>, options: SharedCallOptions) {
@@ -79,7 +76,6 @@ export class SharedCall {
   }
 
   private receive(response: Buffer): void {
-    this.hasResponded = true;
     try {
       const ends = readReaderPages(response, (number, page) => this.readers.get(number)?.add(page));
       for (const { reader, refusal } of ends) {
@@ -94,12 +90,9 @@ export class SharedCall {
   }
 
   private failed(error: ServiceError): void {
-    // A proxy that lists the methods of release 0.3.0 responds with HTTP 404 or 403.
-    const isUnknown = error.code === status.UNIMPLEMENTED || error.code === status.PERMISSION_DENIED;
-    const isUnsupported = isUnknown && !this.hasResponded;
     // One reader may have exceeded a limit, and only a call of its own shows which.
-    if (!isUnsupported && error.code !== status.RESOURCE_EXHAUSTED) return this.fail(errorOf(error));
-    this.options.onDeclined(isUnsupported ? Infinity : EXHAUSTED_MS);
+    if (error.code !== status.RESOURCE_EXHAUSTED) return this.fail(errorOf(error));
+    this.options.onExhausted();
     this.fail(new DeclinedError());
   }
 

@@ -1,6 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import type { Clock, Timer } from '../../std/clock.ts';
-import { HubError, toHubError } from '../../std/errors.ts';
+import type { HubError } from '../../std/errors.ts';
+import { toHubError } from '../../std/errors.ts';
 import type { TaskEvent as WireEvent } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker, WatchTasksRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskState } from '../queries/task-query.ts';
@@ -93,14 +94,7 @@ export class Watcher {
 
   /** Starts watching. Rejects with the broker's refusal. */
   async open(): Promise<void> {
-    try {
-      await this.poll();
-    } catch (error) {
-      const { code } = toHubError(error);
-      if (code !== 'unimplemented') throw error;
-      const message = `${this.mailbox} can't be watched: a broker is too old; update it`;
-      throw new HubError(code, message, { cause: error });
-    }
+    await this.poll();
     this.schedulePoll();
   }
 

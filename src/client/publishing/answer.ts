@@ -8,7 +8,6 @@ import { taskRefOf } from '../task-address.ts';
 import { encodeContent } from '../values/content.ts';
 import type { StreamDependencies } from '../events/event-reader.ts';
 import { callWithRetries } from '../connection/retried-call.ts';
-import { checkStreamsLevel, UnsupportedError } from '../connection/feature-level.ts';
 
 /** Options of `Hub.answer`. */
 export interface AnswerOptions {
@@ -21,7 +20,7 @@ export interface AnswerOptions {
   readonly question?: number | undefined;
   /** Sends the input to `context.receive` with this name. The task keeps the input until its handler receives it. */
   readonly name?: string | undefined;
-  /** The user for whom a back end answers. It is recorded beside the caller, and grants nothing. Needs feature level 5. */
+  /** The user for whom a back end answers. It is recorded beside the caller, and grants nothing. */
   readonly onBehalfOf?: string | undefined;
 }
 
@@ -54,13 +53,6 @@ export async function sendInput(
     name: options.name === undefined ? '' : requiredName(options.name, 'name'),
     onBehalfOf: name(options.onBehalfOf ?? '', 'onBehalfOf'),
   });
-  checkStreamsLevel(deps.session.featureLevel, 'inputs');
-  if (request.name !== '') deps.session.checkJournalLevel('named inputs');
-  // An older broker would drop the name.
-  if (request.onBehalfOf !== '' && !deps.session.hasReplayLevel)
-    throw new UnsupportedError(
-      'onBehalfOf needs feature level 5; upgrade all brokers, and raise cluster.featureLevel if it is set',
-    );
   const { number, duplicate } = await callWithRetries(Broker.method.sendInput, request, deps).catch(
     (error: unknown) => {
       throw request.questionNumber === 0 && asksForNumber(error)

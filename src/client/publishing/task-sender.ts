@@ -2,12 +2,11 @@ import type { Context } from '@opentelemetry/api';
 import { HubError } from '../../std/errors.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { checkHandler, checkIsTask, checkSignal, checkTimeout, name } from '../checks.ts';
-import { checkStreamsLevel } from '../connection/feature-level.ts';
 import type { UnaryCaller } from '../connection/mailbox-hints.ts';
 import type { Session } from '../connection/session.ts';
 import type { TaskStreamDependencies } from '../events/task-stream.ts';
 import type { Cancellation, OutgoingTask, TaskInput, TaskResult } from '../messages.ts';
-import { cancellationOf, checkSupported, fieldsOf } from '../messages.ts';
+import { cancellationOf, fieldsOf } from '../messages.ts';
 import type { TaskLookups } from '../queries/task-lookups.ts';
 import type { TaskSelector } from '../task-address.ts';
 import { selectedMailbox } from '../task-address.ts';
@@ -61,7 +60,6 @@ export class TaskSender implements SubtaskSender {
     checkIsTask(task);
     if (task.id) this.deps.inboxes.addChosenId(task.id);
     const outgoing = fieldsOf(task, this.session.taskIds, this.defaultRequester);
-    checkSupported(outgoing, this.session.featureLevel);
     if (idOf === undefined) return outgoing;
     if (outgoing.upload === undefined) return this.withDerivedId(outgoing, idOf);
     return { ...outgoing, deriveId: (stored) => this.withDerivedId(stored, idOf) };
@@ -73,10 +71,7 @@ export class TaskSender implements SubtaskSender {
     checkSignal(signal, 'signal');
     checkTimeout(options.timeoutMs, 'timeoutMs');
     if (options.onProgress) checkHandler(options.onProgress, 'onProgress');
-    if (options.onQuestion !== undefined) {
-      checkHandler(options.onQuestion, 'onQuestion');
-      checkStreamsLevel(this.session.featureLevel, 'questions', 'onQuestion');
-    }
+    if (options.onQuestion !== undefined) checkHandler(options.onQuestion, 'onQuestion');
     if (signal?.aborted) throw abortError(signal, false);
     if (task.keepResult && !task.id && idOf === undefined) {
       const message = 'task.id: a kept result needs an explicit id, to request it again';

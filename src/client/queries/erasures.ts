@@ -6,7 +6,6 @@ import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { erasureNames } from '../../wire/native/erasure.ts';
 import { checkOptionNames, checkSignal, enumNumber, invalidField, name, optionNames } from '../checks.ts';
-import { brokerTooOld } from '../connection/feature-level.ts';
 import type { UnaryCaller } from '../connection/mailbox-hints.ts';
 import { isTemporary } from '../failures.ts';
 import type { TaskAddress } from '../task-address.ts';
@@ -20,9 +19,6 @@ export type ErasureSelector =
 
 /** What a caller can wait for. */
 export const ERASURE_STAGES = ['started', 'deleted', 'done'] as const;
-
-const EARLIER_BROKER =
-  'the broker has release 0.3.0, which does not warn about descendants that it has missed, or about bytes in the files of NATS; repeat the erasure after the upgrade';
 
 /** Options of `Hub.waitForErasure`. */
 export interface ErasureWaitOptions {
@@ -99,7 +95,7 @@ export class ErasureClient {
     if (typeof dryRun !== 'boolean') throw invalidField('dryRun', 'must be true or false');
     const request = { selector: selectorOf(selector), dryRun };
     if (signal?.aborted) throw new HubError('cancelled', 'the erasure was aborted before it started');
-    const { erasure } = await this.broker.call(Admin.method.eraseTasks, request).catch(explainOldBroker);
+    const { erasure } = await this.broker.call(Admin.method.eraseTasks, request);
     return this.poll(erasureOf(erasure!), { ...options, until });
   }
 
@@ -110,12 +106,12 @@ export class ErasureClient {
 
   async get(id: string): Promise<Erasure> {
     const request = { id: name(id, 'id') };
-    const { erasure } = await this.broker.call(Admin.method.getErasure, request).catch(explainOldBroker);
+    const { erasure } = await this.broker.call(Admin.method.getErasure, request);
     return erasureOf(erasure!);
   }
 
   async list(): Promise<Erasure[]> {
-    const { erasures } = await this.broker.call(Admin.method.listErasures, {}).catch(explainOldBroker);
+    const { erasures } = await this.broker.call(Admin.method.listErasures, {});
     return erasures.map(erasureOf);
   }
 
@@ -189,12 +185,7 @@ function erasureOf(erasure: pb.Erasure): Erasure {
     deletedAtMs: Number(erasure.deletedAtMs) || undefined,
     doneAtMs: Number(erasure.doneAtMs) || undefined,
     waitingFor,
-    // Every later broker lists what is out of reach.
-    warnings: outOfReach.length > 0 ? warnings : [...warnings, EARLIER_BROKER],
+    warnings,
     outOfReach,
   };
-}
-
-function explainOldBroker(error: unknown): never {
-  throw toHubError(error).code === 'unimplemented' ? brokerTooOld('erasure') : error;
 }

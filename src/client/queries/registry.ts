@@ -6,12 +6,11 @@ import type { Card } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import { Registry } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import type { AgentCard } from './card.ts';
 import { agentCardOf } from './card.ts';
-import { checkStreamsLevel } from '../connection/feature-level.ts';
 import type { UnaryMethod } from '../connection/link.ts';
 import type { Logger } from '../logger.ts';
 import type { Session } from '../connection/session.ts';
 
-/** Calls the broker's registry. Calls fail with HubError `precondition` if the broker is too old. */
+/** Calls the broker's registry. */
 export class RegistryClient {
   private readonly session: Session;
   private readonly logger: Logger;
@@ -65,7 +64,6 @@ export class RegistryClient {
     method: UnaryMethod<I, O>,
     request: MessageInitShape<I>,
   ): Promise<MessageShape<O>> {
-    checkStreamsLevel(this.session.featureLevel, 'the registry');
     return this.session.call(method, create(method.input, request), this.callMs);
   }
 }

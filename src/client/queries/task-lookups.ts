@@ -2,7 +2,6 @@ import { noBrokerMessage } from '../../core/placement/pools.ts';
 import { unless } from '../../std/errors.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { checkOptionNames, name } from '../checks.ts';
-import { checkStreamsLevel } from '../connection/feature-level.ts';
 import type { UnaryCaller } from '../connection/mailbox-hints.ts';
 import type { Session } from '../connection/session.ts';
 import type { Logger } from '../logger.ts';
@@ -49,7 +48,6 @@ export class TaskLookups {
   }
 
   async tree(task: TaskSelector): Promise<TaskTree | undefined> {
-    checkStreamsLevel(this.session.featureLevel, 'sub-tasks');
     const mailbox = selectedMailbox(task) ?? '';
     const request = { taskId: name(task.id, 'id'), mailbox };
     return unless(['not_found'], this.broker.call(Broker.method.getTaskTree, request).then(taskTreeOf));

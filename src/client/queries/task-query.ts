@@ -1,6 +1,5 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
-import { HubError } from '../../std/errors.ts';
 import type {
   ListTasksRequestSchema,
   ListTasksResponse,
@@ -78,7 +77,7 @@ export interface TaskQuery {
   readonly requester?: string | undefined;
   /** Only the tasks of this conversation. */
   readonly contextId?: string | undefined;
-  /** If true, only held tasks. Needs feature level 6. */
+  /** If true, only held tasks. */
   readonly held?: boolean | undefined;
   /** Tasks per page, at most 1000. */
   readonly pageSize?: number | undefined;
@@ -273,10 +272,6 @@ export async function* listAllTasks(
   let pageToken = '';
   do {
     const page = await fetchPage({ ...wanted, pageToken });
-    if (wanted.held && !page.held)
-      throw new HubError('precondition', 'this broker is too old to list held tasks; upgrade the broker', {
-        field: 'held',
-      });
     if (page.missingPools.length > 0) onMissingPools(page.missingPools);
     for (const view of page.tasks) yield new TaskInfo(view, undefined, undefined, undefined, downloader);
     pageToken = page.nextPageToken;

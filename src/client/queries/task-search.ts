@@ -1,5 +1,5 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import { HubError, invalid } from '../../std/errors.ts';
+import { invalid } from '../../std/errors.ts';
 import type { SearchTasksRequestSchema, SearchTasksResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { checkHeaders, checkOptionNames, count, name, optionNames, time } from '../checks.ts';
 import type { Downloader } from '../messages.ts';
@@ -26,7 +26,7 @@ export interface SearchFilters {
   readonly idPrefix?: string | undefined;
   /** Occurs in the error, or in the first 16 KiB of the task's payload or result. JSON escapes are decoded. */
   readonly text?: string | undefined;
-  /** Match `text` in upper and lower case. Needs a broker later than 0.2.0. */
+  /** Match `text` in upper and lower case. */
   readonly ignoreCase?: boolean | undefined;
   /** Tasks per page, at most 1000. Default: 100. */
   readonly pageSize?: number | undefined;
@@ -94,8 +94,6 @@ export class TaskSearch implements AsyncIterable<TaskRecord> {
     this.partlySearchedTasks = 0;
     do {
       const page = await this.fetchPage({ ...this.request, pageToken });
-      if (this.request.ignoreCase && page.partlySearched === undefined)
-        throw new HubError('precondition', 'this broker is too old for ignoreCase; upgrade the broker');
       this.partlySearchedTasks += page.partlySearched ?? 0;
       for (const gap of page.gaps) {
         const sinceMs = Number(gap.sinceMs);

@@ -49,7 +49,7 @@ export interface TaskStep {
 
 /** See `Hub.steps`. */
 export async function listSteps(task: TaskAddress, deps: StreamDependencies): Promise<TaskStep[]> {
-  const fields = fieldsOf(task, deps);
+  const fields = fieldsOf(task);
   const list = new StepList();
   for (let after = 0; ;) {
     const request = create(ReadJournalRequestSchema, { ...fields, after });
@@ -63,13 +63,12 @@ export async function listSteps(task: TaskAddress, deps: StreamDependencies): Pr
 
 /** See `Hub.wake`. The call is not retried, because a second one could end the task's next sleep. */
 export async function wakeTask(task: TaskAddress, deps: StreamDependencies): Promise<void> {
-  const request = create(WakeTaskRequestSchema, fieldsOf(task, deps));
+  const request = create(WakeTaskRequestSchema, fieldsOf(task));
   await deps.session.call(Broker.method.wakeTask, request, deps.callMs);
 }
 
-function fieldsOf(task: TaskAddress, { session }: StreamDependencies): { mailbox: string; taskId: string } {
+function fieldsOf(task: TaskAddress): { mailbox: string; taskId: string } {
   const { mailbox, id } = taskRefOf(task);
-  session.checkJournalLevel('steps');
   return { mailbox, taskId: id };
 }
 

@@ -260,7 +260,6 @@ async function runOnce(
   );
   let worker: AppWorker | undefined;
   try {
-    if (hub.featureLevel < 5) fail('the harness needs a broker of release 0.4.0 or later');
     const stream = hub.stream(task);
     const probe = new Probe({ mailbox: stream.mailbox, id: stream.id }, script, timeline);
     worker = new AppWorker(workers, { ...connection, ...handlerOptionsOf(options) }, probe);

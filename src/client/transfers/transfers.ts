@@ -3,7 +3,6 @@ import { HubError } from '../../std/errors.ts';
 import type { Welcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { Download } from './download.ts';
-import { checkStreamsLevel } from '../connection/feature-level.ts';
 import type { Downloader } from '../messages.ts';
 import type { TransferDependencies } from './transfer-retries.ts';
 import type { Upload } from './upload.ts';
@@ -16,14 +15,12 @@ export class Transfers implements Downloader {
   payloadBytes = 0;
   private readonly deps: TransferDependencies;
   private readonly sessionEnd = new AbortController();
-  private level = 0;
 
   constructor(deps: TransferDependencies) {
     this.deps = deps;
   }
 
-  onConnected({ level, limits }: Welcome): void {
-    this.level = level;
+  onConnected({ limits }: Welcome): void {
     this.payloadBytes = Number(limits?.payloadBytes ?? 0);
   }
 
@@ -36,10 +33,8 @@ export class Transfers implements Downloader {
   async upload({ source }: Upload, target: UploadTarget, signal?: AbortSignal): Promise<PayloadRef> {
     source.claim?.();
     try {
-      checkStreamsLevel(this.level, 'large payloads');
       if (this.payloadBytes === 0) {
-        const message =
-          'this broker accepts no large payloads; upgrade the broker, or set limits.payloadBytes';
+        const message = 'this broker accepts no large payloads; set limits.payloadBytes';
         throw new HubError('precondition', message, { limit: 'limits.payloadBytes' });
       }
       const stop = AbortSignal.any([this.sessionEnd.signal, ...(signal ? [signal] : [])]);

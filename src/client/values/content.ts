@@ -55,7 +55,7 @@ export class Input extends Content {
   readonly id: string;
   /** Unix milliseconds at which the broker accepted the input. */
   readonly atMs: number;
-  /** The principal that has sent the input, such as `jwt:alice@example.org`; undefined below feature level 5. */
+  /** The principal that has sent the input, such as `jwt:alice@example.org`; undefined if the input was stored without one. */
   readonly answeredBy: string | undefined;
   /** The user whom that principal has named. The broker does not verify the name. */
   readonly onBehalfOf: string | undefined;

@@ -1,5 +1,4 @@
 import { HubError, isError, messageOf } from '../../std/errors.ts';
-import { UnsupportedError } from '../connection/feature-level.ts';
 import {
   AnswerTimeout,
   hiddenCauses,
@@ -121,7 +120,7 @@ function classifyOne(error: unknown): Classification | undefined {
     return { kind: 'later', afterMs: error.ms, holdMailbox: error.holdMailbox };
   // Later runs lack the cause, so the cause must not decide.
   if (error instanceof StepError) return { kind: error.permanent || error.final ? 'permanent' : 'attempt' };
-  if (error instanceof AnswerTimeout || error instanceof UnsupportedError) return { kind: 'permanent' };
+  if (error instanceof AnswerTimeout) return { kind: 'permanent' };
   // A failed sub-task has used up its own attempts. Retries would multiply with each level of agents.
   if (error instanceof TaskFailedError)
     return {

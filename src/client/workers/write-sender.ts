@@ -1,7 +1,6 @@
 import type { Clock, Timer } from '../../std/clock.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { HubError } from '../../std/errors.ts';
-import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
 import type { Welcome, WriteAck } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Suspension } from '../../wire/native/frames/client-batch.ts';
 import { contentSize, WriteBatchWriter } from '../../wire/native/frames/client-batch.ts';
@@ -10,7 +9,6 @@ import { encodeContent } from '../values/content.ts';
 import { wellFormed } from '../values/payload.ts';
 import type { Delivery, Leases } from '../connection/delivery.ts';
 import { isTemporary, PermanentError } from '../failures.ts';
-import { brokerTooOld, checkStreamsLevel, STREAMS_LEVEL } from '../connection/feature-level.ts';
 import { CostReports } from './cost-reports.ts';
 import type { SizedContent, SizedWrite, WriteQueue } from './lease-writer.ts';
 import { LeaseWriter } from './lease-writer.ts';
@@ -24,7 +22,6 @@ const MAX_HELD_WRITES = 256;
 const MAX_BATCH_WRITES = 1_000;
 /** Room in a frame for everything around the content of a write or a suspension. */
 const ENVELOPE_BYTES = 1024;
-const FEATURE = 'output, saved state and suspension';
 
 /** A write that has only the cost of its delivery, or a warning. It does not wait for other writes. */
 interface UnnumberedWrite {
@@ -59,7 +56,6 @@ export class WriteSender implements WriteQueue {
   private readonly unacknowledged = new ChurnMap<number, readonly Source[]>();
   private readonly retries = new Set<Timer>();
   private batch = 0;
-  private level = 0;
   private chunkBytes = Infinity;
   private frameBytes = Infinity;
   private writeBytes = Infinity;
@@ -114,10 +110,9 @@ export class WriteSender implements WriteQueue {
   /**
    * Encodes a chunk, a state or a question for the connected broker.
    *
-   * @throws HubError `invalid` if the value can't be encoded or is too large; `precondition` if the broker is too old.
+   * @throws HubError `invalid` if the value can't be encoded or is too large.
    */
   encode(value: unknown, field: string): SizedContent {
-    checkStreamsLevel(this.level, FEATURE);
     const content = encodeContent(value, field);
     const bytes = contentSize(content);
     checkSize(field, bytes, this.chunkBytes, 'limits.chunkBytes');
@@ -130,12 +125,12 @@ export class WriteSender implements WriteQueue {
     const asked = this.encode(wellFormed(question), 'question');
     const saved = state === undefined ? undefined : this.encode(state, 'state');
     this.checkFitsFrame('suspension', asked.bytes + (saved?.bytes ?? 0) + Buffer.byteLength(schema));
-    return { question: asked.content, state: saved?.content, schema };
+    return { question: asked.content, state: saved?.content };
   }
 
   /** Called when a new connection is ready: sends all unacknowledged writes again. */
   onConnected({ level, limits }: Welcome): void {
-    this.level = this.clusterLevel = level;
+    this.clusterLevel = level;
     this.writeBytes = limits?.streamBytes || Infinity;
     this.chunkBytes = limits?.chunkBytes || Infinity;
     this.frameBytes = limits?.frameBytes || Infinity;
@@ -201,12 +196,9 @@ export class WriteSender implements WriteQueue {
     for (const writer of held) this.enqueue(writer);
   }
 
-  private readonly takeCost = (delivery: Delivery): number | undefined =>
-    this.clusterLevel < JOURNAL_LEVEL ? undefined : this.costs.take(delivery);
+  private readonly takeCost = (delivery: Delivery): number | undefined => this.costs.take(delivery);
 
   private writeOf(writer: LeaseWriter): SizedWrite | undefined {
-    // After a reconnect to an older broker, the write would be ignored and never acknowledged.
-    if (this.level < STREAMS_LEVEL) writer.stop(brokerTooOld(FEATURE));
     if (writer.hasStopped) return undefined;
     return writer.currentWrite(Math.min(this.sendBuffer.batchBytes, this.writeBytes), this.takeCost);
   }
@@ -218,7 +210,7 @@ export class WriteSender implements WriteQueue {
   }: UnnumberedWrite): SizedWrite | undefined {
     if (warning)
       return { number: 0, chunks: [], state: undefined, entries: [warning], bytes: warning.length };
-    if (this.clusterLevel < JOURNAL_LEVEL || !(held || awaitsStop)) return undefined;
+    if (!(held || awaitsStop)) return undefined;
     return { number: 0, chunks: [], state: undefined, cost, bytes: 0 };
   }
 

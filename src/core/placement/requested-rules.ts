@@ -32,8 +32,3 @@ export function resolveRules(
   });
   return { ...requested, rules };
 }
-
-/** Whether no rule has `spread: auto`. */
-export function hasOnlyNumbers(requested: RequestedRules): requested is PlacementRules {
-  return requested.rules.every((rule) => !('taskTypes' in rule) || rule.spread !== 'auto');
-}

@@ -1,10 +1,5 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import type {
-  PlacementRule,
-  PlacementRules,
-  RequestedRule,
-  RequestedRules,
-} from '../../core/placement/rules.ts';
+import type { RequestedRule, RequestedRules } from '../../core/placement/rules.ts';
 import { checkPlacementRules } from '../../core/placement/rules.ts';
 import { DEFAULT_POOL } from '../../core/placement/pools.ts';
 import { invalid } from '../../std/errors.ts';
@@ -19,7 +14,7 @@ interface RulesMessage {
 }
 
 /** Converts rules to messages of `agenthub.v1`. */
-export function writeRules({ version, defaultPool, rules }: PlacementRules) {
+export function writeRules({ version, defaultPool, rules }: RequestedRules) {
   return { version: BigInt(version), defaultPool, rules: rules.map(writeRule) };
 }
 
@@ -34,12 +29,13 @@ export function readRules({ version, defaultPool, rules }: RulesMessage): Reques
   return read;
 }
 
-function writeRule(rule: PlacementRule): MessageInitShape<typeof PlacementRuleSchema> {
+function writeRule(rule: RequestedRule): MessageInitShape<typeof PlacementRuleSchema> {
   const { pool } = rule;
   if ('agents' in rule) return { pool, match: { case: 'agents', value: rule.agents } };
   if ('region' in rule) return { pool, match: { case: 'region', value: rule.region } };
   if ('taskTypes' in rule) {
-    return { pool, match: { case: 'taskTypes', value: rule.taskTypes }, spread: rule.spread ?? 0 };
+    const split = rule.spread === 'auto' ? { autoSpread: true } : { spread: rule.spread ?? 0 };
+    return { pool, match: { case: 'taskTypes', value: rule.taskTypes }, ...split };
   }
   const { prefix, first, last } = rule.range;
   return { pool, match: { case: 'range', value: { prefix, first: BigInt(first), last: BigInt(last) } } };

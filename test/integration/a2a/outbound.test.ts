@@ -286,16 +286,21 @@ describe('requesters that use the same context id', () => {
     return mailbox.server.executions.map(({ context }) => context.contextId);
   }
 
-  test.each([[[]], [['--a2a-separate-contexts']]])(
-    'have a conversation each, with the flags %j',
-    async (flags) => {
-      await using mailbox = await serve(completing('ok'), {}, ...flags);
-      const contexts = await contextsAt(mailbox);
-      expect(contexts.map((id) => contexts.indexOf(id))).toEqual([0, 0, 2, 2]);
-      // A change of this value would end all conversations at an upgrade.
-      expect(contexts[0]).toBe('9299cba6-f33d-85e5-8c4a-74129a76e850');
-    },
-  );
+  test('have a conversation each', async () => {
+    await using mailbox = await serve(completing('ok'));
+    const contexts = await contextsAt(mailbox);
+    expect(contexts.map((id) => contexts.indexOf(id))).toEqual([0, 0, 2, 2]);
+    // A change of this value would end all conversations at an upgrade.
+    expect(contexts[0]).toBe('9299cba6-f33d-85e5-8c4a-74129a76e850');
+  });
+
+  test('need no flag, and the former one is refused', async () => {
+    const args = ['work', 'one', '--a2a', `http://${address}`, '--a2a-separate-contexts'];
+    expect(await new TestTerminal().run('--broker', address, ...args)).toMatchObject({
+      code: 2,
+      stderr: expect.stringMatching(/--a2a-separate-contexts.* was removed.*; remove the flag/),
+    });
+  });
 
   test('have a conversation each in namespaces and mailboxes that share a server', async () => {
     await using stack = new AsyncDisposableStack();

@@ -177,8 +177,6 @@ describe('agents --delete-card', () => {
 
 describe('a broker whose registry fails', () => {
   test.each([
-    ['UNIMPLEMENTED', '', 5, /upgrade the broker/],
-    ['FAILED_PRECONDITION', '', 5, /the cause/],
     ['UNAVAILABLE', '', 7, /the cause/],
     ['INTERNAL', 'warning: the cards are not shown: the cause\n', 1, /the cause/],
   ] as const)(

@@ -6,6 +6,7 @@ import type { EventCall, Link, LinkEvents, Transport } from '../../../src/client
 import type { SessionState } from '../../../src/client/connection/session.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { silent } from '../../../src/std/logger.ts';
+import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import type { ReadEventsRequest } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import {
   ReadEventsRequestSchema,
@@ -222,7 +223,7 @@ export class FakeBroker implements Transport {
   };
   limits = { taskBytes: 1024 * 1024, batchTasks: 1000, frameBytes: 8 * 1024 * 1024, window: 4096 };
   /** The feature level and the largest chunk that new connections are told. */
-  level = 0;
+  level = FEATURE_LEVEL;
   chunkBytes = 256 * 1024;
 
   open(address: string, events: LinkEvents): Link {

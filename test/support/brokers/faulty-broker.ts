@@ -3,6 +3,7 @@ import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { Link, LinkEvents } from '../../../src/client/connection/link.ts';
 import type { ErrorCode } from '../../../src/std/errors.ts';
 import { ERRORS, HubError, retryable } from '../../../src/std/errors.ts';
+import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { Attach, ClientFrame, Hello, Settlement } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import {
@@ -352,6 +353,7 @@ export class FaultyBroker extends FakeBroker {
       resumed: former !== undefined,
       heartbeatMs: 3000,
       graceMs: GRACE_MS,
+      level: FEATURE_LEVEL,
     };
     link.respond({ welcome: { ...welcome, limits: this.limits } });
     if (former) this.compare(session, hello.inFlight, link);

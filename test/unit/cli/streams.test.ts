@@ -6,10 +6,9 @@ import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { FakeBroker } from '../../support/brokers/fake-broker.ts';
 import { TestTerminal } from '../../support/brokers/terminal.ts';
 
-/** A command line that is connected to a broker with this feature level. */
-async function connected(level: number): Promise<{ broker: FakeBroker; terminal: TestTerminal; cli: Cli }> {
+/** A command line that is connected to a fake broker. */
+async function connected(): Promise<{ broker: FakeBroker; terminal: TestTerminal; cli: Cli }> {
   const broker = new FakeBroker();
-  broker.level = level;
   const hub = await broker.connected();
   const terminal = new TestTerminal();
   const cli = new Cli(terminal, broker.clock, '0.0.0');
@@ -17,21 +16,8 @@ async function connected(level: number): Promise<{ broker: FakeBroker; terminal:
   return { broker, terminal, cli };
 }
 
-test.each([
-  'work alice --exec cat --stream',
-  'task follow 1 --mailbox alice',
-  'task answer 1 yes --mailbox alice',
-  'task search',
-])('agenthub %s exits at once with an old broker, and says to upgrade it', async (command) => {
-  const { broker, terminal, cli } = await connected(2);
-  const code = run(command.split(' '), cli);
-  await broker.pass(2_000);
-  expect(await code).toBe(5);
-  expect(terminal.stderr.text).toContain('upgrade the broker');
-});
-
 test('task search warns about each gap in the search index', async () => {
-  const { broker, terminal, cli } = await connected(3);
+  const { broker, terminal, cli } = await connected();
   broker.link.answer = { gaps: [{ sinceMs: 1_000n, untilMs: 2_000n }] };
   const code = run(['task', 'search', '--json'], cli);
   await broker.pass(2_000);
@@ -42,7 +28,7 @@ test('task search warns about each gap in the search index', async () => {
 });
 
 test('task search can ignore case, and warns about the tasks that it could not search whole', async () => {
-  const { broker, terminal, cli } = await connected(3);
+  const { broker, terminal, cli } = await connected();
   broker.link.answer = { partlySearched: 2 };
   const code = run(['task', 'search', '--text', 'a', '--ignore-case'], cli);
   await broker.pass(2_000);
@@ -51,7 +37,7 @@ test('task search can ignore case, and warns about the tasks that it could not s
 });
 
 test('task follow exits with 4 if the broker does not store all output of a task that has succeeded', async () => {
-  const { broker, terminal, cli } = await connected(3);
+  const { broker, terminal, cli } = await connected();
   const code = run(['task', 'follow', '1', '--mailbox', 'alice'], cli);
   await broker.pass(1);
   const end = { result: { taskId: '1', outcome: Outcome.SUCCEEDED }, incomplete: true };

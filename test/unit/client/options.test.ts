@@ -89,7 +89,6 @@ test.each<[string, (hub: Untyped) => unknown]>([
   ['token must be text', () => connect({ token: Buffer.from('secret') } as object)],
 ])('an argument of the wrong type is refused: %s', async (message, use) => {
   const broker = new FakeBroker();
-  broker.level = 3;
   const hub = await broker.connected({ agent: 'planner' });
   await expect((async () => use(hub as unknown as Untyped))()).rejects.toMatchObject({
     code: 'invalid',

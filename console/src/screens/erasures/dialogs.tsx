@@ -130,9 +130,9 @@ function ConfirmErasure({ selector, subject, dryRun }: Selection & { readonly dr
   );
 }
 
-/** What no erasure removes. During an upgrade, a broker may send no such list. */
-export function OutOfReach({ of }: { readonly of: Partial<Erasure> | undefined }): ReactNode {
-  return of?.outOfReach && <p className="muted">Out of reach: {of.outOfReach.join('; ')}.</p>;
+/** What no erasure removes. */
+export function OutOfReach({ of }: { readonly of: Erasure | undefined }): ReactNode {
+  return of && <p className="muted">Out of reach: {of.outOfReach.join('; ')}.</p>;
 }
 
 /** What an erasure could not reach. */

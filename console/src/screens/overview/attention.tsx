@@ -91,8 +91,7 @@ const CAUSES: readonly Cause[] = [
 
 /** What a person should look at, with a link to each mailbox. */
 export function Attention({ attention }: Pick<Overview, 'attention'>): ReactNode {
-  // During an upgrade, a broker of an earlier release may respond.
-  const causes = CAUSES.filter(({ name }) => name in attention && attention[name].mailboxes > 0);
+  const causes = CAUSES.filter(({ name }) => attention[name].mailboxes > 0);
   return (
     <Panel title="Needs attention">
       {causes.length === 0 ? (

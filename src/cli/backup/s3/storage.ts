@@ -38,8 +38,7 @@ export class S3Storage implements BackupStorage {
     await this.#abortUploads(written).catch((error: unknown) => warn(this.#screen, messageOf(error)));
     if (keep === undefined) return;
     try {
-      if (clusterIdIn(written) === '')
-        throw new Error('brokers before release 0.4.0 have no id that marks their backups');
+      if (clusterIdIn(written) === '') throw new Error('the broker has sent no id that marks its backups');
       const all = await this.list(folderOf(written));
       if (!all.includes(written)) throw new Error('the server does not list the new backup');
       const inherited = new Set(prunePredecessors ? await backupsOfPredecessors(this, all, written) : []);

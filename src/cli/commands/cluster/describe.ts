@@ -28,6 +28,7 @@ export function addClusterDescribe(cluster: Command, cli: Cli): void {
     .examples(['agenthub cluster', 'the same as agenthub cluster describe'])
     .action(async () => {
       using broker = cli.caller(command);
+      broker.acceptAnyVersion();
       const cluster = await broker.call(Broker.method.describeCluster, {});
       const output = cli.output(command);
       const { log, shards, featureLevel, heldLevel } = cluster;

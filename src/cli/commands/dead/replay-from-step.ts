@@ -8,7 +8,7 @@ import type {
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
-import { BadOutcome, explainOldBroker } from '../../failure.ts';
+import { BadOutcome } from '../../failure.ts';
 import { agrees } from '../../input/confirmation.ts';
 import { invalidFlag } from '../../options.ts';
 import { count } from '../../output/format.ts';
@@ -34,9 +34,7 @@ export async function replayFromStep(
   using broker = cli.caller(command);
   const output = cli.output(command);
   const request = { mailbox: sourceMailbox(mailbox), step, budget: BigInt(budget) };
-  const plan = await broker
-    .call(Admin.method.replayFromStep, { ...request, taskIds: [...new Set(ids)] })
-    .catch(explainOldBroker('--from'));
+  const plan = await broker.call(Admin.method.replayFromStep, { ...request, taskIds: [...new Set(ids)] });
   if (plan.tasks.length > 0) showPlan(output.json ? new Output(cli.terminal.stderr, false) : output, plan);
   warnOfCautions(cli, plan);
   warnOfSkipped(cli, plan);

@@ -1,4 +1,3 @@
-import { randomUUID } from 'node:crypto';
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import { HubError } from '../../../std/errors.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
@@ -39,7 +38,6 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
       ['agenthub dead replay planner order-17 --from model', 'call the model again, with a corrected prompt'],
       ['agenthub dead replay planner order-17 --budget 80000', 'a task that has spent its budget'],
     );
-  let supportChecked: Promise<void> | undefined;
   addBulkAction(
     command,
     cli,
@@ -51,7 +49,6 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
     },
     async (broker, mailbox, taskIds) => {
       const { confirm = false, budget = 0 } = command.opts<ReplayFlags>();
-      if (budget > 0) await (supportChecked ??= checkSupport(broker, mailbox, budget));
       try {
         const { replayed, skipped, warning } = await broker.call(Admin.method.replayDeadLetters, {
           mailbox: sourceMailbox(mailbox),
@@ -73,13 +70,6 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
     (mailbox, ids) =>
       command.opts<ReplayFlags>().from === undefined ? undefined : replayFromStep(cli, command, mailbox, ids),
   );
-}
-
-/** An older broker would replay the tasks with their old budgets. Not every caller may ask for the broker's version. */
-async function checkSupport(broker: Caller, mailbox: string, budget: number): Promise<void> {
-  const noTask = { mailbox: sourceMailbox(mailbox), taskIds: [randomUUID()], budget: BigInt(budget) };
-  if ((await broker.call(Admin.method.replayDeadLetters, noTask)).budget === 0n)
-    throw new HubError('precondition', 'this broker is too old for --budget; upgrade the broker');
 }
 
 async function whySkipped(broker: Caller, mailbox: string, ids: string[]): Promise<string> {

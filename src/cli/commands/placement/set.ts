@@ -1,6 +1,5 @@
 import { documentIn } from '../../../config/document.ts';
 import { readText } from '../../../config/read-text.ts';
-import { hasOnlyNumbers, resolveRules } from '../../../core/placement/requested-rules.ts';
 import { HubError } from '../../../std/errors.ts';
 import { readRequestedRules } from '../../../wire/documents/cluster-documents.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
@@ -36,9 +35,7 @@ export function addPlacementSet(placement: Command, cli: Cli): void {
       using broker = cli.caller(command);
       const current = async () => (await broker.call(Admin.method.getPlacement, {})).placement!;
       const { version = (await current()).version } = document;
-      const requested = readRequestedRules(JSON.stringify({ ...document, version: Number(version) }));
-      // Resolved here, because a broker before release 0.3.0 would ignore `auto_spread`.
-      const rules = hasOnlyNumbers(requested) ? requested : resolveRules(requested, (await current()).pools);
+      const rules = readRequestedRules(JSON.stringify({ ...document, version: Number(version) }));
       const changed = (await broker.call(Admin.method.setPlacement, writeRules(rules))).placement!;
       for (const warning of changed.warnings) cli.warnOnce(warning);
       const view = placementView(changed);

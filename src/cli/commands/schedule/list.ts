@@ -39,8 +39,7 @@ export function addScheduleList(schedule: Command, cli: Cli): void {
         const request = { mailbox: mailbox ?? '', requester, schedules: true, pageSize: 1000, pageToken };
         const { tasks, nextPageToken, missingPools } = await broker.call(Broker.method.listTasks, request);
         if (pageToken === '') cli.warnMissingPools(missingPools);
-        // An older broker ignores the filter.
-        return { items: tasks.filter(({ repeat }) => repeat).map(rowOf), nextPageToken };
+        return { items: tasks.map(rowOf), nextPageToken };
       });
       const rows = await limited(cli, command, all);
       const output = cli.output(command);

@@ -1,7 +1,6 @@
 import { Broker } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
-import { explainOldBroker } from '../../failure.ts';
 
 /** `agenthub schedule run` */
 export function addScheduleRun(schedule: Command, cli: Cli): void {
@@ -16,9 +15,7 @@ export function addScheduleRun(schedule: Command, cli: Cli): void {
     ])
     .action(async (taskId: string, { mailbox }: { mailbox: string }) => {
       using broker = cli.caller(command);
-      const { id } = await broker
-        .call(Broker.method.runSchedule, { mailbox, taskId })
-        .catch(explainOldBroker('schedule run'));
+      const { id } = await broker.call(Broker.method.runSchedule, { mailbox, taskId });
       cli.output(command).item({ id, mailbox }, { id, mailbox });
     });
 }

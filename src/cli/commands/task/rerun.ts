@@ -3,7 +3,6 @@ import { HubError } from '../../../std/errors.ts';
 import { Broker } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
-import { explainOldBroker } from '../../failure.ts';
 import { invalidFlag } from '../../options.ts';
 import { getTask } from '../../tasks.ts';
 
@@ -31,9 +30,7 @@ export function addTaskRerun(task: Command, cli: Cli): void {
           'precondition',
           `task ${taskId} was already run again as task ${earlier}; to repeat its effects once more, add --confirm`,
         );
-      const { id, mailbox } = await broker
-        .call(Broker.method.rerunTask, request)
-        .catch(explainOldBroker('task rerun'));
+      const { id, mailbox } = await broker.call(Broker.method.rerunTask, request);
       cli.output(command).item({ id, mailbox }, { id, mailbox });
     });
 }

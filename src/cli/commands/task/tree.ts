@@ -44,10 +44,7 @@ async function getTree(broker: Caller, taskId: string, mailbox: string): Promise
   try {
     return taskTreeOf(await broker.call(Broker.method.getTaskTree, { taskId, mailbox }));
   } catch (error) {
-    if (!(error instanceof HubError)) throw error;
-    if (error.code === 'unimplemented')
-      throw new HubError('unimplemented', 'this broker has no sub-tasks; upgrade it', { cause: error });
-    throw error.code === 'not_found' ? noTask('tree', taskId, mailbox) : error;
+    throw error instanceof HubError && error.code === 'not_found' ? noTask('tree', taskId, mailbox) : error;
   }
 }
 

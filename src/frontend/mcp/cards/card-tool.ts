@@ -8,7 +8,6 @@ import type { Card } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
 import { parseExactly } from '../../../std/exact-json.ts';
 import { toolSchemaOf, WRAPPER_ARGUMENT } from './input-schema.ts';
 import type { JsonSchema } from './schema-keywords.ts';
-import { isObject } from './schema-keywords.ts';
 import { toolNameOf } from './tool-name.ts';
 
 /** The tool for the card of a capability. The name depends only on the mailbox. */
@@ -28,8 +27,7 @@ export function toolOf(
   if (card.inputSchema === '') return { ...tool, inputSchema: TASK_SCHEMA, input: 'task' };
   const given = parseExactly(toWellFormedJson(card.inputSchema)) as JsonSchema;
   const { schema: inputSchema, isWrapped } = toolSchemaOf(given);
-  if (!isWrapped) return { ...tool, inputSchema, input: 'arguments' };
-  return { ...tool, inputSchema, input: given['type'] === 'object' ? 'either' : 'wrapped' };
+  return { ...tool, inputSchema, input: isWrapped ? 'wrapped' : 'arguments' };
 }
 
 /** A described capability, as an MCP tool. */
@@ -38,11 +36,8 @@ export interface CardTool {
   readonly mailbox: string;
   readonly description: string;
   readonly inputSchema: JsonSchema;
-  /**
-   * Where a call has the payload: in all its arguments, in the one that wraps the card's schema, or in `task`. A wrapped
-   * object is accepted in `either` of the first two forms, because release 0.2.0 listed more schemas without the wrapper.
-   */
-  readonly input: 'arguments' | 'wrapped' | 'either' | 'task';
+  /** Where a call has the payload: in all its arguments, in the one that wraps the card's schema, or in `task`. */
+  readonly input: 'arguments' | 'wrapped' | 'task';
 }
 
 /** A task, as a tool call gives it. */
@@ -55,8 +50,7 @@ export function taskOf({ mailbox: to, input }: CardTool, args: Readonly<Record<s
     if (payload === undefined) throw invalid('task', 'must be a string, an object or an array');
     return { to, payload };
   }
-  const isWrapper = Object.keys(args).length === 1 && isObject(args[WRAPPER_ARGUMENT]);
-  const value = input === 'wrapped' || (input === 'either' && isWrapper) ? args[WRAPPER_ARGUMENT] : args;
+  const value = input === 'wrapped' ? args[WRAPPER_ARGUMENT] : args;
   if (value === undefined) throw invalid(WRAPPER_ARGUMENT, 'is required');
   return { to, payload: stringifyJson(value, 'arguments'), contentType: 'application/json' };
 }

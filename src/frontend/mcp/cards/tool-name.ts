@@ -7,24 +7,12 @@ export const TOOL_PREFIX = 'type';
 const MAX_LENGTH = 40;
 const HASH_LENGTH = 16;
 const READABLE_LENGTH = MAX_LENGTH - `${TOOL_PREFIX}--`.length - HASH_LENGTH;
-const EXACT_NAME = new RegExp(String.raw`^${TOOL_PREFIX}_([\w-]+)$`);
-const SHORTENED_NAME = new RegExp(String.raw`^${TOOL_PREFIX}-([\w-]+)-([\da-f]{${HASH_LENGTH}})$`);
+const EXACT_NAME = new RegExp(String.raw`^${TOOL_PREFIX}_[\w-]+$`);
 
 /** Exact and shortened names have different prefixes, so no capability can take the name of another. */
 export function toolNameOf(capability: string): string {
   const exact = `${TOOL_PREFIX}_${capability}`;
   if (exact.length <= MAX_LENGTH && EXACT_NAME.test(exact)) return exact;
-  return shortened(capability.replaceAll(/[^\w-]+/g, '_'), hash('sha256', capability).slice(0, HASH_LENGTH));
-}
-
-/** The listed name of the tool that a call names. Release 0.2.0 listed names of up to 64 characters. */
-export function listedNameOf(name: string): string {
-  const [, capability] = EXACT_NAME.exec(name) ?? [];
-  if (capability !== undefined) return toolNameOf(capability);
-  const [, readable, digest] = SHORTENED_NAME.exec(name) ?? [];
-  return readable === undefined ? name : shortened(readable, digest!);
-}
-
-function shortened(readable: string, digest: string): string {
-  return `${TOOL_PREFIX}-${readable.slice(0, READABLE_LENGTH)}-${digest}`;
+  const readable = capability.replaceAll(/[^\w-]+/g, '_').slice(0, READABLE_LENGTH);
+  return `${TOOL_PREFIX}-${readable}-${hash('sha256', capability).slice(0, HASH_LENGTH)}`;
 }

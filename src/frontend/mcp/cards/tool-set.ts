@@ -9,23 +9,16 @@ import { fromJsonSchema } from '@modelcontextprotocol/server';
 import type { ToolReply } from '../approvals/approvals.ts';
 import type { CardTool, ToolTask } from './card-tool.ts';
 import { taskOf } from './card-tool.ts';
-import { listedNameOf } from './tool-name.ts';
 
 /**
  * Returns a function that sets the tools for cards at `server`. The function touches only the tools that differ, because
- * the server notifies its client of each change. Calls may also use the longer names of release 0.2.0.
+ * the server notifies its client of each change.
  */
 export function toolSetter(
   server: McpServer,
   ask: (task: ToolTask, context: ServerContext) => Promise<ToolReply>,
 ): (tools: readonly CardTool[]) => void {
   const current = new Map<string, { readonly tool: CardTool; readonly registered: RegisteredTool }>();
-  server.server.use('tools/call', (request, context, next) => {
-    const name = request.params?.['name'];
-    const listed = typeof name === 'string' ? listedNameOf(name) : '';
-    const params = current.has(listed) ? { ...request.params, name: listed } : request.params;
-    return next({ ...request, params }, context);
-  });
   return (tools) => {
     const wanted = new Map(tools.map((tool) => [tool.name, tool]));
     for (const [name, { tool, registered }] of current) {

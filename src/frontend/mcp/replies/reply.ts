@@ -3,7 +3,7 @@ import type { CallToolResult, ContentBlock } from '@modelcontextprotocol/server'
 import { TaskFailedError } from '../../../client/failures.ts';
 import type { StreamEvent, TaskResult } from '../../../client/index.ts';
 import { stringifyJson } from '../../../client/values/json.ts';
-import { toHubError } from '../../../std/errors.ts';
+import { unless } from '../../../std/errors.ts';
 import { printableJson } from '../../../std/terminal.ts';
 import type { BrokerClient } from '../broker-client.ts';
 import { approvalAdvice, callOf, getResult } from './advice.ts';
@@ -88,13 +88,7 @@ function nextAction(question: Question, needsPerson: boolean): string[] {
 }
 
 async function streamedAnswer(page: PageRequest, source: OutputSource): Promise<ContentBlock[]> {
-  const output = await wholeOutput(eventsOf(page, source)).catch((error: unknown) => {
-    const { code } = toHubError(error);
-    // A broker of release 0.1.0 has no streams.
-    if (code === 'precondition') return [];
-    if (code === 'not_found') return undefined;
-    throw error;
-  });
+  const output = await unless(['not_found'], wholeOutput(eventsOf(page, source)));
   if (output !== undefined) return output.length === 0 ? message('').content : blocksOfParts(output, page);
   return message(
     `Task ${page.id} has succeeded without a result. If it has streamed output, that is not stored.`,

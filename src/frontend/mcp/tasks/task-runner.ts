@@ -96,8 +96,7 @@ export class TaskRunner<Broker extends BrokerClient = BrokerClient> {
         if (event.kind === 'end') return await resultOf(broker, task, event);
     } catch (error) {
       if (this.closing.aborted) return undefined;
-      // A broker of release 0.1.0 has no events, and refuses with `precondition`.
-      if (!['not_found', 'permission', 'precondition'].includes(toHubError(error).code)) throw error;
+      if (!['not_found', 'permission'].includes(toHubError(error).code)) throw error;
     }
     throw noResult(task.id, task.mailbox, info);
   }
@@ -130,7 +129,7 @@ async function follow(broker: BrokerClient, task: TaskName, waiter: Waiter): Pro
   for await (const { last, hasQuestion, progress } of broker.follow?.(task, waiter.signal) ?? []) {
     if (progress) waiter.onProgress(progress);
     if (last?.kind === 'end') return resultOf(broker, task, last);
-    // A later page may answer the question. An owner of release 0.2.0 sends empty pages instead of progress.
+    // A later page may answer the question. A task may suspend after its question's page, so idle pages cause a lookup too.
     const needsLookup = hasQuestion || (!last && !progress);
     const question = needsLookup && (await observe(broker, await broker.getTask(task), waiter));
     if (question) return question;

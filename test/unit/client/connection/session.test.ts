@@ -999,7 +999,7 @@ describe('attachments', () => {
     hub.request({ to: 'x', id: 'b' }).catch(() => {});
     void worker.close();
     await broker.settle();
-    const welcome = { sessionId: 's1', resumed: true, limits: broker.limits };
+    const welcome = { level: broker.level, sessionId: 's1', resumed: true, limits: broker.limits };
     broker.link.send({ welcome, attached: [{ attachment: 1 }, { attachment: 2 }] });
     await broker.settle();
     expect(broker.link.attaches.slice(2)).toMatchObject([{ attachment: 1, window: 512 }]);

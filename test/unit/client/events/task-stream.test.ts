@@ -14,9 +14,8 @@ const question = (text: string) =>
 const input = (text: string) => ({ event: { case: 'input', value: { content: content(text) } } }) as const;
 const END = { event: { case: 'end', value: { result: { outcome: Outcome.SUCCEEDED } } } } as const;
 
-async function connected(level = 3): Promise<{ broker: FakeBroker; hub: Hub }> {
+async function connected(): Promise<{ broker: FakeBroker; hub: Hub }> {
   const broker = new FakeBroker();
-  broker.level = level;
   return { broker, hub: await broker.connected() };
 }
 
@@ -63,7 +62,6 @@ describe('reading events', () => {
 
   test('a loop whose task has no worker logs one warning', async () => {
     const broker = new FakeBroker();
-    broker.level = 3;
     const sent: unknown[] = [];
     const hub = await broker.connected({
       logger: { ...silent, warn: (...line: unknown[]) => sent.push(line) },
@@ -219,29 +217,4 @@ test('a search sends its filters, and reports the gaps of the index', async () =
   expect(broker.link.calls).toMatchObject([
     { sinceMs: 3n, untilMs: 10n, headers: { tenant: 'acme' }, idPrefix: 'a' },
   ]);
-});
-
-test('a search fails if the broker disregards ignoreCase', async () => {
-  const { broker, hub } = await connected();
-  broker.link.answer = { records: [] };
-  await expect(Array.fromAsync(hub.search({ text: 'a', ignoreCase: true }))).rejects.toMatchObject({
-    code: 'precondition',
-  });
-});
-
-test.each<[string, (hub: Hub) => unknown]>([
-  ['stream', (hub) => hub.stream({ to: 'w' })],
-  ['events', (hub) => Array.fromAsync(hub.events(TASK))],
-  ['answer', (hub) => hub.answer(TASK, 'yes')],
-  ['search', (hub) => hub.search()],
-  ['retain', (hub) => hub.publish({ to: 'w', retain: true })],
-  ['onQuestion', (hub) => hub.request({ to: 'w' }, { onQuestion: () => 'yes' })],
-])('%s on an old broker fails with the advice to upgrade, and publishes nothing', async (_name, use) => {
-  const { broker, hub } = await connected(2);
-  await expect(async () => use(hub)).rejects.toMatchObject({
-    code: 'precondition',
-    message: expect.stringContaining('upgrade the broker'),
-  });
-  await broker.settle();
-  expect(broker.link.publishes).toEqual([]);
 });

@@ -39,8 +39,6 @@ test('a refused watcher does not start, and a running watcher ends with its conn
   const hub = await broker.connected({ logger });
   broker.link.answer = new HubError('permission', 'spy may not read planner');
   await expect(hub.watch('planner', () => {})).rejects.toMatchObject({ code: 'permission' });
-  broker.link.answer = new HubError('unimplemented', 'no such method');
-  await expect(hub.watch('planner', () => {})).rejects.toThrow('too old');
   broker.link.answer = {};
   const { closed } = await hub.watch('planner', () => {});
   broker.link.break(new HubError('unauthenticated', 'the token was withdrawn'));

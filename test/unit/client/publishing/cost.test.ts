@@ -10,7 +10,6 @@ const HOLD = { holdMailbox: true };
 
 async function working(handler: Handler, options: WorkOptions = {}): Promise<FakeBroker> {
   const broker = new FakeBroker();
-  broker.level = 3;
   void (await broker.connected()).work('w', handler, options);
   await broker.settle();
   return broker;
@@ -39,7 +38,7 @@ function raise(error: Error): never {
 }
 
 describe('the estimate', () => {
-  test.each([0, 1, MAX_COST])('a cost of %d reaches a broker of any level', async (cost) => {
+  test.each([0, 1, MAX_COST])('a cost of %d reaches the broker', async (cost) => {
     const broker = new FakeBroker();
     void (await broker.connected()).publish({ to: 'x', cost });
     await broker.settle();

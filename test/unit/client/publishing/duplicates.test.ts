@@ -7,9 +7,8 @@ import { Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { FakeBroker } from '../../../support/brokers/fake-broker.ts';
 
 /** A client whose publishes the test acknowledges. */
-async function connected(level = 0): Promise<{ broker: FakeBroker; hub: Hub }> {
+async function connected(): Promise<{ broker: FakeBroker; hub: Hub }> {
   const broker = new FakeBroker();
-  broker.level = level;
   broker.autoReplies.published = false;
   return { broker, hub: await broker.connected() };
 }
@@ -88,8 +87,12 @@ describe('a request for an id that another session may have published', () => {
   });
   const running = (percent: number) => ({ task: { state: TaskState.RUNNING, progress: report(percent) } });
 
-  async function requestWithAck(options: RequestOptions, ack: object = { duplicates: [0] }, level = 0) {
-    const { broker, hub } = await connected(level);
+  async function requestWithAck(options: RequestOptions, ack: object = { duplicates: [0] }, mayWait = false) {
+    const { broker, hub } = await connected();
+    if (!mayWait)
+      broker.link.readEvents = () => {
+        throw new HubError('permission', 'denied');
+      };
     broker.link.answer = running(0);
     const result = hub.request(kept, options);
     await broker.settle();
@@ -117,7 +120,7 @@ describe('a request for an id that another session may have published', () => {
 
   /** A second requester whose call for progress is open. */
   async function waitingAtBroker(options: RequestOptions = {}) {
-    const { broker, result } = await requestWithAck(options, { duplicates: [0] }, 3);
+    const { broker, result } = await requestWithAck(options, { duplicates: [0] }, true);
     await broker.pass(100);
     return { broker, result, call: broker.link.eventCalls[0]! };
   }
@@ -142,15 +145,13 @@ describe('a request for an id that another session may have published', () => {
   });
 
   test.each([
-    ['is too old', undefined, 1],
     ['denies the call', new HubError('permission', 'denied'), 1],
     ['has too many readers', new HubError('exhausted', 'full'), 1],
     ['loses the owner', new HubError('unavailable', 'moved'), 2],
   ])('a second requester still gets progress if the broker %s', async (_what, error, calls) => {
     const seen: number[] = [];
     const { broker, call } = await waitingAtBroker({ onProgress: ({ percent }) => seen.push(percent) });
-    if (error) call.end(error);
-    else call.sendPage({ firstNumber: 1 });
+    call.end(error);
     broker.link.answer = running(10);
     await broker.settle();
     await broker.pass(500);
@@ -215,7 +216,6 @@ describe('a request for an id that another session may have published', () => {
 
   test('requests share 200 lookups a second fairly, and at most 100 of them wait at the broker', async () => {
     const broker = new FakeBroker();
-    broker.level = 3;
     const hub = await broker.connected();
     broker.link.answer = running(0);
     for (let id = 0; id < 150; id++) void hub.request({ to: 'x', id: `${id}` }, { onProgress: () => {} });

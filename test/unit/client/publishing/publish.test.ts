@@ -36,13 +36,11 @@ describe('publishing', () => {
     await published;
   });
 
-  test('a schedule is refused for a broker that would run it once, and in a request', async () => {
+  test('a schedule is refused in a request', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     const repeating = { ...task(), repeat: { cron: '0 7 * * *' } };
-    const refused = { field: 'task.repeat' };
-    await expect(hub.publish(repeating)).rejects.toMatchObject({ ...refused, code: 'precondition' });
-    await expect(hub.request(repeating)).rejects.toMatchObject({ ...refused, code: 'invalid' });
+    await expect(hub.request(repeating)).rejects.toMatchObject({ field: 'task.repeat', code: 'invalid' });
     await broker.settle();
     expect(broker.link.publishes).toEqual([]);
   });

@@ -7,9 +7,8 @@ import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 
 const KEYS = { serialKey: 'thread-ü', fairnessKey: 'acme', fairnessWeight: 1000, affinityKey: 'cache' };
 
-async function connected(level = 3): Promise<{ broker: FakeBroker; hub: Hub }> {
+async function connected(): Promise<{ broker: FakeBroker; hub: Hub }> {
   const broker = new FakeBroker();
-  broker.level = level;
   return { broker, hub: await broker.connected({ agent: 'planner' }) };
 }
 
@@ -24,23 +23,10 @@ describe.each<[string, (hub: Hub, task: TaskInput) => Promise<unknown>]>([
     await broker.settle();
     expect(broker.link.publishes[0]!.tasks).toMatchObject([{ ...KEYS, ifBusy: BusyPolicy.INTERRUPT }]);
   });
-
-  test.each(['serialKey', 'fairnessKey'])(
-    'a %s is refused for a broker that would ignore it',
-    async (key) => {
-      const { broker, hub } = await connected(2);
-      await expect(send(hub, { to: 'x', [key]: 'k' })).rejects.toMatchObject({
-        code: 'precondition',
-        field: `task.${key}`,
-      });
-      await broker.settle();
-      expect(broker.link.publishes).toEqual([]);
-    },
-  );
 });
 
-test('an affinity key and empty keys are sent to a broker of any level', async () => {
-  const { broker, hub } = await connected(2);
+test('an affinity key and empty keys are sent', async () => {
+  const { broker, hub } = await connected();
   void hub.publish({ to: 'x', affinityKey: 'k', serialKey: '', fairnessKey: '' });
   await broker.settle();
   expect(broker.link.publishes[0]!.tasks).toMatchObject([{ affinityKey: 'k', serialKey: '' }]);

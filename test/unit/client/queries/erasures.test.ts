@@ -28,11 +28,6 @@ test('the wait outlasts a temporary error, and ends when no API returns the data
   expect(outcome).toMatchObject([{ id: 'e1', state: 'scrubbing' }]);
 });
 
-test('the status from a broker that lists nothing as out of reach has a warning', async () => {
-  const { outcome } = await erasing({ until: 'started' });
-  expect(outcome).toMatchObject([{ warnings: [expect.stringContaining('the broker has release 0.3.0')] }]);
-});
-
 test('a refusal ends the wait', async () => {
   const { broker, outcome } = await erasing();
   broker.link.answer = new HubError('permission', 'the policy has changed');

@@ -10,7 +10,6 @@ import { FakeBroker } from '../../../support/brokers/fake-broker.ts';
 
 async function connected() {
   const broker = new FakeBroker();
-  broker.level = 3;
   const warn = jest.fn();
   const hub = await broker.connected({ logger: { ...silent, warn } });
   /** Resolves with the worker, or with the error. */

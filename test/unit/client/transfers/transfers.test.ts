@@ -20,12 +20,7 @@ const ref = create(PayloadRefSchema, {
 });
 
 /** Transfers over a link that answers each upload with the reference of `abcd`, and a download with `chunks`. */
-function faultyTransfers({
-  chunks = [] as string[],
-  level = 3,
-  payloadBytes = 100n,
-  refusals = 0,
-}): Transfers {
+function faultyTransfers({ chunks = [] as string[], payloadBytes = 100n, refusals = 0 }): Transfers {
   const responses = chunks.map((chunk) =>
     toBinary(Response, create(Response, { chunk: Buffer.from(chunk) })),
   );
@@ -45,7 +40,7 @@ function faultyTransfers({
     currentLink: () => Promise.resolve({ payloads } as unknown as Link),
     renewCredentials() {},
   });
-  transfers.onConnected(create(WelcomeSchema, { level, limits: { payloadBytes } }));
+  transfers.onConnected(create(WelcomeSchema, { limits: { payloadBytes } }));
   return transfers;
 }
 
@@ -68,12 +63,11 @@ test('an upload fails unless the broker reports its checksum', async () => {
   await expect(transfers.upload(upload(Buffer.from('abcX')), TARGET)).rejects.toThrow('damaged in transit');
 });
 
-test.each([
-  [2, 'too old for large payloads'],
-  [3, 'accepts no large payloads'],
-])('an upload to a broker of level %d without uploads fails with "%s"', async (level, message) => {
-  const transfers = faultyTransfers({ level, payloadBytes: 0n });
-  await expect(transfers.upload(upload(Buffer.from('abcd')), TARGET)).rejects.toThrow(message);
+test('an upload to a broker without uploads fails', async () => {
+  const transfers = faultyTransfers({ payloadBytes: 0n });
+  await expect(transfers.upload(upload(Buffer.from('abcd')), TARGET)).rejects.toThrow(
+    'accepts no large payloads',
+  );
 });
 
 test.each([{ isResult: true }, { parentMailbox: 'plan' }])(

@@ -11,9 +11,8 @@ import { SeededRandom } from '../../../support/random.ts';
 /** Starts a worker, and delivers tasks with the leases 1, 2 … */
 async function working(
   handler: Handler,
-  { tasks = 1, options = {}, level = 3, logger = silent, broker = new FakeBroker() } = {},
+  { tasks = 1, options = {}, logger = silent, broker = new FakeBroker() } = {},
 ): Promise<FakeBroker> {
-  broker.level = level;
   const worker = (await broker.connected({ logger })).work('w', handler, options);
   await broker.settle();
   await worker;
@@ -363,22 +362,6 @@ describe('missing output', () => {
     await working(handler, { broker });
     expect(verdictsOf(broker)).toMatchObject([
       { case: 'failed', value: { error: expect.stringContaining('grpc.maxMessageBytes') } },
-    ]);
-  });
-
-  test('on an old broker, emit fails the attempt with the advice to upgrade', async () => {
-    const broker = await working((_task, { emit }) => emit('a'), { level: 2 });
-    expect(verdictsOf(broker)).toMatchObject([
-      { value: { error: expect.stringContaining('upgrade the broker'), retryable: true } },
-    ]);
-  });
-
-  test('a reconnect to an old broker fails the attempt instead of waiting for an acknowledgement', async () => {
-    const broker = await working((_task, { emit }) => emit('a'));
-    broker.level = 2;
-    await reconnect(broker);
-    expect(verdictsOf(broker)).toMatchObject([
-      { value: { error: expect.stringContaining('upgrade the broker'), retryable: true } },
     ]);
   });
 });

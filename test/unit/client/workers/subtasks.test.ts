@@ -22,10 +22,9 @@ class TestWorker {
   hub!: Hub;
   worker!: Worker;
 
-  static async start({ level = 3 } = {}): Promise<TestWorker> {
+  static async start(): Promise<TestWorker> {
     const self = new TestWorker();
     const { broker, runs, warnings } = self;
-    broker.level = level;
     const warn = (_fields: unknown, message?: string): void => void warnings.push(message ?? '');
     self.hub = await broker.connected({ logger: { ...silent, warn } });
     const handler: Handler = ({ id }, context) =>
@@ -203,16 +202,6 @@ describe('context.request', () => {
     expect([worker.writes, worker.children]).toEqual([[], []]);
   });
 
-  test('sub-tasks and budgets are refused if the broker is too old', async () => {
-    const worker = await TestWorker.start({ level: 2 });
-    expect((await worker.request(CHILD)).outcome).toMatchObject({
-      code: 'precondition',
-      field: 'task.parent',
-    });
-    await expect(worker.hub.publish({ ...CHILD, budget: 5 })).rejects.toMatchObject({ field: 'task.budget' });
-    await expect(worker.hub.taskTree({ id: 't1' })).rejects.toMatchObject({ code: 'precondition' });
-  });
-
   test('sub-tasks are refused after the handler has ended', async () => {
     const worker = await TestWorker.start();
     await worker.finish(0);
@@ -321,7 +310,9 @@ describe('the slot of a waiting handler', () => {
     void worker.context.request(CHILD);
     await worker.finish(0);
     expect(request.outcome).toMatchObject({ code: 'cancelled' });
-    expect([worker.writes, worker.verdicts]).toEqual([['1 release'], ['completed']]);
+    // The second write has the warning about the pending request.
+    await worker.ackWrite();
+    expect([worker.writes, worker.verdicts]).toEqual([['1 release', '2 output'], ['completed']]);
     await worker.deliver(2);
     await worker.deliver(3);
     expect(worker.started).toEqual(['t1', 't2']);
@@ -400,6 +391,8 @@ describe('publishes in flight', () => {
     expect(worker.verdicts).toEqual([]);
     broker.link.send({ publishAck: [{ batch: broker.link.publishes[0]!.batch }] });
     await broker.settle();
+    // The warning about the pending request.
+    if (method === 'request') await worker.ackWrite();
     expect(worker.verdicts).toEqual(['completed']);
   });
 
@@ -457,7 +450,8 @@ test('a parent gets the kept result of a sub-task that a restored tree reports a
     result: { taskId, to, outcome: Outcome.SUCCEEDED },
   };
   await broker.pass(2_900);
-  expect(broker.link.calls).toEqual([]);
+  // Until then, the parent only asks whether its sub-task waits.
+  expect(broker.link.calls).toMatchObject([{ explain: true, includeResult: false }]);
   await broker.pass(200);
   // The parent takes its slot back.
   await worker.ackWrite();

@@ -3,7 +3,6 @@ import { expect, test } from '@jest/globals';
 import { fromJsonSchema } from '@modelcontextprotocol/server';
 import { Ajv } from '@modelcontextprotocol/server/validators/ajv';
 import { taskOf, toolOf } from '../../../../../src/frontend/mcp/cards/card-tool.ts';
-import { listedNameOf } from '../../../../../src/frontend/mcp/cards/tool-name.ts';
 import { isDeeperThan } from '../../../../../src/std/json-text.ts';
 import fc from '../../../../support/fast-check.ts';
 
@@ -27,17 +26,10 @@ test('names are valid, and differ for different capabilities', () => {
 test('a name is stable, and no capability can take the name of another', () => {
   expect(nameOf('add')).toBe('type_add');
   expect(nameOf('a.b')).toBe('type-a_b-2e7336dc8eba87ef');
+  expect(nameOf('a'.repeat(60))).toBe(
+    `type-${'a'.repeat(18)}-${hash('sha256', 'a'.repeat(60)).slice(0, 16)}`,
+  );
   expect(nameOf('a_b-2e7336dc8eba87ef')).not.toBe(nameOf('a.b'));
-});
-
-test.each([
-  ['add', 'type_add'],
-  ['a.b', 'type-a_b-2e7336dc8eba87ef'],
-  ['a'.repeat(36), `type_${'a'.repeat(36)}`],
-  ['a'.repeat(60), `type-${'a'.repeat(42)}-${hash('sha256', 'a'.repeat(60)).slice(0, 16)}`],
-])('the capability %s is still called by its name in release 0.2.0', (capability, released) => {
-  expect(listedNameOf(released)).toBe(nameOf(capability));
-  expect(listedNameOf(nameOf(capability))).toBe(nameOf(capability));
 });
 
 const [TEXT, NUMBER] = [{ type: 'string' }, { type: 'number' }];
@@ -76,11 +68,11 @@ test.each([
   { properties: { ['a'.repeat(65)]: TEXT } },
   { not: { required: ['b'] } },
   { $ref: '#/$defs/a', $defs: { a: {} } },
-])('an object with %j is wrapped, and is accepted with and without the wrapper', (keywords) => {
+])('an object with %j is wrapped, and is accepted only with the wrapper', (keywords) => {
   const tool = toolWith({ type: 'object', ...keywords });
   expect(tool.inputSchema).toMatchObject({ properties: { input: { type: 'object' } }, required: ['input'] });
-  for (const args of [{ größe: 1 }, { input: { größe: 1 } }])
-    expect(taskOf(tool, args).payload).toBe('{"größe":1}');
+  expect(taskOf(tool, { input: { größe: 1 } }).payload).toBe('{"größe":1}');
+  expect(() => taskOf(tool, { größe: 1 })).toThrow('input: is required');
 });
 
 test('the deepest schema that a card can have leaves room for the message around it', () => {

@@ -5,7 +5,7 @@ import { describe, expect, test } from '@jest/globals';
 import { Command } from 'commander';
 import * as cli from '../../../../../src/cli/input/task-options.ts';
 import type { TaskInput } from '../../../../../src/client/index.ts';
-import { checkSupported, fieldsOf, ReceivedTask } from '../../../../../src/client/messages.ts';
+import { fieldsOf, ReceivedTask } from '../../../../../src/client/messages.ts';
 import * as http from '../../../../../src/frontend/http/task-options.ts';
 import { idKey } from '../../../../../src/std/hash/id-hash.ts';
 import { ByteWriter } from '../../../../../src/wire/codec/bytes.ts';
@@ -142,10 +142,8 @@ describe('the largest value of an option', () => {
     expect(viaHttp(valuesOf(option))).toEqual(messageOf(valuesOf(option)));
   });
 
-  test.each(OPTION_LIST)('the broker accepts $name from its feature level on', (option) => {
-    const values = valuesOf(option);
-    const level = Math.max(...values.map(([{ feature }]) => feature?.level ?? 1));
-    expect(viaBroker(values).options.unsupportedAt(level)).toBeUndefined();
+  test.each(OPTION_LIST)('the broker accepts $name', (option) => {
+    expect(() => viaBroker(valuesOf(option))).not.toThrow();
   });
 });
 
@@ -178,16 +176,3 @@ test('a key that a later field empties does not meet a prerequisite', () => {
   const bytes = Uint8Array.from([...weighted, ...emptyFairnessKey]);
   expect(() => scan.read(bytes, 0, bytes.length)).toThrow('task.fairness_weight: requires a fairness key');
 });
-
-test.each(SDK_OPTIONS.filter(({ feature }) => feature))(
-  'the SDK and the broker refuse $name below its feature level',
-  (option) => {
-    const { level } = option.feature!;
-    const values = valuesOf(option);
-    expect(viaBroker(values).options.unsupportedAt(level - 1)).toBe(option);
-    expect(() => checkSupported(viaSdk(values), level - 1)).toThrow(
-      failure('precondition', `task.${option.name}`),
-    );
-    expect(() => checkSupported(viaSdk(values), level)).not.toThrow();
-  },
-);
