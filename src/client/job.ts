@@ -1,5 +1,6 @@
 import { HubError } from '../std/errors.ts';
 import type { Timer } from '../std/clock.ts';
+import { CONVERSION_LEVEL } from '../wire/feature-level.ts';
 import type { Continuation, JournalStart } from '../wire/gen/agenthub/v1/task_pb.ts';
 import type { Suspension } from '../wire/native/frames/client-batch.ts';
 import { Lease, LEASE_BYTES } from '../wire/native/frames/lease.ts';
@@ -37,20 +38,17 @@ import { foldJournal } from './steps/journal.ts';
 import { loadJournal } from './steps/journal-load.ts';
 import type { RunDependencies, RunHost, Thrown } from './steps/host.ts';
 import type { ContextCall } from './steps/loose-ends.ts';
-import { OrderedRun } from './steps/ordered-run.ts';
 import type { ResponseLabel } from './steps/run.ts';
-import { lateCallError } from './steps/run.ts';
+import { lateCallError, Run } from './steps/run.ts';
 import type { Scope } from './steps/scope.ts';
 import type { OutageDelay } from './steps/outages.ts';
 import { COMPENSATED } from './steps/outages.ts';
-import { SequentialRun } from './steps/sequential-run.ts';
 import { step } from './steps/step.ts';
 import { publish, request } from './steps/subtask-calls.ts';
 import { ask, receive, sleep, takeInputs } from './steps/waits.ts';
 import { suspensionTermsOf } from './steps/waits/answerers.ts';
 import { ignoreIfUnhandled } from './steps/waits/unhandled.ts';
-import { HELD_FOR_LEVEL, heldForVersion, LOOSE_ENDS } from './steps/warnings.ts';
-import { UnsupportedError } from './connection/feature-level.ts';
+import { HELD_FOR_CONVERSION, heldForVersion, LOOSE_ENDS } from './steps/warnings.ts';
 import { wellFormed } from './values/payload.ts';
 import type { CleanupOptions } from './workers/cleanup.ts';
 import { unfinishedMailboxes } from './workers/orphans.ts';
@@ -94,7 +92,7 @@ export class Job implements TaskContext {
   abortTimer: Timer | undefined;
   /** Whether {@link end} was called. */
   isSettling = false;
-  /** From `suspend`, or from a wait of replay version 1. */
+  /** From `suspend`. */
   private ownSuspension: Suspension | undefined;
   /** Set after an abort, or a refused write. */
   private stopReason: Error | undefined;
@@ -104,7 +102,7 @@ export class Job implements TaskContext {
   private writer: LeaseWriter | undefined;
   private subtasks: Subtasks | undefined;
   /** Set if the task has a journal, or once the handler has called a step, a wait or a sub-task. */
-  private run: OrderedRun | SequentialRun | undefined;
+  private run: Run | undefined;
   /** Set if a replay has changed {@link acceptedAtMs}. */
   private firstAcceptedAtMs: number | undefined;
   private hasEnded = false;
@@ -189,7 +187,7 @@ export class Job implements TaskContext {
         unrecordedErrors.add(error);
         throw error;
       }
-      const terms = suspensionTermsOf(options, this.session);
+      const terms = suspensionTermsOf(options);
       const suspension = { ...this.session.writes.encodeSuspension(question, state), ...terms };
       // With a writer, the worker settles the task only after checking for a suspension.
       this.writerFor('suspend');
@@ -229,11 +227,7 @@ export class Job implements TaskContext {
     return (given: GivenSubtask, options: SubtaskRequestOptions = {}) => {
       const [run, subtasks] = [this.runForSubtasks(), this.openSubtasks()];
       const [task, contract] = [plainTask<SubtaskInput>(given), contractOf(given)];
-      const result =
-        run instanceof OrderedRun
-          ? request(run, subtasks, task, options, contract)
-          : subtasks.request(task, options, contract);
-      return this.watch('request', task?.to, result, options);
+      return this.watch('request', task?.to, request(run, subtasks, task, options, contract), options);
     };
   }
 
@@ -245,17 +239,13 @@ export class Job implements TaskContext {
   get cleanup(): TaskContext['cleanup'] {
     return (given: GivenSubtask, options: CleanupOptions = {}) =>
       this.send('cleanup', given, (task) => {
-        if (!this.session.hasReplayLevel)
-          throw new UnsupportedError(
-            'some brokers are too old for cleanups, or hold a feature level below 5; upgrade all brokers, and raise cluster.featureLevel if it is set',
-          );
         return this.openSubtasks().prepareCleanup(task, options);
       });
   }
 
   /** Set once the handler has suspended the task. */
   get suspension(): Suspension | undefined {
-    return this.ownSuspension ?? (this.run instanceof OrderedRun ? this.run.suspension : undefined);
+    return this.ownSuspension ?? this.run?.suspension;
   }
 
   /** Whether the task continues in another run, whatever the handler has returned or thrown. */
@@ -263,13 +253,13 @@ export class Job implements TaskContext {
     return this.run?.isSuspended ?? this.ownSuspension !== undefined;
   }
 
-  /** Whether the task's journal has replay version 2. */
-  get isOrdered(): boolean {
-    return this.openRun().journal.isOrdered;
+  /** See `Journal.beganInVersion1`. */
+  get beganInVersion1(): boolean {
+    return this.openRun().journal.beganInVersion1;
   }
 
   /** For adapters, which read the journal, add warnings and fail the task. */
-  get currentRun(): OrderedRun | SequentialRun {
+  get currentRun(): Run {
     return this.openRun();
   }
 
@@ -311,15 +301,13 @@ export class Job implements TaskContext {
 
   /** See the function `isReplaying`. */
   get isReplaying(): boolean {
-    return this.run instanceof OrderedRun && this.run.isReplaying && !this.hasEnded;
+    return this.run?.isReplaying === true && !this.hasEnded;
   }
 
-  /** Holds the task, and returns true, if the handler must not run because of the option `version`. */
+  /** Holds the task, and returns true, if the handler must not run because of its version or that of the journal. */
   holdsForVersion(): boolean {
-    const { version, deps } = this;
-    if (version === 0) return false;
-    if (version > (deps.version ?? 0)) this.openRun().hold(heldForVersion(version, deps.version ?? 0));
-    else if (this.run === undefined && !this.session.hasHoldLevel) this.openRun().hold(HELD_FOR_LEVEL);
+    const own = this.deps.version ?? 0;
+    if (this.version > own) this.openRun().hold(heldForVersion(this.version, own));
     return this.heldReason !== undefined;
   }
 
@@ -383,7 +371,7 @@ export class Job implements TaskContext {
     return this.run === undefined ? this.whenAnswered() : this.endRun(this.run, thrown);
   }
 
-  private async endRun(run: OrderedRun | SequentialRun, thrown: Thrown | undefined): Promise<void> {
+  private async endRun(run: Run, thrown: Thrown | undefined): Promise<void> {
     const { looseEnds } = run;
     if (thrown !== undefined) looseEnds.excusePending();
     try {
@@ -399,7 +387,7 @@ export class Job implements TaskContext {
     }
   }
 
-  private async warnOfLooseEnds({ looseEnds, recorder }: OrderedRun | SequentialRun): Promise<void> {
+  private async warnOfLooseEnds({ looseEnds, recorder }: Run): Promise<void> {
     looseEnds.warn();
     looseEnds.close();
     const children = this.subtasks?.unrequested;
@@ -437,9 +425,12 @@ export class Job implements TaskContext {
     this.inputs = journal.inputs.map((input) => new Input(input));
     // Otherwise a run that only passes recorded steps would count the task's estimate again.
     if (journal.hasCost) this.addCost(0);
-    const { recorder } = this.createRun(journal, start);
+    const run = this.createRun(journal, start);
     this.openWriter();
-    if (match) recorder.keepOutput(match);
+    if (match) run.recorder.keepOutput(match);
+    if (start.header !== undefined) return;
+    if (this.session.writes.clusterLevel >= CONVERSION_LEVEL) run.recorder.convert();
+    else run.hold(HELD_FOR_CONVERSION);
   }
 
   private send(
@@ -450,9 +441,7 @@ export class Job implements TaskContext {
     const task = plainTask<SubtaskInput>(given);
     const prepare = (): PreparedSubtask => prepareTask(task);
     const [run, subtasks] = [this.runForSubtasks(), this.openSubtasks()];
-    const handle =
-      run instanceof OrderedRun ? publish(run, subtasks, method, prepare) : subtasks.publish(prepare);
-    return this.watch(method, task?.to, handle);
+    return this.watch(method, task?.to, publish(run, subtasks, method, prepare));
   }
 
   /** The arguments of the call may be invalid. */
@@ -481,19 +470,19 @@ export class Job implements TaskContext {
     };
   }
 
-  private openRun(): OrderedRun | SequentialRun {
+  private openRun(): Run {
     this.openWriter();
     return this.runForSubtasks();
   }
 
   /** Opens no writer: a handler that only publishes may complete its task after an abort. */
-  private runForSubtasks(): OrderedRun | SequentialRun {
-    return this.run ?? this.createRun(foldJournal([], false, this.session.hasReplayLevel));
+  private runForSubtasks(): Run {
+    return this.run ?? this.createRun(foldJournal([], false));
   }
 
-  private createRun(journal: Journal, start?: JournalStart): OrderedRun | SequentialRun {
+  private createRun(journal: Journal, start?: JournalStart): Run {
     const { mailbox, id } = this.task!;
-    const namespace = start || !journal.isOrdered ? start?.header?.keyNamespace : this.newKeyNamespace();
+    const namespace = start ? start.header?.keyNamespace : this.newKeyNamespace();
     const host: RunHost = {
       mailbox: this.deps.mailbox,
       taskId: id,
@@ -509,21 +498,19 @@ export class Job implements TaskContext {
       reportCost: (cost) => this.addCost(cost),
       mayLimitCost: () => this.mayHaveBudget || !this.deps.isUnthrottled(),
       isSuspended: () => this.ownSuspension !== undefined,
-      suspend: (suspension) => (this.ownSuspension ??= suspension),
-      endHandler: () => (this.hasEnded = true),
       abandonHandler: (error) => this.deps.abandonHandler(this, error),
       grace: this.deps.grace,
       limitedLog: this.deps.limitedLog,
       requeue: () => this.deps.requeue(this.delivery),
     };
-    this.run = new (journal.isOrdered ? OrderedRun : SequentialRun)(host, journal, this.deps);
+    this.run = new Run(host, journal, this.deps);
     if (this.stopReason !== undefined) this.run.stop(this.stopReason);
     if (this.hasEnded) void this.run.end(undefined);
     if (this.isSettling) this.run.looseEnds.close();
     return this.run;
   }
 
-  /** In an earlier delivery, a worker of release 0.3.0 may have begun a step, whose idempotency key had no namespace. */
+  /** An earlier delivery may have begun a step of replay version 1 without a record, whose idempotency key had no namespace. */
   private newKeyNamespace(): string {
     const { namespace } = this.session;
     if (namespace === '' || this.attempt > 1 || this.firstAcceptedAtMs !== undefined) return '';
@@ -570,7 +557,7 @@ export class Job implements TaskContext {
   /** For the caller. The settlement waits for running steps. */
   private get hasHandlerEnded(): boolean {
     const { run } = this;
-    return (this.hasEnded && run?.isInStep !== true) || (run instanceof OrderedRun && run.refusesOutput);
+    return (this.hasEnded && run?.isInStep !== true) || run?.refusesOutput === true;
   }
 
   private openWriter(): LeaseWriter {

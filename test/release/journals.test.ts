@@ -73,7 +73,7 @@ describe.each(testedReleases(5))('the unfinished journals of $name', (release) =
     async (program) => {
       const { shop, orders } = upgraded.begun.get(program)!;
       await shop.expectNewJournalsToEnd(upgraded.broker, orders);
-      await shop.expectReleasedSteps(orders);
+      await shop.expectReleasedSteps(upgraded.broker, orders);
       for (const order of orders) await expectNoReplayWarning(upgraded.requester, order);
     },
   );

@@ -1,17 +1,17 @@
+import { requireFeature } from '../../broker/base/feature-gate.ts';
 import type { Broker } from '../../broker/broker.ts';
 import type { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import type { Owner } from '../../broker/owner/owner.ts';
-import { applyWrite } from '../../broker/owner/streams/write.ts';
+import { applyWrite } from '../../broker/owner/delivery/write.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { limitReached, toHubError } from '../../std/errors.ts';
-import { JOURNAL_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
+import { CONVERSION_LEVEL } from '../../wire/feature-level.ts';
 import type { Ranges } from '../../wire/native/frames/client-frame.ts';
 import { WriteScan } from '../../wire/native/frames/write-scan.ts';
-import { STREAMS_VERSION } from '../../wire/records/entry.ts';
+import { convertsJournal } from '../../wire/native/streams/journal-entries.ts';
 import type { SessionLeases } from './leases.ts';
-import { requireFeature } from '../../broker/base/feature-gate.ts';
 
 /** How much larger than its contents a write may be, in bytes. */
 const MAX_OVERHEAD_BYTES = 1024;
@@ -37,13 +37,14 @@ export function processWrites(context: WriteContext, bytes: Uint8Array, writes: 
   for (let index = 0; index < writes.count; index++) {
     const [start, end] = [writes.start(index), writes.end(index)];
     try {
-      requireFeature(broker.cluster.level, STREAMS_VERSION);
       // The write must fit into a link frame, because its owner may be on another broker.
       if (end - start > recordBytes + MAX_OVERHEAD_BYTES)
         throw limitReached('limits.streamBytes', `the write has more than ${recordBytes} bytes`);
       scan.read(bytes, start, end);
-      if (scan.needsJournal) requireFeature(broker.cluster.level, JOURNAL_LEVEL);
-      if (scan.entries.count > 0) requireFeature(broker.cluster.level, REPLAY_LEVEL);
+      // Checked here, because the worker has its level from this broker. The owner may learn of that level later.
+      const { level } = broker.cluster;
+      if (level < CONVERSION_LEVEL && convertsJournal(scan, bytes))
+        requireFeature(level, CONVERSION_LEVEL, 'header.replay_version');
       const owner = leases.unmaskInPlace(bytes, scan.leaseStart, scan.leaseEnd);
       const { shard } = leases.lease;
       const done = (error: HubError | undefined): void => (error ? ack.refuse(index, error) : ack.done(1));

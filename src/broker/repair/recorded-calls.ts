@@ -64,14 +64,8 @@ export class RecordedCalls {
   /** The event numbers of the cancellations of calls without an outcome, by the ids of the calls. */
   private readonly cancellations = new Map<string, number>();
   private readonly responses = new ResponseReader();
-  private readonly isOrdered: boolean;
   private usesSuspend = false;
   private lastQuestion = '';
-
-  /** @param isOrdered whether the journal has replay version 2 */
-  constructor(isOrdered: boolean) {
-    this.isOrdered = isOrdered;
-  }
 
   /** Adds the next event. */
   add(stored: StreamEvent): void {
@@ -80,8 +74,10 @@ export class RecordedCalls {
     if (event.case === 'step') this.addStep(event.value);
     else if (event.case === 'stepPart') this.responses.addPart(event.value);
     else if (event.case === 'question' && event.value.step === '') this.usesSuspend = true;
-    else if (this.isOrdered) this.addOrdered(stored);
-    else this.addSequential(stored);
+    else {
+      this.addWaitEvent(stored);
+      this.addVersion1Event(stored);
+    }
   }
 
   /**
@@ -171,7 +167,7 @@ export class RecordedCalls {
     else if (name !== '') this.calls.delete(id);
   }
 
-  private addOrdered({ event }: StreamEvent): void {
+  private addWaitEvent({ event }: StreamEvent): void {
     if (event.case === 'waitOpened') {
       const { id, kind, inputName: name } = event.value;
       this.record(id, WAIT_KINDS[kind] ?? 'timer', { name });
@@ -191,11 +187,12 @@ export class RecordedCalls {
     if (id.includes('/')) this.mentioned(id);
   }
 
-  private addSequential({ event }: StreamEvent): void {
+  /** Replay version 1 has only these events for its waits. */
+  private addVersion1Event({ event }: StreamEvent): void {
     if (event.case === 'question') {
-      const { step, inputName: name } = event.value;
-      this.record(step, name === '' ? 'question' : 'input', { name });
-      this.lastQuestion = step;
+      const { step, inputName: name, openedNumber } = event.value;
+      this.lastQuestion = openedNumber === 0 ? step : '';
+      if (openedNumber === 0) this.record(step, name === '' ? 'question' : 'input', { name });
     } else if (event.case === 'input') this.ended(this.lastQuestion, !event.value.timedOut);
     else if (event.case === 'wait' && event.value.inputNumber > 0)
       this.record(event.value.step, 'input', { name: event.value.inputName, succeeded: true });

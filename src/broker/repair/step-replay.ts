@@ -14,7 +14,7 @@ import {
 import { decodeEvents } from '../../wire/native/streams/stream-events.ts';
 import type { Owner } from '../owner/owner.ts';
 import { isUnstored } from '../owner/streams/entry-events.ts';
-import { fieldsOf } from '../owner/tasks/task-fields.ts';
+import { fieldsOf } from '../owner/base/task-fields.ts';
 import type { ReplayBroker } from './bulk.ts';
 import { applyToMatching, budgetRefusal, checkSourceMailbox, isFinalDeadLetter } from './bulk.ts';
 import type { StepReplayPlan } from './recorded-calls.ts';
@@ -86,7 +86,7 @@ export class StepReplayCall {
     if (isFinalDeadLetter(owner, slot))
       return done(undefined, "it can't be replayed; if it is a sub-task, replay the root of its tree");
     if (stream?.stateBytes) return done(undefined, HAS_STATE);
-    const calls = new RecordedCalls(stream?.journal.header !== undefined);
+    const calls = new RecordedCalls();
     const read = (): void => {
       if (!owner.serving || state.deadLetters.get(slot) !== deadLetter) return done(undefined, CHANGED);
       if (calls.count >= (stream?.count ?? 0)) return this.plan(owner, slot, calls, done);
@@ -141,10 +141,7 @@ export class StepReplayCall {
     const now = this.clock.now();
     const listed = describe(owner, slot, finding, now);
     const replays = request.confirmations.length > 0;
-    if (
-      replays &&
-      !tasks.transitions.redrive(slot, now, Number(request.budget) || undefined, finding.discards)
-    )
+    if (replays && !tasks.repairs.redrive(slot, now, Number(request.budget) || undefined, finding.discards))
       return this.skip(taskId, CHANGED);
     response.tasks.push(listed);
     return replays;

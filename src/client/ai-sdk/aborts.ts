@@ -52,7 +52,7 @@ export async function withTimeout(
 ): Promise<unknown> {
   const { agent, signal } = run;
   const { job } = agent;
-  if (!job.isOrdered) return call();
+  if (job.beganInVersion1) return call();
   const key = run.keyOf(String(run.modelCalls));
   const [record, own] = [recordOf(job, 'timeout', key), job.currentRun.journal.steps.get(step)];
   const onAbort = AsyncLocalStorage.bind(

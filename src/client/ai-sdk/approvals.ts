@@ -136,11 +136,6 @@ async function ask(
   recorded: RecordedQuestion | undefined,
 ): Promise<ToolApprovalStatus> {
   const { job } = run.agent;
-  if (job.scope.depth > 0 && !job.isOrdered)
-    refuse(
-      job,
-      `the tool ${JSON.stringify(call.tool)} needs approval inside a step; run its agent as a sub-task`,
-    );
   const { question, answerers } = recorded ?? {
     question: questionOf(call),
     answerers: answerersFor(run, call),

@@ -2,7 +2,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Output, StopCondition, ToolCallRepairFunction, ToolSet } from 'ai';
 import * as ai from 'ai';
-import type { OrderedRun } from '../steps/ordered-run.ts';
 import { decide, guarded } from './hook-steps.ts';
 import { fingerprintOf } from './state-values.ts';
 import { recordOf } from './steps.ts';
@@ -58,7 +57,7 @@ function ignoringRefusals(turns: Turns, condition: Condition): Condition {
   return ({ steps }) => {
     const run = turns.runWithSteps(steps);
     if (!run?.refusals.size) return condition({ steps });
-    const { changes, journal } = job.currentRun as OrderedRun;
+    const { changes, journal } = job.currentRun;
     // The journal may show that an earlier run has stopped here, and has continued with the handler.
     const hasStopped =
       !journal.progress.hasCall(job.scope.ids.peekStep(...run.nextModelStep)) &&

@@ -29,7 +29,7 @@ export function recordingMiddleware(turn: Turn, settings: ErrorSettings): Langua
   return {
     async wrapGenerate(call) {
       const { response, failure } = await modelStep(turn, call, signalOf(turn, call));
-      if (failure) throw modelErrorOf(failure);
+      if (failure) throw errorOf(failure);
       return response!;
     },
     wrapStream: (call) => new StepStream(turn, call, settings).open(),
@@ -129,7 +129,7 @@ class StepStream {
       return repeatAbort(turn.run, record?.durationMs ?? 0, signal);
     }
     if (failure) {
-      const error = modelErrorOf({ ...failure, error: timeout ?? failure.error });
+      const error = errorOf({ ...failure, error: timeout ?? failure.error });
       if (timeout) return;
       await this.report(failure.error, outcome);
       throw error;
@@ -186,12 +186,6 @@ export async function callOnError({ onError }: ErrorSettings, error: unknown): P
 
 function signalOf({ run }: Turn, { params: { abortSignal } }: ModelCall): AbortSignal {
   return AbortSignal.any([run.agent.job.signal, ...(abortSignal ? [abortSignal] : [])]);
-}
-
-/** The AI SDK recognizes an abort by the name of the error, which in replay version 1 only the cause has. */
-function modelErrorOf(failure: NonNullable<Outcome<ModelNotes>['failure']>): Error {
-  const { error, recorded } = failure;
-  return error === recorded && recorded.type === 'AbortError' ? (recorded.cause as Error) : errorOf(failure);
 }
 
 function isAbort(error: unknown): boolean {

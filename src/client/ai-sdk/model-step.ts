@@ -3,7 +3,6 @@ import { AISDKError, createIdGenerator } from 'ai';
 import { isError, messageOf } from '../../std/errors.ts';
 import type { Job } from '../job.ts';
 import type { RunningStep } from '../steps/context.ts';
-import type { OrderedRun } from '../steps/ordered-run.ts';
 import { hasTimedOut } from './aborts.ts';
 import { reportedError } from './finish-reasons.ts';
 import { hasMiddleware } from './forced-streams.ts';
@@ -71,13 +70,13 @@ export async function modelStep(
   const { run, maxRetries, include, prepared } = turn;
   const { agent } = run;
   const { job } = agent;
-  const { scope, isOrdered } = job;
+  const { scope } = job;
   const [name, key] = run.nextModelStep;
   const id = scope.ids.peekStep(name, key);
   const hashes = run.modelCalls === 0 ? run.hashes : undefined;
   const output = turn.tapped ? 'none' : outputOf(agent);
   const prefersStream = hasText(call) && forcesStream(agent);
-  const isSilent = isOrdered && agent.options.output === undefined && !relays.has(job);
+  const isSilent = agent.options.output === undefined && !relays.has(job);
   const isWithdrawn = isSilent && withdrawOutput(job, name, key);
   let request: ModelRequest;
   let isPartial = false;
@@ -103,7 +102,6 @@ export async function modelStep(
     });
     const response = await request.send().catch((error: unknown) => {
       isPartial =
-        isOrdered &&
         run.isStreamed &&
         request.hasOutput &&
         signal.aborted &&
@@ -117,9 +115,7 @@ export async function modelStep(
     const failure = reportedError(response);
     if (failure) throw failure;
     checkUsage(agent, call.model.modelId, response.usage);
-    return toStored(kept(response, include, listener && isOrdered ? parts : undefined), {
-      isLegacy: !isOrdered,
-    });
+    return toStored(kept(response, include, listener && parts));
   }
 
   run.signal = call.params.abortSignal;
@@ -150,9 +146,8 @@ export async function modelStep(
 
   const response = responseOf(outcome.value);
   headers ??= outcome.notes.headerNames && missingHeaders(agent, outcome.notes.headerNames);
-  if (headers && isOrdered) response.response = { ...response.response, headers };
+  if (headers) response.response = { ...response.response, headers };
   if (output !== 'none') turn.output.emitted(response, output === 'parts');
-  if (!isOrdered) return { ...outcome, response };
   const { modelCalls } = run;
   const verdicts = new Verdicts(run, step, response);
   turn.verdicts.push(verdicts);
@@ -176,7 +171,7 @@ function withdrawOutput(job: Job, name: string, key: string): boolean {
   if (!record?.hasChunks || record.error || 'isSilent' in notesOf(record)) return false;
   if (record.hasUncommittedChunks) {
     // After a sleep, readers discard the output only at a new run, and only if this run has emitted.
-    const { recorder, suspender } = job.currentRun as OrderedRun;
+    const { recorder, suspender } = job.currentRun;
     void recorder.emit({ case: 'text', value: '' });
     suspender.restart();
   }

@@ -1,7 +1,7 @@
 /** Finds the question that an earlier run has asked about a tool call. */
 import type { Job } from '../job.ts';
-import { outerOf, StepIds } from '../steps/step-ids.ts';
-import { Content, encodeContent } from '../values/content.ts';
+import { outerOf } from '../steps/step-ids.ts';
+import { Content } from '../values/content.ts';
 import type { ApprovalRequest } from './approvers.ts';
 import { isObject } from './stored-values.ts';
 
@@ -11,8 +11,8 @@ export interface RecordedQuestion {
   readonly answerers: readonly string[];
   /** Undefined while the question is open. */
   readonly answer: Content | undefined;
-  /** In replay version 2: the event number of the question's end. */
-  readonly number?: number | undefined;
+  /** The event number of the question's end. */
+  readonly number: number | undefined;
 }
 
 /** Reads the answer to an approval. */
@@ -33,7 +33,6 @@ export function questionOf({ tool, toolCallId, arguments: input }: ApprovalReque
 
 /** The last question about the call in the caller's scope. A changed schema may have given the call other arguments. */
 export function recordedQuestion(job: Job, call: ApprovalRequest): RecordedQuestion | undefined {
-  if (!job.isOrdered) return sequentialQuestion(job, call);
   const { waits } = job.currentRun.journal;
   const start = JSON.stringify(questionOf({ ...call, arguments: undefined })).slice(0, -1);
   for (const id of [...waits.ids].reverse()) {
@@ -45,19 +44,4 @@ export function recordedQuestion(job: Job, call: ApprovalRequest): RecordedQuest
     return { question, answerers: opened.answerers, answer: input && new Content(input.content), number };
   }
   return undefined;
-}
-
-/** Replay version 1 knows a question only by its id. */
-function sequentialQuestion(job: Job, call: ApprovalRequest): RecordedQuestion | undefined {
-  const { journal } = job.currentRun;
-  const question = questionOf(call);
-  let id: string;
-  try {
-    id = new StepIds(job.scope.id).ask(encodeContent(question, 'question'));
-  } catch {
-    // No run can have asked about arguments that are not JSON.
-    return undefined;
-  }
-  const [answerers, input] = [journal.answerers.get(id), journal.answers.get(id)];
-  return answerers && { question, answerers, answer: input && new Content(input.content) };
 }

@@ -81,7 +81,8 @@ export class AgentRun {
   constructor(agent: Agent, given?: Start) {
     this.agent = { ...agent, options: { ...inheritedOptions(agent.job.scope), ...agent.options } };
     this.runs = runsOf(agent);
-    const start = given && agent.job.isOrdered ? this.runs.bounded(given) : undefined;
+    // Replay version 1 does not number runs, so their model steps differ only by their order.
+    const start = given && !agent.job.beganInVersion1 ? this.runs.bounded(given) : undefined;
     this.hashes = start && this.runs.identify(start);
     this.prefix = prefixOf(agent, start && this.hashes ? this.runs.claim(this.hashes, start) : 1);
   }
@@ -95,8 +96,11 @@ export class AgentRun {
   beginModelCall(turn: number, signal: AbortSignal): () => void {
     const { runs, agent } = this;
     const overlaps = runs.running?.aborted === false || (turn > 0 && runs.last !== this);
-    if (overlaps && !agent.job.isOrdered)
-      refuse(agent.job, `two agents run concurrently in a journal of replay version 1; ${KEY_ADVICE}`);
+    if (overlaps && agent.job.beganInVersion1)
+      refuse(
+        agent.job,
+        `two agents run concurrently in a journal that has begun with replay version 1; ${KEY_ADVICE}`,
+      );
     this.modelCalls++;
     this.reservedKeys.clear();
     this.refusals.clear();

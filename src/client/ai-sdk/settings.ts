@@ -112,7 +112,7 @@ function adapted(agent: Agent, settings: Settings, output: AgentOutput): Setting
       tools: recordingTools(turns, tools),
       toolApproval: askingApproval(turns, tools, toolApproval),
     }),
-    ...(job.isOrdered && recordingDecisions(turns, settings)),
+    ...(!job.beganInVersion1 && recordingDecisions(turns, settings)),
     ...((transforms ?? output.needsTap) && {
       experimental_transform: [transforms ?? [], output.transform].flat(),
     }),

@@ -58,9 +58,9 @@ export async function runStatefulStep<Notes extends object>(
   call: AgentCall<Notes>,
   onUndeclared?: () => boolean,
 ): Promise<Outcome<Notes>> {
-  const { scope, isOrdered } = agent.job;
+  const { scope } = agent.job;
   const id = scope.ids.peekStep(call.name, call.key);
-  const watch = new Watch(agent, call.name, ownersOf(contexts, agent.options.state, scope, isOrdered), scope);
+  const watch = new Watch(agent, call.name, ownersOf(contexts, agent.options.state, scope), scope);
   try {
     const outcome = await runStep<Partial<Notes> & { state: Changes | undefined }>(agent, {
       ...call,
@@ -237,18 +237,17 @@ class Watch {
   }
 }
 
-/** An agent in a tool inherits the declared state of that tool. Replay version 1 stores no state. */
+/** An agent in a tool inherits the declared state of that tool. */
 function ownersOf(
   { runtimeContext, toolsContext }: Contexts,
   state: DurableOptions['state'],
   scope: Scope,
-  isOrdered: boolean,
 ): Map<string, Owner> {
   const owners = new Map<string, Owner>();
   const add = (name: string, object: unknown, declared: Owner['declared']): void => {
     if (!declared && (state === false || isLarge(object))) return;
     if (isObject(object) && !owners.values().some((owner) => owner.object === object))
-      owners.set(name, { object, declared: isOrdered && declared });
+      owners.set(name, { object, declared });
   };
   const around =
     scope.outer &&

@@ -9,7 +9,6 @@ import { OWN_OUTPUT } from '../steps/context.ts';
 import { decodeFields, isRecorded } from '../steps/errors.ts';
 import type { Thrown } from '../steps/host.ts';
 import type { RecordedStep } from '../steps/journal.ts';
-import type { OrderedRun } from '../steps/ordered-run.ts';
 import { ROLE } from '../steps/outages.ts';
 import type { Scope } from '../steps/scope.ts';
 import { typeOf } from '../workers/handler-error.ts';
@@ -41,7 +40,7 @@ export interface AgentCall<Notes> {
   readonly signal?: AbortSignal | undefined;
   /** Returns JSON. Its signal is aborted with the caller's, with the task, and at the timeout of the step. */
   readonly body: (step: RunningStep, signal: AbortSignal) => Promise<unknown>;
-  /** What the record keeps beside the value or the error. Not used in replay version 1. */
+  /** What the record keeps beside the value or the error. */
   readonly notes?: (thrown?: Thrown) => Notes;
 }
 
@@ -92,7 +91,7 @@ export async function runStep<Notes extends object>(
     } catch (error) {
       const isRefusal = isError(error) && 'isRetryable' in error && error.isRetryable === false;
       job.scope.isLastTry = isRefusal || signal?.aborted === true;
-      if (!job.isOrdered || step.signal.aborted || !isRecorded(error)) throw error;
+      if (step.signal.aborted || !isRecorded(error)) throw error;
       // A model may throw the same object again.
       if (call.callsModel) standsFor.delete(error as Error);
       original = { error };
@@ -102,15 +101,13 @@ export async function runStep<Notes extends object>(
       throw carrier;
     }
     rejections = unstoredRejections(scope);
-    return job.isOrdered ? withNotes(value, { ...call.notes?.(), rejections }) : value;
+    return withNotes(value, { ...call.notes?.(), rejections });
   }
 
-  // Replay version 1 records a final error as a permanent one, which would not reach the model.
   const options = {
     key,
     [OWN_OUTPUT]: call.hasOwnOutput,
     ...(call.callsModel ? MODEL_OPTIONS : OTHER_OPTIONS),
-    ...(!job.isOrdered && { retry: false }),
   };
   try {
     const result = await job.step(name, runTry, options);
@@ -157,8 +154,7 @@ export function refuse(job: Job, reason: string | HubError): never {
 
 /** For a journal that other code may continue. Holds the task where a new call would, and otherwise fails the task. */
 export function holdOrRefuse(job: Job, reason: string): void {
-  // Only the scopes of an ordered run catch up.
-  const run = job.currentRun as OrderedRun;
+  const run = job.currentRun;
   if (job.scope.catchUp?.isDone !== false || !run.changes.holds) refuse(job, reason);
   run.hold({
     kind: 'held',

@@ -15,7 +15,6 @@ const DECODERS = {
   url: (text: string) => new URL(text),
   /** An object that has the tag among its own keys. */
   object: (entries: Entries) => Object.fromEntries(entries),
-  // Replay version 1 has none of the following.
   uint8: (text: string) => new Uint8Array(Buffer.from(text, 'base64')),
   map: (entries: Entries) => new Map(entries),
   set: (items: unknown[]) => new Set(items),
@@ -29,28 +28,23 @@ interface Tagged {
   readonly value: unknown;
 }
 
-/** How {@link toStored} converts a value. */
-export interface Conversion {
-  /** Whether workers of release 0.3.0 must be able to read the result. */
-  readonly isLegacy?: boolean;
-  /** Called for each object that loses its class. */
-  readonly onInstance?: () => void;
-}
-
 /** The objects from {@link fromStored} that have lost their class. */
 export const formerInstances = shared('formerInstances', () => new WeakSet<object>());
 
-/** Converts a value as `JSON.stringify` does, but keeps dates, bytes, URLs, maps, sets and all numbers. */
-export function toStored(value: unknown, { isLegacy = false, onInstance }: Conversion = {}): unknown {
-  // Release 0.3.0 can't store text with half of a surrogate pair.
-  if (typeof value === 'string') return isLegacy ? value.toWellFormed() : value;
+/**
+ * Converts a value as `JSON.stringify` does, but keeps dates, bytes, URLs, maps, sets and all numbers.
+ *
+ * @param onInstance is called for each object that loses its class
+ */
+export function toStored(value: unknown, onInstance?: () => void): unknown {
+  if (typeof value === 'string') return value;
   const json = JSON.stringify(value, function (this: Record<string, unknown>, key, converted: unknown) {
     const own = this[key];
     if (own === undefined || typeof own === 'string' || Number.isFinite(own)) return converted;
     if (hasDisplayJson(own)) return own;
     if (own === converted && (Array.isArray(own) || isPlainObject(own)) && !hasTag(own)) return own;
-    const known = (isLegacy ? undefined : taggedSinceVersion2(own)) ?? tagged(own, converted);
-    if (known !== undefined || isLegacy || !isInstance(own)) return known ?? converted;
+    const known = tagged(own, converted);
+    if (known !== undefined || !isInstance(own)) return known ?? converted;
     onInstance?.();
     if (!isObject(converted) || Array.isArray(converted)) return converted;
     return { [TAG]: 'instance', value: [Object.entries(converted), gettersOf(own)] };
@@ -89,19 +83,18 @@ export function isObject(value: unknown): value is Record<string, unknown> {
 
 /** @param converted the value after its `toJSON` */
 function tagged(value: unknown, converted: unknown): Tagged | undefined {
-  if (types.isDate(value) && converted !== null) return { [TAG]: 'date', value: value.toISOString() };
-  if (types.isUint8Array(value)) return { [TAG]: 'bytes', value: Buffer.from(value).toString('base64') };
-  if (value instanceof URL) return { [TAG]: 'url', value: value.href };
-  return hasTag(converted) ? { [TAG]: 'object', value: Object.entries(converted) } : undefined;
-}
-
-function taggedSinceVersion2(value: unknown): Tagged | undefined {
   if (typeof value === 'bigint') return { [TAG]: 'bigint', value: String(value) };
   if (typeof value === 'number' && !Number.isFinite(value)) return { [TAG]: 'number', value: String(value) };
   if (types.isMap(value)) return { [TAG]: 'map', value: [...value] };
   if (types.isSet(value)) return { [TAG]: 'set', value: [...value] };
-  if (!types.isUint8Array(value) || Buffer.isBuffer(value)) return undefined;
-  return { [TAG]: 'uint8', value: Buffer.from(value).toString('base64') };
+  if (types.isDate(value) && converted !== null) return { [TAG]: 'date', value: value.toISOString() };
+  if (types.isUint8Array(value))
+    return {
+      [TAG]: Buffer.isBuffer(value) ? 'bytes' : 'uint8',
+      value: Buffer.from(value).toString('base64'),
+    };
+  if (value instanceof URL) return { [TAG]: 'url', value: value.href };
+  return hasTag(converted) ? { [TAG]: 'object', value: Object.entries(converted) } : undefined;
 }
 
 function isInstance(value: unknown): value is object {

@@ -74,7 +74,7 @@ export function recordingTools(turns: Turns, tools: ToolSet): ToolSet {
       name,
       {
         ...(tool.execute ? wrap(name, tool) : tool),
-        ...(turns.agent.job.isOrdered &&
+        ...(!turns.agent.job.beganInVersion1 &&
           tool.type !== 'provider' && { inputSchema: recordingSchema(turns, name, tool.inputSchema) }),
       },
     ]),
@@ -194,7 +194,7 @@ class ToolCall {
     const hidden = job.scope.failureBehind(output);
     if (hidden) throw hidden.error;
     let instances = 0;
-    const stored = toStored(output, { isLegacy: !job.isOrdered, onInstance: () => instances++ });
+    const stored = toStored(output, () => instances++);
     if (instances > 0 && tool.toModelOutput) {
       // An error of the conversion must not repeat the tool. The AI SDK gets that error from its own call.
       const converted = Promise.resolve().then(() =>
@@ -207,13 +207,13 @@ class ToolCall {
 
   private async lastValue(output: unknown, step: RunningStep, notes: ToolNotes): Promise<unknown> {
     if (!isObject(output) || !(Symbol.asyncIterator in output)) return output;
-    const { isStreamed, agent } = this.run;
+    const { isStreamed } = this.run;
     const values: unknown[] = [];
     let room = MAX_EARLIER_CHARS;
     let last: unknown;
     for await (last of output as AsyncIterable<unknown>) {
       step.signal.throwIfAborted();
-      const stored = toStored(last, { isLegacy: !agent.job.isOrdered });
+      const stored = toStored(last);
       this.onValue?.(fromStored(stored));
       if (!isStreamed || room < 0) continue;
       room -= JSON.stringify(values.slice(-1)).length;

@@ -1,7 +1,6 @@
 /** Finds what an earlier run has made of a response, because schemas run again, and may decide differently. */
 import type { CallName } from '../steps/call-name.ts';
 import type { RecordedStep } from '../steps/journal.ts';
-import type { OrderedRun } from '../steps/ordered-run.ts';
 import { ACCEPT_STORED, describeCall } from '../steps/warnings.ts';
 import { isRefusal, recordedQuestion } from './recorded-questions.ts';
 import { noteRejection, storedRejection } from './rejections.ts';
@@ -22,7 +21,7 @@ export interface PendingCall {
   readonly repairKey?: string | undefined;
 }
 
-/** The verdicts on the output and the tool calls of one response. For replay version 2. */
+/** The verdicts on the output and the tool calls of one response. */
 export class Verdicts {
   readonly run: AgentRun;
   readonly metadata: ModelResponse['response'];
@@ -104,7 +103,7 @@ export class Verdicts {
   /** Holds the task or warns, if the handler then leaves the path of an earlier run. */
   doubt(): void {
     const { scope, currentRun } = this.run.agent.job;
-    (currentRun as OrderedRun).changes.rejected(
+    currentRun.changes.rejected(
       scope,
       this.step.id,
       `the recorded response of ${describeCall(this.step)} is no longer valid, although an earlier run has continued after it; ` +

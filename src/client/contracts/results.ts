@@ -28,8 +28,7 @@ export type ContractOutcome<Out> =
   | (TaskResult & { readonly outcome: Exclude<TaskOutcome, 'succeeded'>; readonly value?: undefined });
 
 /**
- * Gives a result its `value`. Stays synchronous if it can, because replay version 1 depends on the number of promise
- * callbacks.
+ * Gives a result its `value`. Stays synchronous unless the schema is asynchronous.
  *
  * @throws HubError `invalid` with the field `output`.
  */

@@ -22,7 +22,7 @@ export interface ScopeEnd {
   readonly isPermanent: boolean;
   /** Whether its error is the refusal by a budget. */
   readonly isOverBudget: boolean;
-  /** Whether the scope can write a `ReplayPlan`, which only a handler with replay version 2 can. */
+  /** Whether the scope can write a `ReplayPlan`, which only a handler can. */
   readonly canPlan: boolean;
 }
 

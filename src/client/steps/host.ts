@@ -1,4 +1,3 @@
-import type { Suspension } from '../../wire/native/frames/client-batch.ts';
 import type { StreamDependencies } from '../events/event-reader.ts';
 import type { ReceivedTask } from '../messages.ts';
 import type { Processing } from '../traces.ts';
@@ -51,12 +50,8 @@ export interface RunHost extends Omit<LeasedTask, 'signal'> {
   readonly reportCost: (cost: number) => void;
   /** Whether a budget or a throttle may apply, so that a step must reserve its estimate. */
   readonly mayLimitCost: () => boolean;
-  /** Whether {@link suspend} or `context.suspend` was called. */
+  /** Whether `context.suspend` was called. */
   readonly isSuspended: () => boolean;
-  /** Sets how the task is settled, unless it is already suspended. */
-  readonly suspend: (suspension: Suspension) => void;
-  /** Refuses further calls of the handler. */
-  readonly endHandler: () => void;
   /** Settles the task as if the handler had thrown the error. */
   readonly abandonHandler: (error: unknown) => void;
   readonly grace: GracePeriod;

@@ -1,5 +1,6 @@
 /** Reads the journal of a delivery, with only those chunks that the run needs. */
 import { decode } from '../../wire/codec/decode.ts';
+import { REPLAY_VERSION } from '../../wire/feature-level.ts';
 import type { OmittedOutput, StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StreamEventSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { JournalStart } from '../../wire/gen/agenthub/v1/task_pb.ts';
@@ -21,19 +22,19 @@ export async function loadJournal(
   deps: StreamDependencies,
 ): Promise<{ journal: Journal; match: OutputMatch | undefined }> {
   const { continuesAttempt, mayKeepOutput } = start;
-  const isOrdered = start.header !== undefined;
-  let events = await readEvents(start, isOrdered && !needAllOutput.has(deps), task, deps);
-  let journal = foldJournal(events, continuesAttempt, isOrdered);
+  const beganInVersion1 = start.header?.replayVersion !== REPLAY_VERSION;
+  let events = await readEvents(start, !needAllOutput.has(deps), task, deps);
+  let journal = foldJournal(events, continuesAttempt, beganInVersion1);
   const needed = neededOutput(events, journal, mayKeepOutput);
   if (needed.length > 0) {
     events = await withOutput(events, new Set(needed), task, deps);
-    journal = foldJournal(events, continuesAttempt, isOrdered);
+    journal = foldJournal(events, continuesAttempt, beganInVersion1);
   }
   const omitted = new Set(omittedIn(events));
   const loadRest = async (): Promise<void> => {
     needAllOutput.add(deps);
     const all = await withOutput(events, omitted, task, deps);
-    journal.keptOutputOf = foldChunks(all, continuesAttempt, isOrdered).keptOf;
+    journal.keptOutputOf = foldChunks(all, continuesAttempt).keptOf;
   };
   let loading: Promise<void> | undefined;
   if (omitted.size > 0) journal.loadKeptOutput = () => (loading ??= loadRest());

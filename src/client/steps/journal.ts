@@ -9,9 +9,8 @@ import { HandOvers } from './journal/hand-overs.ts';
 import type { Muting } from './journal/muting.ts';
 import { foldMuting } from './journal/muting.ts';
 import { Progress } from './journal/progress.ts';
-import type { Suspensions } from './journal/suspensions.ts';
-import { foldSuspensions, lastIdOf, mutedIdsOf } from './journal/suspensions.ts';
 import { Unreached } from './journal/unreached.ts';
+import { Version1Reader } from './journal/version-1.ts';
 import { RecordedWaits } from './journal/waits.ts';
 import { outerOf } from './step-ids.ts';
 
@@ -50,22 +49,16 @@ const NO_OUTPUT = (): never[] => [];
 const NO_CHUNKS: StepChunks = { hasChunks: false, missingChunks: [] };
 
 /** The events of a task, folded for one delivery. A run adds its own records, which the next try of a step replays. */
-export class Journal implements Suspensions {
-  /** Whether it has replay version 2. */
-  readonly isOrdered: boolean;
+export class Journal {
+  /** Whether it has replay version 1 or 3. Adapters then keep the names and keys that version 1 gives to steps. */
+  readonly beganInVersion1: boolean;
   /** The number of events at the delivery. */
   readonly eventCount: number;
   readonly steps = new Map<string, RecordedStep>();
-  /** The last error of each step, also if it was discarded. */
-  readonly lastErrors = new Map<string, StepError | undefined>();
   /** How many results of each step the handler has rejected. */
   readonly rejections = new Map<string, number>();
-  readonly inputs: readonly Input[];
-  /** These three are for replay version 1. */
-  readonly answers: ReadonlyMap<string, Input>;
-  readonly sleeps: ReadonlySet<string>;
-  readonly mutedIds: ReadonlySet<string> | undefined;
-  /** These five are for replay version 2. */
+  /** The answers to the questions of `suspend`. */
+  readonly inputs: Input[] = [];
   readonly progress = new Progress();
   readonly unreached = new Unreached();
   readonly waits = new RecordedWaits();
@@ -85,8 +78,8 @@ export class Journal implements Suspensions {
   private lastNumber = 0;
   /** The number of the last event that shows progress of the handler in an earlier run. */
   progressNumber = 0;
-  /** In replay version 1: the answerers of each question, by the id of its wait. */
-  readonly answerers = new Map<string, readonly string[]>();
+  private readonly version1 = new Version1Reader();
+  private isAskedBySuspend = true;
   private readonly handOvers = new Map<string, HandOvers>();
   private readonly tries = new Map<string, Tries>();
   /** The ids of the steps directly inside each step, in the order of their records. */
@@ -100,23 +93,16 @@ export class Journal implements Suspensions {
   private readonly lastFailures = new Map<string, RecordedStep>();
 
   /** See {@link foldJournal}. */
-  constructor(events: readonly StreamEvent[], continuesAttempt: boolean, isOrdered: boolean) {
-    this.isOrdered = isOrdered;
+  constructor(events: readonly StreamEvent[], continuesAttempt: boolean, beganInVersion1: boolean) {
+    this.beganInVersion1 = beganInVersion1;
     this.continuesAttempt = continuesAttempt;
     this.eventCount = events.reduce((count, event) => count + countOf(event), 0);
-    ({ answers: this.answers, sleeps: this.sleeps, inputs: this.inputs } = foldSuspensions(events));
-    this.mutedIds = isOrdered ? undefined : mutedIdsOf(events, continuesAttempt);
-    this.muting = foldMuting(events, this.eventCount, continuesAttempt);
     if (events.length > 0) {
-      const { byRecord, keptOf } = foldChunks(events, continuesAttempt, isOrdered);
+      const { byRecord, keptOf } = foldChunks(events, continuesAttempt);
       this.keptOutputOf = keptOf;
       this.fold(events, byRecord);
     }
-    for (const { event } of events) {
-      if (event.case === 'question' && !isOrdered)
-        this.answerers.set(event.value.step, event.value.answerers);
-    }
-    if (!isOrdered) this.lastId = lastIdOf(events);
+    this.muting = foldMuting(events, this.eventCount, continuesAttempt, this.version1.suspensions);
   }
 
   /** The longest `Suspended.quiet_ms`. */
@@ -132,6 +118,13 @@ export class Journal implements Suspensions {
   /** Whether an earlier run has continued after the outcome that this event has recorded. */
   wasPassed(id: string, recordedAt = 0): boolean {
     return recordedAt <= this.eventCount && id !== this.lastId;
+  }
+
+  /** Replay version 1 gives outcomes in the order of the calls. The winners of races and the ids of later steps depend on that. */
+  isInCallOrder(id: string): boolean {
+    return (
+      this.beganInVersion1 && (this.steps.get(id)?.concurrent === false || this.version1.waitIds.has(id))
+    );
   }
 
   /** The id of the step or the wait with which an earlier run has continued after a failed step. */
@@ -151,19 +144,6 @@ export class Journal implements Suspensions {
   /** What remains of the delay after a failed try, as far as the journal shows. */
   remainingDelayMs({ atMs, retryAfterMs = 0 }: Step): number {
     return Math.max(0, retryAfterMs - (atMs ? this.latestAtMs - Number(atMs) : 0));
-  }
-
-  /** Counts a try after which the step waits for the end of an outage. `atMs` is 0 if the time is unknown. */
-  addPostponement(step: string, atMs: number, delayMs: number): void {
-    const { failures, count, postponed, outageSinceMs = atMs || undefined } = this.triesOf(step);
-    this.tries.set(step, {
-      failures: failures + 1,
-      count,
-      wasPostponed: true,
-      postponed: postponed + 1,
-      outageSinceMs,
-      outageLastedMs: Math.max(0, atMs - (outageSinceMs ?? 0)) + delayMs,
-    });
   }
 
   /** The ids of the scope's steps that have ended after an event. */
@@ -245,8 +225,7 @@ export class Journal implements Suspensions {
     for (const stored of events) {
       const { event } = stored;
       const number = (this.lastNumber += countOf(stored));
-      if (PROGRESS.has(event.case)) this.progressNumber = number;
-      this.progress.add(stored, number);
+      this.addProgress(stored, number);
       const hasWaited = this.progress.suspensionNumber === number;
       if (hasWaited || event.case === 'attempt' || event.case === 'suspended')
         this.unreached.endRun(number, hasWaited);
@@ -262,7 +241,16 @@ export class Journal implements Suspensions {
         this.lastId = id;
         if (event.value.state !== StepState.DISCARDED) this.link(event.value);
       } else this.addOther(stored, number);
+      for (const converted of this.beganInVersion1 ? this.version1.read(stored, number) : []) {
+        this.addProgress(converted, number);
+        this.addOther(converted, number);
+      }
     }
+  }
+
+  private addProgress(stored: StreamEvent, number: number): void {
+    if (PROGRESS.has(stored.event.case)) this.progressNumber = number;
+    this.progress.add(stored, number);
   }
 
   private addOther(stored: StreamEvent, number: number): void {
@@ -278,7 +266,9 @@ export class Journal implements Suspensions {
     } else if (event.case === 'waitEnded') this.waits.end(event.value, number);
     else if (event.case === 'suspended' && event.value.quietMs > 0)
       this.prematureSuspensions.push(event.value);
-    else this.waits.addInput(stored, number);
+    else if (event.case === 'question') this.isAskedBySuspend = event.value.step === '';
+    else if (event.case === 'input' && this.isAskedBySuspend) this.inputs.push(event.value);
+    this.waits.addInput(stored, number);
   }
 
   private link({ id, concurrent }: Pick<Step, 'id' | 'concurrent'>): void {
@@ -298,7 +288,6 @@ export class Journal implements Suspensions {
   }
 
   private addFailure(step: Step): void {
-    this.lastErrors.set(step.id, step.error);
     const tries = this.triesOf(step.id);
     if (step.retryAfterMs !== undefined && step.error?.outageMs !== undefined)
       this.addPostponement(step.id, Number(step.atMs), step.retryAfterMs);
@@ -308,6 +297,19 @@ export class Journal implements Suspensions {
     this.waits.endTry(step.id);
     this.progress.endTry(step.id);
     if (step.retryAfterMs !== undefined || step.error?.final) this.unreached.forgetScope(step.id);
+  }
+
+  /** Counts a try after which the step waits for the end of an outage. `atMs` is 0 if the time is unknown. */
+  private addPostponement(step: string, atMs: number, delayMs: number): void {
+    const { failures, count, postponed, outageSinceMs = atMs || undefined } = this.triesOf(step);
+    this.tries.set(step, {
+      failures: failures + 1,
+      count,
+      wasPostponed: true,
+      postponed: postponed + 1,
+      outageSinceMs,
+      outageLastedMs: Math.max(0, atMs - (outageSinceMs ?? 0)) + delayMs,
+    });
   }
 
   private discard({ id, restartsOutput }: Step): void {
@@ -331,13 +333,12 @@ export class Journal implements Suspensions {
  * Folds all events of a task.
  *
  * @param continuesAttempt whether readers keep the output after the last question
- * @param isOrdered whether the journal has replay version 2
  * @throws HubError `corrupt`
  */
 export function foldJournal(
   events: readonly StreamEvent[],
   continuesAttempt: boolean,
-  isOrdered = false,
+  beganInVersion1 = false,
 ): Journal {
-  return new Journal(events, continuesAttempt, isOrdered);
+  return new Journal(events, continuesAttempt, beganInVersion1);
 }

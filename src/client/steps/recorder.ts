@@ -1,6 +1,6 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, toBinary } from '@bufbuild/protobuf';
-import { REPLAY_VERSION } from '../../wire/feature-level.ts';
+import { CONVERTED_REPLAY_VERSION, REPLAY_VERSION } from '../../wire/feature-level.ts';
 import { JournalEntrySchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Step } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepSchema, StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
@@ -43,7 +43,7 @@ export class Recorder {
     this.host = host;
     this.journal = journal;
     this.deps = deps;
-    this.needsHeader = journal.isOrdered && !host.hasJournal;
+    this.needsHeader = !host.hasJournal;
     if (this.needsHeader) this.deferred = [];
   }
 
@@ -65,6 +65,11 @@ export class Recorder {
   /** Call before any other effect that may depend on earlier outcomes, or on the version. */
   beginIfNeeded(): void {
     if (this.deferred?.length || this.host.version > 0) this.begin();
+  }
+
+  /** Call before any write into a journal of replay version 1, so that no worker of that version gets the task again. */
+  convert(): void {
+    void this.writeHeader(CONVERTED_REPLAY_VERSION);
   }
 
   /** Call before any write. Readers keep their output, unless the run emits something else. */
@@ -150,16 +155,16 @@ export class Recorder {
     const { logger, session } = this.deps;
     const fields = { task, mailbox, kind: warning.kind, ...(err !== undefined && { err }) };
     logger.warn(fields, `${labelOf(warning)}: ${warning.message}`);
-    if (!hasRoom || !session.hasReplayLevel) return;
+    if (!hasRoom) return;
     const entry = serialized({ case: 'warning', value: warning });
     if (mayBeSettled) session.writes.sendWarning(delivery, entry);
     else void this.host.writer().addEntry(entry);
   }
 
-  private writeHeader(): Promise<void> {
+  private writeHeader(replayVersion = REPLAY_VERSION): Promise<void> {
     this.needsHeader = false;
     const { origin, version: handlerVersion } = this.host;
-    const value = { replayVersion: REPLAY_VERSION, keyNamespace: origin.namespace ?? '', handlerVersion };
+    const value = { replayVersion, keyNamespace: origin.namespace ?? '', handlerVersion };
     return this.host.writer().addEntry(serialized({ case: 'header', value }));
   }
 

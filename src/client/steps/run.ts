@@ -1,20 +1,34 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { HubError } from '../../std/errors.ts';
+import { HubError, isError } from '../../std/errors.ts';
+import { unlessAborted } from '../../std/timeout.ts';
+import type { Suspension } from '../../wire/native/frames/client-batch.ts';
 import { shared } from '../brand.ts';
 import { TaskSuspended, unrecordedErrors } from '../failures.ts';
 import type { SizedContent } from '../workers/lease-writer.ts';
-import type { Method } from './call-name.ts';
+import type { CallName, Method } from './call-name.ts';
+import { kindOf } from './call-name.ts';
+import { ChangeGuard } from './change-guard.ts';
 import type { RunDependencies, RunHost, Thrown } from './host.ts';
+import { IdleParent } from './idle-parent.ts';
 import type { Journal } from './journal.ts';
+import { endsMuting } from './journal/muting.ts';
 import { LooseEnds } from './loose-ends.ts';
-import type { Call } from './order/call.ts';
+import { Call } from './order/call.ts';
+import type { Outcome } from './order/call.ts';
+import { hasTimer } from './order/cancellation.ts';
+import { Scheduler } from './order/scheduler.ts';
 import type { EscapedOutage, OutageDelay } from './outages.ts';
 import { Recorder } from './recorder.ts';
 import { planOf } from './replay-plan.ts';
 import { Scope } from './scope.ts';
 import { StepGate } from './step-gate.ts';
+import type { Idle } from './waits/idle.ts';
+import { OpenWaits } from './waits/open-waits.ts';
 import { SpinGuard } from './waits/spin-guard.ts';
+import { Suspender } from './waits/suspender.ts';
 import { ignoreIfUnhandled } from './waits/unhandled.ts';
+import { Unwinding } from './waits/unwinding.ts';
+import { traceWait } from './waits/wait-span.ts';
 import type { ReplayWarning } from './warnings.ts';
 import { AWAIT_CALLER, describeCall, WARNINGS } from './warnings.ts';
 
@@ -41,15 +55,27 @@ export interface ResponseLabel {
   readonly repeated: boolean;
 }
 
+/** A pending call with its surroundings. */
+export interface CallSite {
+  readonly run: Run;
+  readonly scope: Scope;
+  readonly scheduler: Scheduler;
+  readonly call: Call;
+}
+
 const current = shared('place', () => new AsyncLocalStorage<Place>());
 
-/** One run of a handler that makes calls: what both replay versions have in common. */
-export abstract class Run {
+/** One run of a handler that makes calls. Outcomes come in a recorded order, and waits are open while the handler runs. */
+export class Run {
   readonly host: RunHost;
   readonly journal: Journal;
   readonly deps: RunDependencies;
   readonly recorder: Recorder;
   readonly gate: StepGate;
+  readonly waits: OpenWaits;
+  readonly suspender: Suspender;
+  readonly changes: ChangeGuard = new ChangeGuard(this);
+  readonly idleParent: IdleParent;
   readonly looseEnds: LooseEnds = new LooseEnds(this);
   /** Set if the run restarts because of an outage. */
   outageDelay: OutageDelay | undefined;
@@ -60,10 +86,15 @@ export abstract class Run {
   flushOutput: (() => Promise<void>) | undefined;
   /** With {@link flushOutput}: the recorded error that the handler has got in this turn of the event loop. */
   recentError: unknown;
+  /** True until the handler makes a new call, or gets an outcome after which no earlier run has continued. */
+  isReplaying: boolean;
   /** Why nothing more can be written. */
-  protected stopped: Thrown | undefined;
-  protected fatal: Thrown | undefined;
+  private stopped: Thrown | undefined;
+  private fatal: Thrown | undefined;
   private guards: WeakMap<Scope, SpinGuard> | undefined;
+  private unwinding: Unwinding | undefined;
+  /** Set while a held run waits for its running bodies. */
+  private holding: Promise<void> | undefined;
 
   constructor(host: RunHost, journal: Journal, deps: RunDependencies) {
     this.host = host;
@@ -72,6 +103,20 @@ export abstract class Run {
     this.recorder = new Recorder(host, journal, deps);
     this.gate = new StepGate(host, journal, this.recorder, deps.clock);
     this.root = new Scope('', undefined, host.span, host.abandonHandler);
+    this.idleParent = new IdleParent(this);
+    this.isReplaying = journal.progressNumber > 0 && !host.resumesByItself;
+    this.root.muting = journal.muting.get('');
+    if (host.resumesByItself) journal.handOversOf('').makeOptional();
+    this.waits = new OpenWaits(host, journal, this.recorder, deps);
+    this.suspender = new Suspender({
+      clock: deps.clock,
+      root: this.root,
+      journal,
+      waits: this.waits,
+      keepsWorker: (idle) => deps.observer?.keepsWorker(host.taskId, idle.waits) ?? false,
+      unwind: (idle) => this.unwind(idle),
+      onError: (error) => this.setFatal(error),
+    });
   }
 
   /** The scope of the caller. */
@@ -86,7 +131,8 @@ export abstract class Run {
 
   /** Whether the task continues in another run, whatever the handler returns or throws. */
   get isSuspended(): boolean {
-    return this.heldReason !== undefined || this.host.isSuspended();
+    const isEnding = this.unwinding !== undefined || this.suspender.isRestarting;
+    return isEnding || this.heldReason !== undefined || this.host.isSuspended();
   }
 
   /** Whether {@link fail} was called. */
@@ -101,7 +147,18 @@ export abstract class Run {
 
   /** The error with which the handler unwinds, if any. */
   get suspensionError(): Error | undefined {
-    return undefined;
+    return this.unwinding?.error;
+  }
+
+  /** Set if the handler has ended because it only waited. */
+  get suspension(): Suspension | undefined {
+    return this.unwinding?.suspension;
+  }
+
+  /** Whether the caller unwinds. Code that is still working may emit, because the next run drops that output. */
+  get refusesOutput(): boolean {
+    const scope = this.scope.live;
+    return this.unwinding?.mayBeWorking(scope) === false && scope.dropReason === undefined;
   }
 
   /** The outage that has ended the handler, if any. */
@@ -109,7 +166,7 @@ export abstract class Run {
     return this.root.outage;
   }
 
-  protected get place(): Place | undefined {
+  private get place(): Place | undefined {
     const place = current.getStore();
     return place?.run === this ? place : undefined;
   }
@@ -124,6 +181,45 @@ export abstract class Run {
     return current.run({ run: this, scope, aside }, callback);
   }
 
+  /**
+   * Makes a call in the caller's scope.
+   *
+   * @param validate checks the arguments, and derives the id
+   * @param work finds the outcome. If it rejects, the handler gets that error as an unrecorded one.
+   */
+  call<Given extends CallName>(
+    method: Method,
+    validate: (scope: Scope) => Given,
+    work: (site: CallSite, given: Given) => Promise<Outcome>,
+  ): Promise<unknown> {
+    const { scope } = this;
+    const refusal = this.refusalOf(method, scope);
+    if (refusal !== undefined) return this.refuse(method, scope, refusal.error);
+    const sleepsBefore = scope.ids.sleepCount;
+    scope.ids.occasion = this.place?.aside?.occasion;
+    let given: Given;
+    try {
+      given = validate(scope);
+    } catch (error) {
+      const invalid = unrecorded(method, error) as Error;
+      return Promise.reject(invalid);
+    }
+    const call = new Call(given);
+    call.sleepsBefore = sleepsBefore;
+    const scheduler = this.add(scope, call);
+    if (this.heldReason !== undefined) return call.promise;
+    const site = { run: this, scope, scheduler, call };
+    const working = this.changes.isUnexpected(scope, call)
+      ? this.changes.start(scope, call, () => work(site, given))
+      : work(site, given);
+    // An outcome may end the muting of the chunks before it.
+    (this.flushOutput && method !== 'step' ? working.finally(this.flushOutput) : working).then(
+      (outcome) => scheduler.settle(call, outcome),
+      (error: unknown) => scheduler.settle(call, { kind: 'unrecorded', error: unrecorded(method, error) }),
+    );
+    return call.promise;
+  }
+
   /** See `TaskContext.emit`. */
   emit(chunk: SizedContent): Promise<void> {
     const scope = this.scope.live;
@@ -135,7 +231,9 @@ export abstract class Run {
   write(chunk: SizedContent, label?: ResponseLabel): Promise<void> {
     const scope = this.scope.live;
     if (scope.dropReason !== undefined) return Promise.resolve();
-    const isMuted = label === undefined && this.isMuted(scope) && this.stopped === undefined;
+    // Output shows that the handler still works, but a periodic chunk must not keep a question from its readers.
+    if (!this.waits.hasAsked) this.suspender.changed();
+    const isMuted = label === undefined && scope.muting !== undefined && this.stopped === undefined;
     scope.addOutput(isMuted ? 0 : 1);
     if (isMuted) return Promise.resolve();
     if (scope !== this.root || label !== undefined)
@@ -152,23 +250,36 @@ export abstract class Run {
   /** Throws if the outcome of a body that has ended may be partial, so that it must not be recorded. */
   checkNotCutOff(): void {
     if (this.stopped !== undefined) throw this.stopped.error;
+    if (this.unwinding !== undefined) throw this.unwinding.error;
   }
 
   /** Call when the task was aborted, or the broker has refused a write. */
   stop(error: unknown): void {
     this.stopped ??= { error: ignoreIfUnhandled(error) };
     this.looseEnds.close();
+    this.unwinding?.abort();
+    this.stopCalls(error);
   }
 
-  /** Makes the worker release the task as held, whatever the handler returns or throws. */
+  /**
+   * Makes the worker release the task as held, whatever the handler returns or throws. The run gets no further call or
+   * outcome. Running bodies finish first, so that they don't run again.
+   */
   hold(warning: ReplayWarning, reason = warning.message): void {
+    if (this.heldReason !== undefined || this.stopped !== undefined) return;
     this.heldReason = reason;
     this.recorder.warn(warning);
+    this.suspender.stop();
+    for (const { scheduler } of this.root.tree) scheduler?.freeze();
+    this.holding = this.gate.close().then(() => {
+      this.holding = undefined;
+      if (this.unwinding === undefined && !this.root.hasEnded) this.unwind(undefined);
+    });
   }
 
   /** Makes the task fail with this error, even if the handler catches it. */
   fail(error: unknown): never {
-    this.fatal ??= { error: ignoreIfUnhandled(error) };
+    this.setFatal(error);
     throw error;
   }
 
@@ -188,7 +299,7 @@ export abstract class Run {
     scope.end();
     if (scope !== this.root) this.looseEnds.endStep(scope, thrown === undefined && this.canSucceed);
     if (thrown === undefined || !this.recorder.hasBegun || this.stopped || !this.hasFailed(scope)) return;
-    const canPlan = scope === this.root && this.journal.isOrdered;
+    const canPlan = scope === this.root;
     const hasRecordsIn = (id: string): boolean => this.journal.hasRecordsIn(id);
     const { calls, outage } = scope.failures.decide(thrown.error, canPlan, hasRecordsIn);
     scope.needsConfirmation =
@@ -206,42 +317,180 @@ export abstract class Run {
   }
 
   /** Like {@link close}, for the handler. */
-  end(thrown: Thrown | undefined): Promise<void> {
-    return this.close(this.root, thrown);
+  async end(thrown: Thrown | undefined): Promise<void> {
+    this.idleParent.stop();
+    await this.close(this.root, thrown);
+    this.suspender.stop();
   }
 
-  /** Whether readers have the scope's output from an earlier run. */
-  protected abstract isMuted(scope: Scope): boolean;
-
   /** Closes the scope. Returns a promise if it must wait for calls. */
-  protected abstract closeCalls(scope: Scope, thrown: Thrown | undefined): Promise<void> | undefined;
+  private closeCalls(scope: Scope, thrown: Thrown | undefined): Promise<void> | undefined {
+    this.unwinding?.ended(scope, thrown);
+    if (thrown === undefined) {
+      this.checkBranch(scope, '');
+      if (this.canSucceed) this.changes.checkReturn(scope, this.isReplaying);
+    }
+    scope.isClosed = true;
+    scope.scheduler?.close(thrown === undefined);
+    // A body that has ended beside a held call must not be recorded as if that call had run.
+    if (this.holding && scope.scheduler?.pending.size) return this.holding;
+    return scope.scheduler?.pending.size && !this.unwinding ? this.finishCalls(scope) : undefined;
+  }
 
   /** Whether the error of a scope counts. A suspension overrides the handler's error, so that the attempt goes on. */
-  protected hasFailed(scope: Scope): boolean {
+  private hasFailed(scope: Scope): boolean {
+    if (this.unwinding !== undefined) return false;
     return scope.outer === undefined ? !this.isSuspended : !scope.outer.hasEnded;
   }
 
   /** Why the scope can make no further call, if it can't. */
-  protected refusalOf(method: Method, scope: Scope): Thrown | undefined {
+  private refusalOf(method: Method, scope: Scope): Thrown | undefined {
+    if (this.unwinding !== undefined && this.stopped === undefined) {
+      this.unwinding.called(scope);
+      return { error: this.unwinding.error };
+    }
     const failure = this.stopped ?? this.fatal;
-    if (failure !== undefined || !scope.isClosed) return failure;
-    if (scope === this.root && this.isSuspended) return { error: ignoreIfUnhandled(new TaskSuspended()) };
+    if (failure !== undefined) return failure;
+    const isSuspended = scope.isClosed
+      ? this.isSuspended
+      : this.host.isSuspended() && kindOf(method) !== 'subtask';
+    if (scope === this.root && isSuspended) return { error: ignoreIfUnhandled(new TaskSuspended()) };
+    if (!scope.isClosed) return undefined;
     const error = lateCallError(method, this.host.task, scope.name);
     unrecordedErrors.add(error);
     return { error: scope.dropReason ? ignoreIfUnhandled(error) : error };
   }
 
-  /** Counts a refused call. If the scope spins, the run continues without its code, and the call must never settle. */
-  protected spins(method: Method, scope: Scope, error: unknown): boolean {
-    if (!this.guardOf(scope).refused(method)) return false;
+  /** If the scope spins, the run continues without its code, and the call never settles. */
+  private refuse(method: Method, scope: Scope, error: unknown): Promise<never> {
+    if (!this.guardOf(scope).refused(method)) return Promise.reject(error as Error).catch(rethrow);
     this.deps.clock.soon(() => scope.interrupt(error));
-    return true;
+    return never();
   }
 
-  protected guardOf(scope: Scope): SpinGuard {
+  private guardOf(scope: Scope): SpinGuard {
     this.guards ??= new WeakMap();
     if (!this.guards.has(scope)) this.guards.set(scope, new SpinGuard());
     return this.guards.get(scope)!;
+  }
+
+  private add(scope: Scope, call: Call): Scheduler {
+    const scheduler = (scope.scheduler ??= this.schedulerOf(scope));
+    if (this.heldReason !== undefined) scheduler.freeze();
+    const aside = this.place?.aside;
+    if (call.kind === 'subtask') this.recorder.beginIfNeeded();
+    else this.recorder.begin();
+    const [step, wait] =
+      call.kind === 'wait' ? [undefined, this.journal.waits.get(call.id)] : [this.journal.steps.get(call.id)];
+    const record = step ?? wait?.opened;
+    if (record === undefined && call.kind !== 'subtask') this.isReplaying = false;
+    call.isAside = aside !== undefined;
+    call.recordedAt = (step ?? wait)?.number;
+    call.isInCallOrder = this.journal.isInCallOrder(call.id);
+    call.isConcurrent = record?.concurrent ?? false;
+    scope.failures.called(call.method, call.name, scheduler.pending.size === 0);
+    scope.failures.identified(call, scheduler.pending.size === 0);
+    scheduler.add(call);
+    scope.catchUp?.called(call);
+    if (call.kind === 'step') this.journal.unreached.called(scope.id, call, step === undefined);
+    if (record === undefined && call.kind !== 'subtask' && call.entry === undefined)
+      this.checkBranch(scope, call.id);
+    scope.branch = undefined;
+    aside?.onCall?.(call);
+    const isCounted = !call.isConcurrent && !call.isAside && !this.journal.beganInVersion1;
+    if (record && record.sleepsBefore !== call.sleepsBefore && isCounted) {
+      // After a sleep was removed, the next one would take its record.
+      scope.ids.sleepCount = Math.max(scope.ids.sleepCount, record.sleepsBefore);
+      if (!this.host.resumesByItself) this.recorder.warn(WARNINGS.changedSleeps());
+    }
+    return scheduler;
+  }
+
+  /** Warns if the scope reacts to a recorded error with another call than an earlier run, or with none. */
+  private checkBranch({ id, branch, scheduler }: Scope, next: string): void {
+    if (branch === undefined || branch.next === next || !scheduler?.batches.isCurrent(branch.batch)) return;
+    const mayDiffer = this.host.resumesByItself || this.journal.triesOf(id).failures > 0;
+    if (!mayDiffer) this.recorder.warn(WARNINGS.changedBranch(describeCall(branch.after)));
+  }
+
+  private schedulerOf(scope: Scope): Scheduler {
+    scope.catchUp = this.changes.newCatchUp(scope);
+    return new Scheduler({
+      clock: this.deps.clock,
+      recorder: this.recorder,
+      entries: this.journal.handOversOf(scope.id).entries,
+      stepsAfter: (number) => this.journal.stepsAfter(scope.id, number),
+      quietMs: this.journal.quietMs,
+      isInStep: scope !== this.root,
+      onChange: this.suspender.changed,
+      onOutcome: (call) => this.handed(scope, call),
+    });
+  }
+
+  private handed(scope: Scope, call: Call): void {
+    const { id, outcome, recordedAt, isConcurrent } = call;
+    if (scope.span && call.kind === 'wait') traceWait(this.journal, scope, call, this.deps.clock.now());
+    scope.catchUp?.handed(call, scope.scheduler!.order.handed);
+    this.isReplaying &&= this.hasContinuedAfter(call);
+    if (scope.muting && endsMuting(scope.muting, scope.scheduler!.order.handed, recordedAt))
+      scope.muting = undefined;
+    if (outcome?.kind !== 'failure' && outcome?.kind !== 'cancelled') return scope.failures.handed();
+    if (this.flushOutput && scope === this.root) {
+      this.recentError = outcome.error;
+      this.deps.clock.soon(() => (this.recentError = undefined));
+    }
+    const next = isConcurrent ? undefined : this.journal.successorOf(id);
+    if (next !== undefined) scope.branch = { after: call, next, batch: scope.scheduler!.batches.number };
+    const isIntended = outcome.kind === 'cancelled' && !outcome.timedOut;
+    const wasHandled = this.journal.wasPassed(id, recordedAt ?? call.entry?.number ?? Infinity);
+    scope.failures.handed({ call, error: outcome.error, isConcurrent, wasHandled, isIntended });
+  }
+
+  /** Whether the journal shows that an earlier run has got this outcome, and has continued. */
+  private hasContinuedAfter({ id, entry, isConcurrent, recordedAt = Infinity }: Call): boolean {
+    const { journal } = this;
+    const { catchUp } = this.root;
+    if (catchUp && !catchUp.isDone && !catchUp.hasNewOutcome) return true;
+    if (entry) return entry.number < journal.progressNumber;
+    return !isConcurrent && recordedAt < journal.progressNumber && journal.wasPassed(id);
+  }
+
+  /** Lets the running steps of a closed scope finish. Steps that only wait are cut off. */
+  private async finishCalls(scope: Scope): Promise<void> {
+    // Sub-tasks that wait for these are published first.
+    if (scope.catchUp?.delay) await scope.catchUp.delay;
+    await this.recorder.unacknowledged;
+    if (scope.scheduler!.hasRunningSteps)
+      await unlessAborted(this.suspender.whenStepsEnded(scope), this.host.signal()).catch(() => {});
+    if (this.stopped !== undefined || scope.hasEnded) return;
+    if (scope !== this.root) scope.withdrawWaits();
+    scope.end();
+    for (const inner of scope.inner ?? [])
+      inner.drop(ignoreIfUnhandled(new HubError('cancelled', 'the caller of the step has ended')));
+  }
+
+  private unwind(idle: Idle | undefined): void {
+    for (const { scheduler } of idle ? this.root.tree : [])
+      for (const call of scheduler?.pending ?? [])
+        if (call.signal && hasTimer(call.signal)) this.recorder.warn(WARNINGS.timer(describeCall(call)));
+    this.beginEnding();
+    this.unwinding = new Unwinding(this.root, idle, this.recorder, this.deps.clock);
+  }
+
+  private setFatal(error: unknown): void {
+    this.fatal ??= { error: ignoreIfUnhandled(unrecorded('step', error)) };
+    this.stopCalls(error);
+  }
+
+  private stopCalls(error: unknown): void {
+    this.beginEnding();
+    for (const { scheduler } of this.root.tree.reverse()) scheduler?.stop(error);
+  }
+
+  private beginEnding(): void {
+    this.idleParent.stop();
+    this.suspender.stop();
+    for (const scope of this.root.tree) this.guardOf(scope).addBranches(scope.scheduler?.pending.size ?? 0);
   }
 }
 
@@ -259,11 +508,17 @@ export function lateCallError(
 }
 
 /** Delays a rejection by one callback. The order of calls in stored journals depends on the number of callbacks. */
-export function rethrow(error: unknown): never {
+function rethrow(error: unknown): never {
   throw error;
 }
 
 /** A new promise that never settles, so that the code that awaits it can be collected. */
 export function never(): Promise<never> {
   return new Promise(() => {});
+}
+
+/** The refusal of a sub-task is an ordinary error of the step around it. Other refusals are not. */
+function unrecorded(method: Method, error: unknown): unknown {
+  if (kindOf(method) !== 'subtask' && isError(error)) unrecordedErrors.add(error);
+  return error;
 }

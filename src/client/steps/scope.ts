@@ -25,7 +25,7 @@ export class Scope {
   role: Role | undefined;
   /** The bodies of its steps that have not ended. */
   inner: Set<Scope> | undefined;
-  /** In replay version 2: set at its first call. */
+  /** Set at its first call. */
   scheduler: Scheduler | undefined;
   /** Set with the scheduler, if the scope was running at the last suspension. */
   catchUp: CatchUp | undefined;

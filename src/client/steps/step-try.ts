@@ -47,8 +47,6 @@ export type TryOutcome =
   | { readonly kind: 'failure'; readonly error: StepError; readonly hasOutput: boolean }
   | {
       readonly kind: 'retry';
-      readonly cause: unknown;
-      readonly afterMs: number;
       /** Whether the step waits for the end of an outage. */
       readonly isPostponed: boolean;
       readonly hasOutput: boolean;
@@ -81,12 +79,11 @@ export class StepTry {
   private readonly run: Run;
   private readonly step: GivenStep;
   private readonly attempt: number;
-  private readonly call: Call | undefined;
+  private readonly call: Call;
   private timer: Timer | undefined;
   private durationMs = 0;
 
-  /** @param call undefined in replay version 1 */
-  constructor(run: Run, step: GivenStep, attempt: number, call?: Call) {
+  constructor(run: Run, step: GivenStep, attempt: number, call: Call) {
     this.run = run;
     this.step = step;
     this.attempt = attempt;
@@ -134,7 +131,7 @@ export class StepTry {
     const { clock } = run.deps;
     const start = clock.elapsed();
     scope.muting = run.journal.muting.get(step.id);
-    if (this.call !== undefined) this.call.body = scope;
+    this.call.body = scope;
     if (step.timeoutMs < Infinity) this.limitTime(scope, step.timeoutMs);
     this.callBody(scope).then(ended.resolve, ended.reject);
     let value: unknown;
@@ -163,9 +160,7 @@ export class StepTry {
     const value = await run.within(scope, () => step.body(running));
     const hidden = step.role === undefined ? scope.failureBehind(value) : undefined;
     if (hidden) throw hidden.error;
-    return value instanceof Upload && run.deps.session.hasReplayLevel
-      ? readUpload(value, this.limit.bytes)
-      : value;
+    return value instanceof Upload ? readUpload(value, this.limit.bytes) : value;
   }
 
   /** The time begins anew after a wait, as it does if the wait suspends the task. */
@@ -185,8 +180,8 @@ export class StepTry {
   }
 
   private get limit(): ResultLimit {
-    const { publisher, transfers, hasReplayLevel } = this.run.deps.session;
-    return hasReplayLevel && transfers.payloadBytes > publisher.taskBytes
+    const { publisher, transfers } = this.run.deps.session;
+    return transfers.payloadBytes > publisher.taskBytes
       ? { bytes: transfers.payloadBytes, name: 'limits.payloadBytes' }
       : { bytes: publisher.taskBytes, name: 'limits.taskBytes' };
   }
@@ -259,8 +254,7 @@ export class StepTry {
     const { deps, journal } = run;
     const backoffMs = delayAfter(journal.triesOf(step.id).postponed + 1, retry, deps.random.float());
     const afterMs = Math.max(backoffMs, error.outageMs!);
-    if (!journal.isOrdered) journal.addPostponement(step.id, deps.clock.now(), afterMs);
-    else if (afterMs >= (run.outageDelay?.afterMs ?? 0))
+    if (afterMs >= (run.outageDelay?.afterMs ?? 0))
       run.outageDelay = {
         afterMs,
         error: `the step ${JSON.stringify(step.name)} has failed: ${error.type}: ${error.message}`,
@@ -277,12 +271,9 @@ export class StepTry {
     const message =
       error.outageMs === undefined ? 'a step failed, and is tried again' : 'a step has met an outage';
     this.log('warn', { err: cause, afterMs }, message);
-    if (this.run.journal.isOrdered)
-      await this.record(scope, { state: StepState.FAILED, error, retryAfterMs: afterMs });
+    await this.record(scope, { state: StepState.FAILED, error, retryAfterMs: afterMs });
     return {
       kind: 'retry',
-      cause,
-      afterMs,
       hasOutput: scope.hasOutput,
       isPostponed: error.outageMs !== undefined,
     };
@@ -290,11 +281,8 @@ export class StepTry {
 
   private async recordFailure(scope: Scope, cause: unknown, found: RecordedError): Promise<TryOutcome> {
     const { name } = this.step;
-    const { isOrdered } = this.run.journal;
     this.log('info', { err: cause }, 'a step failed, and its caller gets the error');
-    const error = isOrdered
-      ? { ...found, needsConfirmation: scope.needsConfirmation && this.run.deps.session.hasHoldLevel }
-      : { ...found, permanent: found.permanent || found.final, final: false, fields: '' };
+    const error = { ...found, needsConfirmation: scope.needsConfirmation };
     await this.record(scope, { state: StepState.FAILED, error });
     return { kind: 'failure', error: stepErrorOf(name, error, { cause }), hasOutput: scope.hasOutput };
   }
@@ -308,7 +296,7 @@ export class StepTry {
   private record({ chunkCount, cost }: Scope, outcome: NewStep): Promise<void> | undefined {
     const { id, name, key } = this.step;
     const { call, durationMs } = this;
-    const [concurrent, sleepsBefore] = [call?.isConcurrent ?? false, call?.sleepsBefore ?? 0];
+    const [concurrent, sleepsBefore] = [call.isConcurrent, call.sleepsBefore];
     const fields = { id, name, key, chunkCount, cost, durationMs, concurrent, sleepsBefore, ...outcome };
     return this.run.recorder.step(fields, this.step.role !== 'model' || outcome.error === undefined);
   }

@@ -11,14 +11,11 @@ import { OWN_OUTPUT } from './context.ts';
 import { stepErrorOf } from './errors.ts';
 import type { RecordedStep } from './journal.ts';
 import type { Outcome } from './order/call.ts';
-import type { CallSite } from './ordered-run.ts';
-import { OrderedRun } from './ordered-run.ts';
 import { ROLE } from './outages.ts';
 import { retryPolicyOf, timeoutOf } from './retry-policy.ts';
-import type { Run } from './run.ts';
+import type { CallSite, Run } from './run.ts';
 import { never } from './run.ts';
 import type { Scope } from './scope.ts';
-import type { SequentialRun } from './sequential-run.ts';
 import { retryIdOf } from './step-ids.ts';
 import type { GivenStep, TryOutcome } from './step-try.ts';
 import { StepTry } from './step-try.ts';
@@ -38,7 +35,7 @@ const BLOCKED = { isBlocked: true };
 
 /** See `TaskContext.step`. `emitter` gets the items of a body that returns a stream. */
 export function step(
-  run: OrderedRun | SequentialRun,
+  run: Run,
   emitter: Emitter,
   name: string,
   body: StepBody,
@@ -70,19 +67,10 @@ export function step(
       schema: options.result,
     };
   };
-  if (run instanceof OrderedRun) return run.call('step', validate, orderedStep);
-  return run.call('step', name, async (outer) => {
-    const given = validate(outer);
-    outer.failures.identified(given, true);
-    const recorded = run.journal.steps.get(given.id);
-    if (run.endsMuting(given.id, recorded !== undefined)) await run.unmute();
-    if (recorded !== undefined) return replaySequential(run, given, recorded);
-    run.checkCanBegin(outer);
-    return executeSequential(run, given);
-  });
+  return run.call('step', validate, outcomeOf);
 }
 
-async function orderedStep(site: CallSite, given: GivenStep): Promise<Outcome> {
+async function outcomeOf(site: CallSite, given: GivenStep): Promise<Outcome> {
   const { run, scope, scheduler, call } = site;
   const recorded = run.journal.steps.get(given.id);
   if (recorded !== undefined) {
@@ -97,10 +85,10 @@ async function orderedStep(site: CallSite, given: GivenStep): Promise<Outcome> {
   if (startable !== undefined) await startable;
   const { count: tried, wasPostponed } = run.journal.triesOf(given.id);
   if (!run.journal.muting.has(given.id) && tried === 0 && !wasPostponed) scope.muting = undefined;
-  return executeOrdered(site, given);
+  return execute(site, given);
 }
 
-async function executeOrdered(site: CallSite, given: GivenStep): Promise<Outcome> {
+async function execute(site: CallSite, given: GivenStep): Promise<Outcome> {
   const { run, scope, scheduler, call } = site;
   for (;;) {
     const failed = given.retry ? run.journal.triesOf(given.id).count : 0;
@@ -151,41 +139,6 @@ async function delayRetry({ run, scope, call }: CallSite): Promise<void> {
   run.suspender.changed();
 }
 
-async function replaySequential(
-  run: SequentialRun,
-  given: GivenStep,
-  recorded: RecordedStep,
-): Promise<unknown> {
-  repeatChunks(run, given, recorded);
-  if (recorded.error === undefined) return resultOf(run, given, recorded);
-  // As in the first run, the calls that were made together with this one precede its error.
-  await Promise.resolve();
-  const error = stepErrorOf(given.name, recorded.error);
-  run.failed(given.outer, given, error, run.journal.wasPassed(given.id, recorded.number));
-  throw error;
-}
-
-async function executeSequential(run: SequentialRun, given: GivenStep): Promise<unknown> {
-  for (let attempt = 1; ;) {
-    const outcome = await new StepTry(run, given, attempt).execute();
-    if (outcome.kind === 'value') return outcome.value;
-    if (outcome.kind === 'failure') {
-      run.failed(given.outer, given, outcome.error, false);
-      throw outcome.error;
-    }
-    // Only a new attempt of the task makes readers discard the output.
-    if (outcome.hasOutput)
-      run.fail(
-        new Error(`the step ${JSON.stringify(given.name)} has failed after its first output`, {
-          cause: outcome.cause,
-        }),
-      );
-    if (!outcome.isPostponed) attempt++;
-    await sleep(run.deps.clock, outcome.afterMs, run.host.signal());
-  }
-}
-
-/** Emits all missing chunks together: in replay version 1, a later run can't tell which of them readers have. */
 function repeatChunks(
   run: Run,
   { outer, hasOwnOutput }: GivenStep,

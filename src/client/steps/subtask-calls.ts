@@ -1,4 +1,4 @@
-/** `context.request`, `context.publish` and `context.cleanup` as calls of replay version 2. */
+/** `context.request`, `context.publish` and `context.cleanup` as calls of a run. */
 import { HubError } from '../../std/errors.ts';
 import { StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { ONLY_IF_EXISTS } from '../../wire/native/tasks/task-parent.ts';
@@ -15,7 +15,7 @@ import type { PreparedSubtask, SubtaskInput, SubtaskRequestOptions, Subtasks } f
 import type { CallName } from './call-name.ts';
 import type { Call, Outcome } from './order/call.ts';
 import { cancellationBy, hasTimer, recordedSignalOf } from './order/cancellation.ts';
-import type { CallSite, OrderedRun } from './ordered-run.ts';
+import type { CallSite, Run } from './run.ts';
 import { decodeFailure, encodeFailure } from './request-failures.ts';
 import { timeoutOf } from './retry-policy.ts';
 import { never } from './run.ts';
@@ -27,7 +27,7 @@ interface GivenSubtask extends CallName {
 
 /** See `TaskContext.request`. */
 export function request(
-  run: OrderedRun,
+  run: Run,
   subtasks: Subtasks,
   task: SubtaskInput,
   options: SubtaskRequestOptions,
@@ -54,7 +54,7 @@ export function request(
 
 /** See `TaskContext.publish` and `TaskContext.cleanup`. */
 export function publish(
-  run: OrderedRun,
+  run: Run,
   subtasks: Subtasks,
   method: 'publish' | 'cleanup',
   prepare: () => PreparedSubtask,
@@ -86,7 +86,7 @@ function givenOf(method: CallName['method'], { ids }: Scope, prepared: PreparedS
 
 /** Before its scope has caught up, a sub-task must be one that the task already has. */
 function expectExisting({ run, scope, call }: CallSite, prepared: PreparedSubtask): void {
-  if (!run.changes.isUnexpected(scope, call) || !run.deps.session.hasHoldLevel) return;
+  if (!run.changes.isUnexpected(scope, call)) return;
   const { child } = prepared;
   const onlyIfExists = run.changes.holds;
   if (onlyIfExists) prepared.child = { ...child, parent: { ...child.parent!, onlyIfExists } };
@@ -100,7 +100,7 @@ function expectExisting({ run, scope, call }: CallSite, prepared: PreparedSubtas
 }
 
 /** A sub-task may depend on the order of earlier outcomes. Meanwhile the handler may reuse the buffer of the payload. */
-async function whenDurable(run: OrderedRun, prepared: PreparedSubtask): Promise<void> {
+async function whenDurable(run: Run, prepared: PreparedSubtask): Promise<void> {
   const { payload, headers } = prepared.child;
   const copy = typeof payload === 'string' ? payload : new Uint8Array(payload);
   prepared.child = { ...prepared.child, payload: copy, headers: headers && { ...headers } };

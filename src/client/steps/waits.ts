@@ -6,18 +6,13 @@ import { encodeContent } from '../values/content.ts';
 import { wellFormed } from '../values/payload.ts';
 import { checkSchema } from '../values/schema.ts';
 import type { AskOptions, SleepOptions, TakeOptions } from './context.ts';
-import { OrderedRun } from './ordered-run.ts';
+import type { Run } from './run.ts';
 import type { Scope } from './scope.ts';
-import { noteSenders } from './senders.ts';
-import type { SequentialRun } from './sequential-run.ts';
 import { questionIdOf } from './step-ids.ts';
 import { requiredName, shortName } from './values.ts';
 import { checkedAnswerers } from './waits/answerers.ts';
 import type { GivenWait } from './waits/given-wait.ts';
-import { orderedWait, withdrawIfOutdated } from './waits/ordered-wait.ts';
-import { sequentialWait } from './waits/sequential-wait.ts';
-
-type AnyRun = OrderedRun | SequentialRun;
+import { outcomeOfWait, withdrawIfOutdated } from './waits/wait-outcome.ts';
 
 const ASK_OPTION_NAMES = optionNames<AskOptions>({
   answer: true,
@@ -29,7 +24,7 @@ const SLEEP_OPTION_NAMES = optionNames<SleepOptions>({ key: true, signal: true }
 const TAKE_OPTION_NAMES = optionNames<TakeOptions>({ answer: true, answerers: true });
 
 /** See `TaskContext.ask`. */
-export function ask(run: AnyRun, question: unknown, options: AskOptions): Promise<unknown> {
+export function ask(run: Run, question: unknown, options: AskOptions): Promise<unknown> {
   return wait(run, 'ask', ({ ids }) => {
     const terms = termsOf(options);
     const content = encodeContent(wellFormed(question), 'question');
@@ -38,7 +33,7 @@ export function ask(run: AnyRun, question: unknown, options: AskOptions): Promis
 }
 
 /** See `TaskContext.receive`. */
-export function receive(run: AnyRun, name: string, options: AskOptions): Promise<unknown> {
+export function receive(run: Run, name: string, options: AskOptions): Promise<unknown> {
   return wait(run, 'receive', ({ ids }) => ({
     ...termsOf(options),
     id: ids.receive(requiredName(name, 'name')),
@@ -48,7 +43,7 @@ export function receive(run: AnyRun, name: string, options: AskOptions): Promise
 }
 
 /** See `TaskContext.sleep`. */
-export function sleep(run: AnyRun, ms: number, options: SleepOptions): Promise<unknown> {
+export function sleep(run: Run, ms: number, options: SleepOptions): Promise<unknown> {
   return wait(run, 'sleep', ({ ids }) => {
     checkOptionNames(options, SLEEP_OPTION_NAMES);
     checkSignal(options.signal, 'signal');
@@ -58,7 +53,7 @@ export function sleep(run: AnyRun, ms: number, options: SleepOptions): Promise<u
 }
 
 /** See `TaskContext.takeInputs`. */
-export function takeInputs(run: AnyRun, name: string, options: TakeOptions): Promise<unknown> {
+export function takeInputs(run: Run, name: string, options: TakeOptions): Promise<unknown> {
   return wait(run, 'takeInputs', ({ ids }) => {
     checkOptionNames(options, TAKE_OPTION_NAMES);
     checkSchema(options.answer, 'answer');
@@ -72,23 +67,16 @@ export function takeInputs(run: AnyRun, name: string, options: TakeOptions): Pro
 }
 
 function wait(
-  run: AnyRun,
+  run: Run,
   method: GivenWait['method'],
   fieldsOf: (scope: Scope) => Partial<GivenWait> & Pick<GivenWait, 'id'>,
 ): Promise<unknown> {
-  const validate = (scope: Scope): GivenWait => ({ method, name: '', key: '', ...fieldsOf(scope) });
-  if (run instanceof OrderedRun) {
-    const prepare = (scope: Scope): GivenWait => {
-      const given = validate(scope);
-      withdrawIfOutdated(run, given);
-      return given;
-    };
-    return run.call(method, prepare, orderedWait);
-  }
-  const promise: Promise<unknown> = run.call(method, '', (scope) =>
-    sequentialWait(run, scope, validate(scope), (input) => noteSenders(promise, [input])),
-  );
-  return promise;
+  const validate = (scope: Scope): GivenWait => {
+    const given = { method, name: '', key: '', ...fieldsOf(scope) };
+    withdrawIfOutdated(run, given);
+    return given;
+  };
+  return run.call(method, validate, outcomeOfWait);
 }
 
 function termsOf(options: AskOptions): Partial<GivenWait> {

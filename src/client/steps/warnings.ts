@@ -171,9 +171,9 @@ export function heldForVersion(taskVersion: number, workerVersion: number): Repl
   };
 }
 
-/** The warning of a task whose version the brokers can't store. */
-export const HELD_FOR_LEVEL: ReplayWarning = {
+/** The warning of a task whose journal the cluster can't convert yet. */
+export const HELD_FOR_CONVERSION: ReplayWarning = {
   kind: 'held',
   message:
-    'the option version needs feature level 6; upgrade all brokers, and raise cluster.featureLevel if it is set',
+    "the task's journal has replay version 1, which this SDK continues only at feature level 7; upgrade all brokers, and raise cluster.featureLevel if it is set",
 };

@@ -25,7 +25,7 @@ export function isAutoUploaded(result: TaskResult): boolean {
   return HEADER in result.headers && result.uploaded;
 }
 
-/** Downloads such a result. Unlike `then`, `finish` adds no promise callback, on whose number replay version 1 depends. */
+/** Downloads such a result, and passes it to `finish`. */
 export async function downloaded(
   result: TaskResult,
   finish = (whole: TaskResult): TaskResult | Promise<TaskResult> => whole,

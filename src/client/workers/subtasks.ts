@@ -14,7 +14,7 @@ import { durabilityNumber } from '../messages.ts';
 import type { RetryPredicate, TaskHandle } from '../publishing/publisher.ts';
 import type { PublishOptions, RequestOptions } from '../publishing/request.ts';
 import { PUBLISH_OPTION_NAMES, REQUEST_OPTION_NAMES } from '../publishing/request.ts';
-import { lateCallError, rethrow } from '../steps/run.ts';
+import { lateCallError } from '../steps/run.ts';
 import type { Scope } from '../steps/scope.ts';
 import { downloaded, isAutoUploaded } from '../transfers/large-results.ts';
 import { Upload } from '../transfers/upload.ts';
@@ -171,19 +171,6 @@ export class Subtasks {
   /** The ids of the sub-tasks that end with their parent, and that the handler has never waited for. */
   get unrequested(): ReadonlySet<string> {
     return this.publishedIds.difference(this.requestedIds);
-  }
-
-  /** See `TaskContext.request`. For replay version 1, which does not record the outcome. */
-  request(task: SubtaskInput, options: SubtaskRequestOptions, contract?: Contract): Promise<TaskResult> {
-    const run = async (): Promise<TaskResult> =>
-      this.sendRequest({ ...this.prepareRequest(task, options), contract }, options);
-    return run().catch(rethrow);
-  }
-
-  /** The same for `TaskContext.publish` and `TaskContext.cleanup`. */
-  publish(prepare: () => PreparedSubtask): Promise<TaskHandle> {
-    const run = async (): Promise<TaskHandle> => this.sendPublish(prepare());
-    return run().catch(rethrow);
   }
 
   /** Ends all waits, because the delivery can't succeed. The sub-tasks continue, for the next delivery. */

@@ -23,7 +23,7 @@ export interface TaskHold {
 export interface JournalHeader {
   readonly replayVersion: number;
   readonly keyNamespace: string;
-  /** Absent instead of 0. Needs feature level 6. */
+  /** Absent instead of 0. */
   readonly handlerVersion?: number;
 }
 
@@ -34,7 +34,7 @@ export interface JournalSummary {
   readonly stepBytes: number;
   readonly repeatedBytes: number;
   readonly earlyInputs: readonly EarlyInput[];
-  /** Set for replay version 2. This field and the following ones need feature level 5. */
+  /** Unset for replay version 1. */
   readonly header?: JournalHeader | undefined;
   readonly waits?: readonly TaskWait[] | undefined;
   /** The totals of all inputs that have arrived early. */
@@ -43,14 +43,14 @@ export interface JournalSummary {
   readonly keepsOutput?: boolean | undefined;
   readonly warnings?: readonly ReplayWarning[] | undefined;
   readonly replayPlan?: ReplayPlan | undefined;
-  /** Only an unfinished task has a hold. Needs feature level 6. */
+  /** Only an unfinished task has a hold. */
   readonly hold?: TaskHold | undefined;
-  /** The latest copy of a dead letter that was run again. A replay keeps it. Needs feature level 6. */
+  /** The latest copy of a dead letter that was run again. A replay keeps it. */
   readonly rerunId?: string | undefined;
   readonly wasInterrupted?: boolean | undefined;
 }
 
-/** The summary of a task that has only the events of feature level 3. Such a task stores no summary. */
+/** The summary of a task that has only output, inputs and plain questions. Such a task stores no summary. */
 export const NO_JOURNAL: JournalSummary = {
   hasSteps: false,
   attemptsAtProgress: 0,
@@ -85,8 +85,8 @@ export function replayVersionOf({ header, hasSteps }: JournalSummary = NO_JOURNA
   return header?.replayVersion ?? (hasSteps ? 1 : 0);
 }
 
-/** Whether the summary needs feature level 6. */
-export function needsHoldLevel({ header, hold, rerunId }: JournalSummary): boolean {
+/** Whether the summary has a handler's version, a hold or a rerun, which a snapshot stores under another tag. */
+export function hasHoldFields({ header, hold, rerunId }: JournalSummary): boolean {
   return header?.handlerVersion !== undefined || hold !== undefined || rerunId !== undefined;
 }
 

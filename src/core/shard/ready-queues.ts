@@ -16,7 +16,7 @@ export const PRIORITY_LEVELS = 5;
 const Location = { none: 0, list: 1, heap: 2, parked: 3, unwanted: 4, fair: 5, blocked: 6 } as const;
 
 /** Not every worker gets suspects, failed tasks or tasks with steps, so each combination of these is parked apart. */
-const GROUPS_PER_TYPE = 6 * FAILURE_CLASSES;
+const GROUPS_PER_TYPE = 8 * FAILURE_CLASSES;
 
 /** The parked tasks of a mailbox, in binary heaps. */
 interface ParkedTasks {
@@ -167,8 +167,8 @@ export class ReadyQueues {
     return (
       GROUPS_PER_TYPE * type[slot]! +
       (flags[slot]! & Flag.suspect ? 1 : 0) +
-      2 * Math.min(replayVersionOf(this.state.streams.get(slot)?.journal), 2) +
-      6 * failureClass
+      2 * Math.min(replayVersionOf(this.state.streams.get(slot)?.journal), 3) +
+      8 * failureClass
     );
   }
 

@@ -1,4 +1,4 @@
-/** The waits of a task with replay version 2. See `agenthub.v1.WaitSummary`. */
+/** The waits of a task whose journal has a header. See `agenthub.v1.WaitSummary`. */
 import type { Sender } from '../answerers.ts';
 import { mayAnswer } from '../answerers.ts';
 

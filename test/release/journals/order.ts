@@ -93,8 +93,8 @@ export class Order implements TaskRef {
   }
 
   /** The ids of the steps and the waits, sorted. */
-  async stepIds(): Promise<string[]> {
-    const steps = await whenAvailable(() => this.hub.steps(this));
+  async stepIds(hub: Hub): Promise<string[]> {
+    const steps = await whenAvailable(() => hub.steps(this));
     return steps.map(({ kind, name, id }) => `${kind} ${name} ${id}`).sort();
   }
 

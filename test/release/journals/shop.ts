@@ -76,28 +76,34 @@ export class Shop {
 
   /**
    * Checks that orders with journals of replay version 1 end with the order, the ids and the keys of the release. In that
-   * version, the step that was called first wins every replayed race.
+   * version, the step that was called first wins every replayed race. The first order has stopped before its race.
    */
   async expectOldJournalsToEnd(sdk: Version, broker: BrokerProcess, orders: readonly Order[]): Promise<void> {
+    const vendorOf = (index: number) => (sdk === CURRENT && index === 0 ? this.winner : 'slow');
     await using worker = this.worker(sdk, broker, orders);
-    await worker.during(Promise.all(orders.map((order) => order.expectToEnd('slow'))));
-    await this.expectReleasedSteps(orders);
+    await worker.during(Promise.all(orders.map((order, index) => order.expectToEnd(vendorOf(index)))));
+    await this.expectReleasedSteps(broker, orders);
   }
 
   /** Checks that ended orders have the keys that the release derives, and that all have the same ids. */
-  async expectReleasedSteps(orders: readonly Order[]): Promise<void> {
+  async expectReleasedSteps({ grpc }: BrokerProcess, orders: readonly Order[]): Promise<void> {
+    await using hub = await CURRENT.connect(grpc, 'reader');
     for (const order of orders) {
       await order.expectKeysOf(this.release);
-      const ids = await order.stepIds();
+      const ids = await order.stepIds(hub);
       expect(ids).toEqual((this.stepIds ??= ids));
     }
   }
 
-  /** Checks that orders with journals of replay version 2 end. Threads and goroutines have no race, and take the first quote. */
+  /** Checks that orders with journals of replay version 2 end. */
   async expectNewJournalsToEnd(broker: BrokerProcess, orders: readonly Order[]): Promise<void> {
-    const vendor = this.program === 'TypeScript' || this.program === 'Python' ? 'fast' : 'slow';
     await using worker = this.worker(CURRENT, broker, orders);
-    await worker.during(Promise.all(orders.map((order) => order.expectToEnd(vendor))));
+    await worker.during(Promise.all(orders.map((order) => order.expectToEnd(this.winner))));
+  }
+
+  /** Threads and goroutines have no race, and take the first quote. */
+  private get winner(): 'fast' | 'slow' {
+    return this.program === 'TypeScript' || this.program === 'Python' ? 'fast' : 'slow';
   }
 }
 

@@ -1,8 +1,9 @@
 /** Applies the journal entries of a write, and the replay of a dead letter. Pure: each function only changes the batch. */
 import type { JournalHeader, ReplayWarning } from '../../../core/shard/journal-summary.ts';
 import { isQuestion, openWaits, withoutPassed } from '../../../core/shard/task-waits.ts';
-import { HubError } from '../../../std/errors.ts';
+import { HubError, invalid } from '../../../std/errors.ts';
 import { milliseconds } from '../../../wire/codec/milliseconds.ts';
+import { CONVERTED_REPLAY_VERSION } from '../../../wire/feature-level.ts';
 import type { JournalEntry } from '../../../wire/gen/agenthub/v1/session_pb.ts';
 import type { HandOver, Step } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
@@ -71,9 +72,9 @@ export function addReplay(batch: EventBatch, now: number, discards: readonly Dis
   batch.update({ attemptsAtProgress: 0, replayPlan: undefined });
 }
 
-/** @throws HubError `precondition` unless the journal has replay version 2. */
+/** @throws HubError `precondition` if the journal has replay version 1, or has not begun. */
 export function requireHeader({ journal }: EventBatch): void {
-  if (!journal.header) throw new HubError('precondition', 'the journal needs a header for replay version 2');
+  if (!journal.header) throw new HubError('precondition', 'the journal needs a header');
 }
 
 /** Drops a wait whose named inputs the handler has got, because no withdrawal can follow. */
@@ -91,6 +92,12 @@ function setHeader(batch: EventBatch, given: JournalHeader): void {
     header.keyNamespace === given.keyNamespace &&
     header.handlerVersion === given.handlerVersion;
   if (isSame) return;
-  if (hasSteps) throw new HubError('precondition', "the journal has begun, so its header can't change");
+  if (given.replayVersion === CONVERTED_REPLAY_VERSION) {
+    if (header !== undefined || !hasSteps)
+      throw new HubError('precondition', 'only a journal of replay version 1 can continue with version 3');
+    if (given.keyNamespace !== '' || given.handlerVersion !== undefined)
+      throw invalid('header', 'of replay version 3 has no key_namespace and no handler_version');
+  } else if (hasSteps)
+    throw new HubError('precondition', "the journal has begun, so its header can't change");
   batch.update({ hasSteps: true, header: given });
 }

@@ -68,11 +68,7 @@ export interface FoldedChunks {
 }
 
 /** @throws HubError `corrupt` if chunks are missing. */
-export function foldChunks(
-  events: readonly StreamEvent[],
-  continuesAttempt: boolean,
-  isOrdered: boolean,
-): FoldedChunks {
+export function foldChunks(events: readonly StreamEvent[], continuesAttempt: boolean): FoldedChunks {
   const reader = new Reader();
   const recorded = new Map<Step, Content[]>();
   for (const { event } of events) {
@@ -85,19 +81,17 @@ export function foldChunks(
       const chunks = reader.chunksOf(id);
       if (chunks.length < chunkCount)
         throw new HubError('corrupt', `the journal lacks chunks of the step ${JSON.stringify(name)}`);
-      if (chunks.length > 0)
-        recorded.set(event.value, chunks.slice(isOrdered ? 0 : chunks.length - chunkCount));
+      if (chunks.length > 0) recorded.set(event.value, [...chunks]);
     }
   }
   if (!continuesAttempt) reader.discard();
   const result = new Map<Step, StepChunks>();
   for (const [step, chunks] of recorded) {
     const { length } = reader.chunksOf(step.id);
-    // Only in replay version 2 can a question split a step.
     result.set(step, {
       hasChunks: true,
       hasUncommittedChunks: reader.hasUncommitted(step.id),
-      missingChunks: isOrdered || length === 0 ? chunks.slice(length) : [],
+      missingChunks: chunks.slice(length),
     });
   }
   return { byRecord: result, keptOf: (step) => reader.chunksOf(step) };

@@ -1,4 +1,4 @@
-/** Decides which chunks readers have from an earlier run, in replay version 2. Pure. */
+/** Decides which chunks readers have from an earlier run. Pure. */
 import type { StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { countOf } from './chunks.ts';
 import type { SuspendedAt } from './progress.ts';
@@ -11,11 +11,16 @@ import type { SuspendedAt } from './progress.ts';
  */
 export type Muting = SuspendedAt;
 
-/** The muting of each scope that was running at the last suspension whose output readers keep. */
+/**
+ * The muting of each scope that was running at the last suspension whose output readers keep.
+ *
+ * @param version1Suspensions the numbers of the events that have suspended the task without recording positions
+ */
 export function foldMuting(
   events: readonly StreamEvent[],
   eventCount: number,
   continuesAttempt: boolean,
+  version1Suspensions: ReadonlySet<number>,
 ): Map<string, Muting> {
   let isKept = continuesAttempt;
   let number = eventCount;
@@ -32,6 +37,9 @@ export function foldMuting(
       const scopes = event.value.scopes.filter(({ scope }) => !restarted.has(scope));
       return new Map(scopes.map(({ scope, position }) => [scope, { position, number }]));
     }
+    // The outcome of a sleep has the number of its suspension, and must end the muting.
+    if (version1Suspensions.has(number) && isKept)
+      return new Map([['', { position: Infinity, number: number - 1 }]]);
     number -= countOf(stored);
   }
   return new Map();

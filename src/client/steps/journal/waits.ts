@@ -1,4 +1,4 @@
-/** Folds the waits of replay version 2, and their inputs. Pure. */
+/** Folds the waits of a task, and their inputs. Pure. */
 import type { StreamEvent, WaitEnded, WaitOpened } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { WaitEnd, WaitKind } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Input } from '../../../wire/gen/agenthub/v1/task_pb.ts';

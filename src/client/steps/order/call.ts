@@ -50,6 +50,8 @@ export class Call implements CallName {
   batch = 0;
   /** The event number of its outcome, if the journal had the outcome at the call. */
   recordedAt: number | undefined;
+  /** See `Journal.isInCallOrder`. */
+  isInCallOrder = false;
   entry: Entry | undefined;
   /** Whether it has overlapped another call of its scope, in this run or according to its record. */
   isConcurrent = false;

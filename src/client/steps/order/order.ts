@@ -4,7 +4,7 @@ import type { Entry, HandOver } from '../journal/hand-overs.ts';
 import type { Call } from './call.ts';
 
 /** The ranks in the queue. Recorded outcomes have their event numbers, which are between the last two. */
-const RANK = { entry: -(2 ** 41), cancelled: -(2 ** 40), live: 2 ** 40 };
+const RANK = { entry: -(2 ** 41), cancelled: -(2 ** 40), inCallOrder: -(2 ** 39), live: 2 ** 40 };
 
 /** The order of one execution of a handler or of a step's body. */
 export class Order {
@@ -67,7 +67,8 @@ export class Order {
     this.pending.set(call.index, call);
     this.last = call;
     if (call.entry !== undefined) this.queue.push(call.index, RANK.entry + call.entry.number);
-    else if (call.recordedAt !== undefined) this.queue.push(call.index, call.recordedAt);
+    else if (call.recordedAt !== undefined)
+      this.queue.push(call.index, call.isInCallOrder ? RANK.inCallOrder + call.index : call.recordedAt);
   }
 
   /** Gives the call its place, as soon as it is certain to get an outcome. Call again when it has the outcome. */

@@ -2,31 +2,17 @@
 import { checkAnswerers, REQUESTER_OR_MANAGER } from '../../../core/answerers.ts';
 import type { Suspension } from '../../../wire/native/frames/client-batch.ts';
 import { checkOptionNames, invalidField, optionNames } from '../../checks.ts';
-import { UnsupportedError } from '../../connection/feature-level.ts';
 import type { SenderOptions } from '../context.ts';
 import type { RunObserver } from '../host.ts';
 
 const SUSPEND_OPTION_NAMES = optionNames<SenderOptions>({ answerers: true });
 
-/** The fields for the options of `suspend`. @throws HubError `invalid`, or like {@link requireAnswerersLevel} */
-export function suspensionTermsOf(
-  options: SenderOptions,
-  session: { readonly hasReplayLevel: boolean },
-): Pick<Suspension, 'answerers' | 'admitsRequester'> {
+/** The fields for the options of `suspend`. @throws HubError `invalid` */
+export function suspensionTermsOf(options: SenderOptions): Pick<Suspension, 'answerers' | 'admitsRequester'> {
   checkOptionNames(options, SUSPEND_OPTION_NAMES);
   if (options.answerers === undefined) return {};
   const answerers = checkedAnswerers(options.answerers);
-  if (!haveChanged(REQUESTER_OR_MANAGER, answerers)) return { admitsRequester: true };
-  requireAnswerersLevel(session);
-  return { answerers };
-}
-
-/** @throws UnsupportedError if a broker could drop the answerers of a suspension. */
-export function requireAnswerersLevel(session: { readonly hasReplayLevel: boolean }): void {
-  if (!session.hasReplayLevel)
-    throw new UnsupportedError(
-      'answerers need feature level 5; upgrade all brokers, and raise cluster.featureLevel if it is set',
-    );
+  return haveChanged(REQUESTER_OR_MANAGER, answerers) ? { answerers } : { admitsRequester: true };
 }
 
 /** Returns a copy. @throws HubError `invalid` */

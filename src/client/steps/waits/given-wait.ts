@@ -1,7 +1,7 @@
-/** What the waits of both replay versions share. */
+/** The arguments of a wait, and its errors. */
 import { HubError } from '../../../std/errors.ts';
 import type { Input as WireInput } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import type { Suspension } from '../../../wire/native/frames/client-batch.ts';
+import type { ContentValue } from '../../../wire/native/frames/client-batch.ts';
 import { AnswerTimeout } from '../../failures.ts';
 import { answerSchemaText } from '../../values/answer-schema.ts';
 import type { Issue, Schema } from '../../values/schema.ts';
@@ -21,9 +21,15 @@ export interface GivenWait extends CallName {
 }
 
 /** Encodes the question and its schema. Recorded waits skip this, because it is slow. @throws HubError `invalid` */
-export function encodeQuestion(run: Run, { question, answer }: GivenWait): Suspension {
+export function encodeQuestion(
+  run: Run,
+  { question, answer }: GivenWait,
+): { question: ContentValue; schema: string } {
   const schema = answerSchemaText(answer);
-  return run.deps.session.writes.encodeSuspension(question, undefined, schema);
+  return {
+    question: run.deps.session.writes.encodeSuspension(question, undefined, schema).question!,
+    schema,
+  };
 }
 
 /** The error of a question whose time has passed. */

@@ -21,7 +21,7 @@ export interface SuspenderOptions {
   readonly onError: (error: unknown) => void;
 }
 
-/** Watches a run of replay version 2: polls for the ends of its waits, and suspends it when it only waits. */
+/** Watches a run: polls for the ends of its waits, and suspends it when it only waits. */
 export class Suspender {
   /** Whether the task must be delivered again, so that readers discard the output of a failed try. */
   isRestarting = false;

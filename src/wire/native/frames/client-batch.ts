@@ -50,13 +50,8 @@ export interface Write {
 export interface Suspension {
   readonly question: ContentValue | undefined;
   readonly state: ContentValue | undefined;
-  readonly step?: string;
-  readonly schema?: string;
-  readonly inputName?: string;
   readonly answerers?: readonly string[];
   readonly admitsRequester?: boolean;
-  readonly timeoutMs?: number;
-  readonly sleepMs?: number;
   /** A serialized `agenthub.v1.Idle`. */
   readonly idle?: Uint8Array;
 }
@@ -265,17 +260,12 @@ export class SettleWriter extends BatchWriter {
 
   suspended(bytes: Uint8Array, lease: number, suspension: Suspension, cost?: number): void {
     const { writer } = this;
-    const { question, state, step, schema, inputName, timeoutMs, sleepMs, idle } = suspension;
+    const { question, state, idle } = suspension;
     const start = this.item(bytes, lease, 0x22);
     writer.u8(0x12);
     const length = writer.reserveLength();
     if (question !== undefined) writeContent(writer, 0x0a, question);
     if (state !== undefined) writeContent(writer, 0x12, state);
-    writeText(writer, 0x1a, step);
-    writeText(writer, 0x22, schema);
-    writeText(writer, 0x2a, inputName);
-    writeOptional(writer, 0x30, timeoutMs || undefined);
-    writeOptional(writer, 0x38, sleepMs);
     if (idle !== undefined) writeMessages(writer, 0x42, [idle]);
     for (const pattern of suspension.answerers ?? []) writeText(writer, 0x4a, pattern);
     writeOptional(writer, 0x50, suspension.admitsRequester ? 1 : undefined);

@@ -1,9 +1,9 @@
-/** Validates what workers write in replay version 2, besides their steps. */
+/** Validates what workers write into a journal, besides their steps. */
 import { toBinary } from '@bufbuild/protobuf';
 import { checkAnswerers } from '../../../core/answerers.ts';
 import { invalid } from '../../../std/errors.ts';
 import { decode } from '../../codec/decode.ts';
-import { REPLAY_VERSION } from '../../feature-level.ts';
+import { CONVERTED_REPLAY_VERSION, REPLAY_VERSION } from '../../feature-level.ts';
 import type { Idle, JournalEntry } from '../../gen/agenthub/v1/session_pb.ts';
 import { JournalEntrySchema } from '../../gen/agenthub/v1/session_pb.ts';
 import type { ReplayPlan, ReplayWarning, WaitOpened } from '../../gen/agenthub/v1/stream_pb.ts';
@@ -30,6 +30,13 @@ export function checkedEntries(
   });
 }
 
+/** Whether a write has a header of {@link CONVERTED_REPLAY_VERSION}. Throws like {@link checkedEntries}. */
+export function convertsJournal(scan: WriteScan, bytes: Uint8Array): boolean {
+  return checkedEntries(scan, bytes, Infinity).some(
+    ({ entry }) => entry.case === 'header' && entry.value.replayVersion === CONVERTED_REPLAY_VERSION,
+  );
+}
+
 /** @throws HubError `invalid` unless a task can be suspended like this. */
 export function checkIdle({ waits }: Idle): void {
   if (waits.length === 0) throw invalid('idle.waits', 'is required');
@@ -38,8 +45,8 @@ export function checkIdle({ waits }: Idle): void {
 function checkEntry({ entry }: JournalEntry, chunkBytes: number): void {
   switch (entry.case) {
     case 'header':
-      if (entry.value.replayVersion !== REPLAY_VERSION)
-        throw invalid('header.replay_version', `must be ${REPLAY_VERSION}`);
+      if (![REPLAY_VERSION, CONVERTED_REPLAY_VERSION].includes(entry.value.replayVersion))
+        throw invalid('header.replay_version', `must be ${REPLAY_VERSION} or ${CONVERTED_REPLAY_VERSION}`);
       return checkLength(entry.value.keyNamespace, MAX_NAME_BYTES, 'header.key_namespace');
     case 'handOver':
       return checkStepId(entry.value.id, 'hand_over.id');

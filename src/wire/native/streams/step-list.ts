@@ -58,12 +58,12 @@ export class StepList {
   private readonly listed: ListedStep[] = [];
   private readonly parts = new Map<string, Uint8Array[]>();
   private readonly inputs = new Map<number, Input>();
-  /** The waits of replay version 2 by id, each with its event number and its index in the list. */
+  /** The opened waits by id, each with its event number and its index in the list. */
   private readonly waits = new Map<string, { opened: WaitOpened; number: number; index: number }>();
   /** The event numbers of the inputs that waits have taken, by the indexes of the waits in the list. */
   private readonly inputNumbers = new Map<number, number>();
-  /** Whether `question` and `wait` events only show the waits of replay version 2. */
-  private hasOpenedWaits = false;
+  /** The list's length at the first event of an opened wait. Earlier waits have replay version 1. */
+  private firstOpened: number | undefined;
   /** The index of the question that an input would answer. */
   private question: number | undefined;
   /** Set if the task has ended; 0 if the time is unknown. */
@@ -76,7 +76,7 @@ export class StepList {
       const input = this.inputs.get(this.inputNumbers.get(index) ?? 0);
       if (input && step.state === 'succeeded') return answered(step, input);
       if (step.state !== 'waiting') return step;
-      if (this.hasOpenedWaits) return finishedAtMs === undefined ? step : abandoned(step);
+      if (index >= (this.firstOpened ?? Infinity)) return finishedAtMs === undefined ? step : abandoned(step);
       const isLast = index === listed.length - 1;
       if (step.kind === 'sleep' && (!isLast || step.endedAtMs <= (finishedAtMs || now)))
         return { ...step, state: 'succeeded' };
@@ -103,12 +103,13 @@ export class StepList {
   add(events: readonly StreamEvent[], firstNumber: number): this {
     for (const [index, { event }] of events.entries()) {
       const number = firstNumber + index;
-      this.hasOpenedWaits ||= ['waitOpened', 'waitEnded', 'suspended'].includes(event.case ?? '');
+      if (['waitOpened', 'waitEnded', 'suspended'].includes(event.case ?? ''))
+        this.firstOpened ??= this.listed.length;
       if (event.case === 'step') this.addStep(event.value, number);
       else if (event.case === 'stepPart') this.addPart(event.value);
       else if (event.case === 'question') this.addQuestion(event.value, number);
       else if (event.case === 'input') this.addAnswer(event.value, number);
-      else if (event.case === 'wait' && !this.hasOpenedWaits) this.addWait(event.value, number);
+      else if (event.case === 'wait' && this.firstOpened === undefined) this.addWait(event.value, number);
       else if (event.case === 'waitOpened') this.openWait(event.value, number);
       else if (event.case === 'waitEnded') this.endWait(event.value);
       else if (event.case === 'earlyInput') this.inputs.set(number, event.value);
@@ -150,7 +151,7 @@ export class StepList {
     { step, inputName, content, answerers, atMs, timeoutAtMs }: Question,
     number: number,
   ): void {
-    this.question = step === '' || this.hasOpenedWaits ? undefined : this.listed.length;
+    this.question = step === '' || this.firstOpened !== undefined ? undefined : this.listed.length;
     if (this.question === undefined) return;
     const kind = inputName === '' ? 'ask' : 'receive';
     this.listed.push({

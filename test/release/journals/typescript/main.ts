@@ -2,11 +2,11 @@
 import type * as Sdk from '../../../../src/client/index.ts';
 
 const [sdk, shop, ...mailboxes] = process.argv.slice(2);
-const { connect, StepError } = (await import(sdk!)) as typeof Sdk;
+const { connect, PermanentError, StepError } = (await import(sdk!)) as typeof Sdk;
 
 async function callShop(order: string, call: string, key: string): Promise<string> {
   const response = await fetch(shop!, { method: 'POST', body: JSON.stringify({ order, call, key }) });
-  if (!response.ok) throw new Error('refused');
+  if (!response.ok) throw new PermanentError('refused');
   return response.text();
 }
 

@@ -22,6 +22,7 @@ import type { Delivered, Event, ClientOp, SimSettlement, SimWrite } from './fram
 import { leaseBytes, leaseName, leaseText } from './frames.ts';
 import type { Ledger, TaskHistory } from '../checkers/ledger.ts';
 import { InvariantViolation } from '../checkers/ledger.ts';
+import { settlementOf } from './suspensions.ts';
 
 /** An attachment that a client wants to have. */
 export interface Subscription {
@@ -546,8 +547,10 @@ export class SimClient implements ClientEnd {
       if (verdict === 'completed') {
         const answer = { payload: Buffer.from(text), contentType: '', headers: undefined };
         writer.completed(bytes, 0, text === '' ? undefined : answer, cost);
-      } else if (suspension) writer.suspended(bytes, 0, suspension);
-      else if (verdict === 'released') writer.released(bytes, 0, retryAfterMs, false, cost);
+      } else if (suspension) {
+        const settlement = settlementOf(bytes, suspension);
+        writer.addSerialized(settlement, 0, settlement.length);
+      } else if (verdict === 'released') writer.released(bytes, 0, retryAfterMs, false, cost);
       else writer.failed(bytes, 0, text, verdict === 'failed', retryAfterMs, '', cost);
     }
     const part = writer.take();

@@ -8,7 +8,7 @@ import type {
 } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { Result } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import type { Suspension } from '../../../../src/wire/native/frames/client-batch.ts';
+import type { Suspension } from './suspensions.ts';
 import { Lease, LEASE_BYTES } from '../../../../src/wire/native/frames/lease.ts';
 import type { DeliveryScan, ServerFrameVisitor } from '../../../../src/wire/native/frames/server-frame.ts';
 import { ServerFrameReader } from '../../../../src/wire/native/frames/server-frame.ts';

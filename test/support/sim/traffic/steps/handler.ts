@@ -4,7 +4,7 @@ import type { ReadWaitEndsResponse } from '../../../../../src/wire/gen/agenthub/
 import { StepPartSchema, StepSchema, StepState } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import type { Content } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { ContentSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import type { Suspension } from '../../../../../src/wire/native/frames/client-batch.ts';
+import type { Suspension } from '../suspensions.ts';
 import { contentText, textContent } from '../../../clients/event-text.ts';
 import type { SeededRandom } from '../../../random.ts';
 import { checkIsUnfinished } from '../../checkers/steps/lease-checks.ts';

@@ -1,5 +1,5 @@
 import { Outcome } from '../../../../../src/core/shard/state.ts';
-import type { Suspension } from '../../../../../src/wire/native/frames/client-batch.ts';
+import type { Suspension } from '../suspensions.ts';
 import type { StreamEvent } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import type { TaskFields } from '../../../../../src/wire/native/tasks/task.ts';
 import { InvariantViolation } from '../../checkers/ledger.ts';

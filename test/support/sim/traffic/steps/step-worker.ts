@@ -13,7 +13,7 @@ import {
   StepState,
   StreamEventSchema,
 } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
-import type { Suspension } from '../../../../../src/wire/native/frames/client-batch.ts';
+import type { Suspension } from '../suspensions.ts';
 import type { EventPage } from '../../../../../src/wire/native/streams/event-page.ts';
 import type { SeededRandom } from '../../../random.ts';
 import { checkEndsRead } from '../../checkers/steps/open-wait-checks.ts';

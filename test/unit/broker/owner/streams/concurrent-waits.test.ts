@@ -280,6 +280,18 @@ describe('a journal of replay version 2', () => {
     expect(begun.write({ entries: [ask('q')] })).toMatch('needs a header');
   });
 
+  test.each([
+    ['without steps', { entries: [] }, {}, 'only a journal of replay version 1'],
+    ['of version 2', { entries: [HEADER] }, {}, 'only a journal of replay version 1'],
+    ['with a namespace', { steps: [stepOf('a')] }, { keyNamespace: 'acme' }, 'has no key_namespace'],
+    ['with a version of its handler', { steps: [stepOf('a')] }, { handlerVersion: 1 }, 'no handler_version'],
+  ])("%s can't get version 3", (_what, first, fields, message) => {
+    const run = new Run();
+    run.next();
+    run.write(first);
+    expect(run.write({ entries: [entry('header', { replayVersion: 3, ...fields })] })).toMatch(message);
+  });
+
   test('follows its plan at a replay, and asks its open questions anew', () => {
     const plan = { discard: ['charge'], warning: { kind: 'discarded', message: 'set retry' } };
     const run = new WaitingRun([ask('q'), entry('replayPlan', plan)]);
@@ -317,7 +329,7 @@ describe('a journal of replay version 2', () => {
   });
 
   test.each([
-    ['replay_version', [entry('header', { replayVersion: 3 })]],
+    ['replay_version', [entry('header', { replayVersion: 4 })]],
     ['wait.id', [ask('')]],
     ['wait.kind', [ask('q', { kind: 9 })]],
     ['question', [ask('q', { question: undefined })]],

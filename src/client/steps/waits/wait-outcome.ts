@@ -1,4 +1,4 @@
-/** The waits of replay version 2. Each one is open at the broker while the handler runs. */
+/** Finds the outcome of a wait, which is open at the broker while the handler runs. */
 import { addAbortListener } from 'node:events';
 import { sleep } from '../../../std/clock.ts';
 import { HubError } from '../../../std/errors.ts';
@@ -10,7 +10,7 @@ import { answerSchemaText } from '../../values/answer-schema.ts';
 import type { Journal } from '../journal.ts';
 import type { Call, Outcome } from '../order/call.ts';
 import { cancellationBy, recordedSignalOf } from '../order/cancellation.ts';
-import type { CallSite, OrderedRun } from '../ordered-run.ts';
+import type { CallSite, Run } from '../run.ts';
 import { never } from '../run.ts';
 import { outerOf } from '../step-ids.ts';
 import { CHANGED_SLEEP_FACTOR, CHANGED_SLEEP_MARGIN_MS, REPEATED_QUESTION_DELAY_MS } from '../time-limits.ts';
@@ -28,18 +28,18 @@ const KINDS = {
 };
 
 /** Withdraws a recorded wait that has other answerers, unless an earlier run has acted on its outcome. */
-export function withdrawIfOutdated({ journal, waits, deps }: OrderedRun, { id, answerers }: GivenWait): void {
+export function withdrawIfOutdated({ journal, waits, deps }: Run, { id, answerers }: GivenWait): void {
   const recorded = journal.waits.get(id);
   if (recorded === undefined || recorded.ended?.inputNumbers.length === 0) return;
   if (
-    (recorded.number ?? Infinity) > journal.progressNumber &&
+    (recorded.number ?? Infinity) >= journal.progressNumber &&
     haveChanged(recorded.opened.answerers, answerers, deps.observer)
   )
     waits.withdraw(id);
 }
 
-/** Finds the outcome of a wait: in the journal, or at the broker. */
-export async function orderedWait(site: CallSite, wait: GivenWait): Promise<Outcome> {
+/** The outcome from the journal, or else from the broker. */
+export async function outcomeOfWait(site: CallSite, wait: GivenWait): Promise<Outcome> {
   const { run, call } = site;
   const recorded = run.journal.waits.get(wait.id);
   call.withdraw = () => run.waits.withdraw(wait.id);
@@ -99,7 +99,7 @@ async function awaitEnd(site: CallSite, wait: GivenWait, mustOpen: boolean): Pro
     run.waits.open({
       id: wait.id,
       kind: KINDS[wait.method],
-      ...(asked && { question: { value: asked.question! } }),
+      ...(asked && { question: { value: asked.question } }),
       schema,
       inputName: wait.name,
       answerers: wait.answerers ?? [],
