@@ -12,7 +12,6 @@ import { parseLimit } from '../config/throttle.ts';
 import { SplitCapabilities } from '../core/placement/split-capabilities.ts';
 import type { Broker } from '../broker/broker.ts';
 import type { Erasures } from '../broker/erasure/erasures.ts';
-import { requireFeature } from '../broker/base/feature-gate.ts';
 import type { AgentList } from '../broker/queries/cluster/agent-list.ts';
 import type { NatsReport, NatsStatus } from '../broker/queries/cluster/nats-status.ts';
 import type { ShardViews } from '../broker/queries/cluster/shards.ts';
@@ -39,7 +38,6 @@ import {
   ThrottleSchema,
 } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import { readRules, writeRules } from '../wire/native/placement.ts';
-import { STREAMS_VERSION } from '../wire/records/entry.ts';
 import { hideUnlessReadable } from './hidden-fields.ts';
 import type { Backups } from './backup/backups.ts';
 import { isSharedLimit } from './controls/checks.ts';
@@ -310,8 +308,7 @@ export class AdminClient {
     run: (backups: Backups) => Promise<Response>,
   ): Promise<Response> {
     this.#require(operation);
-    const { broker, backups } = this.#services;
-    requireFeature(broker.cluster.level, STREAMS_VERSION);
+    const { backups } = this.#services;
     return await this.#caller.audited(operation, target, () => run(backups));
   }
 

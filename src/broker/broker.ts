@@ -30,7 +30,7 @@ import { LayoutFollower } from './shards/layout.ts';
 import { MaintenanceScheduler } from './shards/maintenance-scheduler.ts';
 import { FanOutPacer } from './owner/tasks/fan-out-pacer.ts';
 import { NamespaceScheduler } from './owner/delivery/namespace-scheduler.ts';
-import { PoisonDetector } from './owner/delivery/poison-detector.ts';
+import { PoisonDetector } from './owner/queues/poison-detector.ts';
 import { GroupCommitWindow } from './owner/log/group-commit.ts';
 import { ContentCache } from './owner/offload/content-cache.ts';
 import { Owner } from './owner/owner.ts';
@@ -206,7 +206,6 @@ export class Broker {
       recentPartitions: this.recentPartitions,
       taskBytes: options.limits.taskBytes,
       batchTasks: options.limits.batchTasks,
-      level: () => cluster.level,
       namePartition: (mailbox, id) => this.advisor.name(mailbox, id),
       createChild: (child, done) =>
         child.fields.parent?.cleanupOn
@@ -322,7 +321,7 @@ export class Broker {
     this.layout = new LayoutFollower({ ...parts, logger, changed: () => this.layoutChanged() });
     this.barrier = new TakeoverBarrier(clock);
     const { shards, sessions, progress, barrier } = this;
-    this.relayServer = new RelayServer({ clock, cluster, metrics, shards, sessions, progress, barrier });
+    this.relayServer = new RelayServer({ clock, metrics, shards, sessions, progress, barrier });
     this.links = links?.(this.relay, this.relayServer);
     this.router = new Router({ ...parts, peers: options.peers, shards });
     if (options.peers) {

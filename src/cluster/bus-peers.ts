@@ -2,7 +2,6 @@ import { ChurnMap } from '../std/collections/churn-map.ts';
 import type { Clock, Random, Timer } from '../std/clock.ts';
 import { HubError, toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
-import { BUNDLE_LEVEL } from '../wire/feature-level.ts';
 import {
   bundle,
   decodePeerResponse,
@@ -28,8 +27,6 @@ export interface BusPeersOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
 }
 
 interface PendingCall {
@@ -102,10 +99,9 @@ export class BusPeers implements Peers {
   }
 
   private send(subject: string, message: Buffer): void {
-    const { clock, level } = this.options;
-    const maxBytes = level() >= BUNDLE_LEVEL ? BUNDLE_BYTES : 0;
+    const { clock } = this.options;
     const open = this.outgoing.get(subject);
-    if (open && open.bytes + message.length <= maxBytes) {
+    if (open && open.bytes + message.length <= BUNDLE_BYTES) {
       open.messages.push(message);
       open.bytes += message.length;
       return;

@@ -35,7 +35,7 @@ export interface Departure {
   readonly hasLeft: boolean;
 }
 
-/** What a broker reports in each heartbeat, besides the shards that it serves. Release 0.2.0 sends no `WorkReport`. */
+/** What a broker reports in each heartbeat, besides the shards that it serves. */
 export interface LoadReport extends Partial<WorkReport> {
   /** From 0 (idle) to 1 (full); see `core/placement/load.ts`. */
   readonly loadScore: number;
@@ -46,7 +46,7 @@ export interface LoadReport extends Partial<WorkReport> {
   readonly draining?: boolean | undefined;
   /** Whether the broker is behind with accepting connections, so that clients may be unable to resume their sessions. */
   readonly isBehind?: boolean | undefined;
-  /** Whether the servers of the log answer this broker in time. Undefined before release 0.8.0. */
+  /** Whether the servers of the log answer this broker in time. A broker that omits it is too old to run beside this one. */
   readonly reachesLog?: boolean | undefined;
   /** Number of worker sessions of each split capability; undefined if the broker does not spread them. */
   readonly workers?: readonly (readonly [capability: string, count: number])[] | undefined;
@@ -116,8 +116,8 @@ export interface Cluster {
   /** This broker's id. */
   readonly self: string;
   /**
-   * The feature level that all brokers support. It never decreases. A record that older versions can't read is written
-   * only once the cluster has reached the record's feature level.
+   * The feature level that all brokers support: at least `MIN_FEATURE_LEVEL` once this broker has joined. It never
+   * decreases. What the previous release can't read is written only at a higher level.
    */
   readonly level: number;
   /** How many shards this broker has moved because of load while it was the coordinator. */
@@ -174,7 +174,10 @@ export interface Cluster {
   pinned(shard: number): string | undefined;
   /** Undoes the pin of {@link move}, so that the shard may be assigned to any broker again. */
   unpin(shard: number, done: (error: HubError | undefined) => void): void;
-  /** Joins the cluster. `joined` is called when the members and the assignment are known. */
+  /**
+   * Joins the cluster. `joined` is called when the members and the assignment are known, and the cluster has reached
+   * `MIN_FEATURE_LEVEL`; or with `precondition` if another broker is too old.
+   */
   start(listener: ClusterListener, joined: (error: HubError | undefined) => void): void;
   /** Leaves the cluster, so that the other brokers don't have to wait for the failure detector. */
   stop(left: () => void): void;

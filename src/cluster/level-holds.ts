@@ -7,7 +7,7 @@ export const LEVEL_HOLD_MS = 300_000;
 
 /**
  * The brokers that limit the feature level. A rise can't be undone, so they include dead brokers that may return.
- * Every broker tracks them, because any may become the coordinator, and older coordinators remove their documents.
+ * Every broker tracks them, because any may become the coordinator.
  */
 export class LevelHolds {
   private readonly known = new Map<string, { readonly member: Member; deadMs: number }>();

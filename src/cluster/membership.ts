@@ -7,6 +7,9 @@ import type { Clock, Random, Timer } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 import { writeMember } from '../wire/documents/cluster-documents.ts';
+import { MIN_FEATURE_LEVEL } from '../wire/feature-level.ts';
+import type { Neighbor } from './admission.ts';
+import { admissionError, delaysAdmission, outdatedError } from './admission.ts';
 import type { Bus } from './bus.ts';
 import type { Assigned, Claim, Cluster, ClusterListener, Departure, Member, LoadReport } from './cluster.ts';
 import { MetadataCache, memberKey } from './metadata-cache.ts';
@@ -14,7 +17,7 @@ import { Handover } from './handover.ts';
 import { ChangeNotifier } from './change-notifier.ts';
 import type { Connectivity } from './connectivity.ts';
 import { FULL_CONNECTIVITY } from './connectivity.ts';
-import { LevelHolds } from './level-holds.ts';
+import { LEVEL_HOLD_MS, LevelHolds } from './level-holds.ts';
 import { PartitionGuard } from './partition-guard.ts';
 import { Pins } from './pins.ts';
 import type { ClaimTags } from './pool-registrar.ts';
@@ -63,6 +66,7 @@ const WARN_INTERVAL_MS = 5000;
 export class Membership implements Cluster {
   readonly self: string;
   readonly isStandalone = false;
+  level = 0;
   private readonly options: MembershipOptions;
   private readonly clock: Clock;
   private readonly pulseMs: number;
@@ -79,7 +83,8 @@ export class Membership implements Cluster {
   private readonly joinedAt: number;
   private readonly pool: string;
   private draining = false;
-  private phase: 'new' | 'joining' | 'joined' | 'stopped' = 'new';
+  /** While it is `checking` the other brokers, this one writes nothing to the store. */
+  private phase: 'new' | 'checking' | 'joining' | 'joined' | 'refused' | 'stopped' = 'new';
   private listener: ClusterListener | undefined;
   private joined: ((error: HubError | undefined) => void) | undefined;
   private owners: readonly string[] = [];
@@ -87,6 +92,7 @@ export class Membership implements Cluster {
   private sorted: readonly Member[] | undefined;
   private timer: Timer | undefined;
   private warnedAt: number;
+  private reportedOutdated: string | undefined;
 
   /** @throws HubError `invalid` if the id can't be part of a subject, or `deadAfterMs` is too short. */
   constructor(options: MembershipOptions) {
@@ -204,10 +210,6 @@ export class Membership implements Cluster {
     });
   }
 
-  get level(): number {
-    return this.documents.level;
-  }
-
   get loadMoves(): number {
     return this.coordinator.loadMoves;
   }
@@ -294,7 +296,8 @@ export class Membership implements Cluster {
     this.draining = draining;
     if (this.phase === 'new' || this.phase === 'stopped') return;
     this.membersChanged();
-    this.registration.set(writeMember(this.member()));
+    if (this.phase === 'joining' || this.phase === 'joined')
+      this.registration.set(writeMember(this.member()));
   }
 
   /**
@@ -315,13 +318,12 @@ export class Membership implements Cluster {
 
   start(listener: ClusterListener, joined: (error: HubError | undefined) => void): void {
     if (this.phase !== 'new') throw new HubError('internal', 'a membership can be started only once');
-    this.phase = 'joining';
+    this.phase = 'checking';
     this.listener = listener;
     this.joined = joined;
     this.documents.start();
     this.handover.start();
     this.detector.start();
-    this.registration.set(writeMember(this.member()));
     this.scheduleTick();
   }
 
@@ -353,6 +355,10 @@ export class Membership implements Cluster {
     else leave();
   }
 
+  private get isStarting(): boolean {
+    return this.phase === 'checking' || this.phase === 'joining';
+  }
+
   private member(): Member {
     const { member, residency } = this.options;
     const { id, address, version, level, heldLevel } = member;
@@ -380,17 +386,44 @@ export class Membership implements Cluster {
       }
       this.partitionGuard.advance(this.pulseMs);
       this.warnIfWaiting();
-      if (this.phase === 'joined') this.registrar.remind();
+      if (this.phase === 'joined') {
+        this.registrar.remind();
+        this.reportOutdated();
+      }
       this.scheduleTick();
     });
   }
 
   /** Advances joining and coordination. Called after every change, and once per heartbeat interval. */
   private advance(): void {
+    if (this.isStarting) this.checkNeighbors();
     if (this.phase !== 'joining' && this.phase !== 'joined') return;
-    if (this.documents.ready) this.registrar.reconcile();
+    if (this.level >= MIN_FEATURE_LEVEL) this.registrar.reconcile();
     if (this.isReachable) this.coordinator.reconcile();
     if (this.phase === 'joining' && this.waitingFor() === undefined) this.join();
+  }
+
+  private neighbors(): Neighbor[] {
+    const others = this.members().filter(({ id }) => id !== this.self);
+    return others.map((member) => ({ member, report: this.loadReport(member.id) }));
+  }
+
+  /** Refuses to start beside a broker that is too old. Otherwise registers this broker, once all others are known. */
+  private checkNeighbors(): void {
+    if (!this.documents.ready) return;
+    const neighbors = this.neighbors();
+    const [error] = neighbors.flatMap((neighbor) => admissionError(neighbor, this.level) ?? []);
+    if (error) return this.refused(error);
+    if (this.phase !== 'checking' || neighbors.some((one) => delaysAdmission(one, this.level))) return;
+    this.phase = 'joining';
+    this.registration.set(writeMember(this.member()));
+  }
+
+  /** A broker that is too old can join later if it has the cluster's level. Its records are readable, so this one stays. */
+  private reportOutdated(): void {
+    const [error] = this.neighbors().flatMap((neighbor) => outdatedError(neighbor) ?? []);
+    if (error && error.message !== this.reportedOutdated) this.options.logger.error({}, error.message);
+    this.reportedOutdated = error?.message;
   }
 
   private membersChanged(): void {
@@ -416,8 +449,14 @@ export class Membership implements Cluster {
   private waitingFor(): string | undefined {
     const { bus } = this.options;
     if (!this.documents.ready) return 'the store';
-    if (!this.registration.current) return 'the store to register this broker';
+    const isChecking = this.phase === 'checking';
+    if (!isChecking && !this.registration.current) return 'the store to register this broker';
     if (!this.detector.isReachable) return bus.connected ? 'its own heartbeat' : 'a connection to the bus';
+    if (this.level < MIN_FEATURE_LEVEL) {
+      const minutes = LEVEL_HOLD_MS / 60_000;
+      return `feature level ${MIN_FEATURE_LEVEL}, which an older broker delays for up to ${minutes} minutes after it was killed`;
+    }
+    if (isChecking) return 'the heartbeats of the other brokers';
     return (
       this.registrar.waitingFor ?? (this.documents.revision === 0 ? 'an assignment of shards' : undefined)
     );
@@ -438,28 +477,31 @@ export class Membership implements Cluster {
   }
 
   private refused(error: HubError): void {
-    if (this.phase !== 'joining') {
+    if (!this.isStarting) {
       this.options.logger.warn({ error: error.message }, 'the store refuses the document of this broker');
       return;
     }
     const { joined } = this;
+    this.phase = 'refused';
     this.joined = undefined;
     this.clock.soon(() => joined?.(error));
   }
 
   /**
-   * Ends the membership if the cluster's feature level exceeds this broker's: the log may hold records that it can't
-   * read.
+   * Follows the cluster's feature level. Ends the membership if that level exceeds this broker's: the log may hold records
+   * that it can't read.
    */
   private checkLevel(): void {
     const { level, version } = this.options.member;
-    if (this.documents.level <= level || this.phase === 'stopped') return;
+    if (this.phase === 'stopped') return;
+    this.level = Math.max(this.level, this.documents.level);
+    if (this.documents.level <= level) return this.advance();
     const error = new HubError(
       'precondition',
       `the cluster has been raised to feature level ${this.documents.level}, but version ${version} supports ${level}: run a ` +
         'version that is not older than those that were in the cluster',
     );
-    if (this.phase === 'joining') this.refused(error);
+    if (this.isStarting) this.refused(error);
     else this.notifier.levelExceeded(error);
   }
 

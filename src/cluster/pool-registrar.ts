@@ -12,7 +12,6 @@ import type { Clock } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
 import { toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
-import { RESIDENCY_LEVEL } from '../wire/feature-level.ts';
 import type { Member } from './cluster.ts';
 import type { MetadataCache } from './metadata-cache.ts';
 
@@ -28,13 +27,13 @@ export type ClaimTags = (pool: Pool, done: (error: HubError | undefined) => void
 
 /** Options of a {@link PoolRegistrar}. */
 export interface PoolRegistrarOptions {
-  readonly documents: Pick<MetadataCache, 'layout' | 'level' | 'putPools'>;
+  readonly documents: Pick<MetadataCache, 'layout' | 'putPools'>;
   readonly clock: Clock;
   readonly logger: Logger;
   /** The pool of this broker, with the shards that it gets if it is new, and this broker's setting. */
   readonly pool: Omit<Pool, 'first'>;
   /** The live brokers, including this one. */
-  readonly members: () => readonly Pick<Member, 'id' | 'pool' | 'level' | 'residency'>[];
+  readonly members: () => readonly Pick<Member, 'id' | 'pool' | 'residency'>[];
   /** Whether this broker receives heartbeats. Otherwise it would take itself for the only broker of its pool. */
   readonly isReachable: () => boolean;
   readonly claimTags: ClaimTags;
@@ -62,26 +61,21 @@ export class PoolRegistrar {
   /** What the broker must wait for before it serves; `undefined`: nothing. It does not wait for a change that is blocked. */
   get waitingFor(): string | undefined {
     const { pool } = this.#options;
-    const older = this.#olderBrokers();
     if (this.#stored) {
-      const isDue = older.length === 0 && !this.#refusal && this.#next() !== undefined;
+      const isDue = !this.#refusal && this.#next() !== undefined;
       return isDue ? `the store to record the residency of the pool ${pool.name}` : undefined;
     }
     if (this.#refusal) return `NATS: ${this.#refusal.error.message}`;
-    return pool.residency && older.length > 0
-      ? `the upgrade of ${older.join(', ')}, because the settings of the new pool ${pool.name} need feature level ${RESIDENCY_LEVEL}`
-      : `the store to register the pool ${pool.name}`;
+    return `the store to register the pool ${pool.name}`;
   }
 
   /** Makes the change that is due. Call after every change of the documents or the members, and periodically. */
   reconcile(): void {
-    const { documents, clock, pool } = this.#options;
+    const { clock, pool } = this.#options;
     if (this.#isBusy) return;
     const stored = this.#stored;
     const residency = stored ? this.#next() : pool.residency;
     if (stored && !residency) this.#refusal = undefined;
-    // Release 0.2.0 would ignore a residency, and drop it from the list.
-    else if (residency && documents.level < RESIDENCY_LEVEL) return;
     else if (!this.#refusal || clock.elapsed() - this.#refusal.at >= RETRY_MS) this.#write(residency);
   }
 
@@ -108,10 +102,6 @@ export class PoolRegistrar {
   #brokers(): ReturnType<PoolRegistrarOptions['members']> {
     const { members, pool } = this.#options;
     return members().filter((member) => member.pool === pool.name);
-  }
-
-  #olderBrokers(): string[] {
-    return this.#options.members().flatMap(({ id, level }) => (level < RESIDENCY_LEVEL ? [id] : []));
   }
 
   #write(residency: Residency | undefined): void {
@@ -161,9 +151,6 @@ export class PoolRegistrar {
     if (!stored || sameResidency(stored.residency, pool.residency)) return undefined;
     const { tags, isConfined } = stored.residency ?? NO_RESIDENCY;
     const kept = `the pool ${pool.name} keeps cluster.poolTags ${formatTags(tags)} and cluster.poolPayloads ${isConfined ? 'confined' : 'shared'}`;
-    const older = this.#olderBrokers();
-    if (older.length > 0)
-      return `${kept} until these brokers support feature level ${RESIDENCY_LEVEL}: ${older.join(', ')}`;
     if (this.#refusal) return `${kept}: ${this.#refusal.error.message}`;
     const others = this.#brokers().filter(({ residency }) => !sameResidency(residency, pool.residency));
     if (others.length === 0) return undefined;

@@ -38,7 +38,7 @@ export const BROKER_FLAG = 'broker';
 /** Prefix of our environment variables. */
 export const ENV_PREFIX = 'AGENTHUB_';
 
-/** Sets `cluster.featureLevel`. It has no prefix, so the older broker of a rollback does not refuse it as unknown. */
+/** Sets `cluster.featureLevel`. The operator pins the level with this variable. */
 export const FEATURE_LEVEL_ENV = 'BROKER_FEATURE_LEVEL';
 
 /** Further variables. Most are those of the Go AgentHub, which existing deployments may still set. */

@@ -252,7 +252,14 @@ function malformed(key: string, source: string, problem: string): HubError {
   return new HubError('invalid', message, { field: key });
 }
 
+/** The keys that were removed, also as variables and flags. A similar key is no replacement for them. */
+export const REMOVED_KEY = /grpc.(max.?(resets|pings).?per.?second|penalty.?ms)$/i;
+
 function unknown(what: string, name: string, suggestion: string | undefined, where = ''): HubError {
+  if (REMOVED_KEY.test(name))
+    return new HubError('invalid', `the ${what} ${name}${where} had no effect, and is gone; remove it`, {
+      field: name,
+    });
   const advice =
     what === 'variable'
       ? 'unset it, then see all settings with: agenthub config show'

@@ -6,7 +6,7 @@ export const TURN_ID = /^(chat-[0-9a-f]{32})-[0-9a-f]{32}$/;
 /** Has the user's id, unless the back end sets this header itself. Other tasks of the user may have it too. */
 export const USER_HEADER = 'user';
 
-/** Has the user's id, and is only on turns. The routes of release 0.3.0 set no header. */
+/** Has the user's id, and is only on turns. A stored turn may lack it. */
 export const CHAT_USER_HEADER = 'agenthub-chat-user';
 
 /** Has the chat's id, on the turns of a route with the option `parts`. */
@@ -16,7 +16,7 @@ export const CHAT_ID_HEADER = 'agenthub-chat-id';
 export const PREVIOUS_HEADER = 'agenthub-chat-previous';
 
 /**
- * The bytes of a turn's payload that the history omits, as `<start>-<end>` with an exclusive end. Routes of release 0.5.0 send
- * `1` without being asked to shorten, so that value has no effect.
+ * The bytes of a turn's payload that the history omits, as `<start>-<end>` with an exclusive end. The value `1`
+ * is no range, and has no effect.
  */
 export const TRANSCRIPT_HEADER = 'agenthub-chat-transcript';

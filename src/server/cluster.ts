@@ -89,7 +89,7 @@ export async function joinCluster(
   const access = { ...nats, ...shared, prefix: nats.streamPrefix, name: `agenthub ${id}`, clock, logger };
   const bus = await NatsBus.open(access);
   try {
-    const store = await NatsStore.open({ ...access, pool });
+    const store = await NatsStore.open(access);
     const cards = new CardBucket(access);
     const parts = { bus, clock, random, logger, self: id };
     const cluster = new Membership({
@@ -106,7 +106,7 @@ export async function joinCluster(
       pulseMs,
       deadAfterMs,
     });
-    const peers = new BusPeers({ ...parts, level: () => cluster.level });
+    const peers = new BusPeers(parts);
     return {
       cluster,
       store,

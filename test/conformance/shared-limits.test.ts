@@ -1,7 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
 import { connect, RetryLater } from '../../src/client/index.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
 import { until } from '../support/inbox.ts';
 import type { Deployment } from './deployment.ts';
 import { oneBroker, threeBrokers } from './deployment.ts';
@@ -16,7 +15,6 @@ describe.each([
   let hub: Hub;
   beforeAll(async () => {
     deployment = await deploy(SETTINGS);
-    await until(() => deployment.brokers.every(({ broker }) => broker.cluster.level === FEATURE_LEVEL));
     hub = await connect({ address: `127.0.0.1:${deployment.far.embedded.grpcPort}`, env: {}, logger: false });
   });
   afterAll(async () => {

@@ -1,12 +1,11 @@
 /** Every case of an upgrade from the last release, and one upgrade from each older release. */
 import { describe, test } from '@jest/globals';
-import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
 import { FeatureData } from '../release/feature-data.ts';
 import { expectRollingUpgrade } from '../release/rolling-upgrade.ts';
 import { Sandbox } from '../release/sandbox.ts';
 import { expectStoredDataToOpen, logFlags } from '../release/stored-data.ts';
 import { backedUpFeaturesOf, expectStoredFeaturesToOpen } from '../release/stored-features.ts';
-import { CURRENT, LAST_RELEASE, OLDER_RELEASES, RELEASES } from '../release/versions.ts';
+import { CURRENT, LAST_RELEASE, OLDER_RELEASES } from '../release/versions.ts';
 
 const sdks = ['TypeScript', 'Python', 'Go'] as const;
 
@@ -52,18 +51,20 @@ describe.each(OLDER_RELEASES)('an upgrade from $name', (release) => {
     expectRollingUpgrade(release, { brokers: 2, replicas: 1, signal: 'SIGTERM', tasksPerStep: 5, sdks }));
 });
 
-// There may be no such release, which `test.each` refuses. held-level.test.ts has the rollback to a lower level.
-for (const release of RELEASES.filter(({ level }) => level === FEATURE_LEVEL)) {
-  test.each(['file', 'jetstream'] as const)(
-    `after a rollback, ${release.name} continues the data of every feature from the %s log`,
-    async (log) => {
-      await using sandbox = new Sandbox();
-      using data = await FeatureData.open(release);
-      const flags = [...(await logFlags(sandbox, log)), ...data.flags];
-      const upgraded = await sandbox.serve(CURRENT.cli, ...flags);
-      await data.store(upgraded, backedUpFeaturesOf(release), 1);
-      await upgraded.stop('SIGTERM');
-      await data.expectToResume(await sandbox.serve(release.cli, ...flags));
-    },
-  );
-}
+test.each(['file', 'jetstream'] as const)(
+  `after a rollback, ${LAST_RELEASE.name} continues the data of every feature from the %s log`,
+  async (log) => {
+    await using sandbox = new Sandbox();
+    using data = await FeatureData.open(LAST_RELEASE);
+    const flags = [...(await logFlags(sandbox, log)), ...data.flags];
+    const upgraded = await sandbox.serve(
+      CURRENT.cli,
+      ...flags,
+      '--cluster-feature-level',
+      `${LAST_RELEASE.level}`,
+    );
+    await data.store(upgraded, backedUpFeaturesOf(LAST_RELEASE), 1);
+    await upgraded.stop('SIGTERM');
+    await data.expectToResume(await sandbox.serve(LAST_RELEASE.cli, ...flags));
+  },
+);

@@ -9,8 +9,6 @@ import { silent } from '../../src/std/logger.ts';
 import { Admin } from '../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { writeRules } from '../../src/wire/native/placement.ts';
-import { Sandbox } from '../release/sandbox.ts';
-import { RELEASES } from '../release/versions.ts';
 import { TestBroker } from '../support/brokers/broker.ts';
 import { TestCluster } from '../support/brokers/cluster.ts';
 import { TestTerminal } from '../support/brokers/terminal.ts';
@@ -448,28 +446,3 @@ test.concurrent('a new cluster creates the streams of its default pool on tagged
   const [pool] = await findPools({ servers: [regions.us[0]!.url], prefix: 'fresh', logger: silent });
   expect(pool!.residency).toEqual({ tags: ['eu'], isConfined: true });
 });
-
-test.concurrent.each(RELEASES.filter(({ level }) => level === 3))(
-  'tags take effect when the last broker of $name has left',
-  async (release) => {
-    await using sandbox = new Sandbox();
-    const nats = natsOf(`release-${release.level}`);
-    const mixed = new TestCluster(regions.us[0]!, { nats, shards: 1 });
-    await using cleanup = new AsyncDisposableStack();
-    cleanup.defer(() => mixed.remove());
-    const old = await sandbox.serve(
-      release.cli,
-      ...['--data-log', 'jetstream', '--shards', '1', '--nats-servers', nats.servers],
-      ...['--nats-stream-prefix', nats.streamPrefix, '--nats-replicas', `${nats.replicas}`],
-    );
-    const { broker, logged } = await addBroker('default', { poolTags: 'eu' }, mixed);
-    const marked = markers();
-    await broker.call(Broker.method.publish, {
-      tasks: [{ to: 'ocr', payload: Buffer.from(marked.mark('task')) }],
-    });
-    await until(() => logged('until these brokers support feature level 4'));
-    expect(await old.stop('SIGTERM')).toBe(0);
-    await until(() => logged(IN_PLACE));
-    expect(regionsOf(marked)).toEqual({ task: 'eu' });
-  },
-);

@@ -1,18 +1,15 @@
 import { expect, test } from '@jest/globals';
-import type { Hub } from '../../src/client/index.ts';
-import { Admin, Broker } from '../../src/client/index.ts';
+import { Broker } from '../../src/client/index.ts';
 import { FEATURE_LEVEL_ENV } from '../../src/config/keys.ts';
-import { FEATURE_LEVEL, HELD_LEVELS, REPLAY_LEVEL } from '../../src/wire/feature-level.ts';
-import { LINEAGE_FIELD } from '../../src/wire/native/tasks/task-lineage.ts';
+import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
 import { TestTerminal } from '../support/brokers/terminal.ts';
 import { FeatureData, featuresOf } from './feature-data.ts';
-import { replayEnabled } from './journals/upgrade.ts';
 import { poll } from './polling.ts';
 import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
 import { end, untilState } from './task-views.ts';
 import type { Version } from './versions.ts';
-import { CURRENT, RELEASES, REPLAY_1_RELEASE as release } from './versions.ts';
+import { CURRENT, LAST_RELEASE as release } from './versions.ts';
 
 /** Brokers of both versions get the variable, as they do from the operator. */
 const HELD = { [FEATURE_LEVEL_ENV]: `${release.level}` };
@@ -40,13 +37,13 @@ async function agent(version: Version, { grpc }: BrokerProcess, paid: string[]) 
   return hub;
 }
 
-async function expectRollback(target: (typeof RELEASES)[number], count: number): Promise<void> {
-  await using sandbox = new Sandbox({ [FEATURE_LEVEL_ENV]: `${target.level}` });
-  using data = await FeatureData.open(target);
+async function expectRollback(count: number): Promise<void> {
+  await using sandbox = new Sandbox(HELD);
+  using data = await FeatureData.open(release);
   const log = count === 1 ? [] : ['--data-log', 'jetstream', '--nats-servers', await sandbox.nats()];
   const serve = (version: Version, ...flags: string[]) =>
     sandbox.serve(version.cli, '--shards', '4', '--session-grace-ms', '2s', ...log, ...data.flags, ...flags);
-  const brokers = await Promise.all(Array.from({ length: count }, () => serve(target)));
+  const brokers = await Promise.all(Array.from({ length: count }, () => serve(release)));
   const replaceAll = async (version: Version, ...flags: string[]): Promise<BrokerProcess> => {
     for (const [index, broker] of brokers.entries()) {
       expect(await broker.stop('SIGTERM')).toBe(0);
@@ -57,7 +54,7 @@ async function expectRollback(target: (typeof RELEASES)[number], count: number):
   const paid: string[] = [];
 
   const upgraded = await replaceAll(CURRENT);
-  await data.store(upgraded, featuresOf(target), 1);
+  await data.store(upgraded, featuresOf(release), 1);
   {
     await using hub = await agent(CURRENT, upgraded, paid);
     for (const { mailbox, id } of RUNS) await hub.publish({ to: mailbox, id, retain: true, requester: '' });
@@ -67,23 +64,14 @@ async function expectRollback(target: (typeof RELEASES)[number], count: number):
         return (await hub.getTask(run))?.question !== undefined;
       });
     }
-    await expect(Array.fromAsync(hub.listTasks({ held: true }))).rejects.toThrow('cluster.featureLevel');
-    if (target.level < REPLAY_LEVEL)
-      await expect(hub.call(Admin.method.replayDeadLetters, { mailbox: 'a', budget: 2n })).rejects.toThrow(
-        'cluster.featureLevel',
-      );
   }
-  expect(await description(upgraded)).toContain(`${target.level}, held by cluster.featureLevel`);
+  expect(await description(upgraded)).toContain(`${release.level}, held by cluster.featureLevel`);
 
-  const rolledBack = await replaceAll(target);
-  {
-    await using hub = await CURRENT.connect(rolledBack.grpc, 'probe');
-    await expect(Array.fromAsync(hub.listTasks({ held: true }))).rejects.toThrow('too old');
-  }
+  const rolledBack = await replaceAll(release);
   await data.expectIntact(rolledBack);
   await data.expectToResume(rolledBack);
   {
-    await using hub = await agent(target, rolledBack, paid);
+    await using hub = await agent(release, rolledBack, paid);
     for (const run of RUNS) {
       await hub.answer(run, 'yes');
       expect((await end(hub, run)).text()).toBe(`draft ${run.mailbox}`);
@@ -94,29 +82,26 @@ async function expectRollback(target: (typeof RELEASES)[number], count: number):
   const raised = await replaceAll(CURRENT, '--cluster-feature-level', `${FEATURE_LEVEL}`);
   {
     await using hub = await CURRENT.connect(raised.grpc, 'probe');
-    await replayEnabled(hub);
     await poll(
       async () => (await hub.call(Broker.method.describeCluster, {})).featureLevel === FEATURE_LEVEL,
     );
   }
   expect(await description(await replaceAll(CURRENT))).toContain(
-    `${FEATURE_LEVEL}, which cluster.featureLevel (${target.level}) can't lower`,
+    `${FEATURE_LEVEL}, which cluster.featureLevel (${release.level}) can't lower`,
   );
 }
 
-for (const target of RELEASES.filter(({ level }) => level >= HELD_LEVELS.min && level < FEATURE_LEVEL)) {
-  test(
-    `a single broker with a held level returns to ${target.name} with all its tasks`,
-    () => expectRollback(target, 1),
-    TIMEOUT_MS,
-  );
+test(
+  `a single broker with a held level returns to ${release.name} with all its tasks`,
+  () => expectRollback(1),
+  TIMEOUT_MS,
+);
 
-  test(
-    `a fully upgraded cluster with a held level returns to ${target.name} with all its tasks`,
-    () => expectRollback(target, 2),
-    TIMEOUT_MS,
-  );
-}
+test(
+  `a fully upgraded cluster with a held level returns to ${release.name} with all its tasks`,
+  () => expectRollback(2),
+  TIMEOUT_MS,
+);
 
 test(
   'with a held level, the last old broker joins again after it has missed its heartbeats',
@@ -137,41 +122,8 @@ test(
     void old.stop('SIGCONT');
     await untilShards('1,1');
     expect(await hub.call(Broker.method.describeCluster, {})).toMatchObject({
-      featureLevel: 4,
-      heldLevel: 4,
-    });
-  },
-  TIMEOUT_MS,
-);
-
-test(
-  'a sub-task keeps its lineage through a rollback, and the command line warns about the old broker',
-  async () => {
-    await using sandbox = new Sandbox(HELD);
-    const withBroker = async (version: Version, use: (hub: Hub, address: string) => Promise<void>) => {
-      const broker = await sandbox.serve(version.cli, '--data-dir', 'data', '--shards', '1');
-      {
-        await using hub = await version.connect(broker.grpc, 'app');
-        await use(hub, broker.grpc);
-      }
-      expect(await broker.stop('SIGTERM')).toBe(0);
-    };
-    await withBroker(CURRENT, async (hub) => {
-      await hub.work('root', async (_task, { publish }) => {
-        for (const to of ['left', 'run']) await publish({ to, payload: to }, { detached: true });
-      });
-      await hub.request({ to: 'root', headers: { user: 'ann' } });
-    });
-    await withBroker(release, async (hub, address) => {
-      const delivered = Promise.withResolvers<string>();
-      await hub.work('run', (task) => delivered.resolve(task.text()));
-      expect(await delivered.promise).toBe('run');
-      const args = ['--broker', address, 'task', 'erase', '--header', 'user=ann', '--dry-run'];
-      expect((await new TestTerminal().run(...args)).stderr).toContain('the broker has release 0.3.0');
-    });
-    await withBroker(CURRENT, async (hub) => {
-      const { tasks } = await hub.call(Broker.method.listTasks, { mailbox: 'left', includeTask: true });
-      expect(tasks).toMatchObject([{ task: { $unknown: [{ no: LINEAGE_FIELD }] } }]);
+      featureLevel: release.level,
+      heldLevel: release.level,
     });
   },
   TIMEOUT_MS,

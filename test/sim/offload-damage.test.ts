@@ -4,7 +4,6 @@ import { expect, jest, test } from '@jest/globals';
 import { blobOf } from '../../src/broker/owner/offload/pack-name.ts';
 import { rangesOf } from '../../src/core/shard/packs.ts';
 import { DEFAULT_POOL } from '../../src/core/placement/pools.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
 import { SendInputRequestSchema } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { textContent } from '../support/clients/event-text.ts';
 import { SimBrokers } from '../support/sim/fakes/sim-brokers.ts';
@@ -19,7 +18,7 @@ const UNREADABLE = {
 
 /** Two brokers, and an offloaded task with the id `large`. */
 function setUp() {
-  const cluster = new SimBrokers(4, { level: FEATURE_LEVEL, cacheBytes: 1024 });
+  const cluster = new SimBrokers(4, { cacheBytes: 1024 });
   cluster.start('b1', 'b2');
   const host = cluster.ownerOf(MAILBOX);
   const owner = host.broker.servedHere(MAILBOX);

@@ -6,7 +6,6 @@ import { DEFAULT_POOL } from '../../src/core/placement/pools.ts';
 import type { RecordStore } from '../../src/history/history.ts';
 import { NO_HISTORY } from '../../src/history/history.ts';
 import { HubError } from '../../src/std/errors.ts';
-import { FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
 import { SendInputRequestSchema } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { eventText, textContent } from '../support/clients/event-text.ts';
 import type { SimBroker } from '../support/sim/fakes/sim-brokers.ts';
@@ -33,7 +32,7 @@ function suspend(cluster: SimBrokers, broker: SimBroker): void {
 }
 
 test('an input is not refused because of a cancellation that a failover could still lose', () => {
-  const cluster = new SimBrokers(1, { level: FEATURE_LEVEL });
+  const cluster = new SimBrokers(1);
   const [only] = cluster.start('b1');
   suspend(cluster, only!);
   const { broker } = only!;
@@ -57,7 +56,7 @@ test('an input is not refused because of a cancellation that a failover could st
 });
 
 test('a broker that has not received the first placement rules finds the events of a migrated task', () => {
-  const cluster = new SimBrokers(8, { level: FEATURE_LEVEL });
+  const cluster = new SimBrokers(8);
   cluster.start('b1', 'b2');
   const owner = cluster.ownerOf(MAILBOX);
   const stale = cluster.otherThan(owner);
@@ -78,7 +77,7 @@ test('a broker that has not received the first placement rules finds the events 
 });
 
 test('a worker can not reclaim a task that another worker has written to, although neither lease is in the log', () => {
-  const cluster = new SimBrokers(1, { level: FEATURE_LEVEL });
+  const cluster = new SimBrokers(1);
   const [first] = ['b1', 'b2'].map((id) => {
     const broker = cluster.start(id).at(-1)!;
     const { worker, lease } = deliver(cluster, broker);
@@ -99,7 +98,7 @@ test('a worker can not reclaim a task that another worker has written to, althou
 });
 
 test('a reader finds the unstored events of an ended task whose kept result has migrated', () => {
-  const cluster = new SimBrokers(8, { level: FEATURE_LEVEL });
+  const cluster = new SimBrokers(8);
   const [only] = cluster.start('b1');
   const { broker } = only!;
   const task = { id: ID, to: MAILBOX, requester: 'asker', keepResult: true };
@@ -133,7 +132,7 @@ test('the unstored record of a migrating dead letter does not replace the record
     },
     get: (_mailbox, _id, done) => cluster.clock.soon(() => done(undefined, stored)),
   };
-  const cluster = new SimBrokers(8, { level: FEATURE_LEVEL, history: { ...NO_HISTORY, records } });
+  const cluster = new SimBrokers(8, { history: { ...NO_HISTORY, records } });
   const [only] = cluster.start('b1');
   const { broker } = only!;
   const { worker, lease } = deliver(cluster, only!);
@@ -143,7 +142,7 @@ test('the unstored record of a migrating dead letter does not replace the record
   broker.cluster.place({ version: 0, defaultPool: DEFAULT_POOL, rules }, () => {});
   cluster.clock.advance(1000);
   for (const { state, tasks } of broker.owners)
-    for (const slot of state.deadLetters.keys()) tasks.transitions.redrive(slot, cluster.clock.now());
+    for (const slot of state.deadLetters.keys()) tasks.repairs.redrive(slot, cluster.clock.now());
   cluster.until(() => worker.deliveries.length === 2);
   const verdict = { case: 'completed', value: { payload: Buffer.from('done') } } as const;
   worker.send({ settle: [{ batch: 4n, settlements: [{ lease: worker.deliveries[1]!.lease, verdict }] }] });
@@ -159,7 +158,7 @@ test('the unstored record of a migrating dead letter does not replace the record
 });
 
 test('an owner that stops leaves no reader of progress at its broker', () => {
-  const cluster = new SimBrokers(1, { level: FEATURE_LEVEL });
+  const cluster = new SimBrokers(1);
   const owner = cluster.start('b1')[0]!;
   deliver(cluster, owner);
   const unwatch = jest.fn();
@@ -172,7 +171,7 @@ test('an owner that stops leaves no reader of progress at its broker', () => {
 });
 
 test('a worker can not reclaim an unlogged lease of a task with steps that has been replayed since', () => {
-  const cluster = new SimBrokers(1, { level: FEATURE_LEVEL });
+  const cluster = new SimBrokers(1);
   const [first] = cluster.start('b1');
   const worker = first!.connect({ hello: { readsJournals: true } });
   worker.send({ attach: [{ attachment: 1, mailbox: MAILBOX, window: 1 }] });
@@ -187,9 +186,9 @@ test('a worker can not reclaim an unlogged lease of a task with steps that has b
   const second = cluster.start('b2').at(-1)!;
   const { state, tasks } = second.broker.servedHere(MAILBOX);
   const [slot] = state.tasks.slots();
-  tasks.transitions.expire(slot!, 'retention', 'too old', cluster.clock.now());
+  tasks.expiry.expire(slot!, 'retention', 'too old', cluster.clock.now());
   cluster.clock.advance(100);
-  expect(tasks.transitions.redrive(slot!, cluster.clock.now())).toBe(true);
+  expect(tasks.repairs.redrive(slot!, cluster.clock.now())).toBe(true);
   cluster.clock.advance(100);
   // Its delivery says that readers keep their output, which the replay has made them discard.
   const hello = {
@@ -209,7 +208,7 @@ test.each([
     suspension: { step: 'get', inputName: 'go', question: textContent('go?') },
   },
 ])('a task that $wait does not sleep after the clock was set back', ({ suspension }) => {
-  const cluster = new SimBrokers(1, { level: FEATURE_LEVEL });
+  const cluster = new SimBrokers(1);
   const [only] = cluster.start('b1');
   const { broker } = only!;
   const { worker, lease } = deliver(cluster, only!);

@@ -377,10 +377,10 @@ type ListMailboxesRequest struct {
 	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Sort by number of tasks, fullest first, instead of by name.
 	FullestFirst bool `protobuf:"varint,4,opt,name=fullest_first,json=fullestFirst,proto3" json:"fullest_first,omitempty"`
-	// Only the mailboxes of agents and capabilities: none for dead letters, results or broadcasts. Needs feature level 3.
+	// Only the mailboxes of agents and capabilities: none for dead letters, results or broadcasts.
 	// A broker with 20,000 mailboxes or more may repeat an answer that is up to a second old.
 	TasksOnly bool `protobuf:"varint,5,opt,name=tasks_only,json=tasksOnly,proto3" json:"tasks_only,omitempty"`
-	// Only mailboxes whose names contain this. Needs feature level 3.
+	// Only mailboxes whose names contain this.
 	Contains      string `protobuf:"bytes,6,opt,name=contains,proto3" json:"contains,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -783,16 +783,16 @@ type ReplayDeadLettersRequest struct {
 	Mailbox string `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	// Empty means all of them.
 	TaskIds []string `protobuf:"bytes,2,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
-	// Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it. Needs feature level 3.
+	// Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it.
 	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
-	// Only those that were dead-lettered at or before this time, in Unix milliseconds; 0 means all. Needs feature level 3.
+	// Only those that were dead-lettered at or before this time, in Unix milliseconds; 0 means all.
 	UntilMs int64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	// Also replays the tasks whose work a cleanup or a compensation may have undone. Without it, such dead letters stay, the
 	// others are replayed, and the call fails with FAILED_PRECONDITION for the field `confirm`, with the counts and a reason.
 	// A dead letter with a `TaskView.rerun_id` needs both this and its id in `task_ids`.
 	Confirm bool `protobuf:"varint,5,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	// The new `Task.budget` of each replayed task, which includes what the task has spent. 0 keeps the budgets. Needs
-	// feature level 5, and a `manage` rule or the `admin` grant. A dead letter stays unless it has a lower budget, and has
+	// a `manage` rule or the `admin` grant. A dead letter stays unless it has a lower budget, and has
 	// spent less than this. The others are replayed, and the call fails with FAILED_PRECONDITION for the field `budget`.
 	Budget        uint64 `protobuf:"varint,6,opt,name=budget,proto3" json:"budget,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -882,8 +882,7 @@ type ReplayDeadLettersResponse struct {
 	// The same for the dead letters that can't get the `budget`.
 	Unraised       uint64 `protobuf:"varint,5,opt,name=unraised,proto3" json:"unraised,omitempty"`
 	UnraisedReason string `protobuf:"bytes,6,opt,name=unraised_reason,json=unraisedReason,proto3" json:"unraised_reason,omitempty"`
-	// The `budget` of the request. Brokers before release 0.4.0 ignore that field, so they return 0. To find out without
-	// replaying a task, first make the call for an unused id.
+	// The `budget` of the request.
 	Budget uint64 `protobuf:"varint,7,opt,name=budget,proto3" json:"budget,omitempty"`
 	// Set if a replayed task may have had an effect, and began over 24 hours ago: a service may have forgotten the
 	// idempotency key of a step that runs again. It is about the first such task. It also mentions `skipped_reruns`.
@@ -1763,7 +1762,7 @@ type Erasure struct {
 	WaitingFor string `protobuf:"bytes,12,opt,name=waiting_for,json=waitingFor,proto3" json:"waiting_for,omitempty"`
 	// What it could not reach.
 	Warnings []string `protobuf:"bytes,13,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// The kinds of copies that no erasure removes, such as backups. Empty before release 0.4.0.
+	// The kinds of copies that no erasure removes, such as backups.
 	OutOfReach    []string `protobuf:"bytes,14,rep,name=out_of_reach,json=outOfReach,proto3" json:"out_of_reach,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2900,7 +2899,7 @@ type BackupItem struct {
 	//	*BackupItem_Payload
 	//	*BackupItem_Damage
 	Item isBackupItem_Item `protobuf_oneof:"item"`
-	// With the secret keys: see `ExportBackupResponse.cluster_id`. Empty before release 0.4.0.
+	// With the secret keys: see `ExportBackupResponse.cluster_id`.
 	ClusterId string `protobuf:"bytes,10,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// With `started_at_ms`: the erasures that were not done then, so the backup may have their data.
 	UnfinishedErasures []*UnfinishedErasure `protobuf:"bytes,11,rep,name=unfinished_erasures,json=unfinishedErasures,proto3" json:"unfinished_erasures,omitempty"`
@@ -3415,7 +3414,7 @@ type RestoreBackupResponse struct {
 	// The recorded state, if the request has `initial`.
 	Initial *InitialRestore `protobuf:"bytes,2,opt,name=initial,proto3" json:"initial,omitempty"`
 	// For `started_at_ms` and `task_token_keys`: which erasures and revocations the user must repeat, and which keys were
-	// left out. Empty before release 0.4.0.
+	// left out.
 	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4288,7 +4287,7 @@ type PlacementRule struct {
 	// 0 means 1.
 	Spread uint32 `protobuf:"varint,6,opt,name=spread,proto3" json:"spread,omitempty"`
 	// `spread: auto`: one partition for each shard of the pool, at most 256. Only in requests, and instead of `spread`;
-	// responses have the number in `spread`. Brokers before release 0.3.0 ignore this field.
+	// responses have the number in `spread`.
 	AutoSpread    bool `protobuf:"varint,7,opt,name=auto_spread,json=autoSpread,proto3" json:"auto_spread,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -60,14 +60,14 @@ type AdminClient interface {
 	// Puts dead letters back into the mailbox they came from, in their original order and with their attempts reset.
 	ReplayDeadLetters(ctx context.Context, in *ReplayDeadLettersRequest, opts ...grpc.CallOption) (*ReplayDeadLettersResponse, error)
 	// Replays dead letters from a step: that step, its inner steps, and all later steps and questions run again. A call without
-	// `confirmations` changes nothing, and returns what would run again. Needs feature level 6, and the right to replay.
+	// `confirmations` changes nothing, and returns what would run again. Needs the right to replay.
 	ReplayFromStep(ctx context.Context, in *ReplayFromStepRequest, opts ...grpc.CallOption) (*ReplayFromStepResponse, error)
 	// Deletes tasks from a mailbox: dead letters (`dead:<mailbox>`), unclaimed results, or queued work.
 	PurgeMailbox(ctx context.Context, in *PurgeMailboxRequest, opts ...grpc.CallOption) (*PurgeMailboxResponse, error)
 	// Starts to erase tasks with their descendants from all stores, and returns when the erasure is durable. Any broker
 	// continues the erasure; poll `GetErasure` for its state. A repeated call starts another erasure, which is harmless.
 	//
-	// This call and the next two need feature level 4, and the `admin` grant `eraseTasks`.
+	// This call and the next two need the `admin` grant `eraseTasks`.
 	EraseTasks(ctx context.Context, in *EraseTasksRequest, opts ...grpc.CallOption) (*EraseTasksResponse, error)
 	// Returns an erasure or a dry run of the caller's namespace. Fails with NOT_FOUND if there is none.
 	GetErasure(ctx context.Context, in *GetErasureRequest, opts ...grpc.CallOption) (*GetErasureResponse, error)
@@ -76,7 +76,7 @@ type AdminClient interface {
 	// Stops the delivery of a mailbox's tasks until `ResumeMailbox`. The mailbox still accepts tasks, and those that
 	// workers have received go on.
 	//
-	// This call and the next three need feature level 3. They are idempotent, and return when the change is durable and
+	// This call and the next three are idempotent, and return when the change is durable and
 	// every live broker has applied it. After UNAVAILABLE, the change may be in force on some or all brokers.
 	PauseMailbox(ctx context.Context, in *PauseMailboxRequest, opts ...grpc.CallOption) (*PauseMailboxResponse, error)
 	// Ends a pause. Throttles still apply.
@@ -91,7 +91,7 @@ type AdminClient interface {
 	// is already known here is not imported again.
 	ImportTasks(ctx context.Context, in *ImportTasksRequest, opts ...grpc.CallOption) (*ImportTasksResponse, error)
 	// Returns one page of a backup of all namespaces, for `agenthub backup`. Any broker serves any page, and a page may be
-	// requested again. This call and the next three need feature level 3.
+	// requested again.
 	ExportBackup(ctx context.Context, in *ExportBackupRequest, opts ...grpc.CallOption) (*ExportBackupResponse, error)
 	// Adds items of a backup to this cluster, for `agenthub restore`. Idempotent.
 	RestoreBackup(ctx context.Context, in *RestoreBackupRequest, opts ...grpc.CallOption) (*RestoreBackupResponse, error)
@@ -388,14 +388,14 @@ type AdminServer interface {
 	// Puts dead letters back into the mailbox they came from, in their original order and with their attempts reset.
 	ReplayDeadLetters(context.Context, *ReplayDeadLettersRequest) (*ReplayDeadLettersResponse, error)
 	// Replays dead letters from a step: that step, its inner steps, and all later steps and questions run again. A call without
-	// `confirmations` changes nothing, and returns what would run again. Needs feature level 6, and the right to replay.
+	// `confirmations` changes nothing, and returns what would run again. Needs the right to replay.
 	ReplayFromStep(context.Context, *ReplayFromStepRequest) (*ReplayFromStepResponse, error)
 	// Deletes tasks from a mailbox: dead letters (`dead:<mailbox>`), unclaimed results, or queued work.
 	PurgeMailbox(context.Context, *PurgeMailboxRequest) (*PurgeMailboxResponse, error)
 	// Starts to erase tasks with their descendants from all stores, and returns when the erasure is durable. Any broker
 	// continues the erasure; poll `GetErasure` for its state. A repeated call starts another erasure, which is harmless.
 	//
-	// This call and the next two need feature level 4, and the `admin` grant `eraseTasks`.
+	// This call and the next two need the `admin` grant `eraseTasks`.
 	EraseTasks(context.Context, *EraseTasksRequest) (*EraseTasksResponse, error)
 	// Returns an erasure or a dry run of the caller's namespace. Fails with NOT_FOUND if there is none.
 	GetErasure(context.Context, *GetErasureRequest) (*GetErasureResponse, error)
@@ -404,7 +404,7 @@ type AdminServer interface {
 	// Stops the delivery of a mailbox's tasks until `ResumeMailbox`. The mailbox still accepts tasks, and those that
 	// workers have received go on.
 	//
-	// This call and the next three need feature level 3. They are idempotent, and return when the change is durable and
+	// This call and the next three are idempotent, and return when the change is durable and
 	// every live broker has applied it. After UNAVAILABLE, the change may be in force on some or all brokers.
 	PauseMailbox(context.Context, *PauseMailboxRequest) (*PauseMailboxResponse, error)
 	// Ends a pause. Throttles still apply.
@@ -419,7 +419,7 @@ type AdminServer interface {
 	// is already known here is not imported again.
 	ImportTasks(context.Context, *ImportTasksRequest) (*ImportTasksResponse, error)
 	// Returns one page of a backup of all namespaces, for `agenthub backup`. Any broker serves any page, and a page may be
-	// requested again. This call and the next three need feature level 3.
+	// requested again.
 	ExportBackup(context.Context, *ExportBackupRequest) (*ExportBackupResponse, error)
 	// Adds items of a backup to this cluster, for `agenthub restore`. Idempotent.
 	RestoreBackup(context.Context, *RestoreBackupRequest) (*RestoreBackupResponse, error)

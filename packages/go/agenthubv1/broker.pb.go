@@ -400,7 +400,7 @@ type TaskView struct {
 	ReplayWarnings []*ReplayWarning `protobuf:"bytes,32,rep,name=replay_warnings,json=replayWarnings,proto3" json:"replay_warnings,omitempty"`
 	// Set while the task is held, also during a trial run. The reason is set like `replay_warnings`.
 	Hold *TaskHold `protobuf:"bytes,33,opt,name=hold,proto3" json:"hold,omitempty"`
-	// For a dead letter that was run again: the id of the latest copy, which has the same mailbox. Needs feature level 6.
+	// For a dead letter that was run again: the id of the latest copy, which has the same mailbox.
 	RerunId string `protobuf:"bytes,34,opt,name=rerun_id,json=rerunId,proto3" json:"rerun_id,omitempty"`
 	// For a schedule: the id of its latest scheduled task, if that has not ended. Occurrences are skipped until it ends.
 	UnfinishedRun string `protobuf:"bytes,35,opt,name=unfinished_run,json=unfinishedRun,proto3" json:"unfinished_run,omitempty"`
@@ -1263,7 +1263,7 @@ type TaskWait struct {
 	// between the tries of a step does not count.
 	HandlerWaits bool `protobuf:"varint,17,opt,name=handler_waits,json=handlerWaits,proto3" json:"handler_waits,omitempty"`
 	// With `avoided`: Unix milliseconds at which one of those free workers may get the task. If another task starts
-	// first, the wait can restart. Brokers before 0.7.0 set neither this field nor `awaits_trial`.
+	// first, the wait can restart.
 	AvoidedUntilMs int64 `protobuf:"varint,18,opt,name=avoided_until_ms,json=avoidedUntilMs,proto3" json:"avoided_until_ms,omitempty"`
 	// With `avoided`: the wait has no time limit, because the task has one attempt left, it has failed on the free workers,
 	// and they are set aside. The wait ends when one of them completes any new task, or restarts.
@@ -1615,16 +1615,15 @@ type ListTasksRequest struct {
 	// The token from the previous response. The other fields must be the same as before.
 	PageToken   string `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	IncludeTask bool   `protobuf:"varint,7,opt,name=include_task,json=includeTask,proto3" json:"include_task,omitempty"`
-	// Only the tasks of this conversation. Needs feature level 3.
+	// Only the tasks of this conversation.
 	ContextId string `protobuf:"bytes,8,opt,name=context_id,json=contextId,proto3" json:"context_id,omitempty"`
-	// Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it. Needs feature level 3.
+	// Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it.
 	DeadLetterGroup string `protobuf:"bytes,9,opt,name=dead_letter_group,json=deadLetterGroup,proto3" json:"dead_letter_group,omitempty"`
-	// Only held tasks. Needs feature level 6.
+	// Only held tasks.
 	Held bool `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
-	// Only the unfinished tasks with this serial key, without schedules. With `mailbox`, this filter needs no scan. Brokers
-	// before release 0.5.0 ignore it, so check `TaskView.serial_key`, or set another filter too.
+	// Only the unfinished tasks with this serial key, without schedules. With `mailbox`, this filter needs no scan.
 	SerialKey string `protobuf:"bytes,11,opt,name=serial_key,json=serialKey,proto3" json:"serial_key,omitempty"`
-	// Only schedules. Brokers up to release 0.7.0 ignore it, so check `TaskView.repeat`.
+	// Only schedules.
 	Schedules     bool `protobuf:"varint,12,opt,name=schedules,proto3" json:"schedules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1751,7 +1750,7 @@ type ListTasksResponse struct {
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Pools without a live broker. Their tasks are missing here.
 	MissingPools []string `protobuf:"bytes,3,rep,name=missing_pools,json=missingPools,proto3" json:"missing_pools,omitempty"`
-	// Repeats `held` of the request. Brokers before release 0.5.0 ignore that filter, and leave this field unset.
+	// Repeats `held` of the request.
 	Held          bool `protobuf:"varint,4,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2074,7 +2073,7 @@ type ReadEventsRequest struct {
 	// Sends the task's progress instead of its events, and ignores `after`. When the task has ended, the call ends with OK
 	// or NOT_FOUND. These calls are counted apart from those that read events, each kind against `limits.readers`.
 	ProgressOnly bool `protobuf:"varint,4,opt,name=progress_only,json=progressOnly,proto3" json:"progress_only,omitempty"`
-	// Sends the task's progress beside its events. Brokers up to release 0.7.0 ignore it.
+	// Sends the task's progress beside its events.
 	WithProgress  bool `protobuf:"varint,5,opt,name=with_progress,json=withProgress,proto3" json:"with_progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2151,8 +2150,8 @@ type ReadEventsResponse struct {
 	Events []*StreamEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	// The number of the first one.
 	FirstNumber uint32 `protobuf:"varint,2,opt,name=first_number,json=firstNumber,proto3" json:"first_number,omitempty"`
-	// Set in every response to `progress_only`, unless the called broker or the task's owner is older than release 0.3.0;
-	// poll `GetTask` then. It has the latest report, or is empty (`updated_at_ms` is 0) if there is no new one. A task gets
+	// Set in every response to `progress_only`.
+	// It has the latest report, or is empty (`updated_at_ms` is 0) if there is no new one. A task gets
 	// at most ten responses a second for its progress. With `with_progress`, it is set until the task has ended.
 	Progress      *Progress `protobuf:"bytes,3,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2493,10 +2492,10 @@ type SendInputRequest struct {
 	// answer to another question. Without it and a `name`, the input is refused if the task has had another question.
 	QuestionNumber uint32 `protobuf:"varint,5,opt,name=question_number,json=questionNumber,proto3" json:"question_number,omitempty"`
 	// Answers only a question with this `input_name`. If the task does not wait for one, it keeps the input until it does.
-	// At most 256 bytes. Not possible with `question_number`. Needs feature level 4.
+	// At most 256 bytes. Not possible with `question_number`.
 	Name string `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
 	// The user for whom the caller answers. The broker records the name without verifying it, and the name grants nothing.
-	// At most 512 bytes, without control characters. Needs feature level 5.
+	// At most 512 bytes, without control characters.
 	OnBehalfOf string `protobuf:"bytes,7,opt,name=on_behalf_of,json=onBehalfOf,proto3" json:"on_behalf_of,omitempty"`
 	// Only between brokers. The broker that authenticates the caller replaces it.
 	Sender        *InputSender `protobuf:"bytes,8,opt,name=sender,proto3" json:"sender,omitempty"`
@@ -2710,7 +2709,7 @@ type ReadJournalRequest struct {
 	Lease *HeldLease `protobuf:"bytes,4,opt,name=lease,proto3" json:"lease,omitempty"`
 	// Without a lease: omits the results of steps, as `ReadEvents` does. The permission for the events then suffices.
 	OmitResults bool `protobuf:"varint,5,opt,name=omit_results,json=omitResults,proto3" json:"omit_results,omitempty"`
-	// With a lease: replaces the chunks with `OmittedOutput`. Brokers up to release 0.4.0 ignore it.
+	// With a lease: replaces the chunks with `OmittedOutput`.
 	OmitOutput    bool `protobuf:"varint,6,opt,name=omit_output,json=omitOutput,proto3" json:"omit_output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3402,7 +3401,7 @@ type SearchTasksRequest struct {
 	IgnoreCase bool `protobuf:"varint,14,opt,name=ignore_case,json=ignoreCase,proto3" json:"ignore_case,omitempty"`
 	// Between brokers, in a search of unfinished tasks: only held tasks. `SearchTasks` refuses it.
 	Held bool `protobuf:"varint,15,opt,name=held,proto3" json:"held,omitempty"`
-	// Only tasks without a parent. Brokers up to release 0.7.0 ignore it, so check `Task.parent`.
+	// Only tasks without a parent.
 	RootsOnly     bool `protobuf:"varint,16,opt,name=roots_only,json=rootsOnly,proto3" json:"roots_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3559,7 +3558,7 @@ type SearchTasksResponse struct {
 	// Periods that overlap the searched time, in which the index lacks tasks.
 	Gaps []*HistoryGap `protobuf:"bytes,3,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	// How many tasks this page leaves out although they may contain `text`, because the index lacks all or a part of their
-	// payload or result. Unset by release 0.2.0, which also disregards `ignore_case`.
+	// payload or result.
 	PartlySearched *uint32 `protobuf:"varint,4,opt,name=partly_searched,json=partlySearched,proto3,oneof" json:"partly_searched,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -3911,7 +3910,7 @@ type DescribeClusterResponse struct {
 	Brokers    []*BrokerView `protobuf:"bytes,4,rep,name=brokers,proto3" json:"brokers,omitempty"`
 	// The broker that answered.
 	Broker string `protobuf:"bytes,5,opt,name=broker,proto3" json:"broker,omitempty"`
-	// The feature level of the cluster. 0 from brokers up to release 0.3.0.
+	// The feature level of the cluster.
 	FeatureLevel uint32 `protobuf:"varint,6,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// The lowest `cluster.featureLevel` of the brokers, or 0 if none has that setting.
 	HeldLevel uint32 `protobuf:"varint,7,opt,name=held_level,json=heldLevel,proto3" json:"held_level,omitempty"`

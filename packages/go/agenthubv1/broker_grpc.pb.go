@@ -69,16 +69,16 @@ type BrokerClient interface {
 	ReadEvents(ctx context.Context, in *ReadEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadEventsResponse], error)
 	// Serves any number of `ReadEvents` readers over one call, with one response for the pages that are ready together. A
 	// response comes at least every five seconds. Half-closing the call ends it and all its readers. The broker ends a call
-	// that has had no readers for a few seconds. Brokers up to release 0.3.0 fail with UNIMPLEMENTED; call `ReadEvents`
-	// then, and also for a while after RESOURCE_EXHAUSTED, which one reader may have caused.
+	// that has had no readers for a few seconds. Call `ReadEvents`
+	// instead for a while after RESOURCE_EXHAUSTED, which one reader may have caused.
 	ReadEventStreams(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReadEventStreamsRequest, ReadEventStreamsResponse], error)
 	// Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
-	// to read both its mailbox and its events. Needs `Welcome.level` 4, like `ReserveCost` and `WakeTask`.
+	// to read both its mailbox and its events.
 	ReadJournal(ctx context.Context, in *ReadJournalRequest, opts ...grpc.CallOption) (*ReadJournalResponse, error)
 	// Reserves the estimated cost of a step, in the budget of the task's tree and in the throttles of its mailbox, until
 	// the step or the lease ends. RESOURCE_EXHAUSTED with the limit `task.budget` if the budget has no room.
 	ReserveCost(ctx context.Context, in *ReserveCostRequest, opts ...grpc.CallOption) (*ReserveCostResponse, error)
-	// Returns the ended waits of a leased task. If there are none, it waits a few seconds. Needs feature level 5.
+	// Returns the ended waits of a leased task. If there are none, it waits a few seconds.
 	ReadWaitEnds(ctx context.Context, in *ReadWaitEndsRequest, opts ...grpc.CallOption) (*ReadWaitEndsResponse, error)
 	// Ends the sleep of a task, or tries a held task now. FAILED_PRECONDITION for other tasks. A policy must grant `manage`.
 	WakeTask(ctx context.Context, in *WakeTaskRequest, opts ...grpc.CallOption) (*WakeTaskResponse, error)
@@ -339,16 +339,16 @@ type BrokerServer interface {
 	ReadEvents(*ReadEventsRequest, grpc.ServerStreamingServer[ReadEventsResponse]) error
 	// Serves any number of `ReadEvents` readers over one call, with one response for the pages that are ready together. A
 	// response comes at least every five seconds. Half-closing the call ends it and all its readers. The broker ends a call
-	// that has had no readers for a few seconds. Brokers up to release 0.3.0 fail with UNIMPLEMENTED; call `ReadEvents`
-	// then, and also for a while after RESOURCE_EXHAUSTED, which one reader may have caused.
+	// that has had no readers for a few seconds. Call `ReadEvents`
+	// instead for a while after RESOURCE_EXHAUSTED, which one reader may have caused.
 	ReadEventStreams(grpc.BidiStreamingServer[ReadEventStreamsRequest, ReadEventStreamsResponse]) error
 	// Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
-	// to read both its mailbox and its events. Needs `Welcome.level` 4, like `ReserveCost` and `WakeTask`.
+	// to read both its mailbox and its events.
 	ReadJournal(context.Context, *ReadJournalRequest) (*ReadJournalResponse, error)
 	// Reserves the estimated cost of a step, in the budget of the task's tree and in the throttles of its mailbox, until
 	// the step or the lease ends. RESOURCE_EXHAUSTED with the limit `task.budget` if the budget has no room.
 	ReserveCost(context.Context, *ReserveCostRequest) (*ReserveCostResponse, error)
-	// Returns the ended waits of a leased task. If there are none, it waits a few seconds. Needs feature level 5.
+	// Returns the ended waits of a leased task. If there are none, it waits a few seconds.
 	ReadWaitEnds(context.Context, *ReadWaitEndsRequest) (*ReadWaitEndsResponse, error)
 	// Ends the sleep of a task, or tries a held task now. FAILED_PRECONDITION for other tasks. A policy must grant `manage`.
 	WakeTask(context.Context, *WakeTaskRequest) (*WakeTaskResponse, error)

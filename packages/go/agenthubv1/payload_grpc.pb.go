@@ -29,7 +29,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Transfers large payloads as streams. Any broker serves any call. Needs `Welcome.level` 3.
+// Transfers large payloads as streams. Any broker serves any call.
 type PayloadsClient interface {
 	// Stores a payload of at most `Limits.payload_bytes`, and responds when it is durable. Put the reference into
 	// `Task.payload_ref` or `Completed.payload_ref` at once. The broker deletes a payload that nothing refers to.
@@ -82,7 +82,7 @@ type Payloads_DownloadPayloadClient = grpc.ServerStreamingClient[DownloadPayload
 // All implementations must embed UnimplementedPayloadsServer
 // for forward compatibility.
 //
-// Transfers large payloads as streams. Any broker serves any call. Needs `Welcome.level` 3.
+// Transfers large payloads as streams. Any broker serves any call.
 type PayloadsServer interface {
 	// Stores a payload of at most `Limits.payload_bytes`, and responds when it is durable. Put the reference into
 	// `Task.payload_ref` or `Completed.payload_ref` at once. The broker deletes a payload that nothing refers to.

@@ -307,9 +307,6 @@ type Hello struct {
 	// The client asks another broker about a silent one, and resumes elsewhere within seven seconds of a missing heartbeat.
 	// So its tasks are redelivered sooner if it fails together with its broker. Only for a new session.
 	FailsOverQuickly bool `protobuf:"varint,9,opt,name=fails_over_quickly,json=failsOverQuickly,proto3" json:"fails_over_quickly,omitempty"`
-	// Like `settle_acks_may_wait_briefly`, which new clients should set instead: with this field, a broker of release 0.6.0
-	// holds an ack until the next heartbeat.
-	SettleAcksMayWait bool `protobuf:"varint,10,opt,name=settle_acks_may_wait,json=settleAcksMayWait,proto3" json:"settle_acks_may_wait,omitempty"`
 	// The broker may hold a `SettleAck` without `refused` and `exhausted` for up to 50 ms, to send it with another frame.
 	// That ends with `ClientFrame.flush_acks`, or with a `GoAway`.
 	SettleAcksMayWaitBriefly bool `protobuf:"varint,11,opt,name=settle_acks_may_wait_briefly,json=settleAcksMayWaitBriefly,proto3" json:"settle_acks_may_wait_briefly,omitempty"`
@@ -406,13 +403,6 @@ func (x *Hello) GetReplayVersion() uint32 {
 func (x *Hello) GetFailsOverQuickly() bool {
 	if x != nil {
 		return x.FailsOverQuickly
-	}
-	return false
-}
-
-func (x *Hello) GetSettleAcksMayWait() bool {
-	if x != nil {
-		return x.SettleAcksMayWait
 	}
 	return false
 }
@@ -1237,7 +1227,7 @@ type Released struct {
 	// Milliseconds before the task may be delivered again, for example because a model or a site is busy.
 	AfterMs uint32 `protobuf:"varint,1,opt,name=after_ms,json=afterMs,proto3" json:"after_ms,omitempty"`
 	// Suspends the task: it is delivered again when it gets an input. Overrides `after_ms`. If the broker can't store the
-	// suspension, it fails the task with an error that names the cause. Needs `Welcome.level` 3.
+	// suspension, it fails the task with an error that names the cause.
 	Suspension *Suspension `protobuf:"bytes,2,opt,name=suspension,proto3" json:"suspension,omitempty"`
 	// No other task of the mailbox starts during `after_ms` either. Ignored with `suspension`.
 	HoldMailbox bool `protobuf:"varint,3,opt,name=hold_mailbox,json=holdMailbox,proto3" json:"hold_mailbox,omitempty"`
@@ -1245,7 +1235,7 @@ type Released struct {
 	// counts the failure, and may extend `after_ms`. Ignored with `suspension`.
 	Outage string `protobuf:"bytes,4,opt,name=outage,proto3" json:"outage,omitempty"`
 	// If it is not empty: why the worker's code can't continue the task's journal. The task is held until a later run makes
-	// progress, and the broker may extend `after_ms`. Truncated to 512 bytes. Ignored with `suspension`, and below feature level 6.
+	// progress, and the broker may extend `after_ms`. Truncated to 512 bytes. Ignored with `suspension`.
 	Held          string `protobuf:"bytes,5,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1316,7 +1306,7 @@ func (x *Released) GetHeld() string {
 	return ""
 }
 
-// A question or a sleep. The fields after `state` need `Welcome.level` 4.
+// A question or a sleep.
 type Suspension struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required, except for a sleep.
@@ -1336,7 +1326,7 @@ type Suspension struct {
 	SleepMs *uint64 `protobuf:"varint,7,opt,name=sleep_ms,json=sleepMs,proto3,oneof" json:"sleep_ms,omitempty"`
 	// In replay version 2, instead of all other fields.
 	Idle *Idle `protobuf:"bytes,8,opt,name=idle,proto3" json:"idle,omitempty"`
-	// See `Question.answerers`. Needs feature level 5.
+	// See `Question.answerers`.
 	Answerers []string `protobuf:"bytes,9,rep,name=answerers,proto3" json:"answerers,omitempty"`
 	// Instead of the answerers `requester` and `*`. A broker that does not know this field skips it, and admits the same callers.
 	AdmitsRequester bool `protobuf:"varint,10,opt,name=admits_requester,json=admitsRequester,proto3" json:"admits_requester,omitempty"`
@@ -1507,7 +1497,7 @@ func (x *Idle) GetEvent() *Suspended {
 	return nil
 }
 
-// A change of a journal besides a step. Needs feature level 5 and, except for a warning, replay version 2.
+// A change of a journal besides a step. Except for a warning, it needs replay version 2 or later.
 type JournalEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Entry:
@@ -1677,7 +1667,7 @@ func (*JournalEntry_ReplayPlan) isJournalEntry_Entry() {}
 func (*JournalEntry_KeepOutput) isJournalEntry_Entry() {}
 
 // Appends output and steps to a leased task, saves its state, changes its slot, reports its cost, or several of these.
-// Needs `Welcome.level` 3, and 4 for the fields after `slot`. The order of storing is entries, chunks, parts, steps.
+// The order of storing is entries, chunks, parts, steps.
 //
 // A lease has one write in flight at a time, and is settled only after its last write was acknowledged. After a
 // reconnect, the client sends an unacknowledged write again, unchanged. The broker stores it once.
@@ -1961,8 +1951,7 @@ type SettleAck struct {
 	// The settlements that were refused. Usually they came too late: the task was already completed (perhaps by an
 	// earlier copy of the same settlement), cancelled or dead.
 	Refused []*Refusal `protobuf:"bytes,2,rep,name=refused,proto3" json:"refused,omitempty"`
-	// The indexes of the retryable failures that have used the last attempt of their task, which is now a dead letter. May be
-	// incomplete below feature level 6.
+	// The indexes of the retryable failures that have used the last attempt of their task, which is now a dead letter.
 	Exhausted     []uint32 `protobuf:"varint,3,rep,packed,name=exhausted,proto3" json:"exhausted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2604,7 +2593,7 @@ type Welcome struct {
 	Broker  string `protobuf:"bytes,7,opt,name=broker,proto3" json:"broker,omitempty"`
 	Version string `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
 	Level   uint32 `protobuf:"varint,9,opt,name=level,proto3" json:"level,omitempty"`
-	// The namespace of the session. Empty for the default one, and below feature level 4.
+	// The namespace of the session. Empty for the default one.
 	Namespace string `protobuf:"bytes,10,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// The requester that the policy gives this caller with `be: ['#caller']`, or empty. A client without a name uses it.
 	OwnRequester  string `protobuf:"bytes,11,opt,name=own_requester,json=ownRequester,proto3" json:"own_requester,omitempty"`
@@ -3098,10 +3087,9 @@ type ServerFrame struct {
 	GoAway       *GoAway                `protobuf:"bytes,11,opt,name=go_away,json=goAway,proto3" json:"go_away,omitempty"`
 	WriteAck     []*WriteAck            `protobuf:"bytes,12,rep,name=write_ack,json=writeAck,proto3" json:"write_ack,omitempty"`
 	// The feature level that all brokers support, or 0 if there is no news. Sent with a `Welcome` whose `level` is higher, as
-	// during a rolling upgrade. Sent again when it has risen, before the next delivery or with the next heartbeat. What needs
-	// `Welcome.level` 4 also needs this level to be 4.
+	// during a rolling upgrade. Sent again when it has risen, before the next delivery or with the next heartbeat.
 	ClusterLevel uint32 `protobuf:"varint,13,opt,name=cluster_level,json=clusterLevel,proto3" json:"cluster_level,omitempty"`
-	// Sent to a session that publishes to a split capability, once all brokers have feature level 4.
+	// Sent to a session that publishes to a split capability.
 	Suggestions []*PartitionSuggestion `protobuf:"bytes,14,rep,name=suggestions,proto3" json:"suggestions,omitempty"`
 	// The broker can't reach its cluster. Ask another broker whether the cluster counts this one as dead, and reconnect if
 	// it does. Repeated while the isolation lasts.
@@ -3328,7 +3316,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x14\n" +
 	"\x05field\x18\x04 \x01(\tR\x05field\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\tR\x05limit\x12$\n" +
-	"\x0eretry_after_ms\x18\x06 \x01(\rR\fretryAfterMs\"\xcb\x03\n" +
+	"\x0eretry_after_ms\x18\x06 \x01(\rR\fretryAfterMs\"\xb6\x03\n" +
 	"\x05Hello\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12 \n" +
@@ -3339,10 +3327,9 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x12reads_payload_refs\x18\x06 \x01(\bR\x10readsPayloadRefs\x12%\n" +
 	"\x0ereads_journals\x18\a \x01(\bR\rreadsJournals\x12%\n" +
 	"\x0ereplay_version\x18\b \x01(\rR\rreplayVersion\x12,\n" +
-	"\x12fails_over_quickly\x18\t \x01(\bR\x10failsOverQuickly\x12/\n" +
-	"\x14settle_acks_may_wait\x18\n" +
-	" \x01(\bR\x11settleAcksMayWait\x12>\n" +
-	"\x1csettle_acks_may_wait_briefly\x18\v \x01(\bR\x18settleAcksMayWaitBriefly\"\xa2\x01\n" +
+	"\x12fails_over_quickly\x18\t \x01(\bR\x10failsOverQuickly\x12>\n" +
+	"\x1csettle_acks_may_wait_briefly\x18\v \x01(\bR\x18settleAcksMayWaitBrieflyJ\x04\b\n" +
+	"\x10\vR\x14settle_acks_may_wait\"\xa2\x01\n" +
 	"\x06Attach\x12\x1e\n" +
 	"\n" +
 	"attachment\x18\x01 \x01(\rR\n" +

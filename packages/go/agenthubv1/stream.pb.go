@@ -200,8 +200,7 @@ func (WaitEnd) EnumDescriptor() ([]byte, []int) {
 }
 
 // One event of a task. The events of a task are numbered from 1, without gaps, and have the same numbers for every
-// reader on every broker. Clients ignore kinds of events that they don't know. The kinds after `end` need
-// `Welcome.level` 4, and those from `hand_over` on need level 5.
+// reader on every broker. Clients ignore kinds of events that they don't know.
 type StreamEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Event:
@@ -1020,7 +1019,7 @@ type StepError struct {
 	Final bool `protobuf:"varint,5,opt,name=final,proto3" json:"final,omitempty"`
 	// Set if a service was unavailable: the delay that the service has asked for, or 0.
 	OutageMs *uint32 `protobuf:"varint,6,opt,name=outage_ms,json=outageMs,proto3,oneof" json:"outage_ms,omitempty"`
-	// Calls inside the step have followed the cause of this error, so a replay needs a confirmation. Set from feature level 6.
+	// Calls inside the step have followed the cause of this error, so a replay needs a confirmation.
 	NeedsConfirmation bool `protobuf:"varint,7,opt,name=needs_confirmation,json=needsConfirmation,proto3" json:"needs_confirmation,omitempty"`
 	// The `Failed.public_error` of an attempt that this error ends. At most 8 KiB.
 	PublicError   string `protobuf:"bytes,8,opt,name=public_error,json=publicError,proto3" json:"public_error,omitempty"`
@@ -2228,7 +2227,7 @@ type TreeLedger struct {
 	RoutedInputs []*RoutedInput `protobuf:"bytes,6,rep,name=routed_inputs,json=routedInputs,proto3" json:"routed_inputs,omitempty"`
 	// Set once a delivery has reported or reserved cost before its end.
 	Account *CostAccount `protobuf:"bytes,7,opt,name=account,proto3" json:"account,omitempty"`
-	// The other fields need feature level 5. The last `Idle` of the task has listed sub-tasks.
+	// The last `Idle` of the task has listed sub-tasks.
 	AwaitsSubtasks *bool `protobuf:"varint,8,opt,name=awaits_subtasks,json=awaitsSubtasks,proto3,oneof" json:"awaits_subtasks,omitempty"`
 	// Of a detached sub-task that continues: the part of its tree's cost that its earlier nodes have counted.
 	EarlierCost uint64 `protobuf:"varint,9,opt,name=earlier_cost,json=earlierCost,proto3" json:"earlier_cost,omitempty"`
@@ -2668,9 +2667,8 @@ type JournalSummary struct {
 	StepBytes     uint64 `protobuf:"varint,3,opt,name=step_bytes,json=stepBytes,proto3" json:"step_bytes,omitempty"`
 	RepeatedBytes uint64 `protobuf:"varint,4,opt,name=repeated_bytes,json=repeatedBytes,proto3" json:"repeated_bytes,omitempty"`
 	// The early inputs that no wait has taken, oldest first.
-	EarlyInputs []*EarlyInput `protobuf:"bytes,5,rep,name=early_inputs,json=earlyInputs,proto3" json:"early_inputs,omitempty"`
-	// The other fields need feature level 5.
-	Header *JournalHeader `protobuf:"bytes,6,opt,name=header,proto3" json:"header,omitempty"`
+	EarlyInputs []*EarlyInput  `protobuf:"bytes,5,rep,name=early_inputs,json=earlyInputs,proto3" json:"early_inputs,omitempty"`
+	Header      *JournalHeader `protobuf:"bytes,6,opt,name=header,proto3" json:"header,omitempty"`
 	// The open waits, and the ended ones that the handler may not have got, oldest first.
 	Waits []*WaitSummary `protobuf:"bytes,7,rep,name=waits,proto3" json:"waits,omitempty"`
 	// The last run has suspended the task, and no later run has written output.
@@ -2683,13 +2681,12 @@ type JournalSummary struct {
 	EarlyCount uint32 `protobuf:"varint,12,opt,name=early_count,json=earlyCount,proto3" json:"early_count,omitempty"`
 	EarlyBytes uint64 `protobuf:"varint,13,opt,name=early_bytes,json=earlyBytes,proto3" json:"early_bytes,omitempty"`
 	// In replay version 1: a question has had answerers.
-	HasAnswerers bool `protobuf:"varint,14,opt,name=has_answerers,json=hasAnswerers,proto3" json:"has_answerers,omitempty"`
-	// Needs feature level 6.
-	Hold *TaskHold `protobuf:"bytes,15,opt,name=hold,proto3" json:"hold,omitempty"`
+	HasAnswerers bool      `protobuf:"varint,14,opt,name=has_answerers,json=hasAnswerers,proto3" json:"has_answerers,omitempty"`
+	Hold         *TaskHold `protobuf:"bytes,15,opt,name=hold,proto3" json:"hold,omitempty"`
 	// See `TaskView.rerun_id`.
 	RerunId string `protobuf:"bytes,16,opt,name=rerun_id,json=rerunId,proto3" json:"rerun_id,omitempty"`
 	// Of a dead letter with the reason `attempts`: its handler has not reported the last failure, so a step may have been
-	// running. Set from feature level 6. A lower level may drop it.
+	// running.
 	WasInterrupted bool `protobuf:"varint,17,opt,name=was_interrupted,json=wasInterrupted,proto3" json:"was_interrupted,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -3407,11 +3404,11 @@ type TreeNode struct {
 	QuestionNumber uint32 `protobuf:"varint,15,opt,name=question_number,json=questionNumber,proto3" json:"question_number,omitempty"`
 	// The event number in the root of that question, until the question is closed.
 	QuestionEvent uint32 `protobuf:"varint,16,opt,name=question_event,json=questionEvent,proto3" json:"question_event,omitempty"`
-	// The task has `keep_result`. Set from feature level 4.
+	// The task has `keep_result`.
 	KeepsResult bool `protobuf:"varint,17,opt,name=keeps_result,json=keepsResult,proto3" json:"keeps_result,omitempty"`
 	// Only in a tree with a budget, until the task has ended. The sum counts instead of `cost`, if it is more.
 	Running *RunningCost `protobuf:"bytes,18,opt,name=running,proto3" json:"running,omitempty"`
-	// The other fields need feature level 5. The end of the task continues its parent, if the parent is idle.
+	// The end of the task continues its parent, if the parent is idle.
 	IsAwaited bool `protobuf:"varint,19,opt,name=is_awaited,json=isAwaited,proto3" json:"is_awaited,omitempty"`
 	// The task, or the tree of a detached task, is known to have steps. A replay of the root then keeps the nodes.
 	HasSteps bool `protobuf:"varint,20,opt,name=has_steps,json=hasSteps,proto3" json:"has_steps,omitempty"`

@@ -272,7 +272,7 @@ type Task struct {
 	// The task's dead letter is never replayed, because its publisher's protocol promises that an end is final.
 	NoReplay bool `protobuf:"varint,22,opt,name=no_replay,json=noReplay,proto3" json:"no_replay,omitempty"`
 	// Tasks of one mailbox with the same serial key run one at a time, in order of acceptance. The worker that had the key
-	// last is preferred. Like all keys, it has at most 1,024 bytes, needs `Welcome.level` 3, and can't be set if `to` is
+	// last is preferred. Like all keys, it has at most 1,024 bytes, and can't be set if `to` is
 	// `*`.
 	SerialKey string `protobuf:"bytes,23,opt,name=serial_key,json=serialKey,proto3" json:"serial_key,omitempty"`
 	// What happens if an earlier task with the same serial key has not ended. Requires `serial_key`.
@@ -288,14 +288,14 @@ type Task struct {
 	Cost uint32 `protobuf:"varint,28,opt,name=cost,proto3" json:"cost,omitempty"`
 	// Makes the task a sub-task of an unfinished task. It gets the parent's `context_id`, priority and trace context where
 	// it has none, and the earlier of the two deadlines. Not possible with `repeat`, `BUSY_POLICY_REJECT`, or `to` `*`.
-	// Needs `Welcome.level` 3, and the permission to work on the parent's mailbox. A refusal with RESOURCE_EXHAUSTED has
+	// Needs the permission to work on the parent's mailbox. A refusal with RESOURCE_EXHAUSTED has
 	// the field `task.parent` if a later attempt of the parent would be refused, too.
 	Parent *TaskParent `protobuf:"bytes,29,opt,name=parent,proto3" json:"parent,omitempty"`
 	// The most that this task and all its sub-tasks may cost. A sub-task whose `cost` exceeds what remains is refused with
 	// RESOURCE_EXHAUSTED and the limit `task.budget`. 0 means no budget. Only for a task without a parent, or a detached
-	// one. Needs `Welcome.level` 3.
+	// one.
 	Budget uint64 `protobuf:"varint,30,opt,name=budget,proto3" json:"budget,omitempty"`
-	// An uploaded payload, instead of `payload`. Needs `Welcome.level` 3.
+	// An uploaded payload, instead of `payload`.
 	PayloadRef *PayloadRef `protobuf:"bytes,31,opt,name=payload_ref,json=payloadRef,proto3" json:"payload_ref,omitempty"`
 	// `if_busy` cancels only the tasks that have the same requester, or none. The broker sets it unless the publisher may
 	// manage the mailbox.
@@ -638,17 +638,17 @@ type TaskParent struct {
 	AnswersQuestions bool `protobuf:"varint,7,opt,name=answers_questions,json=answersQuestions,proto3" json:"answers_questions,omitempty"`
 	// Set by the broker: `TreeLedger.replays` of the root when the sub-task was created.
 	Replays uint32 `protobuf:"varint,8,opt,name=replays,proto3" json:"replays,omitempty"`
-	// Set by the broker: the root has no budget. Brokers of release 0.2.0 don't set it.
+	// Set by the broker: the root has no budget.
 	NoBudget bool `protobuf:"varint,9,opt,name=no_budget,json=noBudget,proto3" json:"no_budget,omitempty"`
 	// Set by the broker: 1 plus the number of the sub-task's partition, if that was chosen to be in the shard of the root.
 	Placement uint32 `protobuf:"varint,10,opt,name=placement,proto3" json:"placement,omitempty"`
 	// Only this parent publishes the sub-task's id. The tree then deduplicates the id, so the broker may choose the partition.
 	PrivateId bool `protobuf:"varint,11,opt,name=private_id,json=privateId,proto3" json:"private_id,omitempty"`
 	// Makes the task a cleanup of the parent: the broker keeps it, and publishes it once if the parent ends with one of these
-	// outcomes. Needs `detached`, and feature level 5.
+	// outcomes. Needs `detached`.
 	CleanupOn []Outcome `protobuf:"varint,12,rep,packed,name=cleanup_on,json=cleanupOn,proto3,enum=agenthub.v1.Outcome" json:"cleanup_on,omitempty"`
 	// If the parent has never had a sub-task or a cleanup with this id, the task is refused with `NOT_FOUND` and the field
-	// `task.parent.only_if_exists`. Needs feature level 6.
+	// `task.parent.only_if_exists`.
 	OnlyIfExists  bool `protobuf:"varint,13,opt,name=only_if_exists,json=onlyIfExists,proto3" json:"only_if_exists,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -914,7 +914,7 @@ type Input struct {
 	TimedOut bool `protobuf:"varint,4,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
 	// `SendInputRequest.name`.
 	Name string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
-	// The principal that has sent the input, such as `jwt:alice@example.org`. Set by the broker from feature level 5.
+	// The principal that has sent the input, such as `jwt:alice@example.org`. Set by the broker.
 	AnsweredBy string `protobuf:"bytes,6,opt,name=answered_by,json=answeredBy,proto3" json:"answered_by,omitempty"`
 	// `SendInputRequest.on_behalf_of`.
 	OnBehalfOf    string `protobuf:"bytes,7,opt,name=on_behalf_of,json=onBehalfOf,proto3" json:"on_behalf_of,omitempty"`
@@ -1174,8 +1174,8 @@ type JournalStart struct {
 	ContinuesAttempt bool `protobuf:"varint,3,opt,name=continues_attempt,json=continuesAttempt,proto3" json:"continues_attempt,omitempty"`
 	// Unset for replay version 1.
 	Header *JournalHeader `protobuf:"bytes,4,opt,name=header,proto3" json:"header,omitempty"`
-	// The task was postponed or held in this attempt, so the worker may write `JournalEntry.keep_output`. Set from feature
-	// level 6, and never with `continues_attempt`.
+	// The task was postponed or held in this attempt, so the worker may write `JournalEntry.keep_output`. Never set
+	// with `continues_attempt`.
 	MayKeepOutput bool `protobuf:"varint,5,opt,name=may_keep_output,json=mayKeepOutput,proto3" json:"may_keep_output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1246,14 +1246,15 @@ func (x *JournalStart) GetMayKeepOutput() bool {
 	return false
 }
 
-// What the first write of a journal fixes until the task's end. Needs feature level 5.
+// What the first write of a journal fixes until the task's end.
 type JournalHeader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 2. A journal without a header has replay version 1.
+	// 2 for a new journal. A journal without a header has replay version 1. From feature level 7, a worker can continue such
+	// a journal with today's events if it first writes a header with version 3, and no other field.
 	ReplayVersion uint32 `protobuf:"varint,1,opt,name=replay_version,json=replayVersion,proto3" json:"replay_version,omitempty"`
 	// If it is not empty, it is a part of the idempotency keys of the task's steps. At most 256 bytes.
 	KeyNamespace string `protobuf:"bytes,2,opt,name=key_namespace,json=keyNamespace,proto3" json:"key_namespace,omitempty"`
-	// The version of the handler that has begun the journal. Needs feature level 6, unless it is 0.
+	// The version of the handler that has begun the journal.
 	HandlerVersion uint32 `protobuf:"varint,3,opt,name=handler_version,json=handlerVersion,proto3" json:"handler_version,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

@@ -1,5 +1,4 @@
 import { create } from '@bufbuild/protobuf';
-import { requireFeature } from '../../broker/base/feature-gate.ts';
 import { checkSealed } from '../../broker/ingress/extension-check.ts';
 import { bareName } from '../../core/namespace.ts';
 import { taskKey } from '../../core/task-name.ts';
@@ -10,12 +9,10 @@ import { HubError, invalid, toHubError } from '../../std/errors.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import { readCard } from '../../wire/documents/card-document.ts';
 import { readControls } from '../../wire/documents/controls-document.ts';
-import { JOURNAL_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import type { BackupItem, RestoreBackupResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { RestoreBackupResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Refusal } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { needsJournal, needsReplayLevel } from '../../wire/native/streams/step-events.ts';
 import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 import { storableRecord } from '../../wire/native/streams/storable-record.ts';
 import { checkCard, checkCardMailbox } from '../registry/card-checks.ts';
@@ -106,7 +103,7 @@ export class Restorer {
     warnings.add(KEYS_RESTORED);
   }
 
-  /** A backup from before release 0.4.0 has no cluster id, but its first webhook key is that of its cluster. */
+  /** The first webhook key of a backup without a cluster id is that of its cluster. */
   async #isOwnBackup(clusterId: string, items: readonly BackupItem[]): Promise<boolean> {
     const { broker, webhookKeys } = this.#sources;
     if (clusterId !== '') return clusterId === clusterIdOf(broker.log);
@@ -132,14 +129,12 @@ export class Restorer {
 
   /** @param writes the last write of this call for each task, which the next one must follow */
   #record(record: Uint8Array, writes: Map<string, Promise<void>>): Promise<void> {
-    const { history, cluster } = this.#sources.broker;
+    const { history } = this.#sources.broker;
     const store = history.records;
     if (!store) throw new HubError('precondition', 'task records need history.enabled');
-    const { result, events, sealed } = decode(TaskRecordSchema, record);
+    const { result } = decode(TaskRecordSchema, record);
     const { to = '', taskId = '' } = result ?? {};
     if (to === '' || taskId === '') throw invalid('record', 'must have a result with a mailbox and an id');
-    if (sealed || events.some(needsJournal)) requireFeature(cluster.level, JOURNAL_LEVEL, 'record');
-    if (events.some(needsReplayLevel)) requireFeature(cluster.level, REPLAY_LEVEL, 'record');
     checkSealed(readTaskRecord(record).sealed ?? [], to, 'record');
     const key = taskKey({ mailbox: to, id: taskId });
     const put = (): Promise<void> => putIfNewer(store, to, taskId, storableRecord(history, to, record));

@@ -1,14 +1,12 @@
 import type { Broker } from '../../broker/broker.ts';
-import { requireFeature } from '../../broker/base/feature-gate.ts';
 import { callAll } from '../../broker/rpc/call-all.ts';
 import { nothing, text } from '../../broker/rpc/method.ts';
-import type { BrokerRpc } from '../../broker/rpc/router.ts';
+import type { BrokerRpc } from '../../broker/rpc/broker-rpc.ts';
 import type { Clock } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import { whenSettled } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Controls, StoredThrottle } from '../../wire/documents/controls-document.ts';
-import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { withLimits, withPause } from './changes.ts';
 import { checkGlob, checkPausable, normalizeLimits } from './checks.ts';
 import type { ControlStore } from './control-store.ts';
@@ -94,7 +92,6 @@ export class MailboxControls {
   }
 
   async #change(change: (controls: Controls) => Controls): Promise<boolean> {
-    requireFeature(this.#broker.cluster.level, STREAMS_VERSION);
     const { changed, revision } = await this.#store.update(change);
     // Also if nothing has changed, because the call may repeat one that was not confirmed.
     await this.#confirm(revision);

@@ -1,9 +1,4 @@
 import type { Caller } from '../../auth/access-control.ts';
-import type { Broker } from '../../broker/broker.ts';
-import { requireFeature } from '../../broker/base/feature-gate.ts';
-import type { Clock } from '../../std/clock.ts';
-import { waitFor } from '../../std/wait-for.ts';
-import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { StreamSink } from '../sessions/subscription.ts';
 import type { Notice } from './audience.ts';
 import type { ListenRequest, NoticeBusOptions } from './bus.ts';
@@ -14,7 +9,7 @@ import { RecentTasks } from './recent-tasks.ts';
 
 /**
  * What one caller can send between brokers without the log, for a protocol that has broadcast events and names tasks by
- * id alone. Nothing here is stored. Await {@link ready} before any other call, except {@link sendCopy}.
+ * id alone. Nothing here is stored.
  */
 export class NoticeClient {
   readonly #services: NoticeServices;
@@ -23,14 +18,6 @@ export class NoticeClient {
   constructor(services: NoticeServices, caller: Caller) {
     this.#services = services;
     this.#caller = caller;
-  }
-
-  /** Rejects while the cluster has brokers that don't know notices. */
-  async ready(): Promise<void> {
-    const { broker, clock } = this.#services;
-    // A broker of a new cluster may be ready before it knows the level.
-    if (broker.cluster.level === 0) await waitFor(clock, () => broker.cluster.level > 0);
-    requireFeature(broker.cluster.level, STREAMS_VERSION);
   }
 
   /**
@@ -43,8 +30,7 @@ export class NoticeClient {
 
   /** Like {@link send}, for a notice about a task that was just published. Neither waits, fails nor uses a quota. */
   sendCopy(notice: Notice): void {
-    const { broker, bus } = this.#services;
-    if (broker.cluster.level >= STREAMS_VERSION) bus.sendCopy(notice, this.#caller);
+    this.#services.bus.sendCopy(notice, this.#caller);
   }
 
   /** Writes notices to `sink` until it closes. Rejects with `permission`, `exhausted` or `unavailable`. */
@@ -88,8 +74,6 @@ export class NoticeClient {
 
 /** What all notice clients of a broker share. */
 export interface NoticeServices {
-  readonly broker: Pick<Broker, 'cluster'>;
-  readonly clock: Clock;
   readonly bus: NoticeBus;
   readonly holders: Holders;
   readonly recent: RecentTasks;
@@ -97,12 +81,9 @@ export interface NoticeServices {
 
 /** Creates the services, and registers their RPCs. */
 export function noticeServices(options: NoticeBusOptions): NoticeServices {
-  const { broker, clock } = options;
   return {
-    broker,
-    clock,
     bus: new NoticeBus(options),
     holders: new Holders(options),
-    recent: new RecentTasks(broker),
+    recent: new RecentTasks(options.broker),
   };
 }

@@ -1,6 +1,5 @@
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
-import { requireFeature } from '../../broker/base/feature-gate.ts';
 import type { CollectorOptions } from '../../broker/payloads/collector.ts';
 import { Collector } from '../../broker/payloads/collector.ts';
 import type { UploadId } from '../../broker/payloads/upload-format.ts';
@@ -10,7 +9,6 @@ import type { Random } from '../../std/clock.ts';
 import { HubError, invalid, toHubError } from '../../std/errors.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { checkAddress } from '../../wire/native/tasks/task-scan.ts';
-import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { requireDownloadAccess, requireUploadAccess } from './access.ts';
 import { chunksUnlessStalled, TransferSlots, unlessStalled } from './transfers.ts';
 import type { UploadQuotaOptions } from './upload-quota.ts';
@@ -52,7 +50,6 @@ export class Payloads {
         'parent_mailbox',
       );
     }
-    requireFeature(broker.cluster.level, STREAMS_VERSION, 'payload_ref');
     const id = uploadId(mailbox, isResult, random.token(16));
     try {
       using held = new DisposableStack();
@@ -127,7 +124,6 @@ export class Payloads {
   }
 
   async #claim(ref: PayloadRef, to: string | undefined, caller: Caller): Promise<void> {
-    requireFeature(this.#options.broker.cluster.level, STREAMS_VERSION, 'payload_ref');
     const { isResult } = idOf(ref, caller);
     if (isResult !== (to === undefined))
       throw invalid(
@@ -149,7 +145,7 @@ const RETRY_MS = 500;
 export interface PayloadsOptions extends CollectorOptions, UploadQuotaOptions {
   readonly broker: CollectorOptions['broker'] &
     UploadQuotaOptions['broker'] &
-    Pick<Broker, 'cluster' | 'metrics' | 'sealedStore'>;
+    Pick<Broker, 'metrics' | 'sealedStore'>;
   readonly limits: UploadQuotaOptions['limits'] & { readonly payloadTransfers: number };
   readonly random: Random;
 }

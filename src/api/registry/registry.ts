@@ -1,13 +1,11 @@
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
-import { requireFeature } from '../../broker/base/feature-gate.ts';
 import type { MailboxCounts } from '../../broker/queries/mailboxes/counts.ts';
 import { Page } from '../../broker/queries/page.ts';
 import { bareName, namespaceOf } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import { waitFor } from '../../std/wait-for.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
 import type { StoredCard } from '../../wire/documents/card-document.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/registry_pb.ts';
@@ -18,7 +16,6 @@ import {
   ListCardsResponseSchema,
   PutCardResponseSchema,
 } from '../../wire/gen/agenthub/v1/registry_pb.ts';
-import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import { hideUnlessReadable } from '../hidden-fields.ts';
 import { checkCard, checkCardMailbox, maySeeCard } from './card-checks.ts';
 import type { CachedCard, CardStore } from './card-store.ts';
@@ -43,7 +40,7 @@ export class RegistryClient {
       checkCardMailbox(mailbox);
       caller.require({ verb: 'work', resource: mailbox }, 'mailbox');
       checkCard(card);
-      const cards = await this.#cards();
+      const { cards } = this.#services;
       // Each replica of a worker puts the same card when it starts.
       if (!(await cards.has(mailbox, card)))
         await caller.audited('putCard', bareName(mailbox), () => cards.put(mailbox, card, caller.tenant));
@@ -55,7 +52,7 @@ export class RegistryClient {
     return this.#caller.names.call(request, async ({ mailbox }) => {
       checkCardMailbox(mailbox);
       if (!this.#maySee(mailbox)) this.#caller.require({ verb: 'read', resource: mailbox }, 'mailbox');
-      const cards = await this.#cards();
+      const { cards } = this.#services;
       const stored = await cards.get(mailbox);
       if (!stored) throw new HubError('not_found', `${mailbox} has no card`);
       const { views } = await this.#viewsOf([stored]);
@@ -69,12 +66,11 @@ export class RegistryClient {
    */
   async describe(name: string): Promise<pb.Card | undefined> {
     const { names } = this.#caller;
-    const { known } = this.#services;
+    const { known, cards } = this.#services;
     try {
       const mailbox = names.qualify(name, 'mailbox');
       checkCardMailbox(mailbox);
       if (!this.#maySee(mailbox)) this.#caller.require({ verb: 'read', resource: mailbox }, 'mailbox');
-      const cards = await this.#cards();
       const stored =
         (await cards.cached(mailbox)) ?? (known.wasInUse(mailbox) ? undefined : await cards.get(mailbox));
       if (stored) return stored.card;
@@ -87,7 +83,7 @@ export class RegistryClient {
   list(request: pb.ListCardsRequest): Promise<pb.ListCardsResponse> {
     const { names } = this.#caller;
     return names.call(request, async () => {
-      const cards = await this.#cards();
+      const { cards } = this.#services;
       const visible = (await cards.all()).filter(
         ({ mailbox }) =>
           namespaceOf(mailbox) === names.namespace &&
@@ -105,19 +101,10 @@ export class RegistryClient {
       checkCardMailbox(mailbox);
       if (!caller.permissions.may({ verb: 'manage', resource: mailbox }))
         caller.require({ verb: 'work', resource: mailbox }, 'mailbox');
-      const cards = await this.#cards();
+      const { cards } = this.#services;
       const deleted = await caller.audited('deleteCard', bareName(mailbox), () => cards.delete(mailbox));
       return create(DeleteCardResponseSchema, { deleted });
     });
-  }
-
-  /** @throws HubError while the cluster has brokers that can't count the tasks of a card's mailbox. */
-  async #cards(): Promise<CardStore> {
-    const { broker, cards, clock } = this.#services;
-    // A broker of a new cluster may be ready before it knows the level, and a worker puts its card only once.
-    await waitFor(clock, () => broker.cluster.level > 0);
-    requireFeature(broker.cluster.level, STREAMS_VERSION);
-    return cards;
   }
 
   #maySee(mailbox: string): boolean {

@@ -4,7 +4,6 @@ import type { Random } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { ANONYMOUS } from '../../auth/policy/principal.ts';
 import { newSessionId } from '../../broker/sessions/session-id.ts';
-import { QUICK_FAILOVER_LEVEL } from '../../wire/feature-level.ts';
 import type { Hello } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { ClientFrameSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Caller } from '../../auth/access-control.ts';
@@ -79,7 +78,7 @@ export class SessionAcceptor {
 
   private newId(hello: Hello, transport: Transport, caller: Caller): string {
     const { broker, random } = this.options;
-    const speed = hello.failsOverQuickly && broker.cluster.level >= QUICK_FAILOVER_LEVEL ? 'quick' : 'slow';
+    const speed = hello.failsOverQuickly ? 'quick' : 'slow';
     const kind = transport.isPinned === true ? 'pinned' : speed;
     let id: string;
     // An id may have only 39 random bits.

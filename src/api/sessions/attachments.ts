@@ -1,5 +1,5 @@
 import type { Broker } from '../../broker/broker.ts';
-import type { ConsumerSpec } from '../../broker/owner/delivery/consumer.ts';
+import type { ConsumerSpec } from '../../broker/owner/queues/consumer.ts';
 import type { Binding } from '../../broker/sessions/binding.ts';
 import { createBinding } from '../../broker/sessions/binding.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
@@ -7,7 +7,6 @@ import type { SharedWindow } from '../../core/lending/shared-window.ts';
 import { bareName, checkQualified, isBroadcast } from '../../core/namespace.ts';
 import { checkAgentId, MAX_NAME_BYTES } from '../../core/mailbox-name.ts';
 import { HubError, limitReached } from '../../std/errors.ts';
-import { LENDING_LEVEL } from '../../wire/feature-level.ts';
 import type { Attach } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { BindingTable, FIRST_ASSIGNED_NUMBER } from './binding-table.ts';
 import { DirectBindings } from './direct-bindings.ts';
@@ -49,8 +48,6 @@ export class Attachments {
   private readonly onNewAgent: () => void;
   private readonly attachments = new Map<number, Attachment>();
   private readonly bindings: BindingTable;
-  /** Whether a worker was bound to several partitions below {@link LENDING_LEVEL}. */
-  private hasDividedWindows = false;
   /** The number of attachments for each agent that the session hosts. */
   private readonly hosted = new Map<string, number>();
 
@@ -201,13 +198,6 @@ export class Attachments {
     for (const attachment of this.attachments.values()) this.bind(attachment);
   }
 
-  /** Call periodically. Replaces divided windows by shared ones, once the feature level of the cluster allows that. */
-  followLevel(): void {
-    if (!this.hasDividedWindows || this.broker.cluster.level < LENDING_LEVEL) return;
-    this.hasDividedWindows = false;
-    this.rebind();
-  }
-
   /** Changes the window of an attachment, and delivers tasks for any new credit. */
   resize(number: number, window: number): void {
     const attachment = this.attachments.get(number);
@@ -216,7 +206,7 @@ export class Attachments {
     const { shared, bindings } = attachment;
     shared?.resize(window);
     for (const binding of bindings) {
-      binding.window = shared ? window : divide(window, bindings.length);
+      binding.window = window;
       this.broker.binder.resize(binding, this.session.id);
     }
     for (const binding of this.direct.of(attachment)) this.bindings.setWindow(binding, window);
@@ -244,11 +234,8 @@ export class Attachments {
     const { broker } = this;
     const { mailbox, bindings: former, spec } = attachment;
     const partitions = broker.shardMap.partitions(mailbox);
-    const isSplit = partitions.length > 1 && !spec.listener;
-    const isShared = isSplit && broker.cluster.level >= LENDING_LEVEL;
-    this.hasDividedWindows ||= isSplit && !isShared;
+    const isShared = partitions.length > 1 && !spec.listener;
     const fits = (binding: Binding): boolean =>
-      isShared === (binding.share !== undefined) &&
       partitions.length === former.length &&
       partitions.includes(binding.mailbox) &&
       binding.shard === broker.shardOf(binding.mailbox);
@@ -261,11 +248,7 @@ export class Attachments {
       ? (attachment.shared ?? broker.binder.createWindow(attachment.window, spec.maxWindow))
       : undefined;
     const fresh = missing.map((partition) => {
-      const binding = createBinding(
-        partition,
-        broker.shardOf(partition),
-        this.specOf(attachment, partitions.length),
-      );
+      const binding = createBinding(partition, broker.shardOf(partition), this.specOf(attachment));
       this.bindings.add(binding);
       return binding;
     });
@@ -275,15 +258,13 @@ export class Attachments {
     for (const binding of fresh) broker.binder.attach(binding, this.session);
   }
 
-  /** The spec for a new binding of an attachment that has `bindingCount` of them. */
-  private specOf({ spec, window: whole, shared }: Attachment, bindingCount: number): ConsumerSpec {
+  /** The spec for a new binding of an attachment. */
+  private specOf({ spec, window, shared }: Attachment): ConsumerSpec {
     const number = this.bindings.get(spec.number) ? this.bindings.assignNumber(spec.number) : spec.number;
-    if (shared) return { ...spec, number, window: whole, lender: shared.addShare() };
-    const window = divide(whole, bindingCount);
-    const maxWindow = divide(spec.maxWindow, bindingCount);
+    if (shared) return { ...spec, number, window, lender: shared.addShare() };
     // Nearly all attachments have a single binding, which can use the same spec.
-    const isSame = number === spec.number && window === spec.window && maxWindow === spec.maxWindow;
-    return isSame ? spec : { ...spec, number, window, maxWindow };
+    const isSame = number === spec.number && window === spec.window;
+    return isSame ? spec : { ...spec, number, window };
   }
 
   private host(agent: string): void {
@@ -311,9 +292,4 @@ function count(numbers: Map<string, number>, name: string, by: number): void {
   const now = (numbers.get(name) ?? 0) + by;
   if (now > 0) numbers.set(name, now);
   else numbers.delete(name);
-}
-
-/** Divides a window among bindings that can't share it. 0 (adaptive) stays 0. */
-function divide(window: number, bindingCount: number): number {
-  return Math.ceil(window / bindingCount);
 }

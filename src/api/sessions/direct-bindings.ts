@@ -1,10 +1,9 @@
 import type { Broker } from '../../broker/broker.ts';
-import type { ConsumerSpec } from '../../broker/owner/delivery/consumer.ts';
+import type { ConsumerSpec } from '../../broker/owner/queues/consumer.ts';
 import type { Binding } from '../../broker/sessions/binding.ts';
 import { createBinding } from '../../broker/sessions/binding.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
-import { DIRECT_RESULTS_LEVEL } from '../../wire/feature-level.ts';
 import type { BindingTable } from './binding-table.ts';
 
 /** The maximum number of direct bindings in a session. The results from further shards take the outbox. */
@@ -111,7 +110,7 @@ export class DirectBindings {
 
   private bind(reader: Reader, agent: string, shard: number): void {
     const { broker, session, table } = this;
-    if (this.count === MAX_BINDINGS || broker.cluster.level < DIRECT_RESULTS_LEVEL) return;
+    if (this.count === MAX_BINDINGS) return;
     const { attachment } = reader;
     const number = table.assignNumber(attachment.number);
     const spec = { ...attachment.spec, number, window: attachment.window };

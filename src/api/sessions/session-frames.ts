@@ -181,10 +181,9 @@ export class SessionFrames implements ClientFrameVisitor {
   }
 
   heartbeat({ inFlight, hash }: Heartbeat): void {
-    const { leases, sender, attachments, session, suggestions } = this.parts;
+    const { leases, sender, session, suggestions } = this.parts;
     if (leases.disagree(inFlight, hash)) sender.send({ listInFlight: true });
     sender.send({ heartbeat: { inFlight: leases.count, hash: leases.hash } });
-    attachments.followLevel();
     session.announceLevel();
     suggestions.refresh();
   }

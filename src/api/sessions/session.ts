@@ -4,7 +4,7 @@ import { HubError } from '../../std/errors.ts';
 import type { Throttles } from '../../core/throttles.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Broker } from '../../broker/broker.ts';
-import type { Consumer, Progress } from '../../broker/owner/delivery/consumer.ts';
+import type { Consumer, Progress } from '../../broker/owner/queues/consumer.ts';
 import type { Binding } from '../../broker/sessions/binding.ts';
 import type { LocalSession } from '../../broker/sessions/registry.ts';
 import type { Delivery } from '../../wire/native/frames/delivery.ts';
@@ -239,7 +239,7 @@ export class Session implements LocalSession {
     const { options, broker, sender } = this;
     const { settings } = options;
     this.auth.renew(caller);
-    sender.connect(transport, hello.settleAcksMayWaitBriefly || hello.settleAcksMayWait);
+    sender.connect(transport, hello.settleAcksMayWaitBriefly);
     this.closing.dropHold();
     this.frames.opening = { hasHello: false, attachments: new Set(), isComplete: hello.attachmentsComplete };
     this.blocked = undefined;
@@ -284,8 +284,7 @@ export class Session implements LocalSession {
 
   /** Tells the client if the cluster's level has changed, so that a worker starts no step that it could not record. */
   announceLevel(): void {
-    // The level of a new cluster is 0 for a moment, in which writes are refused only temporarily.
-    const clusterLevel = this.broker.cluster.level || FEATURE_LEVEL;
+    const clusterLevel = this.broker.cluster.level;
     if (clusterLevel === this.announcedLevel) return;
     this.announcedLevel = clusterLevel;
     this.sender.send({ clusterLevel });

@@ -12,8 +12,6 @@ import { outputBytes } from '../../wire/native/tasks/result.ts';
 import type { SessionLeases } from './leases.ts';
 import { create, toBinary } from '@bufbuild/protobuf';
 import { SettlementSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
-import { STREAMS_VERSION } from '../../wire/records/entry.ts';
-import { featureRefusal } from '../../broker/base/feature-gate.ts';
 import { MAX_SCHEMA_BYTES } from '../../wire/native/streams/step-events.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 
@@ -72,12 +70,10 @@ export class SessionSettlements {
         const start = settlements.start(index);
         const end = settlements.end(index);
         scan.read(bytes, start, end);
-        if (
-          (scan.suspension ?? scan.payloadRef) &&
-          !isClaimed &&
-          this.refuseOrDefer(bytes, start, end, { ack, index })
-        )
+        if (scan.payloadRef && !isClaimed) {
+          this.refuseOrDefer(scan.payloadRef, bytes, start, end, { ack, index });
           continue;
+        }
         const owner = this.settle(bytes, end - start, now, ack, index);
         if (!owner) this.relay(this.options.leases.lease.shard, bytes, start, end, index, ack);
         else {
@@ -118,25 +114,23 @@ export class SessionSettlements {
     else this.onClaimsEnded = callback;
   }
 
-  /** Refuses or defers the scanned suspension or large result. Returns false if it can go to its owner now. */
-  private refuseOrDefer(bytes: Uint8Array, start: number, end: number, item: BatchItem): boolean {
-    const { leaseStart, leaseEnd, payloadRef, payloadStart, payloadEnd } = SessionSettlements.scan;
-    const { broker } = this.options;
+  /** Refuses the scanned settlement with a large result, or defers it until its upload is checked. */
+  private refuseOrDefer(
+    payloadRef: PayloadRef,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    item: BatchItem,
+  ): void {
+    const { leaseStart, leaseEnd, payloadStart, payloadEnd } = SessionSettlements.scan;
     const lease = Buffer.from(bytes.subarray(leaseStart, leaseEnd));
     const refuse = (error: HubError): void => {
       if (error.retryAfterMs === undefined) this.fail(lease, error.message, item);
       else item.ack.refuse(item.index, error);
     };
-    if (!payloadRef) {
-      // An older owner would take a suspension for a release, and redeliver the task at once.
-      const unsupported = featureRefusal(broker.cluster.level, STREAMS_VERSION);
-      if (unsupported) refuse(unsupported);
-      return unsupported !== undefined;
-    }
     const settlement = Buffer.from(bytes.subarray(start, end));
     if (payloadEnd > payloadStart) refuse(invalid('completed.payload_ref', 'is not possible with a payload'));
     else this.claim(payloadRef, (error) => (error ? refuse(error) : this.processOne(settlement, item)));
-    return true;
   }
 
   private claim(ref: PayloadRef, done: (error: HubError | undefined) => void): void {

@@ -9,12 +9,11 @@ import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { RecordParts } from '../../wire/native/streams/task-record.ts';
 import { decodeRecord } from '../../wire/native/streams/task-record.ts';
 import { endedState, isUnfinished } from '../../wire/native/tasks/task-state.ts';
-import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { TaskLookup } from './lookup.ts';
 import { mayReadOutput } from './output-access.ts';
 import { readerOf, redactRecord } from './redaction.ts';
 
-type HistoryBroker = Pick<Broker, 'cluster' | 'records' | 'shardOf'>;
+type HistoryBroker = Pick<Broker, 'records' | 'shardOf'>;
 
 /** Reads the history of ended tasks, within the caller's permissions. */
 export class TaskHistory {
@@ -69,12 +68,9 @@ export class TaskHistory {
 
   /** The latest record or summary of a task, without its events, and without authorization. */
   async find(mailbox: string, id: string): Promise<TaskRecord | undefined> {
-    const { records, cluster } = this.broker;
+    const { records } = this.broker;
     const task = { mailbox, id };
-    const pending =
-      cluster.level < STREAMS_VERSION
-        ? undefined
-        : await promised<RecordParts | undefined>((done) => records.getPending(task, done));
+    const pending = await promised<RecordParts | undefined>((done) => records.getPending(task, done));
     const { record, summary } = await promised<EndSource>((done) =>
       records.chooseEnd(task, { pending }, done),
     );

@@ -83,7 +83,7 @@ export async function rerunTask(
   const publish = (): Promise<unknown> =>
     publishTask((batch, done) => publisher.publishAuthorized(caller, batch, done), copy, {});
   const original = { mailbox: caller.names.qualify(task.to, 'mailbox'), id: request.taskId };
-  const needsMark = known.task?.state === TaskState.DEAD && rerunMarks.isSupported;
+  const needsMark = known.task?.state === TaskState.DEAD;
   await (needsMark ? publishMarked(rerunMarks, original, id, publish) : publish());
   return { id, mailbox: task.to };
 }

@@ -89,8 +89,6 @@ export class TaskTrees {
   async explain(id: string, wait: pb.TaskWait, caller: Caller): Promise<void> {
     const { broker } = this.deps;
     const { mailbox, cause, blockedBy, handlerWaits } = wait;
-    // Older brokers don't report the mailbox.
-    if (mailbox === '') return;
     const permissions = caller.currentPermissions();
     const graph = new VisibleWaitGraph(new TreeInspector(broker, caller.names), permissions);
     const task = { mailbox, id, cause, blockedBy, handlerWaits };

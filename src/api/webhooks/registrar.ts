@@ -2,7 +2,6 @@ import { isDeepStrictEqual } from 'node:util';
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
-import { requireFeature } from '../../broker/base/feature-gate.ts';
 import { checkTaskId } from '../../broker/tasks/views.ts';
 import { checkMailbox, checkName } from '../../core/mailbox-name.ts';
 import type { TaskAddress } from '../../core/task-name.ts';
@@ -12,7 +11,6 @@ import type { GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema, ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { withLineage } from '../../wire/native/tasks/task-lineage.ts';
-import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { Client } from '../client.ts';
 import type { TaskIdentity } from '../task-tokens/task-identity.ts';
 import { identityOf, notIdentifiable } from '../task-tokens/task-identity.ts';
@@ -142,7 +140,6 @@ export class Registrar implements WebhookClient {
         'precondition',
         'webhooks are off; an operator can allow receivers in webhooks.allow',
       );
-    requireFeature(this.#services.broker.cluster.level, STREAMS_VERSION);
     return this.#services;
   }
 
@@ -234,7 +231,7 @@ export class Registrar implements WebhookClient {
 
 /** What the registrars of a broker share. */
 export interface RegistrarServices {
-  readonly broker: Pick<Broker, 'cluster' | 'childCreator'>;
+  readonly broker: Pick<Broker, 'childCreator'>;
   readonly store: SubscriptionStore;
   readonly allowList: AllowList;
   readonly maxPerTask: number;

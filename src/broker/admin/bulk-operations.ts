@@ -1,5 +1,4 @@
 import { create } from '@bufbuild/protobuf';
-import type { Cluster } from '../../cluster/cluster.ts';
 import { checkGroupKey } from '../../core/dead-letter-group.ts';
 import { deadMailbox, replyMailbox } from '../../core/mailbox-name.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
@@ -9,7 +8,6 @@ import type { Clock } from '../../std/clock.ts';
 import { promised } from '../../std/done.ts';
 import { HubError, invalid, toHubError } from '../../std/errors.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
-import { HOLD_LEVEL, REPLAY_LEVEL, RETURN_LEVEL } from '../../wire/feature-level.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import {
   Admin,
@@ -17,8 +15,6 @@ import {
   PurgeMailboxResponseSchema,
   ReplayDeadLettersResponseSchema,
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { STREAMS_VERSION } from '../../wire/records/entry.ts';
-import { requireFeature } from '../base/feature-gate.ts';
 import { BatchAck } from '../ingress/batch-ack.ts';
 import type { Ingress } from '../ingress/ingress.ts';
 import { TaskImporter } from '../ingress/task-importer.ts';
@@ -27,14 +23,14 @@ import type { Migrations } from '../queries/migrations.ts';
 import { checkStepReplay, merged } from '../repair/step-replay-messages.ts';
 import { StepReplayCall } from '../repair/step-replay.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
-import type { PartialResponses, Router, ShardRpc } from '../rpc/router.ts';
+import type { Router } from '../rpc/router.ts';
+import type { PartialResponses, ShardRpc } from '../rpc/shard-rpc.ts';
 import type { BulkOperation } from '../repair/bulk.ts';
 import { purge, purgeHeldBack, replay } from '../repair/bulk.ts';
 import type { ReplaySurvey } from '../trees/replay-survey.ts';
 
 interface BulkBroker {
   readonly router: Router;
-  readonly cluster: Cluster;
   readonly log: Log;
   readonly ingress: Ingress;
   readonly migrations: Migrations;
@@ -118,7 +114,7 @@ export class BulkOperations {
     const others =
       replayed + skippedReruns > 0n ? `replayed ${replayed}${warning && ` (${warning})`}, but ` : '';
     const unconfirmed = responses.filter((response) => response.unconfirmed > 0n);
-    // A client of an earlier release would ignore a count in the response, and report success.
+    // An error, because a client could overlook a count in the response, and report success.
     if (unconfirmed.length > 0) throw confirmationNeeded(others, unconfirmed);
     const unraised = responses.filter((response) => response.unraised > 0n);
     if (unraised.length > 0) throw budgetRefused(others, unraised);
@@ -128,7 +124,6 @@ export class BulkOperations {
   /** See `Admin.ReplayFromStep`. */
   async replayFromStep(request: pb.ReplayFromStepRequest): Promise<pb.ReplayFromStepResponse> {
     checkStepReplay(request);
-    requireFeature(this.broker.cluster.level, HOLD_LEVEL, 'step');
     this.checkFilters(request);
     this.checkBudget(request.budget);
     return merged(await this.callPartitions(this.stepReplayRpc, request), request);
@@ -150,7 +145,7 @@ export class BulkOperations {
   /** Appends tasks that were exported from another cluster. */
   import({ tasks }: Pick<pb.ImportTasksRequest, 'tasks'>): Promise<pb.ImportTasksResponse> {
     const { broker } = this;
-    const importer = new TaskImporter(idKey(broker.log.generation), broker.shardMap, broker.cluster.level);
+    const importer = new TaskImporter(idKey(broker.log.generation), broker.shardMap);
     return new Promise((resolve) => {
       const ack = new BatchAck(tasks.length, ({ refused }) => {
         const refusals = refused.map(({ index, error }) => refusalOf(index, error));
@@ -171,7 +166,7 @@ export class BulkOperations {
   ): Promise<readonly pb.PurgeMailboxResponse[]> {
     const { broker } = this;
     const isInOneShard = broker.shardMap.neverHadRules && !request.mailbox.startsWith(replyMailbox(''));
-    if (isInOneShard || broker.cluster.level < RETURN_LEVEL) return [];
+    if (isInOneShard) return [];
     await promised((done) => broker.migrations.afterMigration(request.mailbox, done));
     const { responses } = await promised<PartialResponses<pb.PurgeMailboxResponse>>((done) =>
       this.purgeHeldBackRpc.callAvailable(request, done),
@@ -182,13 +177,10 @@ export class BulkOperations {
   private checkBudget(budget: bigint): void {
     if (budget > Number.MAX_SAFE_INTEGER)
       throw invalid('budget', `must be at most ${Number.MAX_SAFE_INTEGER}`);
-    if (budget > 0n) requireFeature(this.broker.cluster.level, REPLAY_LEVEL, 'budget');
   }
 
   private checkFilters(operation: BulkOperation): void {
     if (operation.group !== '') checkGroupKey(operation.group);
-    // An older broker would ignore the filters, and change all dead letters.
-    if (hasFilters(operation)) requireFeature(this.broker.cluster.level, STREAMS_VERSION);
   }
 
   /** Calls the owner of each partition of the mailbox, once all its tasks have arrived there. */

@@ -17,8 +17,8 @@ const MIN_OWNER_BATCH = 20;
 /** The minimum time between two redirects of a session, in milliseconds, unless the broker's shards have changed. */
 const COOLDOWN_MS = 30_000;
 /**
- * The cooldown of a session that has ignored its redirect, as SDKs do with an unreachable address, and the Python and Go
- * SDKs up to release 0.2.0 with every address. Otherwise such sessions would use up every batch.
+ * The cooldown of a session that has ignored its redirect, as SDKs do with an unreachable address.
+ * Otherwise such sessions would use up every batch.
  */
 const IGNORED_COOLDOWN_MS = 600_000;
 /** The minimum age of a session before it is redirected, in milliseconds. */
@@ -192,7 +192,6 @@ export class SessionBalancer {
       }
     }
     const quiet = free.filter(({ share }) => share <= MAX_SHARE_BY_COUNT).map(({ session }) => session);
-    // Release 0.2.0 reports no utilization, and would send a requester back to the owner of its reply mailbox.
     const idle = peers.filter(({ utilization = 1 }) => utilization <= MAX_UTILIZATION_BY_COUNT);
     this.evenOut(quiet, self, idle);
   }

@@ -1,14 +1,15 @@
 import { create } from '@bufbuild/protobuf';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { promised, whenSettled } from '../../std/done.ts';
-import { HubError, toHubError, truncateMessage } from '../../std/errors.ts';
+import { HubError, truncateMessage } from '../../std/errors.ts';
 import type { DrainStatus } from '../../wire/documents/health.ts';
 import type { DrainRequest, DrainResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin, DrainResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Phase } from '../base/phase.ts';
 import type { Owner } from '../owner/owner.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
-import type { BrokerRpc, Router } from '../rpc/router.ts';
+import type { BrokerRpc } from '../rpc/broker-rpc.ts';
+import type { Router } from '../rpc/router.ts';
 import type { SessionRegistry } from '../sessions/registry.ts';
 
 /** The timeout for each other broker of the pod, in milliseconds. */
@@ -103,8 +104,8 @@ export class PodDrain {
   }
 
   /**
-   * Like {@link drain}, for any broker of the cluster. Rejects with `not_found` if no live broker has that id, with
-   * `precondition` if the broker is too old, and with `unavailable` if it does not respond.
+   * Like {@link drain}, for any broker of the cluster. Rejects with `not_found` if no live broker has that id, and with
+   * `unavailable` if it does not respond.
    */
   async drainBroker(id: string, request: DrainRequest): Promise<DrainResponse> {
     const { broker } = this.options;
@@ -113,13 +114,7 @@ export class PodDrain {
       const message = `there is no broker ${truncateMessage(id)}; a broker gets a new id with each start`;
       throw new HubError('not_found', message, { field: 'broker' });
     }
-    try {
-      return await promised<DrainResponse>((done) => this.podRpc.call(id, request, POD_TIMEOUT_MS, done));
-    } catch (error) {
-      if (toHubError(error).code !== 'unimplemented') throw error;
-      const message = `the broker ${id} has an earlier version, which other brokers can't drain; run \`agenthub cluster drain\` with its address`;
-      throw new HubError('precondition', message, { field: 'broker' });
-    }
+    return await promised<DrainResponse>((done) => this.podRpc.call(id, request, POD_TIMEOUT_MS, done));
   }
 
   /** Starts, cancels or reports a drain of this broker, and of all others in its pod. */

@@ -10,9 +10,9 @@ export const OUT_OF_REACH: readonly string[] = [
   "a task's id, mailbox, type and requester",
   'uploads that other tasks still use',
   'later tasks, and tasks that are neither selected nor descendants',
-  'reruns that release 0.3.0 or earlier has stored, unless they match the selector themselves',
+  'reruns that were stored without their lineage, unless they match the selector themselves',
   'the audit log, which names who has answered',
-  'by header or conversation: waiting results of event bus agents or of release 0.2.0, if the history lacks their tasks',
+  'by header or conversation: waiting results that have no labels, such as those of event bus agents, if the history lacks their tasks',
 ];
 
 const WHAT_TO_CHECK: Readonly<Record<SelectorKind, string>> = {
@@ -29,8 +29,7 @@ const RESTORED =
   'a backup from before the end of this erasure was restored, so the data may be back; repeat the erasure';
 
 /**
- * Adds the warnings that follow from the state of an erasure and of its cluster. They are not stored, so they also cover
- * erasures that an earlier release has run.
+ * Adds the warnings that follow from the state of an erasure and of its cluster. They are not stored.
  */
 export function withCaveats(
   erasure: ErasureDocument,

@@ -10,13 +10,11 @@ import { whenSettled } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { ErasureDocument } from '../../wire/documents/erasure-document.ts';
-import { ERASURE_LEVEL } from '../../wire/feature-level.ts';
-import { featureRefusal } from '../base/feature-gate.ts';
 import type { Phase } from '../base/phase.ts';
 import type { Collector } from '../payloads/collector.ts';
 import { UploadStore } from '../payloads/upload-store.ts';
 import { nothing } from '../rpc/method.ts';
-import type { BrokerResponse } from '../rpc/router.ts';
+import type { BrokerResponse } from '../rpc/broker-rpc.ts';
 import type { ShardManager } from '../shards/shard-manager.ts';
 import { withCaveats } from './caveats.ts';
 import { ErasureDocuments } from './erasure-documents.ts';
@@ -36,9 +34,6 @@ const CHECK_MS = 1000;
 const FLUSH_TIMEOUT_MS = 10_000;
 const ID_BYTES = 8;
 const ID = /^[0-9a-f]{16}$/;
-
-const TOO_OLD =
-  "some brokers of the cluster have an earlier version, which can't erase tasks; update them first";
 
 const FLUSH_HISTORY = { name: 'FlushHistory', request: nothing, response: nothing };
 
@@ -124,8 +119,6 @@ export class Erasures {
   /** Resolves when the erasure is durable. Rejects with `precondition`, `exhausted` or `unavailable`. */
   async start({ selector, ...request }: ErasureRequest): Promise<ErasureDocument> {
     const { broker, clock, random } = this.#options;
-    const refusal = featureRefusal(broker.cluster.level, ERASURE_LEVEL);
-    if (refusal) throw refusal.code === 'precondition' ? new HubError('precondition', TOO_OLD) : refusal;
     if (!broker.log.blobs)
       throw new HubError(
         'precondition',

@@ -4,7 +4,7 @@ import { read, update } from '../../cluster/update.ts';
 import type { ErasureDocument } from '../../wire/documents/erasure-document.ts';
 import { readDocument } from '../../wire/documents/json.ts';
 
-/** One document for all erasures, because a restore may undo thousands. Earlier releases don't read it. */
+/** One document for all erasures, because a restore may undo thousands. */
 const DOCUMENT = 'restored-backups';
 const RESTORE = z.object({
   /** When the backup began, in Unix milliseconds. */

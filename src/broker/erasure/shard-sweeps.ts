@@ -11,7 +11,9 @@ import { SWEEPS, SWEPT } from '../../wire/erasure/sweep.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 import type { Owner } from '../owner/owner.ts';
 import { json, nothing } from '../rpc/method.ts';
-import type { BrokerRpc, Router, ShardRpc } from '../rpc/router.ts';
+import type { BrokerRpc } from '../rpc/broker-rpc.ts';
+import type { Router } from '../rpc/router.ts';
+import type { ShardRpc } from '../rpc/shard-rpc.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
 import { ShardScan } from './shard-scan.ts';
 
@@ -173,9 +175,7 @@ function merged(all: readonly Findings[]): Findings {
     blobs: all.flatMap(({ blobs }) => blobs),
     erased: all.reduce((sum, { erased }) => sum + erased, 0),
     blocked: all.find(({ blocked }) => blocked !== undefined)?.blocked,
-    neededParents: all.every(({ neededParents }) => neededParents)
-      ? all.flatMap(({ neededParents = [] }) => neededParents)
-      : undefined,
+    neededParents: all.flatMap(({ neededParents = [] }) => neededParents),
     hasAnonymousTurns: all.some(({ hasAnonymousTurns }) => hasAnonymousTurns),
   };
 }

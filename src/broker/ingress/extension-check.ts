@@ -1,27 +1,20 @@
 /** Validates the state that an imported task brings along. */
 import { namespaceOf } from '../../core/namespace.ts';
 import { EventKind } from '../../core/shard/event-kinds.ts';
-import { heldInputs, needsHoldLevel, NO_JOURNAL } from '../../core/shard/journal-summary.ts';
+import { heldInputs, NO_JOURNAL } from '../../core/shard/journal-summary.ts';
 import type { SealedPart } from '../../core/shard/sealed-parts.ts';
 import { TaskStream } from '../../core/shard/task-streams.ts';
 import { invalid, messageOf } from '../../std/errors.ts';
-import { HOLD_LEVEL, JOURNAL_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { checkContent } from '../../wire/native/frames/write-scan.ts';
-import {
-  checkStoredEvent,
-  isOfStep,
-  needsJournal,
-  needsReplayLevel,
-} from '../../wire/native/streams/step-events.ts';
+import { checkStoredEvent, isOfStep } from '../../wire/native/streams/step-events.ts';
 import { checkEvents } from '../../wire/native/streams/stream-events.ts';
 import { MAX_DATE_MS } from '../../wire/native/tasks/task-scan.ts';
 import { checkFailures } from '../../wire/records/failure-list.ts';
 import type { Extensions } from '../../wire/records/task-snapshot.ts';
 import { applyExtensions, decodeExtensions, encodeExtensions } from '../../wire/records/task-snapshot.ts';
-import { decodeLedger, encodeLedger } from '../../wire/records/tree-ledger.ts';
-import { requireFeature } from '../base/feature-gate.ts';
+import { encodeLedger } from '../../wire/records/tree-ledger.ts';
 import type { SealedKind } from '../payloads/upload-format.ts';
 import { nameHash, parseSealedName } from '../payloads/upload-format.ts';
 
@@ -29,34 +22,17 @@ import { nameHash, parseSealedName } from '../payloads/upload-format.ts';
 const MAX_BLOB_BYTES = 8 * 1024 * 1024;
 const SEALED_KINDS: readonly SealedKind[] = ['events', 'results', 'inputs'];
 
-/** @throws HubError `invalid` if no export has these extensions, or `precondition` if they need a higher feature level. */
-export function checkExtensions(
-  { extensions: bytes, mailbox, deadReason }: ImportedTask,
-  level: number,
-): void {
-  let neededLevel: number | undefined;
+/** @throws HubError `invalid` if no export has these extensions. */
+export function checkExtensions({ extensions: bytes, mailbox, deadReason }: ImportedTask): void {
   try {
     const extensions = decodeExtensions(bytes);
     // A task with a ledger or with the flags of a serial key may have no events.
     const events = extensions.events?.length ? checkEvents(extensions.events) : [];
     checkStream(extensions, events, mailbox, deadReason !== '');
     if (extensions.failures) checkFailures(extensions.failures);
-    neededLevel = levelOf(extensions, events);
   } catch (error) {
     throw invalid('extensions', `must be as exported by this version or an earlier one: ${messageOf(error)}`);
   }
-  if (neededLevel) requireFeature(level, neededLevel, 'extensions');
-}
-
-function levelOf(
-  { journal, sealed, ledger }: Extensions,
-  events: readonly StreamEvent[],
-): number | undefined {
-  const tree = ledger && decodeLedger(ledger);
-  if (journal && needsHoldLevel(journal)) return HOLD_LEVEL;
-  if (tree?.budget ?? tree?.nodes.some(({ hasSteps }) => hasSteps)) return REPLAY_LEVEL;
-  if (journal?.header ?? journal?.hasAnswerers ?? events.some(needsReplayLevel)) return REPLAY_LEVEL;
-  return (journal ?? sealed ?? events.some(needsJournal)) ? JOURNAL_LEVEL : undefined;
 }
 
 /** Checks that sealed parts have all first events of a task in this qualified mailbox. @throws HubError `invalid` */

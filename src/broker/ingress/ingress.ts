@@ -12,14 +12,12 @@ import { HubError, limitReached, toHubError } from '../../std/errors.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
 import { asBuffer, textOf } from '../../wire/codec/bytes.ts';
-import { HOLD_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { BusyPolicy } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { EntryHead } from '../../wire/records/entry.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import type { Ranges } from '../../wire/native/frames/client-frame.ts';
 import { lineageBytes } from '../../wire/native/tasks/task-lineage.ts';
-import { fieldNameOf } from '../../wire/native/tasks/option-scan.ts';
 import {
   MAX_DATE_MS,
   rehashed,
@@ -32,7 +30,7 @@ import { partitionKey } from '../../wire/native/tasks/task-keys.ts';
 import { partitionOfTask } from '../../wire/native/tasks/task-partition.ts';
 import type { ReadTaskFields } from '../../wire/native/tasks/task.ts';
 import { TaskReader } from '../../wire/native/tasks/task.ts';
-import { SCHEDULE_VERSION, sessionWords, STREAMS_VERSION, versionOf } from '../../wire/records/entry.ts';
+import { sessionWords, STREAMS_VERSION, versionOf } from '../../wire/records/entry.ts';
 import type { TaskAppenderOptions } from './appender.ts';
 import { TaskAppender } from './appender.ts';
 import type { BatchItem, DuplicateReports } from './batch-ack.ts';
@@ -42,10 +40,9 @@ import { HeldTasks } from './held-tasks.ts';
 import type { ImportedEntry } from './task-importer.ts';
 import type { KnownIdsQuery } from './refusals.ts';
 import { Refusals } from './refusals.ts';
-import { MAX_TASK_WITH_EVENTS_BYTES } from '../owner/streams/stream-limits.ts';
+import { MAX_TASK_WITH_EVENTS_BYTES } from '../owner/base/task-fields.ts';
 import type { RecentPartitions } from '../shards/recent-partitions.ts';
 import { requesterRefusal } from '../base/confinement.ts';
-import { featureRefusal, requireFeature } from '../base/feature-gate.ts';
 
 /** How many bytes a task may grow when its addressee and requester are qualified with their namespace. */
 const NAMESPACE_BYTES = 256;
@@ -88,7 +85,7 @@ export interface PublishedChild {
 
 /**
  * Whether a sub-task is within all limits. With `overdraft` it is not, but it may exceed them, see `Overdraft`. With
- * `none` it is only looked up in its tree. The numbers are part of an RPC, in which release 0.2.0 reads 2 as 0.
+ * `none` it is only looked up in its tree. The numbers are part of an RPC.
  */
 export const Room = { none: 0, enough: 1, overdraft: 2 } as const;
 export type Room = (typeof Room)[keyof typeof Room];
@@ -106,8 +103,6 @@ export interface IngressOptions extends TaskAppenderOptions {
   readonly capacity: Capacity;
   readonly taskBytes: number;
   readonly batchTasks: number;
-  /** The feature level of the cluster, see `Cluster.level`. */
-  readonly level: () => number;
   /** Makes an id that the ingress has generated name a suggested partition of the mailbox, if there is one. */
   readonly namePartition: (mailbox: string, id: string) => string;
   /** Adds a sub-task to its tree, whose root's owner sends it to its shard. A cleanup goes to its parent. */
@@ -246,16 +241,9 @@ export class Ingress {
 
   /** Appends an entry from another cluster, if there is room. Its outcome goes to item `index` of `ack`. */
   import(imported: ImportedEntry, index: number, ack: BatchAck): void {
-    const { capacity, shardMap, taskBytes, level } = this.options;
+    const { capacity, shardMap, taskBytes } = this.options;
     const { mailbox, entry } = imported;
-    const version = versionOf(entry);
-    const unsupported = featureRefusal(
-      level(),
-      version,
-      version === SCHEDULE_VERSION ? 'task.repeat' : 'extensions',
-    );
-    if (unsupported) return this.refusals.refuse(ack, index, unsupported);
-    const maxBytes = version === STREAMS_VERSION ? MAX_TASK_WITH_EVENTS_BYTES : taskBytes;
+    const maxBytes = versionOf(entry) === STREAMS_VERSION ? MAX_TASK_WITH_EVENTS_BYTES : taskBytes;
     if (entry.length > maxBytes + IMPORT_EXTRA_BYTES)
       return this.refusals.refuse(ack, index, tooLarge(entry.length, maxBytes));
     const shard = shardMap.shardOf(mailbox);
@@ -397,19 +385,7 @@ export class Ingress {
     const refusal = context.guard(scan.mailbox, scan.type, scan.requester);
     if (refusal) throw refusal;
     if (scan.parent) context.requireParent(qualified(namespace, scan.parent.mailbox));
-    this.checkFeatureLevel();
     if (scan.requester !== '' && context.reads?.(scan.requester) === false) scan.head.flags |= Flag.shared;
-  }
-
-  /** Refuses the current task if some brokers would ignore one of its options. An affinity key is only a preference. */
-  private checkFeatureLevel(): void {
-    const { head, options, parent } = this.scan;
-    const level = this.options.level();
-    const option = options.unsupportedAt(level);
-    if (option) requireFeature(level, option.feature!.level, fieldNameOf(option));
-    if (parent?.cleanupOn) requireFeature(level, REPLAY_LEVEL, 'task.parent.cleanup_on');
-    if (parent?.onlyIfExists) requireFeature(level, HOLD_LEVEL, 'task.parent');
-    if (level < STREAMS_VERSION) head.flags &= ~Flag.affinity;
   }
 
   /** Validates the current task as a schedule, and returns its first due time. */

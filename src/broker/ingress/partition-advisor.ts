@@ -13,7 +13,6 @@ import {
 import type { Throttles } from '../../core/throttles.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
-import { SUGGESTION_LEVEL } from '../../wire/feature-level.ts';
 import type { ShardManager } from '../shards/shard-manager.ts';
 import type { CapacityTracker } from './capacity.ts';
 
@@ -81,8 +80,8 @@ export class PartitionAdvisor {
   }
 
   private adviceFor(mailbox: string): Advice | undefined {
-    const { shardMap, cluster, clock } = this.options;
-    if (!shardMap.isSplit(mailbox) || cluster.level < SUGGESTION_LEVEL) return undefined;
+    const { shardMap, clock } = this.options;
+    if (!shardMap.isSplit(mailbox)) return undefined;
     const now = clock.elapsed();
     const advice = this.advice.get(mailbox) ?? {
       distribution: NO_DISTRIBUTION,

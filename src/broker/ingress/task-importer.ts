@@ -21,7 +21,6 @@ import type { IdKey } from '../../std/hash/id-hash.ts';
 import { hashId } from '../../std/hash/id-hash.ts';
 import { asBuffer, textOf } from '../../wire/codec/bytes.ts';
 import { TextCache } from '../../wire/codec/text-cache.ts';
-import { FEATURE_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
@@ -41,7 +40,6 @@ import { encodeEntry, resultHead, sessionWords } from '../../wire/records/entry.
 import { writeFailure } from '../../wire/records/failure-text.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
 import { decodeExtensions } from '../../wire/records/task-snapshot.ts';
-import { requireFeature } from '../base/feature-gate.ts';
 import { checkExtensions } from './extension-check.ts';
 
 const DEAD = deadMailbox('');
@@ -60,20 +58,15 @@ export class TaskImporter {
   private readonly key: IdKey;
   private readonly shardMap: ShardMap;
   private readonly scan: TaskScan;
-  private readonly level: number;
 
-  /**
-   * @param key the log's key for id hashes
-   * @param level the feature level of the cluster
-   */
-  constructor(key: IdKey, shardMap: ShardMap, level = FEATURE_LEVEL) {
-    this.level = level;
+  /** @param key the log's key for id hashes */
+  constructor(key: IdKey, shardMap: ShardMap) {
     this.key = key;
     this.shardMap = shardMap;
     this.scan = new TaskScan(key, new TextCache(1024), true);
   }
 
-  /** @throws HubError `invalid` for input that {@link exportTask} can't have produced, or `precondition` */
+  /** @throws HubError `invalid` for input that {@link exportTask} can't have produced. */
   convert(task: ImportedTask): ImportedEntry {
     const { content, mailbox, sessionId } = task;
     checkQualified(mailbox, 'mailbox');
@@ -120,13 +113,12 @@ export class TaskImporter {
     const deadLetter = deadLetterInfoOf(task);
     if (head.kind === Kind.schedule) checkRepeat(scan.repeat, Number(task.acceptedAtMs), 'task.repeat');
     const kind = head.kind === Kind.schedule ? head.kind : Kind.task;
-    if (kind === Kind.task && task.extensions.length > 0) checkExtensions(task, this.level);
+    if (kind === Kind.task && task.extensions.length > 0) checkExtensions(task);
     const entry = entryOf(task, kind, head, hash, deadLetter, body);
     if (kind === Kind.task) this.checkCleanups(task);
     if (deadLetter?.reason !== 'cancelled')
       return { mailbox: deadLetter ? DEAD + mailbox : mailbox, type, entry };
     if (!scan.parent) throw invalid('dead_reason', 'may be "cancelled" only for a sub-task');
-    requireFeature(this.level, REPLAY_LEVEL, 'dead_reason');
     return { mailbox: keptMailbox(mailbox), type, entry };
   }
 
@@ -135,7 +127,6 @@ export class TaskImporter {
     const { scan } = this;
     const { cleanups } = decodeExtensions(extensions);
     if (!cleanups) return;
-    requireFeature(this.level, REPLAY_LEVEL, 'extensions');
     if (cleanupBytes(cleanups) > MAX_CLEANUP_BYTES) throw invalid('extensions', 'have too many cleanups');
     const namespace = namespaceOf(mailbox);
     for (const { task, id, outcomes } of cleanups) {
@@ -203,7 +194,7 @@ function entryOf(
   return movedEntry(moved, hash, encodeEntry(head, body));
 }
 
-/** Exports of release 0.2.0 lack `started`, but show a failed attempt or a worker's write. */
+/** An export without `started` still shows a failed attempt or a worker's write. */
 function hasStarted({ started, attempts }: ImportedTask, extensions: Uint8Array | undefined): boolean {
   return (
     started || attempts > 0 || (extensions !== undefined && decodeExtensions(extensions).writer !== undefined)

@@ -7,7 +7,6 @@ import type { Clock, Random } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
 import { toHubError } from '../../std/errors.ts';
-import { SENDER_LEVEL } from '../../wire/feature-level.ts';
 import type { SendInputRequest, SendInputResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker as BrokerDescriptor, SendInputResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { streamOfRecord } from '../../wire/native/streams/event-page.ts';
@@ -16,9 +15,9 @@ import { decodeLedger } from '../../wire/records/tree-ledger.ts';
 import { StorageWait } from '../owner/offload/storage-wait.ts';
 import { AskedQuestions } from '../owner/streams/asked-questions.ts';
 import type { Owner } from '../owner/owner.ts';
-import { parentOf } from '../owner/tasks/task-fields.ts';
+import { parentOf } from '../owner/base/task-fields.ts';
 import { notWaiting } from '../owner/tasks/waits.ts';
-import { isInTree } from '../owner/trees/membership.ts';
+import { isInTree } from '../owner/base/membership.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
@@ -41,7 +40,6 @@ type Input = (SendInputRequest | SubtaskAnswer) & DistinctId;
  * question on, after it has committed which question the input is for.
  */
 export class Inputs {
-  private readonly router: Router;
   private readonly records: RecordReader;
   private readonly treeUpdates: TreeUpdates;
   private readonly clock: Clock;
@@ -56,7 +54,6 @@ export class Inputs {
     treeUpdates: TreeUpdates,
     random: Random,
   ) {
-    this.router = router;
     this.records = records;
     this.treeUpdates = treeUpdates;
     this.clock = router.options.clock;
@@ -70,7 +67,7 @@ export class Inputs {
 
   /** Calls `done` when the input is committed. The error is `precondition` if the task does not wait for the input. */
   send(request: SendInputRequest, done: Done<SendInputResponse>): void {
-    const refusal = inputRefusal(request, this.router.options.cluster.level);
+    const refusal = inputRefusal(request);
     if (refusal) return done(refusal, undefined);
     // The router may repeat the call, so every input needs an id.
     this.call(this.rpc, { ...request, inputId: request.inputId || this.random.token(12) }, done);
@@ -129,7 +126,7 @@ export class Inputs {
         readBarrier.waitFor(logWriter.written, () => this.sendLocally(call, done)),
       );
     const stream = owner.state.streams.get(slot);
-    const input = this.asStored(call.argument, owner.streams.events.journalOf(slot));
+    const { argument: input } = call;
     const respondToRepeat = (duplicate: SendInputResponse): void => {
       if (!input.sender) return respond(duplicate);
       loadEvent(call, duplicate.number, (error, events) => {
@@ -181,13 +178,6 @@ export class Inputs {
         logError ? done(logError, undefined) : this.sendLocally(call, done, true, 0, asked),
       );
     }
-  }
-
-  /** Below the feature level, the sender is dropped, because a gateway of release 0.3.0 passes on what its client claims. */
-  private asStored(input: Input, { header }: JournalSummary): Input {
-    // A header proves the level, even if this broker has not learned of the level yet.
-    if (!header && this.router.options.cluster.level < SENDER_LEVEL) return { ...input, sender: undefined };
-    return input;
   }
 }
 

@@ -7,7 +7,8 @@ import { HubError, messageOf } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import type { Phase } from '../base/phase.ts';
 import { json } from '../rpc/method.ts';
-import type { Router, ShardRpc } from '../rpc/router.ts';
+import type { Router } from '../rpc/router.ts';
+import type { ShardRpc } from '../rpc/shard-rpc.ts';
 import type { ShardManager } from '../shards/shard-manager.ts';
 import { keptByHistory } from './history-markers.ts';
 import { MIN_SCANS, SCOPES, UploadLedger } from './ledger.ts';
@@ -29,7 +30,6 @@ const REQUEST = z.discriminatedUnion('op', [
     id: z.string(),
     bytes: z.number(),
     room: z.record(z.enum(SCOPES), z.number()),
-    // Brokers of release 0.2.0 neither send nor read it.
     isShared: z.boolean().optional(),
   }),
   z.object({ op: z.literal('touch'), id: z.string() }),

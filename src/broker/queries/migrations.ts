@@ -8,7 +8,8 @@ import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 import type { OwnerView } from '../owner/view.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import { json } from '../rpc/method.ts';
-import type { PartialResponses, Router, ShardRpc } from '../rpc/router.ts';
+import type { Router } from '../rpc/router.ts';
+import type { PartialResponses, ShardRpc } from '../rpc/shard-rpc.ts';
 import { baseOf } from '../tasks/views.ts';
 import { readParts } from '../scans/scan.ts';
 import { ShardLoad } from '../scans/shard-load.ts';
@@ -122,7 +123,7 @@ export class Migrations {
     const ask = (previous?: { readonly version: number; readonly moving: number }): void => {
       const { version } = this;
       this.rpc.callAvailable({ version, mailbox }, (error, answer) => {
-        // An older broker can't say, and the query itself reports a shard that is unavailable.
+        // The query itself reports a shard that is unavailable.
         if (error) return done(true);
         const moving = Math.max(Moving.nothing, ...answer.responses);
         if (moving === Moving.theMailbox) {

@@ -4,7 +4,6 @@ import type { Link } from '../../cluster/link.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { Clock } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
-import { EXHAUSTED_LEVEL } from '../../wire/feature-level.ts';
 import { SettlementScan } from '../../wire/native/frames/client-frame.ts';
 import type { GatewayVisitor, RelayedAttachment, RelayedSession } from '../../wire/peer/gateway-ops.ts';
 import { GatewayOpsReader } from '../../wire/peer/gateway-ops.ts';
@@ -13,7 +12,7 @@ import type { LeaseId } from '../../wire/native/frames/lease.ts';
 import { Lease } from '../../wire/native/frames/lease.ts';
 import { OwnerOps } from '../../wire/peer/owner-ops.ts';
 import type { TakeoverBarrier } from './takeover-barrier.ts';
-import { LEASE_LOST } from '../owner/delivery/consumer.ts';
+import { LEASE_LOST } from '../owner/queues/consumer.ts';
 import type { RemoteSessionServices } from './remote-session.ts';
 import { RemoteSession } from './remote-session.ts';
 import type { Owner } from '../owner/owner.ts';
@@ -23,12 +22,11 @@ import type { SessionRegistry } from '../sessions/registry.ts';
 import { settle } from '../owner/delivery/settlement.ts';
 import type { SettlementDedup } from './settlement-dedup.ts';
 import { WriteScan } from '../../wire/native/frames/write-scan.ts';
-import { applyWrite } from '../owner/streams/write.ts';
+import { applyWrite } from '../owner/delivery/write.ts';
 
 /** Options of {@link RemoteGateway}. */
 export interface RemoteGatewayOptions extends RemoteSessionServices {
   readonly clock: Clock;
-  readonly cluster: { readonly level: number };
   readonly sessions: SessionRegistry;
   readonly progress: ProgressFanout;
   readonly barrier: TakeoverBarrier;
@@ -189,8 +187,7 @@ export class RemoteGateway implements GatewayVisitor {
         const { order, tag, delivery } = lease;
         this.settlements.add(call, { epoch: owner.currentEpoch, order, tag, delivery, isExhausted });
       }
-      if (this.settlements.get(call)!.isExhausted && this.options.cluster.level >= EXHAUSTED_LEVEL)
-        this.ops.exhausted(call);
+      if (this.settlements.get(call)!.isExhausted) this.ops.exhausted(call);
       this.accept(owner, call);
     } catch (error) {
       this.ops.refused(call, toHubError(error));

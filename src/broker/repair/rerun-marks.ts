@@ -3,8 +3,6 @@ import { State } from '../../core/shard/task-table.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
-import { HOLD_LEVEL } from '../../wire/feature-level.ts';
-import { featureRefusal } from '../base/feature-gate.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import { json } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
@@ -27,17 +25,10 @@ const MARK_RERUN = {
 
 /** Stores with a dead letter that it was run again, whichever broker owns it. */
 export class RerunMarks {
-  private readonly router: Router;
   private readonly rpc: TaskRpc<Mark, Mark>;
 
   constructor(router: Router, broker: MailboxLocator) {
-    this.router = router;
     this.rpc = new TaskRpc(router, broker, MARK_RERUN, (call, done) => this.setLocally(call, done));
-  }
-
-  /** Whether the cluster's feature level allows marks. */
-  get isSupported(): boolean {
-    return this.router.options.cluster.level >= HOLD_LEVEL;
   }
 
   /** Calls `done` when the mark is durable: with the earlier id or '', or with `undefined` if the task is no dead letter. */
@@ -47,8 +38,6 @@ export class RerunMarks {
   }
 
   private setLocally(call: TaskCall<Mark>, done: Done<TaskResponse<Mark>>): void {
-    const refusal = featureRefusal(this.router.options.cluster.level, HOLD_LEVEL);
-    if (refusal) return done(refusal, undefined);
     const found = call.find();
     if (!found || !('slot' in found))
       return done(undefined, { presence: found ? Presence.ended : Presence.unknown });

@@ -44,7 +44,7 @@ function ofPydanticAi(stored: Fields): ModelResponse | undefined {
   const calls = itemsOf(parts).filter(isCall);
   const names = calls.map((call) => textOf(call['tool_name']));
   const listed = fieldsOf(stored['$pydantic_ai'])['output_tools'];
-  // Up to release 0.5.0, there is no list. The framework's default name may also be that of an output function.
+  // Without the list, the framework's default name may also be that of an output function.
   if (!listed && calls.length > 0 && names.every((name) => name.startsWith('final_result'))) return undefined;
   const outputTools = new Set<unknown>(Array.isArray(listed) ? listed : []);
   const callId = textOf(calls[0]?.['tool_call_id']);

@@ -7,7 +7,7 @@ import { readResponse } from './response-formats.ts';
 /** Parsing a larger result would block the broker, so it counts as a response with a tool call. */
 const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;
 
-/** Whether adapters store model calls under this name. Release 0.3.0 has used `modelNone` for a deep agent. */
+/** Whether adapters store model calls under this name. A deep agent's journal may have `modelNone`. */
 export function isModelStep(name: string): boolean {
   return /^model($|:|None$)/.test(name);
 }

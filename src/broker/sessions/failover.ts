@@ -23,8 +23,8 @@ const QUICK_EVICTION_TICKS = [12, 15, 18];
 export type FailoverTimes = Readonly<Record<FailoverKind, number>>;
 
 /**
- * SDKs up to release 0.3.0 notice a silent broker after four heartbeat intervals. Those of 0.4.0 notice it sooner, but
- * also wait for 5 to 12 s if a proxy sends them back to it. For quick clients, the default grace period is enough.
+ * A slow client may notice a silent broker only after four heartbeat intervals, or wait for 5 to 12 s if a proxy sends it
+ * back to that broker. For quick clients, the default grace period is enough.
  */
 export function failoverTimes(
   { heartbeatMs, graceMs }: { heartbeatMs: number; graceMs: number },
@@ -165,7 +165,7 @@ export class SessionFailover {
     else if (ticks < NOTICE_TICKS || ticks % 2 === 0) session.cutOff?.();
   }
 
-  /** Older SDKs ignore the notice, so they would stay. The leases of any worker would expire at the other brokers. */
+  /** Slow clients ignore the notice, so they would stay. The leases of any worker would expire at the other brokers. */
   private evictClients(): void {
     this.evictionRounds++;
     for (const session of this.options.sessions()) {

@@ -9,7 +9,7 @@ export type FailoverKind = 'pinned' | 'quick' | 'slow';
 
 /**
  * Makes a session id from hexadecimal digits. The log has only the ids of sessions, so the first digits have the kind:
- * 000 to 007 if it is pinned, and 008 to 00f if it is quick. Release 0.4.0 gives all other digits to slow sessions.
+ * 000 to 007 if it is pinned, and 008 to 00f if it is quick. All other digits mean a slow session.
  */
 export function newSessionId(digits: string, kind: FailoverKind): string {
   if (failoverKindOf(digits) === kind) return digits;

@@ -3,10 +3,10 @@ import type { ShardMap } from '../../core/placement/shard-map.ts';
 import { movingKeyHash } from '../../core/shard/moving-keys.ts';
 import type { Timer } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
-import { RETURN_LEVEL } from '../../wire/feature-level.ts';
 import type { Owner } from '../owner/owner.ts';
 import { json } from '../rpc/method.ts';
-import type { Router, ShardRpc } from '../rpc/router.ts';
+import type { Router } from '../rpc/router.ts';
+import type { ShardRpc } from '../rpc/shard-rpc.ts';
 import type { ShardManager } from './shard-manager.ts';
 
 /** The polling interval while keys are moving, and while it is unknown which, in milliseconds. */
@@ -68,8 +68,8 @@ export class KeyMigration {
 
   /** Call when the broker has got a layout. */
   layoutChanged(): void {
-    const { cluster, clock } = this.router.options;
-    if (this.shardMap.neverHadRules || cluster.level < RETURN_LEVEL) return;
+    const { clock } = this.router.options;
+    if (this.shardMap.neverHadRules) return;
     this.stop();
     for (const [shard, { hashes }] of this.byShard) this.byShard.set(shard, { hashes });
     this.unknownUntil = clock.elapsed() + MAX_UNKNOWN_MS;

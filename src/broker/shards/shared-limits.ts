@@ -7,11 +7,11 @@ import { fnv1aText } from '../../std/hash/fnv1a.ts';
 import type { BoundedReader } from '../../wire/codec/bounded-reader.ts';
 import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
-import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { Codec } from '../rpc/method.ts';
 import { text } from '../rpc/method.ts';
-import type { Router, ShardRpc } from '../rpc/router.ts';
+import type { Router } from '../rpc/router.ts';
+import type { ShardRpc } from '../rpc/shard-rpc.ts';
 
 /** The shared limits that one owner divides. */
 interface Divided {
@@ -28,7 +28,6 @@ interface NamedReport extends UsageReport {
 export class SharedLimits {
   private readonly clock: Clock;
   private readonly shardMap: ShardMap;
-  private readonly level: () => number;
   private readonly rpc: ShardRpc<NamedReport, Grant>;
   private readonly usageRpc: ShardRpc<string, number>;
   private readonly divided = new WeakMap<Owner, Divided>();
@@ -36,7 +35,6 @@ export class SharedLimits {
   constructor(router: Router, shardMap: ShardMap) {
     this.clock = router.options.clock;
     this.shardMap = shardMap;
-    this.level = () => router.options.cluster.level;
     this.rpc = router.defineShardRpc(
       { name: 'ReportUsage', request: reports, response: grants },
       true,
@@ -54,8 +52,7 @@ export class SharedLimits {
 
   /** Sends a report to the local or remote owner that divides the limit. */
   report(name: string, report: UsageReport, done: Done<Grant>): void {
-    const claimant = this.level() >= JOURNAL_LEVEL ? report.claimant : undefined;
-    this.rpc.call(this.shardOf(name), { name, ...report, claimant }, done);
+    this.rpc.call(this.shardOf(name), { name, ...report }, done);
   }
 
   /** Returns what all mailboxes use or have reserved of the limit, according to their last reports. */
@@ -89,8 +86,8 @@ export class SharedLimits {
 }
 
 /**
- * `name | member`, each preceded by its length in 32 bits, then `f64 epoch, number, max, period, held, needs, wants`. From
- * feature level 4, `u8 rank | u8 priority | f64 yielded` follows.
+ * `name | member`, each preceded by its length in 32 bits, then `f64 epoch, number, max, period, held, needs, wants`. With
+ * a claimant, `u8 rank | u8 priority | f64 yielded` follows.
  */
 const reports: Codec<NamedReport> = {
   write({ name, member, epoch, number, max, perMs, held, needs, wants, claimant, yielded = 0 }) {
@@ -115,7 +112,7 @@ const reports: Codec<NamedReport> = {
   },
 };
 
-/** `f64 credit | f64 retry delay`, and `u8 1` for a recall, which only reports of feature level 4 cause. */
+/** `f64 credit | f64 retry delay`, and `u8 1` for a recall. */
 const grants: Codec<Grant> = {
   write({ credit, retryMs, isRecalled }) {
     const writer = new ByteWriter(16);

@@ -24,7 +24,7 @@ import { readTaskRecord } from '../../wire/native/streams/task-record.ts';
 import type { SealedStore } from '../owner/offload/sealed-store.ts';
 import { loadPart } from '../owner/offload/sealed-store.ts';
 import type { Owner } from '../owner/owner.ts';
-import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
+import { addresseeOf, fieldsOf } from '../owner/base/task-fields.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import type { Router, RouterOptions } from '../rpc/router.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
@@ -266,7 +266,7 @@ function readRecord(record: RecordParts, { after, withResults }: Omit<Cursor, 'w
 
 /**
  * Request: `u32 after | u8 mode` (1: wait, 2: with results, 3: without output), and `f64 progressAtMs` if the reader asks for
- * progress; release 0.2.0 ignores that part.
+ * progress.
  * Response: `u32 first | u32 count | u8 last | u8 known | requester | page`.
  */
 const READ_EVENTS: RpcMethod<Cursor, EventsRead> = {

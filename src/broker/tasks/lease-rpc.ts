@@ -1,16 +1,15 @@
 import { withoutPartition } from '../../core/placement/rules.ts';
 import type { Done } from '../../std/done.ts';
-import { HubError, messageOf, toHubError } from '../../std/errors.ts';
+import { HubError, messageOf } from '../../std/errors.ts';
 import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
-import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
 import { Lease, LEASE_BYTES, leaseBytes } from '../../wire/native/frames/lease.ts';
-import { requireFeature } from '../base/feature-gate.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { Holder } from '../owner/streams/event-writer.ts';
-import { addresseeOf } from '../owner/tasks/task-fields.ts';
+import { addresseeOf } from '../owner/base/task-fields.ts';
 import type { Codec, RpcMethod } from '../rpc/method.ts';
-import type { Router, ShardRpc } from '../rpc/router.ts';
+import type { Router } from '../rpc/router.ts';
+import type { ShardRpc } from '../rpc/shard-rpc.ts';
 
 /** A caller's claim to hold a task. The caller is allowed to work on the mailbox, and the lease is unmasked. */
 export interface LeaseClaim extends Holder {
@@ -28,7 +27,6 @@ type LeaseRequest<Argument> = LeaseClaim & { readonly argument: Argument };
 
 /** An idempotent RPC from the holder of a task to its owner. A leased task never moves, so the lease names the shard. */
 export class LeaseRpc<Argument, Value> {
-  private readonly router: Router;
   private readonly rpc: ShardRpc<LeaseRequest<Argument>, Value>;
 
   /** @param handler is called only if the claim is true */
@@ -37,7 +35,6 @@ export class LeaseRpc<Argument, Value> {
     method: RpcMethod<Argument, Value>,
     handler: (call: LeaseCall<Argument>, done: Done<Value>) => void,
   ) {
-    this.router = router;
     const wrapped = { ...method, request: withClaim(method.request) };
     this.rpc = router.defineShardRpc(wrapped, true, (request, [owner], done) => {
       const slot = slotOfClaim(owner, request);
@@ -48,11 +45,6 @@ export class LeaseRpc<Argument, Value> {
 
   /** Calls the owner. The error is `aborted` if the owner does not know the lease. */
   call(claim: LeaseClaim, argument: Argument, done: Done<Value>): void {
-    try {
-      requireFeature(this.router.options.cluster.level, JOURNAL_LEVEL);
-    } catch (error) {
-      return done(toHubError(error), undefined);
-    }
     this.rpc.call(claim.lease.shard, { ...claim, argument }, done);
   }
 }

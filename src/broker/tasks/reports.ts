@@ -2,7 +2,6 @@ import { Outcome } from '../../core/shard/state.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue, promised } from '../../std/done.ts';
-import { toHubError } from '../../std/errors.ts';
 import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { ProgressReport, ResultReport } from '../../wire/eventbus/reports.ts';
@@ -17,10 +16,11 @@ import {
 import { MAX_ID_BYTES } from '../../wire/native/tasks/task-scan.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
-import { recipientOf } from '../owner/tasks/task-fields.ts';
+import { recipientOf } from '../owner/base/task-fields.ts';
 import type { Codec, Scoped } from '../rpc/method.ts';
 import { scoped, text } from '../rpc/method.ts';
-import type { Router, ShardRpc } from '../rpc/router.ts';
+import type { Router } from '../rpc/router.ts';
+import type { ShardRpc } from '../rpc/shard-rpc.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
 import type { DeliveryLocation } from './settle-by-id.ts';
 import { settleById, findTarget, endsTask, findDelivery, requesterOf } from './settle-by-id.ts';
@@ -148,17 +148,10 @@ export class TaskReports {
   private async followTask(mailbox: string, report: ResultReport): Promise<ReportStatus> {
     const { taskId: id } = report.message;
     if (this.broker.shardMap.neverHadRules) return ReportStatus.unknown;
-    try {
-      const { value } = await promised<TaskResponse<ReportStatus>>((done) =>
-        this.movedResultRpc.call({ mailbox, id }, report, done),
-      );
-      return value ?? ReportStatus.unknown;
-    } catch (error) {
-      // Some brokers are too old for this RPC.
-      const { code } = toHubError(error);
-      if (code === 'unimplemented' || code === 'precondition') return ReportStatus.unknown;
-      throw error;
-    }
+    const { value } = await promised<TaskResponse<ReportStatus>>((done) =>
+      this.movedResultRpc.call({ mailbox, id }, report, done),
+    );
+    return value ?? ReportStatus.unknown;
   }
 
   private applyMovedResult(call: TaskCall<ResultReport>, done: Done<TaskResponse<ReportStatus>>): void {
@@ -203,7 +196,7 @@ export class TaskReports {
           : { mailbox: task.to, type: task.type, requester: recipientOf(owner.state, target.slot) };
       const native = nativeResult(result, { ...task, requester, now: clock.now() });
       const ends = endsTask(owner, mailbox, taskId, executor);
-      owner.tasks.transitions.resolve(taskId, awaited, ends ? outcome : 0, native, clock.now());
+      owner.tasks.replies.resolve(taskId, awaited, ends ? outcome : 0, native, clock.now());
       return owner.settled(durable);
     }
     // Only the holder of the lease may end a task with events, with any outcome.

@@ -34,7 +34,7 @@ export class ScheduleRunner {
   /** Calls `done` with the id of the new run, when that is in the log. */
   run(schedule: TaskName, done: Done<string>): void {
     const onResponse: Done<TaskResponse<string>> = (error, response) => {
-      if (error) done(error.code === 'unimplemented' ? oldOwner() : error, undefined);
+      if (error) done(error, undefined);
       else if (response.value !== undefined) done(undefined, response.value);
       else if (response.presence === Presence.ended) done(notSchedule(), undefined);
       else done(taskNotFound({ mailbox: schedule.mailbox, taskId: schedule.id }), undefined);
@@ -67,11 +67,4 @@ export class ScheduleRunner {
 
 function notSchedule(): HubError {
   return new HubError('precondition', 'the task is not a schedule');
-}
-
-function oldOwner(): HubError {
-  return new HubError(
-    'precondition',
-    "a broker of the cluster has an earlier version, which can't run a schedule on request; update it first",
-  );
 }

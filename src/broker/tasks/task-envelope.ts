@@ -2,7 +2,6 @@ import type { Message } from '@bufbuild/protobuf';
 import type { TaskName } from '../../core/task-name.ts';
 import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
-import { STREAMS_VERSION } from '../../wire/records/entry.ts';
 import type { Codec } from '../rpc/method.ts';
 import { scoped } from '../rpc/method.ts';
 
@@ -28,14 +27,12 @@ export interface TaskResponse<Value> {
   readonly value?: Value | undefined;
   /** Whether either broker has had placement rules. The other one may not have received them yet. */
   readonly hasRules?: boolean;
-  /** The number of the partition that holds the task. It implies placement rules, and needs `BUNDLE_LEVEL`. */
+  /** The number of the partition that holds the task. It implies placement rules. */
   readonly foundIn?: number | undefined;
 }
 
 /** How the argument and the value of an RPC travel between brokers, together with what the search for the task needs. */
 export interface TaskEnvelope<Argument, Value> {
-  /** The feature level from which all brokers understand the envelope. */
-  readonly level: number;
   request(codec: Codec<Argument>): Codec<TaskRequest<Argument>>;
   response(codec: Codec<Value>): Codec<TaskResponse<Value>>;
 }
@@ -48,7 +45,6 @@ export interface TaskEnvelope<Argument, Value> {
  */
 export function binaryEnvelope<Argument, Value>(): TaskEnvelope<Argument, Value> {
   return {
-    level: STREAMS_VERSION,
     request: (codec) => ({
       write({ mailbox, id, partition, hasRules, argument }) {
         const body = codec.write(argument);
@@ -88,15 +84,14 @@ const HINT_TAG = [0xf8, 0x7f];
 const Hint = { none: 0, hasRules: 1, moving: 2 } as const;
 
 /**
- * The envelope for the RPCs of release 0.1.0, whose protobuf request names the task itself. What the search needs is
- * appended as a field that older brokers ignore.
+ * The envelope for an RPC whose protobuf request names the task itself. What the search needs is
+ * appended as a field that no message defines.
  */
 export function protobufEnvelope<
   Argument extends Message & { mailbox: string; taskId: string },
   Value extends Message,
 >(presenceOf: (value: Value) => number): TaskEnvelope<Argument, Value> {
   return {
-    level: 1,
     request: (codec) => ({
       write({ partition: mailbox, id: taskId, namespace, hasRules, argument }) {
         const bytes = scoped(codec).write({ namespace, request: { ...argument, mailbox, taskId } });

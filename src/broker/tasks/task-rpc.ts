@@ -5,12 +5,11 @@ import type { TaskName } from '../../core/task-name.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
 import { toHubError } from '../../std/errors.ts';
-import { BUNDLE_LEVEL } from '../../wire/feature-level.ts';
-import { requireFeature } from '../base/feature-gate.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { RpcMethod } from '../rpc/method.ts';
-import type { Router, ShardRpc } from '../rpc/router.ts';
+import type { Router } from '../rpc/router.ts';
+import type { ShardRpc } from '../rpc/shard-rpc.ts';
 import type { RecentPartitions } from '../shards/recent-partitions.ts';
 import type { TaskEnvelope, TaskRequest, TaskResponse } from './task-envelope.ts';
 import { binaryEnvelope, Presence } from './task-envelope.ts';
@@ -72,7 +71,6 @@ export interface TaskCallOptions {
 export class TaskRpc<Argument, Value> {
   private readonly router: Router;
   private readonly broker: MailboxLocator;
-  private readonly level: number;
   private readonly idempotent: boolean;
   private readonly rpc: ShardRpc<TaskRequest<Argument>, TaskResponse<Value>>;
 
@@ -85,7 +83,6 @@ export class TaskRpc<Argument, Value> {
   ) {
     this.router = router;
     this.broker = broker;
-    this.level = envelope.level;
     this.idempotent = idempotent;
     const wrapped = { name, request: envelope.request(request), response: envelope.response(response) };
     this.rpc = router.defineShardRpc(wrapped, idempotent, (received, owners, done) =>
@@ -106,7 +103,6 @@ export class TaskRpc<Argument, Value> {
     try {
       checkQualified(mailbox, 'mailbox');
       checkTaskId(id);
-      requireFeature(this.router.options.cluster.level, this.level);
     } catch (error) {
       return done(toHubError(error), undefined);
     }
@@ -208,7 +204,7 @@ export class TaskRpc<Argument, Value> {
     const find = (): Found | undefined => {
       if (!hasRules()) return findTaskIn(owners, partition, id);
       const found = findInPartitions(owners, partition, id);
-      if (this.router.options.cluster.level >= BUNDLE_LEVEL) foundIn = partitionNumberOf(found);
+      foundIn = partitionNumberOf(found);
       return found;
     };
     const call = { ...request, owners, find };

@@ -4,15 +4,13 @@ import type { TaskStream } from '../../core/shard/task-streams.ts';
 import { loneUnseenAsk, nextTimeOf } from '../../core/shard/task-waits.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
-import { REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import type { ReadWaitEndsRequest, ReadWaitEndsResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
   Broker as BrokerDescriptor,
   ReadWaitEndsResponseSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { waitEndedOf } from '../../wire/records/task-waits.ts';
-import { featureRefusal } from '../base/feature-gate.ts';
-import { suspensionExpectedBy } from '../owner/streams/open-wait.ts';
+import { suspensionExpectedBy } from '../owner/base/open-wait.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { LeaseCall, LeaseClaim } from './lease-rpc.ts';
@@ -26,12 +24,10 @@ const MAX_WAIT_MS = 3000;
  * its time limit, so this call also ends the waits whose time has come.
  */
 export class WaitEnds {
-  private readonly router: Router;
   private readonly clock: Clock;
   private readonly rpc: LeaseRpc<ReadWaitEndsRequest, ReadWaitEndsResponse>;
 
   constructor(router: Router) {
-    this.router = router;
     this.clock = router.options.clock;
     this.rpc = new LeaseRpc(router, rpcMethodOf(BrokerDescriptor.method.readWaitEnds), (call, done) => {
       call.owner.streams.events.markRead(call.slot, call.argument.after);
@@ -41,9 +37,7 @@ export class WaitEnds {
 
   /** See `Broker.ReadWaitEnds`. */
   read(claim: LeaseClaim, request: ReadWaitEndsRequest, done: Done<ReadWaitEndsResponse>): void {
-    const refusal = featureRefusal(this.router.options.cluster.level, REPLAY_LEVEL);
-    if (refusal) done(refusal, undefined);
-    else this.rpc.call(claim, request, done);
+    this.rpc.call(claim, request, done);
   }
 
   private readLocally(

@@ -3,8 +3,6 @@ import type { TaskName } from '../../core/task-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
-import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
-import { featureRefusal } from '../base/feature-gate.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import { nothing } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
@@ -17,12 +15,10 @@ const WAKE_TASK = { name: 'WakeTask', request: nothing, response: nothing };
 
 /** Ends the sleep of tasks, whichever broker owns their mailbox. */
 export class Waker {
-  private readonly router: Router;
   private readonly clock: Clock;
   private readonly rpc: TaskRpc<undefined, undefined>;
 
   constructor(router: Router, broker: MailboxLocator) {
-    this.router = router;
     this.clock = router.options.clock;
     // A repeated call could end the task's next sleep.
     const options = { idempotent: false };
@@ -31,8 +27,6 @@ export class Waker {
 
   /** Calls `done` when the task is requeued. The error is `precondition` unless the task sleeps or is held. */
   wake(task: TaskName, done: (error: HubError | undefined) => void): void {
-    const refusal = featureRefusal(this.router.options.cluster.level, JOURNAL_LEVEL);
-    if (refusal) return done(refusal);
     const onResponse: Done<TaskResponse<undefined>> = (error, response) => {
       if (error ?? response.presence === Presence.here) done(error);
       else if (response.presence === Presence.ended) done(new HubError('precondition', 'the task has ended'));

@@ -10,7 +10,7 @@ import type { Codec } from '../rpc/method.ts';
 /** What the root's owner gets. */
 export type AddChild = NewChild & Pick<PublishedChild, 'room'>;
 
-/** Shares a byte with the room. Needs feature level 6. */
+/** Shares a byte with the room. */
 const ONLY_IF_EXISTS_BIT = 0x80;
 
 const taskReader = new TaskReader();
@@ -72,7 +72,7 @@ export const addChildCodec: Codec<AddChild> = {
   },
 };
 
-/** What the root's owner responds. From feature level 5, `ended` replaces `duplicate` for a sub-task that has ended. */
+/** What the root's owner responds. `ended` replaces `duplicate` for a sub-task that has ended. */
 export type AddStatus = ChildStatus | 'ended';
 
 /** A status as text. */

@@ -7,7 +7,6 @@ import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
 import { invalid, toHubError } from '../../std/errors.ts';
-import { CREATE_CHILD_LEVEL, REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import { ONLY_IF_EXISTS } from '../../wire/native/tasks/task-parent.ts';
 import { rootRefusal } from '../base/confinement.ts';
 import type { ChildStatus, PublishedChild } from '../ingress/ingress.ts';
@@ -56,10 +55,8 @@ interface Progress {
  */
 export class ChildCreator {
   private readonly clock: Clock;
-  private readonly router: Router;
   private readonly shardMap: ShardMap;
   private readonly createChild: TaskRpc<PublishedChild, ChildStatus>;
-  /** Replaces {@link createChild} below its feature level. */
   private readonly getInherited: TaskRpc<undefined, Inherited>;
   private readonly addChild: TaskRpc<AddChild, AddStatus>;
   private readonly continued: ContinuedSubtasks;
@@ -74,7 +71,6 @@ export class ChildCreator {
     this.earlier = new EarlierSubtasks(router);
     this.continued = new ContinuedSubtasks(router, broker);
     this.placement = new ChildPlacement(broker);
-    this.router = router;
     this.shardMap = broker.shardMap;
     this.createChild = new TaskRpc(
       router,
@@ -142,17 +138,7 @@ export class ChildCreator {
   private begin(child: PublishedChild, done: Done<ChildStatus>): void {
     const { to, parent } = child.fields;
     const name = { mailbox: qualified(namespaceOf(to), parent!.mailbox), id: parent!.id };
-    if (this.router.options.cluster.level >= CREATE_CHILD_LEVEL)
-      return this.createChild.call(name, child, unlessEnded(child, done), FROM_HANDLER);
-    const onInherited: Done<Inherited> = (error, inherited) =>
-      error
-        ? done(error, undefined)
-        : this.addToTree(
-            child,
-            inherited,
-            onValue(done, (status) => done(undefined, childStatusOf(status))),
-          );
-    this.getInherited.call(name, undefined, unlessEnded(child, onInherited), EXPECTED);
+    this.createChild.call(name, child, unlessEnded(child, done), FROM_HANDLER);
   }
 
   private addToTree(child: PublishedChild, inherited: Inherited, done: Done<AddStatus>): void {
@@ -184,7 +170,6 @@ export class ChildCreator {
     progress: Progress = {},
   ): void {
     const { argument: child } = call;
-    const continuesSubtasks = this.router.options.cluster.level >= REPLAY_LEVEL;
     const respond = (value: AddStatus): void => done(undefined, { presence: Presence.here, value });
     withLiveTask(call, done, (owner, slot) => {
       const { mailbox, id } = child.node;
@@ -195,10 +180,10 @@ export class ChildCreator {
       if (known && !runsAgain)
         return owner.afterForwarded(
           () => [known.shard],
-          () => respond(known.outcome !== 0 && continuesSubtasks ? 'ended' : 'duplicate'),
+          () => respond(known.outcome !== 0 ? 'ended' : 'duplicate'),
         );
       if (child.room === Room.none) return respond('unknown');
-      if (known && continuesSubtasks && progress.fetched?.node !== known.number) {
+      if (known && progress.fetched?.node !== known.number) {
         const task = { mailbox: qualified(namespaceOf(call.mailbox), mailbox), id };
         const request = {
           root: { mailbox: call.mailbox, id: call.id },

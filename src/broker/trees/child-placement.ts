@@ -1,11 +1,9 @@
-import type { Cluster } from '../../cluster/cluster.ts';
 import { namespaceOf, qualified } from '../../core/namespace.ts';
 import { namedPartition } from '../../core/placement/partition-id.ts';
 import { parsePartition } from '../../core/placement/rules.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import { Flag } from '../../core/shard/task-table.ts';
 import type { TaskName } from '../../core/task-name.ts';
-import { SUGGESTION_LEVEL } from '../../wire/feature-level.ts';
 import { partitionKey } from '../../wire/native/tasks/task-keys.ts';
 import { readTaskParent } from '../../wire/native/tasks/task-parent.ts';
 import { entryBody, entryFlags } from '../../wire/records/entry.ts';
@@ -13,7 +11,7 @@ import type { Ingress } from '../ingress/ingress.ts';
 import { Room } from '../ingress/ingress.ts';
 import type { PartitionAdvisor } from '../ingress/partition-advisor.ts';
 import type { Owner } from '../owner/owner.ts';
-import { keysOf } from '../owner/tasks/task-fields.ts';
+import { keysOf } from '../owner/base/task-fields.ts';
 import type { RecentPartitions } from '../shards/recent-partitions.ts';
 import type { AddChild } from './child-codecs.ts';
 import type { Address } from './earlier-subtasks.ts';
@@ -24,7 +22,6 @@ const MAX_BESIDE_ROOT = 16;
 
 /** The parts of the broker that {@link ChildPlacement} needs. */
 export interface PlacementBroker {
-  readonly cluster: Pick<Cluster, 'level'>;
   readonly shardMap: ShardMap;
   readonly advisor: Pick<PartitionAdvisor, 'mayStay'>;
   readonly ingress: Pick<Ingress, 'countNamed'>;
@@ -97,9 +94,8 @@ export class ChildPlacement {
 
   /** Whether the sub-task can be in another partition than the one that it was published for. */
   private mayMove({ entry }: AddChild, mailbox: string): boolean {
-    const { shardMap, cluster } = this.broker;
     const hasKey = (entryFlags(entry, 0) & (Flag.serial | Flag.affinity)) !== 0;
-    return !hasKey && shardMap.isSplit(mailbox) && cluster.level >= SUGGESTION_LEVEL;
+    return !hasKey && this.broker.shardMap.isSplit(mailbox);
   }
 
   /** Any other id may also be published outside the tree, and only the partition of the id would recognize that. */

@@ -15,7 +15,7 @@ import { TaskReader, writeHeaders } from '../../wire/native/tasks/task.ts';
 import { TRACEPARENT, TRACESTATE } from '../../wire/native/tasks/trace-context.ts';
 import { beginEntry, endEntry, entryBody, readEntryHead } from '../../wire/records/entry.ts';
 import type { PublishedChild } from '../ingress/ingress.ts';
-import { addresseeOf, bodyOf } from '../owner/tasks/task-fields.ts';
+import { addresseeOf, bodyOf } from '../owner/base/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
 import type { Codec } from '../rpc/method.ts';
 
@@ -25,7 +25,6 @@ const MAX_TRACE_HEADER = 512;
 /** The fields that a task passes on to its children. */
 export interface Inherited extends Pick<ReadTaskFields, 'contextId' | 'headers' | 'priority' | 'deadlineMs'> {
   readonly parent: ParentFields;
-  /** Absent if it comes from a broker of an earlier release. */
   readonly lineage: Lineage | undefined;
 }
 

@@ -2,9 +2,8 @@ import { State } from '../../core/shard/task-table.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import type { Done } from '../../std/done.ts';
 import { ByteReader, ByteWriter } from '../../wire/codec/bytes.ts';
-import { JOURNAL_LEVEL } from '../../wire/feature-level.ts';
 import { readTaskName, writeTaskName } from '../../wire/records/tree-message.ts';
-import { fieldsOf } from '../owner/tasks/task-fields.ts';
+import { fieldsOf } from '../owner/base/task-fields.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { MailboxLocator, TaskCall, TaskResponse } from '../tasks/task-rpc.ts';
@@ -34,18 +33,15 @@ const NEEDED_RESULTS: RpcMethod<readonly TaskName[], readonly boolean[]> = {
 
 /** Asks the owner of a root which results of its descendants may still be requested. */
 export class NeededResults {
-  private readonly router: Router;
   private readonly rpc: TaskRpc<readonly TaskName[], readonly boolean[]>;
 
   constructor(router: Router, broker: MailboxLocator) {
-    this.router = router;
     this.rpc = new TaskRpc(router, broker, NEEDED_RESULTS, checkLocally);
   }
 
   /** The flags are in the order of `tasks`. An ended root needs no result, unless it may be replayed with its steps. */
   check(root: TaskName, tasks: readonly TaskName[], done: Done<readonly boolean[]>): void {
     const none = tasks.map(() => false);
-    if (this.router.options.cluster.level < JOURNAL_LEVEL) return done(undefined, none);
     this.rpc.call(
       root,
       tasks,

@@ -7,7 +7,6 @@ import type { TreeNode } from '../../core/shard/tree-ledger.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import type { Done } from '../../std/done.ts';
 import { allOf, onValue } from '../../std/done.ts';
-import { REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import { isOfStep } from '../../wire/native/streams/step-events.ts';
 import { decodeEvents } from '../../wire/native/streams/stream-events.ts';
 import type { RecordParts } from '../../wire/native/streams/task-record.ts';
@@ -16,8 +15,8 @@ import { readTaskParent } from '../../wire/native/tasks/task-parent.ts';
 import type { TreeName } from '../../wire/records/tree-message.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
-import { addresseeOf, fieldsOf } from '../owner/tasks/task-fields.ts';
-import { isInTree } from '../owner/trees/membership.ts';
+import { addresseeOf, fieldsOf } from '../owner/base/task-fields.ts';
+import { isInTree } from '../owner/base/membership.ts';
 import { json } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { RecordReader } from '../tasks/records.ts';
@@ -59,7 +58,7 @@ const SURVEY_SUBTASK = {
 
 /**
  * Asks the descendants that would continue, before the dead letter of their root is replayed. The ledger is not enough: the
- * report of an end may be on its way, or be from an earlier release, and a journal may have been deleted since.
+ * report of an end may be on its way or lack its run, and a journal may have been deleted since.
  */
 export class ReplaySurvey {
   private readonly router: Router;
@@ -97,8 +96,8 @@ export class ReplaySurvey {
 
   private survey(owner: Owner, slot: number, isConfirmed: boolean, done: Done<string | undefined>): void {
     const { state, trees, log } = owner;
-    const { cluster, clock } = this.router.options;
-    const nodes = cluster.level < REPLAY_LEVEL ? [] : (trees.writer.ledgerOf(slot)?.unsuccessful() ?? []);
+    const { clock } = this.router.options;
+    const nodes = trees.writer.ledgerOf(slot)?.unsuccessful() ?? [];
     if (nodes.length === 0) return done(undefined, '');
     const root = { mailbox: addresseeOf(state, slot), id: fieldsOf(state, slot).id };
     const deadLetter = state.deadLetters.get(slot);

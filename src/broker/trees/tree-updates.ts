@@ -6,13 +6,12 @@ import type { Done } from '../../std/done.ts';
 import type { HubError } from '../../std/errors.ts';
 import { toHubError } from '../../std/errors.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
-import { REPLAY_LEVEL } from '../../wire/feature-level.ts';
 import type { CancelTasks, TaskEnded, TreeMessage } from '../../wire/records/tree-message.ts';
 import { ANCESTOR_ERASED, readTreeMessage, writeTreeMessage } from '../../wire/records/tree-message.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
 import type { Owner } from '../owner/owner.ts';
-import { parentOf } from '../owner/tasks/task-fields.ts';
-import { isInTree } from '../owner/trees/membership.ts';
+import { parentOf } from '../owner/base/task-fields.ts';
+import { isInTree } from '../owner/base/membership.ts';
 import type { ApplyTreeMessage, ResultStatus } from '../owner/trees/tree-messages.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
@@ -42,12 +41,10 @@ const UPDATE_TREE: RpcMethod<TreeMessage, ResultStatus> = {
 /** Applies tree messages at the owners of their tasks, wherever placement rules have moved them. */
 export class TreeUpdates {
   private readonly clock: Clock;
-  private readonly level: () => number;
   private readonly rpc: TaskRpc<TreeMessage, ResultStatus>;
 
   constructor(router: Router, broker: MailboxLocator) {
     this.clock = router.options.clock;
-    this.level = () => router.options.cluster.level;
     this.rpc = new TaskRpc(router, broker, UPDATE_TREE, (call, done) => this.applyLocally(call, done));
   }
 
@@ -85,7 +82,7 @@ export class TreeUpdates {
     const { argument: message } = call;
     if (message.kind === 'ended') for (const { trees } of call.owners) trees.writer.reported(message);
     const found = message.kind === 'ended' ? call.find() : undefined;
-    if (found && 'slot' in found && keepsLedgerAfterEnd(found.owner, found.slot, this.level())) {
+    if (found && 'slot' in found && keepsLedgerAfterEnd(found.owner, found.slot)) {
       if (found.owner.log.uncommitted.transition[found.slot] === PendingTransition.none)
         return this.applyTo(found.owner, found.slot, message, done);
       return afterApplied(found.owner, () => this.applyLocally(call, done));
@@ -134,12 +131,8 @@ export class TreeUpdates {
 }
 
 /** Whether the task has ended or is about to, and a replay may keep its ledger. Any report may show that its tree has steps. */
-function keepsLedgerAfterEnd({ queues, trees, log }: Owner, slot: number, level: number): boolean {
-  return (
-    queues.leaseTable.hasEnded(slot) &&
-    log.uncommitted.transition[slot] !== PendingTransition.migrating &&
-    (level >= REPLAY_LEVEL || trees.writer.keepsTree(slot))
-  );
+function keepsLedgerAfterEnd({ queues, log }: Owner, slot: number): boolean {
+  return queues.leaseTable.hasEnded(slot) && log.uncommitted.transition[slot] !== PendingTransition.migrating;
 }
 
 function resultStatus({ queues, trees }: Owner, root: number, report: TaskEnded): ResultStatus | undefined {

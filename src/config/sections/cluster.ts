@@ -1,4 +1,4 @@
-import { HELD_LEVELS } from '../../wire/feature-level.ts';
+import { MIN_FEATURE_LEVEL } from '../../wire/feature-level.ts';
 import { count, duration, oneOf, poolName, serverTags, text } from '../kinds.ts';
 import { key, optional, SECOND, section } from './builders.ts';
 
@@ -30,8 +30,11 @@ export function clusterSection() {
       '`confined` keeps the payloads, results, output, steps and error texts of that pool out of the history and out of other pools.',
     ),
     featureLevel: optional(
-      count(HELD_LEVELS.min, HELD_LEVELS.max),
-      'Pins the feature level at this value, so that an upgrade can be rolled back. Also applies to a single broker. Older releases refuse this key, but ignore the variable `BROKER_FEATURE_LEVEL`. Default: the level rises when all brokers support a higher one.',
+      {
+        ...count(MIN_FEATURE_LEVEL, 1000),
+        hint: `${MIN_FEATURE_LEVEL} allows a rollback to 0.8.0, the oldest possible one`,
+      },
+      'Pins the feature level at this value, so that an upgrade can be rolled back. Also applies to a single broker. Default: the level rises when all brokers support a higher one.',
     ),
     pulseMs: key(duration(50, 60 * SECOND), '500ms', 'Heartbeat interval between brokers.'),
     deadAfterMs: key(

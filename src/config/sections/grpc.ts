@@ -61,21 +61,6 @@ export function grpcSection(memoryBytes: number) {
       '20%',
       'Memory for the requests and unread responses of all connections. Beyond it, the newest large calls of the client that holds most are refused.',
     ),
-    maxResetsPerSecond: key(
-      count(1, 1_000_000),
-      '200',
-      'Has no effect, and is accepted for compatibility. Node.js applies a fixed limit to stream resets.',
-    ),
-    maxPingsPerSecond: key(
-      count(1, 1_000_000),
-      '1000',
-      'Has no effect, and is accepted for compatibility. Node.js applies a fixed limit to unanswered pings.',
-    ),
-    penaltyMs: key(
-      duration(0, 60 * SECOND),
-      '1s',
-      'Has no effect, and is accepted for compatibility. No client is refused because of its address.',
-    ),
     handshakeTimeoutMs: key(
       duration(50, HOUR),
       '10s',

@@ -36,7 +36,7 @@ export function limitsSection(memoryBytes: number) {
       ),
       streamBytes: optional(
         size(KIB, GIB),
-        'Bytes of the events of one task without its steps, together with its state and its sub-tasks. Default: no limit of their own, or 3 MiB below feature level 4 and without a blob store.',
+        'Bytes of the events of one task without its steps, together with its state and its sub-tasks. Default: no limit of their own, or 3 MiB without a blob store.',
       ),
       shardStreamBytes: key(
         size(KIB, UNBOUNDED),

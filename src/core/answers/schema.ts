@@ -31,7 +31,7 @@ export interface SchemaNode {
 /** The JSON Schema of an answer. Each keyword is enforced, is an annotation, or is named in `errors` or `unchecked`. */
 export class AnswerSchema {
   readonly root: unknown;
-  /** Why the schema is wrong. A question that an earlier release has stored is checked without the wrong keywords. */
+  /** Why the schema is wrong. A stored question is checked without the wrong keywords. */
   readonly errors: string[] = [];
   /** The keywords that may restrict an answer, but can't be enforced. */
   readonly unchecked: string[] = [];
@@ -148,7 +148,7 @@ export class AnswerSchema {
     finished.set(schema, false);
     for (const part of [...node.targets, ...IN_PLACE.flatMap((keyword) => node.rules[keyword])])
       this.findLoop(part, finished);
-    // A question of an earlier release must stay answerable.
+    // A stored question must stay answerable.
     node.targets = node.targets.filter((target) => finished.get(target) !== false);
     finished.set(schema, true);
   }

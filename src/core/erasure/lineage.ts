@@ -10,7 +10,7 @@ export const MAX_FINGERPRINTS = 256;
 /** What selects the ancestors of a task. */
 export interface Lineage {
   readonly fingerprints: readonly string[];
-  /** Fingerprints are missing: there were too many, or release 0.3.0 or earlier has created an ancestor. */
+  /** Fingerprints are missing: there were too many, or an ancestor was stored without a lineage. */
   readonly hasGap: boolean;
   /** An ancestor is the run of a schedule, and that schedule may have other headers by now. */
   readonly isScheduled: boolean;

@@ -23,7 +23,7 @@ export interface HashedSelector {
   /** The key of all digests of the erasure. Other erasures of its namespace may have the same key. */
   readonly salt: string;
   readonly digest: string;
-  /** The digest of its {@link selectorFingerprint}. Release 0.3.0 omits it. */
+  /** The digest of its {@link selectorFingerprint}. A stored erasure may lack it. */
   readonly ancestor?: string | undefined;
   /** It names a header in which the turns of chats have their user. */
   readonly selectsChats?: boolean | undefined;

@@ -87,7 +87,7 @@ export interface Findings {
   erased: number;
   /** Why one of those items can't be deleted now. */
   blocked?: string | undefined;
-  /** The digests of the parents of other items, whose lineage has a gap. Release 0.3.0 omits them. */
+  /** The digests of the parents of other items, whose lineage has a gap. Stored findings may lack them. */
   readonly neededParents?: string[] | undefined;
   /** The selector is for a user, and other items are turns of chats that don't name their user. */
   hasAnonymousTurns?: boolean | undefined;

@@ -5,12 +5,12 @@ import type { HashedSelector } from './selector.ts';
 import type { Findings, Item } from './sweep.ts';
 
 const ORPHANS =
-  "some sub-tasks or webhooks of the namespace can't be linked to their ancestors: release 0.3.0 or earlier has stored them, or the ancestors had too many headers. " +
+  "some sub-tasks or webhooks of the namespace can't be linked to their ancestors: they were stored without their lineage, or the ancestors had too many headers. " +
   'They may derive from the selected tasks, and are not erased. Check the dead letters and unfinished sub-tasks, and erase them by their id or that of their parent. Erase a webhook by the id of its task';
 const CHATS =
-  "the namespace has chats that a chat route of release 0.3.0 has stored without their user. They are not erased: erase each of the user's chats by its chat id";
-const EARLIER_VERSION =
-  "a broker or the indexer has an earlier version, which can't find the descendants of a task that is no longer stored. Repeat the erasure after the upgrade";
+  "the namespace has chats that were stored without their user. They are not erased: erase each of the user's chats by its chat id";
+const OLD_INDEXER =
+  'the indexer is too old to find the descendants of a task that is no longer stored. Repeat the erasure when it runs the version of the brokers';
 
 /** Whether only the item's parent, or the target of a webhook, can tell if the selector selects an ancestor of the item. */
 export function needsParent(
@@ -49,7 +49,7 @@ export class Unlinked {
 
   /** Adds the findings of a sweep. */
   add({ neededParents, hasAnonymousTurns }: Findings): void {
-    if (!neededParents) this.#warnings.add(EARLIER_VERSION);
+    if (!neededParents) this.#warnings.add(OLD_INDEXER);
     if (hasAnonymousTurns) this.#warnings.add(CHATS);
     for (const parent of neededParents ?? []) {
       if (this.#parents.size < SCAN_DIGESTS) this.#parents.add(parent);

@@ -41,7 +41,7 @@ export interface WorkReport {
 export interface BalancedBroker {
   readonly id: string;
   readonly pool: string;
-  /** Undefined before its first heartbeat. Release 0.2.0 reports none of the fields. */
+  /** Undefined before its first heartbeat. */
   readonly report: Partial<WorkReport> | undefined;
 }
 

@@ -33,7 +33,7 @@ export const Outcome = {
   moved: 255,
 } as const;
 
-/** The reasons for dead-lettering a task. `cancelled` needs feature level 5, see `ShardState.isCutOff`. */
+/** The reasons for dead-lettering a task. For `cancelled`, see `ShardState.isCutOff`. */
 export const DEAD_LETTER_REASONS = [
   'attempts',
   'rejected',

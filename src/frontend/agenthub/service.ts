@@ -60,8 +60,7 @@ export function agentHubService(api: Api, { clock, random, version }: AgentHubOp
       if (!agentId) throw empty('agent_id');
       checkAddress(agentId, 'agent_id');
       const stream = new EventStream(serverCall);
-      client.notices
-        .ready()
+      Promise.resolve()
         .then(() => open({ client, clock, random, metadata: serverCall.metadata }, stream, request))
         .then(
           () => serverCall.start(),
@@ -89,14 +88,11 @@ export function agentHubService(api: Api, { clock, random, version }: AgentHubOp
     ),
     subscribeToAgentEvents: subscription(pb.SubscribeToAgentEventsRequestSchema, subscribeToAgentEvents),
     getTask: call(async ({ client }, { taskId, historyLength }) => {
-      await client.notices.ready();
       const { task } = await findTask(client, taskId);
       return historyLength > 0 ? { ...task, history: task.history.slice(-historyLength) } : task;
     }),
-    cancelTask: call((context, request) =>
-      context.client.notices.ready().then(() => cancelTask(context, request)),
-    ),
-    listTasks: call(({ client }, request) => client.notices.ready().then(() => listTasks(client, request))),
+    cancelTask: call(cancelTask),
+    listTasks: call(({ client }, request) => listTasks(client, request)),
     getAgentCard: call(() => Promise.resolve(brokerCard(version))),
     registerAgent: call(registerAgent),
   };

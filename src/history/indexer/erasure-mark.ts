@@ -35,7 +35,7 @@ export function newIndexId({ atMs }: ErasureMark, random: Random): string {
   return `${atMs}-${random.token(8)}`;
 }
 
-/** Whether the index with this id has missed no erasure. An index of release 0.2.0 has no id. */
+/** Whether the index with this id has missed no erasure. An index without an id has taken part in none. */
 export function isClean(index: string | undefined, { atMs, indexes }: ErasureMark): boolean {
   if (index === undefined) return atMs === 0;
   return Number.parseInt(index, 10) >= atMs || indexes.includes(index);

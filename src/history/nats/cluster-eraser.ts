@@ -22,7 +22,7 @@ const RECENT_MS = 3_600_000;
 
 const ABSENT_INDEXER =
   'an indexer was absent, or the cluster has none; an absent indexer keeps the summaries in its files until it runs ' +
-  'with this release, and sub-tasks that only its index knew were not found';
+  'again, and sub-tasks that only its index knew were not found';
 const UNWIPED_MESSAGES =
   'there were too many messages of the history for NATS to overwrite; NATS returns none of them, but its files may ' +
   'keep their bytes until later tasks replace them';

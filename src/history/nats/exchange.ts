@@ -16,7 +16,7 @@ interface Failure {
 /** Headers of each message of a response: the size of the whole response, and whether it is a {@link Failure}. */
 const LENGTH = 'Agenthub-Length';
 const FAILED = 'Agenthub-Failed';
-/** Header of each response of an indexer that takes part in erasures, as that of release 0.2.0 does not. */
+/** Header of each response of an indexer that takes part in erasures. Any other indexer may still have erased tasks. */
 const ERASES = 'Agenthub-Erases';
 /** A response is sent in messages of this size, because it may exceed `max_payload`. */
 const PART_BYTES = 512 * 1024;

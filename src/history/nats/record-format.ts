@@ -5,7 +5,7 @@ import { findMessage } from '../../nats/requests.ts';
 /** Headers of the last message of a record: the sequences of the earlier messages, and the CRC-32 of the whole. */
 export const PARTS = 'Agenthub-Parts';
 export const CHECKSUM = 'Agenthub-Checksum';
-/** Header: the namespace of a record. Missing for the default namespace, and in the records of release 0.2.0. */
+/** Header: the namespace of a record. Missing for the default namespace. A stored record of another one may lack it too. */
 export const NAMESPACE = 'Agenthub-Namespace';
 /** Header of a record that was stored again: when it was first stored, in Unix milliseconds. */
 export const FIRST_STORED = 'Agenthub-First-Stored';

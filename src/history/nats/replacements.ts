@@ -27,7 +27,7 @@ export function isReplacement(header: MsgHdrs | undefined): boolean {
   return header?.has(REPLACES) === true;
 }
 
-/** Gives the stream the subjects of replacements, which a broker of release 0.2.0 removes whenever it starts. */
+/** Gives the stream the subjects of replacements, if it was created without them. */
 export async function allowReplacements(jsm: JetStreamManager, names: HistoryNames): Promise<void> {
   const subject = `${names.summaries}.*`;
   const { subjects } = (await jsm.streams.info(names.summariesStream)).config;

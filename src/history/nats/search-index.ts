@@ -1,13 +1,11 @@
 import { fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { Clock } from '../../std/clock.ts';
-import { HubError } from '../../std/errors.ts';
 import type { SearchTasksRequest, SearchTasksResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { SearchTasksRequestSchema, SearchTasksResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { SearchIndex } from '../history.ts';
 import { askOne, unavailable } from './exchange.ts';
-import { loadMark } from './marks.ts';
 import type { Query } from './queries.ts';
 import type { HistoryStreams } from './streams.ts';
 import type { SummaryWriterOptions } from './summary-writer.ts';
@@ -50,12 +48,7 @@ export class NatsSearchIndex implements SearchIndex {
   async search(namespace: string, request: SearchTasksRequest): Promise<SearchTasksResponse> {
     const encoded = Buffer.from(toBinary(SearchTasksRequestSchema, request)).toString('base64');
     const response = await this.ask({ method: 'search', namespace, request: encoded });
-    const page = fromBinary(SearchTasksResponseSchema, response);
-    if (request.ignoreCase && page.partlySearched === undefined) {
-      const message = 'ignore_case: the indexer has an earlier version; run the version of the brokers';
-      throw new HubError('precondition', message, { field: 'ignore_case' });
-    }
-    return page;
+    return fromBinary(SearchTasksResponseSchema, response);
   }
 
   /** Resolves when the summaries so far are in the stream. @throws HubError `unavailable`. */
@@ -76,10 +69,6 @@ export class NatsSearchIndex implements SearchIndex {
     const { names } = streams;
     const { body, erases } = await askOne({ nats, names, clock }, names.queries, query);
     if (erases) return body;
-    const { mark } = await streams.use('asking the indexer', ({ jsm }) => loadMark(jsm, names));
-    if (mark.atMs === 0) return body;
-    throw unavailable(
-      'the indexer has an earlier version, and may have erased tasks; run the version of the brokers',
-    );
+    throw unavailable('the indexer is too old to take part in erasures; run the version of the brokers');
   }
 }

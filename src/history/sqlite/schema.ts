@@ -1,7 +1,7 @@
 /** The name of the database in its folder. */
 export const HISTORY_FILE = 'history.sqlite';
 
-/** Stored as `PRAGMA user_version`. Raise it whenever an earlier release could misread the tables or the terms. */
+/** Stored as `PRAGMA user_version`. Raise it whenever the previous release could misread the tables or the terms. */
 export const SCHEMA_VERSION = 1;
 
 /** The key of a summary is the time at which its task ended, followed by this many bits for its serial number. */
@@ -58,8 +58,7 @@ export const SCHEMA = `
 `;
 
 /*
- * The following parts are added when a file is opened. Release 0.2.0 can use a file that has them, so they need no new
- * version.
+ * The following parts are added when a file is opened. They change no other table, so they need no new version.
  */
 
 /** Tells the namespaces of records apart: `acme␟` for `acme␟planner` and `type:acme␟ocr`, and empty for the default. */

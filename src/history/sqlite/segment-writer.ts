@@ -15,7 +15,7 @@ export const POSTING_BYTES = 20;
 const INSERT_SUMMARY = `INSERT INTO summaries VALUES (${KEY}, ?)`;
 const INSERT_POSTINGS = 'INSERT OR IGNORE INTO postings SELECT ?, ?, value FROM json_each(?)';
 const SELECT_LAST_SERIAL = `SELECT key & ${MAX_SERIAL} AS serial ${AT_ONE_TIME} ORDER BY key DESC LIMIT 1`;
-/** Release 0.2.0 has stored large summaries whole, so a copy is either the summary, or begins like its row. */
+/** A row may have a large summary whole, so a copy is either the summary, or begins like its row. */
 const SELECT_COPY = `SELECT 1 ${AT_ONE_TIME} AND (summary = ? OR substr(summary, 1, ?) = ?)`;
 
 /** A row of the table `segments`. */

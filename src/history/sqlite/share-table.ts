@@ -30,7 +30,7 @@ export class ShareTable {
     this.database = database;
   }
 
-  /** Creates the table if necessary, and estimates the shares of the segments that release 0.2.0 has written. */
+  /** Creates the table if necessary, and estimates the shares of the segments that have none. */
   setUp(): void {
     const { database } = this;
     database.run(SHARES);

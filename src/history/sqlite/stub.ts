@@ -4,7 +4,7 @@ import { PAYLOAD_FIELDS, PLACE_FIELD, scan } from './summary.ts';
 
 /*
  * A stub is the row of a summary that is stored in a file. It is the summary without its payloads, followed by one more
- * field with the place. So release 0.2.0, and a reader that finds the file damaged, have a summary with omitted payloads.
+ * field with the place. So a reader that finds the file damaged has a summary with omitted payloads.
  */
 
 /** Where a summary is stored, and its CRC-32. */

@@ -53,7 +53,7 @@ export class SummaryFiles {
     this.tidy();
   }
 
-  /** Removes the bytes that a crash, a failed transaction or release 0.2.0 has left without a summary. */
+  /** Removes the bytes that no summary refers to, as after a crash or a failed transaction. */
   tidy(): void {
     const { database, folder } = this;
     this.deleteWhere('segment NOT IN (SELECT since_ms FROM segments)');

@@ -22,7 +22,7 @@ import type { RecordFile } from './record-file.ts';
 import { mergeRecords, namesOf, withGap, withLoss, withMarks } from './records.ts';
 import { isShardStream, otherStreams, shardStreams } from './streams.ts';
 
-/** The key of the record in the cluster's bucket. Releases up to 0.3.0 ignore it. */
+/** The key of the record in the cluster's bucket. */
 const KEY = 'store';
 /** Longer than NATS needs to flush a record, with the recommended `sync_interval`. */
 const CHECK_MS = 5000;

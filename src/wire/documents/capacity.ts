@@ -26,7 +26,7 @@ const work = z.object({
 const shard = {
   shard: count.describe('Number of the shard.'),
   worker: count.min(1).optional().describe('The process that owns it, if the broker runs several.'),
-  workerCpu: amount.optional().describe('CPU cores that this process uses. Absent up to release 0.4.0.'),
+  workerCpu: amount.optional().describe('CPU cores that this process uses.'),
   queued: count.describe('Tasks in its mailboxes that have not ended.'),
   outbox: count.optional().describe('Results and migrating tasks in transit from it to other shards.'),
   bytes: count.describe('Bytes of these tasks, in memory or offloaded.'),
@@ -46,9 +46,7 @@ const shard = {
     .describe(
       'The partitions that get these tasks: the number of each, the spread of its capability, and its share of the tasks; a sampled estimate.',
     ),
-  work: work
-    .optional()
-    .describe('Its work for tasks, output, steps and readers. Absent up to release 0.4.0.'),
+  work: work.optional().describe('Its work for tasks, output, steps and readers.'),
   refusedBacklog: z
     .object({
       mailbox: mailbox.optional(),
@@ -61,12 +59,8 @@ const shard = {
 const broker = {
   broker: z.string().min(1).describe('Id of the broker, which changes with each restart.'),
   version: z.string().describe('Version of the broker.'),
-  featureLevel: count
-    .optional()
-    .describe('The highest feature level that the broker supports. Absent: 2 or lower.'),
-  clusterLevel: count
-    .optional()
-    .describe('The feature level of the cluster; 0 while a new cluster starts. Absent up to release 0.3.0.'),
+  featureLevel: count.optional().describe('The highest feature level that the broker supports.'),
+  clusterLevel: count.optional().describe('The feature level of the cluster; 0 while the broker starts.'),
   workers: count
     .min(1)
     .optional()
@@ -96,7 +90,7 @@ const broker = {
   connectionLimit: count
     .optional()
     .describe(
-      'The most connections with a session that its limits admit: `grpc.maxConnections`, `grpc.maxBufferBytes` and `limits.sessions`. Absent up to release 0.5.0.',
+      'The most connections with a session that its limits admit: `grpc.maxConnections`, `grpc.maxBufferBytes` and `limits.sessions`.',
     ),
   backlog: count.describe('Tasks that wait although a worker of their mailbox has free credit.'),
   oldestTaskAgeSeconds: amount.describe('Age of the oldest waiting task; 0 if there is none.'),
@@ -112,7 +106,7 @@ const broker = {
   liveBrokers: z
     .array(z.string())
     .optional()
-    .describe('Ids of the brokers whose heartbeats it gets, with its own. Absent up to release 0.7.0.'),
+    .describe('Ids of the brokers whose heartbeats it gets, with its own.'),
   disconnectedServers: z
     .array(z.string())
     .optional()

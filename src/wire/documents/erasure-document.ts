@@ -3,7 +3,7 @@ import { SELECTOR_KINDS } from '../../core/erasure/selector.ts';
 import { HASHED_SELECTOR } from '../erasure/sweep.ts';
 import { readDocument } from './json.ts';
 
-/** Format 1, from feature level 4. A later release may add fields, which this one ignores. */
+/** Format 1. A later release may add fields, which this one ignores. */
 const DOCUMENT = z.object({
   id: z.string(),
   namespace: z.string(),

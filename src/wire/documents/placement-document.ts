@@ -18,7 +18,7 @@ const DocumentSchema = z.object({
 /** The pools and the placement rules, as served at `/placement`. */
 export interface PlacementDocument extends PlacementRules {
   readonly pools: readonly Readonly<z.output<typeof PoolSchema>>[];
-  /** About throttles that count per partition. Brokers before release 0.3.0 omit them. */
+  /** About throttles that count per partition. */
   readonly warnings?: readonly string[] | undefined;
 }
 

@@ -45,7 +45,7 @@ export const CLOCK_TOLERANCE_MS = 5000;
 
 /**
  * The variable that tells `agenthub backup` up to which time the operator has accepted the brokers' losses. It has no id,
- * because the operator has its own ids for some losses. It is no flag, because older images would refuse that.
+ * because the operator has its own ids for some losses.
  */
 export const ACCEPTED_UNTIL_ENV = 'BACKUP_LOSSES_ACCEPTED_UNTIL';
 

@@ -211,7 +211,7 @@ function readLabels(result: Uint8Array): Metadata {
 
 function readMetadata(bytes: Uint8Array): Metadata {
   const ref = payloadRefIn(bytes);
-  // Release 0.1.0 accepted anything in this field.
+  // A stored task may have anything in this field.
   const parent = hasParent(bytes, 0, bytes.length) ? readTaskParent(bytes, 0, bytes.length) : undefined;
   const metadata: Metadata = {
     id: '',

@@ -27,10 +27,10 @@ const Op = {
   lend: 15,
 } as const;
 
-/** Set in the `maxWindow` of a listener, which has no window, so that brokers of release 0.1.0 ignore it. */
+/** Set in the `maxWindow` of a listener, which has no window. */
 const READS_PAYLOAD_REFS = 2 ** 31;
 
-/** The roles of an attachment. Brokers of releases 0.1.0 and 0.2.0 take every value but `listener` for a worker. */
+/** The roles of an attachment. */
 const Role = { worker: 0, listener: 1, journalWorker: 2 } as const;
 /** Added to the role of a worker that borrows its credit. */
 const BORROWS = 4;
@@ -48,7 +48,7 @@ export interface RelayedAttachment {
   readonly readsPayloadRefs?: boolean;
   /** Only for a worker: its highest replay version. */
   readonly replayVersion?: number;
-  /** Only for a worker, from feature level 4 on: whether the owner must borrow credit from the gateway for each task. */
+  /** Only for a worker: whether the owner must borrow credit from the gateway for each task. */
   readonly borrows?: boolean;
   /** 0 means adaptive. */
   readonly window: number;
@@ -87,7 +87,7 @@ export interface GatewayVisitor {
   reported(shard: number, revision: number, counter: number): void;
   /** A serialized `agenthub.v1.Settlement` in `bytes[start, end)`. The response repeats `call`. */
   settle(ref: number, call: number, bytes: Buffer, start: number, end: number): void;
-  /** Like {@link settle}, for an `agenthub.v1.Write`. Sent only from feature level 3 on. */
+  /** Like {@link settle}, for an `agenthub.v1.Write`. */
   write(ref: number, call: number, bytes: Buffer, start: number, end: number): void;
   /** Renews the time that the task may run; 0 means the task's own limit. */
   extend(ref: number, lease: Lease, runMs: number): void;
@@ -129,7 +129,7 @@ export class GatewayOps extends OpsWriter {
     writer.u32(attachment.window);
     writer.u32(attachment.maxWindow + (attachment.readsPayloadRefs ? READS_PAYLOAD_REFS : 0));
     this.texts(attachment.types);
-    // Only listeners filter by task id, so release 0.3.0 ignores a version in that field.
+    // Only listeners filter by task id, so a worker has its replay version in that field.
     this.texts(
       role === Role.journalWorker && replayVersion > 1 ? [String(replayVersion)] : attachment.taskIds,
     );
@@ -241,8 +241,8 @@ export class GatewayOps extends OpsWriter {
 }
 
 /**
- * The end of a session is one byte. Releases up to 0.6.0 send 0 for a goodbye and 1 or 2 for a lost session, and take any
- * value but 0 for a lost session. From this value on, the lowest bit means a silent connection, and the others count seconds.
+ * The end of a session is one byte: 0 for a goodbye, and 1 for a lost session without details. From this value on, the
+ * lowest bit means a silent connection, and the others count seconds.
  */
 const FIRST_DETAILED_END = 4;
 const MAX_SILENT_SECONDS = (0xff - FIRST_DETAILED_END) >> 1;

@@ -53,7 +53,7 @@ export interface OwnerVisitor {
   progress(ref: number, bytes: Buffer, start: number, end: number): void;
   /** `count` settlements, beginning with the call `first`, are committed to the log. */
   settled(first: number, count: number): void;
-  /** The settlement uses its task's last attempt, if {@link settled} follows. Needs feature level 6. */
+  /** The settlement uses its task's last attempt, if {@link settled} follows. */
   exhausted(call: number): void;
   /** The owner refused a settlement. */
   refused(call: number, error: HubError): void;

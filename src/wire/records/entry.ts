@@ -4,8 +4,7 @@ import { asBuffer, ByteReader, ByteWriter } from '../codec/bytes.ts';
 import { payloadRefIn } from '../native/tasks/payload-ref.ts';
 
 /**
- * The version of records with a schedule, which an older broker would deliver like a task. Records have the lowest
- * version that their contents allow, and are written only when the cluster's feature level is at least that version.
+ * The version of records with a schedule. Records have the lowest version that their contents allow.
  */
 export const SCHEDULE_VERSION = 2;
 /** The version of records with task events, suspensions, task records, keys or trees. */
@@ -48,7 +47,7 @@ export interface EntryHead {
   /** Unix milliseconds, or 0 if there is none. */
   deadline: number;
   notBefore: number;
-  /** Not stored, but raises the version of the record: an older broker would deliver an empty payload. */
+  /** Not stored, but raises the version of the record. */
   hasPayloadRef?: boolean;
 }
 

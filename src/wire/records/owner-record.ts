@@ -126,8 +126,7 @@ export const SLOT_MASK = 0x3fff_ffff;
 export const RESUMES = 0x8000_0000;
 
 /**
- * A `direct` operation is stored as a `post` with this number. Release 0.2.0 takes that for a message that it has already
- * forwarded, so a single broker can return to that release.
+ * A `direct` operation is stored as a `post` with this number.
  */
 export const DIRECT_NUMBER = 0;
 

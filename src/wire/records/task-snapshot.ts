@@ -1,7 +1,7 @@
 import type { Cleanup } from '../../core/shard/cleanups.ts';
 import { withCleanups } from '../../core/shard/cleanups.ts';
 import type { JournalSummary } from '../../core/shard/journal-summary.ts';
-import { needsHoldLevel, NO_JOURNAL } from '../../core/shard/journal-summary.ts';
+import { hasHoldFields, NO_JOURNAL } from '../../core/shard/journal-summary.ts';
 import type { Offloaded } from '../../core/shard/packs.ts';
 import type { SealedPart } from '../../core/shard/sealed-parts.ts';
 import type { DeadLetterInfo, ShardState } from '../../core/shard/state.ts';
@@ -55,11 +55,11 @@ export interface Extensions {
   failures?: Uint8Array | undefined;
   /** The parts that the entry, `events` and `state` lack. Valid only within the shard. */
   offloaded?: Offloaded | undefined;
-  /** Replaces the summary of the task's events. Needs feature level 4. */
+  /** Replaces the summary of the task's events. */
   journal?: JournalSummary | undefined;
-  /** Parts that replace the first unsealed events, and precede all others. Never empty. Needs feature level 4. */
+  /** Parts that replace the first unsealed events, and precede all others. Never empty. */
   sealed?: readonly SealedPart[] | undefined;
-  /** Merged into the task's cleanups. Needs feature level 5. */
+  /** Merged into the task's cleanups. */
   cleanups?: readonly Cleanup[] | undefined;
 }
 
@@ -77,10 +77,10 @@ const Tag = {
   journal: 10,
   sealed: 11,
   cleanups: 13,
-  /** Instead of `journal` for replay version 2 or answerers, so that release 0.3.0 refuses the task. */
+  /** Instead of `journal` for a journal with a header or with answerers. */
   versionedJournal: 15,
-  /** Instead of `journal` with a handler's version, a hold or a rerun, so that release 0.4.0 refuses the task. */
-  holdLevelJournal: 16,
+  /** Instead of `journal` with a handler's version, a hold or a rerun. */
+  journalWithHold: 16,
 } as const;
 
 /** The snapshot of the task, dead letter or result in this slot. */
@@ -273,7 +273,7 @@ export function decodeExtensions(bytes: Uint8Array): Extensions {
     else if (tag === Tag.ledger) extensions.ledger = reader.take(length);
     else if (tag === Tag.failures) extensions.failures = reader.take(length);
     else if (tag === Tag.offloaded) extensions.offloaded = readOffloaded(reader);
-    else if (tag === Tag.journal || tag === Tag.versionedJournal || tag === Tag.holdLevelJournal)
+    else if (tag === Tag.journal || tag === Tag.versionedJournal || tag === Tag.journalWithHold)
       extensions.journal = decodeSummary(reader.take(length));
     else if (tag === Tag.sealed) extensions.sealed = decodeSealed(reader.take(length));
     else if (tag === Tag.cleanups) extensions.cleanups = readCleanups(reader.take(length));
@@ -294,7 +294,7 @@ export function sealedIn(bytes: Uint8Array | undefined): readonly SealedPart[] |
 }
 
 function tagOf(journal: JournalSummary): number {
-  if (needsHoldLevel(journal)) return Tag.holdLevelJournal;
+  if (hasHoldFields(journal)) return Tag.journalWithHold;
   return journal.header || journal.hasAnswerers ? Tag.versionedJournal : Tag.journal;
 }
 

@@ -24,7 +24,7 @@ export interface TaskEnded extends TreeName {
   readonly finishedAt: number;
   /** `agent#session` or `agent`, to whom the result that follows the message is passed on; '' if there is none. */
   readonly recipient: string;
-  /** From feature level 5, unless the task has succeeded without steps. */
+  /** Absent if the task has succeeded without steps. A stored message may lack it in any case. */
   readonly run?: EndedRun;
 }
 
@@ -36,7 +36,7 @@ export interface EndedRun {
   readonly isErased?: boolean;
 }
 
-/** Tells the root of a tree which children an idle task awaits. Needs feature level 5. */
+/** Tells the root of a tree which children an idle task awaits. */
 export interface AwaitTasks extends TreeName {
   readonly kind: 'await';
   /** With its namespace. It may be the root. */
@@ -44,7 +44,7 @@ export interface AwaitTasks extends TreeName {
   readonly ids: readonly string[];
 }
 
-/** Continues the task in `root` if it is idle. That task may be at any depth of its tree. Needs feature level 5. */
+/** Continues the task in `root` if it is idle. That task may be at any depth of its tree. */
 export interface WakeTask extends TreeName {
   readonly kind: 'wake';
 }
@@ -59,7 +59,7 @@ export interface CancelTasks extends TreeName {
   readonly reason: string;
 }
 
-/** Tells the root of a tree that a descendant has asked a question, or that the question is closed. Needs feature level 4. */
+/** Tells the root of a tree that a descendant has asked a question, or that the question is closed. */
 export interface QuestionReport extends TreeName {
   readonly kind: 'question';
   readonly task: TaskName;
@@ -71,7 +71,7 @@ export interface QuestionReport extends TreeName {
 
 /**
  * The body of an entry of the kind `treeMessage`: `u8 code | root`, then the other fields in the order above. If `replays`
- * is not 0, which needs feature level 4, the code has the bit {@link HAS_REPLAYS} and `u32 replays` follows the root.
+ * is not 0, the code has the bit {@link HAS_REPLAYS} and `u32 replays` follows the root.
  */
 export type TreeMessage = TaskEnded | CancelTasks | QuestionReport | AwaitTasks | WakeTask;
 

@@ -397,20 +397,6 @@ test('malformed answerers and users are refused', async () => {
   ]);
 });
 
-test('feature level 4 stores no sender, and never asks without the restriction', async () => {
-  await start({ cluster: { featureLevel: 4 } });
-  const task = await published();
-  expect((await task.send('ann', 'name=paid&onBehalfOf=kim')).text).toContain('needs feature level 5');
-  expect((await task.send('customer', 'name=paid')).text).toContain('needs feature level 5');
-  await task.send('ann', 'name=paid');
-  await (await hold(task)).suspend({ step: 'q', question, answerers: CLERKS });
-  const { text } = await http('ann').get(`${task.path}/events`);
-  expect(eventsIn(text).map(({ event }) => event)).toEqual(['earlyInput', 'end']);
-  expect(text).toContain('needs feature level 5');
-  expect(text).not.toContain('token:ann');
-  expect(logged).toContainEqual(expect.objectContaining({ who: 'token:ann', action: 'sendInput' }));
-});
-
 test("an input that only the handler's type refuses is one warning, with its sender and without its value", async () => {
   await using hub = await connect({
     address: address(),

@@ -138,11 +138,3 @@ test('manage without read shows the question, but neither the payload nor the he
   expect((await get(broker, 'clerk', `${QUESTIONS}&requester=shop`)).status).toBe(403);
   expect((await get(broker, 'reader', QUESTIONS)).status).toBe(403);
 });
-
-test('while older brokers may be in the cluster, a clerk must name the mailbox', async () => {
-  const broker = await start({ auth, cluster: { featureLevel: 5 } });
-  await ask(broker, [{ to: 'orders' }]);
-  expect((await get(broker, 'clerk', '/v1/caller')).json).not.toHaveProperty('listsQuestions');
-  expect((await get(broker, 'clerk', QUESTIONS)).json.tasks).toEqual([]);
-  expect((await get(broker, 'clerk', `${QUESTIONS}&mailbox=orders`)).json.tasks).toHaveLength(1);
-});

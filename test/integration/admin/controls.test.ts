@@ -186,9 +186,7 @@ describe('pauses in a cluster', () => {
     const [first, second] = cluster.brokers as [TestBroker, TestBroker];
     const rules = [{ pool: 'default', match: { case: 'taskTypes' as const, value: 'ocr' }, spread: 6 }];
     await first.call(Admin.method.setPlacement, { rules });
-    await until(() =>
-      cluster.brokers.every(({ broker }) => !broker.shardMap.isPlain && broker.cluster.level >= 3),
-    );
+    await until(() => cluster.brokers.every(({ broker }) => !broker.shardMap.isPlain));
     await using hub = await hubOf(first);
     const ran = await record(hub, 'type:ocr');
 

@@ -43,9 +43,7 @@ describe('the demand in a cluster', () => {
     server = await NatsServer.start();
     cluster = new TestCluster(server, { shards: 6 });
     for (let started = 0; started < 3; started++) await cluster.add();
-    await until(() =>
-      cluster.brokers.every(({ broker }) => broker.owners.length === 2 && broker.cluster.level >= 3),
-    );
+    await until(() => cluster.brokers.every(({ broker }) => broker.owners.length === 2));
   });
 
   afterAll(async () => {

@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { status } from '@grpc/grpc-js';
-import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from '@jest/globals';
+import { afterAll, afterEach, beforeAll, describe, expect, test } from '@jest/globals';
 import { natsPermissions, natsPermissionsText } from '../../../operator/plan/nats/permissions.ts';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
@@ -58,17 +58,6 @@ describe('the registry of one broker', () => {
     const { views } = await broker.call(listCards, { prefix: mailbox });
     expect(views).toMatchObject([{ card: { description: 'other', tags: [], inputSchema: '' } }]);
     expect(views[0]!.updatedAtMs).toBeGreaterThan(first.updatedAtMs);
-  });
-
-  test('a card that is put before a new cluster has its feature level is stored', async () => {
-    const { broker } = shared;
-    const level = jest.spyOn(broker.broker.cluster, 'level', 'get').mockReturnValue(0);
-    const putting = broker.call(putCard, { mailbox: 'early', card: CARD });
-    await Promise.race([putting, until(() => level.mock.calls.length > 0)]).finally(() =>
-      level.mockRestore(),
-    );
-    await putting;
-    expect(await listed(broker, 'early')).toEqual(['early']);
   });
 
   test('a view counts the workers and the queued, running and suspended tasks', async () => {

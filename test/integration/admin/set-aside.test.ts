@@ -108,7 +108,7 @@ test.each([
     expect(listing).not.toMatch(/^type:other.*set aside/m);
     if (spread === 1) expect(listing).toContain('type:render (1 free, 0 busy, 2 set aside)');
 
-    // Like a broker before 0.7.0.
+    // A broker that fails this call must not fail the list.
     expect(brokers[0].broker.router.options.peers.handlers.delete('ListSetAside')).toBe(true);
     expect(await run('agents')).toMatch(/^healthy /m);
   },

@@ -149,7 +149,7 @@ test('links recover after NATS is killed and restarted', async () => {
 test('an RPC over NATS gets its response', async () => {
   const server = await NatsServer.start({ jetstream: false });
   ends.push(() => server.remove());
-  const parts = { clock: systemClock, random: systemRandom, logger: silent, level: () => 4 };
+  const parts = { clock: systemClock, random: systemRandom, logger: silent };
   const near = new BusPeers({ self: 'near', bus: await openBus(server.url), ...parts });
   const far = new BusPeers({ self: 'far', bus: await openBus(server.url), ...parts });
   far.handle('double', (request, answer) => answer(undefined, Buffer.concat([request, request])));

@@ -10,6 +10,7 @@ import { NatsStore } from '../../../src/cluster/nats/store.ts';
 import type { StoredDocument } from '../../../src/cluster/store.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { systemClock, systemRandom } from '../../../src/std/system.ts';
+import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { until } from '../../support/inbox.ts';
 import type { NatsServerOptions } from '../../support/nats/server.ts';
 import { NatsServer } from '../../support/nats/server.ts';
@@ -387,7 +388,7 @@ async function join(server: NatsServer, id: string): Promise<Membership> {
     clock: systemClock,
     random: systemRandom,
     logger: silent,
-    member: { id, address: '', version: '1.0.0', level: 1 },
+    member: { id, address: '', version: '1.0.0', level: FEATURE_LEVEL },
     shards: 6,
     loadReport: () => ({ loadScore: 0, agents: 0, sessions: 0, tasksPerSecond: 0, full: [], recipients: [] }),
   });

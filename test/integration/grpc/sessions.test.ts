@@ -79,16 +79,12 @@ describe('sessions', () => {
   });
 
   test.each([
-    ['quick', true, 6],
-    ['slow', false, 6],
-    ['slow', true, 5],
-  ])(
-    'a session is %s if fails_over_quickly is %s at level %i',
-    async (kind, failsOverQuickly, featureLevel) => {
-      const agent = await Agent.connect(await hub.start({ cluster: { featureLevel } }), { failsOverQuickly });
-      expect(failoverKindOf(agent.sessionId)).toBe(kind);
-    },
-  );
+    ['quick', true],
+    ['slow', false],
+  ])('a session is %s if fails_over_quickly is %s', async (kind, failsOverQuickly) => {
+    const agent = await Agent.connect(await hub.start(), { failsOverQuickly });
+    expect(failoverKindOf(agent.sessionId)).toBe(kind);
+  });
 
   test('a resumed session keeps its leases and attachments', async () => {
     const broker = await hub.start(LONG_TIMEOUTS);

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { status } from '@grpc/grpc-js';
-import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals';
+import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../../src/client/index.ts';
 import { Admin, connect, PermanentError, RetryLater } from '../../../src/client/index.ts';
 import type { Settings, TestBroker } from '../../support/brokers/broker.ts';
@@ -67,9 +67,7 @@ describe.each([1, 3])('mailboxes and dead letters on %i broker(s)', (count) => {
     server = await NatsServer.start();
     cluster = new TestCluster(server, { shards: 6 });
     for (let started = 0; started < count; started++) await cluster.add();
-    await until(() =>
-      cluster.brokers.every(({ broker }) => broker.owners.length === 6 / count && broker.cluster.level >= 3),
-    );
+    await until(() => cluster.brokers.every(({ broker }) => broker.owners.length === 6 / count));
   });
 
   afterAll(async () => {
@@ -297,21 +295,5 @@ describe('refusals of the routes for mailboxes and dead letters', () => {
         code: status.INVALID_ARGUMENT,
       },
     );
-  });
-
-  test('filters that an older broker would ignore are refused while the cluster has one', async () => {
-    const { broker, embedded } = await start();
-    jest.spyOn(broker.cluster, 'level', 'get').mockReturnValue(2);
-    const expected = {
-      'GET /v1/mailboxes': 200,
-      'GET /v1/mailboxes?kind=tasks': 409,
-      'GET /v1/mailboxes?contains=a': 409,
-      'GET /v1/dead-letter-groups': 409,
-      [`GET /v1/mailboxes/a/dead-letters?group=${KEY}`]: 409,
-      'DELETE /v1/mailboxes/a/dead-letters': 200,
-      [`DELETE /v1/mailboxes/a/dead-letters?group=${KEY}`]: 409,
-      'POST /v1/mailboxes/a/dead-letters/replay?until=2020-01-01T00:00:00Z': 409,
-    };
-    expect(await statuses(embedded.httpPort, expected)).toEqual(expected);
   });
 });

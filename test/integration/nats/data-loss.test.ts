@@ -149,7 +149,7 @@ describe('one NATS server', () => {
     const { logger, lines } = recordingLogger();
     const nats = { servers: (await fixtures.server()).url };
     const broker = new TestBroker(
-      { shards: 2, data: { log: 'jetstream' }, nats, cluster: { featureLevel: 4 } },
+      { shards: 2, data: { log: 'jetstream' }, nats, cluster: { featureLevel: 6 } },
       {
         ...logger,
         info: logger.warn,
@@ -161,7 +161,7 @@ describe('one NATS server', () => {
     fixtures.defer(() => broker.remove());
     await broker.start();
     await until(() => lines.some((line) => line.includes('can no longer join')));
-    expect(lines).toContainEqual(expect.stringContaining('the feature level is now 4'));
+    expect(lines).toContainEqual(expect.stringContaining('the feature level is now 6'));
   });
 
   test('an emptied store is reported, also by later brokers, until the loss is accepted', async () => {

@@ -51,9 +51,6 @@ const OTHERS: Others = {
     requestTimeoutMs: '5s',
     maxConnectionBytes: '16MiB',
     maxBufferBytes: '16MiB',
-    maxResetsPerSecond: 1,
-    maxPingsPerSecond: 1,
-    penaltyMs: 0,
     handshakeTimeoutMs: '5s',
   },
   http: {

@@ -3,7 +3,6 @@ import { status } from '@grpc/grpc-js';
 import { describe, expect, jest, test } from '@jest/globals';
 import { connect } from '../../../src/client/index.ts';
 import { qualified } from '../../../src/core/namespace.ts';
-import { REPLAY_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker, TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { StepState } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
@@ -206,11 +205,7 @@ describe('a cleanup', () => {
   test('survives a migration, and the loss of its broker', async () => {
     const cluster = await startCluster(await nats.server(), 2, { shards: 4 });
     const [one, other] = cluster.brokers;
-    await until(() =>
-      cluster.brokers.every(
-        ({ broker }) => broker.cluster.level >= REPLAY_LEVEL && broker.owners.length === 2,
-      ),
-    );
+    await until(() => cluster.brokers.every(({ broker }) => broker.owners.length === 2));
     const ids = [...'abcdefgh'];
     for (const [index, id] of ids.entries())
       await publish(cluster.brokers[index % 2], trip({ id }), cleanup(id, [CANCELLED], { ...PARENT, id }));

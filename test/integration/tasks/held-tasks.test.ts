@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import { Admin, Broker, connect, PermanentError } from '../../../src/client/index.ts';
+import { MIN_FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { clusters } from '../../support/brokers/cluster.ts';
 import { TestTerminal } from '../../support/brokers/terminal.ts';
@@ -44,7 +45,7 @@ async function firstIn(hub, mailbox) {
 
 async function twoBrokers() {
   const all = (await startCluster(await nats.server(), 2, { shards: 4 })).brokers;
-  await until(() => all.every(({ broker }) => broker.cluster.level > 0 && broker.owners.length === 2));
+  await until(() => all.every(({ broker }) => broker.owners.length === 2));
   return all;
 }
 
@@ -88,7 +89,7 @@ describe('a held task', () => {
     });
   });
 
-  test('keeps its hold and its version through a restart and a backup, which level 5 refuses', async () => {
+  test('keeps its hold and its version through a restart and a backup', async () => {
     using dir = mkdtempDisposableSync(join(tmpdir(), 'agenthub-holds-'));
     const settings = { data: { log: 'file', dir: dir.path } };
     const first = await start(settings);
@@ -98,9 +99,7 @@ describe('a held task', () => {
     await before.close();
     await first.stop();
     const { bytes } = await backUpToPipe(flagsOf(await start(settings)));
-    const [older, target] = [await start({ cluster: { featureLevel: 5 } }), await start({ shards: 3 })];
-    expect(await restoreFromPipe(bytes, flagsOf(older))).toMatchObject({ code: 3 });
-    expect((await cli(older, 'task list --held')).stderr).toContain('needs feature level 6');
+    const target = await start({ shards: 3, cluster: { featureLevel: MIN_FEATURE_LEVEL } });
     await restoreFromPipe(bytes, flagsOf(target));
     await using hub = await hubOf(target);
     expect(await heldIn(hub)).toMatchObject([{ hold }]);

@@ -423,7 +423,7 @@ describe('erasure', () => {
     expect([await found(index), filesWith(MARKER, indexer.dir)]).toEqual([{ ids: ['x'], gaps: [] }, []]);
   });
 
-  test('replaces summaries after a broker of release 0.2.0 has reset the subjects of their stream', async () => {
+  test('replaces summaries in a stream that lacks the subjects of replacements', async () => {
     const { index, eraser, indexer, prefix } = await cluster();
     const { summariesStream, summaries } = historyNames(prefix);
     await (await streamsOf(shared)).update(summariesStream, { subjects: [summaries] });
@@ -434,8 +434,8 @@ describe('erasure', () => {
     expect(await found(index)).toEqual({ ids: ['x'], gaps: [] });
   });
 
-  test('after an erasure, brokers refuse the answers of an indexer of release 0.2.0', async () => {
-    const { index, eraser, prefix } = await cluster();
+  test('brokers refuse the answers of an indexer that takes no part in erasures', async () => {
+    const { index, prefix } = await cluster();
     const old = await fixtures.client(shared.url);
     const head = headers();
     head.set('Agenthub-Length', '0');
@@ -443,8 +443,6 @@ describe('erasure', () => {
       callback: (_, query) => query.respond('', { headers: head }),
     });
     await old.flush();
-    expect(await index.get('type:ocr', 'a')).toBeUndefined();
-    await sweepAll(eraser, ofUser('ada'));
     await expect(index.get('type:ocr', 'a')).rejects.toThrow('run the version of the brokers');
   });
 

@@ -180,9 +180,7 @@ describe('a journal that exceeds a log record', () => {
     const server = await nats.server();
     const cluster = await startCluster(server, 2, { shards: 4, limits: SMALL_RECORDS });
     const [one, other] = cluster.brokers;
-    await until(() =>
-      cluster.brokers.every(({ broker }) => broker.cluster.level >= 4 && broker.owners.length === 2),
-    );
+    await until(() => cluster.brokers.every(({ broker }) => broker.owners.length === 2));
     const first = await begin(one);
     expect(await writeSteps(first, 15)).toBeUndefined();
     await fallAsleep(first);

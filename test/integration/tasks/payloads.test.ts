@@ -1,22 +1,16 @@
 import { hash, randomBytes } from 'node:crypto';
-import { globSync, readFileSync, writeFileSync } from 'node:fs';
+import { globSync } from 'node:fs';
 import { connect } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { status } from '@grpc/grpc-js';
 import { describe, expect, test } from '@jest/globals';
-import { blobOf, markerName } from '../../../src/broker/payloads/upload-format.ts';
 import * as sdk from '../../../src/client/index.ts';
-import { keptMailbox } from '../../../src/core/mailbox-name.ts';
-import { Admin, ErasureState } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
+import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { EventBus, TaskStatus } from '../../../src/wire/gen/eventbus/eventbus_pb.ts';
 import { Agent } from '../../support/clients/agent.ts';
 import type { TestBroker } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { clusters } from '../../support/brokers/cluster.ts';
-import { writeBlob } from '../../support/clients/blob-calls.ts';
-import { filesWith } from '../../support/files.ts';
 import { HttpClient } from '../../support/clients/http-api.ts';
 import { until } from '../../support/inbox.ts';
 import { NatsFixtures } from '../../support/nats/fixtures.ts';
@@ -446,9 +440,7 @@ describe('the HTTP API', () => {
 
 test('in a cluster, any broker serves an upload, old receivers fail through the relay, and a new collector takes over', async () => {
   const cluster = await startCluster(await nats.server(), 2, { retention: { payloadGraceMs: '2s' } });
-  await until(
-    () => cluster.served.join() === '2,2' && cluster.brokers.every(({ broker }) => broker.cluster.level >= 3),
-  );
+  await until(() => cluster.served.join() === '2,2');
   const owner = cluster.ownerOf('ocr')!;
   const gateway = cluster.brokers.find((hub) => hub !== owner)!;
   const requester = await attached(owner, 'reply:me');
@@ -485,9 +477,7 @@ test('in a cluster, any broker serves an upload, old receivers fail through the 
 
 test('in a cluster, SDK clients at different brokers exchange an uploaded payload and result', async () => {
   const cluster = await startCluster(await nats.server(), 2);
-  await until(
-    () => cluster.served.join() === '2,2' && cluster.brokers.every(({ broker }) => broker.cluster.level >= 3),
-  );
+  await until(() => cluster.served.join() === '2,2');
   const clientOf = ({ embedded }: TestBroker) =>
     sdk.connect({ address: `127.0.0.1:${embedded.grpcPort}`, logger: false });
   const owner = cluster.ownerOf('ocr')!;

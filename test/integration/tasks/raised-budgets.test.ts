@@ -2,15 +2,14 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { describe, expect, jest, test } from '@jest/globals';
+import { describe, expect, test } from '@jest/globals';
 import { Admin, connect, PermanentError } from '../../../src/client/index.ts';
 import { silent } from '../../../src/std/logger.ts';
-import { REPLAY_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { clusters } from '../../support/brokers/cluster.ts';
 import { TestTerminal } from '../../support/brokers/terminal.ts';
-import { backUpToPipe, itemsOf, restoreFromPipe } from '../../support/clients/backup.ts';
+import { backUpToPipe, restoreFromPipe } from '../../support/clients/backup.ts';
 import { HttpClient } from '../../support/clients/http-api.ts';
 import { longTest } from '../../support/full-form.ts';
 import { until } from '../../support/inbox.ts';
@@ -188,9 +187,7 @@ describe('a raised budget', () => {
 
   longTest('survives a migration, and the loss of one of three brokers', async () => {
     const all = (await startCluster(await nats.server(), 3, { shards: 6 })).brokers;
-    await until(() =>
-      all.every(({ broker }) => broker.cluster.level >= REPLAY_LEVEL && broker.owners.length === 2),
-    );
+    await until(() => all.every(({ broker }) => broker.owners.length === 2));
     const owner = all.find(({ broker }) => broker.ownerOf(ROOTS));
     const [one, other] = all.filter((each) => each !== owner);
     const ids = [...'abcd'];
@@ -261,22 +258,6 @@ describe('a budget is refused', () => {
       `replay r in ${ROOTS}`,
     );
     expect(await replay(hub, 160, { mailbox: CHILDREN })).toMatchObject({ replayed: 0n, skipped: 1n });
-  });
-
-  test('below feature level 5, in a replay and in an import', async () => {
-    const broker = await start();
-    await using hub = await hubOf(broker);
-    await failAfterSpending(hub, [['r', 100, 0]]);
-    await replay(hub, 160);
-    const items = await itemsOf((await backUpToPipe(flagsOf(broker))).bytes);
-    const tasks = items
-      .filter(({ item }) => item.case === 'task' && item.value.mailbox === ROOTS)
-      .map(({ item }) => item.value);
-    using level = jest.spyOn(broker.broker.cluster, 'level', 'get');
-    level.mockReturnValue(4);
-    const refusal = { message: expect.stringContaining('raised budgets; update them') };
-    await expect(replay(hub, 200)).rejects.toMatchObject(refusal);
-    expect((await hub.call(Admin.method.importTasks, { tasks })).refused).toMatchObject([refusal]);
   });
 
   test('to the agent of the mailbox, and is audited for those who may raise it', async () => {

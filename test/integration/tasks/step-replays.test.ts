@@ -2,7 +2,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
 import { Admin, connect, PermanentError } from '../../../src/client/index.ts';
-import { HOLD_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { clusters } from '../../support/brokers/cluster.ts';
@@ -274,13 +273,6 @@ describe('a replay from a step', () => {
     expect(both.flatMap(({ tasks }) => tasks)).toMatchObject([{ taskId: 'c' }]);
     expect(both.flatMap(reasonsOf)).toContainEqual(expect.stringMatching(/^a: it has changed/));
   });
-
-  test('needs feature level 6, unlike "run again"', async () => {
-    await using hub = await hubOf(await start({ cluster: { featureLevel: 5 } }));
-    await failAll(hub, ['a']);
-    await expect(list(hub)).rejects.toThrow('feature level 6');
-    expect(await rerun(hub, 'a', 'copy')).toMatchObject({ id: 'copy' });
-  });
 });
 
 describe('a dead letter that was run again', () => {
@@ -362,9 +354,7 @@ describe('marks, and replays of long journals, survive', () => {
 
   longTest('a migration to partitions on two brokers', async () => {
     const all = (await startCluster(await nats.server(), 2, { shards: 4 })).brokers;
-    await until(() =>
-      all.every(({ broker }) => broker.cluster.level >= HOLD_LEVEL && broker.owners.length === 2),
-    );
+    await until(() => all.every(({ broker }) => broker.owners.length === 2));
     const gateway = all.find(({ broker }) => !broker.ownerOf(MAILBOX));
     await prepare(gateway);
     const rules = [{ pool: 'default', match: { case: 'taskTypes', value: '*' }, spread: 4 }];

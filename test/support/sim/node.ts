@@ -113,7 +113,7 @@ export class Node {
       cluster: this.cluster,
       links: (gateway, owner) =>
         new Links({ ...parts, isLive: (peer) => this.cluster.isLive(peer) }, { edge: gateway, owner }),
-      peers: new BusPeers({ ...parts, level: () => this.cluster.level }),
+      peers: new BusPeers(parts),
       history: options.history?.(processClock.steady),
       log: this.log,
       clock: processClock,

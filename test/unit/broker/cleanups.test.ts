@@ -1,12 +1,11 @@
 import { expect, jest, test } from '@jest/globals';
 import { findTaskIn } from '../../../src/broker/tasks/views.ts';
-import { JOURNAL_LEVEL, REPLAY_LEVEL } from '../../../src/wire/feature-level.ts';
 import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { SimBrokers } from '../../support/sim/fakes/sim-brokers.ts';
 
 /** Publishes a task that expires after 2 s without a worker, and then its cleanup. */
-function setUp(level: number, fields = {}) {
-  const world = new SimBrokers(6, { level });
+function setUp(fields = {}) {
+  const world = new SimBrokers(6);
   world.start('a', 'b');
   const client = world.otherThan(world.ownerOf('trips')).connect({
     hello: { incarnation: 1 },
@@ -22,7 +21,7 @@ function setUp(level: number, fields = {}) {
 }
 
 test('the delay and the time to live of a cleanup begin when its parent expires', () => {
-  const { world, delivered } = setUp(REPLAY_LEVEL, { delayMs: 1000n, ttlMs: 1500n });
+  const { world, delivered } = setUp({ delayMs: 1000n, ttlMs: 1500n });
   world.clock.advance(2700);
   expect(delivered()).toEqual([]);
   world.clock.advance(600);
@@ -30,7 +29,7 @@ test('the delay and the time to live of a cleanup begin when its parent expires'
 });
 
 test('a cleanup is published if its parent ends before the registration is committed', () => {
-  const { world, delivered, refusals } = setUp(REPLAY_LEVEL);
+  const { world, delivered, refusals } = setUp();
   const { clock, log } = world;
   const append = log.append.bind(log);
   jest
@@ -40,14 +39,8 @@ test('a cleanup is published if its parent ends before the registration is commi
   expect([refusals, delivered()]).toEqual([[], ['seat']]);
 });
 
-test('a cleanup is refused while a broker would publish it at once', () => {
-  const { world, delivered, refusals } = setUp(JOURNAL_LEVEL);
-  world.clock.advance(3000);
-  expect([refusals, delivered()]).toMatchObject([[{ field: 'task.parent.cleanup_on' }], []]);
-});
-
 test.each(['root', 'child'])('erasing the %s cancels its descendants without their cleanups', (erased) => {
-  const { world, client, delivered, refusals } = setUp(REPLAY_LEVEL);
+  const { world, client, delivered, refusals } = setUp();
   let batch = 3n;
   const publish = (task) => {
     client.send({ publish: [{ batch: batch++, tasks: [task] }] });

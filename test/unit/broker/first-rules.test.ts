@@ -1,10 +1,9 @@
 import { expect, test } from '@jest/globals';
 import { DEFAULT_POOL } from '../../../src/core/placement/pools.ts';
-import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { SimBrokers } from '../../support/sim/fakes/sim-brokers.ts';
 
 test('a broker that lacks the first placement rules finds the events of a task that they have placed', () => {
-  const cluster = new SimBrokers(8, { level: FEATURE_LEVEL });
+  const cluster = new SimBrokers(8);
   cluster.start('a', 'b');
   const late = cluster.ownerOf('type:ocr');
   const current = cluster.otherThan(late);

@@ -227,15 +227,3 @@ test('a changed window applies to all partitions together', () => {
   world.pass(50);
   expect(held()).toEqual([1]);
 });
-
-test('a window is divided below feature level 4, and shared once the cluster has reached it', () => {
-  const { world, a, b, held } = setUp({ level: 3 });
-  const worker = world.addWorker(a, 12);
-  world.publish(b, 20);
-  world.pass(50);
-  expect(held()).toEqual([2]);
-  Object.defineProperty(a.broker.cluster, 'level', { value: 4 });
-  worker.client.send({ heartbeat: {} });
-  world.pass(50);
-  expect(held()).toEqual([12]);
-});

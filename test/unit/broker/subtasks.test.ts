@@ -4,7 +4,6 @@ import { DEFAULT_POOL } from '../../../src/core/placement/pools.ts';
 import type { RecordStore } from '../../../src/history/history.ts';
 import { NO_HISTORY } from '../../../src/history/history.ts';
 import { HubError } from '../../../src/std/errors.ts';
-import { FEATURE_LEVEL, JOURNAL_LEVEL } from '../../../src/wire/feature-level.ts';
 import { SlotChange } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { StepState } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { Outcome, Priority } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
@@ -17,7 +16,7 @@ const ROOT = { mailbox: 'lead', id: 'root' };
 
 /** A session that holds the root at its owner, and one that works on `tool`. Each append takes {@link COMMIT_MS} from then on. */
 function setUp(brokers: readonly string[]) {
-  const world = new SimBrokers(6, { level: JOURNAL_LEVEL });
+  const world = new SimBrokers(6);
   const { clock, log } = world;
   world.start(...brokers);
   const owner = world.ownerOf(ROOT.mailbox);
@@ -74,8 +73,8 @@ describe.each([[['a']], [['a', 'b', 'c']]])('on the brokers %j', (brokers) => {
   });
 });
 
-test.each([3, 4])('at feature level %i, a sub-task inherits from a parent on another broker', (level) => {
-  const world = new SimBrokers(6, { level });
+test('a sub-task inherits from a parent on another broker', () => {
+  const world = new SimBrokers(6);
   world.start('a', 'b');
   const client = world.otherThan(world.ownerOf(ROOT.mailbox)).connect({
     hello: { incarnation: 1 },
@@ -105,7 +104,7 @@ test.each([3, 4])('at feature level %i, a sub-task inherits from a parent on ano
 });
 
 test('the sub-task of a replayed root survives a migration to where its earlier run has ended', () => {
-  const world = new SimBrokers(4, { level: FEATURE_LEVEL });
+  const world = new SimBrokers(4);
   const { clock } = world;
   const [gateway] = world.start('a');
   const { broker } = gateway;
@@ -155,7 +154,7 @@ describe('the unstored record of a sub-task whose root is replayed', () => {
       get: (_mailbox, _id, done) => done(undefined, undefined),
       scan: () => Promise.reject(new Error('not used')),
     };
-    const world = new SimBrokers(4, { level: FEATURE_LEVEL, history: { ...NO_HISTORY, records } });
+    const world = new SimBrokers(4, { history: { ...NO_HISTORY, records } });
     const { clock } = world;
     const [gateway] = world.start('a');
     const { broker } = gateway;

@@ -16,7 +16,6 @@ type RpcOutcome = HubError | string;
 class Network implements Bus {
   readonly clock = new VirtualClock();
   connected = true;
-  level = 4;
   times = 1;
   longest = 0;
   published = 0;
@@ -29,7 +28,6 @@ class Network implements Bus {
       clock: this.clock,
       random: new SeededRandom(seed),
       logger: silent,
-      level: () => this.level,
     });
   }
 
@@ -115,12 +113,10 @@ describe('RPC between brokers', () => {
   });
 
   test.each([
-    { level: 4, bytes: 10, messages: 2 },
-    { level: 4, bytes: 30_000, messages: 10 },
-    { level: 3, bytes: 10, messages: 20 },
-  ])('ten calls of $bytes bytes in one tick take $messages messages at level $level', (expected) => {
+    { bytes: 10, messages: 2 },
+    { bytes: 30_000, messages: 10 },
+  ])('ten calls of $bytes bytes in one tick take $messages messages', (expected) => {
     const { network, call } = pair();
-    network.level = expected.level;
     const bodies = Array.from({ length: 10 }, (_, digit) => `${digit}`.repeat(expected.bytes));
     const answers = bodies.map((body) => call('echo', body));
     network.clock.advance(2);

@@ -10,6 +10,7 @@ import {
   writeAssignment,
   writePools,
 } from '../../../src/wire/documents/cluster-documents.ts';
+import { FEATURE_LEVEL, MIN_FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { SimCluster } from '../../support/sim/fakes/sim-cluster.ts';
 
 /** The longest time to detect a crash: the timeout, plus up to two heartbeat intervals. */
@@ -99,33 +100,42 @@ describe('joining', () => {
 
   test('a broker is refused only once the feature level of the cluster exceeds its own', () => {
     const world = new SimCluster();
-    const b = world.start('b', { level: 1 });
+    const b = world.start('b', { level: MIN_FEATURE_LEVEL });
     world.until(() => b.joined);
-    const a = world.start('a', { level: 2 });
+    const a = world.start('a');
     world.until(() => a.joined);
     world.clock.advance(2000);
     // So a new broker writes no record that the old one could not read.
-    expect([world.store.entries.get('level')?.value, a.cluster.level]).toEqual(['1', 1]);
+    expect([world.store.entries.get('level')?.value, a.cluster.level]).toEqual([
+      `${MIN_FEATURE_LEVEL}`,
+      MIN_FEATURE_LEVEL,
+    ]);
     b.stop();
-    world.until(() => a.cluster.level === 2);
-    const old = world.start('c', { level: 1 });
+    world.until(() => a.cluster.level === FEATURE_LEVEL);
+    const old = world.start('c', { level: MIN_FEATURE_LEVEL });
     world.until(() => old.error !== undefined);
-    expect(old.error).toMatchObject({ code: 'precondition', message: expect.stringContaining('level 2') });
+    expect(old.error).toMatchObject({
+      code: 'precondition',
+      message: expect.stringContaining(`level ${FEATURE_LEVEL}`),
+    });
     expect(old.joined).toBe(false);
   });
 
   test('a broker must exit if the feature level was raised above its own while it was suspended', () => {
     const world = new SimCluster();
-    const old = world.start('old', { level: 1 });
+    const old = world.start('old', { level: MIN_FEATURE_LEVEL });
     world.until(() => old.joined);
-    const newer = world.start('newer', { level: 2 });
+    const newer = world.start('newer');
     world.until(() => newer.joined);
     old.connect(false);
-    world.until(() => world.store.entries.get('level')?.value === '2', 2 * LEVEL_HOLD_MS);
+    world.until(() => world.store.entries.get('level')?.value === `${FEATURE_LEVEL}`, 2 * LEVEL_HOLD_MS);
     expect(old.notifications).not.toContain('outgrown');
     old.connect(true);
     world.until(() => old.notifications.includes('outgrown'));
-    expect(old.error).toMatchObject({ code: 'precondition', message: expect.stringContaining('level 2') });
+    expect(old.error).toMatchObject({
+      code: 'precondition',
+      message: expect.stringContaining(`level ${FEATURE_LEVEL}`),
+    });
     expect(newer.notifications).not.toContain('outgrown');
     // It is still a member, but gets no shards.
     world.clock.advance(5000);
@@ -590,7 +600,7 @@ describe('the residency of a pool', () => {
   const MARS = { tags: ['mars'], isConfined: false };
 
   /** A cluster with a broker of the default pool, on a NATS that has no server with the tag `mars`. */
-  function residencyWorld(level = 4) {
+  function residencyWorld() {
     const world = new SimCluster({ shards: 2 });
     const claims: string[] = [];
     const claimTags = ({ residency }, done) => {
@@ -600,8 +610,7 @@ describe('the residency of a pool', () => {
         done(tags === 'mars' ? new HubError('precondition', 'no such servers') : undefined),
       );
     };
-    const start = (id, residency, pool = 'eu') =>
-      world.start(id, { level: 4 }, { pool, residency, claimTags });
+    const start = (id, residency, pool = 'eu') => world.start(id, {}, { pool, residency, claimTags });
     const join = (...args: Parameters<typeof start>) => {
       const member = start(...args);
       world.until(() => member.joined);
@@ -611,7 +620,7 @@ describe('the residency of a pool', () => {
       readPools(
         world.store.entries.get('pools')?.value ?? writePools([{ name: 'default', first: 0, shards: 2 }]),
       ).find((pool) => pool.name === name);
-    const first = world.start('first', { level });
+    const first = world.start('first');
     world.until(() => first.joined);
     return { world, first, claims, start, join, stored };
   }
@@ -670,17 +679,5 @@ describe('the residency of a pool', () => {
     const broker = start('a', MARS);
     expect(world.until(() => broker.error !== undefined)).toBeGreaterThanOrEqual(20_000);
     expect([broker.error!.message, stored()]).toEqual(['no such servers', undefined]);
-  });
-
-  test('waits for feature level 4: an existing pool serves meanwhile, and a new one does not', () => {
-    const { world, first, start, join, stored } = residencyWorld(3);
-    const [existing, added] = [join('existing', CONFINED, 'default'), start('added', EU)];
-    world.clock.advance(10_000);
-    expect([stored('default').residency, stored(), added.joined]).toEqual([undefined, undefined, false]);
-    expect(lastWarning(existing)).toContain('until these brokers support feature level 4: first');
-    expect(lastWarning(added)).toContain('waiting for the upgrade of first');
-    first.stop();
-    world.until(() => added.joined && stored('default').residency !== undefined);
-    expect([stored('default').residency, stored().residency]).toEqual([CONFINED, EU]);
   });
 });

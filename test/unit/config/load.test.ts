@@ -321,6 +321,24 @@ describe('invalid configuration', () => {
       'AGENTHUB_XYZZY',
       ['agenthub config show'],
     ],
+    [
+      'a pin below the level of the previous release',
+      { env: { BROKER_FEATURE_LEVEL: '5' } },
+      'BROKER_FEATURE_LEVEL',
+      ['"5"', 'from 6 to', 'rollback to 0.8.0'],
+    ],
+    [
+      'a removed variable',
+      { env: { AGENTHUB_GRPC_MAX_RESETS_PER_SECOND: '1' } },
+      'AGENTHUB_GRPC_MAX_RESETS_PER_SECOND',
+      ['remove it'],
+    ],
+    [
+      'a removed flag',
+      { flags: { grpcMaxPingsPerSecond: '1' } },
+      '--grpc-max-pings-per-second',
+      ['remove it'],
+    ],
     ['a missing file', { file: '/does/not/exist.yaml' }, '/does/not/exist.yaml', ['ENOENT']],
   ])('the error for %s names the field and says what to do', (_, inputs, field, parts) => {
     const error = refusal(inputs);
@@ -340,6 +358,7 @@ describe('invalid configuration', () => {
     ['shards: *many', '', 'Unresolved alias'],
     ['shards: !many 1', '', 'Unresolved tag'],
     ['shards: [1, 2]', 'shards', 'whole number'],
+    ['grpc: { penaltyMs: 1s }', 'grpc.penaltyMs', 'had no effect, and is gone; remove it'],
     ['constructor: 1', 'constructor', 'unknown key'],
     ['010: { a: 1 }', '10.a', 'unknown key'],
     ['__proto__: { a: 1 }', '__proto__', 'unknown key'],

@@ -56,7 +56,7 @@ test.each([
   expect(() => checkAnswerers(answerers)).toThrow(/answerers/);
 });
 
-test('a journal of replay version 1 with answerers has the tag that release 0.3.0 refuses', () => {
+test('a journal of replay version 1 with answerers has the tag of a versioned journal', () => {
   const encoded = (more: object) => encodeExtensions({ journal: { ...NO_JOURNAL, ...more } });
   const restricted = encoded({ hasAnswerers: true });
   expect(restricted[0]).toBe(encoded({ header: { replayVersion: 2, keyNamespace: '' } })[0]);

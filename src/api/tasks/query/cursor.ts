@@ -24,7 +24,7 @@ export interface Cursor {
   readonly listed: readonly string[];
 }
 
-/** The page token for a cursor: `list:token:digests`. Release 0.2.0 accepts a token only without the digests. */
+/** The page token for a cursor: `list:token:digests`. */
 export function formatCursor({ list, token, listed }: Cursor): string {
   return listed.length === 0 ? `${list}:${token}` : `${list}:${token}:${listed.join('')}`;
 }

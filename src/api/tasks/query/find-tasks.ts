@@ -54,7 +54,7 @@ export interface TaskPage {
 }
 
 /** What {@link findTasks} reads, as one caller. */
-export type TaskSources = Pick<TaskLists, 'list' | 'searchEnded' | 'isUpgrading'>;
+export type TaskSources = Pick<TaskLists, 'list' | 'searchEnded'>;
 
 interface ListPage {
   readonly tasks: readonly FoundTask[];
@@ -86,8 +86,7 @@ export async function findTasks(sources: TaskSources, query: TaskQuery): Promise
   const tasks = page.tasks.filter(
     (task) => !earlierScopes.some((earlier) => isIn(earlier, task)) && !(isEnded && wasListed(cursor, task)),
   );
-  // The next page may be requested from an older broker during an upgrade.
-  const keepsDigests = lists.at(-1)!.isEnded && !sources.isUpgrading;
+  const keepsDigests = lists.at(-1)!.isEnded;
   const tokenOf = (list: number, token: string, returned: readonly TaskName[]): string => {
     const listed = keepsDigests ? withListed(cursor, isEnded ? [] : returned) : [];
     return list < lists.length ? formatCursor({ list, token, listed }) : '';

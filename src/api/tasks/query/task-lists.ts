@@ -2,7 +2,6 @@ import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../../auth/access-control.ts';
 import type { Permissions } from '../../../auth/policy/permissions.ts';
 import type { Broker } from '../../../broker/broker.ts';
-import { isUpgrading } from '../../../broker/base/feature-gate.ts';
 import { pageSize } from '../../../broker/queries/page.ts';
 import type { Reach } from '../../../broker/queries/tasks/reach.ts';
 import type { ShardPage, ShardTasks } from '../../../broker/queries/tasks/shard-tasks.ts';
@@ -10,7 +9,6 @@ import { BROADCAST, deadMailbox, replyMailbox, sourceMailbox } from '../../../co
 import { bareName, checkQualified } from '../../../core/namespace.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { HubError, invalid } from '../../../std/errors.ts';
-import { HOLD_LEVEL } from '../../../wire/feature-level.ts';
 import type * as pb from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { ListTasksResponseSchema, TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
@@ -33,7 +31,7 @@ export type UnfinishedTask = ShardPage['tasks'][number];
 
 /** What the {@link TaskLists} of all callers share. */
 export interface TaskListServices {
-  readonly broker: Pick<Broker, 'history' | 'cluster' | 'metrics'>;
+  readonly broker: Pick<Broker, 'history' | 'metrics'>;
   readonly shardTasks: ShardTasks;
   readonly clock: Clock;
 }
@@ -48,15 +46,9 @@ export class TaskLists {
     this.caller = caller;
   }
 
-  /** Whether a page token may reach a broker of another version. */
-  get isUpgrading(): boolean {
-    return isUpgrading(this.services.broker.cluster);
-  }
-
   /** Whether a list of suspended tasks needs no mailbox, because it has all mailboxes that the caller may manage. */
   get listsQuestions(): boolean {
-    const { level } = this.services.broker.cluster;
-    return level >= HOLD_LEVEL && this.caller.currentPermissions().managedGlobs.length > 0;
+    return this.caller.currentPermissions().managedGlobs.length > 0;
   }
 
   /**
@@ -77,10 +69,7 @@ export class TaskLists {
         else if (states.length === 0 && !permissions.may(readDead)) request.states = [...UNFINISHED_STATES];
       }
       const page = await this.services.shardTasks.list({ namespace: names.namespace, request, reach });
-      const tasks = page.tasks
-        // An older owner ignores this filter.
-        .filter(({ view }) => !request.schedules || view.repeat)
-        .map(({ view }) => redactListed(view, permissions, reach));
+      const tasks = page.tasks.map(({ view }) => redactListed(view, permissions, reach));
       const { nextPageToken, missingPools } = page;
       return create(ListTasksResponseSchema, { tasks, nextPageToken, missingPools, held: request.held });
     });
@@ -100,7 +89,7 @@ export class TaskLists {
     const page = await this.services.shardTasks.search({ namespace: names.namespace, request, reach });
     const permissions = caller.currentPermissions();
     const tasks = page.tasks
-      .filter(({ view }) => passesRootsOnly(request, view))
+      .filter(({ view }) => !request.rootsOnly || view.task?.parent === undefined)
       .filter(
         ({ view }) => maySeeDetails(permissions, view) || (reach && permissions.hasManageRule(view.mailbox)),
       )
@@ -175,14 +164,9 @@ export class TaskLists {
       ? await search({ ...request, pageSize: pageSize(request.pageSize) })
       : await readablePage(request, { search, mayRead, clock });
     broker.metrics.searchSeconds.observe((clock.elapsed() - began) / 1000);
-    page.records = page.records.filter((record) => mayRead(record) && passesRootsOnly(request, record));
+    page.records = page.records.filter(mayRead);
     return page;
   }
-}
-
-/** Brokers and indexers up to release 0.7.0 disregard `rootsOnly`. */
-function passesRootsOnly({ rootsOnly }: pb.SearchTasksRequest, { task }: pb.TaskView | TaskRecord): boolean {
-  return !rootsOnly || task?.parent === undefined;
 }
 
 /** A reach may include tasks whose question the principal may read, but not their payload and headers. */

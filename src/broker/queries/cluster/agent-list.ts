@@ -14,7 +14,8 @@ import type { OwnerView } from '../../owner/view.ts';
 import { callAll } from '../../rpc/call-all.ts';
 import type { Scoped } from '../../rpc/method.ts';
 import { json, scopedRpcMethodOf } from '../../rpc/method.ts';
-import type { BrokerRpc, Router } from '../../rpc/router.ts';
+import type { BrokerRpc } from '../../rpc/broker-rpc.ts';
+import type { Router } from '../../rpc/router.ts';
 import type { Binding } from '../../sessions/binding.ts';
 import type { LocalSession, SessionRegistry } from '../../sessions/registry.ts';
 import { mergedPage, Page } from '../page.ts';
@@ -56,7 +57,7 @@ export class AgentList {
       return { items: response.agents, nextPageToken: response.nextPageToken };
     });
     const { items: agents, nextPageToken } = mergedPage(pages, agentKey, scoped.request);
-    // Brokers before 0.7.0 lack this RPC, so an error must not fail the list.
+    // A broker that does not respond now must not fail the list.
     const reports = await callAll(this.setAsideRpc, [...new Set(agents.map(({ mailbox }) => mailbox))]);
     const setAside = new Set(reports.flatMap(({ response }) => response ?? []));
     for (const view of agents)

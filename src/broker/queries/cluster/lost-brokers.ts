@@ -6,7 +6,7 @@ import type { RpcMethod } from '../../rpc/method.ts';
 /** The most lost brokers that are shown. */
 const MAX_LOST = 20;
 
-/** Asks a broker for the departures that it has observed. Releases up to 0.6.0 respond with an error. */
+/** Asks a broker for the departures that it has observed. */
 export const LIST_DEPARTURES: RpcMethod<undefined, readonly Departure[]> = {
   name: 'ListDepartures',
   request: nothing,

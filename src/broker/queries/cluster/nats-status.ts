@@ -6,7 +6,8 @@ import type { NatsConnectionState } from '../../../wire/documents/nats-connectio
 import { NatsConnectionSchema } from '../../../wire/documents/nats-connection.ts';
 import { callAll } from '../../rpc/call-all.ts';
 import { json, nothing } from '../../rpc/method.ts';
-import type { BrokerResponse, BrokerRpc, Router } from '../../rpc/router.ts';
+import type { BrokerResponse, BrokerRpc } from '../../rpc/broker-rpc.ts';
+import type { Router } from '../../rpc/router.ts';
 import type { ShardManager } from '../../shards/shard-manager.ts';
 
 /** The timeout for each broker, in milliseconds. */
@@ -59,11 +60,9 @@ export class NatsStatus {
     return own?.connected === true ? { connections, streams: this.streams() } : { connections };
   }
 
-  private connectionOf({ broker, response, error }: BrokerResponse<NatsConnectionState>): BrokerConnection {
+  private connectionOf({ broker, response }: BrokerResponse<NatsConnectionState>): BrokerConnection {
     if (response) return { broker, ...response, responding: true };
-    // A broker of an earlier version lacks the RPC, but its refusal has come through NATS.
-    const responding = error?.code === 'unimplemented';
-    return { broker, connected: responding, reconnects: this.reconnects.get(broker) ?? 0, responding };
+    return { broker, connected: false, reconnects: this.reconnects.get(broker) ?? 0, responding: false };
   }
 
   private streams(): StreamCounts {

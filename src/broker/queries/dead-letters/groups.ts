@@ -1,13 +1,11 @@
-import type { Cluster } from '../../../cluster/cluster.ts';
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { promised } from '../../../std/done.ts';
 import { runSliced } from '../../../std/slices.ts';
-import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
-import { requireFeature } from '../../base/feature-gate.ts';
 import type { Scoped } from '../../rpc/method.ts';
 import { scoped, text } from '../../rpc/method.ts';
-import type { PartialResponses, Router, ShardRpc } from '../../rpc/router.ts';
+import type { Router } from '../../rpc/router.ts';
+import type { PartialResponses, ShardRpc } from '../../rpc/shard-rpc.ts';
 import type { Migrations } from '../migrations.ts';
 import type { GroupList } from './group-list.ts';
 import { groupListCodec, mergeGroups } from './group-list.ts';
@@ -15,7 +13,6 @@ import { scanGroups } from './group-scan.ts';
 
 interface GroupsBroker {
   readonly router: Router;
-  readonly cluster: Cluster;
   readonly migrations: Migrations;
   readonly shardMap: ShardMap;
 }
@@ -49,7 +46,6 @@ export class DeadLetterGroups {
 
   /** The groups of a qualified mailbox, or of the whole namespace if the mailbox is ''. */
   async list(namespace: string, mailbox: string): Promise<ClusterGroupList> {
-    requireFeature(this.broker.cluster.level, STREAMS_VERSION);
     const { responses, missingPools } = await promised<PartialResponses<GroupList>>((done) =>
       this.broker.migrations.callOwnersOf(mailbox, this.rpc, { namespace, request: mailbox }, done),
     );

@@ -1,5 +1,4 @@
 import { z } from 'zod';
-import type { Cluster } from '../../../cluster/cluster.ts';
 import type { PartitionLoad } from '../../../core/demand.ts';
 import { demandOf } from '../../../core/demand.ts';
 import { noBrokerMessage } from '../../../core/placement/pools.ts';
@@ -7,18 +6,16 @@ import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { Throttles } from '../../../core/throttles.ts';
 import { promised } from '../../../std/done.ts';
 import { HubError } from '../../../std/errors.ts';
-import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
-import { requireFeature } from '../../base/feature-gate.ts';
 import type { RpcMethod } from '../../rpc/method.ts';
 import { json, text } from '../../rpc/method.ts';
-import type { PartialResponses, Router, ShardRpc } from '../../rpc/router.ts';
+import type { Router } from '../../rpc/router.ts';
+import type { PartialResponses, ShardRpc } from '../../rpc/shard-rpc.ts';
 import { readParts } from '../../scans/scan.ts';
 import { ShardLoad } from '../../scans/shard-load.ts';
 import type { Migrations } from '../migrations.ts';
 
 interface DemandBroker {
   readonly router: Router;
-  readonly cluster: Cluster;
   readonly migrations: Migrations;
   readonly shardMap: ShardMap;
   readonly throttles: () => Throttles;
@@ -44,7 +41,6 @@ export class MailboxDemand {
   /** Rejects with `unavailable` if a partition can't be counted, because too low a number would remove workers. */
   async of(mailbox: string): Promise<number> {
     const broker = this.#broker;
-    requireFeature(broker.cluster.level, STREAMS_VERSION);
     const { responses, missingPools } = await promised<PartialResponses<readonly PartitionLoad[]>>((done) =>
       broker.migrations.callOwnersOf(mailbox, this.#rpc, mailbox, done),
     );

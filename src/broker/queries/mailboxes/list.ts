@@ -1,5 +1,4 @@
 import { create } from '@bufbuild/protobuf';
-import type { Cluster } from '../../../cluster/cluster.ts';
 import { isReplyQueue } from '../../../core/mailbox-name.ts';
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { Throttles } from '../../../core/throttles.ts';
@@ -7,19 +6,17 @@ import type { Clock } from '../../../std/clock.ts';
 import { BoundedCache } from '../../../std/collections/bounded-cache.ts';
 import type { Done } from '../../../std/done.ts';
 import { runSliced } from '../../../std/slices.ts';
-import { DIRECT_RESULTS_LEVEL } from '../../../wire/feature-level.ts';
 import type {
   ListMailboxesRequest,
   ListMailboxesResponse,
   MailboxView,
 } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin, ListMailboxesResponseSchema } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
-import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
-import { requireFeature } from '../../base/feature-gate.ts';
 import type { OwnerView } from '../../owner/view.ts';
 import type { Scoped } from '../../rpc/method.ts';
 import { scopedRpcMethodOf } from '../../rpc/method.ts';
-import type { Router, ShardRpc } from '../../rpc/router.ts';
+import type { Router } from '../../rpc/router.ts';
+import type { ShardRpc } from '../../rpc/shard-rpc.ts';
 import type { SharedLimits } from '../../shards/shared-limits.ts';
 import type { Migrations } from '../migrations.ts';
 import { mergedPage } from '../page.ts';
@@ -30,7 +27,6 @@ import { mergeViews, viewMailbox } from './views.ts';
 
 interface ListBroker {
   readonly router: Router;
-  readonly cluster: Cluster;
   readonly migrations: Migrations;
   readonly shardMap: ShardMap;
   readonly sharedLimits: SharedLimits;
@@ -70,9 +66,6 @@ export class MailboxList {
   /** Returns one page. */
   async list(scoped: Scoped<ListMailboxesRequest>): Promise<ListMailboxesResponse> {
     const { namespace, request } = scoped;
-    // An older broker would ignore the filters.
-    if (request.tasksOnly || request.contains !== '')
-      requireFeature(this.broker.cluster.level, STREAMS_VERSION);
     const { responses, missingPools } = await this.broker.migrations.countAtOwners(this.rpc, scoped);
     const { mailboxes, nextPageToken } = this.merge(responses, request);
     await addSharedUsage(this.broker, namespace, mailboxes);
@@ -87,9 +80,9 @@ export class MailboxList {
     const shardOf = (mailbox: string): number => this.broker.shardMap.shardOf(mailbox);
     const keyOf = ({ mailbox, queued, running, suspended }: MailboxView): string =>
       mailboxKey(request, mailbox, Number(queued + running + suspended));
-    const ranksHomeOnly = this.ranksHomeOnly(request);
+    // No broker knows the sum of all parts of a reply queue, so only the results in its home shard decide its page.
     const isRanked = ({ mailbox, shard }: MailboxView): boolean =>
-      !ranksHomeOnly || !isReplyQueue(mailbox) || shard === shardOf(mailbox);
+      !request.fullestFirst || !isReplyQueue(mailbox) || shard === shardOf(mailbox);
     const pages = responses.map(({ mailboxes, nextPageToken }) => ({
       items: mailboxes.filter(isRanked),
       nextPageToken,
@@ -101,14 +94,6 @@ export class MailboxList {
     );
     const mailboxes = mergeViews([...items, ...parts], shardOf);
     return { mailboxes: mailboxes.sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1)), nextPageToken };
-  }
-
-  /**
-   * Whether only the results in its home shard decide the page of a reply queue. No broker knows the sum of all parts, and
-   * parts of different sizes would be on different pages.
-   */
-  private ranksHomeOnly({ fullestFirst }: ListMailboxesRequest): boolean {
-    return fullestFirst && this.broker.cluster.level >= DIRECT_RESULTS_LEVEL;
   }
 
   private listOrReuse(
@@ -143,7 +128,7 @@ export class MailboxList {
       owners,
       Map.groupBy(paused, (name) => broker.shardMap.shardOf(name)),
       scoped,
-      this.ranksHomeOnly(scoped.request),
+      scoped.request.fullestFirst,
     );
     runSliced(clock, scan, (error, page) => {
       if (error) return done(error, undefined);

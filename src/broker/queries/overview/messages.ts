@@ -29,12 +29,9 @@ const counts = z.object({
     paused: attention,
     deadLetters: attention,
     questions: attention,
-    // Brokers before release 0.5.0 don't report it.
-    held: attention.default({ mailboxes: 0, tasks: 0, top: [] }),
-    // Brokers before release 0.6.0 don't report it.
-    setAside: attention.default({ mailboxes: 0, tasks: 0, top: [] }),
-    // Brokers up to release 0.7.0 don't report it.
-    skipping: attention.default({ mailboxes: 0, tasks: 0, top: [] }),
+    held: attention,
+    setAside: attention,
+    skipping: attention,
   }),
 });
 

@@ -24,10 +24,7 @@ export interface Part {
   readonly rows: readonly Row[];
   /** The position after which there are more rows, or `undefined` if there are no more. */
   readonly until: Position | undefined;
-  /**
-   * The tasks of a search that may have the text in a part that was not searched. `undefined` from release 0.2.0, which
-   * skips offloaded payloads, and can't ignore case.
-   */
+  /** The tasks of a search that may have the text in a part that was not searched. */
   readonly partlySearched?: readonly Position[] | undefined;
 }
 

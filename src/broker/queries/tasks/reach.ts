@@ -3,7 +3,7 @@ import { bareName } from '../../../core/namespace.ts';
 import { withoutPartition } from '../../../core/placement/rules.ts';
 import type { StateView } from '../../../core/shard/state-view.ts';
 import { Glob } from '../../../std/glob.ts';
-import { fieldsOf } from '../../owner/tasks/task-fields.ts';
+import { fieldsOf } from '../../owner/base/task-fields.ts';
 import type { Codec, Scoped } from '../../rpc/method.ts';
 import { json, scoped } from '../../rpc/method.ts';
 
@@ -25,7 +25,7 @@ export interface TasksRequest<T> extends Scoped<T> {
 
 const reachCodec = json<Reach>('reach', z.object({ mailboxes: z.array(z.string()), requester: z.string() }));
 
-/** Begins no protobuf message, because there is no field 0. So an older broker refuses the request. */
+/** Begins no protobuf message, because there is no field 0. */
 const HAS_REACH = 1;
 const LINE_FEED = 10;
 

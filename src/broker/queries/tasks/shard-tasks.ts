@@ -1,11 +1,9 @@
 import { create } from '@bufbuild/protobuf';
-import type { Cluster } from '../../../cluster/cluster.ts';
 import { checkGroupKey } from '../../../core/dead-letter-group.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { promised, whenSettled } from '../../../std/done.ts';
 import { HubError } from '../../../std/errors.ts';
 import { awaitSliced } from '../../../std/slices.ts';
-import { HOLD_LEVEL } from '../../../wire/feature-level.ts';
 import type { ListTasksRequest, SearchTasksRequest } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
   ListTasksRequestSchema,
@@ -14,12 +12,11 @@ import {
   TaskStateSchema,
   TaskViewSchema,
 } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import { STREAMS_VERSION } from '../../../wire/records/entry.ts';
-import { isUpgrading, requireFeature } from '../../base/feature-gate.ts';
-import { addresseeOf, offloadedPayloadBytes } from '../../owner/tasks/task-fields.ts';
+import { addresseeOf, offloadedPayloadBytes } from '../../owner/base/task-fields.ts';
 import type { OwnerView } from '../../owner/view.ts';
 import { message } from '../../rpc/method.ts';
-import type { PartialResponses, Router, ShardRpc } from '../../rpc/router.ts';
+import type { Router } from '../../rpc/router.ts';
+import type { PartialResponses, ShardRpc } from '../../rpc/shard-rpc.ts';
 import type { ProgressFanout } from '../../sessions/progress.ts';
 import { completeView } from '../../tasks/task-content.ts';
 import { viewSlot } from '../../tasks/views.ts';
@@ -54,13 +51,12 @@ export interface ShardPage {
 interface Dependencies {
   readonly router: Router;
   readonly migrations: Migrations;
-  readonly cluster: Cluster;
   readonly progress: ProgressFanout;
 }
 
 /**
- * Pages through the tasks in the shards of the whole cluster, without authorization. Earlier releases send a list and a
- * search as two RPCs with different formats. Both become a {@link Selection}, and share all other steps.
+ * Pages through the tasks in the shards of the whole cluster, without authorization. A list and a
+ * search are two RPCs with different formats. Both become a {@link Selection}, and share all other steps.
  */
 export class ShardTasks {
   private readonly broker: Dependencies;
@@ -99,16 +95,15 @@ export class ShardTasks {
    * `precondition` if the placement rules have changed since the previous page.
    */
   async list({ namespace, request, reach }: TasksRequest<ListTasksRequest>): Promise<ShardPage> {
-    const { cluster, migrations } = this.broker;
-    checkList(request, cluster.level);
-    // A token ends with the version of the placement rules, unless that is 0, or older brokers would refuse the token.
+    const { migrations } = this.broker;
+    checkList(request);
+    // A token ends with the version of the placement rules, unless that is 0.
     const [, position = request.pageToken, suffix] = /^(\d+\.\d+)\.(\d+)$/.exec(request.pageToken) ?? [];
-    const namesVersion = position !== '' && (suffix !== undefined || !isUpgrading(cluster));
     const list = { namespace, reach, request: { ...request, pageToken: position } };
     const page = await this.clusterPage(this.listRpc, list, listSelection(list));
     const { version } = migrations;
-    if (namesVersion && Number(suffix ?? 0) !== version) throw rulesChanged();
-    if (page.nextPageToken === '' || version === 0 || isUpgrading(cluster)) return page;
+    if (position !== '' && Number(suffix ?? 0) !== version) throw rulesChanged();
+    if (page.nextPageToken === '' || version === 0) return page;
     return { ...page, nextPageToken: `${page.nextPageToken}.${version}` };
   }
 
@@ -117,9 +112,7 @@ export class ShardTasks {
    * of its payload.
    */
   async search(search: TasksRequest<SearchTasksRequest>): Promise<ShardPage> {
-    const selection = searchSelection(search);
-    requireFeature(this.broker.cluster.level, STREAMS_VERSION);
-    return await this.clusterPage(this.searchRpc, search, selection);
+    return await this.clusterPage(this.searchRpc, search, searchSelection(search));
   }
 
   private async clusterPage<Request>(
@@ -127,7 +120,6 @@ export class ShardTasks {
     request: Request,
     selection: Selection,
   ): Promise<ShardPage> {
-    if (selection.held) requireFeature(this.broker.cluster.level, HOLD_LEVEL, 'held');
     const { responses, missingPools } = await promised<PartialResponses<Part>>((done) =>
       this.broker.migrations.callOwnersOf(selection.mailbox, rpc, request, done),
     );
@@ -176,10 +168,8 @@ export class ShardTasks {
   }
 }
 
-function checkList({ states, contextId, deadLetterGroup }: ListTasksRequest, level: number): void {
+function checkList({ states, deadLetterGroup }: ListTasksRequest): void {
   if (deadLetterGroup !== '') checkGroupKey(deadLetterGroup);
-  // An older broker would ignore these filters.
-  if (contextId !== '' || deadLetterGroup !== '') requireFeature(level, STREAMS_VERSION);
   const unknown = states.find((state) => !TaskStateSchema.value[state]);
   if (unknown !== undefined)
     throw new HubError('invalid', `states has the unknown state ${unknown}`, { field: 'states' });
@@ -191,20 +181,12 @@ function rulesChanged(): HubError {
   return new HubError('precondition', problem, { field: 'page_token' });
 }
 
-/**
- * Counts the partly searched tasks up to the end of a page. A broker of release 0.2.0 doesn't report such tasks. That
- * broker counts as one task, so that the page doesn't claim to be complete.
- */
+/** Counts the partly searched tasks up to the end of a page. */
 function countPartlySearched(
   parts: readonly Part[],
   until: Position | undefined,
-  { text, ignoreCase, order }: Selection,
+  { order }: Selection,
 ): number {
-  if (text === '') return 0;
-  if (ignoreCase && parts.some(({ partlySearched }) => !partlySearched)) {
-    const problem = 'ignore_case: some brokers of the cluster have an earlier version; update them first';
-    throw new HubError('precondition', problem, { field: 'ignore_case' });
-  }
-  const isInPage = (position: Position): boolean => !until || order.compare(position, until) <= 0;
-  return parts.reduce((sum, { partlySearched }) => sum + (partlySearched?.filter(isInPage).length ?? 1), 0);
+  const positions = parts.flatMap(({ partlySearched = [] }) => partlySearched);
+  return positions.filter((position) => !until || order.compare(position, until) <= 0).length;
 }

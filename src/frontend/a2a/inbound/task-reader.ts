@@ -82,7 +82,7 @@ export class TaskReader {
         if (task.isSettled && updates.some(({ payload }) => payload?.$case === 'statusUpdate')) return;
       }
       if (events.length > 0) continue;
-      // No page shows that a worker has received the task, or has progress from an owner of release 0.2.0.
+      // No page shows that a worker has received the task.
       const view = progress
         ? create(TaskViewSchema, { state: TaskState.RUNNING, heldSinceMs: progress.updatedAtMs, progress })
         : (await this.#lookUp(task.origin.id, false).catch(() => undefined))?.task;

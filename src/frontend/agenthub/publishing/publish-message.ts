@@ -57,10 +57,7 @@ export async function publishMessage(context: CallContext, request: Buffer): Pro
 /** Stores a message for its recipient, or broadcasts it. */
 async function sendMessage(context: CallContext, incoming: IncomingMessage, event: Buffer): Promise<void> {
   const { notices } = context.client;
-  if (incoming.to === '') {
-    await notices.ready();
-    return notices.send(noticeOf(incoming, event, 'messages'));
-  }
+  if (incoming.to === '') return notices.send(noticeOf(incoming, event, 'messages'));
   await storeMessage(context, incoming, event);
   notices.sendCopy(noticeOf(incoming, event, 'none'));
 }
@@ -75,7 +72,6 @@ async function sendTask(
   const { taskId, from, to } = incoming;
   const message = decode(MessageSchema, incoming.message);
   const eventFor = (id: string): Buffer => (id === taskId ? event : withTaskId(event, id));
-  await client.notices.ready();
   const repliedId = message.role === Role.AGENT ? await repliedTaskId(context, incoming) : undefined;
   if (repliedId !== undefined) {
     await client.notices.report(from, eventFor(repliedId));

@@ -48,7 +48,6 @@ export async function publishUpdate(
   if (from !== '') checkAddress(from, 'routing.from_agent_id');
   if (to !== '') checkAddress(to, 'routing.to_agent_id');
   checkLabels({ taskId: namedId, contextId, eventType, taskType: '' });
-  await client.notices.ready();
   const origin = originOf(context);
   const eventId = eventIdOf(payload.case, taskId, origin.atMs);
   const eventFor = (id: string): Buffer =>

@@ -116,7 +116,7 @@ async function upgradeBlobStream(jsm: JetStreamManager, plan: StreamsPlan, strea
     const limit = config.max_bytes < 0 ? -1 : Math.max(config.max_bytes, requiredLimit(plan));
     const wanted = { ...config, num_replicas: replicas, max_bytes: limit, allow_direct: true };
     if (replicas > config.num_replicas || limit > config.max_bytes) await jsm.streams.update(stream, wanted);
-    // Release 0.2.0 creates the stream without direct reads. They are optional, so a failure must not stop writes.
+    // An existing stream may lack direct reads. They are optional, so a failure must not stop writes.
     else if (!config.allow_direct) await jsm.streams.update(stream, wanted).catch(() => undefined);
     return true;
   } catch (error) {

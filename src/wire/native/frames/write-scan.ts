@@ -115,11 +115,6 @@ export class WriteScan {
   get hasContent(): boolean {
     return this.chunks.count + this.parts.count + this.steps.count > 0 || this.state !== undefined;
   }
-
-  /** Whether the write has fields that need feature level 4. */
-  get needsJournal(): boolean {
-    return this.parts.count + this.steps.count > 0 || this.cost !== undefined;
-  }
 }
 
 /**

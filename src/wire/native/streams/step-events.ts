@@ -1,6 +1,6 @@
 /** Validates what workers say about their steps, and removes the results of steps for readers. */
 import { checkAnswerers } from '../../../core/answerers.ts';
-import { EventKind, FROM_OUTSIDE } from '../../../core/shard/event-kinds.ts';
+import { EventKind } from '../../../core/shard/event-kinds.ts';
 import { invalid, limitReached } from '../../../std/errors.ts';
 import { isDeeperThan } from '../../../std/json-text.ts';
 import { ByteWriter } from '../../codec/bytes.ts';
@@ -95,27 +95,6 @@ export function checkStoredEvent({ event }: StreamEvent): void {
 export function isOfStep({ event }: StreamEvent): boolean {
   if (event.case === 'question' || event.case === 'output') return event.value.step !== '';
   return event.case === 'step' || event.case === 'stepPart' || event.case === 'wait';
-}
-
-/** The events that came with `REPLAY_LEVEL`. */
-const OF_REPLAY_LEVEL: ReadonlySet<number> = new Set([
-  EventKind.handOver,
-  EventKind.waitOpened,
-  EventKind.waitEnded,
-  EventKind.suspended,
-  EventKind.omittedOutput,
-]);
-
-/** Whether the event needs `REPLAY_LEVEL`. */
-export function needsReplayLevel({ event }: StreamEvent): boolean {
-  if (event.case === 'question') return event.value.answerers.length > 0;
-  return OF_REPLAY_LEVEL.has(EventKind[event.case ?? 'end']);
-}
-
-/** Whether the event needs `JOURNAL_LEVEL`. */
-export function needsJournal(event: StreamEvent): boolean {
-  const kind = EventKind[event.event.case ?? 'end'];
-  return isOfStep(event) || FROM_OUTSIDE.has(kind) || OF_REPLAY_LEVEL.has(kind);
 }
 
 /** Whether a serialized `agenthub.v1.ReadEventsResponse` has a step. Decodes no event. */

@@ -197,7 +197,7 @@ export function resultPayloadBytes(result: Uint8Array): number {
 }
 
 function uploadedBytes(message: Uint8Array): number {
-  // A task of release 0.1.0, or an imported one, may claim a size that a record can't store.
+  // A stored or imported task may claim a size that a record can't store.
   return Math.min(Number(payloadRefIn(message)?.size ?? 0), Number.MAX_SAFE_INTEGER);
 }
 

@@ -4,13 +4,7 @@ import type { Scanner } from '../../codec/scanner.ts';
 import { checkUtf8 } from '../../codec/scanner.ts';
 import { TaskSchema } from '../../gen/agenthub/v1/task_pb.ts';
 import type { OptionType, OptionValues, TaskOption } from './task-options.ts';
-import {
-  ALL_OPTIONS_LEVEL,
-  labelOf,
-  OPTION_LIST,
-  unmetPrerequisite,
-  unsupportedOption,
-} from './task-options.ts';
+import { labelOf, OPTION_LIST, unmetPrerequisite } from './task-options.ts';
 
 /** What the broker checks of an option. All rules have the same shape, which keeps the scan fast. */
 interface Rule {
@@ -19,13 +13,12 @@ interface Rule {
   readonly kind: OptionType['kind'];
   /** The largest number, or the most bytes of a text. */
   readonly max: number;
-  /** The option's bit in a set of options; 0 if no prerequisite or feature level involves the option. */
+  /** The option's bit in a set of options; 0 if no prerequisite involves the option. */
   readonly bit: number;
 }
 
 const TRACKED = OPTION_LIST.filter(
-  ({ name, requires, feature }) =>
-    requires ?? feature ?? OPTION_LIST.some((other) => other.requires === name),
+  ({ name, requires }) => requires ?? OPTION_LIST.some((other) => other.requires === name),
 );
 
 /** The rules by field number. */
@@ -83,12 +76,6 @@ export class OptionScan {
     const unmet = unmetPrerequisite(this.values());
     if (unmet) throw invalid(fieldNameOf(unmet.option), `requires a ${labelOf(unmet.required)}`);
     this.valid.add(this.present);
-  }
-
-  /** The first option of the task that a broker of this feature level would ignore. */
-  unsupportedAt(level: number): TaskOption | undefined {
-    if (this.present === 0 || level >= ALL_OPTIONS_LEVEL) return undefined;
-    return unsupportedOption(this.values(), level);
   }
 
   private values(): OptionValues {

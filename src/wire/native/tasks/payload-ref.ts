@@ -42,7 +42,7 @@ export function payloadRefIn(bytes: Uint8Array, start = 0, end = bytes.length): 
       if (scanner.field === PAYLOAD_REF_FIELD) return readPayloadRef(scanner, 'payload_ref');
   } catch (error) {
     if (!isDecodeError(error)) throw error;
-    // Release 0.1.0 accepted anything in this field.
+    // A stored task may have anything in this field.
   } finally {
     scanner.close();
   }
@@ -56,7 +56,7 @@ export function downloadPath(mailbox: string, taskId: string, what: 'payload' | 
 
 /** The error of a task whose receiver can't download its payload. */
 export function unreadablePayload({ size }: PayloadRef): string {
-  return `the task has a large payload of ${size} bytes, which its worker can't download; run the worker with an AgentHub SDK later than 0.1.0`;
+  return `the task has a large payload of ${size} bytes, which its worker can't download; run the worker with a current AgentHub SDK`;
 }
 
 /** A result for a client that can't download references. A large one becomes a failure, or it would seem empty. */
@@ -64,7 +64,7 @@ export function inlineResult(result: Result): Result {
   const { payloadRef, ...rest } = result;
   if (!payloadRef) return result;
   const path = downloadPath(bareName(result.to), result.taskId, 'result');
-  const error = `the task succeeded with a large result of ${payloadRef.size} bytes, which this client can't download; use an AgentHub SDK later than 0.1.0, or GET ${path}`;
+  const error = `the task succeeded with a large result of ${payloadRef.size} bytes, which this client can't download; use a current AgentHub SDK, or GET ${path}`;
   return { ...rest, outcome: Outcome.FAILED, contentType: '', error };
 }
 

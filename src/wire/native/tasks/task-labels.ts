@@ -2,7 +2,7 @@
  * The labels of a task are its headers, its parent, its lineage, and whether it is the copy of a broadcast. A stored result
  * begins with them, so that an erasure finds the result after the task is gone. Deliveries and responses omit them.
  *
- * They are a partial `agenthub.v1.Task` in a reserved field of `agenthub.v1.Result`, which release 0.2.0 ignores.
+ * They are a partial `agenthub.v1.Task` in a reserved field of `agenthub.v1.Result`.
  */
 import { BROADCAST } from '../../../core/mailbox-name.ts';
 import type { ByteWriter } from '../../codec/bytes.ts';

@@ -1,5 +1,5 @@
 /**
- * The lineage of a task is in a reserved field of `agenthub.v1.Task`, which SDKs and earlier releases ignore. It has one byte of
+ * The lineage of a task is in a reserved field of `agenthub.v1.Task`, which SDKs ignore. It has one byte of
  * flags, and then 12 bytes for each fingerprint.
  */
 import { WireType } from '@bufbuild/protobuf/wire';

@@ -3,7 +3,6 @@
  * curl command, and the checks of the TypeScript SDK and the broker derive from this table.
  */
 import type { Task } from '../../gen/agenthub/v1/task_pb.ts';
-import { SCHEDULE_VERSION, STREAMS_VERSION } from '../../records/entry.ts';
 
 /** The values of an option. The protocol has 0, `false` or '' for an option that is not set. */
 export type OptionType =
@@ -24,8 +23,6 @@ interface OptionRow {
   readonly type: OptionType;
   /** The option that must also be set. */
   readonly requires?: keyof Task;
-  /** The lowest feature level that supports the option, and the name of the feature in an error message. */
-  readonly feature?: { readonly level: number; readonly name: string };
   /** Whether a copy of the task, such as a rerun, has the option. */
   readonly copy: 'always' | 'never' | 'unless-passed';
   /** Whether HTTP documents and `task get` show the option as it was published. */
@@ -70,7 +67,6 @@ export const TASK_OPTIONS = {
   },
   retain: {
     type: { kind: 'boolean' },
-    feature: { level: STREAMS_VERSION, name: 'retained tasks' },
     copy: 'always',
   },
   priority: {
@@ -101,7 +97,6 @@ export const TASK_OPTIONS = {
   },
   repeat: {
     type: { kind: 'structure' },
-    feature: { level: SCHEDULE_VERSION, name: 'schedules, and would run the task only once' },
     copy: 'never',
   },
   maxAttempts: {
@@ -129,7 +124,7 @@ export const TASK_OPTIONS = {
       name: '--content-type',
       value: 'type',
       allowsEmpty: true,
-      help: 'media type of the payload (default: text/plain for an argument or a line). A file or standard input is published unchanged, unless this is text/plain or JSON: then UTF-16 is converted to UTF-8, and a byte order mark is removed',
+      help: 'media type of the payload (default: text/plain for an argument or a line). A file or standard input is published unchanged, unless this is text/plain or JSON: then it must be UTF-8, and a byte order mark is removed',
     },
   },
   headers: { type: { kind: 'structure' }, copy: 'always' },
@@ -146,7 +141,6 @@ export const TASK_OPTIONS = {
   },
   serialKey: {
     type: KEY,
-    feature: { level: STREAMS_VERSION, name: 'serial keys' },
     copy: 'always',
     isShown: true,
     parameter: { help: 'Tasks of the mailbox with this key run one at a time, in order.' },
@@ -173,7 +167,6 @@ export const TASK_OPTIONS = {
   },
   fairnessKey: {
     type: KEY,
-    feature: { level: STREAMS_VERSION, name: 'fairness keys' },
     copy: 'always',
     isShown: true,
     parameter: { help: 'Within a priority, fairness keys take turns.' },
@@ -187,7 +180,6 @@ export const TASK_OPTIONS = {
     parameter: { help: 'Deliveries per turn of the `fairnessKey`. Default: 1.' },
     flag: { name: '--fairness-weight', help: 'with --fairness-key: deliveries per turn (default: 1)' },
   },
-  // An affinity key needs no feature level: it is a preference, which an older broker may ignore.
   affinityKey: {
     type: KEY,
     copy: 'always',
@@ -212,12 +204,10 @@ export const TASK_OPTIONS = {
   },
   parent: {
     type: { kind: 'structure' },
-    feature: { level: STREAMS_VERSION, name: 'sub-tasks' },
     copy: 'never',
   },
   budget: {
     type: { kind: 'integer', min: 0, max: Number.MAX_SAFE_INTEGER },
-    feature: { level: STREAMS_VERSION, name: 'budgets' },
     copy: 'always',
     isShown: true,
     parameter: {
@@ -261,21 +251,12 @@ const PREREQUISITES = OPTION_LIST.flatMap((option) =>
   OPTION_LIST.filter(({ name }) => name === option.requires).map((required) => ({ option, required })),
 );
 
-/** The feature level that supports all options. */
-export const ALL_OPTIONS_LEVEL = Math.max(...OPTION_LIST.map(({ feature }) => feature?.level ?? 0));
-
 /** The first option of a task that lacks the option that it requires, such as a weight without a fairness key. */
 export function unmetPrerequisite(
   task: OptionValues,
 ): { option: TaskOption; required: TaskOption } | undefined {
   for (const pair of PREREQUISITES) if (task[pair.option.name] && !task[pair.required.name]) return pair;
   return undefined;
-}
-
-/** The first option of a task that a broker of this feature level would ignore. */
-export function unsupportedOption(task: OptionValues, level: number): TaskOption | undefined {
-  if (level >= ALL_OPTIONS_LEVEL) return undefined;
-  return OPTION_LIST.find(({ name, feature }) => feature && level < feature.level && task[name]);
 }
 
 /** The name of an option in words, such as `serial key`. */

@@ -473,7 +473,7 @@ export function readTaskFields(bytes: Uint8Array): TaskFields {
     else if (field === TaskField.noReplay) fields.noReplay = scanner.value !== 0;
     else if (field === TaskField.cancelsOwnOnly) fields.cancelsOwnOnly = scanner.value !== 0;
     else if (field === TaskField.budget) fields.budget = scanner.value;
-    // A broker of release 0.1.0 accepts any value.
+    // A stored task may have any value.
     else if (field === TaskField.cost) fields.cost = Math.min(scanner.value, MAX_COST);
     else if (field === TaskField.repeat)
       fields.repeat = readRepeat(new Scanner(), bytes, start, stop, fields.repeat);

@@ -23,6 +23,7 @@ import { Namespaces } from '../../../../src/auth/policy/namespaces.ts';
 import type { ServerFrame } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { ClientFrameSchema, ServerFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { NamespaceQuotas } from '../../../../src/api/quotas/namespace-quotas.ts';
+import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import { UNRESTRICTED_CALLER, createAcceptor } from '../../brokers/api.ts';
 import { VirtualClock } from '../../clock.ts';
 import { SeededRandom } from '../../random.ts';
@@ -76,7 +77,7 @@ export class SimBrokers {
     {
       taskBytes = 64 * 1024,
       namespaces = Namespaces.none,
-      level = 1,
+      level = FEATURE_LEVEL,
       history = NO_HISTORY,
       cacheBytes = Infinity,
       throttles = Throttles.none,
@@ -182,7 +183,7 @@ export class SimBroker {
         }),
       }),
       links: (gateway, owner) => new Links(parts, { edge: gateway, owner }),
-      peers: new BusPeers({ ...parts, level: () => this.broker.cluster.level }),
+      peers: new BusPeers(parts),
       log,
       clock,
       random,

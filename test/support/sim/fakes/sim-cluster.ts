@@ -5,6 +5,7 @@ import type { HubError } from '../../../../src/std/errors.ts';
 import type { LogFields } from '../../../../src/std/logger.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { readAssignment } from '../../../../src/wire/documents/cluster-documents.ts';
+import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import { VirtualClock } from '../../clock.ts';
 import { SeededRandom } from '../../random.ts';
 import { ProcessClock } from './process-clock.ts';
@@ -122,7 +123,7 @@ export class SimMember implements ClusterListener {
       clock: this.life,
       random: world.random,
       logger: { ...silent, warn, error: warn },
-      member: { id, address: `${id}:50051`, version: '1.0.0', level: 1, ...options },
+      member: { id, address: `${id}:50051`, version: '1.0.0', level: FEATURE_LEVEL, ...options },
       shards: world.shards,
       ...pool,
       loadReport: () => this.loadReport,

@@ -9,7 +9,6 @@ import type { ShardState } from '../../../../src/core/shard/state.ts';
 import type { History } from '../../../../src/history/history.ts';
 import { NO_HISTORY } from '../../../../src/history/history.ts';
 import type { Extent } from '../../../../src/log/log.ts';
-import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import { SendInputRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { Delivery, SettlementSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { ContentSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
@@ -59,7 +58,7 @@ export class RandomTasks {
     cacheBytes = Infinity,
     history = STALLED_HISTORY,
   }: RandomTasksOptions) {
-    this.cluster = new SimBrokers(4, { level: FEATURE_LEVEL, history, cacheBytes });
+    this.cluster = new SimBrokers(4, { history, cacheBytes });
     this.repeats = isLarge ? 20 : 1;
     const broker = this.cluster.start('b1')[0]!;
     this.broker = broker.broker;

@@ -2,7 +2,6 @@ import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { Caller } from '../../../../src/auth/access-control.ts';
 import { qualified } from '../../../../src/core/namespace.ts';
 import { DEFAULT_POOL } from '../../../../src/core/placement/pools.ts';
-import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import type { ServerFrame } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { UNRESTRICTED_CALLER } from '../../brokers/api.ts';
@@ -40,7 +39,7 @@ export class SplitCapability extends SimBrokers {
   private ids = 0;
 
   constructor(options: SimBrokersOptions = {}, caller = UNRESTRICTED_CALLER) {
-    super(PARTITIONS, { level: FEATURE_LEVEL, ...options });
+    super(PARTITIONS, options);
     this.caller = caller;
     const [{ broker }] = this.start('a', 'b', 'c');
     const rules = [{ pool: DEFAULT_POOL, taskTypes: '*', spread: PARTITIONS }];

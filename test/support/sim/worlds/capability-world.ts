@@ -1,5 +1,4 @@
 import { DEFAULT_POOL } from '../../../../src/core/placement/pools.ts';
-import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import type { Delivery } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { StepState, WaitKind } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { Lease } from '../../../../src/wire/native/frames/lease.ts';
@@ -38,7 +37,7 @@ export abstract class CapabilityWorld {
   private batches = 0;
 
   constructor(seed: number, plan: { brokers: number; partitions: number }, trace: (line: string) => void) {
-    const cluster = (this.cluster = new SimBrokers(4, { seed, level: FEATURE_LEVEL, delivery: DELIVERY }));
+    const cluster = (this.cluster = new SimBrokers(4, { seed, delivery: DELIVERY }));
     const start = cluster.clock.now();
     this.trace = (line) => trace(`${Math.round(cluster.clock.now() - start)} ${line}`);
     trace(JSON.stringify(plan));

@@ -1,4 +1,3 @@
-import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import type { Delivery } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { snapshotOf } from '../../../../src/wire/records/task-snapshot.ts';
 import { SeededRandom } from '../../random.ts';
@@ -36,7 +35,7 @@ export class HoldWorld {
 
   constructor(seed: number, trace: (line: string) => void = () => {}, plan = {}) {
     this.plan = { ...draw(new SeededRandom(seed)), ...plan };
-    this.cluster = new SimBrokers(4, { seed, level: FEATURE_LEVEL, mailboxDepth: 5000 });
+    this.cluster = new SimBrokers(4, { seed, mailboxDepth: 5000 });
     trace(JSON.stringify(this.plan));
   }
 

@@ -1,4 +1,3 @@
-import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import type { Delivery } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { StepState } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { SeededRandom } from '../../random.ts';
@@ -46,7 +45,7 @@ export class OutageWorld {
 
   constructor(seed: number, trace: (line: string) => void = () => {}) {
     this.plan = draw(new SeededRandom(seed));
-    this.cluster = new SimBrokers(4, { seed, level: FEATURE_LEVEL, delivery: DELIVERY, mailboxDepth: 5000 });
+    this.cluster = new SimBrokers(4, { seed, delivery: DELIVERY, mailboxDepth: 5000 });
     trace(JSON.stringify(this.plan));
   }
 

@@ -1,4 +1,5 @@
 import { LEVEL_HOLD_MS } from '../../../../src/cluster/level-holds.ts';
+import { FEATURE_LEVEL as NEW, MIN_FEATURE_LEVEL as OLD } from '../../../../src/wire/feature-level.ts';
 import { InvariantViolation } from '../checkers/ledger.ts';
 import type { SimMember } from '../fakes/sim-cluster.ts';
 import { SimCluster } from '../fakes/sim-cluster.ts';
@@ -7,7 +8,7 @@ const FAULTS = ['pauses', 'is cut off', 'crashes'] as const;
 const MEANWHILE = [
   'the coordinator crashes',
   'all others restart',
-  'an old coordinator removes its document',
+  'its document is removed',
   'all others lose NATS for long',
 ] as const;
 const ENDS = ['stops', 'is killed and replaced', 'is killed'] as const;
@@ -24,7 +25,7 @@ const ALLOWANCE_MS = 3500;
 export function runUpgrade(seed: number, trace: (line: string) => void = () => {}): void {
   const world = new SimCluster({ seed });
   const { clock, random, store } = world;
-  const start = (address: string, levels = { level: 2 }): SimMember => {
+  const start = (address: string, levels = { level: NEW }): SimMember => {
     const member = world.start(`${address}-${world.members.size}`, { address, ...levels });
     world.until(() => member.joined);
     return member;
@@ -32,12 +33,12 @@ export function runUpgrade(seed: number, trace: (line: string) => void = () => {
   const expectLevel = (level: number, afterMs: number): void => {
     clock.advance(afterMs);
     if (store.entries.get('level')?.value !== `${level}`)
-      throw new InvariantViolation(`the feature level rises too ${level === 1 ? 'early' : 'late'}`);
+      throw new InvariantViolation(`the feature level rises too ${level === OLD ? 'early' : 'late'}`);
   };
-  const limit = random.chance(0.7) ? { level: 1 } : { level: 2, heldLevel: 1 };
+  const limit = random.chance(0.7) ? { level: OLD } : { level: NEW, heldLevel: OLD };
   let old = start('old', limit);
   const others = [start('a'), start('b')];
-  expectLevel(1, 1000 + random.below(500));
+  expectLevel(OLD, 1000 + random.below(500));
 
   const fault = FAULTS[seed % FAULTS.length]!;
   const meanwhile = MEANWHILE[seed % MEANWHILE.length]!;
@@ -46,7 +47,7 @@ export function runUpgrade(seed: number, trace: (line: string) => void = () => {
   if (fault === 'pauses') old.life.pause();
   else if (fault === 'is cut off') old.connect(false);
   else old.kill();
-  expectLevel(1, random.below(10_000));
+  expectLevel(OLD, random.below(10_000));
   if (meanwhile === 'all others restart') {
     for (const member of others) member.kill();
     start('a');
@@ -56,18 +57,18 @@ export function runUpgrade(seed: number, trace: (line: string) => void = () => {
     for (const member of others) member.connect(true);
   } else if (meanwhile === 'the coordinator crashes') others[0]!.kill();
   else store.write(`member.${old.id}`, undefined);
-  expectLevel(1, 2000 + random.below(30_000));
+  expectLevel(OLD, 2000 + random.below(30_000));
 
   if (fault === 'pauses') old.life.resume();
   else if (fault === 'is cut off') old.connect(true);
   else old = start('old', limit);
-  expectLevel(1, 10_000);
+  expectLevel(OLD, 10_000);
   if (!world.owners.includes(old.id)) throw new InvariantViolation('the old broker has not rejoined');
 
   if (end === 'stops') old.stop();
   else old.kill();
   if (end === 'is killed and replaced') start('old');
-  if (end === 'is killed') expectLevel(1, LEVEL_HOLD_MS);
-  expectLevel(2, PROMPT_MS + (fault === 'pauses' && end !== 'stops' ? ALLOWANCE_MS : 0));
+  if (end === 'is killed') expectLevel(OLD, LEVEL_HOLD_MS);
+  expectLevel(NEW, PROMPT_MS + (fault === 'pauses' && end !== 'stops' ? ALLOWANCE_MS : 0));
   if (store.entries.has(`member.${old.id}`)) throw new InvariantViolation("the old broker's document stays");
 }

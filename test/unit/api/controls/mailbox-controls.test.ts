@@ -3,9 +3,8 @@ import { expect, test } from '@jest/globals';
 import type { ControlStore } from '../../../../src/api/controls/control-store.ts';
 import { MailboxControls } from '../../../../src/api/controls/mailbox-controls.ts';
 import type { Broker } from '../../../../src/broker/broker.ts';
-import type { BrokerRpc } from '../../../../src/broker/rpc/router.ts';
+import type { BrokerRpc } from '../../../../src/broker/rpc/broker-rpc.ts';
 import { HubError } from '../../../../src/std/errors.ts';
-import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 
 /** Pauses a mailbox while the broker `b` fails to confirm or is live, depending on the milliseconds since the call. */
@@ -16,7 +15,7 @@ async function pause(fails: (ms: number) => boolean, isLive: (ms: number) => boo
     done([{ broker: 'b', response: undefined, error }]);
   };
   const broker = {
-    cluster: { level: FEATURE_LEVEL, isLive: () => isLive(clock.elapsed()) },
+    cluster: { isLive: () => isLive(clock.elapsed()) },
     router: { defineBrokerRpc: () => ({ callEach }) },
   } as unknown as Broker;
   const store = { update: () => Promise.resolve({ changed: true, revision: 1 }) } as unknown as ControlStore;

@@ -9,10 +9,9 @@ import { AttachSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts
 test('a delivery in flight during a placement change reaches its original attachment', () => {
   let partitions = ['type:ocr~0', 'type:ocr~1'];
   const broker = {
-    cluster: { level: 3 },
     shardMap: { partitions: () => partitions },
     shardOf: () => 0,
-    binder: { attach() {}, detach() {} },
+    binder: { attach() {}, detach() {}, createWindow: () => ({ addShare: () => ({}) }) },
   } as unknown as Broker;
   const session = { id: '0123456789abcdef' } as unknown as LocalSession;
   const limits = { maxAttachments: 9, maxAgents: 9, maxWindow: 9 };

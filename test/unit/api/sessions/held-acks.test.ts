@@ -1,6 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
 import { MAX_ACK_DELAY_MS, PROMPT_ACKS } from '../../../../src/api/sessions/ack-timer.ts';
-import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import type { SimClient } from '../../../support/sim/fakes/sim-brokers.ts';
 import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';
 
@@ -15,7 +14,7 @@ const ackedBatches = ({ settleAcks }: SimClient) => settleAcks.map(({ batch }) =
 describe.each(['the owner', 'another broker'])('a worker at %s', (where) => {
   /** The worker holds 20 tasks, and has completed the first in batch 0. */
   function setUp(flags: object = { settleAcksMayWaitBriefly: true }, isBusy = true) {
-    const world = new SimBrokers(4, { level: FEATURE_LEVEL });
+    const world = new SimBrokers(4);
     world.start('a', 'b');
     const owner = world.ownerOf('clerk');
     const gateway = where === 'the owner' ? owner : world.otherThan(owner);
@@ -65,22 +64,19 @@ describe.each(['the owner', 'another broker'])('a worker at %s', (where) => {
     expect(ackedBatches(worker)).toEqual([0, 1]);
   });
 
-  test.each(['settleAcksMayWaitBriefly', 'settleAcksMayWait'])(
-    'with %s, gets held acks without another frame',
-    (flag) => {
-      const { world, worker, send, settlement, beBusy } = setUp({ [flag]: true });
-      send(settlement(1));
-      expect(ackedBatches(worker)).toEqual([]);
-      world.clock.advance(MAX_ACK_DELAY_MS - ROUND_TRIP_MS);
-      expect(worker.received.at(-1)).toMatchObject({ settleAck: [{ batch: 0n }, { batch: 1n }] });
+  test('gets held acks without another frame', () => {
+    const { world, worker, send, settlement, beBusy } = setUp({ settleAcksMayWaitBriefly: true });
+    send(settlement(1));
+    expect(ackedBatches(worker)).toEqual([]);
+    world.clock.advance(MAX_ACK_DELAY_MS - ROUND_TRIP_MS);
+    expect(worker.received.at(-1)).toMatchObject({ settleAck: [{ batch: 0n }, { batch: 1n }] });
 
-      beBusy();
-      send(settlement(2));
-      expect(ackedBatches(worker)).toEqual([0, 1]);
-      world.clock.advance(MAX_ACK_DELAY_MS);
-      expect(ackedBatches(worker)).toEqual([0, 1, 2]);
-    },
-  );
+    beBusy();
+    send(settlement(2));
+    expect(ackedBatches(worker)).toEqual([0, 1]);
+    world.clock.advance(MAX_ACK_DELAY_MS);
+    expect(ackedBatches(worker)).toEqual([0, 1, 2]);
+  });
 
   test('gets no further frame for an ack that has left with another one', () => {
     const { world, worker, send } = setUp();
@@ -132,7 +128,12 @@ describe.each(['the owner', 'another broker'])('a worker at %s', (where) => {
     const { gateway, worker, send, settlement } = setUp();
     worker.disconnect();
     const inFlight = worker.deliveries.map(({ lease }) => lease);
-    const hello = { incarnation: 2, sessionId: worker.welcome!.sessionId, inFlight, settleAcksMayWait: true };
+    const hello = {
+      incarnation: 2,
+      sessionId: worker.welcome!.sessionId,
+      inFlight,
+      settleAcksMayWaitBriefly: true,
+    };
     const resumed = gateway.connect({ hello, attach: ATTACH });
     send({ heartbeat: {} }, resumed);
     expect(ackedBatches(resumed)).toEqual([]);

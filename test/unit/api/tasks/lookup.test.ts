@@ -66,44 +66,38 @@ test.each([
   expect(worker.aborted).toHaveLength(12);
 });
 
-test.each([
-  { level: 4, calls: 1 },
-  { level: 3, calls: 3 },
-])(
-  'at level $level, a further read of a task with a serial key takes up to $calls calls',
-  ({ level, calls }) => {
-    const world = new SimBrokers(8, { level });
-    const [gateway, reader, owner] = world.start('a', 'b', 'c');
-    const rules = [{ pool: 'default', taskTypes: 'chat', spread: 8 }];
-    gateway!.broker.cluster.place({ version: 0, defaultPool: 'default', rules }, () => {});
-    world.clock.advance(5000);
-    const tasks = Array.from({ length: 12 }, (_, index) => ({
-      id: `${index}`,
-      to: 'type:chat',
-      serialKey: `k${index}`,
-    }));
-    gateway!.connect({ hello: {} }).send({ publish: [{ batch: 1n, tasks }] });
-    world.clock.advance(100);
+test('a further read of a task with a serial key takes one call', () => {
+  const world = new SimBrokers(8);
+  const [gateway, reader, owner] = world.start('a', 'b', 'c');
+  const rules = [{ pool: 'default', taskTypes: 'chat', spread: 8 }];
+  gateway!.broker.cluster.place({ version: 0, defaultPool: 'default', rules }, () => {});
+  world.clock.advance(5000);
+  const tasks = Array.from({ length: 12 }, (_, index) => ({
+    id: `${index}`,
+    to: 'type:chat',
+    serialKey: `k${index}`,
+  }));
+  gateway!.connect({ hello: {} }).send({ publish: [{ batch: 1n, tasks }] });
+  world.clock.advance(100);
 
-    const mostCalls = ({ broker }: SimBroker, read = tasks): number => {
-      const call = jest.spyOn(broker.router.options.peers!, 'call');
-      const counts = read.map(({ id }) => {
-        const done = jest.fn();
-        call.mockClear();
-        broker.events.read({ mailbox: 'type:chat', id }, { after: 0, wait: false }, done);
-        world.clock.advance(100);
-        expect(done.mock.calls).toEqual([[undefined, expect.objectContaining({ requester: '' })]]);
-        return call.mock.calls.filter(([, method]) => method === 'ReadEvents').length;
-      });
-      return Math.max(...counts);
-    };
-    expect(mostCalls(gateway!)).toBe(1);
-    const owned = tasks.filter(({ id }) => findInPartitions(owner!.broker.owners, 'type:chat', id));
-    expect(mostCalls(owner!, owned)).toBe(1);
-    expect(mostCalls(reader!)).toBe(3);
-    expect(mostCalls(reader!)).toBe(calls);
-  },
-);
+  const mostCalls = ({ broker }: SimBroker, read = tasks): number => {
+    const call = jest.spyOn(broker.router.options.peers!, 'call');
+    const counts = read.map(({ id }) => {
+      const done = jest.fn();
+      call.mockClear();
+      broker.events.read({ mailbox: 'type:chat', id }, { after: 0, wait: false }, done);
+      world.clock.advance(100);
+      expect(done.mock.calls).toEqual([[undefined, expect.objectContaining({ requester: '' })]]);
+      return call.mock.calls.filter(([, method]) => method === 'ReadEvents').length;
+    });
+    return Math.max(...counts);
+  };
+  expect(mostCalls(gateway!)).toBe(1);
+  const owned = tasks.filter(({ id }) => findInPartitions(owner!.broker.owners, 'type:chat', id));
+  expect(mostCalls(owner!, owned)).toBe(1);
+  expect(mostCalls(reader!)).toBe(3);
+  expect(mostCalls(reader!)).toBe(1);
+});
 
 const READER = Permissions.of(ANONYMOUS, Policy.read({ rules: [{ who: ['*'], read: ['type:*'] }] }, 'test'));
 

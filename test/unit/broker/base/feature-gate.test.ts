@@ -1,14 +1,12 @@
 import { expect, test } from '@jest/globals';
 import { featureRefusal } from '../../../../src/broker/base/feature-gate.ts';
 
-test.each([
-  [0, 1, undefined],
-  [0, 2, 'unavailable'],
-  [0, 3, 'unavailable'],
-  [1, 2, 'precondition'],
-  [2, 3, 'precondition'],
-  [2, 2, undefined],
-  [3, 3, undefined],
-])('at feature level %i, a record of version %i is refused with %s', (level, version, code) => {
-  expect(featureRefusal(level, version)?.code).toBe(code);
+test('a feature is refused only below its level, with both levels and the cure', () => {
+  expect([featureRefusal(7, 7), featureRefusal(8, 7)]).toEqual([undefined, undefined]);
+  expect(featureRefusal(6, 7, 'header')).toMatchObject({
+    code: 'precondition',
+    field: 'header',
+    message:
+      'header: this needs feature level 7, and the cluster has level 6; upgrade all brokers, and raise cluster.featureLevel if it is set',
+  });
 });

@@ -3,6 +3,7 @@ import { create } from '@bufbuild/protobuf';
 import { describe, expect, jest, test } from '@jest/globals';
 import { ShardScrubs } from '../../../../src/broker/erasure/shard-scrubs.ts';
 import { ShardSweeps } from '../../../../src/broker/erasure/shard-sweeps.ts';
+import { OutboxWriter } from '../../../../src/broker/owner/log/outbox-writer.ts';
 import { blobOf } from '../../../../src/broker/owner/offload/pack-name.ts';
 import { loadResult } from '../../../../src/broker/tasks/task-content.ts';
 import { findTaskIn } from '../../../../src/broker/tasks/views.ts';
@@ -13,7 +14,6 @@ import { hashSelector } from '../../../../src/core/erasure/selector.ts';
 import type { SweepPage } from '../../../../src/core/erasure/sweep.ts';
 import type { Done } from '../../../../src/std/done.ts';
 import { HubError } from '../../../../src/std/errors.ts';
-import { ERASURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import { WatchTasksRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { Result, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { ERASED } from '../../../../src/wire/native/tasks/result.ts';
@@ -33,7 +33,7 @@ class Fixture {
   private batch = 0n;
 
   constructor(options: SimBrokersOptions = {}) {
-    this.world = new SimBrokers(2, { level: ERASURE_LEVEL, ...options });
+    this.world = new SimBrokers(2, options);
     this.addBroker('a');
     this.client = this.world.brokers[0].connect({ hello: { incarnation: 1 } });
   }
@@ -139,9 +139,15 @@ describe('a sweep', () => {
     }
   });
 
-  test('finds no header in a result from before feature level 4', () => {
-    const fixture = new Fixture({ level: ERASURE_LEVEL - 1 });
+  test('finds no header in a result that was stored without labels', () => {
+    const fixture = new Fixture();
     fixture.publish({ id: 'ann', headers: ANN });
+    const { writeResult } = OutboxWriter.prototype;
+    using spy = jest.spyOn(OutboxWriter.prototype, 'writeResult');
+    spy.mockImplementation(function (...args) {
+      this.fields.hasHeaders = false;
+      writeResult.apply(this, args);
+    });
     fixture.work();
     expect(fixture.sweep().found).toBe(0);
     expect(fixture.sweep({ kind: 'task', mailbox: 'tool', id: 'ann' }).found).toBe(1);

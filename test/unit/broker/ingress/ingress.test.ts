@@ -39,7 +39,6 @@ class IngressHarness {
   checked: number[] = [];
   closed: HubError | undefined;
   guard: PublishContext['guard'] = () => undefined;
-  level = 2;
   recipients = [0, 0];
   exact = [true, true];
   readonly ingress = new Ingress({
@@ -52,7 +51,6 @@ class IngressHarness {
     textCache: new TextCache(64),
     taskBytes: 10_000,
     batchTasks: 3,
-    level: () => this.level,
     namePartition: (_mailbox, id) => id,
     checkDuplicates: (_shard, { indexes }, answer) => this.checks.push({ indexes, answer }),
     capacity: {
@@ -179,8 +177,6 @@ describe('publishing', () => {
     expect(refused({ repeat: { cron: '0 0 30 2 *', timeZone: '' } })).toBe('0 invalid task.repeat.cron');
     expect(refused({ repeat: { ...repeat, timeZone: 'Mars' } })).toBe('0 invalid task.repeat.time_zone');
     expect(refused({ repeat })).toBeUndefined();
-    fixture.level = 1;
-    expect(refused({ repeat })).toBe('0 precondition task.repeat');
 
     const entries: { kind: number; notBefore: number; deadline: number }[] = [];
     readTasks(fixture.log.appends[0]!.append.bytes, new Entry(), new TextCache(64), {

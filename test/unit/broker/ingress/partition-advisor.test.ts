@@ -9,7 +9,6 @@ import { namedPartition } from '../../../../src/core/placement/partition-id.ts';
 import { DEFAULT_POOL } from '../../../../src/core/placement/pools.ts';
 import { Throttles } from '../../../../src/core/throttles.ts';
 import { idKey } from '../../../../src/std/hash/id-hash.ts';
-import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import { ImportedTaskSchema } from '../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { ResultSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
@@ -22,7 +21,7 @@ const OCR = 'type:ocr';
 
 /** The brokers `a` and `b`, with one partition of {@link OCR} in each of four shards. */
 function start({ spread = 4, ...options } = {}) {
-  const cluster = new SimBrokers(4, { level: FEATURE_LEVEL, ...options });
+  const cluster = new SimBrokers(4, options);
   const [a, b] = cluster.start('a', 'b') as [SimBroker, SimBroker];
   const setSpread = (count: number): void => {
     const { version } = a.broker.shardMap.layout.rules;
@@ -123,18 +122,6 @@ describe('a generated id', () => {
       expect(imported.map((entry) => entry.mailbox)).toEqual([mailbox, `dead:reply:${mailbox}`]);
     }
   });
-
-  test('stays where an older broker has put it, until all brokers are upgraded', () => {
-    const { cluster, a, b, queued, connect } = start({ level: 3 });
-    const hashed = jest.spyOn(a.broker.shardMap, 'partitionOf').mockReturnValueOnce(`${OCR}~2`);
-    const client = connect(a);
-    client.publish([{ id: '0123456789ab~p1' }]);
-    hashed.mockRestore();
-    cluster.clock.advance(3000);
-    expect(queued()).toEqual({ [`${OCR}~2`]: 1 });
-    expect(client.suggestions()).toEqual([]);
-    expect(namedPartition(connect(b).publish([{ id: '' }]).ack.assigned[0]!.id)).toBeUndefined();
-  });
 });
 
 describe('a sub-task', () => {
@@ -214,7 +201,7 @@ describe('a sub-task', () => {
     setSpread(spread);
     const owners = cluster.brokers.flatMap(({ broker }) => broker.owners);
     const { owner, slot } = findInPartitions(owners, OCR, id) as { owner: Owner; slot: number };
-    owner.tasks.transitions.redrive(slot, cluster.clock.now());
+    owner.tasks.repairs.redrive(slot, cluster.clock.now());
     cluster.clock.advance(500);
     expect(publisher.publish(tasks).ack).toMatchObject({ created: [0], refused: [] });
     cluster.clock.advance(500);
@@ -230,7 +217,6 @@ describe('a sub-task', () => {
       15,
       { throttles: new Throttles([{ mailboxes: '*', max: 5, perMs: 0 }]) },
     ],
-    ['before all brokers are upgraded', 15, { level: 3 }],
   ])('is hashed %s', (_, count, options) => {
     const { queued, publisher, children } = startTree(options);
     publisher.publish(children(count));

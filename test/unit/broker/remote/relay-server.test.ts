@@ -61,7 +61,6 @@ class RelayFixture {
   readonly clock = new VirtualClock();
   readonly server = new RelayServer({
     clock: this.clock,
-    cluster: { level: 6 },
     metrics: new Metrics({ clock: this.clock, taskTypes: 10 }),
     shards: { owner: () => this.owner as unknown as Owner } as unknown as ShardManager,
     sessions: { get: () => undefined, relay: () => {}, lose: () => {} } as unknown as SessionRegistry,

@@ -6,7 +6,6 @@ import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { DEFAULT_POOL } from '../../../../src/core/placement/pools.ts';
 import { Flag } from '../../../../src/core/shard/task-table.ts';
 import { idKey } from '../../../../src/std/hash/id-hash.ts';
-import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import { ImportedTaskSchema } from '../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { BusyPolicy } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { encodeExtensions } from '../../../../src/wire/records/task-snapshot.ts';
@@ -17,7 +16,7 @@ const MAILBOX = 'type:chat';
 const SPREAD = [{ pool: DEFAULT_POOL, taskTypes: 'chat', spread: 4 }];
 
 function start() {
-  const cluster = new SimBrokers(4, { level: FEATURE_LEVEL, taskBytes: 400_000 });
+  const cluster = new SimBrokers(4, { taskBytes: 400_000 });
   const node = cluster.start('b1')[0]!;
   const { broker } = node;
   const owner = broker.servedHere(MAILBOX);

@@ -13,7 +13,7 @@ test('error, executor and stack survive the round trip', () => {
   );
 });
 
-test('a plain error message, as release 0.1.0 stores it, is read unchanged', () => {
+test('a plain error message is read unchanged', () => {
   const error = 'it broke\nexecutor: nobody\n';
   expect(readFailure(error)).toEqual({ error, executor: '', stack: '' });
 });

@@ -188,7 +188,7 @@ describe('records of feature level 2', () => {
   const schedule = { ...HEAD, kind: Kind.schedule };
   const entry = encodeEntry(schedule, BODY);
 
-  test('a record with a schedule has version 2, so that an older broker stops instead of delivering it', () => {
+  test('a record with a schedule has version 2', () => {
     const owner = new OwnerRecordWriter();
     const byOwner = (write: (to: OwnerRecordWriter) => void): number => {
       const joint = new OwnerRecordWriter();
@@ -303,7 +303,7 @@ describe('records of feature level 3', () => {
 });
 
 describe('records of feature level 4', () => {
-  test('a direct entry has the bytes of a post with the number 0, which release 0.2.0 skips', () => {
+  test('a direct entry has the bytes of a post with the number 0', () => {
     const writer = new OwnerRecordWriter();
     const finish = () => writer.finishRecord(1, { revision: 1, counter: 1 }, 1, false);
     writer.direct('reply:asker', 'plan', ENTRY);

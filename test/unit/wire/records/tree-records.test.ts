@@ -49,7 +49,7 @@ test.each([0, 1, 2, 3, 4])('the entry of a sub-task keeps its priority %i, and h
   ]);
 });
 
-test('the entry of a tree message has version 3, so that an older broker stops instead of keeping it', () => {
+test('the entry of a tree message has version 3', () => {
   expect(versionOf(encodeEntry(entryHead(Kind.treeMessage, 2), Buffer.alloc(0)))).toBe(3);
 });
 

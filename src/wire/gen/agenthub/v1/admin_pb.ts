@@ -196,7 +196,7 @@ export type ListMailboxesRequest = Message<"agenthub.v1.ListMailboxesRequest"> &
   fullestFirst: boolean;
 
   /**
-   * Only the mailboxes of agents and capabilities: none for dead letters, results or broadcasts. Needs feature level 3.
+   * Only the mailboxes of agents and capabilities: none for dead letters, results or broadcasts.
    * A broker with 20,000 mailboxes or more may repeat an answer that is up to a second old.
    *
    * @generated from field: bool tasks_only = 5;
@@ -204,7 +204,7 @@ export type ListMailboxesRequest = Message<"agenthub.v1.ListMailboxesRequest"> &
   tasksOnly: boolean;
 
   /**
-   * Only mailboxes whose names contain this. Needs feature level 3.
+   * Only mailboxes whose names contain this.
    *
    * @generated from field: string contains = 6;
    */
@@ -402,14 +402,14 @@ export type ReplayDeadLettersRequest = Message<"agenthub.v1.ReplayDeadLettersReq
   taskIds: string[];
 
   /**
-   * Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it. Needs feature level 3.
+   * Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it.
    *
    * @generated from field: string group = 3;
    */
   group: string;
 
   /**
-   * Only those that were dead-lettered at or before this time, in Unix milliseconds; 0 means all. Needs feature level 3.
+   * Only those that were dead-lettered at or before this time, in Unix milliseconds; 0 means all.
    *
    * @generated from field: int64 until_ms = 4;
    */
@@ -426,7 +426,7 @@ export type ReplayDeadLettersRequest = Message<"agenthub.v1.ReplayDeadLettersReq
 
   /**
    * The new `Task.budget` of each replayed task, which includes what the task has spent. 0 keeps the budgets. Needs
-   * feature level 5, and a `manage` rule or the `admin` grant. A dead letter stays unless it has a lower budget, and has
+   * a `manage` rule or the `admin` grant. A dead letter stays unless it has a lower budget, and has
    * spent less than this. The others are replayed, and the call fails with FAILED_PRECONDITION for the field `budget`.
    *
    * @generated from field: uint64 budget = 6;
@@ -482,8 +482,7 @@ export type ReplayDeadLettersResponse = Message<"agenthub.v1.ReplayDeadLettersRe
   unraisedReason: string;
 
   /**
-   * The `budget` of the request. Brokers before release 0.4.0 ignore that field, so they return 0. To find out without
-   * replaying a task, first make the call for an unused id.
+   * The `budget` of the request.
    *
    * @generated from field: uint64 budget = 7;
    */
@@ -966,7 +965,7 @@ export type Erasure = Message<"agenthub.v1.Erasure"> & {
   warnings: string[];
 
   /**
-   * The kinds of copies that no erasure removes, such as backups. Empty before release 0.4.0.
+   * The kinds of copies that no erasure removes, such as backups.
    *
    * @generated from field: repeated string out_of_reach = 14;
    */
@@ -1514,7 +1513,7 @@ export type BackupItem = Message<"agenthub.v1.BackupItem"> & {
   } | { case: undefined; value?: undefined };
 
   /**
-   * With the secret keys: see `ExportBackupResponse.cluster_id`. Empty before release 0.4.0.
+   * With the secret keys: see `ExportBackupResponse.cluster_id`.
    *
    * @generated from field: string cluster_id = 10;
    */
@@ -1706,7 +1705,7 @@ export type RestoreBackupResponse = Message<"agenthub.v1.RestoreBackupResponse">
 
   /**
    * For `started_at_ms` and `task_token_keys`: which erasures and revocations the user must repeat, and which keys were
-   * left out. Empty before release 0.4.0.
+   * left out.
    *
    * @generated from field: repeated string warnings = 3;
    */
@@ -2154,7 +2153,7 @@ export type PlacementRule = Message<"agenthub.v1.PlacementRule"> & {
 
   /**
    * `spread: auto`: one partition for each shard of the pool, at most 256. Only in requests, and instead of `spread`;
-   * responses have the number in `spread`. Brokers before release 0.3.0 ignore this field.
+   * responses have the number in `spread`.
    *
    * @generated from field: bool auto_spread = 7;
    */
@@ -2703,7 +2702,7 @@ export const Admin: GenService<{
   },
   /**
    * Replays dead letters from a step: that step, its inner steps, and all later steps and questions run again. A call without
-   * `confirmations` changes nothing, and returns what would run again. Needs feature level 6, and the right to replay.
+   * `confirmations` changes nothing, and returns what would run again. Needs the right to replay.
    *
    * @generated from rpc agenthub.v1.Admin.ReplayFromStep
    */
@@ -2726,7 +2725,7 @@ export const Admin: GenService<{
    * Starts to erase tasks with their descendants from all stores, and returns when the erasure is durable. Any broker
    * continues the erasure; poll `GetErasure` for its state. A repeated call starts another erasure, which is harmless.
    *
-   * This call and the next two need feature level 4, and the `admin` grant `eraseTasks`.
+   * This call and the next two need the `admin` grant `eraseTasks`.
    *
    * @generated from rpc agenthub.v1.Admin.EraseTasks
    */
@@ -2759,7 +2758,7 @@ export const Admin: GenService<{
    * Stops the delivery of a mailbox's tasks until `ResumeMailbox`. The mailbox still accepts tasks, and those that
    * workers have received go on.
    *
-   * This call and the next three need feature level 3. They are idempotent, and return when the change is durable and
+   * This call and the next three are idempotent, and return when the change is durable and
    * every live broker has applied it. After UNAVAILABLE, the change may be in force on some or all brokers.
    *
    * @generated from rpc agenthub.v1.Admin.PauseMailbox
@@ -2822,7 +2821,7 @@ export const Admin: GenService<{
   },
   /**
    * Returns one page of a backup of all namespaces, for `agenthub backup`. Any broker serves any page, and a page may be
-   * requested again. This call and the next three need feature level 3.
+   * requested again.
    *
    * @generated from rpc agenthub.v1.Admin.ExportBackup
    */

@@ -278,7 +278,7 @@ export type TaskView = Message<"agenthub.v1.TaskView"> & {
   hold?: TaskHold | undefined;
 
   /**
-   * For a dead letter that was run again: the id of the latest copy, which has the same mailbox. Needs feature level 6.
+   * For a dead letter that was run again: the id of the latest copy, which has the same mailbox.
    *
    * @generated from field: string rerun_id = 34;
    */
@@ -736,7 +736,7 @@ export type TaskWait = Message<"agenthub.v1.TaskWait"> & {
 
   /**
    * With `avoided`: Unix milliseconds at which one of those free workers may get the task. If another task starts
-   * first, the wait can restart. Brokers before 0.7.0 set neither this field nor `awaits_trial`.
+   * first, the wait can restart.
    *
    * @generated from field: int64 avoided_until_ms = 18;
    */
@@ -882,36 +882,35 @@ export type ListTasksRequest = Message<"agenthub.v1.ListTasksRequest"> & {
   includeTask: boolean;
 
   /**
-   * Only the tasks of this conversation. Needs feature level 3.
+   * Only the tasks of this conversation.
    *
    * @generated from field: string context_id = 8;
    */
   contextId: string;
 
   /**
-   * Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it. Needs feature level 3.
+   * Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it.
    *
    * @generated from field: string dead_letter_group = 9;
    */
   deadLetterGroup: string;
 
   /**
-   * Only held tasks. Needs feature level 6.
+   * Only held tasks.
    *
    * @generated from field: bool held = 10;
    */
   held: boolean;
 
   /**
-   * Only the unfinished tasks with this serial key, without schedules. With `mailbox`, this filter needs no scan. Brokers
-   * before release 0.5.0 ignore it, so check `TaskView.serial_key`, or set another filter too.
+   * Only the unfinished tasks with this serial key, without schedules. With `mailbox`, this filter needs no scan.
    *
    * @generated from field: string serial_key = 11;
    */
   serialKey: string;
 
   /**
-   * Only schedules. Brokers up to release 0.7.0 ignore it, so check `TaskView.repeat`.
+   * Only schedules.
    *
    * @generated from field: bool schedules = 12;
    */
@@ -949,7 +948,7 @@ export type ListTasksResponse = Message<"agenthub.v1.ListTasksResponse"> & {
   missingPools: string[];
 
   /**
-   * Repeats `held` of the request. Brokers before release 0.5.0 ignore that filter, and leave this field unset.
+   * Repeats `held` of the request.
    *
    * @generated from field: bool held = 4;
    */
@@ -1135,7 +1134,7 @@ export type ReadEventsRequest = Message<"agenthub.v1.ReadEventsRequest"> & {
   progressOnly: boolean;
 
   /**
-   * Sends the task's progress beside its events. Brokers up to release 0.7.0 ignore it.
+   * Sends the task's progress beside its events.
    *
    * @generated from field: bool with_progress = 5;
    */
@@ -1168,8 +1167,8 @@ export type ReadEventsResponse = Message<"agenthub.v1.ReadEventsResponse"> & {
   firstNumber: number;
 
   /**
-   * Set in every response to `progress_only`, unless the called broker or the task's owner is older than release 0.3.0;
-   * poll `GetTask` then. It has the latest report, or is empty (`updated_at_ms` is 0) if there is no new one. A task gets
+   * Set in every response to `progress_only`.
+   * It has the latest report, or is empty (`updated_at_ms` is 0) if there is no new one. A task gets
    * at most ten responses a second for its progress. With `with_progress`, it is set until the task has ended.
    *
    * @generated from field: agenthub.v1.Progress progress = 3;
@@ -1345,7 +1344,7 @@ export type SendInputRequest = Message<"agenthub.v1.SendInputRequest"> & {
 
   /**
    * Answers only a question with this `input_name`. If the task does not wait for one, it keeps the input until it does.
-   * At most 256 bytes. Not possible with `question_number`. Needs feature level 4.
+   * At most 256 bytes. Not possible with `question_number`.
    *
    * @generated from field: string name = 6;
    */
@@ -1353,7 +1352,7 @@ export type SendInputRequest = Message<"agenthub.v1.SendInputRequest"> & {
 
   /**
    * The user for whom the caller answers. The broker records the name without verifying it, and the name grants nothing.
-   * At most 512 bytes, without control characters. Needs feature level 5.
+   * At most 512 bytes, without control characters.
    *
    * @generated from field: string on_behalf_of = 7;
    */
@@ -1465,7 +1464,7 @@ export type ReadJournalRequest = Message<"agenthub.v1.ReadJournalRequest"> & {
   omitResults: boolean;
 
   /**
-   * With a lease: replaces the chunks with `OmittedOutput`. Brokers up to release 0.4.0 ignore it.
+   * With a lease: replaces the chunks with `OmittedOutput`.
    *
    * @generated from field: bool omit_output = 6;
    */
@@ -1851,7 +1850,7 @@ export type SearchTasksRequest = Message<"agenthub.v1.SearchTasksRequest"> & {
   held: boolean;
 
   /**
-   * Only tasks without a parent. Brokers up to release 0.7.0 ignore it, so check `Task.parent`.
+   * Only tasks without a parent.
    *
    * @generated from field: bool roots_only = 16;
    */
@@ -1892,7 +1891,7 @@ export type SearchTasksResponse = Message<"agenthub.v1.SearchTasksResponse"> & {
 
   /**
    * How many tasks this page leaves out although they may contain `text`, because the index lacks all or a part of their
-   * payload or result. Unset by release 0.2.0, which also disregards `ignore_case`.
+   * payload or result.
    *
    * @generated from field: optional uint32 partly_searched = 4;
    */
@@ -2067,7 +2066,7 @@ export type DescribeClusterResponse = Message<"agenthub.v1.DescribeClusterRespon
   broker: string;
 
   /**
-   * The feature level of the cluster. 0 from brokers up to release 0.3.0.
+   * The feature level of the cluster.
    *
    * @generated from field: uint32 feature_level = 6;
    */
@@ -2617,8 +2616,8 @@ export const Broker: GenService<{
   /**
    * Serves any number of `ReadEvents` readers over one call, with one response for the pages that are ready together. A
    * response comes at least every five seconds. Half-closing the call ends it and all its readers. The broker ends a call
-   * that has had no readers for a few seconds. Brokers up to release 0.3.0 fail with UNIMPLEMENTED; call `ReadEvents`
-   * then, and also for a while after RESOURCE_EXHAUSTED, which one reader may have caused.
+   * that has had no readers for a few seconds. Call `ReadEvents`
+   * instead for a while after RESOURCE_EXHAUSTED, which one reader may have caused.
    *
    * @generated from rpc agenthub.v1.Broker.ReadEventStreams
    */
@@ -2629,7 +2628,7 @@ export const Broker: GenService<{
   },
   /**
    * Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
-   * to read both its mailbox and its events. Needs `Welcome.level` 4, like `ReserveCost` and `WakeTask`.
+   * to read both its mailbox and its events.
    *
    * @generated from rpc agenthub.v1.Broker.ReadJournal
    */
@@ -2650,7 +2649,7 @@ export const Broker: GenService<{
     output: typeof ReserveCostResponseSchema;
   },
   /**
-   * Returns the ended waits of a leased task. If there are none, it waits a few seconds. Needs feature level 5.
+   * Returns the ended waits of a leased task. If there are none, it waits a few seconds.
    *
    * @generated from rpc agenthub.v1.Broker.ReadWaitEnds
    */

@@ -131,7 +131,7 @@ export const DownloadPayloadResponseSchema: GenMessage<DownloadPayloadResponse> 
   messageDesc(file_agenthub_v1_payload, 3);
 
 /**
- * Transfers large payloads as streams. Any broker serves any call. Needs `Welcome.level` 3.
+ * Transfers large payloads as streams. Any broker serves any call.
  *
  * @generated from service agenthub.v1.Payloads
  */

@@ -18,8 +18,7 @@ export const file_agenthub_v1_stream: GenFile = /*@__PURE__*/
 
 /**
  * One event of a task. The events of a task are numbered from 1, without gaps, and have the same numbers for every
- * reader on every broker. Clients ignore kinds of events that they don't know. The kinds after `end` need
- * `Welcome.level` 4, and those from `hand_over` on need level 5.
+ * reader on every broker. Clients ignore kinds of events that they don't know.
  *
  * @generated from message agenthub.v1.StreamEvent
  */
@@ -486,7 +485,7 @@ export type StepError = Message<"agenthub.v1.StepError"> & {
   outageMs?: number | undefined;
 
   /**
-   * Calls inside the step have followed the cause of this error, so a replay needs a confirmation. Set from feature level 6.
+   * Calls inside the step have followed the cause of this error, so a replay needs a confirmation.
    *
    * @generated from field: bool needs_confirmation = 7;
    */
@@ -1193,7 +1192,7 @@ export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
   account?: CostAccount | undefined;
 
   /**
-   * The other fields need feature level 5. The last `Idle` of the task has listed sub-tasks.
+   * The last `Idle` of the task has listed sub-tasks.
    *
    * @generated from field: optional bool awaits_subtasks = 8;
    */
@@ -1423,8 +1422,6 @@ export type JournalSummary = Message<"agenthub.v1.JournalSummary"> & {
   earlyInputs: EarlyInput[];
 
   /**
-   * The other fields need feature level 5.
-   *
    * @generated from field: agenthub.v1.JournalHeader header = 6;
    */
   header?: JournalHeader | undefined;
@@ -1480,8 +1477,6 @@ export type JournalSummary = Message<"agenthub.v1.JournalSummary"> & {
   hasAnswerers: boolean;
 
   /**
-   * Needs feature level 6.
-   *
    * @generated from field: agenthub.v1.TaskHold hold = 15;
    */
   hold?: TaskHold | undefined;
@@ -1495,7 +1490,7 @@ export type JournalSummary = Message<"agenthub.v1.JournalSummary"> & {
 
   /**
    * Of a dead letter with the reason `attempts`: its handler has not reported the last failure, so a step may have been
-   * running. Set from feature level 6. A lower level may drop it.
+   * running.
    *
    * @generated from field: bool was_interrupted = 17;
    */
@@ -1912,7 +1907,7 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
   questionEvent: number;
 
   /**
-   * The task has `keep_result`. Set from feature level 4.
+   * The task has `keep_result`.
    *
    * @generated from field: bool keeps_result = 17;
    */
@@ -1926,7 +1921,7 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
   running?: RunningCost | undefined;
 
   /**
-   * The other fields need feature level 5. The end of the task continues its parent, if the parent is idle.
+   * The end of the task continues its parent, if the parent is idle.
    *
    * @generated from field: bool is_awaited = 19;
    */

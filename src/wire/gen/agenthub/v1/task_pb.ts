@@ -190,7 +190,7 @@ export type Task = Message<"agenthub.v1.Task"> & {
 
   /**
    * Tasks of one mailbox with the same serial key run one at a time, in order of acceptance. The worker that had the key
-   * last is preferred. Like all keys, it has at most 1,024 bytes, needs `Welcome.level` 3, and can't be set if `to` is
+   * last is preferred. Like all keys, it has at most 1,024 bytes, and can't be set if `to` is
    * `*`.
    *
    * @generated from field: string serial_key = 23;
@@ -236,7 +236,7 @@ export type Task = Message<"agenthub.v1.Task"> & {
   /**
    * Makes the task a sub-task of an unfinished task. It gets the parent's `context_id`, priority and trace context where
    * it has none, and the earlier of the two deadlines. Not possible with `repeat`, `BUSY_POLICY_REJECT`, or `to` `*`.
-   * Needs `Welcome.level` 3, and the permission to work on the parent's mailbox. A refusal with RESOURCE_EXHAUSTED has
+   * Needs the permission to work on the parent's mailbox. A refusal with RESOURCE_EXHAUSTED has
    * the field `task.parent` if a later attempt of the parent would be refused, too.
    *
    * @generated from field: agenthub.v1.TaskParent parent = 29;
@@ -246,14 +246,14 @@ export type Task = Message<"agenthub.v1.Task"> & {
   /**
    * The most that this task and all its sub-tasks may cost. A sub-task whose `cost` exceeds what remains is refused with
    * RESOURCE_EXHAUSTED and the limit `task.budget`. 0 means no budget. Only for a task without a parent, or a detached
-   * one. Needs `Welcome.level` 3.
+   * one.
    *
    * @generated from field: uint64 budget = 30;
    */
   budget: bigint;
 
   /**
-   * An uploaded payload, instead of `payload`. Needs `Welcome.level` 3.
+   * An uploaded payload, instead of `payload`.
    *
    * @generated from field: agenthub.v1.PayloadRef payload_ref = 31;
    */
@@ -367,7 +367,7 @@ export type TaskParent = Message<"agenthub.v1.TaskParent"> & {
   replays: number;
 
   /**
-   * Set by the broker: the root has no budget. Brokers of release 0.2.0 don't set it.
+   * Set by the broker: the root has no budget.
    *
    * @generated from field: bool no_budget = 9;
    */
@@ -389,7 +389,7 @@ export type TaskParent = Message<"agenthub.v1.TaskParent"> & {
 
   /**
    * Makes the task a cleanup of the parent: the broker keeps it, and publishes it once if the parent ends with one of these
-   * outcomes. Needs `detached`, and feature level 5.
+   * outcomes. Needs `detached`.
    *
    * @generated from field: repeated agenthub.v1.Outcome cleanup_on = 12;
    */
@@ -397,7 +397,7 @@ export type TaskParent = Message<"agenthub.v1.TaskParent"> & {
 
   /**
    * If the parent has never had a sub-task or a cleanup with this id, the task is refused with `NOT_FOUND` and the field
-   * `task.parent.only_if_exists`. Needs feature level 6.
+   * `task.parent.only_if_exists`.
    *
    * @generated from field: bool only_if_exists = 13;
    */
@@ -511,7 +511,7 @@ export type Input = Message<"agenthub.v1.Input"> & {
   name: string;
 
   /**
-   * The principal that has sent the input, such as `jwt:alice@example.org`. Set by the broker from feature level 5.
+   * The principal that has sent the input, such as `jwt:alice@example.org`. Set by the broker.
    *
    * @generated from field: string answered_by = 6;
    */
@@ -660,8 +660,8 @@ export type JournalStart = Message<"agenthub.v1.JournalStart"> & {
   header?: JournalHeader | undefined;
 
   /**
-   * The task was postponed or held in this attempt, so the worker may write `JournalEntry.keep_output`. Set from feature
-   * level 6, and never with `continues_attempt`.
+   * The task was postponed or held in this attempt, so the worker may write `JournalEntry.keep_output`. Never set
+   * with `continues_attempt`.
    *
    * @generated from field: bool may_keep_output = 5;
    */
@@ -676,13 +676,14 @@ export const JournalStartSchema: GenMessage<JournalStart> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_task, 7);
 
 /**
- * What the first write of a journal fixes until the task's end. Needs feature level 5.
+ * What the first write of a journal fixes until the task's end.
  *
  * @generated from message agenthub.v1.JournalHeader
  */
 export type JournalHeader = Message<"agenthub.v1.JournalHeader"> & {
   /**
-   * 2. A journal without a header has replay version 1.
+   * 2 for a new journal. A journal without a header has replay version 1. From feature level 7, a worker can continue such
+   * a journal with today's events if it first writes a header with version 3, and no other field.
    *
    * @generated from field: uint32 replay_version = 1;
    */
@@ -696,7 +697,7 @@ export type JournalHeader = Message<"agenthub.v1.JournalHeader"> & {
   keyNamespace: string;
 
   /**
-   * The version of the handler that has begun the journal. Needs feature level 6, unless it is 0.
+   * The version of the handler that has begun the journal.
    *
    * @generated from field: uint32 handler_version = 3;
    */

@@ -32,7 +32,6 @@ interface Task {
 
 /** Shards and a history whose page tokens are positions. */
 class Sources implements TaskSources {
-  isUpgrading = false;
   readonly tasks: Task[];
   private ends = 0;
 
@@ -85,26 +84,20 @@ async function readAll(sources: Sources, query: Partial<TaskQuery> = {}, between
   return { ids, tokens };
 }
 
-test.each([false, true])(
-  'no task that ends between two pages is lost; upgrading: %s',
-  async (isUpgrading) => {
-    for (let seed = 1; seed <= 50; seed++) {
-      const random = new SeededRandom(seed);
-      const sources = new Sources(30, () => (random.chance(0.5) ? 'ann' : 'bob'));
-      sources.isUpgrading = isUpgrading;
-      const { ids } = await readAll(sources, { pageSize: 1 + random.below(5) }, () => {
-        for (const task of sources.tasks) if (random.chance(0.1)) sources.end(task);
-      });
-      const expected = sources.tasks.filter(({ mailbox, requester }) => [mailbox, requester].includes('ann'));
-      // Only during an upgrade may a task be listed twice.
-      const listed = isUpgrading ? [...new Set(ids)] : ids;
-      expect({ seed, ids: listed.toSorted() }).toEqual({
-        seed,
-        ids: expected.map(({ id }) => id).toSorted(),
-      });
-    }
-  },
-);
+test('no task that ends between two pages is lost or listed twice', async () => {
+  for (let seed = 1; seed <= 50; seed++) {
+    const random = new SeededRandom(seed);
+    const sources = new Sources(30, () => (random.chance(0.5) ? 'ann' : 'bob'));
+    const { ids } = await readAll(sources, { pageSize: 1 + random.below(5) }, () => {
+      for (const task of sources.tasks) if (random.chance(0.1)) sources.end(task);
+    });
+    const expected = sources.tasks.filter(({ mailbox, requester }) => [mailbox, requester].includes('ann'));
+    expect({ seed, ids: ids.toSorted() }).toEqual({
+      seed,
+      ids: expected.map(({ id }) => id).toSorted(),
+    });
+  }
+});
 
 test('a token remembers 250 tasks, and later tasks are repeated instead of lost', async () => {
   const sources = new Sources(252);
@@ -113,15 +106,6 @@ test('a token remembers 250 tasks, and later tasks are repeated instead of lost'
   });
   expect(ids.slice(252)).toEqual(['251', '250']);
   expect(Math.max(...tokens.map(({ length }) => length))).toBeLessThan(2048);
-});
-
-test('during an upgrade, tokens are those of release 0.2.0, which stay valid afterwards', async () => {
-  const sources = new Sources(6);
-  for (const task of sources.tasks.slice(3)) sources.end(task);
-  sources.isUpgrading = true;
-  expect((await readAll(sources)).tokens).toEqual(['0:1', '1:', '1:1', '2:', '2:-2', '3:', '3:-2', '']);
-  sources.isUpgrading = false;
-  expect((await readAll(sources, { pageToken: '0:1' })).ids).toEqual(['2', '5', '4', '3']);
 });
 
 test('the token of the next list skips the remaining unfinished tasks', async () => {

@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import type { Broker } from '../../../../../src/broker/broker.ts';
 import { NatsStatus } from '../../../../../src/broker/queries/cluster/nats-status.ts';
-import type { BrokerResponse } from '../../../../../src/broker/rpc/router.ts';
+import type { BrokerResponse } from '../../../../../src/broker/rpc/broker-rpc.ts';
 import type { Replication } from '../../../../../src/log/log.ts';
 import { HubError } from '../../../../../src/std/errors.ts';
 import type { NatsConnectionState } from '../../../../../src/wire/documents/nats-connection.ts';
@@ -47,16 +47,6 @@ test('a stream without a leader is not also counted as lagging', async () => {
     withoutLeader: 1,
     withLaggingReplicas: 2,
     replicas: 3,
-  });
-});
-
-test('a broker of an earlier version counts as connected', async () => {
-  const { report } = statusOf([[responded('a'), failed('b', 'unimplemented')]]);
-  expect((await report()).connections[1]).toEqual({
-    broker: 'b',
-    connected: true,
-    responding: true,
-    reconnects: 0,
   });
 });
 

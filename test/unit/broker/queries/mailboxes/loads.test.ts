@@ -21,7 +21,7 @@ const MAILBOX = 'type:ocr';
 
 /** Brokers with ten queued tasks, and the queries of the first one. */
 function setUp(ids: string[], fields = {}) {
-  const world = new SimBrokers(8, { level: 3 });
+  const world = new SimBrokers(8);
   const { clock } = world;
   const [first] = world.start(...ids).map(({ broker }) => ({
     broker,

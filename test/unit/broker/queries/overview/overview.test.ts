@@ -5,7 +5,7 @@ import { NamespaceQuotas } from '../../../../../src/api/quotas/namespace-quotas.
 import { RecentLatencies } from '../../../../../src/obs/sliding-histogram.ts';
 import { SimBrokers } from '../../../../support/sim/fakes/sim-brokers.ts';
 
-/** Three brokers on a virtual clock. Those after the first `reporting` lack the RPCs, like release 0.1.0. */
+/** Three brokers on a virtual clock. Those after the first `reporting` lack the RPCs. */
 function setUp(reporting = 3) {
   const world = new SimBrokers(6);
   const { clock } = world;
@@ -74,6 +74,7 @@ test('a broker that has died is named until others have taken over its shards', 
   for (let index = 0; index < 30; index++) publish(`m${index}`, 1);
   clock.advance(1000);
   world.bus.isolate('c');
+  world.brokers[2]!.store.connect(false);
   world.brokers[2]!.broker.stop();
   expect((await overview()).missingBrokers).toEqual(['c']);
   clock.advance(30_000);

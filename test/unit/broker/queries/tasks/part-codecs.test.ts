@@ -8,20 +8,12 @@ import {
 
 const POSITION = { acceptedAt: 2, shard: 3, order: 4 };
 const ROWS = [{ ...POSITION, payloadBytes: 5, view: create(TaskViewSchema, { id: 'a' }) }];
-/** How release 0.2.0 encodes {@link ROWS}: the positions, and then the views. */
+/** The encoding of {@link ROWS}: the positions, and then the views. */
 const HEAD = '00' + '01000000' + '0000000000000040' + '0300' + '0000000000001040' + '05000000';
 const VIEWS = '0a030a0161';
 
-test('a part of release 0.2.0 is read, and says nothing about partly searched tasks', () => {
-  expect(searchPartCodec.read(Buffer.from(HEAD + VIEWS, 'hex'))).toEqual({
-    rows: ROWS,
-    until: undefined,
-    partlySearched: undefined,
-  });
-});
-
 test.each([[[]], [[POSITION]]])(
-  'a part with the partly searched tasks %j keeps the layout of release 0.2.0',
+  'a part with the partly searched tasks %j keeps its layout',
   (partlySearched) => {
     const part = { rows: ROWS, until: undefined, partlySearched };
     const bytes = Buffer.from(searchPartCodec.write(part));
@@ -33,7 +25,7 @@ test.each([[[]], [[POSITION]]])(
   },
 );
 
-test('a part of a list keeps the layout of release 0.1.0', () => {
+test('a part of a list keeps its layout', () => {
   const rows = [{ ...ROWS[0]!, acceptedAt: 0, shard: 0, payloadBytes: 0 }];
   const part = { rows, until: { ...POSITION, acceptedAt: 0 } };
   const hex = '01' + '0300' + '0000000000001040' + '01000000' + '0000000000001040' + VIEWS;

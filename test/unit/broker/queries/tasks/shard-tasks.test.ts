@@ -16,7 +16,7 @@ const MAILBOXES = ['a', 'b', 'c', 'd', 'e'];
 
 /** Two brokers, and functions that read all pages through one of them. */
 function setUp(shards: number) {
-  const world = new SimBrokers(shards, { level: 3 });
+  const world = new SimBrokers(shards);
   const brokers = world.start('one', 'two');
   const queries = brokers.map(({ broker }) => new ShardTasks(broker, world.clock));
   async function allPages(read: (pageToken: string) => Promise<ShardPage>): Promise<TaskView[]> {
