@@ -282,7 +282,7 @@ export class Session implements LocalSession {
     this.reauthorize();
   }
 
-  /** Tells the client if the cluster's level has changed, so that a worker starts no step that it could not record. */
+  /** Tells the client if the cluster's level has changed, so that a worker writes nothing that this level refuses. */
   announceLevel(): void {
     const clusterLevel = this.broker.cluster.level;
     if (clusterLevel === this.announcedLevel) return;

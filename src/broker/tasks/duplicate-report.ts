@@ -4,7 +4,8 @@ import { orderOf } from '../../core/shard/task-table.ts';
 import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { Codec } from '../rpc/method.ts';
-import type { Router, ShardRpc } from '../rpc/router.ts';
+import type { Router } from '../rpc/router.ts';
+import type { ShardRpc } from '../rpc/shard-rpc.ts';
 
 /** How long an acknowledgement waits for the owner's response, in milliseconds. */
 const TIMEOUT_MS = 1000;
@@ -31,7 +32,7 @@ export class DuplicateReporter {
 
   /**
    * Calls `done` once, with the status of each entry. The list is empty if the shard has no owner, or if the owner is
-   * too slow or too old to respond.
+   * too slow to respond.
    */
   check(shard: number, entries: StoredEntries, done: (statuses: readonly DuplicateStatus[]) => void): void {
     if (!this.hasOwner(shard)) return done([]);

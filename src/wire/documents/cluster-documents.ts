@@ -123,7 +123,10 @@ export type MemberDocument = z.output<typeof MemberSchema>;
 export interface Heartbeat extends z.output<typeof HeartbeatSchema> {
   /** Increases with every heartbeat of this broker. */
   readonly n: number;
-  /** When it was sent, in Unix milliseconds on the sender's clock. Optional, so that a broker that is too old is heard, and refused. */
+  /**
+   * When it was sent, in Unix milliseconds on the sender's clock. Optional, like the newer fields of the load report: a
+   * broker that is too old must be heard to be refused.
+   */
   readonly at?: number | undefined;
   /** Whether the broker is stopping, so that the others need not wait for the failure timeout. */
   readonly leaving: boolean;

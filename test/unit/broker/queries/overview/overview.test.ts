@@ -74,9 +74,11 @@ test('a broker that has died is named until others have taken over its shards', 
   for (let index = 0; index < 30; index++) publish(`m${index}`, 1);
   clock.advance(1000);
   world.bus.isolate('c');
-  world.brokers[2]!.store.connect(false);
+  // Without the store, the shards stay assigned to the dead broker.
+  for (const { store } of world.brokers) store.connect(false);
   world.brokers[2]!.broker.stop();
   expect((await overview()).missingBrokers).toEqual(['c']);
+  for (const { store } of world.brokers.slice(0, 2)) store.connect(true);
   clock.advance(30_000);
   expect(await overview()).toMatchObject({ totals: { queued: 30 }, missingBrokers: [] });
 });
