@@ -963,7 +963,7 @@ type idleBroker struct {
 }
 
 func (b *idleBroker) Connect(stream pb.Broker_ConnectServer) error {
-	output := &pb.ServerFrame{Welcome: &pb.Welcome{SessionId: "s", Limits: &pb.Limits{TaskBytes: 1 << 20, BatchTasks: 100, FrameBytes: 1 << 20}}}
+	output := &pb.ServerFrame{Welcome: &pb.Welcome{SessionId: "s", Level: minFeatureLevel, Limits: &pb.Limits{TaskBytes: 1 << 20, BatchTasks: 100, FrameBytes: 1 << 20}}}
 	for {
 		frame, err := stream.Recv()
 		if err != nil {

@@ -45,14 +45,11 @@ func (c *Client) Answer(ctx context.Context, mailbox, id string, content any, op
 	if err := cmp.Or(err, checkText("mailbox", mailbox), checkText("id", id), checkText("ID", options.ID)); err != nil {
 		return AnswerReceipt{}, err
 	}
-	if options.Name != "" {
-		// An older broker would ignore the name, and answer any question.
-		if err := cmp.Or(checkName("Name", options.Name), c.session.requireJournals()); err != nil {
-			return AnswerReceipt{}, err
-		}
+	if err := checkText("OnBehalfOf", options.OnBehalfOf); err != nil {
+		return AnswerReceipt{}, err
 	}
-	if options.OnBehalfOf != "" {
-		if err := cmp.Or(checkText("OnBehalfOf", options.OnBehalfOf), c.session.requireSenders()); err != nil {
+	if options.Name != "" {
+		if err := checkName("Name", options.Name); err != nil {
 			return AnswerReceipt{}, err
 		}
 	}

@@ -22,7 +22,7 @@ var answererPattern = regexp.MustCompile(`^requester$|^!?(\*|loopback|anonymous|
 // Answered is an answer with its sender and its time, which are the same in every run.
 type Answered[T any] struct {
 	Value T
-	// AnsweredBy is the principal that has sent the answer, such as jwt:alice@example.org. Empty below feature level 5.
+	// AnsweredBy is the principal that has sent the answer, such as jwt:alice@example.org. Empty if the journal lacks it.
 	AnsweredBy string
 	// OnBehalfOf is the user whom that principal has named, or empty. The broker does not verify the name.
 	OnBehalfOf string
@@ -64,7 +64,7 @@ func (c *scopeCall) withdrawIfOutdated(wait *pb.WaitOpened) {
 	if recorded == nil || !answerersHaveChanged(recorded.Answerers, wait.Answerers) {
 		return
 	}
-	if recorded.end == nil || (len(recorded.end.InputNumbers) > 0 && recorded.endNumber > journal.lastAction) {
+	if recorded.end == nil || (len(recorded.end.InputNumbers) > 0 && recorded.endNumber >= journal.lastAction) {
 		c.withdraw()
 		c.isFixed = false
 		c.scope.order.reset(&c.orderedCall)

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-
 	pb "agenthub/agenthubv1"
 )
 
@@ -103,11 +101,6 @@ func (c *Client) GetTask(ctx context.Context, mailbox, id string, options *GetTa
 	if options.IncludeHistory && mailbox == "" {
 		c.warnOnce("GetTask does not search the history, because IncludeHistory needs a mailbox: pass the task's mailbox", "task", id)
 	}
-	if options.IncludeHistory {
-		if err := c.session.requireEvents(); err != nil {
-			return nil, err
-		}
-	}
 	found, err := pb.NewBrokerClient(c).GetTask(acceptingUploads(ctx), &pb.GetTaskRequest{
 		Mailbox:        mailbox,
 		TaskId:         id,
@@ -144,7 +137,7 @@ type TaskQuery struct {
 	PageSize int
 	// IncludeTask returns the tasks with their payloads.
 	IncludeTask bool
-	// Held selects only held tasks. It needs feature level 6.
+	// Held selects only held tasks.
 	Held bool
 }
 
@@ -162,9 +155,6 @@ func (c *Client) ListTasks(ctx context.Context, query TaskQuery) iter.Seq2[*Task
 			IncludeTask: query.IncludeTask,
 			Held:        query.Held,
 		})
-		if err == nil && query.Held && !page.Held {
-			return nil, "", &Error{Code: codes.FailedPrecondition, Message: "this broker is too old to list held tasks: upgrade the broker"}
-		}
 		if pools := page.GetMissingPools(); len(pools) > 0 {
 			c.log.Warn("the tasks of pools without a live broker are not listed", "pools", pools)
 		}

@@ -76,7 +76,7 @@ func TestListTasksFiltersForHeldTasks(t *testing.T) {
 	}
 	go client.Work(t.Context(), mailbox, func(ctx context.Context, task *Task) (any, error) {
 		return Ask[string](ctx, task, rand.Text(), nil)
-	}, &WorkOptions{Defaults: "0.5"})
+	}, nil)
 	first := func(query TaskQuery) (found *TaskInfo) {
 		until(t, "a task is listed", func() bool {
 			for found = range client.ListTasks(t.Context(), query) {

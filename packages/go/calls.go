@@ -86,11 +86,6 @@ func (s *session) send(number uint64) {
 		s.answered(number, answer{err: refusal})
 		return
 	}
-	// After a reconnect, this may be another broker than when the call was started.
-	if err := checkTasksSupported(s.level, c.publish.GetTasks()); err != nil {
-		s.answered(number, answer{err: err})
-		return
-	}
 	if c.sends++; c.sends > 1 && c.publish != nil {
 		// The broker may have stored the first copy, and would report the tasks as duplicates of themselves.
 		c.publish.CheckDuplicates = nil

@@ -42,11 +42,7 @@ func (c *Client) Cards(ctx context.Context, prefix string) iter.Seq2[*Card, erro
 		if err := checkText("prefix", prefix); err != nil {
 			return nil, "", err
 		}
-		registry, err := c.registry(ctx)
-		if err != nil {
-			return nil, "", err
-		}
-		page, err := registry.ListCards(ctx, &pb.ListCardsRequest{Prefix: prefix, PageToken: token})
+		page, err := pb.NewRegistryClient(c).ListCards(ctx, &pb.ListCardsRequest{Prefix: prefix, PageToken: token})
 		if pools := page.GetMissingPools(); len(pools) > 0 {
 			c.log.Warn("the workers and tasks of pools without a live broker are not counted", "pools", pools)
 		}
@@ -59,11 +55,7 @@ func (c *Client) GetCard(ctx context.Context, mailbox string) (*Card, error) {
 	if err := checkText("mailbox", mailbox); err != nil {
 		return nil, err
 	}
-	registry, err := c.registry(ctx)
-	if err != nil {
-		return nil, err
-	}
-	found, err := registry.GetCard(ctx, &pb.GetCardRequest{Mailbox: mailbox})
+	found, err := pb.NewRegistryClient(c).GetCard(ctx, &pb.GetCardRequest{Mailbox: mailbox})
 	if status.Code(err) == codes.NotFound {
 		return nil, nil
 	}
@@ -78,20 +70,8 @@ func (c *Client) DeleteCard(ctx context.Context, mailbox string) (bool, error) {
 	if err := checkText("mailbox", mailbox); err != nil {
 		return false, err
 	}
-	registry, err := c.registry(ctx)
-	if err != nil {
-		return false, err
-	}
-	response, err := registry.DeleteCard(ctx, &pb.DeleteCardRequest{Mailbox: mailbox})
+	response, err := pb.NewRegistryClient(c).DeleteCard(ctx, &pb.DeleteCardRequest{Mailbox: mailbox})
 	return response.GetDeleted(), err
-}
-
-// registry waits for a connection, and returns the stub of the registry unless the broker is too old for it.
-func (c *Client) registry(ctx context.Context) (pb.RegistryClient, error) {
-	if _, err := c.session.connected(ctx); err != nil {
-		return nil, err
-	}
-	return pb.NewRegistryClient(c), c.session.requireRegistry()
 }
 
 func cardOf(view *pb.CardView) *Card {

@@ -121,20 +121,15 @@ func TestCardsWarnsOfMissingPools(t *testing.T) {
 	expectOneWarning(t, logged, "gpu")
 }
 
-func TestCardCallsNameAnOldBrokerOrInvalidTextAsTheCause(t *testing.T) {
-	b, client := startScriptedAt(t, registryLevel-1)
-	// A call that reaches the broker must fail the test, not block it.
-	b.cards <- &pb.ListCardsResponse{}
-	for mailbox, cause := range map[string]string{"a": "upgrade the broker", "\xff": "is not UTF-8"} {
-		errs := map[string]error{"Cards": nil}
-		_, errs["GetCard"] = client.GetCard(t.Context(), mailbox)
-		_, errs["DeleteCard"] = client.DeleteCard(t.Context(), mailbox)
-		for _, errs["Cards"] = range client.Cards(t.Context(), mailbox) {
-		}
-		for name, err := range errs {
-			if err == nil || !strings.Contains(err.Error(), cause) {
-				t.Errorf("%s(%q): %v", name, mailbox, err)
-			}
+func TestCardCallsNameInvalidTextAsTheCause(t *testing.T) {
+	client, errs := connectAgent(t, address, "invalid-cards"), map[string]error{"Cards": nil}
+	_, errs["GetCard"] = client.GetCard(t.Context(), "\xff")
+	_, errs["DeleteCard"] = client.DeleteCard(t.Context(), "\xff")
+	for _, errs["Cards"] = range client.Cards(t.Context(), "\xff") {
+	}
+	for name, err := range errs {
+		if err == nil || !strings.Contains(err.Error(), "is not UTF-8") {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

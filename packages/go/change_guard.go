@@ -66,8 +66,7 @@ func (c *scopeCall) decideChange() {
 	defer s.pauseOutcomes()()
 	switch {
 	case c.isSubtask():
-		c.expectsExisting = j.session.hasHoldLevel()
-		c.onlyIfExists = c.expectsExisting && j.holdsOnChange()
+		c.expectsExisting, c.onlyIfExists = true, j.holdsOnChange()
 	case mayBeEarly || c.branch == mainBranch || !c.awaitReplay(c.hasLostRace):
 		c.diverged(j.holdsOnChange())
 	}

@@ -43,7 +43,7 @@ func TestReasonQuotesAChangedQuestionAndTheWarningDoesNot(t *testing.T) {
 					return current.State == StateSuspended && current.Question != nil && current.Question.Number != first
 				})
 			}
-			d.deploy(recommended, handler("Refund €40?"))
+			d.deploy(WorkOptions{}, handler("Refund €40?"))
 			d.send("", "no")
 			d.expectHold(`the task has asked "Refund 40 euros?", but the handler now asks "Refund €40?"; nothing is lost; ` +
 				`to continue, start a worker that asks the recorded question (see "Held tasks")`)

@@ -52,8 +52,7 @@ type Options struct {
 	Logger *slog.Logger
 	// Steps are the defaults for the steps of all workers of this client.
 	Steps StepDefaults
-	// Defaults, OnChange and Version apply to the workers that lack these [WorkOptions].
-	Defaults string
+	// OnChange and Version apply to the workers that lack these [WorkOptions].
 	OnChange ChangePolicy
 	Version  int
 }
@@ -106,7 +105,7 @@ func Connect(ctx context.Context, address string, options *Options) (*Client, er
 		options = &Options{}
 	}
 	c := &Client{agent: options.Agent, durability: pb.Durability(options.Durability), log: options.Logger, warned: &sync.Map{}}
-	c.handlerOptions = handlerOptions{options.Defaults, options.Steps, options.OnChange, options.Version}
+	c.handlerOptions = handlerOptions{options.Steps, options.OnChange, options.Version}.or(defaultOptions)
 	if c.agent == "" {
 		c.agent = generatedName()
 	}

@@ -54,6 +54,10 @@ func (s *session) run(ctx context.Context) {
 			s.end(ErrClosed)
 			return
 		}
+		if tooOld, ok := err.(tooOldError); ok {
+			s.end(tooOld.refusal)
+			return
+		}
 		pause := retryPause(failures)
 		switch {
 		case err == errBrokerDead:
@@ -111,7 +115,7 @@ func (s *session) runConnection(running context.Context, failures int, isQuick b
 	l := &link{disconnect: func() { cancel(errGoAway) }, wake: make(chan struct{}, 1)}
 	defer func() {
 		s.mu.Lock()
-		if redirect != "" && !welcomed {
+		if redirect != "" && !welcomed && !errors.As(err, new(tooOldError)) {
 			s.avoid(redirect, err)
 			// A refusal at a redirect address may not come from a broker, so it is not fatal.
 			err = errRedirectFailed
@@ -180,6 +184,9 @@ func (s *session) runConnection(running context.Context, failures int, isQuick b
 		if err != nil {
 			return l.welcomed, cmp.Or(context.Cause(ctx), error(statusError(err, stream.Trailer())))
 		}
+		if refusal := checkBroker(frame); refusal != nil {
+			return l.welcomed, tooOldError{refusal}
+		}
 		s.mu.Lock()
 		s.handleFrame(ctx, l, frame)
 		watchdog.Reset(3 * s.heartbeat)
@@ -205,7 +212,7 @@ func (s *session) sendHello(l *link) {
 		AttachmentsComplete:      true,
 		ReadsPayloadRefs:         true,
 		ReadsJournals:            true,
-		ReplayVersion:            replayVersion,
+		ReplayVersion:            continuedReplayVersion,
 		FailsOverQuickly:         true,
 		SettleAcksMayWaitBriefly: !s.closing,
 	}
@@ -312,7 +319,7 @@ func (s *session) welcomed(l *link, welcome *pb.Welcome) {
 	l.welcomed = true
 	s.proxyCuts.connected(welcome.Broker, welcome.Resumed)
 	l.signal()
-	s.id, s.limits, s.level, s.clusterLevel = welcome.SessionId, welcome.Limits, welcome.Level, welcome.Level
+	s.id, s.limits, s.clusterLevel = welcome.SessionId, welcome.Limits, welcome.Level
 	s.namespace, s.ownRequester = welcome.Namespace, welcome.OwnRequester
 	s.heartbeat = time.Duration(cmp.Or(welcome.HeartbeatMs, 3000)) * time.Millisecond
 	for _, each := range s.held {

@@ -113,9 +113,6 @@ func (s *session) sendableContent(root string, value any) (*pb.Content, error) {
 func (s *session) checkSendable(root string, content *pb.Content) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.level < eventsLevel {
-		return errBrokerTooOld()
-	}
 	if size, limit := proto.Size(content), int(s.limits.GetChunkBytes()); size > limit {
 		return &Error{
 			Code:    codes.ResourceExhausted,

@@ -17,21 +17,19 @@ type Throttle struct {
 // Pause stops the delivery of a mailbox's tasks on all brokers until [Client.Resume], also across restarts. Tasks that
 // workers have received go on. It reports false if the mailbox was paused already.
 func (c *Client) Pause(ctx context.Context, mailbox string) (bool, error) {
-	admin, err := c.controls(ctx, "mailbox", mailbox)
-	if err != nil {
+	if err := checkText("mailbox", mailbox); err != nil {
 		return false, err
 	}
-	response, err := admin.PauseMailbox(ctx, &pb.PauseMailboxRequest{Mailbox: mailbox})
+	response, err := pb.NewAdminClient(c).PauseMailbox(ctx, &pb.PauseMailboxRequest{Mailbox: mailbox})
 	return response.GetChanged(), err
 }
 
 // Resume ends the pause of a mailbox, and reports whether there was one.
 func (c *Client) Resume(ctx context.Context, mailbox string) (bool, error) {
-	admin, err := c.controls(ctx, "mailbox", mailbox)
-	if err != nil {
+	if err := checkText("mailbox", mailbox); err != nil {
 		return false, err
 	}
-	response, err := admin.ResumeMailbox(ctx, &pb.ResumeMailboxRequest{Mailbox: mailbox})
+	response, err := pb.NewAdminClient(c).ResumeMailbox(ctx, &pb.ResumeMailboxRequest{Mailbox: mailbox})
 	return response.GetChanged(), err
 }
 
@@ -43,11 +41,10 @@ func (c *Client) SetThrottle(ctx context.Context, mailboxes string, limits ...st
 			return Throttle{}, err
 		}
 	}
-	admin, err := c.controls(ctx, "mailboxes", mailboxes)
-	if err != nil {
+	if err := checkText("mailboxes", mailboxes); err != nil {
 		return Throttle{}, err
 	}
-	response, err := admin.SetThrottle(ctx, &pb.SetThrottleRequest{Mailboxes: mailboxes, Limits: limits})
+	response, err := pb.NewAdminClient(c).SetThrottle(ctx, &pb.SetThrottleRequest{Mailboxes: mailboxes, Limits: limits})
 	for _, warning := range response.GetThrottle().GetWarnings() {
 		c.log.Warn(warning)
 	}
@@ -56,37 +53,21 @@ func (c *Client) SetThrottle(ctx context.Context, mailboxes string, limits ...st
 
 // RemoveThrottle removes the throttle that was set for exactly this glob, and reports whether there was one.
 func (c *Client) RemoveThrottle(ctx context.Context, mailboxes string) (bool, error) {
-	admin, err := c.controls(ctx, "mailboxes", mailboxes)
-	if err != nil {
+	if err := checkText("mailboxes", mailboxes); err != nil {
 		return false, err
 	}
-	response, err := admin.RemoveThrottle(ctx, &pb.RemoveThrottleRequest{Mailboxes: mailboxes})
+	response, err := pb.NewAdminClient(c).RemoveThrottle(ctx, &pb.RemoveThrottleRequest{Mailboxes: mailboxes})
 	return response.GetRemoved(), err
 }
 
 // ListThrottles returns the throttles that were set at run time, sorted by glob.
 func (c *Client) ListThrottles(ctx context.Context) ([]Throttle, error) {
-	admin, err := c.controls(ctx, "", "")
-	if err != nil {
-		return nil, err
-	}
-	response, err := admin.ListThrottles(ctx, &pb.ListThrottlesRequest{})
+	response, err := pb.NewAdminClient(c).ListThrottles(ctx, &pb.ListThrottlesRequest{})
 	var throttles []Throttle
 	for _, throttle := range response.GetThrottles() {
 		throttles = append(throttles, throttleOf(throttle))
 	}
 	return throttles, err
-}
-
-// controls checks the name in a request, waits for a connection, and returns the stub unless the broker is too old.
-func (c *Client) controls(ctx context.Context, field, name string) (pb.AdminClient, error) {
-	if err := checkText(field, name); err != nil {
-		return nil, err
-	}
-	if _, err := c.session.connected(ctx); err != nil {
-		return nil, err
-	}
-	return pb.NewAdminClient(c), c.session.requireControls()
 }
 
 func throttleOf(message *pb.Throttle) Throttle {

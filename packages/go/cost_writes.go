@@ -17,7 +17,7 @@ func (s *session) addCost(held *lease, cost int64) {
 
 // takeCost returns the cost of a lease for its next write, or nil if the broker has been sent that sum.
 func (s *session) takeCost(held *lease) *uint32 {
-	if held.cost == held.sentCost || s.clusterLevel < journalLevel {
+	if held.cost == held.sentCost {
 		return nil
 	}
 	held.sentCost = held.cost
@@ -25,7 +25,7 @@ func (s *session) takeCost(held *lease) *uint32 {
 }
 
 func (s *session) sendCostAfter(held *lease, delay time.Duration) {
-	if held.costTimer != nil || held.cost == held.sentCost || s.clusterLevel < journalLevel || !s.isUnsettled(held) {
+	if held.costTimer != nil || held.cost == held.sentCost || !s.isUnsettled(held) {
 		return
 	}
 	held.costTimer = time.AfterFunc(delay, func() {

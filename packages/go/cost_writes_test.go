@@ -27,7 +27,7 @@ func setCostDelay(t *testing.T, delay time.Duration) {
 
 func TestCostGoesWithTheNextWriteAndAtOnceAfterAnAbort(t *testing.T) {
 	setCostDelay(t, time.Hour)
-	b, client := startScriptedAt(t, journalLevel)
+	b, client := startScripted(t)
 	handler := b.deliver(client, 1)[0]
 	handler.ReportCost(2)
 	handler.mustEmit(t, "a")
@@ -47,7 +47,7 @@ func TestCostGoesWithTheNextWriteAndAtOnceAfterAnAbort(t *testing.T) {
 
 func TestCostWithoutAWriteIsSentUntilItIsAcknowledged(t *testing.T) {
 	setCostDelay(t, time.Millisecond)
-	b, client := startScriptedAt(t, journalLevel)
+	b, client := startScripted(t)
 	handler := b.deliver(client, 1)[0]
 	handler.ReportCost(2)
 	b.answerWrite(b.expectCost(0, 2), &pb.Refusal{Code: uint32(codes.Unavailable), RetryAfterMs: 1})

@@ -116,11 +116,7 @@ func (c *Client) Erase(ctx context.Context, selector ErasureSelector, options *E
 	if slices.ContainsFunc(selector.texts, func(text string) bool { return !utf8.ValidString(text) }) {
 		return nil, errors.New("agenthub: the selector is not UTF-8")
 	}
-	admin, err := c.erasures(ctx)
-	if err != nil {
-		return nil, err
-	}
-	response, err := admin.EraseTasks(ctx, &pb.EraseTasksRequest{Selector: selector.request.GetSelector(), DryRun: options.DryRun})
+	response, err := pb.NewAdminClient(c).EraseTasks(ctx, &pb.EraseTasksRequest{Selector: selector.request.GetSelector(), DryRun: options.DryRun})
 	if err != nil {
 		return nil, err
 	}
@@ -141,11 +137,7 @@ func (c *Client) GetErasure(ctx context.Context, id string) (*Erasure, error) {
 	if err := checkText("id", id); err != nil {
 		return nil, err
 	}
-	admin, err := c.erasures(ctx)
-	if err != nil {
-		return nil, err
-	}
-	response, err := admin.GetErasure(ctx, &pb.GetErasureRequest{Id: id})
+	response, err := pb.NewAdminClient(c).GetErasure(ctx, &pb.GetErasureRequest{Id: id})
 	if err != nil {
 		return nil, err
 	}
@@ -154,11 +146,7 @@ func (c *Client) GetErasure(ctx context.Context, id string) (*Erasure, error) {
 
 // ListErasures returns the erasures of the namespace, newest first, without dry runs.
 func (c *Client) ListErasures(ctx context.Context) ([]*Erasure, error) {
-	admin, err := c.erasures(ctx)
-	if err != nil {
-		return nil, err
-	}
-	response, err := admin.ListErasures(ctx, &pb.ListErasuresRequest{})
+	response, err := pb.NewAdminClient(c).ListErasures(ctx, &pb.ListErasuresRequest{})
 	var erasures []*Erasure
 	for _, erasure := range response.GetErasures() {
 		erasures = append(erasures, erasureOf(erasure))
@@ -189,14 +177,6 @@ func isOutage(err error) bool {
 
 func (e *Erasure) hasReached(stage ErasureStage) bool {
 	return stage == UntilStarted || e.State == ErasureDone || (stage == UntilDeleted && e.State == ErasureScrubbing)
-}
-
-// erasures waits for a connection, and returns the stub unless the broker is too old.
-func (c *Client) erasures(ctx context.Context) (pb.AdminClient, error) {
-	if _, err := c.session.connected(ctx); err != nil {
-		return nil, err
-	}
-	return pb.NewAdminClient(c), c.session.requireErasures()
 }
 
 func erasureOf(message *pb.Erasure) *Erasure {

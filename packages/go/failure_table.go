@@ -6,7 +6,7 @@ package agenthub
 type failureKind string
 
 const (
-	// A step without a retry policy.
+	// A step whose retry is off.
 	failureStep failureKind = "step"
 	// A step that has had its last try.
 	failureFinal   failureKind = "final"
@@ -31,7 +31,7 @@ type failureFacts struct {
 // scopeEnd is how a scope has ended.
 type scopeEnd struct {
 	isPermanent bool
-	// Whether the scope can write a replay plan, which only a handler with replay version 2 can.
+	// Whether the scope can write a replay plan, which only a handler can.
 	canPlan bool
 	// Whether its error is the refusal by a budget.
 	isOverBudget bool

@@ -35,45 +35,25 @@ func (o OnChange) isValid() bool { return o == Hold || o == Continue }
 
 // handlerOptions are the options that a client can set for all its workers.
 type handlerOptions struct {
-	defaults string
 	steps    StepDefaults
 	onChange ChangePolicy
 	version  int
 }
 
-// defaultOptions has the values for the options that are not set, by the option Defaults.
-var defaultOptions = map[string]handlerOptions{
-	"":    {onChange: Continue},
-	"0.5": since05,
-	"0.6": since05,
-	"0.7": since05,
-	"0.8": since05,
-}
-
-var since05 = handlerOptions{onChange: Hold, steps: StepDefaults{Retry: &RetryPolicy{}}}
+// defaultOptions has the values for the options that neither a worker nor its client sets.
+var defaultOptions = handlerOptions{onChange: Hold, steps: StepDefaults{Retry: &RetryPolicy{}}}
 
 func (o handlerOptions) or(outer handlerOptions) handlerOptions {
 	if o.onChange == nil {
 		o.onChange = outer.onChange
 	}
-	return handlerOptions{cmp.Or(o.defaults, outer.defaults), o.steps.or(outer.steps), o.onChange, cmp.Or(o.version, outer.version)}
-}
-
-// withDefaults completes the options of a run. A journal of replay version 1 keeps the released defaults.
-func (o handlerOptions) withDefaults(isVersion1 bool) handlerOptions {
-	if isVersion1 {
-		o.defaults = ""
-	}
-	return o.or(defaultOptions[o.defaults])
+	return handlerOptions{o.steps.or(outer.steps), o.onChange, cmp.Or(o.version, outer.version)}
 }
 
 func (o handlerOptions) check() error {
-	_, hasDefaults := defaultOptions[o.defaults]
 	value, isValue := o.onChange.(OnChange)
 	function, isFunction := o.onChange.(OnChangeFunc)
 	switch {
-	case !hasDefaults:
-		return fmt.Errorf(`agenthub: Defaults must be "0.5", "0.6", "0.7", "0.8" or empty, but is %q`, o.defaults)
 	case isValue && !value.isValid(), isFunction && function == nil:
 		return errors.New("agenthub: OnChange must be Continue, Hold, or an OnChangeFunc that returns one of these")
 	case o.version < 0 || int64(o.version) > math.MaxUint32:

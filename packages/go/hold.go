@@ -77,15 +77,15 @@ func (j *job) heldSettlement() *pb.Settlement {
 	return settlement
 }
 
-// holdsForVersion sets the version of the task. It holds the task, and returns true, if the handler must not run. It takes
-// the lock.
+// holdsForVersion sets the version of the task. It holds a task of a higher version, and reports whether the task is
+// held, so that the handler must not run. It takes the lock.
 func (j *job) holdsForVersion(task *Task) bool {
 	r, own := &j.recorder, j.options.version
 	task.Version = own
 	if r.hasJournal || task.State != nil || len(task.Inputs) > 0 {
-		task.Version = int(r.header.GetHandlerVersion())
+		task.Version = int(r.header.HandlerVersion)
 	}
-	if task.Version == 0 {
+	if task.Version == 0 && !r.hasJournal {
 		return false
 	}
 	j.session.mu.Lock()
@@ -93,12 +93,7 @@ func (j *job) holdsForVersion(task *Task) bool {
 	switch {
 	case task.Version > own:
 		j.hold(warningOfVersion(task.Version, own))
-	case r.hasJournal:
-	case j.isVersion1() || !j.session.hasHoldLevel():
-		// The warning must not begin a journal, which would have version 0.
-		r.header = nil
-		j.hold(warningOfLevel())
-	default:
+	case !r.hasJournal:
 		r.header = &pb.JournalHeader{ReplayVersion: replayVersion, KeyNamespace: r.header.KeyNamespace, HandlerVersion: uint32(own)}
 		r.needsJournal = true
 	}

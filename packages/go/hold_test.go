@@ -16,12 +16,11 @@ import (
 	"agenthub/internal/testhooks"
 )
 
-var recommended = WorkOptions{Defaults: "0.5"}
+var continuing = WorkOptions{OnChange: Continue}
 
 // deployment is a trial whose worker is replaced. Its task has only one attempt.
 type deployment struct {
 	*trial
-	address string
 	// The options of each worker's client.
 	options Options
 	stop    func()
@@ -30,7 +29,7 @@ type deployment struct {
 }
 
 func newDeployment(t *testing.T) *deployment {
-	return &deployment{trial: newTrial(t), address: address, options: Options{Logger: quiet}}
+	return &deployment{trial: newTrial(t), options: Options{Logger: quiet}}
 }
 
 type settlementSpy struct {
@@ -63,7 +62,7 @@ func (d *deployment) deploy(options WorkOptions, handler Handler) {
 		return settlementSpy{stream, settlements}, err
 	})
 	hooks := testhooks.Hooks{SkipsRetryDelays: true, DialOptions: []grpc.DialOption{spy}}
-	client, err := Connect(testhooks.With(d.t.Context(), hooks), d.address, &d.options)
+	client, err := Connect(testhooks.With(d.t.Context(), hooks), address, &d.options)
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -142,18 +141,18 @@ func TestNoReactionSwallowsAHoldAndARollbackContinues(t *testing.T) {
 			d := newDeployment(t)
 			lookUp := func(ctx context.Context, task *Task) error {
 				defer d.effect(ctx, task, "report")
-				return do(ctx, task, "lookup", nil, func(context.Context) error { d.record("lookup"); return errOutage })
+				return do(ctx, task, "lookup", noRetry, func(context.Context) error { d.record("lookup"); return errOutage })
 			}
 			old := func(ctx context.Context, task *Task) (any, error) {
 				lookUp(ctx, task)
 				return askClerk(ctx, task)
 			}
-			d.change(old, recommended, func(ctx context.Context, task *Task) (any, error) {
+			d.change(old, WorkOptions{}, func(ctx context.Context, task *Task) (any, error) {
 				failed := lookUp(ctx, task)
 				return "paid", react(ctx, task, func(ctx context.Context) error { return errors.Join(failed, d.effect(ctx, task, "pay")) })
 			})
 			d.expectHold(`step("pay") is new`)
-			d.deploy(recommended, old)
+			d.deploy(WorkOptions{}, old)
 			d.expect("no", "held")
 			d.expectEvents("lookup report")
 		})
@@ -196,12 +195,12 @@ func TestEachKindOfNewCallIsHeldOrWarns(t *testing.T) {
 			t.Run(want+wayOut, func(t *testing.T) {
 				d := newDeployment(t)
 				startWorker(t, d.client, d.name+"-child", func(context.Context, *Task) (any, error) { return nil, nil }, nil)
-				d.change(handler("old"), recommended, handler("new"))
+				d.change(handler("old"), WorkOptions{}, handler("new"))
 				if d.expectHold(want); wayOut == "rollback" {
-					d.deploy(recommended, handler("old"))
+					d.deploy(WorkOptions{}, handler("old"))
 					d.expect("no", "held")
 				} else {
-					d.deploy(WorkOptions{}, handler("new"))
+					d.deploy(continuing, handler("new"))
 					d.expect("no", "held", "diverged")
 				}
 			})
@@ -211,7 +210,7 @@ func TestEachKindOfNewCallIsHeldOrWarns(t *testing.T) {
 
 func TestPublishThatWaitsForOtherGoroutinesOutlastsTheHandler(t *testing.T) {
 	d := newDeployment(t)
-	d.change(d.stepsAndQuestion("removed"), WorkOptions{}, func(ctx context.Context, task *Task) (any, error) {
+	d.change(d.stepsAndQuestion("removed"), continuing, func(ctx context.Context, task *Task) (any, error) {
 		answer, err := askClerk(ctx, task)
 		go func() {
 			d.record(fmt.Sprint(errorOf(task.Publish(ctx, TaskInput{To: d.name + "-child"}, &SubtaskOptions{Detached: true}))))
@@ -251,9 +250,9 @@ func TestHoldLetsARunningBodyFinishAndWithdrawsNoWait(t *testing.T) {
 			})
 		}
 	}
-	d.change(handler(false), recommended, handler(true))
+	d.change(handler(false), WorkOptions{}, handler(true))
 	d.expectHold(`step("new")`)
-	d.deploy(recommended, func(ctx context.Context, task *Task) (any, error) {
+	d.deploy(WorkOptions{}, func(ctx context.Context, task *Task) (any, error) {
 		journal := task.job.journal
 		return fmt.Sprintf("%d step, %d waits, %d entries", len(journal.steps), len(journal.opened), len(journal.scopes[""].entries)), nil
 	})
@@ -285,10 +284,10 @@ func TestLoserThatOutlastsTheSuspensionNeitherHoldsNorHidesAChange(t *testing.T)
 				}
 			}
 			if isChanged {
-				d.change(raceBefore(askClerk), recommended, raceBefore(d.stepsAndQuestion("pay")))
+				d.change(raceBefore(askClerk), WorkOptions{}, raceBefore(d.stepsAndQuestion("pay")))
 				d.expectHold(`step("pay")`)
 			} else {
-				d.change(raceBefore(askClerk), recommended, raceBefore(askClerk))
+				d.change(raceBefore(askClerk), WorkOptions{}, raceBefore(askClerk))
 				d.expect("no")
 			}
 			d.expectEvents("slow")
@@ -330,7 +329,7 @@ func TestKeyedStepsInAnotherOrderNeitherHoldNorWarn(t *testing.T) {
 				answer, err := askClerk(ctx, task)
 				return answer, errors.Join(err, d.effect(ctx, task, "end"))
 			}
-			d.change(handler, recommended, handler)
+			d.change(handler, WorkOptions{}, handler)
 			d.expect("no")
 			d.expectEvents("bill bill bill bill end")
 		})
@@ -361,38 +360,35 @@ func TestFunctionDecidesOnceInARunAndItsFailureHolds(t *testing.T) {
 	d.expectEvents("a task b c")
 }
 
-func TestOptionOfTheClientWinsOverTheDefaultsOfTheWorker(t *testing.T) {
+func TestOptionOfTheClientAppliesToAWorkerWithoutIt(t *testing.T) {
 	d := newDeployment(t)
 	d.options.OnChange = Continue
-	d.change(d.stepsAndQuestion("a"), recommended, d.stepsAndQuestion("b"))
+	d.change(d.stepsAndQuestion("a"), WorkOptions{}, d.stepsAndQuestion("b"))
 	d.expect("no", "diverged")
 }
 
-func TestDefaultsRetryOnlyTheLaterStepsOfAJournal(t *testing.T) {
-	off := retrying(-1)
+func TestRetryAppliesOnlyToTheLaterStepsOfAJournalThatBeganWithoutIt(t *testing.T) {
 	for name, each := range map[string]struct {
-		worker     StepDefaults
-		step       *StepOptions
-		isVersion1 bool
-		tries      int
+		worker StepDefaults
+		step   *StepOptions
+		tries  int
 	}{
 		"on":               {tries: 5},
-		"off for a step":   {step: off, tries: 1},
-		"off for a worker": {worker: StepDefaults{Retry: off.Retry}, tries: 1},
-		"replay version 1": {isVersion1: true, tries: 1},
+		"off for a step":   {step: noRetry, tries: 1},
+		"off for a worker": {worker: StepDefaults{Retry: noRetry.Retry}, tries: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := newDeployment(t)
 			handler := func(ctx context.Context, task *Task) (any, error) {
-				if each.isVersion1 && d.runs.Load() == 1 {
-					task.job.update(func() { task.job.recorder.header = nil })
-				}
 				do(ctx, task, "early", nil, func(context.Context) error { d.record("early"); return errOutage })
 				answer, err := askClerk(ctx, task)
 				do(ctx, task, "late", each.step, func(context.Context) error { d.record("late"); return errOutage })
 				return answer, err
 			}
-			d.change(handler, WorkOptions{Defaults: "0.5", Steps: each.worker}, handler)
+			d.deploy(WorkOptions{Steps: StepDefaults{Retry: noRetry.Retry}}, handler)
+			d.until(EventQuestion)
+			d.deploy(WorkOptions{Steps: each.worker}, handler)
+			d.send("", "no")
 			d.expect("no")
 			d.expectEvents("early" + strings.Repeat(" late", each.tries))
 		})
@@ -444,25 +440,14 @@ func TestTaskOfAWorkerWithoutAVersionHasVersion0(t *testing.T) {
 	}
 }
 
-func TestVersionHoldsANewTaskUntilTheLevelCanStoreIt(t *testing.T) {
-	d := newDeployment(t)
-	b := startBroker(t, "--cluster-feature-level", "5")
-	d.address, d.client = b.address, connectAgent(t, b.address, "author")
-	d.deploy(WorkOptions{Version: 1}, versionOf)
-	d.expectHold("the option Version needs feature level 6")
-	d.deploy(WorkOptions{}, func(_ context.Context, task *Task) (any, error) { return task.job.recorder.hasJournal, nil })
-	d.expect("false", "held")
-}
-
 func TestInvalidHandlerOptionsAreRefused(t *testing.T) {
 	client := connectAgent(t, address, "invalid-options")
 	for want, options := range map[string]WorkOptions{
-		`Defaults must be "0.5"`: {Defaults: "0.5.0"},
 		"OnChange must be":       {OnChange: OnChange("stop")},
 		"an OnChangeFunc":        {OnChange: OnChangeFunc(nil)},
 		"Version must be from 0": {Version: -1},
 	} {
-		_, err := Connect(t.Context(), address, &Options{Defaults: options.Defaults, OnChange: options.OnChange, Version: options.Version})
+		_, err := Connect(t.Context(), address, &Options{OnChange: options.OnChange, Version: options.Version})
 		for _, err := range []error{err, client.Work(t.Context(), "type:invalid-options", versionOf, &options)} {
 			if !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("got %v, want %s", err, want)

@@ -21,7 +21,7 @@ type idleParent struct {
 
 // watchSubtasks follows each request that the broker has accepted. The lookups end with ctx.
 func (j *job) watchSubtasks(ctx context.Context) {
-	if j.isVersion1() || j.options.onChange == Continue {
+	if j.options.onChange == Continue {
 		return
 	}
 	p := &j.idle.parent

@@ -45,13 +45,11 @@ type job struct {
 	looseEnds looseEnds
 	// Why the task is held, or empty.
 	heldReason string
-	// What the task waits for. It becomes the settlement. In replay version 1, it is the first wait that the journal lacks.
-	wait *pb.Suspension
 	// The settlement of a run that restarts because of an outage.
 	outage *pb.Released
 	// Whether the run has ended, so that the handler must return.
 	suspended bool
-	// Set together with wait in replay version 2.
+	// Nil unless the run has ended because it was only waiting. It becomes the settlement.
 	suspension *suspension
 	// Why the result of a step could not be stored or read. It fails the task, even if the handler ignores the error.
 	badResult error
@@ -67,17 +65,14 @@ func (j *job) endSteps(err error) (*pb.Settlement, error) {
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
 	err = cmp.Or(j.gate.awaitAbortIfBlocked(&j.handler), err)
-	if j.wait != nil && j.isVersion1() {
-		err = errSuspended
-	}
 	j.handler.close(err)
 	switch {
 	case j.isHeld():
 		return j.heldSettlement(), nil
 	case j.badResult != nil:
 		return nil, j.badResult
-	case j.wait != nil:
-		return j.session.suspensionSettlement(j.wait)
+	case j.suspension != nil:
+		return j.session.suspensionSettlement(&pb.Suspension{Idle: j.suspension.idle})
 	case j.idle.isRestarting && (j.suspended || err == nil || classify(err).kind == kindSuspend):
 		return &pb.Settlement{Verdict: &pb.Settlement_Released{Released: cmp.Or(j.outage, &pb.Released{})}}, nil
 	case err != nil && classify(err).kind == kindSuspend:

@@ -22,7 +22,7 @@ type journal struct {
 	steps map[string]*recordedStep
 	// The failed tries of each step, by ID.
 	tries map[string]failedTries
-	// The waits of replay version 2 that are open or have ended, by ID.
+	// The waits that are open or have ended, by ID.
 	opened map[string]*recordedWait
 	// What the scopes have recorded, by the ID of their step.
 	scopes map[string]*recordedScope
@@ -46,15 +46,9 @@ type journal struct {
 	// The handler has a saved state or answers to [Suspend], with which it may skip the calls of earlier runs.
 	hasOwnState bool
 
-	// In replay version 1: the waits that have ended, by ID, with their input. A sleep has none.
-	waits map[string]*pb.Input
-	// In replay version 1: the answerers of each question, by ID.
-	answerers map[string][]string
-	// In replay version 1: the event number of the wait up to which readers have the handler's own output, or 0.
-	target int
-
-	parts                  resultParts
-	lastQuestion, lastWait string
+	parts resultParts
+	// The ID of the last question, which is empty for that of [Suspend].
+	lastQuestion string
 }
 
 type recordedStep struct {
@@ -103,23 +97,29 @@ type recordedScope struct {
 
 // foldJournal reads all events of a task.
 func foldJournal(events []*pb.StreamEvent, start *pb.JournalStart) (*journal, error) {
-	j := &journal{reader: readerOutput{isVersion1: start.Header == nil}, continuesAttempt: start.ContinuesAttempt}
+	j := &journal{continuesAttempt: start.ContinuesAttempt}
+	var version1 version1Reader
 	for _, event := range events {
-		if err := j.apply(event); err != nil {
-			return nil, err
+		j.count++
+		implied, isSuspension := version1.read(event, j.count)
+		if isSuspension {
+			j.muting.suspendBefore(j.count)
+		}
+		for _, each := range append([]*pb.StreamEvent{event}, implied...) {
+			if err := j.apply(each); err != nil {
+				return nil, err
+			}
 		}
 	}
-	j.target = j.numbers[j.lastWait]
 	if !start.ContinuesAttempt {
-		j.target = j.numbers[j.lastQuestion]
 		j.reader.beginAttempt()
 		j.muting.beginAttempt()
 	}
 	return j, nil
 }
 
+// apply folds an event with the number j.count.
 func (j *journal) apply(message *pb.StreamEvent) error {
-	j.count++
 	switch message.Event.(type) {
 	case *pb.StreamEvent_Step, *pb.StreamEvent_WaitOpened, *pb.StreamEvent_HandOver, *pb.StreamEvent_Suspended:
 		j.lastAction = j.count
@@ -137,23 +137,16 @@ func (j *journal) apply(message *pb.StreamEvent) error {
 	case *pb.StreamEvent_Attempt:
 		j.reader.beginAttempt()
 	case *pb.StreamEvent_Question:
-		j.addQuestion(event.Question)
-		put(&j.answerers, event.Question.Step, event.Question.Answerers)
+		j.reader.commit()
+		j.muting.ask(event.Question)
+		j.lastQuestion = event.Question.Step
 	case *pb.StreamEvent_Input:
 		j.received.add(j.count, message)
 		if j.lastQuestion == "" {
 			j.inputs = append(j.inputs, event.Input)
-		} else if j.reader.isVersion1 {
-			put(&j.waits, j.lastQuestion, event.Input)
 		}
 	case *pb.StreamEvent_EarlyInput:
 		j.received.add(j.count, message)
-	case *pb.StreamEvent_Wait:
-		if j.reader.isVersion1 {
-			j.lastWait = event.Wait.Step
-			j.number(j.lastWait)
-			put(&j.waits, j.lastWait, j.received.byNumber[int(event.Wait.InputNumber)])
-		}
 	case *pb.StreamEvent_StepPart:
 		j.parts.add(event.StepPart)
 	case *pb.StreamEvent_Step:
@@ -182,16 +175,6 @@ func (j *journal) extend() *journal {
 	return j
 }
 
-func (j *journal) addQuestion(question *pb.Question) {
-	j.reader.commit()
-	j.muting.ask(question)
-	j.lastQuestion, j.lastWait = question.Step, question.Step
-	if j.reader.isVersion1 && question.Step != "" {
-		delete(j.waits, question.Step)
-		j.number(question.Step)
-	}
-}
-
 func (j *journal) readStep(step *pb.Step) error {
 	j.hasCost = j.hasCost || step.Cost != nil
 	if step.State == pb.StepState_STEP_STATE_DISCARDED {
@@ -210,7 +193,7 @@ func (j *journal) readStep(step *pb.Step) error {
 		return &Error{Code: codes.DataLoss, Message: fmt.Sprintf("the journal lacks a part of the result or the output of step %q", step.Name)}
 	}
 	j.addStep(&recordedStep{Step: step, result: result, chunks: chunks})
-	if step.Error == nil && !j.reader.isVersion1 {
+	if step.Error == nil {
 		j.unreached.add(step, j.count)
 	}
 	return nil
@@ -271,7 +254,6 @@ func (j *journal) discard(id string) {
 	}
 	scope.entries = withoutDiscarded(scope.entries, id, failedAt, isSequential)
 	delete(j.steps, id)
-	delete(j.waits, id)
 	delete(j.opened, id)
 	put(&j.tries, id, failedTries{ever: j.tries[id].ever})
 	j.number(id)
@@ -326,8 +308,7 @@ func (j *journal) scopeAround(id string) *recordedScope {
 
 // has reports whether the outcome of a step or a wait is recorded.
 func (j *journal) has(id string) bool {
-	_, hasWaited := j.waits[id]
-	return hasWaited || j.steps[id] != nil || (j.opened[id] != nil && j.opened[id].end != nil)
+	return j.steps[id] != nil || (j.opened[id] != nil && j.opened[id].end != nil)
 }
 
 // makeOptional applies to the entries so far of a scope whose next execution may make other calls.
@@ -338,9 +319,6 @@ func (j *journal) makeOptional(id string) {
 		}
 	}
 }
-
-// precedesTarget reports whether readers have the handler's own output that follows a step or a wait, in replay version 1.
-func (j *journal) precedesTarget(id string) bool { return j.has(id) && j.numbers[id] < j.target }
 
 // answeredAsks returns the IDs of the answered questions of a step that was cut off. A try after a failure has none.
 func (j *journal) answeredAsks(step string) (ids map[string]bool) {

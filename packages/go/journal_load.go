@@ -3,7 +3,6 @@ package agenthub
 import (
 	"context"
 	"fmt"
-	"math"
 	"slices"
 
 	"google.golang.org/grpc/codes"
@@ -37,13 +36,14 @@ func (j *job) resume(ctx context.Context, task *Task) error {
 	}
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
-	j.output.keep(match)
 	j.journal, j.open.cursor = folded, start.EventCount
 	j.recorder = recorder{header: start.Header, hasJournal: true}
-	j.isReplaying.Store(folded.lastAction > 0 && !folded.hasOwnState && !j.isVersion1())
-	if j.handler.loadJournal(); folded.target > 0 && j.isVersion1() {
-		j.handler.mute.chunks = math.MaxInt
+	if start.Header == nil {
+		j.continueVersion1()
 	}
+	j.output.keep(match)
+	j.isReplaying.Store(folded.lastAction > 0 && !folded.hasOwnState)
+	j.handler.loadJournal()
 	if j.journal.hasCost {
 		// Without a report, the broker would count the estimate of the task again.
 		j.lease.cost = plusCost(nil, 0)
@@ -120,7 +120,7 @@ func (j *job) readJournal(ctx context.Context, start *pb.JournalStart) ([]*pb.St
 		}
 	}
 	for count := uint32(len(events)); count < start.EventCount; {
-		page, err := j.readPage(ctx, count, start.Header != nil)
+		page, err := j.readPage(ctx, count, true)
 		if err != nil {
 			return nil, err
 		}

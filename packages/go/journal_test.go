@@ -28,13 +28,17 @@ func eventsOf(script string) (events []*pb.StreamEvent) {
 		case "attempt":
 			event.Event = &pb.StreamEvent_Attempt{Attempt: &pb.AttemptStarted{}}
 		case "question":
-			event.Event = &pb.StreamEvent_Question{Question: &pb.Question{Step: id}}
+			event.Event = &pb.StreamEvent_Question{Question: &pb.Question{Step: id, OpenedNumber: uint32(number), InputName: fields[3]}}
+		case "timeout":
+			event.Event = &pb.StreamEvent_Input{Input: &pb.Input{TimedOut: true}}
+		case "woken":
+			event.Event = &pb.StreamEvent_Wait{Wait: &pb.Wait{Step: id, Woken: true}}
 		case "input":
 			event.Event = &pb.StreamEvent_Input{Input: &pb.Input{Content: text}}
 		case "early":
-			event.Event = &pb.StreamEvent_EarlyInput{EarlyInput: &pb.Input{Content: text}}
+			event.Event = &pb.StreamEvent_EarlyInput{EarlyInput: &pb.Input{Content: text, Name: fields[3]}}
 		case "wait":
-			event.Event = &pb.StreamEvent_Wait{Wait: &pb.Wait{Step: id, InputNumber: uint32(number)}}
+			event.Event = &pb.StreamEvent_Wait{Wait: &pb.Wait{Step: id, InputNumber: uint32(number), InputName: fields[3], AtMs: 100, UntilMs: 130}}
 		case "part":
 			event.Event = &pb.StreamEvent_StepPart{StepPart: &pb.StepPart{Step: id, Offset: uint32(number), Result: []byte(fields[3])}}
 		case "step":
@@ -78,7 +82,7 @@ func eventsOf(script string) (events []*pb.StreamEvent) {
 	return events
 }
 
-// summaryOf lists steps as id=result(chunks), with a + if visible, then the waits, the inputs and the target.
+// summaryOf lists steps as id=result(chunks), with a + if visible, then the ended waits and the inputs.
 func summaryOf(j *journal) string {
 	var words []string
 	for _, id := range slices.Sorted(maps.Keys(j.steps)) {
@@ -89,16 +93,15 @@ func summaryOf(j *journal) string {
 		}
 		words = append(words, word)
 	}
-	for _, id := range slices.Sorted(maps.Keys(j.waits)) {
-		words = append(words, id+"?"+j.waits[id].GetContent().GetText())
+	for _, id := range slices.Sorted(maps.Keys(j.opened)) {
+		word := id + "?"
+		for _, number := range j.opened[id].end.InputNumbers {
+			word += j.received.byNumber[int(number)].GetContent().GetText()
+		}
+		words = append(words, word)
 	}
 	for _, input := range j.inputs {
 		words = append(words, "input:"+input.Content.GetText())
-	}
-	for id, number := range j.numbers {
-		if number == j.target {
-			words = append(words, "target:"+id)
-		}
 	}
 	return strings.Join(words, " ")
 }
@@ -110,30 +113,24 @@ func TestJournalFold(t *testing.T) {
 		want      string
 	}{
 		"a new attempt hides output":           {"attempt chunk:a:x step:a:1:r", false, "a=r(x)"},
-		"a question keeps output":              {"chunk:a:x step:a:1 question:q input::y chunk:b:z step:b:1", false, "a=(x)+ b=(z) q?y target:q"},
-		"a sleep keeps output in its attempt":  {"chunk:a:x step:a:1 wait:s", true, "a=(x)+ s? target:s"},
-		"a sleep keeps no output after it":     {"question:q input::y chunk:a:x step:a:1 wait:s", false, "a=(x) q?y s? target:q"},
-		"repeated chunks make a step visible":  {"chunk:a:x step:a:1 attempt chunk:a:x question:q input::y", true, "a=(x)+ q?y target:q"},
-		"an earlier attempt stays hidden":      {"chunk:a:x step:a:1 attempt question:q input::y", true, "a=(x) q?y target:q"},
+		"a question keeps output":              {"chunk:a:x step:a:1 question:q input::y chunk:b:z step:b:1", false, "a=(x)+ b=(z) q?y"},
+		"a sleep keeps output in its attempt":  {"chunk:a:x step:a:1 wait:s", true, "a=(x)+ s?"},
+		"a sleep keeps no output after it":     {"question:q input::y chunk:a:x step:a:1 wait:s", false, "a=(x) q?y s?"},
+		"repeated chunks make a step visible":  {"chunk:a:x step:a:1 attempt chunk:a:x question:q input::y", true, "a=(x)+ q?y"},
+		"an earlier attempt stays hidden":      {"chunk:a:x step:a:1 attempt question:q input::y", true, "a=(x) q?y"},
 		"chunks of a cut-off run don't count":  {"chunk:a:old attempt chunk:a:x chunk::own chunk:b:z chunk:a:y step:a:2", false, "a=(xy)"},
-		"inner chunks belong to outer steps":   {"chunk:a:x chunk:a/b:y chunk:ab:z step:a/b:1 step:a:2 wait:s", true, "a=(xy)+ a/b=(y)+ s? target:s"},
+		"inner chunks belong to outer steps":   {"chunk:a:x chunk:a/b:y chunk:ab:z step:a/b:1 step:a:2 wait:s", true, "a=(xy)+ a/b=(y)+ s?"},
 		"a discarded step is absent":           {"failed:a failed:b discarded:a", false, "b=!()"},
 		"parts are joined":                     {"part:a:0:old part:a:0:re part:b:0:x part:a:2:su step:a:0:....lt", false, "a=result()"},
 		"parts of a cut-off run are ignored":   {"part:a:0:old step:a:0:new", false, "a=new()"},
-		"Suspend has inputs and no target":     {"question:q input::y question: input::z", true, "q?y input:z"},
-		"a repeated question drops its answer": {"question:q input::bad question:q", false, "target:q"},
-		"a discarded question has no answer":   {"question:q input:: discarded:q", false, "target:q"},
-		"a wait takes its early input":         {"early::one early::two wait:r:1 wait:r:2", true, "r?two target:r"},
+		"Suspend has inputs":                   {"question:q input::y question: input::z", true, "q?y input:z"},
+		"a repeated question drops its answer": {"question:q input::bad question:q", false, ""},
+		"a discarded question has no answer":   {"question:q input:: discarded:q", false, ""},
+		"a wait takes its early input":         {"early::one early::two wait:r:1 wait:r:2", true, "r?two"},
 		"unknown events are skipped":           {"future step:a", false, "a=()"},
 	} {
 		if j, err := foldJournal(eventsOf(each.events), &pb.JournalStart{ContinuesAttempt: each.continues}); err != nil || summaryOf(j) != each.want {
 			t.Errorf("%s: got %q, %v; want %q", name, summaryOf(j), err, each.want)
-		}
-	}
-	j, _ := foldJournal(eventsOf("step:a failed:b question:q input::y step:c discarded:b"), &pb.JournalStart{})
-	for _, id := range []string{"a", "b", "q", "c", "unknown"} {
-		if j.precedesTarget(id) != (id == "a") {
-			t.Errorf("the output after %s is dropped: %t", id, j.precedesTarget(id))
 		}
 	}
 	for _, events := range []string{"step:a:0:..lt", "chunk:a:x step:a:2", "unknown:a"} {
@@ -143,9 +140,9 @@ func TestJournalFold(t *testing.T) {
 	}
 }
 
-func foldVersion2(t *testing.T, events string, continuesAttempt bool) *journal {
+func mustFold(t *testing.T, events string, continuesAttempt bool) *journal {
 	t.Helper()
-	j, err := foldJournal(eventsOf(events), &pb.JournalStart{Header: headerWithoutNamespace, ContinuesAttempt: continuesAttempt})
+	j, err := foldJournal(eventsOf(events), &pb.JournalStart{ContinuesAttempt: continuesAttempt})
 	if err != nil {
 		t.Fatal(events, err)
 	}
@@ -164,7 +161,7 @@ func TestDiscardDropsEntriesAndMovesLaterOnesUp(t *testing.T) {
 		"failed:s/x cancelled:a:0 discarded:s/x":                                 "a0",
 	} {
 		var got []string
-		for _, each := range foldVersion2(t, events, false).scopes[""].entries {
+		for _, each := range mustFold(t, events, false).scopes[""].entries {
 			got = append(got, fmt.Sprint(each.Id, each.position, map[bool]string{true: "?"}[each.isOptional]))
 		}
 		if strings.Join(got, " ") != want {
@@ -178,13 +175,13 @@ func TestJournalCountsTriesAndKnowsOutcomes(t *testing.T) {
 		"try:a try:a":                     "false 2 2",
 		"try:a final:a":                   "true 1 2",
 		"try:a final:a discarded:a try:a": "false 1 3",
-		"opened:a question:a input::":     "false 0 0",
+		"opened:a question:a:1 input::":   "false 0 0",
 		"opened:a wait:a":                 "false 0 0",
 		"opened:a elapsed:a":              "true 0 0",
 		"opened:a elapsed:a withdrawn:a":  "false 0 0",
 		"opened:a elapsed:a opened:a":     "false 0 0",
 	} {
-		if j := foldVersion2(t, events, false); fmt.Sprint(j.has("a"), j.tries["a"].count, j.tries["a"].ever) != want {
+		if j := mustFold(t, events, false); fmt.Sprint(j.has("a"), j.tries["a"].count, j.tries["a"].ever) != want {
 			t.Errorf("%s: %t, %+v", events, j.has("a"), j.tries["a"])
 		}
 	}
@@ -197,7 +194,7 @@ func TestNewAttemptRepeatsOnlyTheChunksThatReadersLack(t *testing.T) {
 		"chunk:a:bad final:a:1":                                    "",
 		"chunk:a:x chunk:a/b:y step:a:2 attempt chunk:a:x attempt": "xy",
 	} {
-		j := foldVersion2(t, events, false)
+		j := mustFold(t, events, false)
 		if got := strings.Join(textsOf(&pb.Write{Chunks: j.reader.missing(j.steps["a"])}), ""); got != want {
 			t.Errorf("%s: got %q", events, got)
 		}
@@ -211,12 +208,12 @@ func TestScopeIsMutedUpToTheSuspensionWhoseOutputReadersKeep(t *testing.T) {
 		// The number of outcomes after which the handler's output is new.
 		want int
 	}{
-		{"suspended::1 question:q suspended::3", true, 4},
-		{"suspended::1 question:q suspended::3", false, 2},
+		{"suspended::1 question:q:1 suspended::3", true, 4},
+		{"suspended::1 question:q:1 suspended::3", false, 2},
 		{"suspended::3", false, 0},
-		{"suspended::1 question:q question:", true, 0},
+		{"suspended::1 question:q:1 question:", true, 0},
 	} {
-		j, handed := foldVersion2(t, each.events, each.continues), 0
+		j, handed := mustFold(t, each.events, each.continues), 0
 		for mute := j.muting.of("", &j.reader); mute.drops(); mute.pass(handed, 0) {
 			handed++
 		}

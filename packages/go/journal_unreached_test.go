@@ -115,7 +115,7 @@ func TestUnreachedAllowsOtherStepsOnlyInTheNextTry(t *testing.T) {
 	for name, each := range map[string]struct {
 		outer, inner *StepOptions
 		warnings     string
-	}{"without retry": {nil, nil, "unreached"}, "next try": {nil, quick, ""}, "inside the next try": {quick, nil, ""}} {
+	}{"without retry": {noRetry, noRetry, "unreached"}, "next try": {noRetry, quick, ""}, "inside the next try": {quick, noRetry, ""}} {
 		t.Run(name, func(t *testing.T) {
 			r := newTrial(t)
 			r.start(func(ctx context.Context, task *Task) (any, error) {
@@ -138,7 +138,7 @@ func TestUnreachedAllowsOtherStepsOnlyInTheNextTry(t *testing.T) {
 func TestUnreachedIgnoresTheInnerStepsOfThisRun(t *testing.T) {
 	r := newTrial(t)
 	r.runInTurn(func(ctx context.Context, task *Task) error {
-		return do(ctx, task, "order", &StepOptions{Retry: &RetryPolicy{}}, func(ctx context.Context) error {
+		return do(ctx, task, "order", nil, func(ctx context.Context) error {
 			return stepsOf("charge ship")(ctx, task)
 		})
 	})
@@ -177,7 +177,7 @@ func TestUnreachedAllowsAReplayFromAStep(t *testing.T) {
 func TestUnreachedAllowsAnOmittedCompensation(t *testing.T) {
 	r := newTrial(t)
 	r.start(func(ctx context.Context, task *Task) (any, error) {
-		err := do(ctx, task, "ship", nil, func(context.Context) error {
+		err := do(ctx, task, "ship", noRetry, func(context.Context) error {
 			if r.runs.Load() > 1 {
 				return nil
 			}

@@ -241,34 +241,3 @@ func TestInvalidKeyOptionIsNamedInTheError(t *testing.T) {
 		}
 	}
 }
-
-func TestOldBrokerGetsOnlyAffinityKeys(t *testing.T) {
-	b, client := startScriptedAt(t, keysLevel-1)
-	for _, task := range []TaskInput{{To: "a", SerialKey: "ann"}, {To: "a", FairnessKey: "acme"}} {
-		errs := map[string]error{}
-		_, errs["PublishBatch"] = client.PublishBatch(t.Context(), []TaskInput{{To: "a", Payload: make([]byte, batchBytes)}, task})
-		_, errs["Request"] = client.Request(t.Context(), task, nil)
-		for name, err := range errs {
-			if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "keys: upgrade the broker") {
-				t.Errorf("%s: %v", name, err)
-			}
-		}
-	}
-	go client.Publish(t.Context(), TaskInput{To: "a", ID: "preference", AffinityKey: "ann"})
-	expectTasks(t, b.nextPublish(), "preference")
-}
-
-func TestTaskWithASerialKeyIsNotResentToAnOldBroker(t *testing.T) {
-	b, client := startScripted(t)
-	failed := make(chan error)
-	go func() {
-		_, err := client.Publish(t.Context(), TaskInput{To: "a", SerialKey: "ann"})
-		failed <- err
-	}()
-	b.nextPublish()
-	b.level.Store(keysLevel - 1)
-	b.outgoing <- nil
-	if err := <-failed; status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("got %v", err)
-	}
-}

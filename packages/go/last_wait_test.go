@@ -23,7 +23,7 @@ func TestAReturnBeforeTheLastWaitGivesAWarning(t *testing.T) {
 	for name, in := range scopesOfCalls {
 		t.Run(name, func(t *testing.T) {
 			d := newDeployment(t)
-			d.change(in(d.stepsAndQuestion("mark")), recommended, in(func(context.Context, *Task) (any, error) { return "handled", nil }))
+			d.change(in(d.stepsAndQuestion("mark")), WorkOptions{}, in(func(context.Context, *Task) (any, error) { return "handled", nil }))
 			d.expect("handled", "early_return")
 		})
 	}
@@ -61,7 +61,7 @@ func TestADelayBetweenTriesIsNoWait(t *testing.T) {
 func (d *deployment) runUntilIdle(handler Handler) {
 	startWorker(d.t, d.client, d.name+"-review", askClerk, nil)
 	startWorker(d.t, d.client, d.name+"-billing", func(context.Context, *Task) (any, error) { d.record("charge"); return nil, nil }, nil)
-	d.deploy(WorkOptions{Defaults: "0.5", Grace: time.Millisecond}, handler)
+	d.deploy(WorkOptions{Grace: time.Millisecond}, handler)
 	until(d.t, "the parent records its position", func() bool {
 		page, _ := pb.NewBrokerClient(d.client).ReadJournal(d.t.Context(), &pb.ReadJournalRequest{Mailbox: d.name, TaskId: "task"})
 		return slices.ContainsFunc(page.GetEvents(), func(event *pb.StreamEvent) bool { return event.GetHandOver().GetId() == "idle/" })
@@ -82,9 +82,9 @@ func TestAParentWhoseChildAsksIsHeldAfterAChange(t *testing.T) {
 			t.Run(name+child, func(t *testing.T) {
 				d := newDeployment(t)
 				d.runUntilIdle(in(parent("40", "order")))
-				d.deploy(recommended, in(changed))
+				d.deploy(WorkOptions{}, in(changed))
 				d.expectHold(`request("` + d.name + child)
-				d.deploy(recommended, in(parent("40", "order")))
+				d.deploy(WorkOptions{}, in(parent("40", "order")))
 				d.send("", "yes")
 				d.expect("shipped", "held")
 				d.expectEvents("charge")
@@ -106,7 +106,7 @@ func TestAParentContinuesAfterItsOwnWorkBesideAWaitingChild(t *testing.T) {
 				return "done", ctx.Err()
 			}
 			d.runUntilIdle(parent)
-			d.deploy(recommended, parent)
+			d.deploy(WorkOptions{}, parent)
 			d.expect("done", "unawaited")
 		})
 	}

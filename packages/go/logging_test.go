@@ -118,7 +118,7 @@ func TestRetryAndReplayOfDeadLetterLogNewLinesAndWarnings(t *testing.T) {
 		logger.WarnContext(ctx, "careful")
 		r.effect(ctx, task, "read")
 		logger.InfoContext(ctx, "read")
-		return "paid", do(ctx, task, "pay", nil, func(ctx context.Context) error {
+		return "paid", do(ctx, task, "pay", noRetry, func(ctx context.Context) error {
 			if logger.InfoContext(ctx, "paying"); r.runs.Load() < 3 {
 				return io.EOF
 			}

@@ -101,20 +101,6 @@ func TestStepInItsRetryDelayIsALooseEnd(t *testing.T) {
 	r.expect("done", "unawaited")
 }
 
-func TestLooseEndsAreLoggedInReplayVersion1(t *testing.T) {
-	t.Parallel()
-	client, logged := connectWithLog(t, startBroker(t, "--cluster-feature-level", "4").address, "worker")
-	startWorker(t, client, "a", func(ctx context.Context, task *Task) (any, error) {
-		err := do(ctx, task, "pay", nil, func(context.Context) error { return task.Emit(ctx, "paid") })
-		startPending(ctx, task, handlerCalls["Step"], "")
-		return task.job.isVersion1(), errors.Join(err, errorOf(task.Publish(ctx, TaskInput{To: unservedMailbox}, nil)))
-	}, nil)
-	if result := mustRequest(t, client, TaskInput{To: "a"}); string(result.Payload) != "true" {
-		t.Fatal("the journal does not have replay version 1")
-	}
-	expectLines(t, logged, "kind=context", "a step has failed", "kind=unawaited", "kind=orphaned")
-}
-
 func expectLines(t *testing.T, logged <-chan string, parts ...string) {
 	t.Helper()
 	if len(logged) != len(parts) {

@@ -111,8 +111,7 @@ type Repeat struct {
 	TimeZone string
 }
 
-// taskMessage converts a task that the client is about to publish, and warns about options that don't have their effect. They
-// are no errors, because programs for earlier releases may set them.
+// taskMessage converts a task that the client is about to publish, and warns about options that don't have their effect.
 func (c *Client) taskMessage(task TaskInput) (*pb.Task, error) {
 	if task.KeepResult && task.Requester == "" {
 		c.warnOnce("the result of a task is not kept, because KeepResult needs a Requester: set one, or use Request", "to", task.To)

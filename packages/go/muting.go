@@ -9,7 +9,6 @@ import (
 
 // readerOutput tracks the chunks that a reader of the task has.
 type readerOutput struct {
-	isVersion1 bool
 	// By the ID of a step: its chunks, and those of the steps inside it.
 	chunks map[string][]*pb.Content
 	// How many of them the next attempt would discard.
@@ -52,8 +51,6 @@ func (r *readerOutput) chunksOf(step *pb.Step) ([]*pb.Content, bool) {
 	switch chunks := r.chunks[step.Id]; {
 	case int(step.ChunkCount) > len(chunks):
 		return nil, false
-	case r.isVersion1:
-		return chunks[len(chunks)-int(step.ChunkCount):], true
 	case step.Error.GetFinal():
 		return nil, true
 	default:
@@ -64,7 +61,7 @@ func (r *readerOutput) chunksOf(step *pb.Step) ([]*pb.Content, bool) {
 // missing returns the chunks of a finished step that readers lack.
 func (r *readerOutput) missing(step *recordedStep) []*pb.Content {
 	has := len(r.chunks[step.Id])
-	if has >= len(step.chunks) || (r.isVersion1 && has > 0) {
+	if has >= len(step.chunks) {
 		return nil
 	}
 	return step.chunks[has:]
@@ -83,7 +80,7 @@ func (r *readerOutput) ownChunks(scope string) (count int) {
 	return count
 }
 
-// muting finds the suspension up to which readers have the output of the unfinished scopes, in replay version 2.
+// muting finds the suspension up to which readers have the output of the unfinished scopes.
 type muting struct{ last, atQuestion mutingMark }
 
 type mutingMark struct {
@@ -97,6 +94,11 @@ func (m *muting) suspend(event *pb.Suspended, number int) {
 	for _, each := range event.Scopes {
 		put(&m.last.positions, each.Scope, int(each.Position))
 	}
+}
+
+// suspendBefore applies a suspension without positions: readers have the handler's output up to the outcome of this event.
+func (m *muting) suspendBefore(number int) {
+	m.last = mutingMark{number: number - 1, positions: map[string]int{"": math.MaxInt}}
 }
 
 func (m *muting) ask(question *pb.Question) {

@@ -40,7 +40,7 @@ func (j *job) accepts(accept acceptInputs, inputs []*pb.Input) (isAccepted bool)
 	return isAccepted
 }
 
-// wait returns the outcome of a wait, in replay version 2.
+// wait returns the outcome of a wait.
 func (c *scopeCall) wait(wait *pb.WaitOpened, accept acceptInputs) error {
 	s, j := c.scope, c.scope.job
 	wait.Id = c.id

@@ -68,7 +68,7 @@ func TestOrderOfHandOvers(t *testing.T) {
 				actions = append(actions, word)
 			}
 		}
-		if got := traceOrder(foldVersion2(t, each.events, false), strings.Join(actions, " ")); got != each.trace {
+		if got := traceOrder(mustFold(t, each.events, false), strings.Join(actions, " ")); got != each.trace {
 			t.Errorf("%s: got %s", name, got)
 		}
 	}

@@ -15,7 +15,7 @@ func OutageRetry() *RetryPolicy { return &RetryPolicy{Outage: time.Hour} }
 
 // diagnose finds nothing under an ordinary policy.
 func (p *RetryPolicy) diagnose(err error) diagnosis {
-	if !p.isSet() || p.Outage == 0 || classify(err).kind == kindPermanent {
+	if !p.isOn() || p.Outage == 0 || classify(err).kind == kindPermanent {
 		return diagnosis{}
 	}
 	return diagnose(err, time.Now())
@@ -53,9 +53,7 @@ func (r *stepRun) postpone(record *pb.Step, failure *StepError) {
 	afterMs := milliseconds(max(policy.delayAfter(tries.postponed+1, rand.Float64()), found.retryAfter))
 	record.Error.Final, record.Error.Permanent = false, false
 	record.RetryAfterMs, record.Error.OutageMs = &afterMs, proto.Uint32(milliseconds(found.retryAfter))
-	if j.isVersion1() {
-		put(&j.journal.tries, r.id, tries.withPostponement(time.Now().UnixMilli(), afterMs))
-	} else if afterMs >= j.outage.GetAfterMs() {
+	if afterMs >= j.outage.GetAfterMs() {
 		j.outage = &pb.Released{AfterMs: afterMs, Outage: truncate(describe(failure), maxErrorBytes)}
 	}
 }

@@ -338,38 +338,3 @@ func TestSuspensionThatDoesNotFitIntoAFrameFailsItsTask(t *testing.T) {
 		t.Errorf("got %v", failed)
 	}
 }
-
-func TestOldBrokerIsNamedAsTheCauseOfRefusedFeatures(t *testing.T) {
-	b, client := startScriptedAt(t, eventsLevel-1)
-	handler, ctx := b.deliver(client, 1)[0], t.Context()
-	errs := map[string]error{"Emit": handler.Emit(ctx, "a"), "Save": handler.Save(ctx, "a")}
-	_, errs["Stream"] = client.Stream(ctx, TaskInput{To: "a"})
-	_, errs["Publish"] = client.Publish(ctx, TaskInput{To: "a", Retain: true})
-	_, errs["Request"] = client.Request(ctx, TaskInput{To: "a", Retain: true}, nil)
-	_, errs["Answer"] = client.Answer(ctx, "a", "1", "yes", nil)
-	_, errs["GetTask"] = client.GetTask(ctx, "a", "1", &GetTaskOptions{IncludeHistory: true})
-	for _, errs["Events"] = range client.Events("a", "1", 0).All(ctx) {
-	}
-	for _, errs["Search"] = range client.Search(SearchQuery{}).All(ctx) {
-	}
-	handler.end <- Suspend("Why?", nil)
-	errs["Suspend"] = errors.New(b.nextSettlement().GetFailed().GetError())
-	for name, err := range errs {
-		if err == nil || !strings.Contains(err.Error(), "upgrade the broker") {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-}
-
-func TestWriteFailsItsTaskAfterAReconnectToAnOldBroker(t *testing.T) {
-	b, client := startScripted(t)
-	handler := b.deliver(client, 1)[0]
-	handler.mustEmit(t, "a")
-	b.nextWrite()
-	handler.end <- nil
-	b.level.Store(eventsLevel - 1)
-	b.outgoing <- nil
-	if failed := b.nextSettlement().GetFailed(); !strings.Contains(failed.GetError(), "upgrade the broker") {
-		t.Errorf("got %v", failed)
-	}
-}

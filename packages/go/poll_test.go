@@ -50,7 +50,8 @@ func finishFollower(t *testing.T, b *scriptedBroker, events <-chan string) {
 func TestRequestFollowsItsTaskUnlessTheAckSaysCreated(t *testing.T) {
 	for name, duplicates := range map[string][]uint32{"duplicate": {0}, "unknown": nil} {
 		t.Run(name, func(t *testing.T) {
-			b, client := startScriptedAt(t, eventsLevel-1)
+			b, client := startScripted(t)
+			client.inbox.progressReaders.calls = callsPerConnection
 			events := startFollower(t, b, client, duplicates)
 			for _, message := range []string{"one", "one", "two"} {
 				b.views <- viewWithProgress(message)
@@ -76,11 +77,10 @@ func TestFollowerWaitsAtTheBrokerAndResumesAfterAFailover(t *testing.T) {
 	finishFollower(t, b, events)
 }
 
-func TestFollowerPollsABrokerThatSendsNoProgress(t *testing.T) {
+func TestFollowerPollsABrokerThatRefusesItsReader(t *testing.T) {
 	for name, decline := range map[string]func(scriptedRead){
-		"too old": func(read scriptedRead) { read.respond() },
-		"denied":  func(read scriptedRead) { read.end <- status.Error(codes.PermissionDenied, "denied") },
-		"full":    func(read scriptedRead) { read.end <- status.Error(codes.ResourceExhausted, "full") },
+		"denied": func(read scriptedRead) { read.end <- status.Error(codes.PermissionDenied, "denied") },
+		"full":   func(read scriptedRead) { read.end <- status.Error(codes.ResourceExhausted, "full") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, client := startScripted(t)

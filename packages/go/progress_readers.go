@@ -2,7 +2,6 @@ package agenthub
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -12,10 +11,8 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// How long no call for progress starts after a broker has refused one, or was too old for it.
+// How long no call for progress starts after a broker has refused one.
 const declinedPause = time.Minute
-
-var errNoProgress = errors.New("the broker, or the owner of the task, is older than release 0.3.0")
 
 // progressReaders limits the calls in which followers wait at the broker to those that share one connection. Further
 // followers poll, so that thousands of them open no more connections.
@@ -40,7 +37,7 @@ func (r *progressReaders) release(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.calls--
-	if code := status.Code(err); err == errNoProgress || code == codes.PermissionDenied || code == codes.ResourceExhausted {
+	if code := status.Code(err); code == codes.PermissionDenied || code == codes.ResourceExhausted {
 		r.declinedUntil = time.Now().Add(declinedPause)
 	}
 }
@@ -49,17 +46,14 @@ func (r *progressReaders) release(err error) {
 // the task ends, the call fails or ctx is done, and at once if no call can be made.
 func (c *Client) readProgress(ctx context.Context, task taskKey, responded func(*pb.Progress)) {
 	readers := &c.inbox.progressReaders
-	if c.session.requireEvents() != nil || !readers.acquire() {
+	if !readers.acquire() {
 		return
 	}
 	request := &pb.ReadEventsRequest{Mailbox: task.mailbox, TaskId: task.id, ProgressOnly: true}
 	err := c.readPages(ctx, request, func(_ context.Context, page *pb.ReadEventsResponse) error {
-		switch {
-		case page.Progress == nil:
-			return errNoProgress
-		case page.Progress.UpdatedAtMs == 0:
+		if page.Progress.GetUpdatedAtMs() == 0 {
 			responded(nil)
-		default:
+		} else {
 			responded(page.Progress)
 		}
 		return nil

@@ -2,7 +2,6 @@ package agenthub
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -90,26 +89,13 @@ func (c *Client) publish(ctx context.Context, tasks []TaskInput) ([]Receipt, err
 			closeUnsent(tasks[i].Payload)
 		}
 	}()
-	c.session.mu.Lock()
-	level := c.session.level
-	c.session.mu.Unlock()
 	messages, chosen := make([]*pb.Task, len(tasks)), make([]bool, len(tasks))
 	for i, each := range tasks {
-		if each.Repeat != nil && level < repeatLevel {
-			return nil, errors.New("agenthub: this broker is too old for schedules, and would run the task only once: update it")
-		}
-		if each.Retain && level < eventsLevel {
-			return nil, errBrokerTooOld()
-		}
 		message, err := c.taskMessage(each)
 		if err != nil {
 			return nil, errorOfTask(err, i, len(tasks))
 		}
 		messages[i], chosen[i] = message, each.ID != ""
-	}
-	// Each batch is checked again when it is sent, but an old broker must get none of the tasks.
-	if err := checkTasksSupported(level, messages); err != nil {
-		return nil, err
 	}
 	for i, each := range messages {
 		if err := c.session.uploadPayload(ctx, tasks[i].Payload, each); err != nil {

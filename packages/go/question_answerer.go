@@ -29,7 +29,7 @@ type questionAnswerer struct {
 	ask    QuestionHandler
 
 	mu sync.Mutex
-	// The event numbers of the open waits of replay version 2, by ID.
+	// The event numbers of the open waits, by ID.
 	open map[string]int
 	due  []dueQuestion
 	// Signalled after a change of due.
@@ -38,7 +38,7 @@ type questionAnswerer struct {
 
 type dueQuestion struct {
 	*Question
-	// The ID and the event number of its wait, in replay version 2.
+	// The ID and the event number of its wait, if an event has opened one.
 	waitID string
 	opened int
 }

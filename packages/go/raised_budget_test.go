@@ -38,7 +38,7 @@ func TestReplayWithAHigherBudgetContinuesSubtasksWhoseFailuresWereHandled(t *tes
 		search := func(ctx context.Context) error { return errorOf(task.Request(ctx, TaskInput{To: r.name}, nil)) }
 		text := "found"
 		if task.Parent == nil {
-			text = fmt.Sprint(do(ctx, task, "one", nil, search) == nil, ",", do(ctx, task, "two", nil, search) == nil)
+			text = fmt.Sprint(do(ctx, task, "one", noRetry, search) == nil, ",", do(ctx, task, "two", noRetry, search) == nil)
 		}
 		return nil, do(ctx, task, "model", &StepOptions{Cost: 40}, func(context.Context) error { r.record(text); return nil })
 	}, nil)

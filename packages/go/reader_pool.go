@@ -21,7 +21,8 @@ const callsPerConnection = 100
 // readerPool has the connections on which streams are read, all to the address of one link. Calls beyond a server's limit
 // wait, so readers on the session's connection could block the answer that their task is waiting for.
 //
-// The readers of events share one call. At a broker of release 0.3.0, each needs a call of its own.
+// The readers of events share one call. A reader of progress has its own, as have all for a while after the shared call has
+// exceeded a limit.
 type readerPool struct {
 	failover *failover
 	outgoing func(context.Context) context.Context
@@ -32,8 +33,6 @@ type readerPool struct {
 	conns map[*grpc.ClientConn]*connUsage
 	// The latest shared call, or nil.
 	shared *sharedCall
-	// Whether the broker or a proxy has refused a shared call.
-	cannotShare bool
 	// When a shared call has last exceeded a limit.
 	exhaustedAt time.Time
 }
@@ -74,7 +73,7 @@ func (p *readerPool) readShared(ctx context.Context, request *pb.ReadEventsReque
 func (p *readerPool) join(request *pb.ReadEventsRequest) (*sharedReader, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.cannotShare || request.ProgressOnly || time.Since(p.exhaustedAt) < exhaustedInterval {
+	if request.ProgressOnly || time.Since(p.exhaustedAt) < exhaustedInterval {
 		return nil, errNotShared
 	}
 	if call := p.shared; call != nil && p.conns[call.conn] != nil && !p.conns[call.conn].retired {
@@ -98,7 +97,6 @@ func (p *readerPool) runShared(ctx context.Context, call *sharedCall) {
 	err := call.run(ctx, p)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.cannotShare = p.cannotShare || err == errNotShared
 	if err == errSharedExhausted {
 		p.exhaustedAt = time.Now()
 	}

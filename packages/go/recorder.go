@@ -11,7 +11,6 @@ const replayVersion = 2
 
 // recorder is the state of a run's writes to the journal. Like all functions in this file, it needs the lock of the session.
 type recorder struct {
-	// Nil in replay version 1.
 	header *pb.JournalHeader
 	// Whether the header is stored, or queued.
 	hasJournal bool
@@ -34,14 +33,12 @@ type bufferedRecord struct {
 
 var headerWithoutNamespace = &pb.JournalHeader{ReplayVersion: replayVersion}
 
-// newHeader returns the header for a task without a journal, or nil if the cluster supports only replay version 1.
+// newHeader returns the header for a task without a journal.
 func (s *session) newHeader(delivery *pb.Delivery) *pb.JournalHeader {
 	// The position of the delivery's number in a lease.
 	const at = 14
 	switch {
-	case s.clusterLevel < replayLevel:
-		return nil
-	// In an earlier delivery, an old worker may have used a key without the namespace, and left no record.
+	// An earlier delivery may have used a key without the namespace, and left no record.
 	case s.namespace == "", binary.LittleEndian.Uint16(delivery.Lease[at:]) != 1, delivery.Attempt != 1,
 		delivery.Task.GetContinuation().GetFirstAcceptedAtMs() != 0:
 		return headerWithoutNamespace
@@ -49,12 +46,10 @@ func (s *session) newHeader(delivery *pb.Delivery) *pb.JournalHeader {
 	return &pb.JournalHeader{ReplayVersion: replayVersion, KeyNamespace: s.namespace}
 }
 
-func (j *job) isVersion1() bool { return j.recorder.header == nil }
-
 // beginJournal queues the header and the buffered records, unless the task has a journal.
 func (j *job) beginJournal() {
 	r := &j.recorder
-	if r.hasJournal || r.header == nil {
+	if r.hasJournal {
 		return
 	}
 	r.hasJournal = true
@@ -73,7 +68,7 @@ func (j *job) beginJournal() {
 
 // storeVersion precedes a saved state, which a later run must read with the same version.
 func (j *job) storeVersion() {
-	if j.recorder.header.GetHandlerVersion() > 0 {
+	if j.recorder.header.HandlerVersion > 0 {
 		j.beginJournal()
 	}
 }
@@ -118,7 +113,6 @@ func (j *job) warn(warning *pb.ReplayWarning) {
 	j.log().Warn(line, "kind", warning.Kind)
 	entry := &pb.JournalEntry{Entry: &pb.JournalEntry_Warning{Warning: warning}}
 	switch {
-	case s.clusterLevel < replayLevel:
 	case !j.output.ended:
 		j.beginJournal()
 		j.output.addEntry(entry)

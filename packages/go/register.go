@@ -30,13 +30,12 @@ func (c *Client) register(ctx context.Context, mailbox string, options *WorkOpti
 
 func (c *Client) putCard(ctx context.Context, mailbox string, card *pb.Card) error {
 	// The timeout excludes the wait for a connection, so that a worker that starts during an outage still gets its card.
-	registry, err := c.registry(ctx)
-	if err != nil {
+	if _, err := c.session.connected(ctx); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	_, err = registry.PutCard(ctx, &pb.PutCardRequest{Mailbox: mailbox, Card: card})
+	_, err := pb.NewRegistryClient(c).PutCard(ctx, &pb.PutCardRequest{Mailbox: mailbox, Card: card})
 	return err
 }
 

@@ -102,15 +102,6 @@ func TestWorkerWarnsOnceAndAttachesWhenTheRegistryFails(t *testing.T) {
 	}
 }
 
-func TestWorkerWarnsOnceAndAttachesToABrokerWithoutARegistry(t *testing.T) {
-	b, _ := startScriptedAt(t, registryLevel-1)
-	client, logged := connectWithLog(t, b.address, "worker")
-	t.Cleanup(client.abort)
-	startWorker(t, client, "a", echo, &WorkOptions{Description: "A."})
-	b.nextAttach()
-	expectOneWarning(t, logged, "upgrade the broker")
-}
-
 func TestDescribedWorkerEndsWithoutAWarningWhenCancelledOrClosed(t *testing.T) {
 	mailbox, options := rand.Text(), &WorkOptions{Description: "A."}
 	client, logged := connectWithLog(t, address, mailbox)

@@ -28,7 +28,7 @@ func planOf(calls []decidedCall, journal *journal) *pb.ReplayPlan {
 		isMarked := slices.ContainsFunc(append(causes, call.id), func(id string) bool {
 			return journal.steps[id] != nil && journal.steps[id].Error.GetNeedsConfirmation()
 		})
-		// Below feature level 6, only the records of inner steps show a compensation.
+		// If a record lacks the mark, only the records of inner steps show a compensation.
 		if plan.Confirmation == "" && (call.needsConfirmation || isMarked || slices.ContainsFunc(finalCauses, journal.isFollowed)) {
 			plan.Confirmation = describeCall(call.name) +
 				" would run again, but later calls have followed its error, and may have undone earlier steps"

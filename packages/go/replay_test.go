@@ -185,7 +185,7 @@ func TestRetryOfBranchesChargesEachCustomerOnce(t *testing.T) {
 					}
 					return nil
 				})
-				return do(ctx, task, "charge", nil, func(context.Context) error {
+				return do(ctx, task, "charge", noRetry, func(context.Context) error {
 					if customer == "ann" && task.Attempt == 1 {
 						return errOutage
 					}
@@ -268,7 +268,7 @@ func TestRemovedBranchWarnsAndTheTaskContinues(t *testing.T) {
 func TestAnotherReactionToARecordedErrorWarns(t *testing.T) {
 	r := newTrial(t)
 	r.start(func(ctx context.Context, task *Task) (any, error) {
-		failed := do(ctx, task, "charge", nil, func(context.Context) error { return errOutage }).(*StepError)
+		failed := do(ctx, task, "charge", retrying(1), func(context.Context) error { return errOutage }).(*StepError)
 		return nil, errors.Join(r.say(ctx, task, fmt.Sprint(failed.Cause == errOutage)), rerun(ctx, task, 1))
 	})
 	r.expect("", "changed", "unreached")
@@ -436,13 +436,6 @@ func TestCleanupRunsWhenASuspendedTaskIsCancelled(t *testing.T) {
 	r.expectEvents("cancel give-back")
 }
 
-func TestOldBrokerGetsNoCleanup(t *testing.T) {
-	b, client := startScriptedAt(t, journalLevel)
-	if _, err := b.deliver(client, 1)[0].Cleanup(t.Context(), TaskInput{To: "a"}, nil); !strings.Contains(err.Error(), "too old for cleanups") {
-		t.Error(err)
-	}
-}
-
 func TestKeyOfAStepHasItsNamespaceInEveryRun(t *testing.T) {
 	r := newTrial(t)
 	client, err := Connect(t.Context(), address, &Options{Namespace: "acme", Logger: quiet})
@@ -459,32 +452,4 @@ func TestKeyOfAStepHasItsNamespaceInEveryRun(t *testing.T) {
 	})
 	r.expect("")
 	r.expectEvents("true true")
-}
-
-func TestJournalOfVersion1KeepsItsRules(t *testing.T) {
-	r := newTrial(t)
-	r.start(func(ctx context.Context, task *Task) (any, error) {
-		if r.runs.Load() == 1 {
-			// As if the cluster had been at feature level 4.
-			task.job.update(func() { task.job.recorder.header = nil })
-		}
-		task.Emit(ctx, "1")
-		failed := do(ctx, task, "flaky", retrying(2), func(ctx context.Context) error {
-			r.record("try")
-			return errors.Join(r.say(ctx, task, "a"), errOutage)
-		}).(*StepError)
-		answer, err := Ask[string](ctx, task, "?", nil)
-		if err := errors.Join(err, task.Emit(ctx, "2"), task.Sleep(ctx, 0, nil)); err != nil {
-			return nil, err
-		}
-		inStep := do(ctx, task, "tool", nil, func(ctx context.Context) error { return task.Sleep(ctx, 0, nil) })
-		refusals := errors.Join(inStep, errorOf(TakeInputs[any](ctx, task, "m"))).Error()
-		return []any{answer, failed.Permanent, strings.Count(refusals, "release 0.3.0")}, nil
-	})
-	r.until(EventQuestion)
-	r.send("", "yes")
-	if text := r.expect(`["yes",true,2]`); text != "1a2" {
-		t.Error(text)
-	}
-	r.expectEvents("try a try")
 }

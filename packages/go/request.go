@@ -51,11 +51,6 @@ func (c *Client) RequestWithOptions(ctx context.Context, input TaskInput, option
 	if input.KeepResult && input.ID == "" {
 		return nil, errors.New("agenthub: KeepResult needs an explicit ID, to request the result again")
 	}
-	if input.Retain || options.OnQuestion != nil {
-		if err := c.session.requireEvents(); err != nil {
-			return nil, err
-		}
-	}
 	chosen := input.ID != ""
 	c.checkRequester(input)
 	input.Requester = c.agent

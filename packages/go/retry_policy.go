@@ -17,8 +17,8 @@ const (
 // RetryPolicy makes a [Step] try its body again after an error. The handler gets only the last error, which is final; see
 // [StepError]. The zero value has the defaults.
 type RetryPolicy struct {
-	// MaxAttempts counts all tries, also those of earlier runs. Default: 5. Negative: the step has no policy, whatever its
-	// [StepDefaults] and [WorkOptions.Defaults] are.
+	// MaxAttempts counts all tries, also those of earlier runs. Default: 5. Negative: retry is off, so the handler gets
+	// the first error, which is not final.
 	MaxAttempts int
 	// Backoff is the delay after the first try. It doubles with each try, and has jitter. Default: one second.
 	Backoff time.Duration
@@ -40,13 +40,13 @@ func (d StepDefaults) or(fallback StepDefaults) StepDefaults {
 }
 
 // StepAttempt returns the number of the current try of the innermost step of ctx, from 1, and whether its error would be
-// final. Without a [RetryPolicy], these are 1 and false.
+// final. If retry is off, these are 1 and false.
 func StepAttempt(ctx context.Context) (number int, isLast bool) {
 	try := tryOf(ctx, "StepAttempt")
 	return max(try.number, 1), try.isLast
 }
 
-func (p *RetryPolicy) isSet() bool { return p != nil && p.MaxAttempts >= 0 }
+func (p *RetryPolicy) isOn() bool { return p.MaxAttempts >= 0 }
 
 func (p *RetryPolicy) check() error {
 	if p != nil && (p.Backoff < 0 || p.MaxBackoff < 0 || p.Outage < 0) {
@@ -56,7 +56,7 @@ func (p *RetryPolicy) check() error {
 }
 
 func (p *RetryPolicy) isLast(try int) bool {
-	return p.isSet() && try >= cmp.Or(p.MaxAttempts, defaultStepAttempts)
+	return p.isOn() && try >= cmp.Or(p.MaxAttempts, defaultStepAttempts)
 }
 
 // delayAfter returns the pause after a failed try. jitter is from 0 to 1, and shortens the pause by up to a quarter. It never

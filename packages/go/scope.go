@@ -121,7 +121,7 @@ func (s *scope) name() string {
 }
 
 // isOrdered is false if calls start and get their outcomes at once.
-func (s *scope) isOrdered() bool { return !s.closed && !s.job.isVersion1() }
+func (s *scope) isOrdered() bool { return !s.closed }
 
 // within reports whether this scope or an enclosing one matches.
 func (s *scope) within(matches func(*scope) bool) bool {
@@ -191,11 +191,11 @@ func (s *scope) addCost(cost int64) {
 	s.job.session.addCost(s.job.lease, cost)
 }
 
-// awaitSteps blocks until the running steps of the scope have returned or were cancelled, or ctx is done.
-func (s *scope) awaitSteps(ctx context.Context) {
+// awaitSteps blocks until the running steps of the scope have returned or were cancelled, or the task is aborted.
+func (s *scope) awaitSteps() {
 	o := &s.job.output
-	for step := s.uncancelledStep(); step != nil && ctx.Err() == nil && o.ctx.Err() == nil; step = s.uncancelledStep() {
-		waiting, cancel := context.WithCancel(ctx)
+	for step := s.uncancelledStep(); step != nil && o.ctx.Err() == nil; step = s.uncancelledStep() {
+		waiting, cancel := context.WithCancel(o.ctx)
 		stop := func() bool { return false }
 		if !step.isRecorded {
 			stop = context.AfterFunc(step.ctx, cancel)
@@ -230,14 +230,14 @@ func (s *scope) close(err error) {
 	wasReplaying := j.isReplaying.Swap(false)
 	if j.suspended {
 		s.noteReturn(err)
-	} else if !j.isVersion1() {
+	} else {
 		s.abandonWaits(s.outer != nil)
 		for _, c := range s.calls {
 			c.signal()
 		}
 	}
 	if !s.hasTimedOut() {
-		s.awaitSteps(j.output.ctx)
+		s.awaitSteps()
 	}
 	s.ended = true
 	// A sub-task may have begun while the steps were ending.
@@ -276,16 +276,16 @@ func (s *scope) checkReaction(next *scopeCall) {
 // settleFailures records which calls start again after the scope has ended with err.
 func (s *scope) settleFailures(err error) {
 	j := s.job
-	if err == nil || len(s.failures.recorded) == 0 || (!j.isVersion1() && !j.recorder.hasJournal) {
+	if err == nil || len(s.failures.recorded) == 0 || !j.recorder.hasJournal {
 		return
 	}
 	kind := classify(err).kind
 	if kind == kindSuspend {
 		return
 	}
-	canPlan := s.outer == nil && !j.isVersion1() && kind != kindRetryLater
+	canPlan := s.outer == nil && kind != kindRetryLater
 	calls := s.failures.decide(err, canPlan)
-	if s.outer != nil && !j.isVersion1() && j.session.hasHoldLevel() {
+	if s.outer != nil {
 		for _, call := range s.failures.decide(err, true) {
 			s.needsConfirmation = s.needsConfirmation || call.needsConfirmation
 		}

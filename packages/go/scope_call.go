@@ -104,7 +104,8 @@ func (c *scopeCall) admit() (err error) {
 		s.checkContext(describeCall(c.name))
 	}
 	c.callback = s.callbacks[c.branch]
-	if c.callback != nil && c.callback.question != "" && c.name.key == "" && !j.isVersion1() {
+	// The IDs of replay version 1 lack the question.
+	if c.callback != nil && c.callback.question != "" && c.name.key == "" && !j.beganInVersion1() {
 		c.name.parts = append(c.name.parts, "question", c.callback.question)
 	}
 	c.sleepsBefore = s.stepIDs.sleeps
@@ -119,11 +120,6 @@ func (c *scopeCall) admit() (err error) {
 		c.number = j.journal.numbers[c.id]
 	} else if !c.isSubtask() && j.journal.opened[c.id] == nil {
 		j.isReplaying.Store(false)
-	}
-	if j.isVersion1() && !c.isSubtask() {
-		if err := c.admitInVersion1(); err != nil {
-			return err
-		}
 	}
 	put(&s.calls, c.id, c)
 	s.catchUp.called(c.id, s.order.calls)
@@ -195,7 +191,8 @@ func (c *scopeCall) enterOrder() {
 	if s.isReordered && c.dependsOnOrder() {
 		s.warnOfOrder()
 	}
-	if isSequential && !c.isConcurrent && int(record.GetSleepsBefore()) != c.sleepsBefore {
+	// The records of replay version 1 don't count sleeps.
+	if isSequential && !c.isConcurrent && int(record.GetSleepsBefore()) != c.sleepsBefore && !j.beganInVersion1() {
 		// After the removal of a sleep, the next one must not take its record.
 		s.stepIDs.sleeps = max(s.stepIDs.sleeps, int(record.GetSleepsBefore()))
 		j.warn(warningOfSleeps(s.name()))
@@ -217,9 +214,9 @@ func (c *scopeCall) checkNamesake() {
 		put(&s.namesakes, key, c)
 	case c.kind == callStep:
 		s.job.warn(warningOfKeys(key.name))
-	case key.call == "receive" && other.index <= s.callsAtOutcome && !s.job.isVersion1():
+	case key.call == "receive" && other.index <= s.callsAtOutcome:
 		s.job.warn(warningOfReceives(key.name))
-	case !s.job.isVersion1():
+	default:
 		s.job.warn(warningOfEqualWaits())
 	}
 }

@@ -170,13 +170,8 @@ func (e *scopeFailures) factsOf(err error, end scopeEnd) (all []failureFacts) {
 			hasLaterWait:     f.calls < e.lastWait,
 			mayBeCompensated: e.hasLaterSteps(f),
 		}
-		switch {
-		// Such a journal has no record of a sub-task that has followed the error.
-		case f.scope.job.isVersion1():
-			facts.isHandled = f.wasHandled || f.calls < max(e.lastStep, e.lastWait)
-			facts.mayBeCompensated = facts.mayBeCompensated && f.kind == callStep
 		// An errgroup cancels the other calls with the scope's error. They run again, but have not caused that error.
-		case f.cancellation == context.Canceled && !endsWithCancellation:
+		if f.cancellation == context.Canceled && !endsWithCancellation {
 			facts.isThrown, facts.isHandled = false, facts.isHandled && !facts.isThrown
 			facts.mayBeCompensated = facts.mayBeCompensated && end.isPermanent && end.canPlan
 		}

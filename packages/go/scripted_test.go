@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	pb "agenthub/agenthubv1"
@@ -27,16 +29,21 @@ type scriptedBroker struct {
 	views chan *pb.GetTaskResponse
 	// The answers to SearchTasks.
 	pages chan *pb.SearchTasksResponse
-	// The feature level in the next welcome.
-	level atomic.Uint32
+	// The broker's level and version in the next welcome, and the cluster's level in the same frame.
+	greeting atomic.Pointer[greeting]
 	// The calls of ReadEvents.
 	reads chan scriptedRead
-	// The calls of ReadEventStreams. While it is unset, they fail as at release 0.3.0.
+	// The calls of ReadEventStreams. While it is unset, they exceed a limit, so that each reader makes its own call.
 	sharedReads atomic.Pointer[chan scriptedSharedRead]
 	// The answers to PutCard. A call waits for the next one.
 	puts chan error
 	// The answers to ListCards.
 	cards chan *pb.ListCardsResponse
+}
+
+type greeting struct {
+	level, clusterLevel uint32
+	version             string
 }
 
 // scriptedRead is a call of ReadEvents, which lasts until the test sends its status to end, or the client leaves.
@@ -54,10 +61,14 @@ type scriptedSharedRead struct {
 
 func startScripted(t *testing.T) (*scriptedBroker, *Client) {
 	t.Helper()
-	return startScriptedAt(t, eventsLevel)
+	b := serveScripted(t, greeting{level: minFeatureLevel})
+	client := connectAgent(t, b.address, "scripted")
+	// Close would wait for answers that the script does not give.
+	t.Cleanup(client.abort)
+	return b, client
 }
 
-func startScriptedAt(t *testing.T, level uint32) (*scriptedBroker, *Client) {
+func serveScripted(t *testing.T, first greeting) *scriptedBroker {
 	t.Helper()
 	b := &scriptedBroker{
 		t:        t,
@@ -69,7 +80,7 @@ func startScriptedAt(t *testing.T, level uint32) (*scriptedBroker, *Client) {
 		puts:     make(chan error),
 		cards:    make(chan *pb.ListCardsResponse, 10),
 	}
-	b.level.Store(level)
+	b.greeting.Store(&first)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -80,10 +91,7 @@ func startScriptedAt(t *testing.T, level uint32) (*scriptedBroker, *Client) {
 	pb.RegisterRegistryServer(server, b)
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
-	client := connectAgent(t, b.address, "scripted")
-	// Close would wait for answers that the script does not give.
-	t.Cleanup(client.abort)
-	return b, client
+	return b
 }
 
 func (b *scriptedBroker) Connect(stream pb.Broker_ConnectServer) error {
@@ -93,7 +101,9 @@ func (b *scriptedBroker) Connect(stream pb.Broker_ConnectServer) error {
 			reply := &pb.ServerFrame{Heartbeat: frame.Heartbeat}
 			if frame.Hello != nil {
 				limits := &pb.Limits{TaskBytes: 1 << 20, BatchTasks: 100, FrameBytes: 1 << 20, ChunkBytes: 256 << 10}
-				reply.Welcome = &pb.Welcome{SessionId: "s", Resumed: frame.Hello.SessionId != "", Limits: limits, Level: b.level.Load()}
+				own := b.greeting.Load()
+				reply.Welcome = &pb.Welcome{SessionId: "s", Resumed: frame.Hello.SessionId != "", Limits: limits, Level: own.level, Version: own.version}
+				reply.ClusterLevel = own.clusterLevel
 			}
 			for _, each := range frame.Attach {
 				reply.Attached = append(reply.Attached, &pb.Attached{Attachment: each.Attachment})
@@ -154,7 +164,7 @@ func (b *scriptedBroker) shareReads() <-chan scriptedSharedRead {
 func (b *scriptedBroker) ReadEventStreams(stream pb.Broker_ReadEventStreamsServer) error {
 	calls := b.sharedReads.Load()
 	if calls == nil {
-		return b.UnimplementedBrokerServer.ReadEventStreams(stream)
+		return status.Error(codes.ResourceExhausted, "too large")
 	}
 	read := scriptedSharedRead{stream, make(chan error, 1)}
 	*calls <- read

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-
 	pb "agenthub/agenthubv1"
 )
 
@@ -36,7 +34,7 @@ type SearchQuery struct {
 	IDPrefix string
 	// Text occurs in the error, or in the first 16 KiB of the payload or the result. JSON escapes are decoded.
 	Text string
-	// IgnoreCase matches Text in upper and lower case. It needs a broker later than 0.2.0.
+	// IgnoreCase matches Text in upper and lower case.
 	IgnoreCase bool
 	// PageSize is the number of tasks that one call loads, at most 1000. Default: 100.
 	PageSize int
@@ -68,15 +66,9 @@ func (c *Client) Search(query SearchQuery) *Search { return &Search{client: c, q
 // error ends the iteration.
 func (s *Search) All(ctx context.Context) iter.Seq2[*TaskRecord, error] {
 	return paginate(s.client.session.recordOf, func(token string) ([]*pb.TaskRecord, string, error) {
-		if err := s.client.session.requireEvents(); err != nil {
-			return nil, "", err
-		}
 		page, err := pb.NewBrokerClient(s.client).SearchTasks(ctx, s.query.message(token))
 		if err != nil {
 			return nil, "", err
-		}
-		if s.query.IgnoreCase && page.PartlySearched == nil {
-			return nil, "", &Error{Code: codes.FailedPrecondition, Message: "this broker is too old for IgnoreCase: upgrade the broker"}
 		}
 		if token == "" {
 			s.partlySearched = 0

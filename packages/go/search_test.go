@@ -92,15 +92,3 @@ func TestSearchAddsUpThePartlySearchedTasksOfItsPages(t *testing.T) {
 		t.Error(got)
 	}
 }
-
-func TestSearchFailsIfTheBrokerDisregardsIgnoreCase(t *testing.T) {
-	b, client := startScripted(t)
-	b.pages <- &pb.SearchTasksResponse{}
-	var failure error
-	for _, err := range client.Search(SearchQuery{Text: "a", IgnoreCase: true}).All(t.Context()) {
-		failure = err
-	}
-	if failure == nil {
-		t.Error("the search has succeeded")
-	}
-}

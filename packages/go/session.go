@@ -40,9 +40,9 @@ type session struct {
 	ownRequester string
 	// Whether client is a generated name.
 	hasGeneratedName bool
-	// The feature level of the broker, and the one that all brokers of its cluster support.
-	level, clusterLevel uint32
-	heartbeat           time.Duration
+	// The feature level that all brokers of the cluster support.
+	clusterLevel uint32
+	heartbeat    time.Duration
 	// Why there is no connection.
 	lastError error
 	// The redirect address for the next connection.

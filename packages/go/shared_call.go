@@ -89,17 +89,14 @@ func (c *sharedCall) run(ctx context.Context, p *readerPool) error {
 	}
 	go c.send(ctx, stream)
 	p.served(c.conn, stream)
-	for responded := false; ; responded = true {
+	for {
 		response, err := stream.Recv()
-		switch code := status.Code(err); {
+		switch {
 		case err == nil:
 			c.receive(response)
 		case errors.Is(err, io.EOF):
 			return &Error{Code: codes.Unavailable, Message: "the broker has ended the call"}
-		// A broker of release 0.3.0, or a proxy that lists its methods and responds with HTTP 404 or 403.
-		case !responded && (code == codes.Unimplemented || code == codes.PermissionDenied):
-			return errNotShared
-		case code == codes.ResourceExhausted:
+		case status.Code(err) == codes.ResourceExhausted:
 			return errSharedExhausted
 		default:
 			return statusError(err, stream.Trailer())

@@ -217,31 +217,6 @@ func TestSharedReaderResumesAtItsCursorAndHalfClosesItsCallWhenTheLoopIsLeft(t *
 	}
 }
 
-func TestReadersUseCallsOfTheirOwnUntilTheSessionReconnects(t *testing.T) {
-	for _, code := range []codes.Code{codes.Unimplemented, codes.PermissionDenied} {
-		t.Run(code.String(), func(t *testing.T) {
-			b, client := startScripted(t)
-			calls := b.shareReads()
-			first := readTexts(t.Context(), client, 1)
-			(<-calls).end <- status.Error(code, "refused")
-			(<-b.reads).respond(textEvent("a"))
-			second := readTexts(t.Context(), client, 3)
-			(<-b.reads).respond(textEvent("b"))
-			if got := allTexts(first) + <-second; got != "1a<nil>1b<nil>" || len(calls) > 0 {
-				t.Errorf("got %q, and %d more shared calls", got, len(calls))
-			}
-			b.outgoing <- nil
-			// After a response, the same code is an error.
-			call := <-calls
-			call.respond("c")
-			call.end <- status.Error(code, "refused")
-			if got := allTexts(second); got != "2c<nil>0agenthub: refused" {
-				t.Errorf("got %q", got)
-			}
-		})
-	}
-}
-
 func TestReaderResumesInACallOfItsOwnAfterTheSharedCallHasExceededALimit(t *testing.T) {
 	b, client := startScripted(t)
 	calls := b.shareReads()

@@ -25,8 +25,8 @@ type StepOptions struct {
 	// Cost estimates what the step costs. It is reserved before the body runs: the step waits for throttles that count cost,
 	// and fails if the budget of its tree has no room. [Task.ReportCostContext] in the body replaces the estimate.
 	Cost int64
-	// Retry tries the body again after an error, with the same [StepKey]. Default: that of [StepDefaults] or of
-	// [WorkOptions.Defaults], or none.
+	// Retry tries the body again after an error, with the same [StepKey]. Default: that of [StepDefaults], or 5 tries.
+	// &RetryPolicy{MaxAttempts: -1} turns retry off.
 	Retry *RetryPolicy
 	// Timeout limits each try, which then fails with the type StepTimeout. Step does not wait for the body beyond it. The time
 	// starts again after a suspension. Default: that of [StepDefaults]. Negative: no limit.
@@ -41,9 +41,10 @@ type StepOptions struct {
 // too. A result that can't be stored, or decoded into T, fails the task permanently, whatever the handler returns. If T alone
 // shows that, as a channel or an interface with methods does, body is not called.
 //
-// An error or a panic of body is stored as well, and returned as a [*StepError]. With a [RetryPolicy], that error is final.
-// Without one, the step runs again if the error ends the attempt. [RetryLater] is not stored, and is returned unchanged. If
-// body fails after ctx was cancelled, the error is that of ctx, in later runs too. It also wraps the cause of ctx, if any.
+// After an error or a panic, body is tried again; see [RetryPolicy]. The last error is stored as well, and returned as a final
+// [*StepError]. If retry is off, the step runs again if its error ends the attempt. [RetryLater] is not stored, and is returned
+// unchanged. If body fails after ctx was cancelled, the error is that of ctx, in later runs too. It also wraps the cause of
+// ctx, if any.
 //
 // Inside body, pass on the ctx of body: that makes output, cost, sub-tasks and other steps part of this step. The ctx ends
 // with the step. Step is safe for concurrent use, and the task is not settled while a step runs, unless its ctx is done.
@@ -88,10 +89,11 @@ type stepCall struct {
 }
 
 func (c *stepCall) run(ctx context.Context, task *Task) error {
-	j := task.job
+	j, defaults := task.job, defaultOptions.steps
 	if j != nil {
-		c.Retry, c.Timeout = cmp.Or(c.Retry, j.options.steps.Retry), cmp.Or(c.Timeout, j.options.steps.Timeout)
+		defaults = j.options.steps
 	}
+	c.Retry, c.Timeout = cmp.Or(c.Retry, defaults.Retry), cmp.Or(c.Timeout, defaults.Timeout)
 	if err := cmp.Or(checkName("the name of a step", c.name), checkKey(c.Key), checkCost("Cost", c.Cost), c.Retry.check()); err != nil {
 		return misuse(err)
 	}
@@ -161,7 +163,7 @@ func (c *stepCall) failureOf(err error, try int) (*StepError, error) {
 		return nil, misuse(errors.New("agenthub: Suspend is not possible inside a step: use Ask, or return from the step first"))
 	}
 	failure := newStepError(c.name, err)
-	failure.Final = failure.Final || c.Retry.isLast(try) || (c.Retry.isSet() && kind == kindPermanent) || c.Retry.diagnose(err).isHopeless
+	failure.Final = failure.Final || c.Retry.isLast(try) || (c.Retry.isOn() && kind == kindPermanent) || c.Retry.diagnose(err).isHopeless
 	failure.Permanent = failure.Final || kind == kindPermanent
 	return failure, nil
 }
@@ -204,12 +206,12 @@ func (c *stepCall) runWithoutJournal(ctx context.Context, task *Task) error {
 			_, err = c.roundTrip(value, limit)
 			return err
 		}
-		if ctx.Err() == context.Canceled || (ctx.Err() != nil && c.Retry.isSet()) {
+		if ctx.Err() == context.Canceled || (ctx.Err() != nil && c.Retry.isOn()) {
 			return withCause(ctx, ctx.Err())
 		}
 		if failure, passed := c.failureOf(err, try); failure == nil {
 			return passed
-		} else if failure.Final || !c.Retry.isSet() {
+		} else if failure.Final || !c.Retry.isOn() {
 			return failure
 		}
 	}

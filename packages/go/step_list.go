@@ -100,7 +100,7 @@ func (s StepState) String() string {
 // Steps lists the steps and the waits of a task with their results, in the order of their events. A step that has failed
 // and run again is listed twice. For an unknown task, the error is an [*Error] with the code NotFound.
 func (c *Client) Steps(ctx context.Context, mailbox, id string) ([]StepInfo, error) {
-	if err := cmp.Or(checkText("mailbox", mailbox), checkText("id", id), c.session.requireJournals()); err != nil {
+	if err := cmp.Or(checkText("mailbox", mailbox), checkText("id", id)); err != nil {
 		return nil, err
 	}
 	var list stepList
@@ -124,7 +124,7 @@ func (c *Client) Steps(ctx context.Context, mailbox, id string) ([]StepInfo, err
 // Wake ends the sleep of a task; see [Task.Sleep]. If the task does not sleep, the error is an [*Error] with the code
 // FailedPrecondition. Wake is not retried, because a second call could end the next sleep.
 func (c *Client) Wake(ctx context.Context, mailbox, id string) error {
-	if err := cmp.Or(checkText("mailbox", mailbox), checkText("id", id), c.session.requireJournals()); err != nil {
+	if err := cmp.Or(checkText("mailbox", mailbox), checkText("id", id)); err != nil {
 		return err
 	}
 	_, err := pb.NewBrokerClient(c).WakeTask(ctx, &pb.WakeTaskRequest{Mailbox: mailbox, TaskId: id})
@@ -137,7 +137,7 @@ type stepList struct {
 	parts resultParts
 	// By event number.
 	inputs map[int]*pb.Input
-	// The waits of replay version 2, by ID. If there are any, the events of questions and waits only show them.
+	// The opened waits, by ID. After the first one, the events of questions and waits only show them.
 	opened map[string]listedWait
 	// The position, from 1, of the question that an input would answer. 0 if that question is no step.
 	question int
@@ -230,16 +230,17 @@ func (l *stepList) addWait(wait *pb.Wait, number int) {
 	l.steps = append(l.steps, info)
 }
 
-// at returns the steps. In replay version 1, a sleep has ended if its time has passed, or another step follows it.
+// at returns the steps. A sleep of replay version 1 is not opened, and has ended if its time has passed, or another step follows it.
 func (l *stepList) at(now time.Time) []StepInfo {
 	if l.end != nil {
 		now = cmp.Or(optionalTime(l.end.GetResult().GetFinishedAtMs()), now)
 	}
 	for i := range l.steps {
 		step, isLast := &l.steps[i], i == len(l.steps)-1
+		isOpened := l.opened[step.ID].info.Number == step.Number
 		switch {
-		case step.State != StepWaiting, l.opened != nil && l.end == nil:
-		case l.opened == nil && step.Kind == StepKindSleep && (!isLast || !step.EndedAt.After(now)):
+		case step.State != StepWaiting, isOpened && l.end == nil:
+		case !isOpened && step.Kind == StepKindSleep && (!isLast || !step.EndedAt.After(now)):
 			step.State = StepSucceeded
 		case !isLast || l.end != nil:
 			step.State, step.EndedAt = StepAbandoned, time.Time{}

@@ -13,6 +13,7 @@ func TestWaitIsAbandonedIfItsTaskHasEndedFirst(t *testing.T) {
 		return &pb.StreamEvent{Event: &pb.StreamEvent_Wait{Wait: &pb.Wait{Step: "s", UntilMs: untilMs}}}
 	}
 	end := &pb.StreamEvent{Event: &pb.StreamEvent_End{End: &pb.Ended{Result: &pb.Result{FinishedAtMs: 20}}}}
+	opened := &pb.StreamEvent{Event: &pb.StreamEvent_WaitOpened{WaitOpened: &pb.WaitOpened{Id: "q", Kind: pb.WaitKind_WAIT_KIND_ASK}}}
 	for name, each := range map[string]struct {
 		events []*pb.StreamEvent
 		want   StepState
@@ -22,6 +23,8 @@ func TestWaitIsAbandonedIfItsTaskHasEndedFirst(t *testing.T) {
 		"a question that is asked again":  {[]*pb.StreamEvent{question, question}, StepAbandoned},
 		"a sleep that outlasts its task":  {[]*pb.StreamEvent{sleep(30), end}, StepAbandoned},
 		"a sleep that ends before a task": {[]*pb.StreamEvent{sleep(10), end}, StepSucceeded},
+		"a sleep before an opened wait":   {[]*pb.StreamEvent{sleep(10), opened}, StepSucceeded},
+		"a question that is opened anew":  {[]*pb.StreamEvent{question, opened}, StepAbandoned},
 	} {
 		var list stepList
 		for i, event := range each.events {

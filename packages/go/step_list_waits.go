@@ -11,7 +11,7 @@ var listedWaitKinds = map[pb.WaitKind]StepKind{
 	pb.WaitKind_WAIT_KIND_ASK: StepKindAsk, pb.WaitKind_WAIT_KIND_RECEIVE: StepKindReceive, pb.WaitKind_WAIT_KIND_SLEEP: StepKindSleep,
 }
 
-// listedWait is a wait of replay version 2. If its info has a kind, index is its position in the list.
+// listedWait is an opened wait. If its info has a kind, index is its position in the list.
 type listedWait struct {
 	info  StepInfo
 	index int

@@ -18,6 +18,8 @@ func retrying(attempts int) *StepOptions {
 	return &StepOptions{Retry: &RetryPolicy{MaxAttempts: attempts, Backoff: time.Millisecond}}
 }
 
+var noRetry = retrying(-1)
+
 // saga undoes its reservation after an error of its charge, which fails so many times.
 func (r *trial) saga(failures int32) Handler {
 	var charges atomic.Int32
@@ -49,7 +51,7 @@ func TestSagaWithRetryDoesNotSeeAPassingError(t *testing.T) {
 
 func TestSagaWithoutRetryWarns(t *testing.T) {
 	r := newTrial(t)
-	r.client.handlerOptions.steps.Retry, r.defaults.Retry = retrying(3).Retry, retrying(-1).Retry
+	r.client.handlerOptions.steps.Retry, r.defaults.Retry = retrying(3).Retry, noRetry.Retry
 	r.start(r.saga(1))
 	r.expect("booked", "discarded")
 }
@@ -71,7 +73,7 @@ func TestFinalErrorFailsTheTaskAndItsReplayNeedsConfirmation(t *testing.T) {
 func TestReplayOfADeadLetterRunsAReportedFailureAgain(t *testing.T) {
 	r := newTrial(t)
 	r.start(func(ctx context.Context, task *Task) (any, error) {
-		do(ctx, task, "import", nil, func(context.Context) error { r.record("import"); return errOutage })
+		do(ctx, task, "import", noRetry, func(context.Context) error { r.record("import"); return errOutage })
 		r.say(ctx, task, "alert")
 		return nil, errors.New("no import")
 	})
@@ -219,7 +221,7 @@ func (e *paymentError) Unwrap() error { return e.Err }
 func TestFieldsOfAnErrorAndACancellationInsideABodyAreRecorded(t *testing.T) {
 	r := newTrial(t)
 	r.start(func(ctx context.Context, task *Task) (any, error) {
-		err := do(ctx, task, "charge", nil, func(context.Context) error {
+		err := do(ctx, task, "charge", retrying(1), func(context.Context) error {
 			r.record("charge")
 			return &paymentError{Code: "expired", Status: 402, Err: context.Canceled}
 		}).(*StepError)
@@ -250,7 +252,7 @@ func TestFieldsOfAnError(t *testing.T) {
 func TestStepOfAUnitTestIsRetriedWithoutDelays(t *testing.T) {
 	for want, failure := range map[int]error{5: errOutage, 1: Permanent(errOutage)} {
 		tries := 0
-		err := do(t.Context(), &Task{}, "a", &StepOptions{Retry: &RetryPolicy{Backoff: time.Hour}}, func(context.Context) error {
+		err := do(t.Context(), &Task{}, "a", nil, func(context.Context) error {
 			tries++
 			return failure
 		})

@@ -19,8 +19,6 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	"go.opentelemetry.io/otel/trace/noop"
-
-	pb "agenthub/agenthubv1"
 )
 
 // These tests cover what is special to Go. test/conformance/sdk covers the behaviour that all SDKs share.
@@ -150,7 +148,7 @@ func TestStepThatAnErrgroupCancelsRunsAgainWithItsKey(t *testing.T) {
 					return nil, errors.New("once")
 				}
 				return nil, nil
-			}, nil))
+			}, noRetry))
 		})
 	})
 	steps, _ := m.client.Steps(t.Context(), m.name, "task")
@@ -233,7 +231,7 @@ func TestCaughtStepErrorIsTheSameInEveryRun(t *testing.T) {
 			return nil, fmt.Errorf("no %w", Permanent(&fs.PathError{Op: "open", Path: "\xff", Err: fs.ErrNotExist}))
 		}, nil)
 		failed := err.(*StepError)
-		want := StepError{Step: "load", Type: "fs.PathError", Message: "no open \uFFFD: file does not exist", Permanent: true, Cause: failed.Cause}
+		want := StepError{Step: "load", Type: "fs.PathError", Message: "no open \uFFFD: file does not exist", Permanent: true, Final: true, Cause: failed.Cause}
 		want.fields = `{"Op":"open","Path":"` + replacementJSON() + `"}`
 		if *failed != want || errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("%#v", failed)
@@ -252,9 +250,9 @@ func TestPanicOfAStepInAGoroutineFailsTheAttemptWithItsStack(t *testing.T) {
 				return errorOf(Step(ctx, task, "inner", func(context.Context) (any, error) {
 					m.record("inner")
 					panic("crashed")
-				}, nil))
+				}, noRetry))
 			})
-		}, nil)
+		}, noRetry)
 	})
 	m.expectEvents("inner inner")
 	info, err := m.client.GetTask(t.Context(), m.name, "task", nil)
@@ -270,7 +268,7 @@ func TestFailedStepRunsAgainAfterAPanicOrGoexitOfTheHandler(t *testing.T) {
 			Step(ctx, task, "flaky", func(context.Context) (any, error) {
 				m.record("flaky")
 				return nil, errors.New("no")
-			}, nil)
+			}, noRetry)
 			end()
 			return nil, nil
 		})
@@ -413,32 +411,5 @@ func TestAWaitHasOneSpanDespiteLaterTriesRunsAndAttempts(t *testing.T) {
 	}
 	if strings.Join(got, ", ") != "wait ask input, wait receive elapsed, wait sleep elapsed" || ends.Load() != 2 {
 		t.Error(got, ends.Load())
-	}
-}
-
-func TestStepsAreRefusedBeforeTheirBodyUntilTheClusterSupportsThem(t *testing.T) {
-	runs := 0
-	step := func(h runningHandler) error {
-		return errorOf(Step(h.ctx, h.Task, "a", func(context.Context) (any, error) { runs++; return nil, context.Canceled }, nil))
-	}
-	expectRefusal := func(h runningHandler, cause string) {
-		t.Helper()
-		for _, err := range []error{step(h), h.Sleep(h.ctx, 0, nil), errorOf(Ask[any](h.ctx, h.Task, "?", nil))} {
-			if runs > 0 || !strings.Contains(err.Error(), cause) || classify(err).kind != kindPermanent {
-				t.Errorf("%v after %d runs", err, runs)
-			}
-		}
-	}
-	b, client := startScripted(t)
-	expectRefusal(b.deliver(client, 1)[0], "this broker is too old for steps")
-
-	b, client = startScriptedAt(t, journalLevel)
-	b.outgoing <- &pb.ServerFrame{ClusterLevel: eventsLevel}
-	handler := b.deliver(client, 1)[0]
-	expectRefusal(handler, "some brokers of the cluster have an earlier version")
-	b.outgoing <- &pb.ServerFrame{ClusterLevel: journalLevel}
-	untilSession(t, client, "the level has risen", func(s *session) bool { return s.clusterLevel == journalLevel })
-	if step(handler); runs != 1 {
-		t.Error("the step has not run")
 	}
 }

@@ -31,9 +31,6 @@ type stepRun struct {
 	job  *job
 	// The number of the current try.
 	try int
-	// In replay version 1, only the last try has a record, which counts the chunks and the cost of all.
-	unrecordedChunks uint32
-	unrecordedCost   *uint32
 }
 
 // errTryCancelled means that the context of a step has ended its body.
@@ -48,7 +45,7 @@ func (r *stepRun) execute() error {
 	if _, wasCutOff := j.journal.muting.last.positions[r.id]; !wasCutOff && tries.count == 0 && !tries.wasPostponed {
 		r.scope.mute = mute{}
 	}
-	if !r.spec.Retry.isSet() {
+	if !r.spec.Retry.isOn() {
 		tries = failedTries{}
 	}
 	failed := tries.last
@@ -67,7 +64,7 @@ func (r *stepRun) execute() error {
 		}
 		// Only a new attempt makes readers discard output, and passes the circuit breaker.
 		hasOutput := record.ChunkCount > 0 || j.journal.reader.tentative[r.id] > 0
-		if (hasOutput || isPostponed(record)) && !j.isVersion1() && (record.Error.Final || record.RetryAfterMs != nil) {
+		if (hasOutput || isPostponed(record)) && (record.Error.Final || record.RetryAfterMs != nil) {
 			j.idle.isRestarting = true
 			if !r.awaitRestart(true) {
 				return r.cancel()
@@ -102,7 +99,7 @@ func (r *stepRun) awaitDelay(failed *pb.Step) bool {
 	j := r.job
 	delay := time.Duration(failed.GetRetryAfterMs()) * time.Millisecond
 	remaining := j.journal.remainingDelay(failed)
-	if delay <= maxLocalDelay || j.isVersion1() {
+	if delay <= maxLocalDelay {
 		timer, cancel := context.WithTimeout(r.ctx, remaining)
 		defer cancel()
 		r.await(timer, func() bool { return false })
@@ -131,11 +128,10 @@ func (r *stepRun) runTry() (record *pb.Step, err error) {
 	}
 	ctx, stop := spec.limit(ctx, r.id)
 	defer stop()
-	body := r.newBody(ctx, spec.Retry.isSet())
-	body.chunks = r.unrecordedChunks
+	body := r.newBody(ctx, spec.Retry.isOn())
 	j.gate.started(body)
 	defer j.gate.ended(body)
-	key, limit := j.recorder.header.GetKeyNamespace(), j.session.stepResultBytes()
+	key, limit := j.recorder.header.KeyNamespace, j.session.stepResultBytes()
 	j.unlocked(func() {
 		ctx, span := startStepSpan(ctx, r.id, spec.name, spec.Key)
 		defer span.End()
@@ -228,18 +224,13 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 	case r.scope.within((*scope).hasTimedOut):
 		return nil, misuse(errStepEnded)
 	case err == nil:
-	case j.isVersion1() && (r.ctx.Err() == context.Canceled || (classify(err).kind == kindCancellation && !spec.Retry.isSet())):
-		return nil, r.interrupt(err)
 	// After a cancellation, the error may be anything, such as the cause with which a sibling has failed.
-	case r.ctx.Err() == context.Canceled, r.ctx.Err() != nil && (spec.Retry.isSet() || (r.scope.isCancelled() && !j.isVersion1())):
+	case r.ctx.Err() == context.Canceled, r.ctx.Err() != nil && (spec.Retry.isOn() || r.scope.isCancelled()):
 		return nil, errTryCancelled
 	}
 	record := &pb.Step{
 		Id: r.id, Name: spec.name, Key: spec.Key, State: pb.StepState_STEP_STATE_SUCCEEDED, ChunkCount: body.chunks, Cost: body.cost,
 		DurationMs: uint32(min(time.Since(start).Milliseconds(), math.MaxUint32)),
-	}
-	if r.unrecordedCost != nil {
-		record.Cost = plusCost(record.Cost, int64(*r.unrecordedCost))
 	}
 	if err == nil {
 		return record, nil
@@ -248,14 +239,11 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 	if failure == nil {
 		return nil, passed
 	}
-	if spec.Retry.isSet() && !failure.Final {
+	if spec.Retry.isOn() && !failure.Final {
 		record.RetryAfterMs = proto.Uint32(milliseconds(spec.Retry.delayAfter(r.try, rand.Float64())))
 		if j.client.hooks.SkipsRetryDelays {
 			record.RetryAfterMs = proto.Uint32(0)
 		}
-	}
-	if j.isVersion1() {
-		failure.Final, failure.fields = false, ""
 	}
 	record.State, record.Error = pb.StepState_STEP_STATE_FAILED, failure.message()
 	record.Error.NeedsConfirmation = body.needsConfirmation
@@ -268,12 +256,7 @@ func (r *stepRun) store(record *pb.Step, result []byte) error {
 	j := r.job
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
-	if !j.isVersion1() {
-		record.Concurrent, record.SleepsBefore = r.isConcurrent, uint32(r.sleepsBefore)
-	} else if record.RetryAfterMs != nil {
-		r.unrecordedChunks, r.unrecordedCost = record.ChunkCount, record.Cost
-		return nil
-	}
+	record.Concurrent, record.SleepsBefore = r.isConcurrent, uint32(r.sleepsBefore)
 	// Before the write, during which the next try of an enclosing step may begin.
 	if r.scope.mayRepeat || record.Error != nil {
 		j.journal.extend().addStep(&recordedStep{Step: record, result: result})

@@ -23,13 +23,9 @@ func relay(to string, started chan<- bool, gate <-chan bool) Handler {
 }
 
 func TestStoppingWorkerRequeuesAParentWhoseSubtaskItNoLongerTakes(t *testing.T) {
-	for _, name := range []string{"signal", "close", "step", "chain", "version 1"} {
+	for _, name := range []string{"signal", "close", "step", "chain"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			address := address
-			if name == "version 1" {
-				address = startBroker(t, "--cluster-feature-level", "4").address
-			}
 			parent, middle, child := rand.Text(), rand.Text(), rand.Text()
 			closing, other := connectAgent(t, address, rand.Text()), connectAgent(t, address, rand.Text())
 			started, gate := make(chan bool, 10), make(chan bool)

@@ -53,9 +53,6 @@ func (c *Client) Stream(ctx context.Context, input TaskInput) (*Stream, error) {
 	if input.To == "*" || input.Repeat != nil {
 		return nil, errors.New("agenthub: a broadcast or a schedule has no single stream")
 	}
-	if err := c.session.requireEvents(); err != nil {
-		return nil, err
-	}
 	input.Requester, input.Retain = cmp.Or(input.Requester, c.agent), true
 	task, err := c.taskMessage(input)
 	if err != nil {
@@ -100,7 +97,7 @@ func (s *Stream) readAll(ctx context.Context, yield func(Event) bool) error {
 	if s.cursor < 0 || int64(s.cursor) > math.MaxUint32 {
 		return fmt.Errorf("agenthub: %d is not the number of an event", s.cursor)
 	}
-	if err := cmp.Or(checkText("mailbox", s.Mailbox), checkText("id", s.ID), s.client.session.requireEvents()); err != nil {
+	if err := cmp.Or(checkText("mailbox", s.Mailbox), checkText("id", s.ID)); err != nil {
 		return err
 	}
 	admitted := false

@@ -31,7 +31,7 @@ func (c *scopeCall) runSubtask(child *pb.Task, send func(context.Context) error)
 		j.changes.undecided++
 		sent = j.endDecision
 	}
-	if !j.isVersion1() && (c.checkChange() != nil || j.awaitBarrier() != nil || j.awaitHold() != nil || ctx.Err() != nil) {
+	if c.checkChange() != nil || j.awaitBarrier() != nil || j.awaitHold() != nil || ctx.Err() != nil {
 		sent()
 		return c.cancel()
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	pb "agenthub/agenthubv1"
 )
@@ -145,6 +144,11 @@ func TestHandlerThatReturnsEndsItsRequestsWithoutAcquiring(t *testing.T) {
 	_, ended := handler.startRequest()
 	b.expectRelease()
 	handler.end <- nil
+	warning := b.nextWrite()
+	if entries := warning.Writes[0].Entries; entries[len(entries)-1].GetWarning().GetKind() != "unawaited" || warning.Writes[0].Slot != 0 {
+		t.Error(warning)
+	}
+	b.answerWrite(warning)
 	if got := b.nextSettlement(); got.GetCompleted() == nil {
 		t.Error(got)
 	}
@@ -212,24 +216,6 @@ func TestResumingHandlerGetsASlotBeforeAnUnstartedTask(t *testing.T) {
 	resuming.release()
 	if !unstarted.held || pool.taken != 1 {
 		t.Error(unstarted.held, pool.taken)
-	}
-}
-
-func TestOldBrokerGetsNoSubtasksOrBudgets(t *testing.T) {
-	b, client := startScriptedAt(t, treesLevel-1)
-	handler := b.deliver(client, 1)[0]
-	_, request := handler.Request(t.Context(), TaskInput{To: "child"}, nil)
-	_, publish := handler.Publish(t.Context(), TaskInput{To: "child"}, nil)
-	_, budget := client.Publish(t.Context(), TaskInput{To: "root", Budget: 1})
-	_, tree := client.TaskTree(t.Context(), "root", "id")
-	for _, err := range []error{request, publish, budget, tree} {
-		if status.Code(err) != codes.FailedPrecondition {
-			t.Error(err)
-		}
-	}
-	handler.end <- nil
-	if got := b.nextSettlement(); got.GetCompleted() == nil {
-		t.Error(got)
 	}
 }
 

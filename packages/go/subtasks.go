@@ -221,12 +221,7 @@ func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOpt
 		j.log().Warn("two different sub-tasks have the same key, so the second gets the result of the first: give each its own key",
 			"to", child.To, "key", options.Key)
 	}
-	j.session.mu.Lock()
-	defer j.session.mu.Unlock()
-	if cleanupOn != nil && j.session.clusterLevel < replayLevel {
-		return nil, misuse(errNoCleanups())
-	}
-	return child, checkTasksSupported(j.session.level, []*pb.Task{child})
+	return child, nil
 }
 
 // uploadPayload uploads the payload of a sub-task, until ctx or the handler's context is done.

@@ -52,10 +52,6 @@ func (s *session) suspended(request *suspendError) (*pb.Settlement, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// An older broker would drop them.
-	if len(suspension.Answerers) > 0 && min(s.level, s.clusterLevel) < replayLevel {
-		return nil, Permanent(errNeedsLevel5("answerers"))
-	}
 	return s.suspensionSettlement(suspension)
 }
 

@@ -42,9 +42,6 @@ type TreeTask struct {
 // TaskTree returns a task and its descendants. For an unknown task, the error is an [*Error] with the code NotFound. With
 // an empty mailbox, all unfinished tasks are searched.
 func (c *Client) TaskTree(ctx context.Context, mailbox, id string) (*TaskTree, error) {
-	if err := c.session.requireTrees(); err != nil {
-		return nil, err
-	}
 	found, err := pb.NewBrokerClient(c).GetTaskTree(ctx, &pb.GetTaskTreeRequest{Mailbox: mailbox, TaskId: id})
 	if err != nil {
 		return nil, err

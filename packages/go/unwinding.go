@@ -24,6 +24,7 @@ var errSettledAsIdle = errors.Join(context.Canceled, errSuspended)
 // suspension is the state of a run that has ended because it was only waiting. It is guarded by the lock of the session, which
 // the caller of a function in this file holds.
 type suspension struct {
+	idle  *pb.Idle
 	at    time.Time
 	quiet time.Duration
 	// The number of earlier premature suspensions at this position.
@@ -44,8 +45,7 @@ type unwinding struct {
 func (j *job) suspend(found *idleness) {
 	j.suspended = true
 	if !j.idle.isRestarting {
-		j.wait = &pb.Suspension{Idle: found.message(j)}
-		j.suspension = &suspension{time.Now(), found.quiet, found.earlierMistakes(j)}
+		j.suspension = &suspension{found.message(j), time.Now(), found.quiet, found.earlierMistakes(j)}
 	}
 	if j.suspension != nil && slices.ContainsFunc(found.waits, (*scopeCall).losesDeadline) {
 		j.warn(warningOfDeadline())
@@ -150,12 +150,12 @@ func (s *scope) noteAction(ctx context.Context, actor branch) {
 // notePremature makes the broker deliver the task again at once, or else warns.
 func (j *job) notePremature() {
 	switch s := j.suspension; {
-	case s == nil || j.wait.Idle.Event.QuietMs > 0:
+	case s == nil || s.idle.Event.QuietMs > 0:
 	case s.mistakes >= maxPrematureSuspensions || j.output.ended:
 		j.warn(warningOfLateCall())
 	default:
 		worked := s.quiet + time.Since(s.at)
-		j.wait.Idle.Event.QuietMs = milliseconds(prematureQuietFactor*worked + prematureQuietMargin)
+		s.idle.Event.QuietMs = milliseconds(prematureQuietFactor*worked + prematureQuietMargin)
 	}
 }
 

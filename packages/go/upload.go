@@ -152,6 +152,13 @@ func extentOf(reader io.Reader) (seeker io.Seeker, start, size int64) {
 	return seeker, start, size
 }
 
+// acceptsUploads applies to the broker that the session was last connected to.
+func (s *session) acceptsUploads() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.limits.GetPayloadBytes() > 0
+}
+
 // uploadOnce makes one call. After an error it cancels the call, so that the broker stores no partial payload.
 func (s *session) uploadOnce(ctx context.Context, reader io.Reader, header *pb.UploadPayloadRequest) (*pb.PayloadRef, error) {
 	l, err := s.beginCall(ctx)
@@ -159,8 +166,8 @@ func (s *session) uploadOnce(ctx context.Context, reader io.Reader, header *pb.U
 		return nil, err
 	}
 	defer l.calls.Done()
-	if err := s.requireUploads(); err != nil {
-		return nil, err
+	if !s.acceptsUploads() {
+		return nil, &Error{Code: codes.FailedPrecondition, Message: "this broker accepts no uploads: raise limits.payloadBytes"}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

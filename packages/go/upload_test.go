@@ -164,10 +164,10 @@ func TestUploadErrorsNameTheirCauseAndPublishNothing(t *testing.T) {
 	}
 }
 
-func TestUploadToAnOldBrokerSaysToUpgrade(t *testing.T) {
-	_, client := startScriptedAt(t, uploadsLevel-1)
+func TestUploadToABrokerWithoutUploadsNamesTheLimit(t *testing.T) {
+	_, client := startScripted(t)
 	_, err := client.Publish(t.Context(), TaskInput{To: "a", Payload: uploadOf("abc")})
-	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "upgrade the broker") {
+	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "raise limits.payloadBytes") {
 		t.Errorf("got %v", err)
 	}
 }

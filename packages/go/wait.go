@@ -218,11 +218,8 @@ func decodeAnswer[T any](content *pb.Content, answer *T) error {
 // await returns nil when the wait has ended, and accept has taken its inputs.
 func (j *job) await(ctx context.Context, name stepName, wait *pb.WaitOpened, accept acceptInputs) error {
 	return j.call(ctx, callWait, name, func(c *scopeCall) error {
-		if j.isVersion1() {
-			return c.waitInVersion1(wait, accept)
-		}
-		// A journal of version 1 may have the answer to such a schema already.
-		if err := checkKeywords(wait.Schema); err != nil {
+		// A journal of replay version 1 may have the answer to such a schema.
+		if err := checkKeywords(wait.Schema); err != nil && !c.isRecorded {
 			return misuse(err)
 		}
 		defer c.traceWait()

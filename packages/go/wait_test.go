@@ -123,6 +123,7 @@ func TestWaitInsideAStepRunsItsBodyAgainButNotItsInnerSteps(t *testing.T) {
 
 func TestStepThatChangesItsQuestionFailsWithAdvice(t *testing.T) {
 	r := newTrial(t)
+	r.client.handlerOptions.onChange = Continue
 	_, result := r.runTask(func(ctx context.Context, task *Task) (any, error) {
 		return Step(ctx, task, "tool", func(ctx context.Context) (bool, error) { return Ask[bool](ctx, task, r.runs.Add(1), nil) }, nil)
 	}, true)
@@ -234,6 +235,7 @@ func TestLoopThatIgnoresErrorsIsSuspended(t *testing.T) {
 
 func TestSleepDoesNotTakeTheRecordOfARemovedOne(t *testing.T) {
 	r := newTrial(t)
+	r.client.handlerOptions.onChange = Continue
 	var isDeployed atomic.Bool
 	r.start(func(ctx context.Context, task *Task) (any, error) {
 		if !isDeployed.Load() {

@@ -113,13 +113,14 @@ func warningOfUnreached(added, omitted stepName) *pb.ReplayWarning {
 		`effect was repeated (see "Steps that a replay leaves out")`, describeKeyedCall(added), describeKeyedCall(omitted))
 }
 
+func warningOfVersion1() *pb.ReplayWarning {
+	return newWarning("held", "the task's journal has replay version 1, which this SDK continues only at feature level %d; "+
+		"upgrade all brokers, and raise cluster.featureLevel if it is set", continuedReplayLevel)
+}
+
 func warningOfVersion(task, worker int) *pb.ReplayWarning {
 	return newWarning("held", "the task has begun with version %d of its handler, but the worker has version %d; "+
 		"run a worker with version %[1]d or higher", task, worker)
-}
-
-func warningOfLevel() *pb.ReplayWarning {
-	return newWarning("held", "the option Version needs feature level 6; upgrade all brokers, and raise cluster.featureLevel if it is set")
 }
 
 func warningOfStall(scope string) *pb.ReplayWarning {

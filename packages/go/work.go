@@ -50,13 +50,10 @@ type WorkOptions struct {
 	Grace time.Duration
 	// Steps are the defaults for the steps of the handler. Default: those of the client.
 	Steps StepDefaults
-	// Defaults selects the recommended values of a release for the options that neither the worker nor the client sets.
-	// Each release from "0.5" on gives steps a [RetryPolicy], and sets OnChange to [Hold]. Default: that of the client.
-	Defaults string
-	// OnChange decides whether a call of a changed handler starts. Default: that of the client, or [Continue].
+	// OnChange decides whether a call of a changed handler starts. Default: that of the client, or [Hold].
 	OnChange ChangePolicy
-	// Version is the version of the handler's code; see [Task.Version]. A worker holds the tasks of higher versions. It needs
-	// feature level 6. Default: that of the client, or 0.
+	// Version is the version of the handler's code; see [Task.Version]. A worker holds the tasks of higher versions.
+	// Default: that of the client, or 0.
 	Version int
 
 	// Description says what the worker does, for people and models. If it or one of the following fields is set, Work
@@ -88,7 +85,7 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 	}
 	given := c.handlerOptions
 	if options != nil {
-		given = handlerOptions{options.Defaults, options.Steps, options.OnChange, options.Version}.or(given)
+		given = handlerOptions{options.Steps, options.OnChange, options.Version}.or(given)
 	}
 	if err := given.check(); err != nil {
 		return err
@@ -102,10 +99,9 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 		ctx = trace.ContextWithRemoteSpanContext(ctx, spanOf(task.Headers))
 		ctx, span := startSpan(ctx, "process", trace.SpanKindConsumer, delivery.Task)
 		defer span.End()
-		j.span, j.changes.task = span, task
+		j.span, j.changes.task, j.options = span, task, given
 		var answer any
 		err := j.resume(ctx, task)
-		j.options = given.withDefaults(j.isVersion1())
 		if err == nil && !j.holdsForVersion(task) {
 			inMainBranch(func() { answer, err = handler(context.WithValue(ctx, slotKey{}, j.slot), task) })
 		}
@@ -355,7 +351,7 @@ func (c *Client) completed(ctx context.Context, mailbox string, task *pb.Task, a
 	limit := c.session.taskBytes()
 	c.session.mu.Unlock()
 	headers := headersOf(ctx)
-	if needsAutoUpload(task, len(payload), limit) && c.session.requireUploads() == nil {
+	if needsAutoUpload(task, len(payload), limit) && c.session.acceptsUploads() {
 		payload, source = nil, Upload(bytes.NewReader(payload), contentType)
 		put(&headers, autoUploadHeader, "1")
 	}

@@ -92,7 +92,8 @@ func (w *writer) flush(l *link) {
 			next.message.Cost = s.takeCost(o.lease)
 		}
 		size := proto.Size(next.message) + fieldOverhead
-		if refusal := w.check(size); refusal != nil {
+		// The broker would never answer such a write.
+		if refusal := s.checkFrameSize(size + 4*fieldOverhead); refusal != nil {
 			o.refuse(refusal)
 			continue
 		}
@@ -106,14 +107,6 @@ func (w *writer) flush(l *link) {
 		w.inFlight[batch.Batch] = append(w.inFlight[batch.Batch], o)
 	}
 	w.scheduled = nil
-}
-
-// check refuses a write that the broker would never answer. After a reconnect, this may be another broker than at Emit.
-func (w *writer) check(size int) *Error {
-	if w.session.level < eventsLevel {
-		return errBrokerTooOld()
-	}
-	return w.session.checkFrameSize(size + 4*fieldOverhead)
 }
 
 func (w *writer) acknowledged(ack *pb.WriteAck) {

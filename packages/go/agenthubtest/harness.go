@@ -44,7 +44,6 @@ type Options struct {
 	// Logger and the following fields are the [agenthub.Options] of the workers. By default, they log nothing.
 	Logger        *slog.Logger
 	Steps         agenthub.StepDefaults
-	Defaults      string
 	OnChange      agenthub.ChangePolicy
 	Version       int
 	LargePayloads bool

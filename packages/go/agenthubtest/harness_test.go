@@ -209,7 +209,7 @@ func testMapLoop(t *testing.T, h *Harness) {
 			return nil, nil
 		}, ask)
 	}
-	options := &Options{Answers: []any{true}, CheckReplay: true, Defaults: "0.5"}
+	options := &Options{Answers: []any{true}, CheckReplay: true}
 	h.Run(t, invoices(strings.Clone), input, options)
 	// Ten crashes are inside the loop, and each keeps the order in 14 of 64 cases. So 1 in 4 million checks passes.
 	expectFailure(t, "differs from the undisturbed one:\n  result of step 'invoice'", func(t testing.TB) {
@@ -222,7 +222,7 @@ func testHolds(t *testing.T, h *Harness) {
 	workers := program(0, func(ctx context.Context, task *agenthub.Task, _ any) (any, error) {
 		return keyed("look", fmt.Sprint(min(runs.Add(1), 2)), fmt.Sprint(task.Version))(ctx, task, nil)
 	}, ask)
-	options := &Options{Answer: approve, CheckReplay: true, Reset: func() { runs.Store(0) }, Defaults: "0.5", Version: 3}
+	options := &Options{Answer: approve, CheckReplay: true, Reset: func() { runs.Store(0) }, Version: 3}
 	expectFailure(t, "a task of type:a is held: ", func(t testing.TB) { h.Run(t, workers, input, options) })
 	options.OnChange = agenthub.Continue
 	expect(t, "3", h.Run(t, workers, input, options).Steps[1].Result.Text())
@@ -247,7 +247,7 @@ func testChanges(t *testing.T, h *Harness) {
 		kinds    string
 	}{
 		"safe edits":                     {[]line{charge, randomKey, mail, sleep}, []line{branch, randomKey, mail, sleep, b, mail}, ""},
-		"a renamed step":                 {[]line{a, ask}, []line{b, ask}, "repeated repeated diverged"},
+		"a renamed step":                 {[]line{a, ask}, []line{b, ask}, "repeated held"},
 		"a renamed step beside a branch": {[]line{charge, a}, []line{branch, b}, "repeated"},
 		"a wrapped step":                 {[]line{a}, []line{wrapped}, "repeated"},
 		"a new key":                      {[]line{a}, []line{keyed("a", "key", "1")}, "repeated"},
@@ -262,9 +262,11 @@ func testChanges(t *testing.T, h *Harness) {
 			t.Error(title, found)
 		}
 	}
+	continuing := &Options{Answer: approve, ReturnFindings: true, OnChange: agenthub.Continue}
+	expect(t, "repeated repeated diverged", kindsOf(h.CheckChange(t, program(1, a, ask), program(2, b, ask), input, continuing)))
 	expectFailure(t, "  repeated, with a switch after step 1 ('a'): the new code ignores the old step 'a', and runs step 'b'\n"+
 		"  held, with a switch at wait 1 (question 'Sure?'): a task of type:a is held: ", func(t testing.TB) {
-		h.CheckChange(t, program(0, a, ask), program(0, b, ask), input, &Options{Answer: approve, Defaults: "0.5"})
+		h.CheckChange(t, program(0, a, ask), program(0, b, ask), input, &Options{Answer: approve})
 	})
 	expectFailure(t, "the old code has no step", func(t testing.TB) { h.CheckChange(t, program(0), program(0), input, nil) })
 }

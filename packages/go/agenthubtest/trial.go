@@ -75,7 +75,7 @@ func (s setup) connect(namespace string, hooks testhooks.Hooks) (*agenthub.Clien
 	hooks.IgnoresEnvironment = true
 	return agenthub.Connect(testhooks.With(s.ctx, hooks), s.address, &agenthub.Options{
 		Namespace: namespace, LargePayloads: s.LargePayloads, Logger: cmp.Or(s.Logger, slog.New(slog.DiscardHandler)),
-		Steps: s.Steps, Defaults: s.Defaults, OnChange: s.OnChange,
+		Steps: s.Steps, OnChange: s.OnChange,
 	})
 }
 

@@ -184,7 +184,7 @@ func (b *branch) call(ctx context.Context, op instruction, path string) (string,
 				return "", errors.New("outage")
 			}
 			return "available", nil
-		}, nil)
+		}, &agenthub.StepOptions{Retry: &agenthub.RetryPolicy{MaxAttempts: -1}})
 	}
 	return b.step(ctx, op, path)
 }
@@ -194,9 +194,7 @@ func (b *branch) step(ctx context.Context, op instruction, path string) (string,
 	if op.HasNewKey {
 		options.Key = "new" + path
 	}
-	if op.MaxAttempts > 0 {
-		options.Retry = &agenthub.RetryPolicy{MaxAttempts: op.MaxAttempts, Backoff: op.BackoffMs * time.Millisecond}
-	}
+	options.Retry = &agenthub.RetryPolicy{MaxAttempts: cmp.Or(op.MaxAttempts, -1), Backoff: op.BackoffMs * time.Millisecond}
 	facts := b.facts
 	return agenthub.Step(ctx, b.task, op.Name, func(ctx context.Context) (string, error) {
 		attempt, _ := agenthub.StepAttempt(ctx)
@@ -268,7 +266,7 @@ func main() {
 	ctx := context.Background()
 	client, err := agenthub.Connect(ctx, os.Args[1], nil)
 	if err == nil {
-		err = client.Work(ctx, os.Args[2], handle, &agenthub.WorkOptions{Concurrency: 100, OnChange: agenthub.Hold})
+		err = client.Work(ctx, os.Args[2], handle, &agenthub.WorkOptions{Concurrency: 100})
 	}
 	log.Fatal(err)
 }

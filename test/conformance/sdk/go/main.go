@@ -40,7 +40,9 @@ type call struct {
 		Tasks                                 []taskSpec
 		Selector                              erasureSpec
 		DryRun, ChecksInput                   bool
-		Until, Defaults                       string
+		Until                                 string
+		OnChange                              agenthub.OnChange
+		Retry                                 *bool
 	}
 }
 
@@ -156,7 +158,13 @@ func run(ctx context.Context, c call) (any, error) {
 	case "work":
 		ctx, cancel := context.WithCancel(ctx)
 		stopped := make(chan error)
-		options := &agenthub.WorkOptions{Concurrency: args.Concurrency, Defaults: args.Defaults}
+		options := &agenthub.WorkOptions{Concurrency: args.Concurrency}
+		if args.OnChange != "" {
+			options.OnChange = args.OnChange
+		}
+		if args.Retry != nil && !*args.Retry {
+			options.Steps.Retry = &agenthub.RetryPolicy{MaxAttempts: -1}
+		}
 		go func() { stopped <- client.Work(ctx, args.Mailbox, handler(client, c.Agent, args.ChecksInput), options) }()
 		workers.Store(args.Mailbox, func() error {
 			cancel()

@@ -29,7 +29,7 @@ func callShop(order, call, key string) (string, error) {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return "", errors.New("refused")
+		return "", agenthub.Permanent(errors.New("refused"))
 	}
 	text, err := io.ReadAll(response.Body)
 	return string(text), err
