@@ -791,9 +791,9 @@ type ReplayDeadLettersRequest struct {
 	// others are replayed, and the call fails with FAILED_PRECONDITION for the field `confirm`, with the counts and a reason.
 	// A dead letter with a `TaskView.rerun_id` needs both this and its id in `task_ids`.
 	Confirm bool `protobuf:"varint,5,opt,name=confirm,proto3" json:"confirm,omitempty"`
-	// The new `Task.budget` of each replayed task, which includes what the task has spent. 0 keeps the budgets. Needs
-	// a `manage` rule or the `admin` grant. A dead letter stays unless it has a lower budget, and has
-	// spent less than this. The others are replayed, and the call fails with FAILED_PRECONDITION for the field `budget`.
+	// The new `Task.budget` of each replayed task, which includes what the task has spent. 0 keeps the budgets. Needs a
+	// `manage` rule or the `admin` grant. A dead letter stays unless it has a lower budget, and has spent less than this.
+	// The others are replayed, and the call fails with FAILED_PRECONDITION for the field `budget`.
 	Budget        uint64 `protobuf:"varint,6,opt,name=budget,proto3" json:"budget,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -76,8 +76,8 @@ type AdminClient interface {
 	// Stops the delivery of a mailbox's tasks until `ResumeMailbox`. The mailbox still accepts tasks, and those that
 	// workers have received go on.
 	//
-	// This call and the next three are idempotent, and return when the change is durable and
-	// every live broker has applied it. After UNAVAILABLE, the change may be in force on some or all brokers.
+	// This call and the next three are idempotent, and return when the change is durable and every live broker has
+	// applied it. After UNAVAILABLE, the change may be in force on some or all brokers.
 	PauseMailbox(ctx context.Context, in *PauseMailboxRequest, opts ...grpc.CallOption) (*PauseMailboxResponse, error)
 	// Ends a pause. Throttles still apply.
 	ResumeMailbox(ctx context.Context, in *ResumeMailboxRequest, opts ...grpc.CallOption) (*ResumeMailboxResponse, error)
@@ -404,8 +404,8 @@ type AdminServer interface {
 	// Stops the delivery of a mailbox's tasks until `ResumeMailbox`. The mailbox still accepts tasks, and those that
 	// workers have received go on.
 	//
-	// This call and the next three are idempotent, and return when the change is durable and
-	// every live broker has applied it. After UNAVAILABLE, the change may be in force on some or all brokers.
+	// This call and the next three are idempotent, and return when the change is durable and every live broker has
+	// applied it. After UNAVAILABLE, the change may be in force on some or all brokers.
 	PauseMailbox(context.Context, *PauseMailboxRequest) (*PauseMailboxResponse, error)
 	// Ends a pause. Throttles still apply.
 	ResumeMailbox(context.Context, *ResumeMailboxRequest) (*ResumeMailboxResponse, error)

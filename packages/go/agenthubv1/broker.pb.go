@@ -2150,9 +2150,9 @@ type ReadEventsResponse struct {
 	Events []*StreamEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	// The number of the first one.
 	FirstNumber uint32 `protobuf:"varint,2,opt,name=first_number,json=firstNumber,proto3" json:"first_number,omitempty"`
-	// Set in every response to `progress_only`.
-	// It has the latest report, or is empty (`updated_at_ms` is 0) if there is no new one. A task gets
-	// at most ten responses a second for its progress. With `with_progress`, it is set until the task has ended.
+	// Set in every response to `progress_only`. It has the latest report, or is empty (`updated_at_ms` is 0) if there is
+	// no new one. A task gets at most ten responses a second for its progress. With `with_progress`, it is set until the
+	// task has ended.
 	Progress      *Progress `protobuf:"bytes,3,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -272,8 +272,7 @@ type Task struct {
 	// The task's dead letter is never replayed, because its publisher's protocol promises that an end is final.
 	NoReplay bool `protobuf:"varint,22,opt,name=no_replay,json=noReplay,proto3" json:"no_replay,omitempty"`
 	// Tasks of one mailbox with the same serial key run one at a time, in order of acceptance. The worker that had the key
-	// last is preferred. Like all keys, it has at most 1,024 bytes, and can't be set if `to` is
-	// `*`.
+	// last is preferred. Like all keys, it has at most 1,024 bytes, and can't be set if `to` is `*`.
 	SerialKey string `protobuf:"bytes,23,opt,name=serial_key,json=serialKey,proto3" json:"serial_key,omitempty"`
 	// What happens if an earlier task with the same serial key has not ended. Requires `serial_key`.
 	IfBusy BusyPolicy `protobuf:"varint,24,opt,name=if_busy,json=ifBusy,proto3,enum=agenthub.v1.BusyPolicy" json:"if_busy,omitempty"`
@@ -288,8 +287,8 @@ type Task struct {
 	Cost uint32 `protobuf:"varint,28,opt,name=cost,proto3" json:"cost,omitempty"`
 	// Makes the task a sub-task of an unfinished task. It gets the parent's `context_id`, priority and trace context where
 	// it has none, and the earlier of the two deadlines. Not possible with `repeat`, `BUSY_POLICY_REJECT`, or `to` `*`.
-	// Needs the permission to work on the parent's mailbox. A refusal with RESOURCE_EXHAUSTED has
-	// the field `task.parent` if a later attempt of the parent would be refused, too.
+	// Needs the permission to work on the parent's mailbox. A refusal with RESOURCE_EXHAUSTED has the field `task.parent`
+	// if a later attempt of the parent would be refused, too.
 	Parent *TaskParent `protobuf:"bytes,29,opt,name=parent,proto3" json:"parent,omitempty"`
 	// The most that this task and all its sub-tasks may cost. A sub-task whose `cost` exceeds what remains is refused with
 	// RESOURCE_EXHAUSTED and the limit `task.budget`. 0 means no budget. Only for a task without a parent, or a detached

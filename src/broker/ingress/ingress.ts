@@ -30,7 +30,7 @@ import { partitionKey } from '../../wire/native/tasks/task-keys.ts';
 import { partitionOfTask } from '../../wire/native/tasks/task-partition.ts';
 import type { ReadTaskFields } from '../../wire/native/tasks/task.ts';
 import { TaskReader } from '../../wire/native/tasks/task.ts';
-import { sessionWords, STREAMS_VERSION, versionOf } from '../../wire/records/entry.ts';
+import { hasTaskState, sessionWords } from '../../wire/records/entry.ts';
 import type { TaskAppenderOptions } from './appender.ts';
 import { TaskAppender } from './appender.ts';
 import type { BatchItem, DuplicateReports } from './batch-ack.ts';
@@ -243,7 +243,7 @@ export class Ingress {
   import(imported: ImportedEntry, index: number, ack: BatchAck): void {
     const { capacity, shardMap, taskBytes } = this.options;
     const { mailbox, entry } = imported;
-    const maxBytes = versionOf(entry) === STREAMS_VERSION ? MAX_TASK_WITH_EVENTS_BYTES : taskBytes;
+    const maxBytes = hasTaskState(entry) ? MAX_TASK_WITH_EVENTS_BYTES : taskBytes;
     if (entry.length > maxBytes + IMPORT_EXTRA_BYTES)
       return this.refusals.refuse(ack, index, tooLarge(entry.length, maxBytes));
     const shard = shardMap.shardOf(mailbox);

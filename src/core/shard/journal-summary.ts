@@ -85,11 +85,6 @@ export function replayVersionOf({ header, hasSteps }: JournalSummary = NO_JOURNA
   return header?.replayVersion ?? (hasSteps ? 1 : 0);
 }
 
-/** Whether the summary has a handler's version, a hold or a rerun, which a snapshot stores under another tag. */
-export function hasHoldFields({ header, hold, rerunId }: JournalSummary): boolean {
-  return header?.handlerVersion !== undefined || hold !== undefined || rerunId !== undefined;
-}
-
 /** The inputs that the handler may not have got. */
 export function heldInputs({ earlyInputs, waits = [] }: JournalSummary): EarlyInput[] {
   return [...earlyInputs, ...waits.flatMap(({ ended }) => ended?.inputs ?? [])];

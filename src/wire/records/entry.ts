@@ -1,16 +1,9 @@
 import { Flag, ENTRY_FLAGS, Kind } from '../../core/shard/task-table.ts';
 import { HubError } from '../../std/errors.ts';
 import { asBuffer, ByteReader, ByteWriter } from '../codec/bytes.ts';
-import { payloadRefIn } from '../native/tasks/payload-ref.ts';
 
-/**
- * The version of records with a schedule. Records have the lowest version that their contents allow.
- */
-export const SCHEDULE_VERSION = 2;
-/** The version of records with task events, suspensions, task records, keys or trees. */
-export const STREAMS_VERSION = 3;
-/** The latest version of records that this code reads. */
-const RECORD_VERSION = STREAMS_VERSION;
+/** The version of new records. Those of the versions 1 and 2 have the same layout, and fewer kinds of content. */
+export const RECORD_VERSION = 3;
 
 /** Set in the dead-letter reason of a task snapshot that has extensions, see `task-snapshot.ts`. */
 export const HAS_EXTENSIONS = 0x80;
@@ -47,8 +40,6 @@ export interface EntryHead {
   /** Unix milliseconds, or 0 if there is none. */
   deadline: number;
   notBefore: number;
-  /** Not stored, but raises the version of the record. */
-  hasPayloadRef?: boolean;
 }
 
 /** An entry head with defaults for all other fields. */
@@ -63,7 +54,6 @@ export function entryHead(kind: number, priority: number, hash: Uint32Array = ne
     originLow: 0,
     deadline: 0,
     notBefore: 0,
-    hasPayloadRef: false,
   };
 }
 
@@ -283,22 +273,12 @@ export class Entry {
   }
 }
 
-/** The minimum version of a record that contains this entry. */
-export function versionOf(entry: Uint8Array): number {
-  if (entryFlags(entry, 0) & ENTRY_FLAGS || entry[8] === Kind.treeMessage) return STREAMS_VERSION;
-  const isMoved = entry[8] === Kind.moved;
-  const body = entryBodyStart(entry, 0);
-  if (isMoved && entry[body + MOVED_REASON_AT]! & HAS_EXTENSIONS) return STREAMS_VERSION;
-  if (payloadRefIn(entry, isMoved ? innerBodyStart(entry, body) : body)) return STREAMS_VERSION;
-  return (isMoved ? entry[body] : entry[8]) === Kind.schedule ? SCHEDULE_VERSION : 1;
-}
-
-/** Where the task begins in a moved entry without extensions, whose own body begins at `body`. */
-function innerBodyStart(entry: Uint8Array, body: number): number {
-  const reasonAt = body + MOVED_REASON_AT;
-  // A dead letter has `u16 length | error | f64 time` after its reason.
-  const deadLetterBytes = entry[reasonAt] === 0 ? 0 : 2 + asBuffer(entry).readUInt16LE(reasonAt + 1) + 8;
-  return entryBodyStart(entry, reasonAt + 1 + deadLetterBytes);
+/** Whether the entry is that of a task with keys, a parent or extensions. */
+export function hasTaskState(entry: Uint8Array): boolean {
+  if (entryFlags(entry, 0) & ENTRY_FLAGS) return true;
+  return (
+    entry[8] === Kind.moved && (entry[entryBodyStart(entry, 0) + MOVED_REASON_AT]! & HAS_EXTENSIONS) !== 0
+  );
 }
 
 /** Whether this is a record of that kind, in a version that this code reads. */

@@ -1,9 +1,9 @@
 import type { DeadLetterReason } from '../../core/shard/state.ts';
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
-import { indexOf, Kind, sequenceOf } from '../../core/shard/task-table.ts';
+import { indexOf, sequenceOf } from '../../core/shard/task-table.ts';
 import { ByteWriter } from '../codec/bytes.ts';
 import type { EntryHead } from './entry.ts';
-import { beginEntry, endEntry, SCHEDULE_VERSION, STREAMS_VERSION, versionOf, writeSession } from './entry.ts';
+import { beginEntry, endEntry, RECORD_VERSION, writeSession } from './entry.ts';
 import type { EndedRecord } from '../../core/shard/pending-records.ts';
 import type { Extensions } from './task-snapshot.ts';
 import { writeExtensions, writeSnapshotTail } from './task-snapshot.ts';
@@ -30,8 +30,6 @@ export class OwnerRecordWriter implements OwnerOperations {
   private runCode = 0;
   private runOf: string | number = '';
   private runCount = 0;
-  /** The version that the record needs. */
-  private version = 1;
   /** The position of the entry of the outbox message that is being written. */
   private outboxEntryAt = 0;
 
@@ -55,7 +53,7 @@ export class OwnerRecordWriter implements OwnerOperations {
     beginsEpoch: boolean,
   ): Buffer {
     const { writer } = this;
-    writer.setU8(1, this.version);
+    writer.setU8(1, RECORD_VERSION);
     writer.setU8(2, beginsEpoch ? EPOCH_FLAG : 0);
     writer.setU32(3, tag);
     writer.setU32(7, epoch.revision);
@@ -127,7 +125,6 @@ export class OwnerRecordWriter implements OwnerOperations {
 
   repeat(order: number, tag: number, slot: number, last: number, next: number): void {
     this.op(Op.repeat);
-    this.version = Math.max(this.version, SCHEDULE_VERSION);
     this.name(order, tag, slot);
     this.writer.f64(last);
     this.writer.f64(next);
@@ -155,22 +152,16 @@ export class OwnerRecordWriter implements OwnerOperations {
     writer.u8(task.flags);
     writeSession(writer, task.session);
     writeSnapshotTail(writer, task);
-    if (task.extensions) this.version = Math.max(this.version, STREAMS_VERSION);
-    this.entry(entry);
+    writer.bytes(entry);
   }
 
   post({ destination, number, mailbox, type, entry }: OutboxMessageFields): void {
     this.postHead(destination, number, mailbox, type);
-    this.entry(entry);
+    this.writer.bytes(entry);
   }
 
   direct(mailbox: string, type: string, entry: Uint8Array): void {
     this.post({ destination: 0, number: DIRECT_NUMBER, mailbox, type, entry });
-  }
-
-  private entry(entry: Uint8Array): void {
-    this.version = Math.max(this.version, versionOf(entry));
-    this.writer.bytes(entry);
   }
 
   /**
@@ -179,7 +170,6 @@ export class OwnerRecordWriter implements OwnerOperations {
    */
   beginPost(destination: number, number: number, mailbox: string, type: string, head: EntryHead): ByteWriter {
     this.postHead(destination, number, mailbox, type);
-    if (head.kind === Kind.treeMessage) this.version = Math.max(this.version, STREAMS_VERSION);
     this.outboxEntryAt = beginEntry(this.writer, 0, 0, head);
     return this.writer;
   }
@@ -234,7 +224,7 @@ export class OwnerRecordWriter implements OwnerOperations {
 
   events(order: number, tag: number, slot: number, change: Extensions): void {
     const { writer } = this;
-    this.streamsOp(Op.events);
+    this.op(Op.events);
     this.name(order, tag, slot);
     const lengthAt = writer.claim(4);
     writeExtensions(writer, change);
@@ -242,19 +232,19 @@ export class OwnerRecordWriter implements OwnerOperations {
   }
 
   suspend(order: number, tag: number, slot: number, deliveries: number): void {
-    this.streamsOp(Op.suspend);
+    this.op(Op.suspend);
     this.name(order, tag, slot);
     this.writer.u16(deliveries);
   }
 
   resume(order: number, tag: number, slot: number): void {
-    this.streamsOp(Op.resume);
+    this.op(Op.resume);
     this.name(order, tag, slot);
   }
 
   retain(order: number, tag: number, slot: number, { mailbox, id, startedAt, result }: TaskEnding): void {
     const { writer } = this;
-    this.streamsOp(Op.retain);
+    this.op(Op.retain);
     this.name(order, tag, slot);
     writer.text(mailbox);
     writer.text(id);
@@ -274,33 +264,26 @@ export class OwnerRecordWriter implements OwnerOperations {
   }
 
   admit(order: number, tag: number, slot: number): void {
-    this.streamsOp(Op.admit);
+    this.op(Op.admit);
     this.name(order, tag, slot);
   }
 
   private recordOp(code: number, mailbox: string, id: string, sequence: number): void {
-    this.streamsOp(code);
+    this.op(code);
     this.writer.text(mailbox);
     this.writer.text(id);
     this.writer.u48(sequence);
   }
 
-  private streamsOp(code: number): void {
-    this.op(code);
-    this.version = Math.max(this.version, STREAMS_VERSION);
-  }
-
   /** Appends the operations of another writer. */
   append(other: OwnerRecordWriter): void {
     this.runCode = 0;
-    this.version = Math.max(this.version, other.version);
     this.writer.bytes(other.writer.written().subarray(HEADER));
   }
 
   /** Discards everything. */
   reset(): void {
     this.runCode = 0;
-    this.version = 1;
     this.writer.length = 0;
     this.writer.u8(OWNER);
     for (let at = 1; at < HEADER; at++) this.writer.u8(0);

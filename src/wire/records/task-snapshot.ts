@@ -1,7 +1,7 @@
 import type { Cleanup } from '../../core/shard/cleanups.ts';
 import { withCleanups } from '../../core/shard/cleanups.ts';
 import type { JournalSummary } from '../../core/shard/journal-summary.ts';
-import { hasHoldFields, NO_JOURNAL } from '../../core/shard/journal-summary.ts';
+import { NO_JOURNAL } from '../../core/shard/journal-summary.ts';
 import type { Offloaded } from '../../core/shard/packs.ts';
 import type { SealedPart } from '../../core/shard/sealed-parts.ts';
 import type { DeadLetterInfo, ShardState } from '../../core/shard/state.ts';
@@ -74,14 +74,13 @@ const Tag = {
   waiting: 7,
   failures: 8,
   offloaded: 9,
-  journal: 10,
   sealed: 11,
   cleanups: 13,
-  /** Instead of `journal` for a journal with a header or with answerers. */
-  versionedJournal: 15,
-  /** Instead of `journal` with a handler's version, a hold or a rerun. */
-  journalWithHold: 16,
+  journal: 16,
 } as const;
+
+/** A stored journal has any of these tags, with the same content. */
+const JOURNAL_TAGS: ReadonlySet<number> = new Set([10, 15, Tag.journal]);
 
 /** The snapshot of the task, dead letter or result in this slot. */
 export function snapshotOf(state: StateView, slot: number): TaskSnapshot {
@@ -249,7 +248,7 @@ export function writeExtensions(
   if (ledger) field(Tag.ledger, () => to.bytes(ledger));
   if (failures) field(Tag.failures, () => to.bytes(failures));
   if (offloaded) field(Tag.offloaded, () => writeOffloaded(to, offloaded));
-  if (journal) field(tagOf(journal), () => to.bytes(encodeSummary(journal)));
+  if (journal) field(Tag.journal, () => to.bytes(encodeSummary(journal)));
   if (sealed) field(Tag.sealed, () => to.bytes(encodeSealed(sealed)));
   if (cleanups) field(Tag.cleanups, () => writeCleanups(to, cleanups));
 }
@@ -273,8 +272,7 @@ export function decodeExtensions(bytes: Uint8Array): Extensions {
     else if (tag === Tag.ledger) extensions.ledger = reader.take(length);
     else if (tag === Tag.failures) extensions.failures = reader.take(length);
     else if (tag === Tag.offloaded) extensions.offloaded = readOffloaded(reader);
-    else if (tag === Tag.journal || tag === Tag.versionedJournal || tag === Tag.journalWithHold)
-      extensions.journal = decodeSummary(reader.take(length));
+    else if (JOURNAL_TAGS.has(tag)) extensions.journal = decodeSummary(reader.take(length));
     else if (tag === Tag.sealed) extensions.sealed = decodeSealed(reader.take(length));
     else if (tag === Tag.cleanups) extensions.cleanups = readCleanups(reader.take(length));
     else if (tag === Tag.waiting) extensions.writer &&= { ...extensions.writer, isWaiting: true };
@@ -291,11 +289,6 @@ export function sealedIn(bytes: Uint8Array | undefined): readonly SealedPart[] |
     if (!isDecodeError(error)) throw error;
     return undefined;
   }
-}
-
-function tagOf(journal: JournalSummary): number {
-  if (hasHoldFields(journal)) return Tag.journalWithHold;
-  return journal.header || journal.hasAnswerers ? Tag.versionedJournal : Tag.journal;
 }
 
 function writeStreamWriter(

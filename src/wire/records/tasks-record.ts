@@ -1,15 +1,7 @@
-import { ENTRY_FLAGS, Kind, MAX_RECORD_TASKS } from '../../core/shard/task-table.ts';
+import { MAX_RECORD_TASKS } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import type { Entry, EntryHead } from './entry.ts';
-import {
-  ENTRY_HEADER,
-  isReadable,
-  SCHEDULE_VERSION,
-  STREAMS_VERSION,
-  unreadable,
-  versionOf,
-  writeEntry,
-} from './entry.ts';
+import { ENTRY_HEADER, isReadable, RECORD_VERSION, unreadable, writeEntry } from './entry.ts';
 import type { TextCache } from '../codec/text-cache.ts';
 
 /**
@@ -55,8 +47,6 @@ export class TasksRecordWriter {
     const mailboxName = this.name(mailbox);
     const typeName = this.name(type);
     writeEntry(this.writer, mailboxName, typeName, head, body, start, end);
-    if (head.kind === Kind.schedule) this.raiseVersion(SCHEDULE_VERSION);
-    if (head.flags & ENTRY_FLAGS || head.hasPayloadRef) this.raiseVersion(STREAMS_VERSION);
     this.count++;
   }
 
@@ -76,7 +66,6 @@ export class TasksRecordWriter {
     this.writer.bytes(entry);
     this.writer.setU16(at + 4, this.name(mailbox));
     this.writer.setU16(at + 6, this.name(type));
-    this.raiseVersion(versionOf(entry));
     this.count++;
   }
 
@@ -101,17 +90,13 @@ export class TasksRecordWriter {
     return record;
   }
 
-  private raiseVersion(version: number): void {
-    if (version > this.writer.target[1]!) this.writer.setU8(1, version);
-  }
-
   private reset(): void {
     // A new map instead of `clear()`, see `ChurnMap`.
     this.names = new Map();
     this.groups = [];
     this.count = 0;
     this.writer.u8(TASKS);
-    this.writer.u8(1);
+    this.writer.u8(RECORD_VERSION);
     for (let at = 2; at < HEADER; at += 2) this.writer.u16(0);
   }
 

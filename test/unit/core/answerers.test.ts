@@ -56,12 +56,11 @@ test.each([
   expect(() => checkAnswerers(answerers)).toThrow(/answerers/);
 });
 
-test('a journal of replay version 1 with answerers has the tag of a versioned journal', () => {
-  const encoded = (more: object) => encodeExtensions({ journal: { ...NO_JOURNAL, ...more } });
-  const restricted = encoded({ hasAnswerers: true });
-  expect(restricted[0]).toBe(encoded({ header: { replayVersion: 2, keyNamespace: '' } })[0]);
-  expect(restricted[0]).not.toBe(encoded({})[0]);
-  expect(decodeExtensions(restricted).journal).toMatchObject({ hasAnswerers: true });
+test.each([10, 15, 16])('a journal with answerers is read under the tag %i', (tag) => {
+  const stored = encodeExtensions({ journal: { ...NO_JOURNAL, hasAnswerers: true } });
+  expect(stored[0]).toBe(16);
+  stored[0] = tag;
+  expect(decodeExtensions(stored).journal).toMatchObject({ hasAnswerers: true });
 });
 
 test('a summary stores each sender once', () => {

@@ -254,7 +254,6 @@ export class TaskScan {
           options.check(scanner);
       }
     }
-    head.hasPayloadRef = this.payloadRef !== undefined;
     if (hasPayload && this.payloadRef)
       throw invalidField('task.payload_ref', 'is not possible with a payload');
     if (toEnd === toStart)

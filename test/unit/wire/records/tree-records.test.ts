@@ -5,13 +5,7 @@ import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
 import { TreeLedgerSchema } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { TaskParentSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { EMPTY_PARENT, readTaskParent, writeParent } from '../../../../src/wire/native/tasks/task-parent.ts';
-import {
-  encodeEntry,
-  entryFlags,
-  entryHead,
-  entryPriority,
-  versionOf,
-} from '../../../../src/wire/records/entry.ts';
+import { encodeEntry, entryFlags, entryHead, entryPriority } from '../../../../src/wire/records/entry.ts';
 import { decodeExtensions, encodeExtensions } from '../../../../src/wire/records/task-snapshot.ts';
 import { decodeLedger, encodeLedger } from '../../../../src/wire/records/tree-ledger.ts';
 import { readTreeMessage, writeTreeMessage } from '../../../../src/wire/records/tree-message.ts';
@@ -39,18 +33,13 @@ test.each([
   expect(readTreeMessage(writer.written())).toEqual({ message, result: Buffer.from('result') });
 });
 
-test.each([0, 1, 2, 3, 4])('the entry of a sub-task keeps its priority %i, and has version 3', (priority) => {
+test.each([0, 1, 2, 3, 4])('the entry of a sub-task keeps its priority %i', (priority) => {
   const entry = encodeEntry({ ...entryHead(Kind.task, priority), flags: Flag.child }, Buffer.alloc(0));
-  expect([entry[9], entryPriority(entry, 0), entryFlags(entry, 0), versionOf(entry)]).toEqual([
+  expect([entry[9], entryPriority(entry, 0), entryFlags(entry, 0)]).toEqual([
     priority + 8,
     priority,
     Flag.child,
-    3,
   ]);
-});
-
-test('the entry of a tree message has version 3', () => {
-  expect(versionOf(encodeEntry(entryHead(Kind.treeMessage, 2), Buffer.alloc(0)))).toBe(3);
 });
 
 test('a ledger and a released slot match their golden bytes', () => {
@@ -141,7 +130,7 @@ test('the parent of a task is the same for its own codec and for the generated o
   );
 });
 
-test('the messages and the ledger of feature level 5 keep their bytes', () => {
+test('the messages and the ledger of replay version 2 keep their bytes', () => {
   const [root, task] = [
     { mailbox: 'm', id: 'r' },
     { mailbox: 'm', id: 't' },

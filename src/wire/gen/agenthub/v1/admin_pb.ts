@@ -425,9 +425,9 @@ export type ReplayDeadLettersRequest = Message<"agenthub.v1.ReplayDeadLettersReq
   confirm: boolean;
 
   /**
-   * The new `Task.budget` of each replayed task, which includes what the task has spent. 0 keeps the budgets. Needs
-   * a `manage` rule or the `admin` grant. A dead letter stays unless it has a lower budget, and has
-   * spent less than this. The others are replayed, and the call fails with FAILED_PRECONDITION for the field `budget`.
+   * The new `Task.budget` of each replayed task, which includes what the task has spent. 0 keeps the budgets. Needs a
+   * `manage` rule or the `admin` grant. A dead letter stays unless it has a lower budget, and has spent less than this.
+   * The others are replayed, and the call fails with FAILED_PRECONDITION for the field `budget`.
    *
    * @generated from field: uint64 budget = 6;
    */
@@ -2758,8 +2758,8 @@ export const Admin: GenService<{
    * Stops the delivery of a mailbox's tasks until `ResumeMailbox`. The mailbox still accepts tasks, and those that
    * workers have received go on.
    *
-   * This call and the next three are idempotent, and return when the change is durable and
-   * every live broker has applied it. After UNAVAILABLE, the change may be in force on some or all brokers.
+   * This call and the next three are idempotent, and return when the change is durable and every live broker has
+   * applied it. After UNAVAILABLE, the change may be in force on some or all brokers.
    *
    * @generated from rpc agenthub.v1.Admin.PauseMailbox
    */

@@ -1167,9 +1167,9 @@ export type ReadEventsResponse = Message<"agenthub.v1.ReadEventsResponse"> & {
   firstNumber: number;
 
   /**
-   * Set in every response to `progress_only`.
-   * It has the latest report, or is empty (`updated_at_ms` is 0) if there is no new one. A task gets
-   * at most ten responses a second for its progress. With `with_progress`, it is set until the task has ended.
+   * Set in every response to `progress_only`. It has the latest report, or is empty (`updated_at_ms` is 0) if there is
+   * no new one. A task gets at most ten responses a second for its progress. With `with_progress`, it is set until the
+   * task has ended.
    *
    * @generated from field: agenthub.v1.Progress progress = 3;
    */
@@ -2616,8 +2616,8 @@ export const Broker: GenService<{
   /**
    * Serves any number of `ReadEvents` readers over one call, with one response for the pages that are ready together. A
    * response comes at least every five seconds. Half-closing the call ends it and all its readers. The broker ends a call
-   * that has had no readers for a few seconds. Call `ReadEvents`
-   * instead for a while after RESOURCE_EXHAUSTED, which one reader may have caused.
+   * that has had no readers for a few seconds. Call `ReadEvents` instead for a while after RESOURCE_EXHAUSTED, which
+   * one reader may have caused.
    *
    * @generated from rpc agenthub.v1.Broker.ReadEventStreams
    */

@@ -190,8 +190,7 @@ export type Task = Message<"agenthub.v1.Task"> & {
 
   /**
    * Tasks of one mailbox with the same serial key run one at a time, in order of acceptance. The worker that had the key
-   * last is preferred. Like all keys, it has at most 1,024 bytes, and can't be set if `to` is
-   * `*`.
+   * last is preferred. Like all keys, it has at most 1,024 bytes, and can't be set if `to` is `*`.
    *
    * @generated from field: string serial_key = 23;
    */
@@ -236,8 +235,8 @@ export type Task = Message<"agenthub.v1.Task"> & {
   /**
    * Makes the task a sub-task of an unfinished task. It gets the parent's `context_id`, priority and trace context where
    * it has none, and the earlier of the two deadlines. Not possible with `repeat`, `BUSY_POLICY_REJECT`, or `to` `*`.
-   * Needs the permission to work on the parent's mailbox. A refusal with RESOURCE_EXHAUSTED has
-   * the field `task.parent` if a later attempt of the parent would be refused, too.
+   * Needs the permission to work on the parent's mailbox. A refusal with RESOURCE_EXHAUSTED has the field `task.parent`
+   * if a later attempt of the parent would be refused, too.
    *
    * @generated from field: agenthub.v1.TaskParent parent = 29;
    */

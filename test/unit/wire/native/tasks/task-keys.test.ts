@@ -11,7 +11,7 @@ import {
   readTaskKeys,
   writePartitionKey,
 } from '../../../../../src/wire/native/tasks/task-keys.ts';
-import { encodeEntry, Entry, entryHead, versionOf } from '../../../../../src/wire/records/entry.ts';
+import { encodeEntry, Entry, entryHead, hasTaskState } from '../../../../../src/wire/records/entry.ts';
 import { movedEntry, readMoved } from '../../../../../src/wire/records/moved-entry.ts';
 
 function read(task: MessageInitShape<typeof TaskSchema>) {
@@ -62,5 +62,5 @@ test('an entry with keys has version 3, and keeps them but not its pending busy 
   const task = { ...head, attempts: 0, deliveries: 0, accepted: 1, deadLetter: undefined };
   const moved = movedEntry(task, head.hash, entry);
   expect(readMoved(moved, 0).task).toMatchObject({ priority: 4, flags: flags & ~Flag.busyPolicy });
-  expect([versionOf(entry), versionOf(moved)]).toEqual([3, 3]);
+  expect([entry, moved].map(hasTaskState)).toEqual([true, true]);
 });
