@@ -27,8 +27,8 @@ data:
 | list | a YAML list, or items separated by commas |
 | one of several words | in any case; log levels also as \`trace\` (debug), \`warning\`, \`critical\` or \`fatal\` (error) |
 
-The configuration file and the files under \`auth\`, \`jwt\`, \`tls\` and \`delivery\` may be UTF-8, or UTF-16 with a byte order
-mark, with LF, CRLF or CR line ends. YAML files may use merge keys (\`<<\`); the top-level keys \`$schema\` and \`x-*\` are
+The configuration file and the files under \`auth\`, \`jwt\`, \`tls\` and \`delivery\` must be UTF-8, with or without a byte order
+mark, and may have LF, CRLF or CR line ends. YAML files may use merge keys (\`<<\`); the top-level keys \`$schema\` and \`x-*\` are
 ignored, as is white space around the value of a variable.`;
 
 function sectionText({ name, description, keys }: ConfigSection): string {

@@ -3,7 +3,7 @@ import { HubError, messageOf } from '../std/errors.ts';
 import { textIn } from '../std/text.ts';
 
 /**
- * Reads a text file that the user has named, in any encoding that {@link textIn} accepts.
+ * Reads a text file that the user has named, in UTF-8.
  *
  * @param what name in error messages, such as `auth.tokensFile: the file a`
  * @throws HubError `invalid` with the reason, if it can't be read.

@@ -3,9 +3,8 @@ import { stat } from 'node:fs/promises';
 import type { Hub, TaskInput, Upload } from '../../client/index.ts';
 import { upload } from '../../client/transfers/upload.ts';
 import { HubError } from '../../std/errors.ts';
-import { warn } from '../output/output.ts';
 import type { Terminal } from '../terminal.ts';
-import { checkPayload, convertText, isConverted, warningForStart } from './text-payload.ts';
+import { isText, textChunks, textPayload } from './text-payload.ts';
 
 /** The largest `limits.taskBytes` that a broker can have. */
 const MAX_INLINE_BYTES = 6 * 1024 * 1024;
@@ -17,21 +16,15 @@ const MAX_INLINE_BYTES = 6 * 1024 * 1024;
  * @throws HubError `invalid` if it can't be read, or not be decoded as its content type requires.
  */
 export async function readPayload(
-  { stdin, stderr }: Pick<Terminal, 'stdin' | 'stderr'>,
+  { stdin }: Pick<Terminal, 'stdin'>,
   file: string | undefined,
   contentType: string | undefined,
 ): Promise<Uint8Array | Upload> {
   const source = file ?? 'standard input';
   const rest = chunksOf(file === undefined ? stdin : createReadStream(file), file);
   const start = await readStart(rest);
-  if (start.length <= MAX_INLINE_BYTES) {
-    const { payload, warning } = checkPayload(start, contentType, source);
-    if (warning !== undefined) warn(stderr, warning);
-    return payload;
-  }
-  if (isConverted(contentType)) return upload(convertText(joined(start, rest), source));
-  const warning = warningForStart(start, contentType, source);
-  if (warning !== undefined) warn(stderr, warning);
+  if (start.length <= MAX_INLINE_BYTES) return isText(contentType) ? textPayload(start, source) : start;
+  if (isText(contentType)) return upload(textChunks(joined(start, rest), source));
   // Pipes and devices have the size 0, and can't be read again.
   if (file === undefined || (await stat(file)).size < start.length) return upload(joined(start, rest));
   await rest.return(undefined);

@@ -84,7 +84,7 @@ async function publishBatch(
       const message =
         line.problem === undefined
           ? `line ${number} is not a complete JSON value; put each value on one line, as jq -c does`
-          : `line ${number} ${line.problem}; the input must be UTF-8 text with one task per line`;
+          : `line ${number} ${line.problem}; save the input as UTF-8, with one task per line`;
       pending.push(
         Promise.resolve({ number, error: new HubError('invalid', message, { field: '--lines' }) }),
       );

@@ -73,7 +73,7 @@ export function healthRoutes(ops: OpsApi): Routes {
   ]);
 }
 
-/** A body is often a file (`curl --data-binary @rules.json`), so it may have a byte order mark or be UTF-16. */
+/** A body is often a file (`curl --data-binary @rules.json`), so it may have a byte order mark. */
 async function readText(request: HttpRequest): Promise<string> {
   const body = await request.body();
   try {

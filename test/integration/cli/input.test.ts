@@ -91,7 +91,7 @@ describe('text input', () => {
   test.each([
     ['blank-lines', Buffer.from(`\n${RECORDS.join('\n \t\n\n')}\n\n`)],
     ['bom-and-crlf', Buffer.from(`\uFEFF${RECORDS.join('\r\n')}\r\n`)],
-    ['utf-16-and-cr', utf16(RECORDS.join('\r'))],
+    ['cr', Buffer.from(RECORDS.join('\r'))],
   ])('publish --lines publishes exactly the records of a file with %s', async (mailbox, input) => {
     const result = await terminal(input).run('task', 'publish', mailbox, '--lines');
     expect(result).toEqual({ code: 0, stdout: 'accepted  2\n', stderr: '' });
@@ -122,14 +122,14 @@ describe('text input', () => {
     },
   );
 
-  test('publish --file converts UTF-16 only if the content type is text, and otherwise warns', async () => {
+  test('publish --file refuses UTF-16 if the content type is text, and otherwise keeps the bytes', async () => {
     const publish = ['task', 'publish', 'files', '--file', file('wide.txt', utf16('Zoë'))];
-    expect(await cli(...publish, '--content-type', 'text/plain')).toMatchObject({ code: 0, stderr: '' });
-    expect(await cli(...publish)).toMatchObject({
-      code: 0,
-      stderr: expect.stringMatching(/^warning: .*UTF-16/),
+    expect(await cli(...publish, '--content-type', 'text/plain')).toMatchObject({
+      code: 2,
+      stderr: expect.stringMatching(/wide\.txt was not published: .*save it as UTF-8/),
     });
-    expect(await payloadsIn('files')).toEqual([Buffer.from('Zoë'), utf16('Zoë')]);
+    expect(await cli(...publish)).toMatchObject({ code: 0, stderr: '' });
+    expect(await payloadsIn('files')).toEqual([utf16('Zoë')]);
   });
 
   test('publish warns about an argument whose bytes were not UTF-8', async () => {
@@ -166,8 +166,8 @@ describe('text input', () => {
     await worked;
   });
 
-  test('a token in UTF-16 works in --token-file and auth hash', async () => {
-    const path = file('token', utf16(`${TOKEN}\r\n`));
+  test('a token with a byte order mark works in --token-file and auth hash', async () => {
+    const path = file('token', `\uFEFF${TOKEN}\r\n`);
     const result = await new TestTerminal().run(
       'task',
       'list',

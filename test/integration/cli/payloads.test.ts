@@ -50,14 +50,16 @@ test('task get describes an uploaded file, and prints it with --raw', async () =
   expect(await cli('task', 'get', to, '--raw', 'result')).toMatchObject({ code: 4, stdout: '' });
 });
 
-test('large UTF-16 text is converted, and refused if its end is damaged', async () => {
-  const input = randomText(3_500_000);
-  const bytes = Buffer.from(`\uFEFF${input}`, 'utf16le');
+test('large text loses its byte order mark, and is refused in UTF-16 or if its end is damaged', async () => {
+  const input = `${randomText(7_000_000)}€`;
+  const bytes = Buffer.from(`\uFEFF${input}`);
   const flags = ['--content-type', 'text/plain', '--id', to];
-  expect(await publish(bytes.subarray(0, -1), ...flags)).toMatchObject({
-    code: 2,
-    stderr: expect.stringContaining('was not published'),
-  });
+  for (const refused of [bytes.subarray(0, -1), Buffer.from('a'.repeat(3_500_000), 'utf16le')]) {
+    expect(await publish(refused, ...flags)).toMatchObject({
+      code: 2,
+      stderr: expect.stringMatching(/was not published: .*save it as UTF-8/),
+    });
+  }
   await publish(bytes, ...flags);
   expect((await cli('task', 'get', to, '--raw', 'payload')).stdout === input).toBe(true);
 });

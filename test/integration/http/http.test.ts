@@ -207,10 +207,10 @@ function errorOf(reply: Reply): { code: string; message: string } {
 describe('logging', () => {
   const put = (level: unknown): Call => ({ method: 'PUT', body: JSON.stringify({ level }) });
 
-  test('a body may be UTF-16 with a byte order mark, and is refused in Latin-1 with the cause', async () => {
+  test('a body may have a byte order mark, and is refused in Latin-1 with the cause', async () => {
     const { broker, port } = await start();
     const send = (body: Buffer) => call(port, '/log-level', { method: 'PUT', body });
-    await send(Buffer.from('\ufeff{"level": "WARNING"}', 'utf16le'));
+    await send(Buffer.from('\ufeff{"level": "WARNING"}'));
     expect(broker.threshold.level).toBe('warn');
     const refused = await send(Buffer.from('{"level": "débug"}', 'latin1'));
     expect([refused.status, errorOf(refused).message]).toEqual([400, expect.stringContaining('not UTF-8')]);

@@ -16,7 +16,6 @@ const fixtures = new NatsFixtures();
 const authority = new Authority();
 
 const crlf = (text: string): string => `${text}\n`.replaceAll('\n', '\r\n');
-const utf16 = (text: string): Buffer => Buffer.from(`\ufeff${crlf(text)}`, 'utf16le');
 
 /** The ways in which editors save a text. */
 const FORMS: Readonly<Record<string, (text: string) => string | Buffer>> = {
@@ -24,8 +23,6 @@ const FORMS: Readonly<Record<string, (text: string) => string | Buffer>> = {
   'UTF-8 with a BOM': (text) => `\ufeff${text}\n`,
   CRLF: crlf,
   'trailing blank lines': (text) => `${text}\n\n \r\n\n`,
-  'UTF-16LE': utf16,
-  'UTF-16BE': (text) => utf16(text).swap16(),
 };
 
 async function connect(url: string, access: Partial<NatsAccess>): Promise<void> {
@@ -89,7 +86,7 @@ test.each<[string, Setup]>([
 
 test.each([
   ['passwordFile', 'Latin-1', Buffer.from('pässword', 'latin1'), 'not UTF-8'],
-  ['tokenFile', 'UTF-16 without a BOM', Buffer.from('token', 'utf16le'), 'UTF-16 without a byte order mark'],
+  ['tokenFile', 'UTF-16 without a BOM', Buffer.from('token', 'utf16le'), 'save it as UTF-8'],
   ['caFile', 'DER', new X509Certificate(authority.cert).raw, 'save it as PEM'],
 ])('nats.%s in %s is refused with the cause', async (field, _, bytes, cause) => {
   const { url } = await fixtures.server({ jetstream: false });
@@ -100,7 +97,7 @@ test.each([
   });
 });
 
-test('NATS credentials that are rotated to a UTF-16 file are used', async () => {
+test('NATS credentials that are rotated to a file with a byte order mark are used', async () => {
   const more =
     'authorization { timeout: 30, users: [{ user: old, password: p }, { user: new, password: p }] }';
   const { url } = await fixtures.server({ jetstream: false, more });
@@ -110,7 +107,7 @@ test('NATS credentials that are rotated to a UTF-16 file are used', async () => 
   fixtures.defer(() => nats.close());
   credentials.watch(systemClock, silent);
   fixtures.defer(() => credentials.close());
-  writeFileSync(userFile, utf16('new'));
+  writeFileSync(userFile, `\ufeff${crlf('new')}`);
   await until(() => credentials.identity !== 'old');
   expect(credentials.identity).toBe('new');
 });

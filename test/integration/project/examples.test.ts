@@ -19,7 +19,8 @@ describe('make run', () => {
     );
     writeFileSync(join(folder, 'cat.txt'), 'Our cat sleeps on the sofa most of the day, and hunts at night.');
     const windows = '\uFEFFThe caf\u00e9 opens at seven and closes at noon.\r\n';
-    writeFileSync(join(folder, 'wide\u001b]0;title\u0007.txt'), Buffer.from(windows, 'utf16le'));
+    writeFileSync(join(folder, 'wide\u001b]0;title\u0007.txt'), windows);
+    writeFileSync(join(folder, 'utf16.txt'), Buffer.from('Menu', 'utf16le'));
     writeFileSync(join(folder, 'old\u001b[2J.txt'), Buffer.from('Menu\r\nCaf\u00e9', 'latin1'));
   });
   afterAll(() => rmSync(folder, { recursive: true }));
@@ -29,7 +30,8 @@ describe('make run', () => {
     expect(stdout).toContain('Our cat sleeps on the sofa');
     expect(stdout).toContain('7 tasks accepted, 7 completed, 0 failed');
     expect(stdout).toContain('The café opens at seven');
-    expect(stdout).toContain('Skipped old [2J.txt: line 2 is not UTF-8');
+    expect(stdout).toContain('Skipped old [2J.txt: not UTF-8');
+    expect(stdout).toContain('Skipped utf16.txt: binary or UTF-16; save the file as UTF-8');
     expect(stdout.replaceAll('\n', '')).not.toMatch(/\p{Cc}/u);
   });
 

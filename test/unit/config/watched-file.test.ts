@@ -102,9 +102,9 @@ test('an emptied file keeps its value, but a file with only a comment is loaded'
   }
 });
 
-test('a file may be UTF-16, at the start and when it changes', async () => {
+test('a file may have a byte order mark, at the start and when it changes', async () => {
   const path = join(dir, 'namespaces');
-  writeFileSync(path, '\ufeffone', 'utf16le');
+  writeFileSync(path, '\ufeffone');
   const file = new WatchedFile({
     path,
     what: 'auth.namespacesFile',
@@ -114,7 +114,7 @@ test('a file may be UTF-16, at the start and when it changes', async () => {
   });
   try {
     expect(file.value).toBe('one');
-    writeFileSync(path, '\ufefftwo', 'utf16le');
+    writeFileSync(path, '\ufefftwo');
     await until(() => file.value !== 'one');
     expect(file.value).toBe('two');
   } finally {

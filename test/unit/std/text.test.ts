@@ -12,14 +12,9 @@ test.each([
   ['Latin-1', Buffer.from('a\r\nb\rgrößer\n', 'latin1'), /not UTF-8 \(line 3\)/],
   ['Latin-1 after a real U+FFFD', Buffer.from([...Buffer.from('\ufffd\n'), 0xe9]), /not UTF-8 \(line 2\)/],
   ['truncated UTF-8', Buffer.from('a\n€').subarray(0, -1), /not UTF-8 \(line 2\)/],
-  [
-    'UTF-16 without a byte order mark',
-    Buffer.from('shards: 4', 'utf16le'),
-    /UTF-16 without a byte order mark/,
-  ],
-  ['truncated UTF-16', Buffer.from('\ufeffab', 'utf16le').subarray(0, -1), /truncated or damaged UTF-16/],
-  ['UTF-32LE', Buffer.from([0xff, 0xfe, 0, 0, 0x61, 0, 0, 0]), /UTF-32/],
-  ['UTF-32BE', Buffer.from([0, 0, 0xfe, 0xff, 0, 0, 0, 0x61]), /UTF-32/],
+  ['UTF-16', Buffer.from('\ufeffshards: 4', 'utf16le'), /like UTF-16.*save it as UTF-8/],
+  ['UTF-16 without a byte order mark', Buffer.from('shards: 4', 'utf16le'), /like UTF-16.*save it as UTF-8/],
+  ['UTF-16 without a NUL byte', Buffer.from('\ufeff你好', 'utf16le'), /not UTF-8 \(line 1\)/],
 ])('a text in %s is refused with the cause', (_, bytes, cause) => {
   expect(() => textIn(bytes)).toThrow(cause);
 });
@@ -31,4 +26,8 @@ test('lines end at LF, CRLF and CR, and at no Unicode separator', () => {
 test('a PEM bundle may have Latin-1 comments, and a byte order mark before each block', () => {
   const bundle = Buffer.concat([Buffer.from('# Autorité\n', 'latin1'), Buffer.from('\ufeff-----BEGIN\r')]);
   expect(pemIn(bundle)).toMatch(/\n-----BEGIN\n$/);
+});
+
+test('a PEM file in UTF-16 is refused', () => {
+  expect(() => pemIn(Buffer.from('\ufeff-----BEGIN', 'utf16le'))).toThrow('save it as PEM, in UTF-8');
 });

@@ -64,7 +64,7 @@ export function addTaskPublish(task: Command, cli: Cli): void {
     )
     .option(
       '--lines',
-      'publish each line of standard input (UTF-8, or UTF-16 with a byte order mark) as a task; blank lines are skipped',
+      'publish each line of standard input (UTF-8) as a task; blank lines are skipped',
     )
     .option('--type <type>', 'type of the task (default: its capability)')
     .option(

@@ -1,6 +1,7 @@
 import { expect, test } from '@jest/globals';
 import type { Line } from '../../../../src/cli/input/line-decoder.ts';
 import { LineDecoder } from '../../../../src/cli/input/line-decoder.ts';
+import { ENCODINGS } from '../../../support/encodings.ts';
 import { SeededRandom } from '../../../support/random.ts';
 
 function decode(...chunks: readonly Buffer[]): Line[] {
@@ -8,17 +9,9 @@ function decode(...chunks: readonly Buffer[]): Line[] {
   return [...chunks.flatMap((chunk) => decoder.write(chunk)), ...decoder.end()];
 }
 
-const ENCODERS: Readonly<Record<string, (text: string) => Buffer>> = {
-  'UTF-8': (text) => Buffer.from(text),
-  'UTF-8 with a byte order mark': (text) => Buffer.from(`\uFEFF${text}`),
-  'UTF-16LE': (text) => Buffer.from(`\uFEFF${text}`, 'utf16le'),
-  'UTF-16BE': (text) => Buffer.from(`\uFEFF${text}`, 'utf16le').swap16(),
-};
+const CHARACTERS = ['a', ' ', 'é', '€', '😀', '\u2028', '\u2029', '\u0085', '\uFFFD'];
 
-// In UTF-16, U+0A0D and U+010A contain the bytes of CR and LF.
-const CHARACTERS = ['a', ' ', 'é', '€', '😀', '\u2028', '\u2029', '\u0085', '\u0a0d', '\u010a', '\uFFFD'];
-
-test.each(Object.entries(ENCODERS))(
+test.each(Object.entries(ENCODINGS))(
   '%s gives the same lines with any line ending and chunk size',
   (_name, encode) => {
     const random = new SeededRandom(28);
@@ -50,9 +43,7 @@ test.each([
   ['Latin-1', Buffer.from('ok\nCaf\u00e9\n', 'latin1'), 2, /not valid UTF-8/],
   ['truncated UTF-8', Buffer.from('ok\n€').subarray(0, -1), 2, /not valid UTF-8/],
   ['UTF-16 without a byte order mark', Buffer.from('ok\n', 'utf16le'), 1, /NUL/],
-  ['truncated UTF-16', Buffer.from('\uFEFFok\nno', 'utf16le').subarray(0, -1), 2, /middle of a UTF-16/],
-  ['a lone surrogate', Buffer.from('\uFEFFok\n\ud83d\n', 'utf16le'), 2, /not valid UTF-16/],
-  ['UTF-32', Buffer.of(0xff, 0xfe, 0, 0, 0x61, 0, 0, 0), 1, /UTF-32/],
+  ['UTF-16', Buffer.from('\uFEFFok\n', 'utf16le'), 1, /like UTF-16/],
   ['a line of 17 MiB', Buffer.alloc(17 * 1024 * 1024, 'a'), 1, /longer than 16 MiB/],
 ])('%s is reported with its line number', (_name, bytes, number, problem) => {
   const reported = decode(bytes).find((line) => line.problem !== undefined);

@@ -69,7 +69,7 @@ test('the token file takes precedence over the token, and is read for each conne
   };
   const { token } = withEnvironment({}, env);
   expect(resolved(token)).toBe('first');
-  file('token', Buffer.from('\ufeffsecond\r\n', 'utf16le'));
+  file('token', Buffer.from('\ufeffsecond\r\n'));
   expect(resolved(token)).toBe('second');
 });
 
