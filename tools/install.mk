@@ -179,21 +179,13 @@ any-nats-server: prerequisites
 	then mkdir -p .tools/bin; [ "$$found" -ef .tools/bin/nats-server ] || ln -sf "$$found" .tools/bin/nats-server; \
 	else $(MAKE) --silent .tools/nats-server.built; fi
 
-# Built from source at the version in go.mod, so that it is the same on every machine. 2.10 is built to test that brokers
-# refuse to create replicated streams on it.
-.tools/nats-server.built: tools/nats/go.mod tools/nats/go.sum
-	$(call build-nats,nats-server)
-
-.tools/bin/nats-server-2.10: tools/nats-2.10/go.mod tools/nats-2.10/go.sum
-	$(call build-nats,$(@F))
-
+# Built from source at the version in go.mod, so that it is the same on every machine.
 # The output is removed first, because it may be a link to the user's own nats-server.
-define build-nats
-@echo 'Building $(1): one to two minutes the first time.'
-@rm -f .tools/bin/$(1)
-@cd $(<D) && CGO_ENABLED=0 go build -ldflags='-s -w' -o "$(CURDIR)/.tools/bin/$(1)" github.com/nats-io/nats-server/v2
-@touch $@
-endef
+.tools/nats-server.built: tools/nats/go.mod tools/nats/go.sum
+	@echo 'Building nats-server: one to two minutes the first time.'
+	@rm -f .tools/bin/nats-server
+	@cd $(<D) && CGO_ENABLED=0 go build -ldflags='-s -w' -o "$(CURDIR)/.tools/bin/nats-server" github.com/nats-io/nats-server/v2
+	@touch $@
 
 .PHONY: prometheus
 prometheus: prerequisites .tools/bin/prometheus .tools/bin/promtool
@@ -218,5 +210,5 @@ TOOLS.test-releases := $(TOOLS.test-frameworks) releases .tools/bin/weed $(JOURN
 TOOLS.test-docs := site-checks docs
 TOOLS.nightly := $(TOOLS.test-sdks) $(TOOLS.test-releases)
 TOOLS.e2e := $(foreach area,$(filter-out test-docs,$(AREAS)),$(TOOLS.$(area))) release-tools runtimes lint-tools chat-page prometheus \
-  .tools/node-20/installed .tools/bin/nats-server-2.10 .tools/bin/traefik .tools/wheels/built .tools/chat/installed .tools/compare/python/installed \
+  .tools/node-20/installed .tools/bin/traefik .tools/wheels/built .tools/chat/installed .tools/compare/python/installed \
   $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) .tools/python/embedder .tools/ollama/installed .tools/model/downloaded

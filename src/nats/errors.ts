@@ -158,10 +158,6 @@ export function fromNatsError(error: unknown, action: string): HubError {
       'nats.credentialsFile',
     );
   }
-  // The client itself refuses features that the server's version lacks.
-  if (number === 0 && /requires server \d/.test(description)) {
-    return fault('precondition', `this NATS is too old (${description}); upgrade it`, 'nats.servers');
-  }
   if (code === 'SERVER_OPT_NA' && description === 'tls') {
     return fault(
       'precondition',

@@ -1,92 +1,64 @@
-import type { NatsConnection, ServerInfo } from 'nats';
+import type { NatsConnection } from 'nats';
+import semver from 'semver';
 import { HubError } from '../std/errors.ts';
 import type { NatsAccess } from './connection.ts';
 import { probeServers } from './connection.ts';
 
 /** The oldest series that does not acknowledge a repeated message before a majority of the replicas has stored it. */
-const MINIMUM = { major: 2, minor: 11 };
-const MINIMUM_TEXT = seriesText(MINIMUM);
+const MINIMUM = '2.11';
 /** NATS 2.11 loses a stream with one replica if the stream is updated during its move. This series is known not to. */
-const SINGLE_MOVE_MINIMUM = { major: 2, minor: 15 };
-
-type Series = typeof MINIMUM;
+const SINGLE_MOVE_MINIMUM = '2.15';
 
 /**
- * Call this before creating a stream with that many replicas, or raising its replicas to that number.
+ * Checks that the servers are of a supported series. Any server may become the leader of a stream with several replicas,
+ * so then all servers that can be reached are checked.
  *
- * @param action what is about to happen, such as `creating the stream agenthub-0`
- * @throws HubError `precondition` if there are several replicas and a NATS server is too old for replication.
+ * @throws HubError `precondition` if a server is too old.
  */
-export type ReplicationCheck = (replicas: number, action: string) => Promise<void>;
+export async function checkVersions(
+  access: NatsAccess,
+  nats: NatsConnection,
+  replicas: number,
+): Promise<void> {
+  const servers = await serversBefore(MINIMUM, access, nats, replicas > 1);
+  if (servers === '') return;
+  throw refusal(
+    `the broker needs NATS ${MINIMUM} or later on every server, but ${servers}; upgrade NATS first`,
+  );
+}
 
 /**
- * Checks the versions of NATS servers. In a mixed-version cluster any server may become a stream's leader, so with
- * replicas all configured and advertised servers are checked, except those that can't be reached.
+ * Call this before a stream with that many replicas moves to other servers.
+ *
+ * @throws HubError `precondition` if a server is too old for that.
  */
-export class ServerVersions {
-  private readonly access: NatsAccess;
-  private readonly nats: NatsConnection;
-  private servers: Promise<ServerInfo[]> | undefined;
-
-  constructor(access: NatsAccess, nats: NatsConnection) {
-    this.access = access;
-    this.nats = nats;
-  }
-
-  /** Logs a warning if a server is older than the minimum. */
-  async warnIfOutdated(replicas: number): Promise<void> {
-    const servers = await this.outdated(replicas);
-    if (servers.length === 0) return;
-    this.access.logger.warn(
-      { servers: servers.join(', ') },
-      `NATS older than ${MINIMUM_TEXT} is not supported, and no replicated streams are created on it; upgrade all servers`,
-    );
-  }
-
-  readonly checkReplication: ReplicationCheck = async (replicas, action) => {
-    const servers = replicas > 1 ? await this.outdated(replicas) : [];
-    if (servers.length === 0) return;
-    throw new HubError(
-      'precondition',
-      `${action}: ${replicas} replicas need NATS ${MINIMUM_TEXT} or later on every server, but ` +
-        `${servers.join(', ')}; upgrade NATS, or lower nats.replicas`,
-      { field: 'nats.servers' },
-    );
-  };
-
-  /**
-   * Call this before a stream with that many replicas moves to other servers.
-   *
-   * @throws HubError `precondition` if a server is too old for that.
-   */
-  async checkMove(replicas: number, action: string): Promise<void> {
-    const minimum = replicas > 1 ? MINIMUM : SINGLE_MOVE_MINIMUM;
-    // A moving stream has replicas on its old and its new servers.
-    const servers = await this.outdated(replicas + 1, minimum);
-    if (servers.length === 0) return;
-    throw new HubError(
-      'precondition',
-      `${action} needs NATS ${seriesText(minimum)} or later on every server, but ${servers.join(', ')}; upgrade NATS` +
-        (replicas > 1 ? '' : `, or raise nats.replicas, which needs only ${MINIMUM_TEXT}`),
-      { field: 'nats.servers' },
-    );
-  }
-
-  private async outdated(replicas: number, minimum = MINIMUM): Promise<string[]> {
-    const { info } = this.nats;
-    const others = replicas > 1 ? await (this.servers ??= probeServers(this.access, this.nats)) : [];
-    const servers = (info === undefined ? others : [info, ...others])
-      .filter(({ version }) => isOutdated(version, minimum))
-      .map(({ server_name: name, version }) => `${name} runs ${version}`);
-    return [...new Set(servers)].sort();
-  }
+export async function checkMove(
+  access: NatsAccess,
+  nats: NatsConnection,
+  replicas: number,
+  action: string,
+): Promise<void> {
+  const servers = replicas > 1 ? '' : await serversBefore(SINGLE_MOVE_MINIMUM, access, nats, true);
+  if (servers === '') return;
+  throw refusal(
+    `${action} needs NATS ${SINGLE_MOVE_MINIMUM} or later on every server, but ${servers}; upgrade NATS, or raise nats.replicas`,
+  );
 }
 
-function seriesText({ major, minor }: Series): string {
-  return `${major}.${minor}`;
+/** Lists the servers of an older series with their versions; empty if there are none. */
+async function serversBefore(
+  series: string,
+  access: NatsAccess,
+  nats: NatsConnection,
+  probesAll: boolean,
+): Promise<string> {
+  const servers = [nats.info, ...(probesAll ? await probeServers(access, nats) : [])]
+    .filter((info) => info !== undefined)
+    .filter(({ version }) => semver.satisfies(version, `<${series}`, { includePrerelease: true }))
+    .map(({ server_name: name, version }) => `${name} runs ${version}`);
+  return [...new Set(servers)].sort().join(', ');
 }
 
-function isOutdated(version: string, minimum: Series): boolean {
-  const [major = NaN, minor = NaN] = version.split('.').map(Number);
-  return major < minimum.major || (major === minimum.major && minor < minimum.minor);
+function refusal(message: string): HubError {
+  return new HubError('precondition', message, { field: 'nats.servers' });
 }

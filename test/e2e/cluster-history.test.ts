@@ -92,7 +92,7 @@ test('`agenthub indexer` gives `serve --workers` its search, and finds each task
 
 test.each([
   ['three servers, one of which is killed', () => fixtures.cluster()],
-  ['NATS 2.10', async () => [await fixtures.server({ binary: 'nats-server-2.10' })]],
+  ['one server', async () => [await fixtures.server()]],
 ])(
   'on %s, two erasures under a flood of records remove their tasks and keep all others',
   async (_, start) => {

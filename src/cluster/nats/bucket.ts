@@ -1,7 +1,6 @@
 import type { JetStreamManager, StreamConfig, StreamInfo } from 'nats';
 import { API, apiCode, fromNatsError } from '../../nats/errors.ts';
 import { findStream } from '../../nats/requests.ts';
-import type { ReplicationCheck } from '../../nats/versions.ts';
 import { HubError } from '../../std/errors.ts';
 
 /** A cluster has one bucket for membership and placement, and one for the cards of the registry. */
@@ -46,19 +45,11 @@ export function bucketSubjects(prefix: string, bucket: BucketKind = 'cluster'): 
  *
  * @param now Unix milliseconds. Revisions of a new bucket begin at the current time in seconds, and so above those of a
  * deleted one: epochs are made of revisions, and must never decrease.
- * @param checkReplication is called before the bucket is created or gets more replicas
  * @throws HubError `precondition` if the bucket has an unknown format, and the errors of {@link fromNatsError}.
  */
-export async function openBucket(
-  jsm: JetStreamManager,
-  plan: BucketPlan,
-  now: number,
-  checkReplication?: ReplicationCheck,
-): Promise<void> {
+export async function openBucket(jsm: JetStreamManager, plan: BucketPlan, now: number): Promise<void> {
   const name = bucketStream(plan.prefix, plan.bucket);
-  const found = await findStream(jsm, name);
-  if (found === undefined) await checkReplication?.(plan.replicas, `creating the stream ${name}`);
-  const { config } = found ?? (await createBucket(jsm, plan, now));
+  const { config } = (await findStream(jsm, name)) ?? (await createBucket(jsm, plan, now));
   if (config.metadata?.[FORMAT] !== '1') {
     throw new HubError(
       'precondition',
@@ -68,7 +59,6 @@ export async function openBucket(
     );
   }
   if (config.num_replicas >= plan.replicas) return;
-  await checkReplication?.(plan.replicas, `raising the replicas of the stream ${name}`);
   try {
     await jsm.streams.update(name, { ...config, num_replicas: plan.replicas });
   } catch (error) {

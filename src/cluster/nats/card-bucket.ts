@@ -10,7 +10,7 @@ export class CardBucket {
   #opening: Promise<NatsStore> | undefined;
   #isClosed = false;
 
-  constructor(options: Omit<NatsStoreOptions, 'bucket' | 'pool'>) {
+  constructor(options: Omit<NatsStoreOptions, 'bucket'>) {
     // Without metrics: the connection would replace that of the cluster's bucket there, and is closed after a refusal.
     this.#options = { ...options, bucket: 'cards', metrics: undefined };
   }

@@ -1,14 +1,11 @@
 import type { JetStreamManager, MsgHdrs, NatsConnection } from 'nats';
 import { createInbox, headers } from 'nats';
 import type { Pools } from '../../core/placement/pools.ts';
-import { DEFAULT_POOL } from '../../core/placement/pools.ts';
 import type { NatsAccess } from '../../nats/connection.ts';
 import { connectNats, inboxOf, watchConnection } from '../../nats/connection.ts';
 import { API, apiCode, fromNatsError, fromOpenError } from '../../nats/errors.ts';
 import { findMessage } from '../../nats/requests.ts';
 import { pushConsumer } from '../../nats/push-consumer.ts';
-import type { ReplicationCheck } from '../../nats/versions.ts';
-import { ServerVersions } from '../../nats/versions.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
@@ -25,8 +22,6 @@ export interface NatsStoreOptions extends BucketPlan, NatsAccess {
   readonly clock: Clock;
   /** Name of the connection in NATS. */
   readonly name: string;
-  /** The pool that this broker is about to join. Default: the default pool. */
-  readonly pool?: string;
 }
 
 /** Timeout of requests, in milliseconds. */
@@ -59,7 +54,7 @@ export class NatsStore implements Store {
   /**
    * Connects, and opens or creates the bucket.
    *
-   * @throws HubError `unavailable`, `unauthenticated`, `permission`, `precondition` (no JetStream, too few or too old
+   * @throws HubError `unavailable`, `unauthenticated`, `permission`, `precondition` (no JetStream, too few
    * servers, or a bucket with an unknown format), `exhausted`.
    */
   static async open(options: NatsStoreOptions): Promise<NatsStore> {
@@ -67,9 +62,7 @@ export class NatsStore implements Store {
     const nats = await connectNats(options, `${options.name} (${bucket})`, 'documents');
     try {
       const jsm = await nats.jetstreamManager({ checkAPI: false, timeout: OPEN_MS });
-      const { checkReplication } = new ServerVersions(options, nats);
-      await openBucket(jsm, options, options.clock.now(), checkReplication);
-      await checkNewPool(jsm, options, checkReplication);
+      await openBucket(jsm, options, options.clock.now());
       await probeWatch(jsm, options);
       return new NatsStore(
         options,
@@ -210,19 +203,6 @@ export class NatsStore implements Store {
     this.purgedAt = clock.elapsed();
     for (const watch of this.watches) watch.renew();
   }
-}
-
-/**
- * Checks replication before a new pool is registered. Registration is permanent, and makes all brokers create streams.
- */
-async function checkNewPool(
-  jsm: JetStreamManager,
-  { prefix, replicas, pool = DEFAULT_POOL }: NatsStoreOptions,
-  checkReplication: ReplicationCheck,
-): Promise<void> {
-  if (pool === DEFAULT_POOL || replicas === 1) return;
-  if ((await storedPools(jsm, prefix)).some(({ name }) => name === pool)) return;
-  await checkReplication(replicas, `creating the streams of the pool ${pool}`);
 }
 
 /** The pools that a cluster has registered, without joining it. Rejects with a `HubError`. */

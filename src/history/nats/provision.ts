@@ -3,7 +3,6 @@ import { nanos } from 'nats';
 import { accountLimits } from '../../nats/account-limits.ts';
 import { apiCode, fromNatsError } from '../../nats/errors.ts';
 import { findStream } from '../../nats/requests.ts';
-import type { ReplicationCheck } from '../../nats/versions.ts';
 import { HubError } from '../../std/errors.ts';
 import { historyNames } from './names.ts';
 import { isOutOfStorage } from './refusals.ts';
@@ -41,15 +40,9 @@ type Settings = Partial<StreamConfig> & { readonly name: string };
  * @returns the size limit of each stream, in bytes
  * @throws HubError `precondition` if a stream is not ours. For errors of NATS, see {@link fromNatsError}.
  */
-export async function provisionHistory(
-  jsm: JetStreamManager,
-  plan: HistoryPlan,
-  checkReplication: ReplicationCheck,
-): Promise<number> {
+export async function provisionHistory(jsm: JetStreamManager, plan: HistoryPlan): Promise<number> {
   const { recordsStream, summariesStream } = historyNames(plan.prefix);
   const found = await Promise.all([find(jsm, recordsStream), find(jsm, summariesStream)]);
-  if (found.some((config) => (config?.num_replicas ?? 0) < plan.replicas))
-    await checkReplication(plan.replicas, 'creating the streams of the history');
   // Created first, because the servers of a cluster remember the trial reservation for a moment after it has ended.
   const summaries = found[1] ?? (await create(jsm, summariesSettings(plan, MIN_STREAM_BYTES)));
   const records = await reserve(jsm, plan, found[0]);

@@ -28,7 +28,7 @@ export function remedyFor(error: HubError, names: HistoryNames): string | undefi
   if (apiCode(cause) === INVALID_SETTINGS)
     return `let NATS accept the settings of ${streams}, or delete these streams`;
   if (/maximum .*connections/i.test(message)) return 'allow each broker one more connection to NATS';
-  // Our own checks, of the format of the streams and the versions of the servers.
+  // Our own check of the format of the streams.
   return code === 'precondition' && cause === undefined ? message : undefined;
 }
 

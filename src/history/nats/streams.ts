@@ -3,7 +3,6 @@ import type { NatsAccess } from '../../nats/connection.ts';
 import { connectNats, watchConnection } from '../../nats/connection.ts';
 import { fromNatsError } from '../../nats/errors.ts';
 import { checkMayPublish, findStream } from '../../nats/requests.ts';
-import { ServerVersions } from '../../nats/versions.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import type { HistoryNames } from './names.ts';
 import { historyNames } from './names.ts';
@@ -109,7 +108,7 @@ export class HistoryStreams {
     const { options, names } = this;
     await checkPermissions(nats, names);
     try {
-      return await provisionHistory(jsm, options, new ServerVersions(options, nats).checkReplication);
+      return await provisionHistory(jsm, options);
     } catch (error) {
       const fault = fromNatsError(error, 'opening the history');
       const bytes = remedyFor(fault, names) && (await existingStreamBytes(jsm, options.prefix));

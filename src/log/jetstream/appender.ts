@@ -144,7 +144,7 @@ export class Appender {
     if (message.data.length === 0) return this.settle(token, unknownOutcome('the stream has no leader'), 0);
     const { seq = 0, error } = message.json<PubAck>();
     if (error === undefined) {
-      // NATS 2.10 reports success with sequence 0 for a repeated id whose first copy is not committed, and may never be.
+      // Success with sequence 0 proves no commit. A server that was down during the check of the versions may report it.
       return seq > 0 ? this.settle(token, undefined, seq) : this.resend(token, pending);
     }
     switch (error.err_code) {

@@ -14,7 +14,7 @@ import { type Appended, Appender } from './appender.ts';
 import type { NatsAccess, NatsRole } from '../../nats/connection.ts';
 import { connectNats, inboxOf, serverOf, watchConnection } from '../../nats/connection.ts';
 import { fromNatsError, fromOpenError } from '../../nats/errors.ts';
-import { ServerVersions } from '../../nats/versions.ts';
+import { checkVersions } from '../../nats/versions.ts';
 import type { DeliveredRecord, JetStreamConnection } from './reader.ts';
 import { isStored, StreamReader, WINDOW_BYTES } from './reader.ts';
 import type { PurgeStep } from './purger.ts';
@@ -147,16 +147,9 @@ export class JetStreamLog implements Log {
       const writing = await link(options, options.name, 'writing');
       links.push(writing);
       checkServer(writing.nats);
-      const versions = new ServerVersions(options, writing.nats);
-      await versions.warnIfOutdated(options.replicas);
-      const streams = await openDefaultPool(
-        writing.jsm,
-        options,
-        options.ownPool,
-        async (replicas, action) => {
-          await versions.checkReplication(replicas, action);
-          await refuseUnassignedData(writing, options);
-        },
+      await checkVersions(options, writing.nats, options.replicas);
+      const streams = await openDefaultPool(writing.jsm, options, options.ownPool, () =>
+        refuseUnassignedData(writing, options),
       );
       const following = await link(options, `${options.name} (reading)`, 'reading');
       links.push(following);

@@ -3,7 +3,7 @@ import type { Pool } from '../../core/placement/pools.ts';
 import { formatTags, placementOf, sameTags } from '../../core/placement/residency.ts';
 import type { NatsAccess } from '../../nats/connection.ts';
 import { findStream } from '../../nats/requests.ts';
-import { ServerVersions } from '../../nats/versions.ts';
+import { checkMove } from '../../nats/versions.ts';
 import { BlobLayout } from './blobs/layout.ts';
 import { provisionBlobStream } from './blobs/provision.ts';
 import { isMoving, requireCluster, retag, tagsOf } from './placement.ts';
@@ -57,7 +57,9 @@ export class PoolStreams {
     const { tags } = placementOf(pool);
     const moving = streams.filter((info) => !sameTags(tagsOf(info), tags));
     if (tags.length === 0 || moving.length === 0) return;
-    await new ServerVersions(this.#options, this.#link.nats).checkMove(
+    await checkMove(
+      this.#options,
+      this.#link.nats,
       Math.min(...moving.map(({ config }) => config.num_replicas)),
       `moving the streams of the pool ${pool.name} to the servers with the tags ${formatTags(tags)}`,
     );

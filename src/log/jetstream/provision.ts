@@ -8,7 +8,6 @@ import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { API, apiCode } from '../../nats/errors.ts';
 import { findStream } from '../../nats/requests.ts';
-import type { ReplicationCheck } from '../../nats/versions.ts';
 import type { LossPolicy } from './integrity/refusal.ts';
 import { damageId, refuseInheritedRecords, refuseUnlessAccepted } from './integrity/refusal.ts';
 import { fromPlacementError, placementConfig, tagsOf } from './placement.ts';
@@ -74,14 +73,14 @@ export function ownerSubject(prefix: string, shard: number): string {
  * Finds or creates one stream per shard. Existing streams are upgraded if the plan has stronger settings, but never
  * downgraded. The first stream is created last, so if it exists, all others must exist, too.
  *
- * @param checkReplication is called before any change, if streams are missing or have too few replicas
+ * @param beforeChange is called before any change, if streams are missing or have too few replicas
  * @throws HubError `precondition` if the streams were created with another shard count or by another version, have
  * stronger settings than planned, or are incomplete. For errors of NATS, see {@link fromPlacementError}.
  */
 export async function openStreams(
   jsm: JetStreamManager,
   plan: StreamsPlan,
-  checkReplication?: ReplicationCheck,
+  beforeChange?: () => Promise<void>,
 ): Promise<StreamInfo[]> {
   const first = plan.pool?.first ?? 0;
   const found = await findStreams(jsm, plan);
@@ -98,10 +97,8 @@ export async function openStreams(
         'nats.streamPrefix to start from scratch',
     );
   }
-  if (missing >= 0 || existing.some(({ config }) => config.num_replicas < plan.replicas)) {
-    const action = missing >= 0 ? 'creating the streams' : 'raising the replicas';
-    await checkReplication?.(plan.replicas, `${action} of the log ${plan.prefix}`);
-  }
+  if (missing >= 0 || existing.some(({ config }) => config.num_replicas < plan.replicas))
+    await beforeChange?.();
   if (existing.length === 0 && !plan.pool) generation = await claimGeneration(jsm, plan);
   // The first stream is also updated last. If only others have more replicas, an upgrade ran out of space.
   const firstReplicas = found[0]?.config.num_replicas ?? 0;

@@ -3,7 +3,6 @@ import type { Pool, Pools } from '../../core/placement/pools.ts';
 import { DEFAULT_POOL } from '../../core/placement/pools.ts';
 import { fromNatsError } from '../../nats/errors.ts';
 import { findMessage, findStream } from '../../nats/requests.ts';
-import type { ReplicationCheck } from '../../nats/versions.ts';
 import { HubError } from '../../std/errors.ts';
 import type { StreamsPlan } from './provision.ts';
 import { generationOf, openStreams, streamName } from './provision.ts';
@@ -31,9 +30,9 @@ export interface ShardStreams {
 export async function openShards(
   jsm: JetStreamManager,
   plan: StreamsPlan,
-  checkReplication?: ReplicationCheck,
+  beforeChange?: () => Promise<void>,
 ): Promise<ShardStreams> {
-  const infos = await openStreams(jsm, plan, checkReplication);
+  const infos = await openStreams(jsm, plan, beforeChange);
   const views = infos.map(
     (info, index) => new StreamView(plan.prefix, (plan.pool?.first ?? 0) + index, info),
   );
@@ -46,10 +45,10 @@ export async function openDefaultPool(
   jsm: JetStreamManager,
   plan: StreamsPlan,
   ownPool: OwnPool | undefined,
-  checkReplication: ReplicationCheck,
+  beforeChange: () => Promise<void>,
 ): Promise<ShardStreams> {
   try {
-    return await withRetry(() => openShards(jsm, plan, checkReplication));
+    return await withRetry(() => openShards(jsm, plan, beforeChange));
   } catch (error) {
     const streams = mayDefer(DEFAULT_POOL, ownPool, error) && (await withoutDefaultPool(jsm, plan, ownPool));
     if (!streams) throw error;

@@ -1,15 +1,17 @@
-/** The short form of test/e2e/nats-2.10.test.ts: a current server, made to answer like an old one. */
+/** A current server, made to answer like an old one. */
 import { describe, expect, test } from '@jest/globals';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { bucketStream, bucketSubjects } from '../../../src/cluster/nats/bucket.ts';
 import { streamName, tasksSubject } from '../../../src/log/jetstream/provision.ts';
+import { brokers } from '../../support/brokers/broker.ts';
 import { append, tasks } from '../../support/fixtures/log-reader.ts';
-import { NatsFixtures, recordingLogger, streamNames } from '../../support/nats/fixtures.ts';
+import { NatsFixtures, streamNames } from '../../support/nats/fixtures.ts';
 import type { NatsServer } from '../../support/nats/server.ts';
 import { freePort } from '../../support/network/ports.ts';
 
+const { start: startBroker } = brokers();
 const fixtures = new NatsFixtures();
 
 /** Starts a proxy that changes fields of the server's first INFO, and returns its address. */
@@ -77,64 +79,45 @@ describe('a PubAck with sequence 0', () => {
 
 describe('the version of NATS', () => {
   const OLD = { server_name: 'old', version: '2.10.29' };
-  const refusal = (action: string): object => ({
+  const REFUSAL = {
     code: 'precondition',
     field: 'nats.servers',
-    message: expect.stringMatching(
-      `^${action}.*need NATS 2.11 or later on every server, but old runs 2.10.29;`,
-    ),
+    message: 'the broker needs NATS 2.11 or later on every server, but old runs 2.10.29; upgrade NATS first',
+  };
+
+  test.each(['2.11.0-RC.1', '2.11.0', '2.100.0', '3.0.0'])('%s is accepted', async (version) => {
+    const log = await fixtures.log(await proxyWithInfo(await fixtures.server(), { version }));
+    expect(await append(log, 0, tasks('task'))).toBe(1);
   });
 
-  test('only NATS below 2.11 causes a warning, and a log without replicas still opens', async () => {
+  test.each(['2.9.25', '2.10.0', '2.10.29-RC.1'])(
+    '%s is refused, also for existing streams',
+    async (version) => {
+      const server = await fixtures.server();
+      await fixtures.log(server.url);
+      await expect(fixtures.log(await proxyWithInfo(server, { version }))).rejects.toThrow(
+        `runs ${version}; upgrade NATS first`,
+      );
+    },
+  );
+
+  test('a broker refuses an old server before it creates anything', async () => {
     const server = await fixtures.server();
-    const warned: string[] = [];
-    for (const version of ['2.10.0', '2.10.29', '2.11.0-RC.1', '2.11.0', '2.100.0', '3.0.0']) {
-      const { logger, lines } = recordingLogger();
-      await fixtures.log(await proxyWithInfo(server, { version }), { logger });
-      if (lines.some((line) => line.includes('older than 2.11') && line.includes(version)))
-        warned.push(version);
-    }
-    expect(warned).toEqual(['2.10.0', '2.10.29']);
-  });
-
-  test('NATS below 2.10 is refused as too old for any log', async () => {
-    const ancient = await proxyWithInfo(await fixtures.server(), { version: '2.9.25' });
-    await expect(fixtures.log(ancient)).rejects.toMatchObject({
-      code: 'precondition',
-      message: expect.stringContaining('this NATS is too old'),
-    });
-  });
-
-  test('NATS below 2.11 prevents new replicated streams and buckets', async () => {
-    const server = await fixtures.server();
-    const old = await proxyWithInfo(server, OLD);
-    await expect(fixtures.log(old, { replicas: 3 })).rejects.toMatchObject(refusal('creating'));
-    await expect(fixtures.store(old, { replicas: 3 })).rejects.toMatchObject(refusal('creating'));
+    const nats = { servers: await proxyWithInfo(server, OLD), replicas: 1 };
+    await expect(startBroker({ data: { log: 'jetstream' }, nats })).rejects.toMatchObject(REFUSAL);
     expect(await streamNames(await fixtures.client(server.url))).toEqual([]);
-  });
-
-  test('NATS below 2.11 prevents raising the replicas of streams and buckets', async () => {
-    const old = await proxyWithInfo(await fixtures.server(), OLD);
-    await fixtures.log(old);
-    await fixtures.store(old);
-    await expect(fixtures.log(old, { replicas: 3 })).rejects.toMatchObject(refusal('raising'));
-    await expect(fixtures.store(old, { replicas: 3 })).rejects.toMatchObject(refusal('raising'));
   });
 
   test('the version is checked on every reachable configured server', async () => {
     const server = await fixtures.server();
     const servers = [server.url, await proxyWithInfo(server, OLD), `127.0.0.1:${await freePort()}`];
-    await expect(fixtures.log(server.url, { servers, replicas: 3 })).rejects.toMatchObject(
-      refusal('creating'),
-    );
+    await expect(fixtures.log(server.url, { servers, replicas: 3 })).rejects.toMatchObject(REFUSAL);
   });
 
   test('the version is checked on servers that are only advertised', async () => {
     const server = await fixtures.server();
     const current = await proxyWithInfo(server, { connect_urls: [await proxyWithInfo(server, OLD)] });
-    const { logger, lines } = recordingLogger();
-    await expect(fixtures.log(current, { replicas: 3, logger })).rejects.toMatchObject(refusal('creating'));
-    expect(lines).toEqual([expect.stringContaining('old runs 2.10.29')]);
+    await expect(fixtures.log(current, { replicas: 3 })).rejects.toMatchObject(REFUSAL);
   });
 });
 

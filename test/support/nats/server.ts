@@ -16,12 +16,10 @@ import { join } from 'node:path';
 import { filesWith } from '../files.ts';
 import { freePort } from '../network/ports.ts';
 
-const TOOLS = `${import.meta.dirname}/../../../.tools/bin`;
+const BINARY = `${import.meta.dirname}/../../../.tools/bin/nats-server`;
 
 /** Options of a {@link NatsServer}. */
 export interface NatsServerOptions {
-  /** Default: `nats-server`, the current version. Only `make e2e` builds the other one. */
-  readonly binary?: 'nats-server' | 'nats-server-2.10';
   /** Default: true. */
   readonly jetstream?: boolean;
   /** Default: `1s`. */
@@ -39,8 +37,6 @@ export interface NatsServerOptions {
 /** A nats-server on loopback, with its own store. */
 export class NatsServer {
   readonly url: string;
-  /** The executable that the next {@link start} runs. */
-  binary: NonNullable<NatsServerOptions['binary']>;
   readonly dir: string;
   private readonly head: string;
   private child: ChildProcess | undefined;
@@ -82,7 +78,6 @@ export class NatsServer {
 
   private constructor(port: number, options: NatsServerOptions) {
     const {
-      binary = 'nats-server',
       jetstream = true,
       sync = '1s',
       maxPayload = 8 * 2 ** 20,
@@ -90,9 +85,8 @@ export class NatsServer {
       folder = tmpdir(),
       more = '',
     } = options;
-    if (!existsSync(join(TOOLS, binary)))
-      throw new Error(`there is no ${binary} to test with; build it: make .tools/bin/${binary}`);
-    this.binary = binary;
+    if (!existsSync(BINARY))
+      throw new Error('there is no nats-server to test with; build it: make nats-server');
     this.url = `127.0.0.1:${port}`;
     this.dir = mkdtempSync(join(folder, 'agenthub-nats-'));
     const store = `jetstream { store_dir: "${this.dir}/store", max_file_store: ${maxStore}, sync_interval: ${sync} }`;
@@ -141,7 +135,7 @@ export class NatsServer {
   /** Starts or restarts the server with its existing store. On another `port`, clients don't find it. */
   async start(port?: number): Promise<void> {
     const child = spawn(
-      join(TOOLS, this.binary),
+      BINARY,
       ['-c', join(this.dir, 'nats.conf'), ...(port === undefined ? [] : ['-p', `${port}`])],
       { stdio: ['ignore', 'ignore', 'pipe'] },
     );

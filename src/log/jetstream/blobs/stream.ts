@@ -65,7 +65,7 @@ export class BlobStream {
       try {
         await (this.#provisioned ??= provisionBlobStream(this.#link.jsm, this.#plan, this.#pool?.()));
         const { seq } = await this.#request<{ seq: number }>(subject, bytes, head);
-        // NATS 2.10 reports sequence 0 for a repeated id whose first copy is not committed.
+        // Success with sequence 0 proves no commit.
         if (seq > 0) return seq;
         throw this.#noLeader();
       } catch (error) {
