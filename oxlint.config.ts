@@ -5,7 +5,6 @@ const PURE = [
   'src/auth/policy/**/*.ts',
   'src/wire/**/*.ts',
   'src/config/{nats-url,otlp-endpoint}.ts',
-  'src/nats/nkeys.ts',
   'operator/plan/**/*.ts',
 ];
 /** Files that run in simulations, with a virtual clock and seeded random numbers. */

@@ -902,7 +902,7 @@ spec:
                       maximum: 3600
                       format: int32
                 featureLevel:
-                  description: "Pins the feature level at this value, so that a new image can be rolled back. Set it to `status.featureLevel` before or with the new image. A change replaces the brokers. Default: the level rises when the last old broker has left."
+                  description: "Pins the feature level at this value, so that a new image can be rolled back. Brokers need 6 or more. Set it to `status.featureLevel` before or with the new image. A change replaces the brokers. Default: the level rises when the last old broker has left."
                   type: integer
                   minimum: 4
                   maximum: 1000
@@ -1714,7 +1714,7 @@ spec:
                                 minLength: 1
                                 maxLength: 512
                             mcpAuthorizationServer:
-                              description: Where MCP clients sign in, if not at `issuer`. Needs an image of 0.4.0.
+                              description: Where MCP clients sign in, if not at `issuer`.
                               type: string
                               minLength: 1
                               maxLength: 2048

@@ -1,5 +1,5 @@
 /** The units of the long suites. A unit should take at most 15 minutes on two cores. */
-import { LAST_RELEASE, RELEASES } from './release/versions.ts';
+import { LAST_RELEASE } from './release/versions.ts';
 import type { Target } from './suites.ts';
 import { targetOf, testFilesIn, TWO_FORMS } from './suites.ts';
 
@@ -57,17 +57,8 @@ export function unitsOf(target: LongTarget, seed = 1): Unit[] {
   ];
 }
 
-/** The tests of an upgrade depend on their order, so that file is split by release. */
 function kubeUnits(): Unit[] {
-  return filesOf('kube-test').flatMap((file) => {
-    const unit = jest('kube', file, ['.']);
-    if (file !== 'test/kube/upgrade.test.ts') return [unit];
-    return RELEASES.map(({ version }): Unit => ({
-      ...unit,
-      name: `${file}:${version}`,
-      env: { BASELINE: version },
-    }));
-  });
+  return filesOf('kube-test').map((file) => jest('kube', file, ['.']));
 }
 
 /** Random tests that CI runs with a few fixed seeds. */

@@ -1,5 +1,4 @@
 import { z } from 'zod';
-import { HELD_LEVELS } from '../../src/wire/feature-level.ts';
 import {
   immutable,
   laterRule,
@@ -242,11 +241,12 @@ export const specSchema = withRules(
       drain,
       featureLevel: z
         .int()
-        .min(HELD_LEVELS.min)
-        .max(HELD_LEVELS.max)
+        // A stored pin that brokers refuse must parse, to get its condition.
+        .min(4)
+        .max(1000)
         .optional()
         .describe(
-          'Pins the feature level at this value, so that a new image can be rolled back. Set it to `status.featureLevel` before or with the new image. A change replaces the brokers. Default: the level rises when the last old broker has left.',
+          'Pins the feature level at this value, so that a new image can be rolled back. Brokers need 6 or more. Set it to `status.featureLevel` before or with the new image. A change replaces the brokers. Default: the level rises when the last old broker has left.',
         ),
       update: section(
         {

@@ -166,7 +166,7 @@ function readDrain(text: string): DrainReport {
   return { state, sessions: Number(sessions ?? 0), activeTasks: Number(activeTasks ?? 0), registered };
 }
 
-/** A broker without NATS stays ready. All releases then say `ready, but <reason>` in the check `accepting` of each process. */
+/** A broker without NATS stays ready. It then says `ready, but <reason>` in the check `accepting` of each process. */
 function readImpairment(text: string): string | undefined {
   const { checks = [] } = JSON.parse(text) as { checks?: readonly { name: string; message?: string }[] };
   return checks

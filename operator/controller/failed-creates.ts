@@ -32,7 +32,7 @@ export async function findFailedCreates(
     );
     if (missing.length === 0) continue;
     const fieldSelector = `involvedObject.kind=StatefulSet,involvedObject.name=${name}`;
-    // Without permission to list Events, as with an older chart, the reason stays unknown.
+    // Without permission to list Events, the reason stays unknown.
     const { items } = await kube
       .list(EVENT, { ...(namespace === undefined ? {} : { namespace }), fieldSelector, signal })
       .catch(() => ({ items: [] }));

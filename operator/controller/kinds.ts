@@ -80,7 +80,7 @@ const GRPC_ROUTE = type('gateway.networking.k8s.io/v1', 'GRPCRoute', 'grpcroutes
 /** Kinds for `spec.backup` and `spec.restore`. */
 const CRON_JOB = type('batch/v1', 'CronJob', 'cronjobs');
 export const JOB = type('batch/v1', 'Job', 'jobs');
-/** Kinds that are missing in roles that an administrator made for release 0.1.0. */
+/** Kinds that may be missing in roles that an administrator has made. */
 export const POSSIBLY_FORBIDDEN: readonly KubeType[] = [
   DEPLOYMENT,
   INGRESS,

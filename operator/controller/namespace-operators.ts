@@ -42,7 +42,7 @@ export class NamespaceOperators {
       const { spec = {} } = await this.#kube.get(LEASE, { namespace, name: NAMESPACE_LEASE }, { signal });
       return spec;
     } catch (error) {
-      // The roles of an older chart don't grant this permission.
+      // Roles that an administrator has made may lack this permission.
       const forbidden = error instanceof KubeError && error.code === 'permission';
       if (isNotFound(error) || forbidden) return {};
       throw error;

@@ -18,7 +18,7 @@ export class NodeList {
     this.#recent = new RecentObjects(clock, TTL_MS);
   }
 
-  /** All nodes; undefined if they can't be listed, as with the roles of an older chart. */
+  /** All nodes; undefined if they can't be listed. */
   async read(signal: AbortSignal): Promise<readonly NodeView[] | undefined> {
     const listed = await this.#recent.read('all', async () => {
       try {

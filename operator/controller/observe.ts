@@ -31,7 +31,7 @@ import type { PodAddress, BrokerClient } from './broker-client.ts';
 import type { BrokerReportCache } from './broker-reports.ts';
 import { isFormer } from './caches.ts';
 import type { Caches } from './caches.ts';
-import { natsPublicKey, newNatsSeed } from '../../src/nats/nkeys.ts';
+import { natsPublicKey, newNatsSeed } from '../plan/nats/seeds.ts';
 import { CLAIM, NODE, SECRET } from './kinds.ts';
 import type { NodeObject, SecretObject } from './kinds.ts';
 import { RecentObjects } from './recent-objects.ts';

@@ -30,7 +30,7 @@ import type { Caches } from './caches.ts';
 import type { Result } from './controller.ts';
 import { BROKER_CLUSTER, CHILDREN, CLAIM, OPTIONAL, POD, SECRET } from './kinds.ts';
 import type { BrokerClusterObject, SecretObject } from './kinds.ts';
-import { natsPublicKey, newNatsSeed } from '../../src/nats/nkeys.ts';
+import { natsPublicKey, newNatsSeed } from '../plan/nats/seeds.ts';
 import type { NamespaceOperators } from './namespace-operators.ts';
 import type { Observation, Observer } from './observe.ts';
 import { patchMetadata } from './patch-metadata.ts';

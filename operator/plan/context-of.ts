@@ -1,10 +1,8 @@
-import { isDeepStrictEqual } from 'node:util';
 import { LABEL, nameOf, usesAgentToken } from './context.ts';
 import type { Context } from './context.ts';
 import { find } from './snapshot.ts';
 import type { Snapshot } from './snapshot.ts';
 import { areBrokersLabelled } from './in-service.ts';
-import { indexerHasMetrics } from './indexer.ts';
 import { routeKeys } from './nats/routes.ts';
 import { spareNodes } from './nats/spread.ts';
 import { imageHistory } from './image-history.ts';
@@ -40,10 +38,8 @@ export function contextOf(snapshot: Snapshot): Context {
     natsClaimSize: find(children, 'StatefulSet', nameOf.nats(cluster))?.spec?.volumeClaimTemplates?.[0]?.spec
       ?.resources?.requests?.storage,
     issuer,
-    mountsSecrets: mountsSecrets(snapshot),
     hasIstioSidecars: hasIstioSidecars(snapshot),
     spareNodes: spareNodes(snapshot),
-    indexerHasMetrics: indexerHasMetrics(snapshot),
     ipv6: snapshot.ipv6,
     openshift: snapshot.openshift,
     // Only Secrets in environment variables. Brokers reload mounted files.
@@ -61,15 +57,4 @@ function hasIstioSidecars({ dependents = [] }: Snapshot): boolean {
     ({ metadata: { labels, annotations = {} } }) =>
       labels?.[LABEL.component] === 'broker' && 'sidecar.istio.io/status' in annotations,
   );
-}
-
-function mountsSecrets({ cluster: { spec }, pods }: Snapshot): boolean {
-  const natsCa = spec.nats.managed?.tls?.secretName;
-  return Object.values(pods)
-    .flat()
-    .every(
-      ({ webhookSecrets, projectedSecrets = [] }) =>
-        isDeepStrictEqual(webhookSecrets, spec.webhookSecrets) &&
-        (natsCa === undefined || projectedSecrets.includes(natsCa)),
-    );
 }

@@ -54,12 +54,8 @@ export interface Context {
   readonly natsClaimSize?: string | undefined;
   /** The annotation {@link SPARE_NODES} for new NATS servers. */
   readonly spareNodes?: string | undefined;
-  /** Whether all brokers mount the Secrets of `spec.webhookSecrets` and `spec.nats.managed.tls`. */
-  readonly mountsSecrets?: boolean | undefined;
   /** Whether Istio has injected its sidecar into a broker. */
   readonly hasIstioSidecars?: boolean | undefined;
-  /** Whether the image of the indexer serves metrics. */
-  readonly indexerHasMetrics?: boolean | undefined;
   /** The issuer of service account tokens, if known. */
   readonly issuer: string | undefined;
   /** Whether pods have IPv6 addresses, possibly without IPv4. */
@@ -177,8 +173,6 @@ export const REVISION = 'agenthub.io/revision';
 export const SPARE_NODES = 'agenthub.io/spare-nodes';
 /** On pods of NATS servers: the key of the route password that the server requires. */
 export const ROUTE_KEY = 'agenthub.io/route-key';
-/** The volume of brokers with `spec.webhookSecrets`. */
-export const WEBHOOK_VOLUME = 'webhook-secrets';
 
 /** Labels used in selectors. */
 export const LABEL = {

@@ -58,7 +58,7 @@ function runningImages(snapshot: Snapshot): readonly { image: string; level: num
       // A webhook may have changed the image in the pod.
       const image = (isCurrent ? set?.metadata.annotations?.[IMAGE] : undefined) ?? pod.image;
       if (!pod.ready || capacity === undefined || image === undefined) return [];
-      return [{ image, level: capacity.featureLevel ?? 2, isCurrent }];
+      return [{ image, level: capacity.featureLevel ?? 0, isCurrent }];
     });
   });
 }

@@ -15,7 +15,7 @@ export function originalImages({ cluster, children, defaultImages }: Snapshot): 
     const set = find(children, 'StatefulSet', name);
     const { annotations = {} } = set?.metadata ?? {};
     const { containers = [] } = set?.spec?.template?.spec ?? {};
-    // Operators before release 0.4.0 recorded only the current image.
+    // A StatefulSet without an original image keeps its current one.
     const current = annotations[IMAGE] ?? containers.find((each) => each.name === container)?.image;
     return annotations[ORIGINAL_IMAGE] ?? current;
   };

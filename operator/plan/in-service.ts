@@ -15,7 +15,7 @@ export function inServicePatches({ pods, dependents = [] }: Snapshot): readonly 
   });
 }
 
-/** Whether all present and future brokers have the label. Those that an older operator has created get it first. */
+/** Whether all present and future brokers have the label. Those that lack it get it first. */
 export function areBrokersLabelled({ children, dependents = [] }: Snapshot): boolean {
   const isBroker = ({ metadata }: KubeObject): boolean => metadata.labels?.[LABEL.component] === 'broker';
   const pods = dependents.filter((object) => object.kind === 'Pod' && isBroker(object));

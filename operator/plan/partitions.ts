@@ -41,7 +41,7 @@ export function hasSettled({ ready, since }: PodView, now: number): boolean {
   return ready && now - since > SETTLED_MS;
 }
 
-/** A broker that does not list itself is of an older release, or was given another name than that of its pod. */
+/** A broker that does not list itself was given another name than that of its pod. */
 function isWitness(pod: PodView): boolean {
   return pod.ready && !isFailing(pod) && hears(pod, pod);
 }

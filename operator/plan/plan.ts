@@ -10,13 +10,14 @@ import { isOfExposure, isOfIndexer, nameOf, PAUSE, PAUSE_UPDATE, ROTATE_NATS } f
 import type { Context } from './context.ts';
 import { awaitsAuthentication, withPrivateServices } from './exposure/anonymous.ts';
 import { refusedAdministration, rejectedRoutes, unavailableKinds } from './exposure/blockers.ts';
-import { exceededLevel } from './feature-level.ts';
+import { exceededLevel, hasNewBroker, lowLevel, lowPin } from './feature-level.ts';
 import { keptImageEvents } from './images.ts';
 import { planIndexer } from './indexer.ts';
-import { changesImage, unrestrictedIssuer } from './issuer.ts';
+import { unrestrictedIssuer } from './issuer.ts';
+import { getsNewImage, oldBrokers } from './previous-release.ts';
 import { eventsOf } from './status/events.ts';
 import type { PlannedEvent } from './status/events.ts';
-import { natsDowngradeEvents, refusedNatsDowngrade } from './nats/downgrade.ts';
+import { natsDowngradeEvents, refusedNatsImage } from './nats/downgrade.ts';
 import type { NatsSecretData, RotationStep } from './nats/keys.ts';
 import type { Rotation } from './nats/rotation.ts';
 import { planNatsRotation } from './nats/rotation.ts';
@@ -25,8 +26,7 @@ import { claimsToExpand, failedExpansions, smallVolumes } from './nats/volumes.t
 import { podHealth } from './status/pod-health.ts';
 import type { PodView } from './pod-view.ts';
 import { unreachablePod, findOrphanedPools } from './pools/orphaned.ts';
-import { outdatedImage } from './pools/outdated-image.ts';
-import { planPlacement } from './pools/placement.ts';
+import { isStopped, planPlacement } from './pools/placement.ts';
 import { lostPods, planPool, templateRevision } from './pools/pool.ts';
 import type { PoolPlan, Removal } from './pools/pool.ts';
 import type { Child } from './resources/child.ts';
@@ -101,24 +101,29 @@ export function plan(observed: Snapshot): Plan {
     ({ metadata: { name } }) =>
       secrets[name] === undefined && !(context.mountsTokens && name === nameOf.agentSecret(cluster)),
   );
-  const conflicts = adoptionConflicts(snapshot);
+  const brokers = Object.values(snapshot.pods).flat();
+  // With one of these, the operator changes nothing.
+  const conflicts = [...adoptionConflicts(snapshot), ...oldBrokers(snapshot, context)];
+  const isUpgrade = getsNewImage(snapshot, context);
+  const pin = lowPin(cluster);
   const invalid = [
-    ...conflicts,
-    ...invalidConfig(context, snapshot.pods),
-    ...refusedNatsDowngrade(snapshot, context),
-    ...outdatedImage(
-      context,
-      cluster.spec.pools.map(({ name }) => poolState(snapshot, name)),
-    ),
+    // A running broker does not prove that another image accepts its configuration.
+    ...invalidConfig(context, isUpgrade ? {} : snapshot.pods),
+    ...refusedNatsImage(snapshot, context),
+    ...(isUpgrade && pin.length === 0 && !isStopped(cluster) ? lowLevel(brokers) : []),
   ];
   const issuer = unrestrictedIssuer(context);
-  const refusesImage = issuer.length > 0 && changesImage(snapshot, context);
+  const refusesImage =
+    (issuer.length > 0 && isUpgrade) || (pin.length > 0 && (isUpgrade || hasNewBroker(brokers)));
   const unavailable = unavailableKinds(context);
   // While new pods would fail to start, none is created or replaced, and existing ones keep running.
-  const waitsFor = prerequisite(missing.length + create.length, invalid.length > 0 || refusesImage);
+  const waitsFor = prerequisite(
+    missing.length + create.length,
+    conflicts.length + invalid.length > 0 || refusesImage,
+  );
   const frozen = waitsFor !== undefined;
   const paused = cluster.metadata.annotations[PAUSE] === 'true';
-  const all = [...Object.values(snapshot.pods).flat(), ...snapshot.natsPods];
+  const all = [...brokers, ...snapshot.natsPods];
   const partitioned = isPartitioned(all, snapshot.nodes);
   const obstacles = { waitsFor, partitioned, refused: (snapshot.refused ?? []).length > 0 };
   const pools = cluster.spec.pools.map((pool) => {
@@ -135,7 +140,7 @@ export function plan(observed: Snapshot): Plan {
       keys: frozen ? undefined : snapshot.natsKeys,
       requested: cluster.metadata.annotations[ROTATE_NATS],
       servers: nats,
-      brokers: Object.values(snapshot.pods).flat(),
+      brokers,
     });
   const indexer = planIndexer(cluster, pools, frozen);
   const restore = planRestore(context, snapshot, { pools, placement });
@@ -152,7 +157,7 @@ export function plan(observed: Snapshot): Plan {
     nats,
     indexer: indexerUnavailable(snapshot, indexer),
     health: podHealth(cluster, pools, nats),
-    backup: backupState(context, snapshot.backupJobs ?? [], Object.values(snapshot.pods).flat()),
+    backup: backupState(context, snapshot.backupJobs ?? []),
     restore,
     rotating: rotation?.waits,
     placement,
@@ -164,7 +169,9 @@ export function plan(observed: Snapshot): Plan {
     blockers: [
       ...snapshot.blockers,
       ...missing,
+      ...conflicts,
       ...issuer,
+      ...pin,
       ...invalid,
       ...refusedServices,
       ...lostPassword,
@@ -175,7 +182,7 @@ export function plan(observed: Snapshot): Plan {
       ...restore.blockers,
       ...orphanedPools.flatMap(({ blocker }) => (blocker === undefined ? [] : [blocker])),
       ...unavailable,
-      ...exceededLevel(cluster, Object.values(snapshot.pods).flat()),
+      ...exceededLevel(cluster, brokers),
       ...refusedAdministration(cluster.spec),
       ...rejectedRoutes(snapshot.children),
     ],

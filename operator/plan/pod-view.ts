@@ -1,7 +1,7 @@
 import type { Capacity } from '../../src/wire/documents/capacity.ts';
 import { controllerOf } from '../api/object.ts';
 import type { KubeObject } from '../api/object.ts';
-import { REVISION, ROUTE_KEY, SPARE_NODES, WEBHOOK_VOLUME } from './context.ts';
+import { REVISION, ROUTE_KEY, SPARE_NODES } from './context.ts';
 import { parseTime } from './format.ts';
 
 interface ContainerStatus {
@@ -36,11 +36,7 @@ export interface PodObject extends KubeObject {
     readonly volumes?: readonly {
       readonly name: string;
       readonly configMap?: { readonly name?: string };
-      readonly projected?: { readonly sources?: readonly { readonly secret?: { readonly name?: string } }[] };
-      readonly secret?: {
-        readonly secretName?: string;
-        readonly items?: readonly { readonly key: string }[];
-      };
+      readonly secret?: { readonly secretName?: string };
     }[];
   };
   readonly status?: {
@@ -69,7 +65,7 @@ export interface DrainReport {
   readonly state: 'serving' | 'draining' | 'drained';
   readonly sessions: number;
   readonly activeTasks: number;
-  /** Whether the cluster lists the broker. Absent during a drain, and up to release 0.4.0. */
+  /** Whether the cluster lists the broker. Absent during a drain. */
   readonly registered?: boolean | undefined;
 }
 
@@ -112,10 +108,6 @@ export interface PodView {
   /** The ConfigMaps that it mounts. */
   readonly configMaps: readonly string[];
   readonly pullSecrets?: readonly string[] | undefined;
-  /** The Secret for webhooks that it mounts. */
-  readonly webhookSecrets?: { readonly secretName: string; readonly key: string } | undefined;
-  /** The Secrets in its projected volumes. */
-  readonly projectedSecrets?: readonly string[];
   /** Its annotation {@link SPARE_NODES}. */
   readonly spareNodes?: string | undefined;
   /** Its annotation {@link ROUTE_KEY}. */
@@ -184,21 +176,12 @@ export function viewPod(
     orphaned: controllerOf(pod) === undefined,
     problem: problemOf(pod, own, since, now - createdAt),
     configMaps: configMapsOf(spec),
-    webhookSecrets: webhookSecretsOf(pod),
-    projectedSecrets: (spec?.volumes ?? [])
-      .flatMap(({ projected }) => projected?.sources ?? [])
-      .flatMap(({ secret }) => secret?.name ?? []),
     spareNodes: metadata.annotations?.[SPARE_NODES],
     routeKey: metadata.annotations?.[ROUTE_KEY],
     pullSecrets: spec?.imagePullSecrets?.map(({ name }) => name),
     reports,
     nodeLostSince,
   };
-}
-
-function webhookSecretsOf({ spec }: PodObject): PodView['webhookSecrets'] {
-  const { secretName, items } = spec?.volumes?.find(({ name }) => name === WEBHOOK_VOLUME)?.secret ?? {};
-  return secretName === undefined || items?.[0] === undefined ? undefined : { secretName, key: items[0].key };
 }
 
 /** The ConfigMaps that a pod mounts. */

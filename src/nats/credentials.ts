@@ -1,11 +1,11 @@
 import { readFile } from 'node:fs/promises';
 import type { Authenticator, ConnectionOptions, NatsConnection } from 'nats';
 import { connect, Events, tokenAuthenticator, usernamePasswordAuthenticator } from 'nats';
+import { encode, fromSeed } from 'nkeys.js';
 import type { Clock, Timer } from '../std/clock.ts';
 import { HubError, toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 import { parseNatsUrls } from '../config/nats-url.ts';
-import { natsPublicKey, natsSignature } from './nkeys.ts';
 import { decodeCredentials, readCredentials } from './files.ts';
 
 /** How a broker authenticates to NATS: set one of these methods. Files are reloaded when they change. */
@@ -147,9 +147,8 @@ export class NatsCredentials {
       const texts = contents.map(
         ({ field, path, bytes }) => [field, decodeCredentials(field, path, bytes)] as const,
       );
-      const found = credentialOf(this.options, texts);
-      if (found.text !== this.latest.text) {
-        this.latest = found;
+      if (JSON.stringify(texts) !== this.latest.text) {
+        this.latest = credentialOf(this.options, texts);
         this.lastError = '';
       }
       if (this.latest.text === this.accepted.text || this.dial === undefined) return;
@@ -243,15 +242,19 @@ function keyOf(
 ): Pick<Credential, 'identity' | 'authenticator'> {
   const seed = /^\s*(SU[A-Z2-7]{56})\s*$/m.exec(text)?.[1];
   if (seed === undefined) throw invalidContent(field, 'seed of a user nkey (SU…)');
-  const identity = natsPublicKey(seed);
-  if (identity === undefined) throw invalidContent(field, 'valid seed');
-  // The nats package would do the same without native code, which blocks the process for 100 ms.
-  const authenticator: Authenticator = (nonce = '') => ({
-    ...extra,
-    nkey: identity,
-    sig: natsSignature(seed, nonce),
-  });
-  return { identity, authenticator };
+  try {
+    const pair = fromSeed(Buffer.from(seed));
+    const identity = pair.getPublicKey();
+    // The authenticators of the nats package derive the public key again for each connection, which takes 10 ms.
+    const authenticator: Authenticator = (nonce = '') => ({
+      ...extra,
+      nkey: identity,
+      sig: encode(pair.sign(Buffer.from(nonce))),
+    });
+    return { identity, authenticator };
+  } catch {
+    throw invalidContent(field, 'valid seed');
+  }
 }
 
 function invalidContent(field: string, what: string): HubError {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
 import { natsPermissions, natsPermissionsText } from '../../operator/plan/nats/permissions.ts';
 import type { Handler } from '../../src/client/index.ts';
-import { natsPublicKey, newNatsSeed } from '../../src/nats/nkeys.ts';
+import { natsPublicKey, newNatsSeed } from '../../operator/plan/nats/seeds.ts';
 import { TOKENS } from '../support/access/namespace-isolation.ts';
 import { held, importing, importSite, move } from '../support/brokers/import-site.ts';
 import { until } from '../support/inbox.ts';

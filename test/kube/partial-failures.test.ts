@@ -5,7 +5,7 @@ import { KubeCluster } from '../support/kube/cluster.ts';
 import { CRASH, install, KubeHub, SMALL } from '../support/kube/hub.ts';
 import { dropPodTraffic, dropRoutes } from '../support/kube/packet-drops.ts';
 
-/** The servers begin with the readiness probe of release 0.7.0, which a cut-off server passes. */
+/** The servers begin with a readiness probe that a cut-off server passes. */
 const HUB = `
 apiVersion: agenthub.io/v1alpha1
 kind: BrokerCluster

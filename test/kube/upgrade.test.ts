@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
-import { RELEASES } from '../release/versions.ts';
+import { LAST_RELEASE as release } from '../release/versions.ts';
 import { HttpClient } from '../support/clients/http-api.ts';
 import { until } from '../support/inbox.ts';
 import { HUB, install, KubeHub } from '../support/kube/hub.ts';
@@ -9,10 +9,8 @@ import { AGENTHUB_IMAGE } from '../support/kube/images.ts';
 import { releaseImage } from '../support/kube/optional-images.ts';
 
 const BACKLOG = Array.from({ length: 100 }, (_, index) => `queued before the upgrade: ${index}`);
-const { BASELINE } = process.env;
-const releases = RELEASES.filter(({ version }) => BASELINE === undefined || version === BASELINE);
 
-describe.each(releases)('an upgrade from the chart and the image of $name', (release) => {
+describe(`an upgrade from the chart and the image of ${release.name}`, () => {
   const { version } = release;
   let cluster: KubeCluster;
   let hub: KubeHub;

@@ -1,4 +1,4 @@
-/** The plan of this checkout's operator for a cluster that a release's operator runs. test/kube/upgrade.test.ts uses real pods. */
+/** The plan of this checkout's operator for a cluster that the last release's operator runs. test/kube/upgrade.test.ts uses real pods. */
 import { describe, expect, test } from '@jest/globals';
 import { plan } from '../../operator/plan/plan.ts';
 import { configMapsOf } from '../../operator/plan/pod-view.ts';
@@ -14,13 +14,12 @@ import {
   withBrokers,
   withSpec,
 } from '../operator/plan/running-cluster.ts';
-import { OPEN_ROUTES_RELEASE, RELEASES } from './versions.ts';
+import { LAST_RELEASE as release } from './versions.ts';
 
 const ONE_SERVER = { durability: { replicas: 1 }, nats: { managed: { servers: 1 } } };
 const SEVERAL_SERVERS: [string, object][] = [
   ['the defaults', {}],
   ['five servers with TLS', { nats: { managed: { servers: 5, tls: { secretName: 'certificate' } } } }],
-  ['NATS 2.10', { nats: { managed: { image: 'nats:2.10.9' } } }],
 ];
 
 const JWT = { issuer: 'https://id.example.org', jwksUrl: 'https://id.example.org/keys' };
@@ -43,14 +42,15 @@ function natsConfigOf({ children }: Snapshot): string {
   return (map as unknown as { data: Record<string, string> }).data['nats.conf']!;
 }
 
-describe.each(RELEASES.filter((release) => release.isAtLeast('0.7.0')))('a cluster of $name', (release) => {
+describe(`a cluster of ${release.name}`, () => {
   async function releasedCluster(spec: object): Promise<Snapshot> {
     const released = (await import(release.path('test/operator/plan/running-cluster.ts'))) as typeof Running;
     const { children, pods, natsPods } = released.runningCluster(spec);
-    return { ...runningCluster(spec), children, pods, natsPods };
+    // The release's fixture omits a field that its brokers report.
+    return withBrokers({ ...runningCluster(spec), children, pods, natsPods }, ({ reports }) => ({
+      reports: { ...reports, capacity: { ...reports.capacity!, liveBrokers: [] } },
+    }));
   }
-
-  const hasOpenRoutes = OPEN_ROUTES_RELEASE.isAtLeast(release.version);
 
   test.each<[string, object]>([
     ['one server', ONE_SERVER],
@@ -59,7 +59,6 @@ describe.each(RELEASES.filter((release) => release.isAtLeast('0.7.0')))('a clust
       'an issuer of tenants',
       { ...ONE_SERVER, auth: { policy: POLICY, jwt: { ...JWT, requireNamespace: true } } },
     ],
-    ...(hasOpenRoutes ? [] : SEVERAL_SERVERS),
   ])('with %s keeps its pods', async (_name, spec) => {
     const before = await releasedCluster(spec);
     const after = reconciled(before);
@@ -68,34 +67,32 @@ describe.each(RELEASES.filter((release) => release.isAtLeast('0.7.0')))('a clust
     expect(plan(after).removePods).toEqual([]);
   });
 
-  if (hasOpenRoutes) {
-    test.each(SEVERAL_SERVERS)(
-      'with %s keeps its brokers, and replaces one NATS server at a time',
-      async (_name, spec) => {
-        const before = await releasedCluster(spec);
-        const after = reconciled(before);
-        expect(revisionsOf(after)['hub-default']).toBe(revisionsOf(before)['hub-default']);
-        expect(natsConfigOf(after)).toContain('password: $ROUTE_PASSWORD');
-        expect(plan(after).removePods.map(({ pod }) => pod)).toEqual([before.natsPods.at(-1)]);
-      },
-    );
+  test.each(SEVERAL_SERVERS)(
+    'with %s keeps its brokers, and replaces one NATS server at a time',
+    async (_name, spec) => {
+      const before = await releasedCluster(spec);
+      const after = reconciled(before);
+      expect(revisionsOf(after)['hub-default']).toBe(revisionsOf(before)['hub-default']);
+      expect(natsConfigOf(after)).toContain('password: $ROUTE_PASSWORD');
+      expect(plan(after).removePods.map(({ pod }) => pod)).toEqual([before.natsPods.at(-1)]);
+    },
+  );
 
-    test('with an issuer that new brokers refuse is reported and scaled, and gets no other image', async () => {
-      const spec = { auth: { jwt: JWT }, autoscaling: { mode: 'Manual' } };
-      const released = await releasedCluster(spec);
-      const before = withBrokers(released, () => ({ configMaps: [brokerConfigOf(released)] }));
-      const brokersOf = (changes: object) =>
-        find(plan(withSpec(before, { ...spec, ...changes })).apply, 'StatefulSet', 'hub-default');
-      expect(verdict(before, 'Degraded')).toBe('True IssuerUnrestricted');
-      expect(brokersOf({ replicas: 4 })?.spec?.replicas).toBe(4);
-      expect(plan(reconciled(before)).removePods.map(({ pod }) => pod.name)).toEqual(['hub-nats-2']);
+  test('with an issuer that new brokers refuse is reported and scaled, and gets no other image', async () => {
+    const spec = { auth: { jwt: JWT }, autoscaling: { mode: 'Manual' } };
+    const released = await releasedCluster(spec);
+    const before = withBrokers(released, () => ({ configMaps: [brokerConfigOf(released)] }));
+    const brokersOf = (changes: object) =>
+      find(plan(withSpec(before, { ...spec, ...changes })).apply, 'StatefulSet', 'hub-default');
+    expect(verdict(before, 'Degraded')).toBe('True IssuerUnrestricted');
+    expect(brokersOf({ replicas: 4 })?.spec?.replicas).toBe(4);
+    expect(plan(reconciled(before)).removePods.map(({ pod }) => pod.name)).toEqual(['hub-nats-2']);
 
-      expect(brokersOf({ image: 'agenthub:2' })).toBeUndefined();
-      const upgraded = plan(withSpec(before, { ...spec, image: 'agenthub:2' }));
-      expect([upgraded.evacuate, upgraded.removePods]).toEqual([[], []]);
-      expect(brokersOf({ image: 'agenthub:2', auth: { jwt: JWT, policy: POLICY } })).toBeDefined();
-    });
-  }
+    expect(brokersOf({ image: 'agenthub:2' })).toBeUndefined();
+    const upgraded = plan(withSpec(before, { ...spec, image: 'agenthub:2' }));
+    expect([upgraded.evacuate, upgraded.removePods]).toEqual([[], []]);
+    expect(brokersOf({ image: 'agenthub:2', auth: { jwt: JWT, policy: POLICY } })).toBeDefined();
+  });
 
   test('gives the pings of routes to the next NATS pod', async () => {
     expect(natsConfigOf(reconciled(await releasedCluster({})))).toContain('ping_interval: 2s');

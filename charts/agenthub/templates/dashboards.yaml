@@ -1,6 +1,6 @@
 {{- define "agenthub.object.dashboards" }}
-{{- /* One ConfigMap each, because kubectl apply takes 256 KiB. The first has the name of the ConfigMap in which release 0.4.0
-has all dashboards, so that kubectl apply leaves no outdated copies. */}}
+{{- /* One ConfigMap each, because kubectl apply takes 256 KiB. The first has the name of a combined ConfigMap
+with all dashboards, so that kubectl apply leaves no outdated copies. */}}
 {{- $name := printf "%s-dashboards" (include "agenthub.name" . | trunc 40 | trimSuffix "-") }}
 {{- /* An installed ConfigMap with all dashboards keeps them, because Grafana may mount it by its name. */}}
 {{- $installed := lookup "v1" "ConfigMap" (.Values.dashboards.namespace | default (include "agenthub.namespace" .)) $name }}

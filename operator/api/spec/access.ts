@@ -102,7 +102,7 @@ const sso = z.object({
     .min(1)
     .max(2048)
     .optional()
-    .describe('Where MCP clients sign in, if not at `issuer`. Needs an image of 0.4.0.'),
+    .describe('Where MCP clients sign in, if not at `issuer`.'),
 });
 
 const jwt = withRules(

@@ -28,7 +28,7 @@ function settingsConflict(
 ): Blocker | undefined {
   const service = find(children, 'Service', nameOf.brokers(cluster));
   if (service !== undefined && controllerOf(service) !== undefined) return undefined;
-  // Operators before release 0.4.0 recorded no settings.
+  // Without recorded settings, only the number of servers is known.
   const { replicas = 0 } = servers?.spec ?? {};
   const former =
     service?.metadata.annotations?.[FIXED_SETTINGS]?.split(',') ??

@@ -32,9 +32,8 @@ export function backlogFits(
   return needed <= reachableBytes(maxBytes, idle);
 }
 
-/** An older broker holds whole tasks in memory. */
-function indexOf({ indexBytes, bytes }: Shard): number {
-  return indexBytes ?? bytes;
+function indexOf({ indexBytes = 0 }: Shard): number {
+  return indexBytes;
 }
 
 /** The cache is no bound if the broker does not offload, or fails to. */

@@ -1,6 +1,6 @@
 /**
  * Tells the usage that follows a broker's load from its base usage, which every added broker would have too. A broker
- * can't measure the difference, so the load is estimated from figures that all releases report.
+ * can't measure the difference, so the load is estimated from the figures that it reports.
  */
 import type { Capacity } from '../../../src/wire/documents/capacity.ts';
 import type { ShardReport } from './shard-cpu.ts';
@@ -10,16 +10,15 @@ const MIB = 2 ** 20;
 
 /** The most that a process uses without load, in cores. It is about twice the usage on a slow machine. */
 export const MAX_BASE_CORES = 0.125;
-/** The bounds of the memory that a process uses without load. It varies with the release, and with uncollected garbage. */
+/** The bounds of the memory that a process uses without load. It varies with uncollected garbage. */
 const MIN_BASE_BYTES = 96 * MIB;
 const MAX_BASE_BYTES = 256 * MIB;
 const USUAL_BASE_BYTES = 160 * MIB;
 /** The memory that a process may use for its load, however low the target is. */
 const MIN_LOAD_BYTES = 16 * MIB;
 
-/** CPU seconds at a low rate, when nothing is batched: for a unit of `work`, and for an arriving task or result. */
+/** CPU seconds at a low rate, when nothing is batched, for a unit of `work`. */
 const WORK_COST = 25e-6;
-const ARRIVAL_COST = 0.002;
 /** The least that an idle agent with its own connection costs; see docs/benchmarks/many-agents.md. */
 const CONNECTION_CORES = 45e-6;
 const CONNECTION_BYTES = 64 * KIB;
@@ -30,8 +29,8 @@ const TRAFFIC_BYTES_PER_CORE = 128 * MIB;
 const HEAP_OVERHEAD = 2;
 
 /** The cores that the traffic of a shard accounts for. Batches take far less, so the measured usage is the bound. */
-export function trafficCores({ work, tasksPerSecond }: ShardReport): number {
-  return work === undefined ? tasksPerSecond * ARRIVAL_COST : work.perSecond * WORK_COST;
+export function trafficCores({ work }: ShardReport): number {
+  return (work?.perSecond ?? 0) * WORK_COST;
 }
 
 /** The cores that the traffic and the connections of a broker account for. */
@@ -43,7 +42,7 @@ export function loadCores({ shards, openConnections }: Capacity): number {
 export function baseBytes({ memory, shards, openConnections, activeAgents, workers = 1 }: Capacity): number {
   let load = HEAP_OVERHEAD * (openConnections * CONNECTION_BYTES + activeAgents * AGENT_BYTES);
   for (const shard of shards) {
-    const held = (shard.indexBytes ?? shard.bytes) + (shard.cachedBytes ?? 0);
+    const held = (shard.indexBytes ?? 0) + (shard.cachedBytes ?? 0);
     // The reserve for a failed broker is as large as the backlog at most.
     load += (HEAP_OVERHEAD + 1) * held + TRAFFIC_BYTES_PER_CORE * trafficCores(shard);
   }

@@ -33,7 +33,7 @@ export interface HotShard {
   readonly shard: number;
   /** The target that it exceeds, with its unit. */
   readonly target: string;
-  /** Absent if no mailbox dominates the shard, or its broker is too old to report it. */
+  /** Absent if no mailbox dominates the shard. */
   readonly mailbox?: LoadSources['busiestMailbox'];
 }
 
@@ -43,8 +43,6 @@ const SATURATION = 0.9;
 const IDLE_CORES = 0.01;
 /** The load of the busiest broker may exceed the target up to this multiple of its largest shard. */
 const LARGEST_SHARD_MARGIN = 1.25;
-/** Brokers from this feature level move shards by their load. */
-const LOAD_BALANCING_LEVEL = 4;
 /** The status keeps a figure until it is off by this fraction, because each write notifies all watchers. */
 const MAX_FIGURE_ERROR = 0.1;
 
@@ -122,8 +120,8 @@ export function hotShards(input: ScaleInput, view: PoolLoad): readonly HotShard[
     ] as const;
     const exceeded = targets.find(([name, target]) => target > 0 && shards[name][position]! > target);
     if (exceeded === undefined) return [];
-    const { shard, work = report } = report;
-    const mailbox = (exceeded[0] === 'cpu' ? work : report).busiestMailbox;
+    const { shard, work } = report;
+    const mailbox = (exceeded[0] === 'cpu' ? work : report)?.busiestMailbox;
     const { show, unit } = FORMATS[exceeded[0]];
     return [{ shard, target: `${show(exceeded[1])} ${unit}`, ...(mailbox && { mailbox }) }];
   });
@@ -233,16 +231,15 @@ function replicasForShards(
   loads: readonly number[],
   target: number,
   { spec, pool, current }: ScaleInput,
-  { documents, shards: { reports, owners }, ids, missing }: PoolLoad,
+  { shards: { reports, owners }, ids, missing }: PoolLoad,
 ): { readonly peak: number; readonly replicas: number } {
   const tolerance = spec.tolerancePercent / 100;
   const { workers = 1 } = pool;
-  const balancesLoad = documents.every(({ featureLevel = 0 }) => featureLevel >= LOAD_BALANCING_LEVEL);
   // It would take many brokers, and gain little, to remove the last small shards from beside a large one.
   const allowedLoad = (assumed: readonly number[]): number =>
     Math.max(target, LARGEST_SHARD_MARGIN * Math.max(0, ...assumed.filter((load) => load <= target)));
   const peakLoad = (assumed: readonly number[], count: number): number =>
-    busiestLoad({ loads: assumed, owners, brokers: ids, balancesLoad }, count * workers, target);
+    busiestLoad({ loads: assumed, owners, brokers: ids }, count * workers, target);
 
   const peak = peakLoad(loads, current);
   const allowed = allowedLoad(loads);

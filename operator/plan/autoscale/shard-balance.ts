@@ -9,8 +9,6 @@ export interface ShardDistribution {
   readonly owners: readonly string[];
   /** The ids of all brokers. The last one is removed first. */
   readonly brokers: readonly string[];
-  /** Whether the brokers move shards by their load. Otherwise they only even out the numbers of shards. */
-  readonly balancesLoad: boolean;
 }
 
 /**
@@ -20,7 +18,7 @@ export interface ShardDistribution {
  * A shard above `max` overloads any broker. It is ignored unless its broker has a second such shard, which could move.
  */
 export function busiestLoad(
-  { loads, owners, brokers, balancesLoad }: ShardDistribution,
+  { loads, owners, brokers }: ShardDistribution,
   count: number,
   max = Infinity,
 ): number {
@@ -31,7 +29,7 @@ export function busiestLoad(
   );
   const members = ids.map((id) => ({ id, version: '', draining: false }));
   const assigned = assign({ owners, pins: {} }, members, { shards: loads.length });
-  const next = balancesLoad ? evenOut(assigned, ids, loads) : assigned;
+  const next = evenOut(assigned, ids, loads);
   const loadByBroker = new Map<string, number>();
   const hot = new Map<string, number[]>();
   next.owners.forEach((owner, shard) => {

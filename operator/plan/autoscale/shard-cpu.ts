@@ -6,19 +6,13 @@ export type ShardReport = Capacity['shards'][number];
 /** A pod, or one of its processes. */
 type Process = Pick<Capacity, 'cpu' | 'shards'>;
 
-/** A measure of a shard's load. CPU time beyond its bounds is for sessions, queries and relaying. */
-interface Measure {
-  readonly of: (report: ShardReport) => number;
-  /** The most that one unit can cost, in CPU seconds. */
-  readonly maxCost: number;
-  /** The most that one unit can cost, as a multiple of the pool's average. */
-  readonly maxRelativeCost: number;
-}
-
-/** Work is estimated for full batches. An estimated microsecond takes up to 50 when each record has only one token. */
-const WORK: Measure = { of: ({ work }) => work?.perSecond ?? 0, maxCost: 100e-6, maxRelativeCost: 2 };
-/** Brokers up to release 0.4.0 report no work. */
-const TASKS: Measure = { of: ({ tasksPerSecond }) => tasksPerSecond, maxCost: 0.05, maxRelativeCost: 1 };
+/**
+ * The most that a unit of work can cost, in CPU seconds. Work is estimated for full batches, and an estimated microsecond
+ * takes up to 50 when each record has only one token. CPU time beyond that is for sessions, queries and relaying.
+ */
+const MAX_COST = 100e-6;
+/** The most that a unit of work can cost, as a multiple of the pool's average. */
+const MAX_RELATIVE_COST = 2;
 
 /**
  * The CPU cores that each shard uses: the usage of its process, divided among that process's shards by their work.
@@ -27,9 +21,14 @@ const TASKS: Measure = { of: ({ tasksPerSecond }) => tasksPerSecond, maxCost: 0.
  * look hot, so the cost of its work is bounded.
  */
 export function cpuOfShards(documents: readonly Capacity[]): ReadonlyMap<ShardReport, number> {
-  const measured = documents.filter(({ shards }) => shards.every(({ work }) => work !== undefined));
-  // An estimate from work replaces the one from tasks.
-  return new Map([...divideCpu(documents, TASKS), ...divideCpu(measured.flatMap(processesOf), WORK)]);
+  const processes = documents.flatMap(processesOf);
+  const maxCost = Math.min(MAX_COST, MAX_RELATIVE_COST * costOf(processes));
+  return new Map(
+    processes.flatMap((each) => {
+      const cost = Math.min(maxCost, costOf([each]));
+      return each.shards.map((report) => [report, workOf(report) * cost] as const);
+    }),
+  );
 }
 
 function processesOf({ cpu, shards }: Capacity): Process[] {
@@ -37,17 +36,13 @@ function processesOf({ cpu, shards }: Capacity): Process[] {
   return [...byWorker.values()].map((own) => ({ cpu: own[0]!.workerCpu ?? cpu, shards: own }));
 }
 
-function divideCpu(processes: readonly Process[], measure: Measure): (readonly [ShardReport, number])[] {
-  const maxCost = Math.min(measure.maxCost, measure.maxRelativeCost * costOf(processes, measure));
-  return processes.flatMap((each) => {
-    const cost = Math.min(maxCost, costOf([each], measure));
-    return each.shards.map((report) => [report, measure.of(report) * cost] as const);
-  });
+/** The CPU seconds of these processes for each unit of work in their shards. */
+function costOf(processes: readonly Process[]): number {
+  const cpu = processes.reduce((sum, each) => sum + each.cpu, 0);
+  const work = processes.flatMap(({ shards }) => shards).reduce((sum, report) => sum + workOf(report), 0);
+  return work === 0 ? 0 : cpu / work;
 }
 
-/** The CPU seconds of these processes for each unit of load in their shards. */
-function costOf(processes: readonly Process[], { of }: Measure): number {
-  const cpu = processes.reduce((sum, each) => sum + each.cpu, 0);
-  const load = processes.flatMap(({ shards }) => shards).reduce((sum, report) => sum + of(report), 0);
-  return load === 0 ? 0 : cpu / load;
+function workOf({ work }: ShardReport): number {
+  return work?.perSecond ?? 0;
 }

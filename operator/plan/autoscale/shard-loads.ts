@@ -42,7 +42,7 @@ export function shardLoads(
   const cores = cpuOfShards(warm);
   const tasks = reports.map((report) => report?.tasksPerSecond ?? 0);
   const cpu = reports.map((report) => (report && cores.get(report)) ?? 0);
-  const cpuSources = reports.map((report) => report?.work ?? report);
+  const cpuSources = reports.map((report) => report?.work);
   return {
     reports,
     owners: owned.map((each) => (each ? memberOf(each.document.broker, each.report.worker) : '')),

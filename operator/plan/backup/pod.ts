@@ -24,8 +24,6 @@ export interface BackupJobSpec {
 }
 
 const MOUNTS = { ca: '/etc/agenthub/ca', client: '/etc/agenthub/client' } as const;
-/** The feature level of the first image whose CA file may have a certificate without its root. */
-const PARTIAL_CHAIN_LEVEL = 5;
 const SAFE_TO_EVICT = 'cluster-autoscaler.kubernetes.io/safe-to-evict';
 const DO_NOT_DISRUPT = 'karpenter.sh/do-not-disrupt';
 /** A mesh proxy in an ordinary container never exits, so the Job would never complete. */
@@ -47,12 +45,7 @@ export function backupPod(
 ): BackupJobSpec['template'] {
   const { cluster, images } = context;
   const pool = defaultPool(cluster);
-  // Buckets and `--once` need such an image anyway.
-  const hasPartialChains =
-    backup.s3 !== undefined ||
-    args.includes('--once') ||
-    (cluster.status.featureLevel ?? 0) >= PARTIAL_CHAIN_LEVEL;
-  const certificates = certificateFiles(context, backup, hasPartialChains);
+  const certificates = certificateFiles(context, backup);
   const location = locationParts(backup, args[0] === 'restore');
   const container = {
     name: BACKUP_CONTAINER,
@@ -125,11 +118,7 @@ function addressVariables({ cluster }: Context, service: 'clients' | 'brokers'):
 }
 
 /** The files for TLS, without the brokers' private key, and the variables that name them. */
-function certificateFiles(
-  { cluster, hasCa }: Context,
-  { clientCertificate }: BackupAccess,
-  hasPartialChains: boolean,
-) {
+function certificateFiles({ cluster, hasCa }: Context, { clientCertificate }: BackupAccess) {
   if (cluster.spec.tls === undefined) return [];
   const ca = {
     // Without a CA in its Secret, the certificate itself is trusted.
@@ -140,7 +129,7 @@ function certificateFiles(
     env: [
       { name: 'AGENTHUB_CLIENT_TLS', value: 'true' },
       {
-        name: hasCa !== true && hasPartialChains ? 'AGENTHUB_CLIENT_CA_FILE' : 'NODE_EXTRA_CA_CERTS',
+        name: hasCa === true ? 'NODE_EXTRA_CA_CERTS' : 'AGENTHUB_CLIENT_CA_FILE',
         value: `${MOUNTS.ca}/ca.crt`,
       },
     ],

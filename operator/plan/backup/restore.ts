@@ -17,7 +17,6 @@ import { folderOf, restoreAccess } from './location.ts';
 import { EXIT_INCOMPLETE, failOn } from './objects.ts';
 import { backupPod, withoutEviction } from './pod.ts';
 import type { RestoreState } from './state.ts';
-import { BUCKET_LEVEL, hasBrokerBelow } from './state.ts';
 
 /** Kubernetes waits up to six minutes between attempts, so a corrected Secret is picked up for about half an hour. */
 const RETRIES = 10;
@@ -54,7 +53,9 @@ export function planRestore(
   const job = restoreJobs.find(({ name }) => name === wanted.metadata.name);
   if (job?.state === 'succeeded')
     return done({ backup, completionTime: formatTime(job.time), warning: warningOf(job) });
-  const problem = obstacle(context, brokers) ?? (job && failureOf(job));
+  const problem = context.kinds.cronJob
+    ? job && failureOf(job)
+    : "the operator can't list Jobs; apply the roles of the current chart";
   return {
     status: cluster.status.restore,
     pending: job
@@ -107,7 +108,7 @@ function restoreJob(context: Context, backup: string): Child {
     template: backupPod(context, access, ['restore', '--once', ...source], 'brokers'),
   };
   // A corrected spec gets a new Job, and the Job of an earlier cluster proves nothing. The name ignores
-  // `withoutEviction`, so that the running Job of an older operator stays.
+  // `withoutEviction`, so that a running Job without those annotations stays.
   const name = `${nameOf.restore(cluster)}-${fingerprint([cluster.metadata.uid, spec, cluster.spec.inheritedMetadata])}`;
   return withInheritedMetadata(
     cluster,
@@ -126,16 +127,6 @@ function areSettled({ pools, placement }: Pick<ConditionInput, 'pools' | 'placem
     pools.some(({ desired }) => desired > 0) &&
     pools.every(({ pods, desired }) => pods.filter(({ ready }) => ready).length >= desired)
   );
-}
-
-function obstacle({ kinds }: Context, { pools }: Pick<ConditionInput, 'pools'>): string | undefined {
-  if (!kinds.cronJob) return "the operator can't list Jobs; apply the roles of the current chart";
-  return hasBrokerBelow(
-    pools.flatMap(({ pods }) => pods),
-    BUCKET_LEVEL,
-  )
-    ? 'set spec.image to release 0.4.0 or later'
-    : undefined;
 }
 
 /** A new cluster knows nothing of what has happened in the old one since the backup. */

@@ -1,7 +1,6 @@
 import type { BackupStatus, BrokerClusterStatus } from '../../api/status.ts';
 import type { Context } from '../context.ts';
 import { formatTime, parseTime } from '../format.ts';
-import type { PodView } from '../pod-view.ts';
 import type { ConditionResult } from '../status/merge-conditions.ts';
 import type { JobView } from './job-view.ts';
 import { isSuspendedByLoss } from './loss.ts';
@@ -31,18 +30,6 @@ const SUSPENDED_BY_LOSS: ConditionState = {
     'the schedule is suspended until you accept the loss, so that the earlier backups stay; see the condition DataLost',
 };
 
-/** The feature level of the first broker image that has the command `backup`. */
-const BACKUP_LEVEL = 3;
-/** The feature level of the first broker image that has buckets and `restore --once`. */
-export const BUCKET_LEVEL = 5;
-
-/** Whether a broker reports that its image has a lower feature level. */
-export function hasBrokerBelow(brokers: readonly PodView[], level: number): boolean {
-  return brokers.some(
-    ({ reports: { capacity } }) => capacity !== undefined && (capacity.featureLevel ?? 0) < level,
-  );
-}
-
 /** Corrects a condition that would report a finished or a reachable cluster before its restore has ended. */
 export function duringRestore(result: ConditionResult, restore: RestoreState | undefined): ConditionResult {
   const { type, status, reason } = result;
@@ -59,17 +46,12 @@ export function duringRestore(result: ConditionResult, restore: RestoreState | u
  *
  * @param jobs oldest first
  */
-export function backupState(
-  { cluster, kinds }: Context,
-  jobs: readonly JobView[],
-  brokers: readonly PodView[],
-): BackupState | undefined {
+export function backupState({ cluster, kinds }: Context, jobs: readonly JobView[]): BackupState | undefined {
   if (cluster.spec.backup === undefined) return undefined;
   // Kubernetes deletes old Jobs, so the previous status counts too.
   const status = jobs.reduce(withJob, cluster.status.backup);
   const conditionState =
-    obstacle(kinds.cronJob, cluster.spec.backup.s3 !== undefined, jobs, brokers) ??
-    (isSuspendedByLoss(cluster) ? SUSPENDED_BY_LOSS : lastOutcome(status));
+    obstacle(kinds.cronJob, jobs) ?? (isSuspendedByLoss(cluster) ? SUSPENDED_BY_LOSS : lastOutcome(status));
   return { status, condition: { type: 'BackupFailed', ...conditionState } };
 }
 
@@ -85,23 +67,10 @@ function withJob(
 }
 
 /** Why no backup can be taken now. */
-function obstacle(
-  hasCronJobs: boolean,
-  usesBucket: boolean,
-  jobs: readonly JobView[],
-  brokers: readonly PodView[],
-): ConditionState | undefined {
+function obstacle(hasCronJobs: boolean, jobs: readonly JobView[]): ConditionState | undefined {
   if (!hasCronJobs) {
     const message = "the operator can't list CronJobs and Jobs; apply the roles of the current chart";
     return { status: 'True', reason: 'CronJobUnavailable', message };
-  }
-  if (usesBucket && hasBrokerBelow(brokers, BUCKET_LEVEL)) {
-    const message = 'spec.backup.s3 needs a newer image; set spec.image to release 0.4.0 or later';
-    return { status: 'True', reason: 'ImageTooOld', message };
-  }
-  if (hasBrokerBelow(brokers, BACKUP_LEVEL)) {
-    const message = "brokers of release 0.1.0 can't be backed up; set spec.image to release 0.2.0 or later";
-    return { status: 'True', reason: 'ImageTooOld', message };
   }
   const stuck = jobs.find(({ state }) => state === 'stuck');
   return (

@@ -6,16 +6,20 @@ import { find } from '../snapshot.ts';
 import type { Snapshot } from '../snapshot.ts';
 import type { PlannedEvent } from '../status/events.ts';
 import type { Blocker } from '../status/input.ts';
-import { minorOf } from './series.ts';
 
-/** The minor version of the oldest supported series. Not all older servers recognize streams that they can't read. */
+/** The minor version of the oldest supported series. */
+const MINIMUM_MINOR = 11;
+/** The minor version of the oldest series for a downgrade. Not all older servers recognize streams that they can't read. */
 const OLDEST_MINOR = 12;
 
-/** Refuses a downgrade of managed NATS to an unsupported series. Returns at most one blocker. */
-export function refusedNatsDowngrade(
-  snapshot: Snapshot,
-  { images: { nats: to } }: Context,
-): readonly Blocker[] {
+/** Refuses an unsupported series of managed NATS, and an unsupported downgrade. Returns at most one blocker. */
+export function refusedNatsImage(snapshot: Snapshot, { images: { nats: to } }: Context): readonly Blocker[] {
+  if (snapshot.cluster.spec.nats.managed !== undefined && minorOf(to) < MINIMUM_MINOR) {
+    const message =
+      `the image ${to} is too old; set spec.nats.managed.image to NATS 2.${MINIMUM_MINOR} or later. ` +
+      'No pod is added, removed or replaced until this is fixed';
+    return [{ reason: 'ImageTooOld', message }];
+  }
   const from = replacedImage(snapshot, to);
   if (from === undefined || minorOf(to) >= Math.min(OLDEST_MINOR, minorOf(from))) return [];
   // An upgrade that is stuck can be reverted.
@@ -50,4 +54,9 @@ function replacedImage({ cluster, children, natsPods }: Snapshot, desired: strin
     current.length > 0 && current.every(({ problem }) => IMAGE_PROBLEMS.has(problem?.reason ?? ''));
   const image = isMissing ? natsPods.find(({ ready }) => ready)?.image : set?.metadata.annotations?.[IMAGE];
   return image === desired ? undefined : image;
+}
+
+/** The minor version in the tag of a NATS image, such as `2.15-alpine`; infinite if the tag has none. */
+function minorOf(image: string): number {
+  return Number(/:v?2\.(\d+)[^/]*$/.exec(image)?.[1] ?? Infinity);
 }

@@ -1,5 +1,5 @@
 import { createHmac } from 'node:crypto';
-import { natsPublicKey } from '../../../src/nats/nkeys.ts';
+import { natsPublicKey } from './seeds.ts';
 import type { BrokerCluster } from '../../api/brokercluster.ts';
 import { nameOf, selector } from '../context.ts';
 import { formatList } from '../format.ts';

@@ -48,7 +48,7 @@ export function isLost({ nodeLostSince }: PodView, now: number): boolean {
 
 /**
  * Whether the broker can take over shards now. Its pod's readiness does not prove that: it lags, and it lasts without
- * NATS. A broker that is too old to report its registration proves it by owning a shard.
+ * NATS. A broker that does not report its registration proves it by owning a shard.
  */
 export function canTakeOver(pod: PodView): boolean {
   const { capacity, drain, rejectsToken } = pod.reports;

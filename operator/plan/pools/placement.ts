@@ -52,8 +52,7 @@ export function planPlacement(
     return { ...nothing, blockers, inForce: true, pending: undefined };
   }
   if (known === undefined) {
-    const isStopped = cluster.spec.pools.every((pool) => isScaledToZero(cluster, pool));
-    const pending = isStopped ? undefined : 'no broker has reported its placement rules yet';
+    const pending = isStopped(cluster) ? undefined : 'no broker has reported its placement rules yet';
     return { ...nothing, inForce: false, pending };
   }
   const existing = new Set(known.pools.map(({ name }) => name));
@@ -69,7 +68,7 @@ export function planPlacement(
     return { ...nothing, blockers, inForce: false, pending };
   }
   const rules = desiredRules(cluster).filter(({ pool }) => !neverStarted.has(pool));
-  // Resolved here, to compare them with the stored rules, and because brokers before release 0.3.0 refuse `auto`.
+  // Resolved here, to compare them with the stored rules.
   const desired = resolveRules({ version: known.version, defaultPool: DEFAULT_POOL, rules }, known.pools);
   const kept = { version: known.version, rules: known.rules.length };
   if (isDeepStrictEqual(known.rules, desired.rules) && known.defaultPool === DEFAULT_POOL) {
@@ -102,6 +101,11 @@ function unservedPools(known: PlacementDocument): readonly Blocker[] {
         `pool to spec.pools with its rules and shards: ${shards}, or remove its rules with agenthub placement set, ` +
         'which moves the tasks to the default pool',
     }));
+}
+
+/** Whether the spec asks for no broker at all. */
+export function isStopped(cluster: BrokerCluster): boolean {
+  return cluster.spec.pools.every((pool) => isScaledToZero(cluster, pool));
 }
 
 /** Whether the pool is scaled to zero. */

@@ -121,7 +121,7 @@ export function configDocument(context: Context, pool: PoolSpec): Readonly<Recor
     data: { log: 'jetstream' },
     nats: natsSection(cluster),
     shards: shardsOf(cluster, defaultPool(cluster)),
-    // Omitted for one process, because older brokers reject this key.
+    // Omitted for one process, because the name of the ConfigMap depends on its content.
     workers: pool.workers === 1 ? null : pool.workers,
     ...poolSection(cluster, pool),
     stop: { deadlineMs: `${shutdownBudget(cluster.spec).stop}s` },
@@ -168,7 +168,7 @@ function issuers({ cluster, issuer }: Context): object {
   };
 }
 
-/** Omits the defaults, so that single-pool clusters keep the configuration of older operators. */
+/** Omits the defaults, so that the ConfigMap of a single pool keeps its name. */
 function poolSection(cluster: Context['cluster'], pool: PoolSpec): object {
   const name = brokerPool(cluster, pool);
   const keys = {

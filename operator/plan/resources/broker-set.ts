@@ -13,7 +13,6 @@ import {
   REVISION,
   selector,
   usesAgentToken,
-  WEBHOOK_VOLUME,
   workerPorts,
   ORIGINAL_IMAGE,
 } from '../context.ts';
@@ -99,7 +98,7 @@ export function brokerRevision(context: Context, pool: PoolSpec): Revision {
   const { name, shards, resources, topology, podTemplate, workers } = pool;
   return revisionOf(context, nameOf.pool(cluster, name), {
     image: images.brokers[name],
-    // Omitted for one process, so that pods created by older operators keep their revision.
+    // Omitted for one process, because a change of the fingerprint would replace the running brokers.
     pool: { shards, resources, topology, podTemplate, ...(workers === 1 ? {} : { workers }) },
     shards: spec.shards,
     durability: spec.durability,
@@ -248,7 +247,7 @@ function secretFiles({ cluster, mountsTokens }: Context): ReadonlyMap<string, Fi
   add('admin-tokens', FILES.adminTokens, adminTokens, 'tokens');
   add('policy', FILES.policy, policy, 'policy.yaml');
   add('namespaces', FILES.namespaces, namespaces, 'namespaces.yaml');
-  add(WEBHOOK_VOLUME, FILES.webhookSecrets, spec.webhookSecrets, 'secrets');
+  add('webhook-secrets', FILES.webhookSecrets, spec.webhookSecrets, 'secrets');
   add('jwks', FILES.jwks, jwt?.jwks, 'jwks.json');
   add('jwks-ca', FILES.jwksCa, jwt?.ca, 'ca.crt');
   if (serviceAccounts !== undefined)

@@ -1,6 +1,7 @@
 import { stringify } from 'yaml';
 import { writtenIn } from '../../../src/config/document.ts';
 import { configKeys } from '../../../src/config/keys.ts';
+import { REMOVED_KEY } from '../../../src/config/load.ts';
 import { configSchema } from '../../../src/config/schema.ts';
 import { closest } from '../../../src/std/did-you-mean.ts';
 import { UNCHECKED_CONFIG } from '../context.ts';
@@ -30,7 +31,7 @@ const MAX_ERRORS = 5;
  * The brokers may be newer than the operator and accept more than this schema. So a configuration counts as valid if a
  * ready broker runs with it, and the annotation {@link UNCHECKED_CONFIG} exempts single keys.
  *
- * @param pods the brokers, by pool name
+ * @param pods the brokers whose images stay, by pool name
  */
 export function invalidConfig(
   context: Context,
@@ -64,11 +65,7 @@ function errorsIn(document: Document): readonly ConfigError[] {
   for (const [key, value] of settingsOf(document)) {
     const kind = KINDS.get(key);
     if (kind === undefined) {
-      const near = closest(key, KINDS.keys());
-      errors.push({
-        key,
-        problem: `is an unknown key${near === undefined ? '' : ` (did you mean ${near}?)`}`,
-      });
+      errors.push({ key, problem: unknownKey(key) });
       continue;
     }
     // Brokers prefer the text in the file to its YAML type, so `version: 1.0` is a valid string.
@@ -78,6 +75,12 @@ function errorsIn(document: Document): readonly ConfigError[] {
   }
   const issues = SCHEMA.safeParse(sections).error?.issues ?? [];
   return [...errors, ...issues.map(({ path, message }) => ({ key: path.join('.'), problem: message }))];
+}
+
+function unknownKey(key: string): string {
+  if (REMOVED_KEY.test(key)) return 'had no effect, and is gone; remove it';
+  const near = closest(key, KINDS.keys());
+  return `is an unknown key${near === undefined ? '' : ` (did you mean ${near}?)`}`;
 }
 
 /** The values in a document, by their dotted keys. */

@@ -25,7 +25,7 @@ export function indexerObjects(context: Context): readonly Child[] {
     ...(context.cluster.spec.networkPolicy.enabled ? [indexerNetworkPolicy(context)] : []),
     config,
     indexerDeployment(context, config.metadata.name),
-    ...(context.indexerHasMetrics === true ? indexerMonitoring(context) : []),
+    ...indexerMonitoring(context),
   ];
 }
 

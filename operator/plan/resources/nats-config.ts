@@ -8,7 +8,6 @@ import {
   withPoolBlobs,
 } from '../nats/permissions.ts';
 import { hasRoutes } from '../nats/routes.ts';
-import { minorOf } from '../nats/series.ts';
 import { natsDisk } from '../nats/volumes.ts';
 import { parseQuantity } from '../quantity.ts';
 import { natsHosts } from './broker-config.ts';
@@ -36,8 +35,6 @@ const STORE_SHARE = 0.85;
 const MEMORY_SHARE = 0.4;
 /** Servers give up a route that was silently dropped after 8 s, instead of 90 s. */
 const ROUTE_PINGS = '  ping_interval: 2s\n  ping_max: 3\n';
-/** Servers before 2.10.10 refuse to start with {@link ROUTE_PINGS}, and a node may have cached one under the tag `2.10`. */
-const ROUTE_PINGS_MINOR = 11;
 
 /**
  * For a server that presents several passwords. Without compression, NATS registers a route before its password is refused,
@@ -46,7 +43,7 @@ const ROUTE_PINGS_MINOR = 11;
 const ROUTE_NEGOTIATION = '  compression: s2_auto\n';
 const ROUTE_USER = 'route';
 
-/** The parts of the configuration that have grown since the first release. */
+/** The parts of the configuration whose change restarts no server. */
 interface Additions {
   readonly permissions: NatsPermissions;
   readonly pingsRoutes: boolean;
@@ -92,7 +89,7 @@ function allPermissions(cluster: Context['cluster']): NatsPermissions {
 export function natsConfigText(context: Context): string {
   return configText(context, {
     permissions: allPermissions(context.cluster),
-    pingsRoutes: minorOf(context.images.nats) >= ROUTE_PINGS_MINOR,
+    pingsRoutes: true,
   });
 }
 

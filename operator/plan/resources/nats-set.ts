@@ -12,7 +12,6 @@ import {
 } from '../context.ts';
 import type { Context } from '../context.ts';
 import { hasRoutes } from '../nats/routes.ts';
-import { minorOf } from '../nats/series.ts';
 import { NATS_VOLUME } from '../nats/volumes.ts';
 import { strategicMerge } from './strategic-merge.ts';
 import { parseQuantity } from '../quantity.ts';
@@ -162,7 +161,8 @@ function container(context: Context, managed: Managed): object {
       failureThreshold: 6,
     },
     readinessProbe: {
-      httpGet: health(`?${readinessCheck(servers, images.nats)}=true`),
+      // A server of a cluster is ready only while it follows a leader.
+      httpGet: health(servers > 1 ? '?js-meta-only=true' : '?js-server-only=true'),
       periodSeconds: 5,
       timeoutSeconds: 5,
       failureThreshold: 3,
@@ -178,9 +178,4 @@ function container(context: Context, managed: Managed): object {
       ...(tls === undefined ? [] : [{ name: 'tls', mountPath: NATS_TLS, readOnly: true }]),
     ],
   };
-}
-
-/** A server of a cluster is ready only while it follows a leader. Before NATS 2.11, `js-server-only` checks that. */
-function readinessCheck(servers: number, image: string): string {
-  return servers > 1 && minorOf(image) >= 11 ? 'js-meta-only' : 'js-server-only';
 }

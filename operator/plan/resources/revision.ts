@@ -1,12 +1,12 @@
-import { podPatches, REVISION } from '../context.ts';
+import { podPatches } from '../context.ts';
 import type { Context } from '../context.ts';
 import { fingerprint } from './hash.ts';
 
 /** The annotation that `kubectl rollout restart` sets in a pod template. */
 const RESTARTED_AT = 'kubectl.kubernetes.io/restartedAt';
 /**
- * On StatefulSets: `<fingerprint>=<revision>` if an operator before 0.4.0 gave the same pods another revision, and
- * otherwise `none`. Those operators ignored {@link RESTARTED_AT}, and counted patches that change no pod.
+ * On StatefulSets: `<fingerprint>=<revision>` if the pods with that fingerprint were created with another revision, and
+ * otherwise `none`.
  */
 const ALIAS = 'agenthub.io/revision-alias';
 
@@ -22,26 +22,16 @@ interface SetSpec {
 }
 
 /** A fingerprint of `settings`, of the patches of the pods, and of the last `kubectl rollout restart` of the set. */
-export function revisionOf(
-  { cluster, existing = [], mountsSecrets }: Context,
-  set: string,
-  settings: object,
-): Revision {
+export function revisionOf({ cluster, existing = [] }: Context, set: string, settings: object): Revision {
   const live = existing.find(({ kind, metadata }) => kind === 'StatefulSet' && metadata.name === set);
   const ofPods = (live?.spec as SetSpec | undefined)?.template?.metadata?.annotations ?? {};
-  const patches = podPatches(cluster, set);
-  const effective = patches.flatMap((each) => {
+  const effective = podPatches(cluster, set).flatMap((each) => {
     if (each.kind !== 'StatefulSet') return [each];
     const template = (each.patch['spec'] as SetSpec | undefined)?.template;
     return template === undefined ? [] : [{ ...each, patch: { spec: { template } } }];
   });
   const current = fingerprint({ ...settings, patches: effective, restartedAt: ofPods[RESTARTED_AT] });
-  // Operators before 0.4.0 ignored these Secrets, so only the pods tell whether they have them.
-  const ignored = mountsSecrets === true ? { webhookSecrets: undefined, natsCa: undefined } : {};
-  const former = fingerprint({ ...settings, ...ignored, patches });
-  const alias =
-    live?.metadata.annotations?.[ALIAS] ??
-    (former !== current && former === ofPods[REVISION] ? `${current}=${former}` : 'none');
+  const alias = live?.metadata.annotations?.[ALIAS] ?? 'none';
   const [from, to = current] = alias.split('=');
   // Removing an ignored setting gives the revision that the alias has taken.
   const unaliased = alias.endsWith(`=${current}`) ? fingerprint(current) : current;

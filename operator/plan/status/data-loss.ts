@@ -11,7 +11,7 @@ const WRITE_STEP_MS = 60_000;
 
 type NewLoss = Omit<NonNullable<StoreStatus['loss']>, 'accepted'>;
 
-/** The next `status.store`; `undefined` until a broker has reported its log, which releases up to 0.3.0 don't. */
+/** The next `status.store`; `undefined` until a broker has reported its log. */
 export function storeStatus({ cluster, pools }: ConditionInput): StoreStatus | undefined {
   const reports = pools
     .flatMap(({ pods }) => pods)

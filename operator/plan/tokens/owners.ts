@@ -25,7 +25,7 @@ export function generationAnnotations(cluster: BrokerCluster): Readonly<Record<s
 
 /** The last revocation before the token in the agents' Secret was generated: `''` if none, undefined if unknown. */
 export function revocationBefore(cluster: BrokerCluster, secret: KubeObject): string | undefined {
-  // Release 0.7.0 revoked nothing until it had removed this owner.
+  // A Secret that still has this owner, and no annotation, has seen no revocation.
   const wasStuck = retainsVolumes(cluster) && controllerOf(secret) !== undefined;
   return secret.metadata.annotations?.[GENERATED_AFTER] ?? (wasStuck ? '' : undefined);
 }

@@ -21,7 +21,7 @@ export interface TokenInput {
       }
     | undefined;
   readonly accepted: AcceptedTokens | undefined;
-  /** For each broker, whether it mounts the accepted tokens. The pods of older operators have a variable instead. */
+  /** For each broker, whether it mounts the accepted tokens. Otherwise it has one token in a variable. */
   readonly mounts: readonly boolean[];
   readonly newToken: () => { readonly value: string; readonly hash: string };
 }
@@ -51,7 +51,7 @@ function initial(input: TokenInput, published: NonNullable<TokenInput['published
   const { uid, annotations } = input.cluster.metadata;
   const current = published.hashes.map(withDefaultName);
   const requested = annotations[REVOKE_TOKENS];
-  // An older operator has ignored the annotation, or the token is older than the annotation.
+  // The annotation was never acted on, or the token is older than the annotation.
   const isPending = input.mounts.includes(false) || (published.revocation ?? requested) !== requested;
   return {
     cluster: uid,

@@ -5,7 +5,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { natsPublicKey, newNatsSeed } from '../../../src/nats/nkeys.ts';
+import { natsPublicKey, newNatsSeed } from '../../../operator/plan/nats/seeds.ts';
 import type { Hub } from '../../../src/client/index.ts';
 import { Admin, connect, upload } from '../../../src/client/index.ts';
 import type { Capacity } from '../../../src/wire/documents/capacity.ts';

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, test } from '@jest/globals';
-import { natsPublicKey, newNatsSeed } from '../../../src/nats/nkeys.ts';
+import { natsPublicKey, newNatsSeed } from '../../../operator/plan/nats/seeds.ts';
 import type { NatsKeys } from '../../../operator/plan/nats/keys.ts';
 import { natsConfigText, NATS_TLS } from '../../../operator/plan/resources/nats-config.ts';
 import type { Hub } from '../../../src/client/index.ts';

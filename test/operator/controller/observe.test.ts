@@ -5,7 +5,7 @@ import { Caches } from '../../../operator/controller/caches.ts';
 import { Observer } from '../../../operator/controller/observe.ts';
 import type { Observation } from '../../../operator/controller/observe.ts';
 import type { PodAddress } from '../../../operator/controller/broker-client.ts';
-import { newNatsSeed } from '../../../src/nats/nkeys.ts';
+import { newNatsSeed } from '../../../operator/plan/nats/seeds.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { VirtualClock } from '../../support/clock.ts';
 import { FakeWorkloads } from '../../support/operator/fake-workloads.ts';

@@ -7,18 +7,13 @@ const s3 = { bucket: 'vault', endpoint: 'https://s3.example:9000', credentials: 
 const backup = { schedule: '@daily', s3 };
 const restore = { backup: 'latest' };
 
-function brokersOf(featureLevel: number) {
-  const { reports, ...rest } = pod(0);
-  return { default: [{ ...rest, reports: { ...reports, capacity: { ...reports.capacity, featureLevel } } }] };
-}
-
 function planned(spec: object, overrides = {}, status = {}) {
   const snapshot = newClusterSnapshot(
     cluster({ replicas: 1, autoscaling: { mode: 'Manual' }, ...spec }, { status }),
   );
   const secrets = { ...existingSecrets(), tls: { keys: ['tls.crt', 'tls.key'], fingerprint: 'a' } };
   const kinds = { ...snapshot.kinds, cronJob: true, ingress: true };
-  return plan({ ...snapshot, kinds, secrets, pods: brokersOf(5), ...overrides });
+  return plan({ ...snapshot, kinds, secrets, pods: { default: [pod(0)] }, ...overrides });
 }
 
 const objectOf = ({ apply }, kind: string, name?: string) =>
@@ -79,12 +74,6 @@ describe('spec.backup.s3', () => {
       accepted ? undefined : 'copy-1',
     );
   });
-
-  test('an image without buckets is reported', () => {
-    expect(conditionOf(planned({ backup }, { pods: brokersOf(4) }), 'BackupFailed').reason).toBe(
-      'ImageTooOld',
-    );
-  });
 });
 
 describe('spec.restore', () => {
@@ -122,7 +111,6 @@ describe('spec.restore', () => {
 
   test.each([
     ['no broker is ready', () => ({ pods: {} }), 'no broker is ready'],
-    ['the image is too old', () => ({ pods: brokersOf(4) }), 'release 0.4.0'],
     ['Jobs are forbidden', () => ({ kinds: { ingress: true } }), 'apply the roles'],
     ['its pod does not start', () => withJob({ state: 'stuck', cause: 'no Secret' }), 'no Secret'],
     ['an attempt has failed', () => withJob({ state: 'running', lastError: 'wrong key' }), 'wrong key'],

@@ -8,7 +8,7 @@ import type { Plan } from '../../../operator/plan/plan.ts';
 import type { Snapshot } from '../../../operator/plan/snapshot.ts';
 import type { PodObject } from '../../../operator/plan/pod-view.ts';
 import { loadConfig } from '../../../src/config/load.ts';
-import { cluster, existingSecrets, newClusterSnapshot, pod, START } from './support.ts';
+import { cluster, existingSecrets, newClusterSnapshot, START } from './support.ts';
 
 const backup = { schedule: '0 3 * * *', claimName: 'vault' };
 const OLD_ROLES = { kinds: newClusterSnapshot(cluster()).kinds };
@@ -39,7 +39,7 @@ describe('the objects for spec.backup', () => {
   test.each([
     ['by default', {}, {}, ALL],
     ['without network policies', { networkPolicy: { enabled: false } }, {}, ALL.slice(1)],
-    ['with the roles of release 0.1.0', {}, OLD_ROLES, ALL.slice(0, 1)],
+    ['with roles that lack CronJobs', {}, OLD_ROLES, ALL.slice(0, 1)],
   ])('spec.backup adds its objects and changes no other, %s', (_, spec, overrides, added) => {
     const without = planned(spec, overrides).apply;
     const { apply } = planned({ ...spec, backup }, overrides);
@@ -221,8 +221,7 @@ describe('the status of backups', () => {
     ['after a success', 'False', 'Succeeded', after('failed', 'succeeded')],
     ['after a failure', 'True', 'JobFailed', after('succeeded', 'failed', 'running')],
     ['while a pod does not start', 'True', 'JobStuck', after('succeeded', 'stuck')],
-    ['with the roles of release 0.1.0', 'True', 'CronJobUnavailable', OLD_ROLES],
-    ['with brokers of release 0.1.0', 'True', 'ImageTooOld', { pods: { default: [pod(0)] } }],
+    ['with roles that lack CronJobs', 'True', 'CronJobUnavailable', OLD_ROLES],
   ])('%s, BackupFailed is %s (%s), and no other condition changes', (_, status, reason, overrides) => {
     const made = planned({ backup }, overrides);
     expect(conditionOf(made)).toMatchObject({ status, reason });

@@ -7,8 +7,7 @@ import { PUBLIC_GRPC_SERVICES, publicHttpPaths } from '../../../operator/plan/ex
 import { plan } from '../../../operator/plan/plan.ts';
 import type { Plan } from '../../../operator/plan/plan.ts';
 import type { Snapshot } from '../../../operator/plan/snapshot.ts';
-import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
-import { brokerReports, cluster, existingSecrets, newClusterSnapshot, pod } from './support.ts';
+import { cluster, existingSecrets, newClusterSnapshot } from './support.ts';
 
 const http = { host: 'hub.example.org' };
 const grpc = { host: 'grpc.example.org' };
@@ -26,7 +25,6 @@ const SSO = {
     sso: {},
   },
 };
-const CONFINED = { name: 'eu', rules: [{ region: 'eu' }], payloads: 'confined' };
 const NO_KINDS = newClusterSnapshot(cluster()).kinds;
 
 function planned(spec: object, overrides: Partial<Snapshot> = {}): Plan {
@@ -194,44 +192,6 @@ describe('the brokers of an exposed cluster', () => {
     expect(revisionOf(GATEWAY)).not.toBe(revisionOf({}));
     expect(revisionOf(GATEWAY)).toBe(revisionOf(INGRESS));
     expect(revisionOf({ expose: { grpc, gateway } })).toBe(revisionOf({}));
-  });
-
-  test.each([
-    ['of release 0.1.0 are kept if HTTP is exposed', {}, GATEWAY, 'ImageTooOld'],
-    ['of release 0.1.0 can expose gRPC', {}, { expose: { grpc, gateway } }, 'AsExpected'],
-    ['of release 0.1.0 can be upgraded and exposed at once', {}, { ...GATEWAY, image: 'new' }, 'AsExpected'],
-    ['of release 0.2.0 can expose HTTP', { featureLevel: 3 }, GATEWAY, 'AsExpected'],
-    [
-      'of release 0.2.0 are kept if administration is exposed',
-      { featureLevel: 3 },
-      ADMINISTERED,
-      'ImageTooOld',
-    ],
-    [
-      'of this release can expose administration',
-      { featureLevel: FEATURE_LEVEL },
-      ADMINISTERED,
-      'AsExpected',
-    ],
-    ['of release 0.2.0 are kept with single sign-on', { featureLevel: 3 }, { auth: SSO }, 'ImageTooOld'],
-    [
-      'of release 0.2.0 are kept if a new pool is confined',
-      { featureLevel: 3 },
-      { pools: [{ name: 'default' }, CONFINED] },
-      'ImageTooOld',
-    ],
-    ['of this release can expose HTTP', { featureLevel: FEATURE_LEVEL }, GATEWAY, 'AsExpected'],
-  ])('brokers %s', (_, capacity, spec, reason) => {
-    const pods = { default: [pod(0, { revision: revisionOf({}), reports: brokerReports('a', capacity) })] };
-    const made = planned(spec, { children: planned({}).apply, pods });
-    expect(degraded(made)).toBe(reason);
-    expect(made.apply.some(({ kind }) => kind === 'StatefulSet')).toBe(reason === 'AsExpected');
-  });
-
-  test('remaining brokers of release 0.1.0 do not stop their own upgrade', () => {
-    const spec = { ...GATEWAY, image: 'new' };
-    const pods = { default: [pod(0, { revision: revisionOf({}) })] };
-    expect(degraded(planned(spec, { children: planned(spec).apply, pods }))).toBe('AsExpected');
   });
 });
 

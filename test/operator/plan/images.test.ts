@@ -20,19 +20,19 @@ function started(snapshot: Snapshot, featureLevel: number, clusterLevel = featur
   return reconciled({ ...snapshot, pods: { default: [broker] } });
 }
 
-const upgrading = () => applied(started(created(), 4), { image: 'v2' });
-const upgraded = () => started(upgrading(), 5);
+const upgrading = () => applied(started(created(), 6), { image: 'v2' });
+const upgraded = () => started(upgrading(), 7);
 const down = (snapshot: Snapshot) => withBrokers(snapshot, () => ({ ready: false, reports: {} }));
 
 test.each([
   ['an upgrade that has not started', 'agenthub:1', upgrading],
-  ['an upgrade within a level', 'agenthub:1', () => started(upgrading(), 4)],
-  ['an upgrade with a held level', 'agenthub:1', () => started(upgrading(), 5, 4)],
+  ['an upgrade within a level', 'agenthub:1', () => started(upgrading(), 6)],
+  ['an upgrade with a held level', 'agenthub:1', () => started(upgrading(), 7, 6)],
   ['an upgrade that has raised the level', 'v2', upgraded],
-  ['two upgrades', 'v3', () => started(applied(upgraded(), { image: 'v3' }), 5)],
+  ['two upgrades', 'v3', () => started(applied(upgraded(), { image: 'v3' }), 7)],
   ['an upgrade and a broken image', 'v2', () => reconciled(down(applied(upgraded(), { image: 'bad' })))],
-  ['a start with another image than the default', 'v2', () => started(created({ image: 'v2' }), 5)],
-  ['an earlier removal', 'v2', () => started(applied(applied(upgraded(), {}), { image: 'v3' }), 5)],
+  ['a start with another image than the default', 'v2', () => started(created({ image: 'v2' }), 7)],
+  ['an earlier removal', 'v2', () => started(applied(applied(upgraded(), {}), { image: 'v3' }), 7)],
 ])('removing spec.image after %s gives %s', (_, image, before) => {
   const removed = applied(before(), {});
   expect(imageOf(removed)).toBe(image);

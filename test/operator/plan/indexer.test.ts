@@ -13,7 +13,6 @@ import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import { brokerReports, cluster, existingSecrets, newClusterSnapshot, pod } from './support.ts';
 
 const CURRENT = { featureLevel: FEATURE_LEVEL };
-const RELEASE_0_1_0 = {};
 
 /** Plans a cluster whose only broker is ready with the spec, and reports this capacity. */
 function planned(spec: object = {}, capacity: object = CURRENT, overrides: Partial<Snapshot> = {}): Plan {
@@ -46,10 +45,6 @@ describe('when the indexer runs', () => {
     expect(indexerPod(made).spec.containers).toMatchObject([{ image: 'agenthub:2', args: ['indexer'] }]);
   });
 
-  test('brokers of release 0.1.0 get no indexer', () => {
-    expect(indexerKinds(planned({}, RELEASE_0_1_0).apply)).toEqual([]);
-  });
-
   test.each<[string, object, Partial<Snapshot>]>([
     ['no broker runs', {}, { pods: {} }],
     [
@@ -68,11 +63,10 @@ describe('when the indexer runs', () => {
   });
 
   test.each([
-    ['spec.indexer.enabled is false', { indexer: { enabled: false } }, CURRENT],
-    ['the history is off', { config: { history: { enabled: false } } }, CURRENT],
-    ['the brokers are rolled back to release 0.1.0', { image: 'agenthub:0.1.0' }, RELEASE_0_1_0],
-  ])('the indexer is removed if %s', (_, spec, capacity) => {
-    const made = planned(spec, capacity, running);
+    ['spec.indexer.enabled is false', { indexer: { enabled: false } }],
+    ['the history is off', { config: { history: { enabled: false } } }],
+  ])('the indexer is removed if %s', (_, spec) => {
+    const made = planned(spec, CURRENT, running);
     expect([indexerKinds(made.apply), indexerKinds(made.removeObjects)]).toEqual([
       [],
       ['NetworkPolicy', 'Deployment'],
@@ -196,20 +190,13 @@ describe('the pod of the indexer', () => {
 });
 
 test.each([
-  [true, FEATURE_LEVEL, ['Service', 'ServiceMonitor']],
-  [true, 4, []],
-  [false, FEATURE_LEVEL, []],
-])(
-  'with public metrics %s and feature level %i, the indexer is scraped through %j',
-  (isPublic, featureLevel, more) => {
-    const kinds = { ...newClusterSnapshot(cluster()).kinds, serviceMonitor: true };
-    const monitoring = { public: isPublic, serviceMonitor: { enabled: true } };
-    expect(indexerKinds(planned({ monitoring }, { featureLevel }, { kinds }).apply)).toEqual([
-      ...ALL,
-      ...more,
-    ]);
-  },
-);
+  [true, ['Service', 'ServiceMonitor']],
+  [false, []],
+])('with public metrics %s, the indexer is scraped through %j', (isPublic, more) => {
+  const kinds = { ...newClusterSnapshot(cluster()).kinds, serviceMonitor: true };
+  const monitoring = { public: isPublic, serviceMonitor: { enabled: true } };
+  expect(indexerKinds(planned({ monitoring }, CURRENT, { kinds }).apply)).toEqual([...ALL, ...more]);
+});
 
 describe('the HTTP API', () => {
   test("the Service forwards to the brokers' public HTTP port, which the peers of the gRPC port may reach", () => {

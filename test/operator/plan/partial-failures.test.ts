@@ -27,7 +27,7 @@ const SHARDS = Array.from({ length: 16 }, (_, at) => shard(at));
 
 /** `isolated` is cut off from the operator too. `silent` serves, but the operator can't reach it. */
 const BROKER_STATES = ['serving', 'full', 'cut off', 'isolated', 'silent'] as const;
-/** `unnoticed` is cut off, but has the readiness probe of release 0.7.0. */
+/** `unnoticed` is cut off, but passes its readiness probe. */
 const SERVER_STATES = ['connected', 'cut off', 'unnoticed'] as const;
 type BrokerState = (typeof BROKER_STATES)[number];
 type ServerState = (typeof SERVER_STATES)[number];
@@ -241,12 +241,9 @@ describe('a broker that the others have lost', () => {
     ]);
   });
 
-  test.each([
-    ['are of an older release', () => undefined],
-    ['are not named after their pods', () => ['custom-4f9a1c']],
-  ])('stays in the Service if the others %s', (_, liveBrokers) => {
+  test('stays in the Service if the others are not named after their pods', () => {
     const snapshot = withBrokers(observed(states), ({ reports }) => ({
-      reports: { ...reports, capacity: { ...reports.capacity, liveBrokers: liveBrokers() } },
+      reports: { ...reports, capacity: { ...reports.capacity, liveBrokers: ['custom-4f9a1c'] } },
     }));
     expect(labelledOut(plan(snapshot))).toEqual([]);
   });

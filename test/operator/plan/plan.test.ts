@@ -579,14 +579,17 @@ describe('pod replacement', () => {
       tls: { secretName: 'tls' },
     };
     const secrets = { tls: { keys: ['tls.crt', 'tls.key', 'ca.crt'], fingerprint: 'tls' } };
-    // Releases up to 0.3.0 left the CA of NATS out of the revision, so their StatefulSet keeps its value.
+    // A StatefulSet with an alias keeps the revision of its pods.
     const set = {
       apiVersion: 'apps/v1',
       kind: 'StatefulSet',
-      metadata: { name: 'hub-default' },
+      metadata: {
+        name: 'hub-default',
+        annotations: { 'agenthub.io/revision-alias': 'qkot4rtdzi=9trzkghgms' },
+      },
       spec: { template: { metadata: { annotations: { 'agenthub.io/revision': '9trzkghgms' } } } },
     };
-    const pods = { default: [pod(0, { revision: '9trzkghgms', projectedSecrets: ['tls'] })] };
+    const pods = { default: [pod(0, { revision: '9trzkghgms' })] };
     const revisions = [snapshot(), snapshot(full, { secrets, children: [set], pods })].flatMap((released) => {
       const planned = plan({ ...released, children: plan(released).apply });
       return [revisionOf(planned), revisionOf(planned, 'hub-nats')];

@@ -61,10 +61,11 @@ describe('inherited metadata', () => {
   });
 });
 
-test('pods of an older operator keep their revision, despite a patch of labels and an ignored restart', () => {
+test('pods keep the revision that an alias gives them, until their settings change', () => {
   const patches = [{ kind: 'StatefulSet', patch: { metadata: { labels: { team: 'a' } } } }];
   const released = fingerprint({ image: 'one', patches });
-  let last = { id: released, annotations: {} };
+  const current = fingerprint({ image: 'one', patches: [], restartedAt: 'Monday' });
+  let last = { id: released, annotations: { 'agenthub.io/revision-alias': `${current}=${released}` } };
   const reconcile = (spec: object, image: string, restartedAt: string): string => {
     const annotations = { [REVISION]: last.id, 'kubectl.kubernetes.io/restartedAt': restartedAt };
     const set = strategicMerge(object('StatefulSet', {}, { template: { metadata: { annotations } } }), {

@@ -87,7 +87,7 @@ export class SimulatedCluster {
   readonly violations = new Set<string>();
   /** How many brokers Kubernetes has room for, and what happens to the pods of others. */
   room: { readonly brokers: number; readonly others: 'refused' | 'unschedulable' } | undefined;
-  /** False for brokers up to release 0.4.0. */
+  /** Whether brokers report that the cluster lists them. */
   reportsRegistration = true;
   /** The tasks and results per second in each shard of the default pool. */
   load = 20;

@@ -40,7 +40,8 @@ export function cluster(
 export function capacity(broker: string, overrides: Partial<Capacity> = {}): Capacity {
   return {
     broker,
-    version: '0.1.0',
+    version: '0.9.0',
+    liveBrokers: [],
     time: START,
     activeAgents: 0,
     activeTasks: 0,
@@ -62,9 +63,19 @@ export function capacity(broker: string, overrides: Partial<Capacity> = {}): Cap
   };
 }
 
+/** At a low rate, a task takes about 2 ms of CPU time. */
+const WORK_PER_TASK = 80;
+
 /** A shard in a capacity report. */
 export function shard(number: number, tasksPerSecond = 0, bytes = 0): Capacity['shards'][number] {
-  return { shard: number, queued: 0, bytes, tasksPerSecond };
+  return {
+    shard: number,
+    queued: 0,
+    bytes,
+    indexBytes: bytes,
+    tasksPerSecond,
+    work: { perSecond: tasksPerSecond * WORK_PER_TASK },
+  };
 }
 
 /** The drain report of a broker that can take over shards. */

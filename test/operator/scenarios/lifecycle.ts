@@ -11,7 +11,7 @@ import {
   INGRESS,
   SECRET,
 } from '../../../operator/controller/kinds.ts';
-import { natsPublicKey } from '../../../src/nats/nkeys.ts';
+import { natsPublicKey } from '../../../operator/plan/nats/seeds.ts';
 import { pathOf } from '../../../operator/kube/kube.ts';
 import { systemClock } from '../../../src/std/system.ts';
 import { CERTIFICATE as CERTIFICATE_PEM, KEY as KEY_PEM } from '../../support/access/certificate.ts';
@@ -130,18 +130,14 @@ describe('the operator, on a real API server', () => {
   );
 
   longTest(
-    'starts the indexer when brokers of release 0.1.0 are upgraded, and removes it when it is disabled',
+    'starts the indexer when a broker is ready, and removes it when it is disabled',
     async () => {
       const indexers = async () => (await direct.list(DEPLOYMENT, { namespace })).items;
       await make({ replicas: 1 });
       await phase('Ready');
-      expect(await indexers()).toEqual([]);
-      await change({ image: 'agenthub:2' });
-      await eventually(async () => (await images()).join() !== 'agenthub:1');
-      workloads.featureLevel = 3;
       await eventually(async () => (await indexers()).length === 1);
       expect(await indexers()).toMatchObject([
-        { spec: { template: { spec: { containers: [{ image: 'agenthub:2' }] } } } },
+        { spec: { template: { spec: { containers: [{ image: 'agenthub:1' }] } } } },
       ]);
       // No pod of the indexer ever runs here.
       await phase('Ready');
@@ -172,7 +168,6 @@ describe('the operator, on a real API server', () => {
       proxy.plan = (request) => (refuses(request) ? { kind: 'refuse', status: code } : undefined);
       const seenBefore = proxy.seen.length;
       await startOperator();
-      workloads.featureLevel = 3;
       await make({ replicas: 2 });
       await phase('Ready');
       await change({ replicas: 1 });

@@ -72,7 +72,6 @@ describe('spec.inheritedMetadata', () => {
   longTest(
     'reaches every object, follows changes and is removed again, without a restart',
     async () => {
-      workloads.featureLevel = 4;
       await make({
         replicas: 1,
         inheritedMetadata: owned('a'),
@@ -161,7 +160,6 @@ describe('kubectl rollout restart', () => {
       const annotations = { 'kubectl.kubernetes.io/restartedAt': '2026-01-01T00:00:00Z' };
       const restart = (type: KubeType, name: string) =>
         direct.patch(type, at(name), { spec: { template: { metadata: { annotations } } } });
-      workloads.featureLevel = 4;
       await make({ replicas: 2 });
       await phase('Ready');
       await eventually(hasIndexer);

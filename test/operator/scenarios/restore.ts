@@ -14,7 +14,6 @@ import {
   startOperator,
   status,
   stopOperator,
-  workloads,
 } from '../../support/operator/harness.ts';
 
 const CRON_JOB = { ...JOB, kind: 'CronJob', plural: 'cronjobs' };
@@ -65,7 +64,6 @@ describe('spec.restore', () => {
   longTest(
     'a cluster reports a failed restore, is Ready only after a corrected one, and starts no further Job',
     async () => {
-      workloads.featureLevel = 5;
       await make({ replicas: 1, backup, restore });
       await notReady('Restoring');
       await eventually(async () => (await all(JOB)).length === 1);

@@ -49,7 +49,6 @@ describe('the status', () => {
   longTest(
     'reports an indexer that a quota refuses',
     async () => {
-      workloads.featureLevel = 3;
       await make({ replicas: 1 });
       await becomes('IndexerUnavailable', 'NotReady');
       const report = (state: object) =>

@@ -10,7 +10,6 @@ import {
   make,
   phase,
   uids,
-  workloads,
 } from '../../support/operator/harness.ts';
 import { CUSTOM_RESOURCE_DEFINITION } from '../../support/operator/kube-objects.ts';
 
@@ -73,7 +72,6 @@ describe('a spec that was stored before the rule that refuses it', () => {
   }, 120_000);
 
   test('an issuer without a policy or required claims replaces no broker, and other fields can still change', async () => {
-    workloads.featureLevel = 3;
     await make({ replicas: 1, auth: { jwt: { ...jwt, requiredClaims: { hd: ['example.org'] } } } });
     await phase('Ready');
     const pods = await uids();

@@ -24,8 +24,6 @@ export interface ModelLoad {
   readonly requestsPerSecond: number;
   readonly agents: number;
   readonly shards: readonly number[];
-  /** False for brokers up to release 0.4.0. */
-  readonly reportsWork: boolean;
 }
 
 /** The cores that a broker needs for its requests, beyond its base usage. */
@@ -39,7 +37,7 @@ export function requestCores(perSecond: number): number {
 /** The figures that a broker reports under that load. */
 export function modelReport(
   base: BaseUsage,
-  { requestsPerSecond, agents, shards, reportsWork }: ModelLoad,
+  { requestsPerSecond, agents, shards }: ModelLoad,
 ): Partial<Capacity> & Pick<Capacity, 'cpu'> {
   const each = requestsPerSecond / shards.length;
   return {
@@ -52,7 +50,7 @@ export function modelReport(
       queued: 0,
       bytes: 0,
       tasksPerSecond: 2 * each,
-      ...(reportsWork && { work: { perSecond: each * REQUEST_WORK } }),
+      work: { perSecond: each * REQUEST_WORK },
     })),
   };
 }

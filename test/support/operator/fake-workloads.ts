@@ -3,6 +3,7 @@ import type { Assignment } from '../../../src/core/placement/assignment.ts';
 import type { PlacementRules } from '../../../src/core/placement/rules.ts';
 import { NO_RULES } from '../../../src/core/placement/pools.ts';
 import { HubError } from '../../../src/std/errors.ts';
+import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';
 import type { Capacity } from '../../../src/wire/documents/capacity.ts';
 import type { PlacementDocument } from '../../../src/wire/documents/placement-document.ts';
 import type { KubeObject } from '../../../operator/api/object.ts';
@@ -66,13 +67,11 @@ export class FakeWorkloads implements BrokerClient {
   capacityCalls = 0;
   /** The user that brokers report to be logged in to NATS as. */
   natsUser: string | undefined;
-  /** The feature level that brokers report. Release 0.1.0 reports none. */
-  featureLevel: number | undefined;
   /** Why the brokers accept no tasks. */
   impaired: string | undefined;
   /** The nodes of new pods, by pod name. Other pods have none. */
   readonly nodeOf = new Map<string, string>();
-  /** The log that brokers report. Releases up to 0.3.0 report none. */
+  /** The log that brokers report. */
   store: Capacity['store'];
   /** Names of pods that don't answer. */
   readonly mute = new Set<string>();
@@ -143,8 +142,9 @@ export class FakeWorkloads implements BrokerClient {
       const serving = Math.max(1, this.#brokers().length);
       return {
         broker: `${name}-${uid.slice(0, 4)}`,
-        version: '0.1.0',
-        featureLevel: this.featureLevel,
+        version: '0.9.0',
+        featureLevel: FEATURE_LEVEL,
+        liveBrokers: [],
         time: 1,
         store: this.store,
         activeAgents: Math.round(this.agents / serving),
@@ -168,6 +168,7 @@ export class FakeWorkloads implements BrokerClient {
           queued: this.queued.get(pool) ?? 0,
           bytes: 0,
           tasksPerSecond: this.load,
+          work: { perSecond: 80 * this.load },
         })),
       };
     });

@@ -11,7 +11,7 @@ import type { Plan } from '../../../operator/plan/plan.ts';
 import { viewPod } from '../../../operator/plan/pod-view.ts';
 import type { Child } from '../../../operator/plan/resources/child.ts';
 import type { Snapshot } from '../../../operator/plan/snapshot.ts';
-import { newNatsSeed } from '../../../src/nats/nkeys.ts';
+import { newNatsSeed } from '../../../operator/plan/nats/seeds.ts';
 import { cluster, newClusterSnapshot, START } from '../../operator/plan/support.ts';
 import { until } from '../inbox.ts';
 import { NatsServer } from '../nats/server.ts';

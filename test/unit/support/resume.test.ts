@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from '@jest/globals';
 import { parse } from 'yaml';
 import { remaining, resume } from '../../../tools/resume.ts';
-import { RELEASES } from '../../release/versions.ts';
 import { ROOT, targetOf, testFilesIn, TWO_FORMS } from '../../suites.ts';
 import { unitsOf } from '../../units.ts';
 
@@ -97,9 +96,8 @@ test('every long file is in a unit of make e2e, and the units have distinct name
   expect(new Set(names).size).toBe(names.length);
 });
 
-test('make kube-test has a unit for every file, and for the upgrade from each release', () => {
+test('make kube-test has a unit for every file', () => {
   const units = unitsOf('kube-test');
   const files = testFilesIn('test').filter((file) => targetOf(file) === 'kube-test');
   expect([...new Set(units.map(({ name }) => name.split(':')[0]))]).toEqual(files);
-  expect(units.flatMap(({ env }) => env?.BASELINE ?? [])).toEqual(RELEASES.map(({ version }) => version));
 });

@@ -23,7 +23,6 @@ interface Setup {
   readonly workers?: number;
   readonly rate?: number;
   readonly agents?: number;
-  readonly reportsWork?: boolean;
   readonly connectionLimit?: number;
   readonly maxReplicas?: number;
 }
@@ -31,7 +30,7 @@ interface Setup {
 /** The decision after enough rounds, the busiest broker's CPU, and whether the number of brokers has stopped changing. */
 function settle(setup: Setup, from: number) {
   const { request = 0.5, cpuLimit, limitMib = 1024, targets = {}, workers = 1, maxReplicas = MAX } = setup;
-  const { baseCores = 0.05, baseMib = 170, rate = 0, agents = 0, reportsWork = true } = setup;
+  const { baseCores = 0.05, baseMib = 170, rate = 0, agents = 0 } = setup;
   const spec = cluster({ autoscaling: { targets, scaleUp: AT_ONCE, scaleDown: AT_ONCE } }).spec.autoscaling;
   const pool = { minReplicas: 1, maxReplicas, shards: SHARDS.length, cpuCores: request, cpuLimit, workers };
   const base = { cores: workers * baseCores, bytes: workers * baseMib * MIB };
@@ -39,7 +38,7 @@ function settle(setup: Setup, from: number) {
     const brokers = Array.from({ length: current }, (_, index) => {
       const shards = SHARDS.filter((shard) => shard % current === index);
       const requestsPerSecond = (rate * shards.length) / SHARDS.length;
-      const report = modelReport(base, { requestsPerSecond, agents: agents / current, shards, reportsWork });
+      const report = modelReport(base, { requestsPerSecond, agents: agents / current, shards });
       const document = capacity(`hub-${index}`, {
         ...report,
         cpu: Math.min(report.cpu, cpuLimit ?? Infinity),
@@ -68,7 +67,6 @@ describe('the base usage of brokers', () => {
     ['a CPU limit that two idle brokers exceed together', { request: 0.1, cpuLimit: 0.1, baseCores: 0.07 }],
     ['several processes in a pod', { workers: 2, baseCores: 0.1, limitMib: 2048, request: 0.25 }],
     ['a small request and a few tasks', { request: 0.1, rate: 13, agents: 20 }],
-    ['the same on brokers that report no work', { request: 0.1, rate: 13, agents: 20, reportsWork: false }],
     ['a memory limit of 512 MiB', { limitMib: 512 }],
     ['the same with uncollected garbage', { limitMib: 512, baseMib: 230, agents: 70, rate: 13 }],
     ['a memory limit of 256 MiB', { limitMib: 256 }],
@@ -101,7 +99,6 @@ describe('the base usage of brokers', () => {
 
   test.each<[string, Setup, number]>([
     ['requests, with a low target', { request: 0.1, rate: 100 }, 5],
-    ['the same on brokers that report no work', { request: 0.1, rate: 100, reportsWork: false }, 6],
     ['requests, with a target below the base usage', { request: 0.05, rate: 2000 }, MAX],
     ['requests, with a small limit', { request: 0.1, cpuLimit: 0.1, rate: 500 }, MAX],
     ['the CPU of idle agents', { request: 0.2, agents: 4000 }, 2],
@@ -120,7 +117,6 @@ describe('for any machine and any resources', () => {
     limitMib: fc.integer({ min: 384, max: 4096 }),
     baseCores: between(5, 120),
     baseMib: fc.integer({ min: 110, max: 250 }),
-    reportsWork: fc.boolean(),
     targets: fc.record({
       cpuPercent: fc.integer({ min: 1, max: 200 }),
       memoryPercent: fc.integer({ min: 1, max: 100 }),

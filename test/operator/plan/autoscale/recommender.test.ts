@@ -173,13 +173,13 @@ describe('scaling by shard load', () => {
     expect(decide({ spec, current: 4, brokers: withShards(4, even) }).replicas).toBe(8);
   });
 
-  test('uses the actual shard assignment, not an average', () => {
-    // 4 brokers have 4 shards each, and one of them has all the busy shards.
-    const loads = Array.from({ length: 16 }, (_, number) => (number % 4 === 0 ? 450 : 0));
-    const decision = decide({ spec, current: 4, brokers: withShards(4, loads) });
-    expect(decision.replicas).toBeGreaterThan(4);
+  test('uses the loads of whole shards, not an average', () => {
+    // The average would fit on 3 brokers, but no broker can hold two of the 4 busy shards.
+    const loads = Array.from({ length: 16 }, (_, number) => (number % 4 === 0 ? 600 : 0));
+    const decision = decide({ spec, current: 3, brokers: withShards(3, loads) });
+    expect(decision.replicas).toBe(4);
     expect(decision.reason).toMatch(
-      /^4 → \d+: with balanced load, the busiest broker handles 1,800 tasks\/s, target 1,000/,
+      /^3 → 4: with balanced load, the busiest broker handles 1,200 tasks\/s, target 1,000/,
     );
   });
 
@@ -338,10 +338,11 @@ describe('a broker is added only if that can help', () => {
       const shards = broker.document!.shards.map((each) => {
         const [tasksPerSecond, spread] = [busy[each.shard] ?? 0].flat() as [number, number?];
         const partitions = spread === undefined ? [] : [{ number: each.shard, spread, share: 1 }];
-        return { ...each, tasksPerSecond, partitions };
+        const busyShard = shard(each.shard, tasksPerSecond);
+        return { ...busyShard, partitions, work: { ...busyShard.work!, partitions } };
       });
       const cpu = shares[index]! * limited.cpuLimit;
-      return { ...broker, document: { ...broker.document!, featureLevel: 4, cpu, shards, ...differs } };
+      return { ...broker, document: { ...broker.document!, cpu, shards, ...differs } };
     });
   }
   const others = (load: number) => Object.fromEntries([...Array(SHARDS).keys()].map((each) => [each, load]));
@@ -356,7 +357,7 @@ describe('a broker is added only if that can help', () => {
     ['two busy shards on one broker', [1], { 0: 250, 1: 250 }, 2, []],
     ['three busy shards on two brokers', [1, 0.5], { 0: 250, 2: 250, 1: 250 }, 3, []],
     ['two busy shards that the brokers can separate', [1, 0], { 0: 250, 2: 250 }, 2, []],
-    ['three busy shards that two brokers could not hold', [0.45, 0.45, 0.45], { 0: 9, 1: 9, 2: 9 }, 3, []],
+    ['three busy shards that two brokers could not hold', [0.45, 0.45, 0.45], { 0: 20, 1: 20, 2: 20 }, 3, []],
     ['a split capability on one broker', [1], { 0: [500, 16] }, 2, []],
     ['a split capability with one busy partition each', [1, 1], { 0: [500, 16], 1: [500, 16] }, 3, []],
     ['a split capability that fewer brokers can serve', [0.3, 0.3], { 0: [99, 16], 1: [99, 16] }, 1, []],
@@ -373,15 +374,15 @@ describe('a broker is added only if that can help', () => {
     expect([decision.replicas, decision.hot.map(({ shard }) => shard)]).toEqual([replicas, hot]);
   });
 
-  describe('with reports of work', () => {
-    /** `busy` has the work of shards, and their spread. No task is new. The first `old` brokers report tasks instead. */
-    function working(shares: number[], busy: Parameters<typeof brokersAt>[1], old = 0): BrokerLoad[] {
-      return brokersAt(shares, busy).map((broker, index) => {
+  describe('with work that has no new tasks', () => {
+    /** `busy` has the work of shards, and their spread. No task is new. */
+    function working(shares: number[], busy: Parameters<typeof brokersAt>[1]): BrokerLoad[] {
+      return brokersAt(shares, busy).map((broker) => {
         const shards = broker.document!.shards.map(({ shard: number, tasksPerSecond, partitions }) => ({
           ...shard(number, 0),
           work: { perSecond: tasksPerSecond, partitions },
         }));
-        return index < old ? broker : { ...broker, document: { ...broker.document!, shards } };
+        return { ...broker, document: { ...broker.document!, shards } };
       });
     }
 
@@ -392,7 +393,6 @@ describe('a broker is added only if that can help', () => {
       ['a saturated relay with a quiet shard', working([1, 1], { 0: 30_000, 1: 3000 }), 3, [0]],
       ['cheaper work on another broker', working([1, 0.5], { 0: 10_000, 1: 20_000 }), 2, [0]],
       ['CPU time that little work does not explain', working([1], { 0: 200 }), 2, []],
-      ['hot shards on an old and a new broker', working([1, 1], { 0: 500, 1: 30_000 }, 1), 2, [0, 1]],
     ])('%s', (_, brokers, replicas, hot) => {
       const decision = decide({ spec, pool: limited, current: brokers.length, brokers });
       expect([decision.replicas, decision.hot.map(({ shard }) => shard)]).toEqual([replicas, hot]);
@@ -415,11 +415,6 @@ describe('a broker is added only if that can help', () => {
     const { reason, hot } = decide({ spec, pool: limited, current: 1, brokers: brokersAt([1], { 0: 500 }) });
     expect(reason).toMatch(/^stays at 1: .*more brokers can't relieve a hot shard$/);
     expect(hot).toEqual([{ shard: 0, target: '0.14 cores of CPU' }]);
-  });
-
-  test('brokers that do not balance by load are not expected to', () => {
-    const brokers = brokersAt([1, 0], { 0: 250, 2: 250 }, { featureLevel: 3 });
-    expect(decide({ spec, pool: limited, current: 2, brokers }).replicas).toBeGreaterThan(2);
   });
 
   test('a partition above the target for tasks is not hot while it can be divided', () => {

@@ -47,6 +47,17 @@ test.each([
   }
 });
 
+test('servers that run an unsupported series keep their StatefulSet, and the condition names the cure', () => {
+  const old = withServers(withSpec(runningCluster(), specOf('nats:2.10.9')), () => ({
+    image: 'nats:2.10.9',
+  }));
+  const { status, removePods } = plan(old);
+  expect([outcomeOf(old).image, removePods]).toEqual([undefined, []]);
+  expect(status.conditions?.find(({ type }) => type === 'Degraded')?.message).toContain(
+    'the image nats:2.10.9 is too old; set spec.nats.managed.image to NATS 2.11 or later',
+  );
+});
+
 test.each([
   [1, 'ImagePullBackOff', false],
   [3, 'ImagePullBackOff', false],

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import { nkeys as untyped } from 'nats';
-import { natsPublicKey, newNatsSeed } from '../../../../src/nats/nkeys.ts';
+import { createAccount, fromSeed } from 'nkeys.js';
+import { natsPublicKey, newNatsSeed } from '../../../../operator/plan/nats/seeds.ts';
 import type { NatsKeys, NatsSecretData } from '../../../../operator/plan/nats/keys.ts';
 import { NATS_KEYS as FIELDS, rotated } from '../../../../operator/plan/nats/keys.ts';
 import { planNatsRotation } from '../../../../operator/plan/nats/rotation.ts';
@@ -8,13 +8,6 @@ import { plan } from '../../../../operator/plan/plan.ts';
 import type { Snapshot } from '../../../../operator/plan/snapshot.ts';
 import type { PodView } from '../../../../operator/plan/pod-view.ts';
 import { brokerReports, cluster, NATS_KEYS, pod, newClusterSnapshot } from '../support.ts';
-
-interface KeyPair {
-  getSeed(): Uint8Array;
-  getPublicKey(): string;
-}
-/** The NATS client's implementation of nkeys, as a reference. */
-const nkeys = untyped as { fromSeed(seed: Uint8Array): KeyPair; createAccount(): KeyPair };
 
 const ROTATION_REQUEST = { 'agenthub.io/rotate-nats-credentials': 'today' };
 const { current } = NATS_KEYS;
@@ -183,7 +176,7 @@ describe('nkey seeds', () => {
     const seeds = Array.from({ length: 50 }, newNatsSeed);
     expect(new Set(seeds).size).toBe(seeds.length);
     for (const seed of seeds) {
-      expect(natsPublicKey(`${seed}\n`)).toBe(nkeys.fromSeed(Buffer.from(seed)).getPublicKey());
+      expect(natsPublicKey(`${seed}\n`)).toBe(fromSeed(Buffer.from(seed)).getPublicKey());
     }
   });
 
@@ -199,6 +192,6 @@ describe('nkey seeds', () => {
     const at = 20;
     const other = seed[at] === 'A' ? 'B' : 'A';
     expect(natsPublicKey(seed.slice(0, at) + other + seed.slice(at + 1))).toBeUndefined();
-    expect(natsPublicKey(Buffer.from(nkeys.createAccount().getSeed()).toString())).toBeUndefined();
+    expect(natsPublicKey(Buffer.from(createAccount().getSeed()).toString())).toBeUndefined();
   });
 });

@@ -95,11 +95,13 @@ test.each([
   (ready, expected) => {
     const spec = { config: { limits: { future: 1 } } };
     const configMaps = [configMapOf(planned(spec)).metadata.name];
-    expect(refusal(planned(spec, {}, { default: [pod(0, { ready, configMaps })] }))).toEqual(expected);
+    expect(
+      refusal(planned(spec, {}, { default: [pod(0, { ready, configMaps, image: 'agenthub:1' })] })),
+    ).toEqual(expected);
   },
 );
 
-test('auth.jwt.requiredClaims reaches the brokers, and is left out for older brokers while it is unset', () => {
+test('auth.jwt.requiredClaims reaches the brokers, and is left out while it is unset', () => {
   const jwt = { issuer: 'https://id.example.org', jwksUrl: 'https://id.example.org/keys' };
   const requiredClaims = { 'realm_access.roles': ['agent', 'a,b'], account: ['0123'] };
   const made = planned({ auth: { jwt: { ...jwt, requiredClaims } } });
@@ -114,7 +116,7 @@ const JWT = {
   requiredClaims: { hd: ['example.org'] },
 };
 
-test('each field of auth.jwt.sso reaches the brokers, and the section is left out for older brokers while it is unset', () => {
+test('each field of auth.jwt.sso reaches the brokers, and the section is left out while it is unset', () => {
   const sso = {
     clientId: 'agenthub',
     scopes: ['groups'],
@@ -135,7 +137,7 @@ test('an auth.jwt.sso that brokers would refuse is reported', () => {
   expect(refusal(planned({ auth: { jwt: { ...JWT, sso } } }))).toContain('jwt.audience must include console');
 });
 
-test('the residency of the default pool reaches its brokers, and is left out for older brokers while it is unset', () => {
+test('the residency of the default pool reaches its brokers, and is left out while it is unset', () => {
   const pools = [{ name: 'default', natsTags: ['region:eu'], payloads: 'confined' }];
   const made = planned({ pools, nats: { external: { servers: ['nats:4222'] } } });
   expect(loadedByBroker(made).cluster).toMatchObject({ poolTags: ['region:eu'], poolPayloads: 'confined' });

@@ -1,8 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { plan } from '../../../../operator/plan/plan.ts';
-import { reconciled, runningCluster, withBrokers, withSpec } from '../running-cluster.ts';
-import { viewPod } from '../../../../operator/plan/pod-view.ts';
-import { find } from '../../../../operator/plan/snapshot.ts';
+import { runningCluster } from '../running-cluster.ts';
 
 const resourcesOf = (resources: object) => {
   const backup = { schedule: '@daily', claimName: 'backups', resources };
@@ -31,33 +29,6 @@ test.each([{}, { requests: { memory: '8Gi' } }, { limits: { memory: '200Mi' } }]
   'the resources %j get no default that could contradict them',
   (resources) => {
     expect(resourcesOf(resources)).toEqual(Array(5).fill(resources));
-  },
-);
-
-const webhooks = (secretName: string) => ({ webhookSecrets: { secretName, key: 'secrets' } });
-
-test.each([
-  ['webhooks', webhooks],
-  ['the CA of NATS', (secretName: string) => ({ nats: { managed: { tls: { secretName } } } })],
-])(
-  'brokers whose revision omits the Secret for %s are replaced only if they mount another one',
-  (_, specWith) => {
-    const { template } = find(runningCluster(specWith('a')).children, 'StatefulSet', 'hub-default')!.spec!;
-    const { webhookSecrets, projectedSecrets } = viewPod(
-      { ...template, metadata: { name: 'hub-default-0' } },
-      0,
-      'broker',
-    )!;
-    const running = withBrokers(runningCluster(), () => ({ webhookSecrets, projectedSecrets }));
-    const children = running.children.map((child) => ({
-      ...child,
-      metadata: { ...child.metadata, annotations: {} },
-    }));
-    const released = { ...running, children };
-    const updated = (snapshot, spec) => plan(withSpec(snapshot, spec)).status.pools![0]!.updated;
-    expect([specWith('a'), specWith('b')].map((spec) => updated(released, spec))).toEqual([3, 0]);
-    const upgraded = reconciled(withSpec(released, specWith('a')));
-    expect([specWith('a'), specWith('b'), {}].map((spec) => updated(upgraded, spec))).toEqual([3, 0, 0]);
   },
 );
 
