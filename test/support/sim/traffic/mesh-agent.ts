@@ -9,7 +9,7 @@ import type { SocketCosts, SocketEvents } from '../fakes/socket.ts';
 import { SimSocket } from '../fakes/socket.ts';
 import type { Node } from '../node.ts';
 
-// The constants of packages/go: connection.go, failover.go and silence.go.
+// The constants of packages/go: conn.go, conn_failover.go and conn_silence.go.
 const HEARTBEAT_MS = 3000;
 const DIAL_MS = 5000;
 const MAX_DIAL_FACTOR = 4;
