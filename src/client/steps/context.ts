@@ -8,7 +8,7 @@ import type { StepDefaults } from './retry-policy.ts';
 /** The option of a step whose chunks an adapter emits again in each run, so that the SDK does not repeat them. */
 export const OWN_OUTPUT = Symbol.for('agenthub.ownOutput');
 
-/** The calls of a handler that its task's journal records. They need feature level 4 on all brokers. */
+/** The calls of a handler that its task's journal records. */
 export interface StepContext {
   /**
    * Runs `body` and records its result, or returns the result that an earlier run of the handler has recorded. A step
@@ -26,7 +26,7 @@ export interface StepContext {
    *
    * @throws StepError if the body has thrown. With `retry`, the error comes after the last try, and every later run gets
    * it again. Without `retry`, an error that ends the attempt makes the step run again in the next one.
-   * @throws HubError `exhausted` if the budget has no room for `cost`; `precondition` if a broker is too old; `invalid` if
+   * @throws HubError `exhausted` if the budget has no room for `cost`; `invalid` if
    * the result can't be stored or does not match its schema, in which case the task fails even if the error is caught.
    */
   readonly step: {
@@ -43,7 +43,7 @@ export interface StepContext {
    * run gets the answer at the call with an equal question.
    *
    * @param question text, bytes or a JSON-serializable value
-   * @throws AnswerTimeout after `timeoutMs`; HubError `cancelled` after an abort of `signal`; `precondition` if a broker is too old.
+   * @throws AnswerTimeout after `timeoutMs`; HubError `cancelled` after an abort of `signal`.
    */
   readonly ask: <Answer extends Schema = JsonSchema>(
     question: unknown,
@@ -62,8 +62,6 @@ export interface StepContext {
   /**
    * Takes all inputs with this name that have arrived, oldest first, without waiting for one. Later runs get the same list.
    * An input that does not match the schema is skipped, with a warning.
-   *
-   * @throws HubError `precondition` if the task's journal has begun below feature level 5.
    */
   readonly takeInputs: <Answer extends Schema = JsonSchema>(
     name: string,
@@ -111,7 +109,7 @@ export interface StepOptions extends StepDefaults {
 export interface SenderOptions {
   /**
    * Who may answer: `requester`, or patterns like the `who` of an access rule, such as `group:clerks`. A pattern that begins
-   * with `!` excludes. Needs feature level 5. Default: whoever has `manage` on the mailbox; without a policy, every agent.
+   * with `!` excludes. Default: whoever has `manage` on the mailbox; without a policy, every agent.
    */
   readonly answerers?: readonly string[] | undefined;
 }

@@ -21,7 +21,7 @@ export function planOf(calls: readonly DecidedCall[], journal: Journal): ReplayP
   const ids = repeated.flatMap(({ call: { id }, runsAgain }) =>
     runsAgain === 'replay' ? [id, ...journal.causesOf(id)] : finalCauses(id),
   );
-  // Below feature level 6, only the records of inner steps show a compensation.
+  // If a failure is stored without `needsConfirmation`, only the records of inner steps show a compensation.
   const isCompensatedInside = (id: string): boolean =>
     [id, ...journal.causesOf(id)].some((one) => journal.steps.get(one)?.error?.needsConfirmation) ||
     finalCauses(id).some((one) => journal.isFollowed(one));
