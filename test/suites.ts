@@ -47,7 +47,7 @@ export const SUITES = {
   ],
   'test-releases': ['test/release/', 'test/chaos/overload.test.ts', 'test/chaos/steps.test.ts'],
   'test-docs': ['test/site/'],
-  // Suites that take minutes, need an idle machine or a Prometheus, or test only an older release.
+  // Suites that take minutes, or need an idle machine or a Prometheus.
   e2e: [
     'test/e2e/',
     'test/obs/',
@@ -58,11 +58,7 @@ export const SUITES = {
     'test/integration/project/packages.test.ts',
     'test/operator/kube/faults.test.ts',
     'test/release/held-level.test.ts',
-    'test/release/history-rollback.test.ts',
-    'test/release/large-payloads.test.ts',
     'test/release/python-sdk.test.ts',
-    'test/release/raised-budget.test.ts',
-    'test/release/typescript-registry.test.ts',
   ],
   'kube-test': ['test/kube/'],
 } as const;
@@ -88,14 +84,8 @@ export const TWO_FORMS = [
   'test/integration/tasks/raised-budgets.test.ts',
   'test/integration/tasks/step-replays.test.ts',
   'test/release/generated-journals.test.ts',
-  'test/release/idle-parents.test.ts',
-  'test/release/journal-readers.test.ts',
   'test/release/journals.test.ts',
   'test/release/ordinary-upgrade.test.ts',
-  'test/release/shared-readers.test.ts',
-  'test/release/step-replays.test.ts',
-  'test/release/surface.test.ts',
-  'test/release/typescript-sdk.test.ts',
 ];
 
 /** Whether the files of {@link TWO_FORMS} run all of their tests, as in `make e2e`. */

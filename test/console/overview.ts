@@ -87,7 +87,7 @@ export function testOverview(fixture: ConsoleFixture): void {
     await own.publish('changed', 'later', { delay: 3_600_000 });
     await own.expectTask(task, { state: 'suspended' });
     await old.close();
-    await own.work('changed', (_, { step }) => step('<b>pay', () => 1), { onChange: 'hold' });
+    await own.work('changed', (_, { step }) => step('<b>pay', () => 1));
     await hub.answer(task, 'yes');
 
     const page = await fixture.open('overview');

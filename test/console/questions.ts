@@ -69,7 +69,9 @@ export function testQuestions(fixture: ConsoleFixture): void {
     const { own } = fixture;
     await own.work('busy', async (_task, { ask, step, attempt }) => {
       try {
-        await step('<b>pay</b>', () => (attempt === 1 ? Promise.reject(new Error('declined')) : 'paid'));
+        await step('<b>pay</b>', () => (attempt === 1 ? Promise.reject(new Error('declined')) : 'paid'), {
+          retry: false,
+        });
       } catch (error) {
         await step('release', () => {});
         throw error;

@@ -151,7 +151,9 @@ export function testTask(fixture: ConsoleFixture): void {
           return { euros: 40 };
         }),
       );
-      await step('pay', () => Promise.reject(new TypeError('card declined'))).catch(() => {});
+      await step('pay', () => Promise.reject(new TypeError('card declined')), { retry: false }).catch(
+        () => {},
+      );
       const isApproved = await ask('Send a voucher?', { answer: { type: 'boolean' }, timeoutMs: 7_200_000 });
       await sleep(3_600_000);
       return { isApproved };

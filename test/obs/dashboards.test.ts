@@ -72,7 +72,7 @@ async function runAgent({ grpc }: ServeProcess): Promise<void> {
   await using hub = await connect({ address: grpc, namespace: 'acme' });
   const failed = Promise.withResolvers<void>();
   await hub.work('type:agent', async (_task, { step, ask }) => {
-    await step('fail', () => Promise.reject(new Error('no')), { cost: 50 }).catch(() => {});
+    await step('fail', () => Promise.reject(new Error('no')), { cost: 50, retry: false }).catch(() => {});
     failed.resolve();
     await ask('ok?');
   });

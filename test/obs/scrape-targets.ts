@@ -231,7 +231,9 @@ export class ScrapeTargets {
     );
     await worker.work('flaky', async (_, { attempt, step }) => {
       try {
-        return await step('try', () => (attempt === 1 ? Promise.reject(new Error('bad luck')) : 'done'));
+        return await step('try', () => (attempt === 1 ? Promise.reject(new Error('bad luck')) : 'done'), {
+          retry: false,
+        });
       } finally {
         // After an error that is not final, this step causes a replay warning.
         await step('undo', () => {});

@@ -57,7 +57,7 @@ export async function overhead(rig: Rig): Promise<Part> {
   return {
     text: `
 **Adapters.** An agent calls a tool ${TOOL_CALLS} times, and then answers with ${WORDS} words. Its framework's client for Chat Completions calls a mock in another
-process. _Alone_ is the framework without AgentHub. The other variants are tasks with \`defaults="0.5"\` and \`stream="auto"\`, so no request is streamed. They
+process. _Alone_ is the framework without AgentHub. The other variants are tasks with \`stream="auto"\`, so no request is streamed. They
 include the CPU time for requesting the task. The _large deps_ are 50 MB of vectors in one array, and 2,500 texts of 20 KB. The option \`state\` is not set.
 The variants alternate in one process, one run at a time, for ${ROUNDS} rounds after a warm-up. Versions: ${[...new Set(versions)].join(', ')}.
 

@@ -23,7 +23,7 @@ async function untilAll(query: object): Promise<void> {
 
 /** Each round starts a worker, so all held tasks are due: the worst case. */
 async function tasksPerSecond(to: string): Promise<number> {
-  const worker = await hub.work(to, handler('pay'), { onChange: 'hold' });
+  const worker = await hub.work(to, handler('pay'));
   const start = performance.now();
   let count = 0;
   const request = async (): Promise<void> => {
@@ -41,7 +41,7 @@ const tasks = await Promise.all(
 );
 await untilAll({ states: ['suspended'] });
 await old.close();
-const changed = await hub.work('with-held', handler('pay'), { onChange: 'hold', concurrency: HELD });
+const changed = await hub.work('with-held', handler('pay'), { concurrency: HELD });
 for (const task of tasks) await hub.answer(task, 'yes');
 await untilAll({ held: true });
 await changed.close();

@@ -237,7 +237,7 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
   });
 
   test.each([
-    ['steps', (context, name, body) => context.step(name, body)],
+    ['steps', (context, name, body) => context.step(name, body, { retry: false })],
     ['no steps', (_context, _name, body) => body()],
   ])('a handler with %s ends with the undisturbed text after a failed attempt', async (_, run) => {
     await hub.work(mailbox, async (_task, context) => {

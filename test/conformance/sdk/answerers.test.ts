@@ -1,5 +1,6 @@
 /** Who may answer, and who has answered, as all SDKs share it. The drivers are the principal `token:driver`. */
-import { writeFileSync } from 'node:fs';
+import { mkdtempDisposableSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../../src/client/index.ts';
@@ -32,18 +33,17 @@ const suspendFor = (answerers: string[]): Step => ({
 const addressOf = ({ embedded }: TestBroker): string => `127.0.0.1:${embedded.grpcPort}`;
 const note = (value: string, by: string, user = '') => [value, by, user, expect.any(Number)];
 
-const held = new TestBroker({ cluster: { featureLevel: 4 } });
+const folder = mkdtempDisposableSync(join(tmpdir(), 'agenthub-answerers-'));
 const { start } = brokers();
 let broker: TestBroker;
 let clerk: Hub;
 let scenarios = 0;
 
 beforeAll(async () => {
-  await held.start();
-  const tokensFile = join(held.dir, 'tokens');
+  const tokensFile = join(folder.path, 'tokens');
   writeFileSync(tokensFile, `${TOKEN} eva clerks\n${AS_DRIVER.AGENTHUB_CLIENT_TOKEN} driver\n`);
   const rules = [{ who: ['token:driver'], be: ['worker-*'], publish: ['type:*'], work: ['type:*'] }];
-  writeFileSync(join(held.dir, 'policy.json'), JSON.stringify({ rules }));
+  writeFileSync(join(folder.path, 'policy.json'), JSON.stringify({ rules }));
   broker = new TestBroker({ auth: { tokensFile } });
   await broker.start();
   clerk = await connect({ address: addressOf(broker), token: TOKEN, env: {}, logger: false });
@@ -52,7 +52,7 @@ beforeAll(async () => {
 afterAll(async () => {
   await clerk.close({ graceMs: 0 });
   await broker.remove();
-  await held.remove();
+  folder.remove();
 });
 
 describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
@@ -129,7 +129,7 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
 
   test("under a policy, a requester's callback gets the questions that name it, and another one fails the request", async () => {
     const limited = await start({
-      auth: { policyFile: join(held.dir, 'policy.json'), tokensFile: join(held.dir, 'tokens') },
+      auth: { policyFile: join(folder.path, 'policy.json'), tokensFile: join(folder.path, 'tokens') },
     });
     task.mailbox = 'type:shop';
     const customer = await startWorker(driver, limited);
@@ -199,45 +199,5 @@ describe.each(Object.keys(DRIVERS))('the %s SDK', (sdk) => {
     await until(async () => (await clerk.getTask(task))?.question?.answerers !== undefined);
     await clerk.answer(task, 'no', { question: await numberAt(agent) });
     expect((await ended).value).toEqual([[[note('no', 'token:eva')], []]]);
-  });
-
-  longTest('a task that has begun at feature level 4 gets answerers after the upgrade', async () => {
-    const settings = {
-      data: { log: 'file' },
-      auth: { tokensFile: join(held.dir, 'tokens') },
-      cluster: { featureLevel: 4 },
-    };
-    const upgraded = await start(settings);
-    const old = await startWorker(driver, upgraded);
-    const steps = [restricted('ask', 'Begin?'), restricted('ask', 'Pay?'), NOTES];
-    const untilOpen = (reader: Agent) => until(async () => (await reader.getQuestion(task)) !== null);
-    await old.publish({ task: { ...task, steps, retain: true } });
-    await untilOpen(old);
-    await old.answer({ ...task, content: YES });
-    await untilOpen(old);
-    await old.close({});
-    await upgraded.stop();
-    settings.cluster.featureLevel = 5;
-    await upgraded.start();
-
-    const worker = await startWorker(stricter, upgraded);
-    await worker.answer({ ...task, content: YES, question: await numberAt(worker) });
-    await untilOpen(worker);
-    await expect(worker.answer({ ...task, content: YES })).rejects.toThrow('group:clerks');
-    await using eva = await connect({ address: addressOf(upgraded), token: TOKEN, env: {}, logger: false });
-    await eva.answer(task, 'no', { question: await numberAt(worker) });
-    expect((await worker.events(task)).events.at(-1)).toMatchObject({
-      value: [note('yes', ''), note('no', 'token:eva')],
-    });
-    await worker.close({});
-  });
-
-  test('at feature level 4, neither answerers nor a user are dropped', async () => {
-    const old = await startWorker(driver, held);
-    const ended = await old.request({ task: { ...task, steps: [restricted('ask', 'Pay?', CLERKS)] } });
-    expect(ended.error).toContain('answerers need feature level 5');
-    const suspended = await old.request({ task: { ...task, id: 'suspends', steps: [suspendFor(CLERKS)] } });
-    expect(suspended.error).toContain('answerers need feature level 5');
-    await expect(old.answer({ ...task, content: YES, onBehalfOf: 'ann' })).rejects.toThrow('feature level 5');
   });
 });

@@ -6,8 +6,6 @@ import { TaskSteps } from '../../../src/api/tasks/steps.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker, WaitCause } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { EventPage } from '../../../src/wire/native/streams/event-page.ts';
-import { Sandbox } from '../../release/sandbox.ts';
-import { RELEASES } from '../../release/versions.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { longTest } from '../../support/full-form.ts';
 import { eventually } from '../../support/nats/fixtures.ts';
@@ -192,22 +190,6 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
         expect((await agent.events({ mailbox, id })).text).toBe('abc');
         expect(calls).toEqual({ a: 1, b: 2, c: 7 });
       });
-
-      longTest(
-        'also recovers with a broker of release 0.3.0',
-        async () => {
-          await using sandbox = new Sandbox();
-          const { grpc } = await sandbox.serve(RELEASES.find(({ level }) => level === 4)!.cli);
-          await start(true, grpc);
-          const steps = [call('a'), failing('b', [503, 429, 'cut'])];
-          expect(await agent.request({ task: { mailbox, steps } })).toMatchObject({
-            outcome: 'succeeded',
-            attempts: kind === 'model' ? 4 : 1,
-          });
-          expect(calls).toEqual({ a: 1, b: 4 });
-        },
-        PREPARE_MS,
-      );
     },
   );
 

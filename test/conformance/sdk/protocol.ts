@@ -3,7 +3,7 @@
  * {@link Call}s from standard input, runs them concurrently, writes {@link Output} to standard output, and exits when
  * its input ends. Drivers only translate to the public API of their SDK; all assertions are in the scenarios.
  */
-import type { HandlerOptions } from '../../../src/client/steps/handler-options.ts';
+import type { OnChange } from '../../../src/client/steps/handler-options.ts';
 
 /** An error for a handler to throw, built from the idioms of each language. */
 export interface ErrorSpec {
@@ -288,9 +288,9 @@ export interface Operations {
   work(args: {
     readonly mailbox: string;
     readonly concurrency: number;
-    /** The default of the handler's steps. Not in Go. */
+    /** The default of the handler's steps. */
     readonly retry?: boolean;
-    readonly defaults?: HandlerOptions['defaults'];
+    readonly onChange?: OnChange;
     /** The payload has a type that is valid until the gate with the name of the mailbox is opened. */
     readonly checksInput?: boolean;
   }): null;

@@ -60,7 +60,8 @@ const valueOf = ({ events }: StreamSummary): unknown => events.find((event) => e
 
 async function startWorker(driver: Driver, name = 'worker'): Promise<Agent> {
   const agent = await driver.connect(own(name), { address });
-  await agent.work({ mailbox, concurrency: 2 });
+  // The scenarios follow a step's first error through the attempts. test/conformance/replay has the steps with retry.
+  await agent.work({ mailbox, concurrency: 2, retry: false });
   return agent;
 }
 

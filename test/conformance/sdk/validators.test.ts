@@ -9,8 +9,6 @@ import type { Operations, Step, TaskEnd, ValueType } from './protocol.ts';
 
 /** The first run compiles the Go SDK, or installs the Python SDK. */
 const PREPARE_MS = 600_000;
-/** The values of `defaults`. */
-const RELEASES = ['0.5', '0.6', '0.7', '0.8'];
 const NAMES_CURE = /earlier run.*accepts the stored value \(see "Validators"\)/s;
 
 const step = (name: string, value: unknown, type?: ValueType): Step => ({
@@ -100,26 +98,23 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
     },
   );
 
-  test.each<[string, string, Step[]]>([
-    ['a step', '0.5', [askForSlot, step('book', 'booked')]],
-    ['a concurrent step', '0.5', [parallel([askForSlot], [step('look', 'seen')])]],
-    ...RELEASES.map((release): [string, string, Step[]] => ['only a wait', release, [askForSlot]]),
-  ])(
-    'an answer that a later run refuses after %s holds the task, with the defaults of %s',
-    async (_what, defaults, steps) => {
-      run([...steps, ask('Go on?')], { defaults: defaults as '0.5' }).catch(() => {});
-      await answer('When?', early);
-      await takeDuringWait(early);
-      await until(
-        async () => (await agent.getTask(task))!.state !== 'running' && (await warnings()).length > 1,
-      );
-      expect((await warnings())[1]).toMatch(/^held: .*answer.*see "Validators"/);
-      expect(await agent.getQuestion(task)).toBeNull();
-    },
-  );
+  test.each<[string, Step[]]>([
+    ['a step', [askForSlot, step('book', 'booked')]],
+    ['a concurrent step', [parallel([askForSlot], [step('look', 'seen')])]],
+    ['only a wait', [askForSlot]],
+  ])('an answer that a later run refuses after %s holds the task', async (_what, steps) => {
+    run([...steps, ask('Go on?')]).catch(() => {});
+    await answer('When?', early);
+    await takeDuringWait(early);
+    await until(
+      async () => (await agent.getTask(task))!.state !== 'running' && (await warnings()).length > 1,
+    );
+    expect((await warnings())[1]).toMatch(/^held: .*answer.*see "Validators"/);
+    expect(await agent.getQuestion(task)).toBeNull();
+  });
 
-  test('without the recommended defaults, such an answer is asked for again, with a warning', async () => {
-    const ended = run([askForSlot, ask('Go on?'), returnNotes]);
+  test('with onChange: continue, such an answer is asked for again, with a warning', async () => {
+    const ended = run([askForSlot, ask('Go on?'), returnNotes], { onChange: 'continue' });
     await answer('When?', early);
     await takeDuringWait(early);
     await answer('When?', late);
@@ -134,7 +129,7 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
     'an answer that no run has accepted, %s, is asked for again, and holds nothing',
     async (_what, steps) => {
       await agent.openGate({ name: early });
-      const ended = run([...steps, ask('Go on?')], { defaults: '0.5' });
+      const ended = run([...steps, ask('Go on?')]);
       await answer('When?', early);
       await answer('When?', late);
       await answer('Go on?', 'yes');

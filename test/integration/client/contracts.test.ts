@@ -10,8 +10,8 @@ const { start } = brokers();
 const hubs: Hub[] = [];
 afterEach(() => Promise.all(hubs.splice(0).map((hub) => hub.close({ graceMs: 0 }))));
 
-async function open(version = 2): Promise<Hub> {
-  const broker = await start(version === 1 ? { cluster: { featureLevel: 4 } } : {});
+async function open(): Promise<Hub> {
+  const broker = await start();
   const hub = await connect({ address: `127.0.0.1:${broker.embedded.grpcPort}`, logger: false });
   hubs.push(hub);
   return hub;
@@ -100,9 +100,9 @@ test('wrong arguments are refused', async () => {
   );
 });
 
-describe.each([1, 2])('with replay version %d', (version) => {
+describe('in a handler', () => {
   test('a retry that adopts the contract gets the same sub-tasks, also after a suspension', async () => {
-    const hub = await open(version);
+    const hub = await open();
     const [ran, ids]: [string[], string[][]] = [[], []];
     await hub.work(total.to, (task) => {
       ran.push(task.id);
@@ -127,7 +127,7 @@ describe.each([1, 2])('with replay version %d', (version) => {
   });
 
   test('a sub-task whose result does not match fails its parent at once', async () => {
-    const hub = await open(version);
+    const hub = await open();
     await hub.work(total.to, () => ({}));
     await hub.work('parent', (_task, { request }) => request({ to: total, payload }));
     await expect(hub.request({ to: 'parent' })).rejects.toMatchObject({

@@ -212,7 +212,7 @@ describe('checkReplay finds', () => {
 });
 
 describe('a result that changes by being stored', () => {
-  test('fails the replay check if content is lost, but only with the recommended defaults', async () => {
+  test('fails the replay check if content is lost', async () => {
     class Quote {
       readonly order = 'A-17';
       readonly #cents = 4000;
@@ -221,20 +221,16 @@ describe('a result that changes by being stored', () => {
       }
     }
     const handler: Handler = (_task, { step }) => step('price', () => [new Quote()]);
-    expect((await check(handler)).changedResults).toContain("step 'price': result[0].cents is lost");
-    await expect(check(handler, { defaults: '0.5' })).rejects.toThrow(
+    await expect(check(handler)).rejects.toThrow(
       "a result changes by being stored:\n  step 'price': result[0].cents is lost\n",
     );
   });
 
   test('is only listed after a documented conversion', async () => {
-    const { changedResults } = await check(
-      async (_task, { step }) => {
-        await step('load', () => ({ at: new Date(0), note: undefined, same: [{ a: 1 }], close() {} }));
-        await step('read', () => Buffer.from('hi'));
-      },
-      { defaults: '0.5' },
-    );
+    const { changedResults } = await check(async (_task, { step }) => {
+      await step('load', () => ({ at: new Date(0), note: undefined, same: [{ a: 1 }], close() {} }));
+      await step('read', () => Buffer.from('hi'));
+    });
     expect(changedResults).toEqual([
       "step 'load': result.at changes from Date to '1970-01-01T00:00:00.000Z'",
       "step 'load': result.close is lost",
@@ -363,7 +359,7 @@ describe('a handler that makes a new call before its wait', () => {
     await ask('Sure?');
     return version;
   };
-  const options = { answers: [true], checkReplay: () => (runs = 0), defaults: '0.5', version: 3 } as const;
+  const options = { answers: [true], checkReplay: () => (runs = 0), version: 3 } as const;
 
   test('passes the replay check if it may continue', async () => {
     expect((await run(handler, { ...options, onChange: 'continue' })).result.json()).toBe(3);
@@ -414,7 +410,7 @@ describe('checkChange', () => {
   test('passes a branch on the version, a changed body and added calls', async () => {
     const kept = [...random, mail('a'), ask];
     const changed = [branch, ...kept, step('log'), mail('b')];
-    expect(await change([step('charge'), ...kept], changed, { defaults: '0.5' })).toEqual([]);
+    expect(await change([step('charge'), ...kept], changed)).toEqual([]);
   });
 
   test.each<[string, Code, Code, string[]]>([

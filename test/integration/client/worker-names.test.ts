@@ -13,7 +13,7 @@ rules:
   - { who: ['token:limited'], work: ['type:ocr'] }
 `;
 
-test('with the recommended defaults, a worker without a name is named after its host, if the policy allows that', async () => {
+test('a worker without a name is named after its host, if the policy allows that', async () => {
   using dir = mkdtempDisposableSync(join(tmpdir(), 'agenthub-names-'));
   const auth = { policyFile: join(dir.path, 'policy.yaml'), tokensFile: join(dir.path, 'tokens') };
   writeFileSync(auth.policyFile, POLICY);
@@ -29,12 +29,9 @@ test('with the recommended defaults, a worker without a name is named after its 
     return executor;
   }
 
-  const defaults = '0.5';
-  expect(await executorOf(free, { defaults })).toMatch(
-    new RegExp(`^client-${hostname().split('.')[0]}-[0-9a-f]{16}$`),
-  );
-  expect(await executorOf(free, { defaults, agent: 'ann' })).toBe('ann');
-  expect(await executorOf(free, {})).toBe('type:ocr');
-  expect(await executorOf(limited, { defaults })).toBe('type:ocr');
-  await expect(executorOf(limited, { defaults }, 'type:other')).rejects.toThrow('type:other');
+  expect(await executorOf(free, {})).toMatch(new RegExp(`^client-${hostname().split('.')[0]}-[0-9a-f]{16}$`));
+  expect(await executorOf(free, { agent: 'ann' })).toBe('ann');
+  expect(await executorOf(free, { agent: '' })).toBe('type:ocr');
+  expect(await executorOf(limited, {})).toBe('type:ocr');
+  await expect(executorOf(limited, {}, 'type:other')).rejects.toThrow('type:other');
 });

@@ -361,7 +361,7 @@ describe('a handler that returns its text', () => {
 });
 
 describe.each([false, true])('an agent without output, on a route with parts: %s', (parts) => {
-  test.each([undefined, '0.5'])('leaves the page to the result, with the defaults %s', async (defaults) => {
+  test('leaves the page to the result', async () => {
     const saved = [];
     async function handler(_task, context) {
       await generateText(durable(context, { model: scripted(say('RISK')), prompt: 'Screen.' }));
@@ -369,7 +369,7 @@ describe.each([false, true])('an agent without output, on a route with parts: %s
       return text.replace(/\d/g, '*');
     }
     const save = ({ message }) => void saved.push(message.parts.at(-1).text);
-    const route = await serve(parts ? withOnFinish(hub, handler, save) : handler, { parts }, { defaults });
+    const route = await serve(parts ? withOnFinish(hub, handler, save) : handler, { parts });
     const page = route.page();
     await page.sendMessage({ text: 'Hi' });
     expect(page.answer).toEqual(['tool-refund {"n":1} approval-requested']);
@@ -401,7 +401,6 @@ describe.each([false, true])('an agent without output, on a route with parts: %s
       async (_task, context) =>
         (await generateText(durable(context, settings, ++runs === 1 ? TEXT : {}))).text,
       { parts },
-      { defaults: '0.5' },
     );
     const page = route.page();
     await page.sendMessage({ text: 'Hi' });
@@ -700,7 +699,7 @@ describe('withOnFinish', () => {
     const texts = [];
     const onFinish = ({ message }) => job.sleep(1).then(() => texts.push(message.parts[0].text));
     const handler = withOnFinish(hub, (_task, context) => (job = context).emit('Hello'), onFinish);
-    await (await serve(handler, undefined, { defaults: '0.5' })).page().sendMessage({ text: 'Hi' });
+    await (await serve(handler)).page().sendMessage({ text: 'Hi' });
     expect(texts).toEqual(['Hello']);
   });
 

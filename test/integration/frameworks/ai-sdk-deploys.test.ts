@@ -14,7 +14,7 @@ import { call, scriptedModel } from '../../support/frameworks/scripted-model.ts'
 import { IS_FULL_FORM, longTest } from '../../support/full-form.ts';
 import { until } from '../../support/inbox.ts';
 
-const HOLD = { defaults: '0.5' };
+const CONTINUE = { onChange: 'continue' };
 const broker = new TestBroker({ delivery: { backoffInitialMs: 1 } });
 const connected = ({ embedded }) =>
   connect({ address: `127.0.0.1:${embedded.grpcPort}`, env: {}, logger: false });
@@ -85,25 +85,25 @@ function outputOf(events): string[] {
 }
 
 /** Runs a task up to its question, and stops the worker. */
-async function waiting(handler, client = hub) {
+async function waiting(handler) {
   const to = `type:${randomUUID()}`;
-  const old = await client.work(to, handler);
-  const task = { mailbox: to, id: (await client.publish({ to, retain: true })).id };
-  const read = () => client.getTask({ ...task, includeHistory: true });
+  const old = await hub.work(to, handler);
+  const task = { mailbox: to, id: (await hub.publish({ to, retain: true })).id };
+  const read = () => hub.getTask({ ...task, includeHistory: true });
   await until(async () => (await read()).state === 'suspended');
   await old.close();
 
   /** The number of the task's events at the start of each later run. */
   const eventCounts: number[] = [];
   const work = (code, options) =>
-    client.work(
+    hub.work(
       to,
       (given, context) => (eventCounts.push(context.currentRun.journal.eventCount), code(given, context)),
       options,
     );
 
   /** Lets the code run the task once, and returns the task's state. */
-  async function runOnce(code, options = HOLD) {
+  async function runOnce(code, options = {}) {
     const ended = Promise.withResolvers<void>();
     const worker = await work((...args) => code(...args).finally(ended.resolve), options);
     await ended.promise;
@@ -111,9 +111,9 @@ async function waiting(handler, client = hub) {
     return read();
   }
 
-  async function finish(code, options = HOLD) {
+  async function finish(code, options = {}) {
     const worker = await work(code, options);
-    const stream = client.events(task);
+    const stream = hub.events(task);
     const events = await Array.fromAsync(stream);
     await worker.close();
     const { result } = events.at(-1);
@@ -127,11 +127,11 @@ async function waiting(handler, client = hub) {
   }
 
   const answer = async (value) =>
-    client.answer(task, value, { question: (await client.getTask(task)).question.number });
+    hub.answer(task, value, { question: (await hub.getTask(task)).question.number });
   return { task, eventCounts, runOnce, finish, answer };
 }
 
-async function deploy(before, after, answer, options = HOLD) {
+async function deploy(before, after, answer, options = {}) {
   const task = await waiting(before);
   await task.answer(answer);
   return task.finish(after, options);
@@ -224,8 +224,8 @@ describe('a refusal stands', () => {
     })(task, context);
 
   describe.each([
-    [{}, test],
-    [HOLD, longTest],
+    [CONTINUE, test],
+    [{}, longTest],
   ])('with the options %j', (options, define) => {
     define.each([
       ['the approval is dropped', generating(), generating(DROPPED)],
@@ -249,7 +249,9 @@ describe('a refusal stands', () => {
   });
 
   test('if a new function would allow the call', async () => {
-    expect(await deploy(generating(), generating(deciding('approved')), false, {})).toMatchObject(REFUSED);
+    expect(await deploy(generating(), generating(deciding('approved')), false, CONTINUE)).toMatchObject(
+      REFUSED,
+    );
   });
 
   test('if the new code has run while the question was open', async () => {
@@ -257,22 +259,9 @@ describe('a refusal stands', () => {
     const task = await waiting(together(generating(), naps));
     const after = together(generating(DROPPED), naps);
     await hub.wake(task.task);
-    expect((await task.runOnce(after, {})).state).toBe('suspended');
+    expect((await task.runOnce(after, CONTINUE)).state).toBe('suspended');
     await task.answer(false);
-    expect(await task.finish(after, {})).toMatchObject({ ...REFUSED, warnings: [] });
-  });
-
-  longTest('in a journal of replay version 1', async () => {
-    const old = new TestBroker({ cluster: { featureLevel: 4 } });
-    await old.start();
-    try {
-      await using client = await connected(old);
-      const task = await waiting(generating(), client);
-      await task.answer(false);
-      expect(await task.finish(generating(DROPPED))).toMatchObject(REFUSED);
-    } finally {
-      await old.remove();
-    }
+    expect(await task.finish(after, CONTINUE)).toMatchObject({ ...REFUSED, warnings: [] });
   });
 
   test('on the page of a chat', async () => {
@@ -294,7 +283,7 @@ describe('a refusal stands', () => {
   test('but an approval does not apply to other arguments', async () => {
     const task = await waiting(generating());
     await task.answer(true);
-    expect((await task.runOnce(generating(withDefault), {})).state).toBe('suspended');
+    expect((await task.runOnce(generating(withDefault), CONTINUE)).state).toBe('suspended');
     await task.answer(false);
     expect((await task.finish(generating(withDefault))).effects).toEqual(['charge']);
   });
@@ -335,7 +324,7 @@ describe('runs with other instructions', () => {
   });
 });
 
-test('with the recommended defaults, a tool that throws runs once', async () => {
+test('a tool that throws runs once', async () => {
   const execute = jest.fn(() => Promise.reject(new Error('declined')));
   const agent = generating({ tools: { charge, refund: toolOf(execute) } });
   expect(await deploy(agent, agent, true)).toMatchObject({ result: 'Done.', warnings: [] });

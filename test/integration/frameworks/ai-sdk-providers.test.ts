@@ -64,7 +64,7 @@ async function agentOf(format: Format, begin, ...replies: object[]) {
 }
 
 /** The first attempt fails at its end. The second one replays the journal with the other value of `stream`. */
-async function runTask(agent, options = {}, task = {}, defaults?: '0.5') {
+async function runTask(agent, options = {}, task = {}) {
   const to = `type:${randomUUID()}`;
   const handler = async (_task, context) => {
     const isFirst = context.attempt === 1;
@@ -75,7 +75,7 @@ async function runTask(agent, options = {}, task = {}, defaults?: '0.5') {
     if (isFirst) throw new Error('crash');
     return result;
   };
-  await hub.work(to, handler, { defaults });
+  await hub.work(to, handler);
   const stream = hub.stream({ to, maxAttempts: 2, ...task });
   const { result } = (await Array.fromAsync(stream)).at(-1);
   const { replayWarnings } = await hub.getTask({ mailbox: to, id: stream.id, includeHistory: true });
@@ -143,22 +143,18 @@ const compatible = FORMATS['OpenAI-compatible'];
 const TURN = { id: `chat-${'a'.repeat(32)}-${'b'.repeat(32)}` };
 
 test.each([
-  [undefined, {}, {}, true],
-  [undefined, { output: 'none' }, {}, false],
-  [undefined, { output: undefined, stream: 'always' }, {}, false],
-  ['0.5', {}, {}, true],
-  ['0.5', { output: undefined }, { ...TURN, headers: { 'agenthub-output': 'parts' } }, false],
-  ['0.5', { stream: 'auto' }, {}, false],
-  ['0.5', { stream: 'auto' }, TURN, true],
-])(
-  'with the defaults %s, %j and the task %j, generateText streams: %s',
-  async (defaults, options, task, isStreamed) => {
-    const agent = await agentOf(compatible, generateText);
-    const { text } = await runTask(agent, options, task, defaults);
-    expect(text).toBe('output' in options ? '' : WHOLE.text);
-    expect(agent.requests).toMatchObject([{ isStreamed }]);
-  },
-);
+  [{}, {}, true],
+  [{ output: 'none' }, {}, false],
+  [{ output: undefined, stream: 'always' }, {}, false],
+  [{ output: undefined }, { ...TURN, headers: { 'agenthub-output': 'parts' } }, false],
+  [{ stream: 'auto' }, {}, false],
+  [{ stream: 'auto' }, TURN, true],
+])('with %j and the task %j, generateText streams: %s', async (options, task, isStreamed) => {
+  const agent = await agentOf(compatible, generateText);
+  const { text } = await runTask(agent, options, task);
+  expect(text).toBe('output' in options ? '' : WHOLE.text);
+  expect(agent.requests).toMatchObject([{ isStreamed }]);
+});
 
 test.each([
   [{}, [expect.stringContaining('has reported no usage')]],
@@ -176,48 +172,42 @@ test('a request above the limit of tokens per minute is not repeated', async () 
 });
 
 test.each([
-  ['every chunk', 'You owe 400.', (chunk, usage) => [{ ...chunk, usage }]],
-  ['a last chunk', 'You owe 4', (chunk, usage) => [chunk, { choices: [], usage }]],
-])(
-  'a stream without a finish reason, and with the usage in %s, gives "%s"',
-  async (_where, text, chunksOf) => {
-    const format = FORMATS['OpenAI Chat Completions'];
-    const stream = (answer, request) => {
-      const events = format.stream(answer, request);
-      return { ...events, content: chunksOf(events.content[0], { prompt_tokens: 10, completion_tokens: 2 }) };
-    };
-    const agent = await agentOf({ ...format, stream }, generateText, { text: 'You owe 4', fault: 'cut' });
-    expect(await runTask(agent)).toMatchObject({ result: [{ text }], text });
-  },
-);
+  ['every chunk', (chunk, usage) => [{ ...chunk, usage }]],
+  ['a last chunk', (chunk, usage) => [chunk, { choices: [], usage }]],
+])('a stream without a finish reason, and with the usage in %s, is repeated', async (_where, chunksOf) => {
+  const format = FORMATS['OpenAI Chat Completions'];
+  const stream = (answer, request) => {
+    const events = format.stream(answer, request);
+    return { ...events, content: chunksOf(events.content[0], { prompt_tokens: 10, completion_tokens: 2 }) };
+  };
+  const agent = await agentOf({ ...format, stream }, generateText, { text: 'You owe 4', fault: 'cut' });
+  expect(await runTask(agent)).toMatchObject({ result: [{ text: WHOLE.text }], text: WHOLE.text });
+});
 
 test.each([
-  ['0.5', {}, WHOLE.text],
-  ['0.5', { requiresFinishReason: true }, WHOLE.text],
-  ['0.5', { requiresFinishReason: false }, 'You owe 4'],
-])(
-  'behind a middleware, with the defaults %s and %j, usage without a finish reason gives "%s"',
-  async (defaults, options, text) => {
-    const format = FORMATS['OpenAI Chat Completions'];
-    const usage = { prompt_tokens: 10, completion_tokens: 2 };
-    const model = (settings) =>
-      wrapLanguageModel({ model: format.model(settings), middleware: {}, providerId: 'mine' });
-    const encode = (event) => format.encode(event.choices ? { ...event, usage } : event);
-    const agent = await agentOf({ ...format, model, encode }, streamText, {
-      text: 'You owe 4',
-      fault: 'cut',
-    });
-    expect(await runTask(agent, options, {}, defaults)).toMatchObject({ result: [{ text }], text });
-  },
-);
+  [{}, WHOLE.text],
+  [{ requiresFinishReason: true }, WHOLE.text],
+  [{ requiresFinishReason: false }, 'You owe 4'],
+])('behind a middleware, with %j, usage without a finish reason gives "%s"', async (options, text) => {
+  const format = FORMATS['OpenAI Chat Completions'];
+  const usage = { prompt_tokens: 10, completion_tokens: 2 };
+  const model = (settings) =>
+    wrapLanguageModel({ model: format.model(settings), middleware: {}, providerId: 'mine' });
+  const encode = (event) => format.encode(event.choices ? { ...event, usage } : event);
+  const agent = await agentOf({ ...format, model, encode }, streamText, {
+    text: 'You owe 4',
+    fault: 'cut',
+  });
+  expect(await runTask(agent, options)).toMatchObject({ result: [{ text }], text });
+});
 
 const chat = FORMATS['OpenAI Chat Completions'];
 
 describe.each([
-  ['a stream of generateText', generateText, undefined],
-  ['a plain response', generateText, '0.5'],
-  ['streamText', streamText, '0.5'],
-])('a failure in the finish reason of %s', (_way, begin, defaults) => {
+  ['a stream of generateText', generateText, { output: 'text' }],
+  ['a plain response', generateText, {}],
+  ['streamText', streamText, {}],
+])('a failure in the finish reason of %s', (_way, begin, options) => {
   test.each([
     ['OpenAI-compatible', 'abort', 1],
     ['OpenAI Chat Completions', 'insufficient_system_resource', 1],
@@ -228,7 +218,7 @@ describe.each([
   ])('is requested again: %s, %s', async (provider, end, attempts) => {
     const agent = await agentOf(FORMATS[provider], begin, { ...PAYMENTS, end });
     const to = `type:${randomUUID()}`;
-    await hub.work(to, (_task, context) => agent.run((settings) => durable(context, settings)), { defaults });
+    await hub.work(to, (_task, context) => agent.run((settings) => durable(context, settings, options)));
     const result = await hub.request({ to, backoffMs: 1 });
     expect([result.json(), result.attempts, agent.paid]).toMatchObject([
       [{ text: WHOLE.text }],
@@ -260,18 +250,19 @@ test.each([
     { ...compatible, encode: (event) => (event ? chat.encode(event) : 'data: [DONE]\n\n') },
     ({ content }) => [...content, null],
   ],
-])('without the recommended defaults, %s replaces the finish reason', async (_end, format, eventsOf) => {
+])('%s replaces the finish reason only with requiresFinishReason: false', async (_end, format, eventsOf) => {
   const stream = (answer, request) => {
     const events = format.stream(answer, request);
     return answer.text === 'First' ? { content: eventsOf(events), end: [] } : events;
   };
-  for (const [begin, defaults, text] of [
-    [generateText, undefined, 'First'],
-    [streamText, undefined, 'First'],
-    [streamText, '0.5', WHOLE.text],
+  for (const [begin, requiresFinishReason, text] of [
+    [generateText, false, 'First'],
+    [streamText, false, 'First'],
+    [generateText, undefined, WHOLE.text],
+    [streamText, undefined, WHOLE.text],
   ]) {
     const agent = await agentOf({ ...format, stream }, begin, { text: 'First' });
-    expect(await runTask(agent, {}, {}, defaults)).toMatchObject({ result: [{ text }], text });
+    expect(await runTask(agent, { requiresFinishReason })).toMatchObject({ result: [{ text }], text });
   }
 });
 
@@ -286,7 +277,7 @@ test('a cut stream of an OpenAI-compatible server is repeated, although its last
     return answer.text === 'Half' ? { content, end: [] } : events;
   };
   const agent = await agentOf({ ...compatible, stream }, streamText, { text: 'Half' });
-  expect(await runTask(agent, {}, {}, undefined)).toMatchObject({ text: WHOLE.text });
+  expect(await runTask(agent)).toMatchObject({ text: WHOLE.text });
 });
 
 test.each([
@@ -306,10 +297,8 @@ test.each([
   };
   const agent = await agentOf(chat, generateText);
   const to = `type:${randomUUID()}`;
-  await hub.work(
-    to,
-    (_task, context) => agent.run((settings) => durable(context, { ...settings, prepareStep })),
-    { defaults: '0.5' },
+  await hub.work(to, (_task, context) =>
+    agent.run((settings) => durable(context, { ...settings, prepareStep })),
   );
   expect(await hub.request({ to, backoffMs: 1 }).catch(({ result }) => result)).toMatchObject({ outcome });
 });

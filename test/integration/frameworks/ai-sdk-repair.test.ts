@@ -33,7 +33,7 @@ test('a replay from the second model call uses new instructions, and asks again 
     if (euros === 40) throw new PermanentError('the amount is wrong');
     return text;
   };
-  await scene.start(handler, { defaults: '0.5' });
+  await scene.start(handler);
   await scene.answer(false);
   await scene.untilState('dead');
   euros = 400;
@@ -52,19 +52,16 @@ test('a replay from a rejected answer does not repeat the tool before it', async
   const effects = [];
   let answer = 'Prose.';
   await scene.publish({ maxAttempts: 1 });
-  await scene.work(
-    async (context) => {
-      const settings = {
-        model: scriptedModel([call('pay', {}, randomUUID())], [answer]),
-        prompt: 'Pay.',
-        tools: { pay: toolOf(() => effects.push('pay')) },
-        output: Output.object({ schema: z.object({ euros: z.number() }) }),
-        stopWhen: isStepCount(9),
-      };
-      return (await generateText(durable(context, settings))).output.euros;
-    },
-    { defaults: '0.5' },
-  );
+  await scene.work(async (context) => {
+    const settings = {
+      model: scriptedModel([call('pay', {}, randomUUID())], [answer]),
+      prompt: 'Pay.',
+      tools: { pay: toolOf(() => effects.push('pay')) },
+      output: Output.object({ schema: z.object({ euros: z.number() }) }),
+      stopWhen: isStepCount(9),
+    };
+    return (await generateText(durable(context, settings))).output.euros;
+  });
   await scene.untilState('dead');
   answer = '{"euros":40}';
   await replayFromStep(scene.hub, scene.task, 'model#last');
@@ -80,25 +77,22 @@ describe.each([
   /** The budget stops the tool `pay` after its payment, so its step has no record. */
   async function groupAfter(turns, { step = 'model#last', next = reject, output } = {}) {
     await scene.publish({ budget: 10_000, maxAttempts: 1 });
-    await scene.work(
-      async (context) => {
-        const pay = toolOf(() => context.step('write-receipt', () => 'Paid.', { cost: 1_000_000 }));
-        const settings = {
-          id,
-          model: scriptedModel(...turns),
-          prompt: 'Pay.',
-          tools: { pay, look: toolOf(() => 1) },
-          output,
-        };
-        await context.step('scan', () => 1);
-        const result = await generate(
-          durable(context, { ...settings, stopWhen: isStepCount(9), onError() {} }),
-        );
-        await result.output;
-        await next(context);
-      },
-      { defaults: '0.5' },
-    );
+    await scene.work(async (context) => {
+      const pay = toolOf(() => context.step('write-receipt', () => 'Paid.', { cost: 1_000_000 }));
+      const settings = {
+        id,
+        model: scriptedModel(...turns),
+        prompt: 'Pay.',
+        tools: { pay, look: toolOf(() => 1) },
+        output,
+      };
+      await context.step('scan', () => 1);
+      const result = await generate(
+        durable(context, { ...settings, stopWhen: isStepCount(9), onError() {} }),
+      );
+      await result.output;
+      await next(context);
+    });
     await scene.untilState('dead');
     return scene.hub.call(Admin.method.replayFromStep, { mailbox: scene.task.mailbox, step });
   }

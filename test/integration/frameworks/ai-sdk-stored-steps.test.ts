@@ -1,21 +1,23 @@
-/** Release 0.4.0 has stored these names, keys and hashes. If one changes, unfinished tasks lose their steps. */
+/** Journals contain these names, keys and hashes. If one changes, unfinished tasks lose their steps. */
 import { expect, test } from '@jest/globals';
 import { generateText, isStepCount, Output, streamText, ToolLoopAgent } from 'ai';
 import { z } from 'zod';
 import { durable } from '../../../src/client/ai-sdk/index.ts';
 import type { TaskContext } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
+import { RELEASES } from '../../release/versions.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { prompt, toolOf } from '../../support/frameworks/ai-sdk/helpers.ts';
 import { call, scriptedModel } from '../../support/frameworks/scripted-model.ts';
+import { longTest } from '../../support/full-form.ts';
 
 const { start } = brokers();
 
 /** A line for each step and wait, with the parts by which a later run finds it and checks it. */
-async function stepsOf(program: (context: TaskContext) => Promise<unknown>, options = {}): Promise<string[]> {
+async function stepsOf(program: (context: TaskContext) => Promise<unknown>): Promise<string[]> {
   const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
   await using hub = await connect({ address, env: {}, logger: false });
-  await hub.work('agent', async (_task, context) => void (await program(context)), options);
+  await hub.work('agent', async (_task, context) => void (await program(context)));
   await hub.request({ to: 'agent', id: 'task', retain: true, maxAttempts: 1 }, { onQuestion: () => true });
   return (await hub.steps({ mailbox: 'agent', id: 'task' })).map(({ kind, id, name, key, result }) => {
     if (kind !== 'step') return `${kind} ${id}`;
@@ -110,59 +112,46 @@ test('decisions keep their names and keys', async () => {
   ]);
 });
 
-test('a large context and a large state keep the forms of release 0.5.0', async () => {
-  const steps = await stepsOf(
-    (context) => {
-      const notes = ['a'.repeat(2_000)];
-      const settings = {
-        model: scriptedModel([call('add')], [call('add')], ['Done.']),
-        tools: { add: toolOf(() => notes.push('b')) },
-        runtimeContext: { index: Array.from({ length: 9 }, () => Array(1_000).fill(1)), user: 'Ann' },
-      };
-      return new ToolLoopAgent(durable(context, settings, { state: { notes } })).generate({ prompt });
-    },
-    { defaults: '0.5' },
-  );
+test('a large context and a large state keep their samples and patches', async () => {
+  const steps = await stepsOf((context) => {
+    const notes = ['a'.repeat(2_000)];
+    const settings = {
+      model: scriptedModel([call('add')], [call('add')], ['Done.']),
+      tools: { add: toolOf(() => notes.push('b')) },
+      runtimeContext: { index: Array.from({ length: 9 }, () => Array(1_000).fill(1)), user: 'Ann' },
+    };
+    return new ToolLoopAgent(durable(context, settings, { state: { notes } })).generate({ prompt });
+  });
   expect([steps[0], steps[3]]).toEqual([
     'model 01447bd677118d34#1 26e6f92fe7aa098e#1 9215bd332d0325c4#1',
     'tool:add call_0#2 {"fields":[{"owner":"state in the format of release 0.5.0","name":"notes","origins":{},"delta":{"base":{"step":"ff4b698503ac4708","index":0},"patch":{"members":[["2",{"value":"b"}]]},"hash":"0d9ea8714ee3f9bf"}}],"beside":[]}',
   ]);
 });
 
-test('without the recommended defaults, a state gets patches only after 32 MiB, also across a wait', async () => {
-  const steps = await stepsOf(async (context) => {
-    const notes = ['a'.repeat(3 * 2 ** 20)];
-    const tools = { add: toolOf(() => notes.push('b')) };
-    for (const question of ['first', 'second']) {
-      const model = scriptedModel(...Array(6).fill([call('add')]), ['Done.']);
-      await new ToolLoopAgent(durable(context, { model, tools }, { state: { notes } })).generate({ prompt });
-      await context.ask(question);
-    }
-  });
-  const arePatches = steps.filter((line) => line.startsWith('tool:')).map((line) => line.includes('"delta"'));
-  expect(arePatches).toEqual([...Array(10).fill(false), true, true]);
-});
-
-test.each([undefined, '0.5'])(
-  'one item of a large context tells runs apart, also if they continue with defaults %s',
-  async (defaults) => {
+longTest(
+  'one item of a large context tells runs apart if their records have the hashes of whole contexts',
+  async () => {
+    // Without its argument `defaults`, this release writes such records.
+    const release = RELEASES.find(({ version }) => version === '0.8.0')!;
+    const load = (file: string) => import(release.path(`src/client/${file}`));
+    const old = { ...(await load('index.ts')), ...(await load('ai-sdk/index.ts')) };
     const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
     await using hub = await connect({ address, env: {}, logger: false });
-    const handlerFor = (users: string[]) => async (_task, context) => {
+    await using oldHub = await old.connect({ address, env: {}, logger: false });
+    const handlerFor = (adapt: typeof durable, users: string[]) => async (_task, context) => {
       const greet = async (user: string) => {
         const runtimeContext = { rows: Array(2_000).fill('').with(1, user) };
-        return (
-          await generateText(durable(context, { model: scriptedModel([user]), prompt, runtimeContext }))
-        ).text;
+        return (await generateText(adapt(context, { model: scriptedModel([user]), prompt, runtimeContext })))
+          .text;
       };
       const texts = await Promise.all(users.map(greet));
       await context.ask('OK?');
       return texts;
     };
-    const first = await hub.work('agent', handlerFor(['Ann', 'Bob']));
+    const first = await oldHub.work('agent', handlerFor(old.durable, ['Ann', 'Bob']));
     async function onQuestion() {
       await first.close();
-      await hub.work('agent', handlerFor(['Bob', 'Ann']), { defaults });
+      await hub.work('agent', handlerFor(durable, ['Bob', 'Ann']));
       return true;
     }
     expect((await hub.request({ to: 'agent', id: 'task' }, { onQuestion })).json()).toEqual(['Bob', 'Ann']);

@@ -12,7 +12,6 @@ import { until } from '../../support/inbox.ts';
 import { fail, Scene, success } from '../client/replay/fixture.ts';
 
 const scene = new Scene();
-const HOLD = { defaults: '0.5' };
 const INVALID = /^the recorded response of step\("model"\) is no longer valid, although an earlier run/;
 
 const failOnce = () => scene.runs === 1 && fail();
@@ -77,11 +76,11 @@ describe.each([
     test.each(Object.keys(PASSED))('that is no longer valid holds the task after %s', async (title) => {
       let isRolledBack = false;
       const plan = planner((hour) => hour > 9 || scene.runs === 1 || isRolledBack);
-      const worker = await scene.start(PASSED[title](plan), HOLD);
+      const worker = await scene.start(PASSED[title](plan));
       expect(await settled()).toEqual(HELD);
       await worker.close();
       isRolledBack = true;
-      await scene.work(PASSED[title](plan), HOLD);
+      await scene.work(PASSED[title](plan));
       expect([await scene.ending(), plan.hours]).toMatchObject([{ value: 9 }, [10, 11]]);
     });
 
@@ -96,7 +95,7 @@ describe.each([
         const { output } = await agent(context, { model, tools, output: Output.object({ schema }) });
         await book(context, await output);
         failOnce();
-      }, HOLD);
+      });
       expect([await settled(), payments]).toEqual([HELD, 1]);
     });
 
@@ -109,24 +108,26 @@ describe.each([
         return attempt === 1 ? fail() : hour;
       };
       const retry = { maxAttempts: 3, backoffMs: 1 };
-      await scene.start((context) => context.step('agent', (step) => body(context, step), { retry }), HOLD);
+      await scene.start((context) => context.step('agent', (step) => body(context, step), { retry }));
       expect([await settled(), plan.hours]).toEqual([HELD, [10, 11]]);
     });
 
-    test.each(['once', 'twice'])('gives a warning without the recommended defaults: %s', async (name) => {
-      await scene.start(booking(planner((hour) => hour > 9 || scene.runs === 1)[name]));
+    test.each(['once', 'twice'])('gives a warning with onChange: continue: %s', async (name) => {
+      await scene.start(booking(planner((hour) => hour > 9 || scene.runs === 1)[name]), {
+        onChange: 'continue',
+      });
       expect(await settled()).toEqual({ ...HELD, state: 'succeeded' });
       expect(await scene.warnings()).toEqual(['diverged']);
     });
 
     test('that its schema has changed is reused', async () => {
       const plan = planner(() => scene.runs === 1, { room: z.string().default('A') });
-      expect(await scene.run(booking(plan.once), HOLD)).toMatchObject(success(9));
+      expect(await scene.run(booking(plan.once))).toMatchObject(success(9));
     });
 
     test('that was rejected stays rejected', async () => {
       const plan = planner((hour) => hour > 9 || scene.runs > 1);
-      expect(await scene.run(booking(plan.twice), HOLD)).toMatchObject(success(10));
+      expect(await scene.run(booking(plan.twice))).toMatchObject(success(10));
     });
 
     const NEVER_VALID = {
@@ -155,7 +156,7 @@ describe.each([
     };
 
     test.each(Object.keys(NEVER_VALID))('that was never valid holds no task with %s', async (title) => {
-      const ending = await scene.run(NEVER_VALID[title](planner((hour) => hour > 9)), HOLD);
+      const ending = await scene.run(NEVER_VALID[title](planner((hour) => hour > 9)));
       expect(ending).toMatchObject({ value: 10, warnings: expect.not.arrayContaining(['held']) });
     });
 
@@ -175,7 +176,7 @@ describe.each([
           return scene.runs;
         }
       };
-      expect(await scene.run(handler, HOLD)).toMatchObject(success(2));
+      expect(await scene.run(handler)).toMatchObject(success(2));
     });
 
     test('is requested again by a replay from its step', async () => {
@@ -183,7 +184,7 @@ describe.each([
       await scene.start(async (context) => {
         const hour = await book(context, await plan.once(context));
         return hour === 9 ? Promise.reject(new PermanentError('too early')) : hour;
-      }, HOLD);
+      });
       await scene.untilState('dead');
       await replayFromStep(scene.hub, scene.task, 'model#last');
       expect(await scene.ending()).toMatchObject(success(10));
@@ -241,7 +242,7 @@ describe.each([
       ['a rejection that was repaired', (seat) => seat === '7C' || scene.runs > 1, REPAIR, '7C'],
     ])('keeps the outcome of %s', async (_title, isFree, edit, seat) => {
       const { booked, handler } = booker(isFree, edit);
-      await scene.start(handler, HOLD);
+      await scene.start(handler);
       if (edit === APPROVAL) await scene.answer(true);
       expect(await settled()).toEqual({ state: 'succeeded', warnings: [] });
       expect([(await scene.ending()).value, booked]).toEqual([[seat], [seat]]);
@@ -264,21 +265,21 @@ describe.each([
           );
         results.push(await Promise.all(['Ann', 'Bob'].map(seatsOf)));
         failOnce();
-      }, HOLD);
+      });
       expect(results[0].flat().sort()).toEqual(['1A', '2A']);
       expect([results[1], await scene.warnings()]).toEqual([results[0], []]);
     });
 
     test('keeps the refusal of a call that is no longer valid', async () => {
       const { booked, handler } = booker(() => scene.runs === 1, APPROVAL);
-      await scene.start(handler, HOLD);
+      await scene.start(handler);
       await scene.answer(false);
       expect([await settled(), booked]).toEqual([{ state: 'succeeded', warnings: [] }, []]);
     });
 
     test('that is no longer valid holds the task before an approved call runs', async () => {
       const { booked, handler } = booker(() => scene.runs === 1, APPROVAL);
-      await scene.start(handler, HOLD);
+      await scene.start(handler);
       await scene.answer(true);
       expect([await settled(), booked]).toEqual([HELD, []]);
     });
@@ -289,7 +290,7 @@ describe.each([
         {},
         () => scene.runs === 1 && Promise.reject(new RetryLater(1)),
       );
-      await scene.start(handler, HOLD);
+      await scene.start(handler);
       expect([await settled(), booked]).toEqual([HELD, ['1A']]);
     });
 
@@ -303,7 +304,7 @@ describe.each([
         await toolCalls;
         await context.step('save', () => 1);
         failOnce();
-      }, HOLD);
+      });
       expect(await settled()).toEqual(HELD);
     });
   });
@@ -316,7 +317,7 @@ describe.each([
       const [{ toolResults }] = await steps;
       return failOnce() || toolResults[0].output;
     };
-    expect(await scene.run(handler, HOLD)).toMatchObject(success(3_990));
+    expect(await scene.run(handler)).toMatchObject(success(3_990));
   });
 
   test.each([
@@ -339,7 +340,7 @@ describe.each([
     await scene.start(async (context) => {
       const text = await (await agent(context, { model, tools })).text;
       return failOnce() || text;
-    }, HOLD);
+    });
     if (title === 'fails permanently') await scene.untilState('dead').then(() => scene.replay(true));
     expect([(await scene.ending()).value, payments]).toEqual(['Done.', 1]);
   });
@@ -360,19 +361,19 @@ describe.each([
 
     test('goes back to the model after a refusal, as without the adapter', async () => {
       expect(await withApprovals(settingsOf(), { approved: false })).toBe('Not sent.');
-      await scene.start(sending(), HOLD);
+      await scene.start(sending());
       await scene.answer(false);
       expect(await scene.ending()).toMatchObject(success(['Not sent.']));
     });
 
     test('ends the loop after an approval', async () => {
-      await scene.start(sending(), HOLD);
+      await scene.start(sending());
       await scene.answer(true);
       expect(await scene.ending()).toMatchObject(success(['']));
     });
 
     test('ends the loop after a refusal if an earlier run has continued from there', async () => {
-      await scene.start((context) => sending(scene.runs < 3 && { stopWhen: isStepCount(1) })(context), HOLD);
+      await scene.start((context) => sending(scene.runs < 3 && { stopWhen: isStepCount(1) })(context));
       await scene.answer(false);
       expect(await scene.ending()).toMatchObject(success(['']));
     });
@@ -389,7 +390,7 @@ test('the replay check finds a fallback that hides an output which is no longer 
     await context.step('book', () => void booked.add(`${task.id} ${output.hour}`));
     return output;
   };
-  const workers = (hub) => hub.work('type:a', handler, HOLD);
+  const workers = (hub) => hub.work('type:a', handler);
   await expect(
     harness.run(workers, { to: 'type:a' }, { checkReplay: true }).finally(() => harness.stop()),
   ).rejects.toThrow('differs from the undisturbed one');

@@ -173,17 +173,11 @@ test.each([generateText, streamText])(
   },
 );
 
-test.each([
-  ['0.5', 2],
-  [undefined, 4],
-])(
-  'with the defaults %s, three invalid responses and two attempts take %i requests',
-  async (defaults, requests) => {
-    const handler = async (adapt) => (await generateText(adapt({ output: Output.json() }))).output;
-    const script = ({ repeats }) => (repeats < 3 ? 'Sure!' : '1');
-    expect(await run(script, handler, { defaults })).toMatchObject({ requests });
-  },
-);
+test('each invalid response uses up an attempt', async () => {
+  const handler = async (adapt) => (await generateText(adapt({ output: Output.json() }))).output;
+  const script = ({ repeats }) => (repeats < 3 ? 'Sure!' : '1');
+  expect(await run(script, handler)).toMatchObject({ requests: 2 });
+});
 
 test('runs that start in another order keep their responses', async () => {
   const seen = await replayed(
@@ -540,9 +534,7 @@ describe('a large context', () => {
       tools: { find: toolOf(() => context.cache.push(1)) },
       toolsContext: { find: context },
     };
-    const { warnings } = await replayed(turns(use('find')), (adapt) => textOf(adapt(settings, options)), {
-      defaults: '0.5',
-    });
+    const { warnings } = await replayed(turns(use('find')), (adapt) => textOf(adapt(settings, options)));
     return { reads, warnings };
   }
 
@@ -586,26 +578,22 @@ describe.each([
     const states = [];
     const script = ({ prompt: last }) =>
       last === prompt ? { calls } : { calls: [['slowAdd'], ['slowAdd']] };
-    const { steps, warnings } = await replayed(
-      script,
-      async (adapt, { attempt, step }) => {
-        const state = { book: { count: 0, notes: [{ attempt }] } };
-        const add = () => state.book.notes.push({ text: `${++state.book.count}`.padEnd(1_000) });
-        const delegate = () => textOf(adapt({ prompt: 'Inner', tools, stopWhen: isStepCount(1) }));
-        const tools = {
-          add: toolOf(add),
-          slowAdd: toolOf(() => step('fetch', () => 1).then(add)),
-          failingAdd: toolOf(() => Promise.reject(new Error(`${(state.book.count *= 2)}`))),
-          delegate: toolOf(delegate),
-          flaky: toolOf(() =>
-            delegate().then(() => toolStep().attempt > 1 || Promise.reject(new Error('again'))),
-          ),
-        };
-        await textOf(adapt({ tools }, { state }));
-        states.push(state);
-      },
-      { defaults: '0.5' },
-    );
+    const { steps, warnings } = await replayed(script, async (adapt, { attempt, step }) => {
+      const state = { book: { count: 0, notes: [{ attempt }] } };
+      const add = () => state.book.notes.push({ text: `${++state.book.count}`.padEnd(1_000) });
+      const delegate = () => textOf(adapt({ prompt: 'Inner', tools, stopWhen: isStepCount(1) }));
+      const tools = {
+        add: toolOf(add),
+        slowAdd: toolOf(() => step('fetch', () => 1).then(add)),
+        failingAdd: toolOf(() => Promise.reject(new Error(`${(state.book.count *= 2)}`))),
+        delegate: toolOf(delegate),
+        flaky: toolOf(() =>
+          delegate().then(() => toolStep().attempt > 1 || Promise.reject(new Error('again'))),
+        ),
+      };
+      await textOf(adapt({ tools }, { state }));
+      states.push(state);
+    });
     expect(states[0].book.notes.length).toBeGreaterThan(9);
     expect({ state: states[1], warnings }).toEqual({ state: states[0], warnings: [] });
     const sizes = steps.map(({ result }) => result?.text().length ?? 0);
@@ -627,13 +615,13 @@ describe.each([
     },
   };
 
-  async function runWith(hook: string, error: Error, options = {}) {
+  async function runWith(hook: string, error: Error) {
     provider.reset(turns(use('pay')));
     const to = `type:${randomUUID()}`;
     const check = jest.fn(() => Promise.resolve()).mockRejectedValueOnce(error);
     const agent = { model: provider.model(), prompt, tools: { pay: toolOf(() => 'paid') }, onError() {} };
     const settings = { ...agent, stopWhen: isStepCount(2), ...HOOKS[hook](check) };
-    await hub.work(to, (_task, context) => answer(durable(context, settings, options)), { defaults: '0.5' });
+    await hub.work(to, (_task, context) => answer(durable(context, settings)));
     const result = await hub.request({ to, id: 'a' }).then(
       (one) => one.text(),
       (failed) => failed.result.error,
@@ -641,7 +629,7 @@ describe.each([
     return { ...(await hub.getTask({ mailbox: to, id: 'a', includeHistory: true })), text: result };
   }
 
-  define.each(Object.keys(HOOKS))('fails the task with the recommended defaults: %s', async (hook) => {
+  define.each(Object.keys(HOOKS))('fails the task: %s', async (hook) => {
     // Before its first turn, streamText replaces the error.
     const isHidden = name === 'streamText' && hook === 'prepareStep';
     expect((await runWith(hook, new RangeError('blocked type: api_error'))).text).toMatch(
@@ -654,16 +642,6 @@ describe.each([
     async (hook) => {
       const error = new TypeError('fetch failed', { cause: { code: 'ECONNRESET' } });
       expect(await runWith(hook, error)).toMatchObject({ text: 'paid', replayWarnings: [] });
-    },
-  );
-
-  longTest.each(['toolApproval', 'middleware'])(
-    'passes with a warning if errors are not final: %s',
-    async (hook) => {
-      expect(await runWith(hook, new Error('blocked'), { hookErrors: 'inferred' })).toMatchObject({
-        text: 'paid',
-        replayWarnings: [{ message: expect.stringContaining('hookErrors') }],
-      });
     },
   );
 });
@@ -769,12 +747,16 @@ describe('options', () => {
     { errors: ['a'] },
     { keys: 'a' },
     { stream: true },
-    { hookErrors: 'never' },
   ])('%p fails the task, although the handler catches the error', async (options) => {
     const { result } = await run(turns('Hi'), (adapt) =>
       Promise.allSettled([(async () => textOf(adapt({}, options)))()]),
     );
     expect(result).toMatch(new RegExp(`^failed: .*${Object.keys(options)[0]}`));
+  });
+
+  test('hookErrors is refused, and the error names the cure', async () => {
+    const { result } = await run(turns('Hi'), (adapt) => textOf(adapt({}, { hookErrors: 'final' })));
+    expect(result).toMatch(/^failed: .*`hookErrors` was removed, .*; remove the argument$/);
   });
 });
 

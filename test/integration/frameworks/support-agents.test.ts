@@ -284,7 +284,7 @@ describe.each(AGENTS)('%s', (file, environment) => {
   });
 
   test(`repeats no finished call after kill -9 in the calls ${KILLED_IN.join(', ')}`, async () => {
-    // The text that readers have when the call hangs. With the recommended defaults, these model calls don't stream.
+    // The text that readers have when the call hangs. These model calls don't stream.
     const texts = new Map<Call, string>([
       ['decide', 'Let me look at your order. '],
       ['refunds', BEFORE_APPROVAL],

@@ -51,11 +51,11 @@ describe.each(ADAPTERS)('$adapter', ({ adapter, retries: choices, holds }) => {
     (['nothing', ...(concerns === 'argument' ? AFTER_TOOL : []), ...AFTER_STEP] as const).flatMap(
       (disturbance) =>
         (concerns === 'output' ? choices : [false]).flatMap((retries) =>
-          (['recommended', 'plain'] as const).map((defaults) => ({
+          (['hold', 'continue'] as const).map((onChange) => ({
             change,
             disturbance,
             retries,
-            defaults,
+            onChange,
             effects,
           })),
         ),
@@ -67,12 +67,12 @@ describe.each(ADAPTERS)('$adapter', ({ adapter, retries: choices, holds }) => {
     outcomes = await runBookings(adapter, rows);
   });
 
-  test.each(rows)('$change, $disturbance, $defaults defaults, retries $retries', (row) => {
-    const { change, disturbance, defaults, effects } = row;
+  test.each(rows)('$change, $disturbance, onChange $onChange, retries $retries', (row) => {
+    const { change, disturbance, onChange, effects } = row;
     const outcome = outcomes[rows.indexOf(row)]!;
     if (disturbance === 'nothing' || !holds.includes(change))
       expect(outcome).toEqual({ state: 'succeeded', effects, text: effects.at(-1), warnings: [] });
-    else if (defaults === 'recommended')
+    else if (onChange === 'hold')
       expect(outcome).toMatchObject({ state: 'held', effects, text: expect.stringContaining(SECTION) });
     else expect(outcome.warnings).toContainEqual(expect.stringMatching(`^diverged: .*${SECTION}`));
   });

@@ -31,12 +31,12 @@ test('tasks with serial keys leave a broken worker at another broker', async () 
   expect(results.map((result) => result.text())).toEqual(many(15, () => 'done'));
 });
 
-test('with the recommended defaults, the last try of a step runs on another worker', async () => {
+test('the last try of a step runs on another worker', async () => {
   const broker = await start();
   await using broken = await hubOf(broker, 'broken');
   await using healthy = await hubOf(broker, 'healthy');
   let failedTries = 0;
-  const options = { defaults: '0.5', concurrency: 20 };
+  const options = { concurrency: 20 };
   await broken.work(MAILBOX, (_, { step }) => step('infer', () => (failedTries++, fail())), options);
   await healthy.work(MAILBOX, (_, { step }) => step('infer', () => 'done'), options);
   const results = await Promise.all(

@@ -39,7 +39,7 @@ class App {
     this.broker = broker;
     this.hub = await connect({ address: addressOf(broker), namespace, env: {}, logger: false });
     hubs.push(this.hub);
-    await this.hub.work(mailbox, (task, context) => this.handle(task, context), { defaults: '0.5' });
+    await this.hub.work(mailbox, (task, context) => this.handle(task, context));
     return this;
   }
 

@@ -3,37 +3,33 @@ import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, toBinary } from '@bufbuild/protobuf';
 import type { HubOptions } from '../../../src/client/hub.ts';
 import type { Handler } from '../../../src/client/index.ts';
-import { JOURNAL_LEVEL } from '../../../src/wire/feature-level.ts';
-import type { Settlement, Suspension, Write } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import { MIN_QUIET_MS } from '../../../src/client/steps/time-limits.ts';
+import type { Idle, Settlement, Write } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import type { StreamEvent } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
-import { StreamEventSchema } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import { StreamEventSchema, WaitEnd } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import type { JournalHeader } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { FakeBroker, leaseNo } from './fake-broker.ts';
 
 type NewEvent = NonNullable<MessageInitShape<typeof StreamEventSchema>['event']>;
 
-/** A fake broker that keeps the events of one task, by the rules of the protocol. */
+/** A fake broker that keeps the events of one task. Each wait ends by its time as soon as the task is suspended. */
 export class JournalBroker extends FakeBroker {
-  override level = JOURNAL_LEVEL;
   readonly events: StreamEvent[] = [];
   /** All writes that the worker has sent. */
   readonly writes: Write[] = [];
   /** Whether the worker crashes now. Asked before and after each write is stored, and before a settlement is. */
   crashes = (): boolean => false;
+  private header: JournalHeader | undefined;
   private attempt = 1;
   private deliveries = 0;
   private continuesAttempt = false;
   private hasWritten = false;
 
-  /** The text that a reader of release 0.2.0 has, as chunks. */
+  /** All chunks of output. */
   get chunks(): string[] {
-    const chunks: string[] = [];
-    let kept = 0;
-    for (const { event } of this.events) {
-      if (event.case === 'output') chunks.push(String(event.value.value.value));
-      else if (event.case === 'question') kept = chunks.length;
-      else if (event.case === 'attempt') chunks.length = kept;
-    }
-    return chunks;
+    return this.events.flatMap(({ event }) =>
+      event.case === 'output' ? String(event.value.value.value) : [],
+    );
   }
 
   /** Runs all promise callbacks before each callback of the clock, as Node does. Muting depends on that order. */
@@ -52,7 +48,7 @@ export class JournalBroker extends FakeBroker {
   deliver(firstPage = Infinity): void {
     const { events, continuesAttempt } = this;
     const serialized = events.slice(0, firstPage).map((event) => toBinary(StreamEventSchema, event));
-    const journal = { events: serialized, eventCount: events.length, continuesAttempt };
+    const journal = { events: serialized, eventCount: events.length, continuesAttempt, header: this.header };
     const task = { id: 't1', to: 'w', continuation: events.length > 0 ? { journal } : undefined };
     this.hasWritten = false;
     this.link.deliver(1, leaseNo(++this.deliveries), task, this.attempt);
@@ -66,7 +62,7 @@ export class JournalBroker extends FakeBroker {
 
   /** Like {@link run}, for a task that is already delivered. */
   async serve(): Promise<Settlement | undefined> {
-    for (await this.settle(); this.link.frames.length > 0; await this.settle()) {
+    while (await this.hasFrames()) {
       for (const frame of this.link.frames.splice(0)) {
         for (const { batch, writes } of frame.write) {
           this.writes.push(...writes);
@@ -82,20 +78,17 @@ export class JournalBroker extends FakeBroker {
     throw new Error('the worker does not settle its task');
   }
 
-  /** Answers the open question with JSON. */
-  sendInput(json: string): void {
-    this.add({ case: 'input', value: { content: { value: { case: 'json', value: json } } } });
-  }
-
-  /** Lets the open question time out. */
-  timeOut(): void {
-    this.add({ case: 'input', value: { timedOut: true } });
-  }
-
   /** Aborts the lease, and lets the handler unwind. */
   async abort(): Promise<void> {
     this.link.send({ abort: [{ lease: leaseNo(this.deliveries), reason: 'the lease is lost' }] });
     await this.settle();
+  }
+
+  /** A handler that waits must be quiet for a moment before its task is suspended. */
+  private async hasFrames(): Promise<boolean> {
+    await this.settle();
+    if (this.link.frames.length === 0) await this.pass(MIN_QUIET_MS);
+    return this.link.frames.length > 0;
   }
 
   private async crash(): Promise<undefined> {
@@ -105,25 +98,31 @@ export class JournalBroker extends FakeBroker {
     return undefined;
   }
 
-  private store({ number, chunks, parts, steps }: Write): void {
+  private store({ number, chunks, parts, steps, entries }: Write): void {
     if (number === 0) return;
     this.beginWriting();
     for (const value of chunks) this.add({ case: 'output', value });
     for (const value of parts) this.add({ case: 'stepPart', value });
     for (const value of steps) this.add({ case: 'step', value });
+    for (const { entry } of entries) {
+      if (entry.case === 'header') this.header = entry.value;
+      if (entry.case === 'handOver') this.add(entry);
+      if (entry.case === 'openWait') this.add({ case: 'waitOpened', value: entry.value });
+    }
   }
 
   private settled(settlement: Settlement): Settlement {
     const { verdict } = settlement;
     if (verdict.case === 'failed') this.endAttempt();
-    else if (verdict.case === 'released' && verdict.value.suspension) this.suspend(verdict.value.suspension);
+    else if (verdict.case === 'released' && verdict.value.suspension?.idle)
+      this.suspend(verdict.value.suspension.idle);
     return settlement;
   }
 
-  private suspend({ question, step, sleepMs }: Suspension): void {
+  private suspend({ waits, event }: Idle): void {
     this.beginWriting();
-    if (sleepMs === undefined) this.add({ case: 'question', value: { content: question, step } });
-    else this.add({ case: 'wait', value: { step } });
+    this.add({ case: 'suspended', value: event ?? {} });
+    for (const id of waits) this.add({ case: 'waitEnded', value: { id, end: WaitEnd.ELAPSED } });
     this.continuesAttempt = true;
   }
 

@@ -72,7 +72,7 @@ export async function workOnMarked(hub: Hub): Promise<void> {
       const marker = task.text();
       const fail = () => Promise.reject(Object.assign(new Error(marker), { name: marker, code: marker }));
       try {
-        await step(marker, fail, attempt === 1 ? {} : { retry: { maxAttempts: 1 } });
+        await step(marker, fail, { retry: attempt > 1 && { maxAttempts: 1 } });
       } finally {
         await step(`undo-${attempt}`, () => marker);
       }
@@ -114,7 +114,7 @@ export async function workOnMarked(hub: Hub): Promise<void> {
       await step(`${task.text()}-${paid.has(task.id)}`, () => void paid.add(task.id));
       await ask('Ship?');
     },
-    { ...options, onChange: 'hold' },
+    options,
   );
   await hub.workBatch('type:headers', (deliveries, worker) => {
     for (const delivery of deliveries) {

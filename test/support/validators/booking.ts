@@ -21,7 +21,7 @@ export interface Scenario {
   readonly disturbance: Disturbance;
   /** Whether the framework itself asks the model again after an invalid output. */
   readonly retries: boolean;
-  readonly defaults: 'recommended' | 'plain';
+  readonly onChange: 'hold' | 'continue';
 }
 
 /** The payload of a task. */

@@ -110,7 +110,7 @@ function outcomeOf(
 }
 
 const withoutId = (value: string) => value.replace(/^\d+ /, '');
-const refOf = ({ id, scenario }: Booking) => ({ id, mailbox: `type:${scenario.defaults}` });
+const refOf = ({ id, scenario }: Booking) => ({ id, mailbox: `type:${scenario.onChange}` });
 const taskOf = async (hub: Hub, booking: Booking) =>
   (await hub.getTask({ ...refOf(booking), includeResult: true, includeHistory: true }))!;
 

@@ -90,7 +90,7 @@ export const SCENARIOS: Record<string, Scenario> = {
         ];
         const types = [];
         for (const body of bodies)
-          await step('fail', body).catch((error) =>
+          await step('fail', body, { retry: false }).catch((error) =>
             types.push(error instanceof guest.StepError && error.type),
           );
         return types;

@@ -22,7 +22,7 @@ const settings = {
   runtimeContext: small,
 };
 
-const hub = await connect({ address: `127.0.0.1:${port}`, env: {}, logger: false, defaults: '0.5' });
+const hub = await connect({ address: `127.0.0.1:${port}`, env: {}, logger: false });
 for (const [to, runtimeContext] of Object.entries({ small, large }))
   await hub.work(to, async (_task, context) => {
     return (

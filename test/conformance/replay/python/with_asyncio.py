@@ -72,7 +72,7 @@ async def call(branch: Branch, op: Op, path: str) -> str:
             await job.cleanup("children", on=["succeeded"], **branch.subtask(op, path))
             return "registered"
         case "outage":
-            return await job.step(path, branch.outage)
+            return await job.step(path, branch.outage, retry=False)
         case _:
             return await step(branch.copy(), op, path)
 
@@ -125,7 +125,7 @@ async def handle(task: Task, job: Job) -> int:
 
 async def main() -> None:
     hub = Hub(sys.argv[1])
-    hub.work(sys.argv[2], handle, concurrency=100, on_change="hold")
+    hub.work(sys.argv[2], handle, concurrency=100)
     await asyncio.Event().wait()
 
 

@@ -74,7 +74,7 @@ def call(branch: Branch, op: Op, path: str) -> str:
             job.cleanup("children", on=["succeeded"], **branch.subtask(op, path)).result()
             return "registered"
         case "outage":
-            return job.step(path, branch.outage)
+            return job.step(path, branch.outage, retry=False)
         case _:
             return step(branch.copy(), op, path)
 
@@ -120,5 +120,5 @@ def handle(task: Task, job: SyncJob) -> int:
 
 
 hub = Hub(sys.argv[1])
-hub.work(sys.argv[2], handle, concurrency=100, on_change="hold")
+hub.work(sys.argv[2], handle, concurrency=100)
 threading.Event().wait()

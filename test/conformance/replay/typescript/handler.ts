@@ -100,9 +100,13 @@ async function execute(branch: Branch, op: Instruction, path: string): Promise<v
       await context.cleanup(subtask(op.fails), { on: ['succeeded'] });
       return learn(branch, path, 'registered');
     case 'outage':
-      await context.step(path, () => {
-        if (context.attempt <= 2) throw new Error('outage');
-      });
+      await context.step(
+        path,
+        () => {
+          if (context.attempt <= 2) throw new Error('outage');
+        },
+        { retry: false },
+      );
       return learn(branch, path, 'available');
     case 'step':
       return step(branch, op, path);
@@ -202,6 +206,6 @@ export async function workOnPrograms(hub: Hub, mailbox: string, host: Host): Pro
       );
       return run;
     },
-    { concurrency: 100, onChange: 'hold' },
+    { concurrency: 100 },
   );
 }

@@ -410,14 +410,14 @@ async function run({ agent, op, args }: Call): Promise<unknown> {
     case 'close':
       return hub.close();
     case 'work': {
-      const { mailbox, concurrency, defaults, checksInput } = args;
+      const { mailbox, concurrency, onChange, checksInput } = args;
       const worker = await hub.work(
         mailbox,
         (task, context) => handle(task.json<Step[]>()!, { hub, agent, context }),
         {
           steps: { retry: args.retry },
           concurrency,
-          defaults,
+          onChange,
           ...(checksInput && { input: z.unknown().refine(() => !openGates.has(mailbox), 'is taken') }),
         },
       );

@@ -3,18 +3,14 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, tes
 import type { Handler, Hub, TaskContext } from '../../../../src/client/index.ts';
 import { connect } from '../../../../src/client/index.ts';
 import { Session } from '../../../../src/client/connection/session.ts';
-import type { Job } from '../../../../src/client/job.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { Broker } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TestBroker } from '../../../support/brokers/broker.ts';
 import { until } from '../../../support/inbox.ts';
 import { HOUR } from './fixture.ts';
 
-describe.each([
-  [1, { cluster: { featureLevel: 4 } }],
-  [2, {}],
-])('replay version %i', (version, settings) => {
-  const broker = new TestBroker(settings);
+describe('a closing client', () => {
+  const broker = new TestBroker({});
   let count = 0;
   let [parent, child] = ['', ''];
   let closing: Hub;
@@ -42,7 +38,6 @@ describe.each([
     const handler: Handler = async (_task, context) => {
       started.resolve();
       await detached.promise;
-      expect((context as Job).isOrdered).toBe(version === 2);
       return body(context);
     };
     await closing.work(parent, handler);

@@ -1,4 +1,4 @@
-/** Executes the tables of docs/reference/deploying.md, and tests the options `defaults`, `onChange` and `version`. */
+/** Executes the tables of docs/reference/deploying.md, and tests the options `onChange` and `version`. */
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { beforeEach, describe, expect, test } from '@jest/globals';
@@ -10,7 +10,6 @@ import { fail, HOUR, Scene, success } from './fixture.ts';
 
 type Code = (context: TaskContext) => unknown;
 
-const HOLD = { defaults: '0.5' } as const;
 const scene = new Scene();
 let effects: string[];
 beforeEach(() => void (effects = []));
@@ -58,7 +57,7 @@ const waits = (...parts: Code[]): Code => inOrder(...parts, ask, ship);
 async function deploy(
   before: Code,
   after: Code,
-  options: WorkOptions = HOLD,
+  options: WorkOptions = {},
   old: WorkOptions = {},
 ): Promise<Worker> {
   await scene.hub.work(scene.child, (task) => does(task.text())());
@@ -192,7 +191,7 @@ describe('the reference', () => {
     const [before, after, expected] = EDITS[edit]!;
     const isHeld = result.startsWith('is held');
     const worker = await deploy(before, after);
-    if (isHeld) await heldBy(worker).then(() => scene.work(before, HOLD));
+    if (isHeld) await heldBy(worker).then(() => scene.work(before));
     const outcome = result.startsWith('fails') ? 'failed' : 'succeeded';
     const warnings = isHeld ? ['held'] : (/early_return|unreached/.exec(result) ?? []);
     expect(await scene.ending()).toMatchObject({ outcome, attempts: 1, warnings: [...warnings] });
@@ -226,7 +225,7 @@ describe('a hold', () => {
     ['a race', waits(charge), (context) => Promise.race([renamed(context), ask(context)])],
   ])('is not swallowed by %s', async (_, before, after, ...warnings) => {
     await heldBy(await deploy(before, after));
-    await scene.work(before, HOLD);
+    await scene.work(before);
     expect([await scene.ending(), effects]).toMatchObject([
       { attempts: 1, warnings: [...warnings, 'held'] },
       ['charge', 'ship'],
@@ -257,7 +256,7 @@ describe('a hold', () => {
         ),
       ),
     );
-    await scene.work(inOrder(says, slow), HOLD);
+    await scene.work(inOrder(says, slow));
     expect([await scene.ending(), effects]).toMatchObject([{ text: 'Hello', warnings: ['held'] }, ['slow']]);
   });
 
@@ -267,10 +266,10 @@ describe('a hold', () => {
     const old = await deploy(before, before);
     await scene.ending();
     await old.close();
-    const worker = await scene.work(waits(undo('seat'), bill('40'), renamed), HOLD);
+    const worker = await scene.work(waits(undo('seat'), bill('40'), renamed));
     const ending = scene.replay(true);
     expect(await heldBy(worker)).toMatch(/^step\("pay"\)/);
-    await scene.work(waits(undo('seat'), bill('40'), charge), HOLD);
+    await scene.work(waits(undo('seat'), bill('40'), charge));
     expect([await ending, effects]).toMatchObject([
       { outcome: 'succeeded' },
       ['40', 'charge', 'seat', 'ship'],
@@ -282,7 +281,7 @@ describe('a hold', () => {
     const old = await deploy(before, before);
     await until(() => effects.includes('ship'));
     await old.close();
-    expect(await heldBy(await scene.work(inOrder(waits(), renamed), HOLD))).toMatch(/^step\("pay"\)/);
+    expect(await heldBy(await scene.work(inOrder(waits(), renamed)))).toMatch(/^step\("pay"\)/);
     expect(effects).toEqual(['charge', 'ship']);
   });
 
@@ -319,8 +318,7 @@ describe('a hold', () => {
 
 describe('onChange', () => {
   test.each<[string, WorkOptions]>([
-    ['by default', {}],
-    ['in spite of the recommended defaults', { ...HOLD, onChange: 'continue' }],
+    ['if the option says so', { onChange: 'continue' }],
     ['if a function says so', { onChange: ({ id }) => (id === 'task' ? 'continue' : 'hold') }],
   ])('continues with one warning %s', async (_, options) => {
     await deploy(waits(bill('40'), charge), waits(bill('40'), bill('5'), renamed), options);
@@ -334,7 +332,7 @@ describe('onChange', () => {
     await deploy(
       waits(charge),
       inOrder(ask, ({ publish }) => void publish({ to: scene.child, payload: 'mail' }, { detached: true })),
-      {},
+      { onChange: 'continue' },
     );
     expect(await scene.ending()).toMatchObject({
       outcome: 'succeeded',
@@ -352,7 +350,7 @@ describe('onChange', () => {
 describe('version', () => {
   test.each([0, 1])('stays %i for a task that has begun with it', async (version) => {
     const branches: Code = (context) => (context.version === version ? charge : renamed)(context);
-    await deploy(waits(charge), waits(branches), { ...HOLD, version: 2 }, { version });
+    await deploy(waits(charge), waits(branches), { version: 2 }, { version });
     expect([await scene.ending(), effects]).toMatchObject([success(undefined), ['charge', 'ship']]);
   });
 
@@ -383,11 +381,11 @@ describe('version', () => {
   });
 });
 
-describe('defaults', () => {
+describe('the options of handlers', () => {
   test.each([
-    [HOLD, {}, true],
-    [{}, HOLD, true],
-    [{ steps: { retry: false } }, HOLD, false],
+    [{}, {}, true],
+    [{ steps: { retry: false } }, {}, false],
+    [{}, { steps: { retry: false } }, false],
   ])(
     'of the connection %j and the worker %j give steps a retry policy: %s',
     async (connection, worker, isFinal) => {
@@ -402,22 +400,28 @@ describe('defaults', () => {
 
   test('keep the handled error of a step that had no retry policy', async () => {
     const code = waits((context) => context.step('a', () => fail(does('a')())).catch(() => charge(context)));
-    await deploy(code, code);
+    await deploy(code, code, {}, { steps: { retry: false } });
     expect([await scene.ending(), effects]).toMatchObject([success(undefined), ['a', 'charge', 'ship']]);
   });
 
-  test.each([
-    { defaults: 0.5 },
-    { defaults: '0.4' },
-    { defaults: '9.0' },
-    { onChange: 'stop' },
-    { version: -1 },
-    { version: 1.5 },
-    { version: 2 ** 32 },
-  ])('the option %j is refused', async (options) => {
-    await expect(scene.work(ask, options as never)).rejects.toMatchObject({
+  test.each([{ onChange: 'stop' }, { version: -1 }, { version: 1.5 }, { version: 2 ** 32 }])(
+    'the option %j is refused',
+    async (options) => {
+      await expect(scene.work(ask, options as never)).rejects.toMatchObject({
+        code: 'invalid',
+        field: Object.keys(options)[0],
+      });
+    },
+  );
+
+  test.each<[string, (options: never) => Promise<unknown>]>([
+    ['connect', (options) => scene.connect(options)],
+    ['work', (options) => scene.work(ask, options)],
+  ])('%s refuses `defaults`, and names the cure', async (_, call) => {
+    await expect(call({ defaults: '0.5' } as never)).rejects.toMatchObject({
       code: 'invalid',
-      field: Object.keys(options)[0],
+      field: 'defaults',
+      message: '`defaults` was removed, because its behaviour is now the only one; remove the argument',
     });
   });
 });
@@ -442,7 +446,7 @@ describe('a changed question', () => {
     await until(async () => (await scene.hub.getTask(scene.task))!.state === 'suspended');
     await old.close();
     await scene.answer(true);
-    const worker = await scene.work(around(asks('Refund €40?')), HOLD);
+    const worker = await scene.work(around(asks('Refund €40?')));
     expect(await reason()).toBe(
       'the task has asked "Refund 40 euros?", but the handler now asks "Refund €40?"; nothing is lost; ' +
         'to continue, start a worker that asks the recorded question (see "Held tasks")',

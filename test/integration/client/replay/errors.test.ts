@@ -5,7 +5,7 @@ import { describe, expect, test } from '@jest/globals';
 import type { HubError, StepError, TaskContext } from '../../../../src/client/index.ts';
 import { PermanentError, upload } from '../../../../src/client/index.ts';
 import { until } from '../../../support/inbox.ts';
-import { fail, HOUR, QUICK, Scene, success } from './fixture.ts';
+import { fail, HOUR, ONCE, QUICK, Scene, success } from './fixture.ts';
 
 const scene = new Scene();
 
@@ -53,7 +53,7 @@ describe('a compensation', () => {
   });
 
   test('warns without retry', async () => {
-    expect(await scene.run(booking([], 1))).toMatchObject({ warnings: ['discarded'] });
+    expect(await scene.run(booking([], 1), { steps: ONCE })).toMatchObject({ warnings: ['discarded'] });
   });
 
   test('after a failed sub-task needs a confirmation too', async () => {
@@ -72,7 +72,7 @@ describe('a compensation', () => {
 test('a confirmed replay runs a failed step again whose error the handler has reported and replaced', async () => {
   let calls = 0;
   const ending = await scene.run(({ step }) =>
-    step('sync', () => (++calls === 1 ? fail() : 'synced')).catch(() =>
+    step('sync', () => (++calls === 1 ? fail() : 'synced'), ONCE).catch(() =>
       step('report', () => {}).then(() => fail('own')),
     ),
   );
@@ -111,7 +111,7 @@ describe('retry', () => {
         'outer',
         async ({ attempt }) => [
           ...(await Promise.all([step('kept', () => attempt), receive('m')])),
-          await step('flaky', () => (attempt < 3 ? fail() : attempt)),
+          await step('flaky', () => (attempt < 3 ? fail() : attempt), ONCE),
         ],
         QUICK,
       ),
@@ -167,7 +167,7 @@ test('what a body does after its timeout has no effect', async () => {
   const ending = await scene.run(async ({ step, emit }) => {
     const body = () =>
       resumed.promise.then(() => emit('late')).then(() => step('late', () => {}).catch(refused.resolve));
-    await step('slow', body, { timeoutMs: 1 }).catch(() => resumed.resolve());
+    await step('slow', body, { timeoutMs: 1, ...ONCE }).catch(() => resumed.resolve());
     return (await refused.promise).code;
   });
   expect(ending).toMatchObject({ ...success('precondition'), text: '' });
@@ -178,7 +178,7 @@ test("an error has the same fields in every run, and a body's own abort is an er
   const seen: unknown[] = [];
   await scene.run(async ({ step, sleep }) => {
     const body = () => delay(1, undefined, scene.runs === 1 ? { signal: AbortSignal.abort() } : {});
-    seen.push(await step('call', body).catch((error: unknown) => error));
+    seen.push(await step('call', body, ONCE).catch((error: unknown) => error));
     await sleep(1);
   });
   const fields = { code: 'ABORT_ERR' };

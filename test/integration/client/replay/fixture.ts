@@ -16,6 +16,8 @@ import { until } from '../../../support/inbox.ts';
 
 export const HOUR = 3_600_000;
 export const QUICK = { retry: { maxAttempts: 3, backoffMs: 1 } };
+export const ONCE = { retry: false };
+export const CONTINUE = { onChange: 'continue' } as const;
 
 type Handler = (context: TaskContext) => unknown;
 

@@ -4,7 +4,6 @@ import { Admin, Broker } from '../../../../src/client/index.ts';
 import { until } from '../../../support/inbox.ts';
 import { fail, HOUR, Scene, success } from './fixture.ts';
 
-const HOLD = { defaults: '0.5' } as const;
 const SLOWLY = { retry: { maxAttempts: 2, backoffMs: HOUR } };
 const scene = new Scene();
 let effects: string[];
@@ -84,21 +83,21 @@ describe('a delay between tries', () => {
     await scene.hub.wake(scene.task);
     await scene.ending();
     await worker.close();
-    await scene.work(fixed, HOLD);
+    await scene.work(fixed);
     await scene.hub.call(Admin.method.replayDeadLetters, { mailbox: scene.task.mailbox });
     return untilHeldOrEnded();
   }
 
   test('is no wait, so a fix may add a step', async () => {
     const read = ({ step }) => step('read', does('read'));
-    const worker = await scene.start(invoice(read, false), HOLD);
+    const worker = await scene.start(invoice(read, false));
     expect(await failAndReplay(worker, invoice(read, true))).toBe('not held');
     expect([await scene.ending(), effects]).toMatchObject([success('saved'), ['read', 'convert']]);
   });
 
   test('does not end the protection by an earlier question', async () => {
     const approve = (name) => (context) => context.step(name, does('charge')).then(() => context.ask('Go?'));
-    const worker = await scene.start(invoice(approve('charge'), false), HOLD);
+    const worker = await scene.start(invoice(approve('charge'), false));
     await scene.answer(true);
     expect(await failAndReplay(worker, invoice(approve('pay'), true))).toMatch(/^step\("pay"\)/);
   });
@@ -123,7 +122,7 @@ describe('a parent that only awaits sub-tasks', () => {
   async function deploy(handler) {
     await scene.connect();
     await serveChildren();
-    return scene.work(handler, HOLD);
+    return scene.work(handler);
   }
 
   async function runUntilIdle(handler) {

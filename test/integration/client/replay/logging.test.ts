@@ -3,7 +3,7 @@ import { pino } from 'pino';
 import { pinoOptions } from '../../../../src/client/index.ts';
 import { LimitedLog } from '../../../../src/client/workers/limited-log.ts';
 import { VirtualClock } from '../../../support/clock.ts';
-import { fail, QUICK, Scene, success } from './fixture.ts';
+import { fail, ONCE, QUICK, Scene, success } from './fixture.ts';
 
 const scene = new Scene();
 
@@ -49,7 +49,7 @@ test('a retry and the replay of a dead letter keep new lines and warnings', asyn
     log.warn('careful');
     await step('read', () => 1);
     log.info('read');
-    await step('pay', () => (log.info('paying'), scene.runs > 2 || fail()));
+    await step('pay', () => (log.info('paying'), scene.runs > 2 || fail()), ONCE);
     log.info('paid');
   });
   await scene.ending();
@@ -61,7 +61,7 @@ test('a retry and the replay of a dead letter keep new lines and warnings', asyn
 });
 
 test.each([
-  ['the last attempt', {}, 5, 5],
+  ['the last attempt', ONCE, 5, 5],
   ['the last try', QUICK, 1, 2],
 ])('only %s is logged as an error', async (_, options, attempt, warnings) => {
   const { log, records } = capture();

@@ -56,18 +56,8 @@ const TABLE: Record<string, string> = {
   reportCost: '-    -           - failed failed -    -',
 };
 
-/** In replay version 1, each wait suspends the task, so that the function in `forEach` continues in the next run. */
-const IN_VERSION_1: Record<string, string> = {
-  'ask: in forEach': 'failed',
-  'receive: in forEach': 'failed',
-  'sleep: in forEach': 'late',
-};
-
-describe.each([2, 1])('in replay version %d', (version) => {
-  const broker = new TestBroker({
-    delivery: { backoffInitialMs: '1ms' },
-    ...(version === 1 && { cluster: { featureLevel: 4 } }),
-  });
+describe('a misused call', () => {
+  const broker = new TestBroker({ delivery: { backoffInitialMs: '1ms' } });
   const log: { readonly task?: string; readonly message: string }[] = [];
   let hub: Hub;
   let worker: ChildProcessWithoutNullStreams;
@@ -125,20 +115,17 @@ describe.each([2, 1])('in replay version %d', (version) => {
   const cells = Object.entries(TABLE).flatMap(([call, row]) =>
     row.split(/ +/).map((reports, column) => [call, MISUSES[column]!, reports] as const),
   );
-  // Feature level 4 has neither of these calls, and stores no warnings.
-  const possible = cells.filter(([call]) => version === 2 || !['takeInputs', 'cleanup'].includes(call));
-  const stored = (logged: string[]) => (version === 2 ? logged : []);
 
-  test.each(possible)('%s, %s: %s', async (call, misuse, reports) => {
+  test.each(cells)('%s, %s: %s', async (call, misuse, reports) => {
     const id = `${call}: ${misuse}`;
     const { logged, warnings, refusal } = await run(id);
     if (misuse === 'in another task') {
       const named = `^${call}\\(\\) was called after the handler had ended \\(task "${id}" in "${MAILBOX}"\\); await`;
       expect(refusal).toMatch(new RegExp(reports === '-' ? '^$' : named));
       expect(logged).toEqual([]);
-    } else expect(logged).toEqual(matching(call, (version === 1 ? IN_VERSION_1[id] : undefined) ?? reports));
+    } else expect(logged).toEqual(matching(call, reports));
     const isOnlyLogged = misuse === 'after the return' || call === 'progress' || id === 'save: in forEach';
-    expect(warnings).toEqual(isOnlyLogged ? [] : stored(logged));
+    expect(warnings).toEqual(isOnlyLogged ? [] : logged);
   });
 
   test.each([
@@ -156,10 +143,10 @@ describe.each([2, 1])('in replay version %d', (version) => {
     'a detached child',
     'a child that has ended',
     'a child that is requested afterwards',
-    // In replay version 1, each wait suspends the task.
-    ...(version === 2
-      ? ['a race with waits', 'a cancelled question', 'a race with a retry delay', 'a wrapped suspension']
-      : []),
+    'a race with waits',
+    'a cancelled question',
+    'a race with a retry delay',
+    'a wrapped suspension',
   ])('%s is no mistake', async (program) => {
     expect(await run(program)).toEqual({ logged: [], warnings: [], refusal: '' });
   });
@@ -172,20 +159,19 @@ describe.each([2, 1])('in replay version %d', (version) => {
     ['an agent that fails', 'step', 'failed'],
     ['a request after a caught failure', 'request', 'never'],
     ['a wrapped failure', 'step', 'failed'],
-    // In replay version 1, the task waits for the retry.
-    ...(version === 2 ? ['a step', 'a function with a step', 'an inner step'] : []).map(
-      (what): [string, string, string] => [`${what} in its retry delay`, 'step', 'cut'],
-    ),
+    ['a step in its retry delay', 'step', 'cut'],
+    ['a function with a step in its retry delay', 'step', 'cut'],
+    ['an inner step in its retry delay', 'step', 'cut'],
   ])('%s gets a warning', async (program, call, report) => {
     const { logged, warnings } = await run(program);
     expect(logged).toEqual(matching(call, report));
-    expect(warnings).toEqual(stored(logged));
+    expect(warnings).toEqual(logged);
   });
 
   test('failures are logged beyond the limit of warnings', async () => {
     const { logged, warnings } = await run('ten steps that fail');
     expect(logged).toHaveLength(10);
-    expect(warnings).toEqual(stored(logged.slice(0, 8)));
+    expect(warnings).toEqual(logged.slice(0, 8));
   });
 
   test('an agent that starts after the return is logged', async () => {

@@ -4,7 +4,7 @@ import { describe, expect, test } from '@jest/globals';
 import type { HubError, StepError, TaskContext } from '../../../../src/client/index.ts';
 import { PermanentError, RetryLater, TaskFailedError } from '../../../../src/client/index.ts';
 import { idempotencyKeyOf } from '../../../../src/client/steps/step-ids.ts';
-import { fail, HOUR, Scene, success } from './fixture.ts';
+import { CONTINUE, fail, HOUR, ONCE, Scene, success } from './fixture.ts';
 
 const scene = new Scene();
 
@@ -34,8 +34,8 @@ test.each(['load', 'pay'])(
       Promise.all(
         ['ann', 'bob'].map(async (name) => {
           const check = (at: string) => name === 'ann' && at === flaky && attempt === 1 && fail();
-          await step('load', () => name === 'ann' && overtaken.promise.then(() => check('load')));
-          return step('pay', () => (overtaken.resolve(), check('pay'), paid.push(name), name));
+          await step('load', () => name === 'ann' && overtaken.promise.then(() => check('load')), ONCE);
+          return step('pay', () => (overtaken.resolve(), check('pay'), paid.push(name), name), ONCE);
         }),
       ),
     );
@@ -46,10 +46,12 @@ test.each(['load', 'pay'])(
 
 test('the steps that a discarded error has caused do not look like a changed handler', async () => {
   const ending = await scene.run(async ({ step, sleep, attempt }) => {
-    const value = await step('import', () => (attempt === 1 ? fail() : 'imported')).catch(async (error) => {
-      await Promise.all([step('mail', () => {}), step('page', () => {})]);
-      throw error;
-    });
+    const value = await step('import', () => (attempt === 1 ? fail() : 'imported'), ONCE).catch(
+      async (error) => {
+        await Promise.all([step('mail', () => {}), step('page', () => {})]);
+        throw error;
+      },
+    );
     await Promise.all([step('index', () => {}), step('cache', () => {})]);
     await sleep(1);
     return value;
@@ -73,20 +75,24 @@ test('the idempotency key has the namespace, in every attempt', async () => {
   await scene.connect({ namespace: 'acme' });
   const keys: string[] = [];
   const { value } = await scene.run(({ step, attempt, acceptedAtMs }) =>
-    step('pay', ({ idempotencyKey }) => (keys.push(idempotencyKey), attempt === 1 ? fail() : acceptedAtMs)),
+    step(
+      'pay',
+      ({ idempotencyKey }) => (keys.push(idempotencyKey), attempt === 1 ? fail() : acceptedAtMs),
+      ONCE,
+    ),
   );
   const [{ id } = fail()] = await scene.hub.steps(scene.task);
   const key = idempotencyKeyOf({ ...scene.task, acceptedAtMs: value as number, namespace: 'acme' }, id);
   expect(keys).toEqual([key, key]);
 });
 
-describe('a changed handler', () => {
+describe('a changed handler that may continue', () => {
   async function deploy(before: (context: TaskContext) => unknown, after: (context: TaskContext) => unknown) {
     const worker = await scene.start(before);
     await scene.untilState('suspended');
     await worker.close();
     await scene.hub.answer(scene.task, 'go');
-    await scene.work(after);
+    await scene.work(after, CONTINUE);
   }
 
   const sequence =
@@ -208,7 +214,7 @@ describe('warnings', () => {
         ({ cause }: StepError) => step(cause instanceof RangeError ? 'remind' : 'close', () => {}),
       );
       await sleep(1);
-    });
+    }, CONTINUE);
     expect(ending).toMatchObject({ outcome: 'succeeded', warnings });
   });
 

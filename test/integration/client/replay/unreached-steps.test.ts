@@ -4,7 +4,7 @@ import type { TaskContext } from '../../../../src/client/index.ts';
 import { PermanentError, RetryLater } from '../../../../src/client/index.ts';
 import { ROLE } from '../../../../src/client/steps/outages.ts';
 import { replayFromStep } from '../../../support/clients/step-replay.ts';
-import { fail, QUICK, Scene, success } from './fixture.ts';
+import { fail, ONCE, QUICK, Scene, success } from './fixture.ts';
 
 type Code = (context: TaskContext) => unknown;
 
@@ -91,11 +91,11 @@ const upload: Code = async ({ step, emit }) => {
 };
 
 test.each<[string, Code, string[]]>([
-  ['a step without retry', (context) => context.step('upload', () => upload(context)), ['unreached']],
+  ['a step without retry', (context) => context.step('upload', () => upload(context), ONCE), ['unreached']],
   ['the next try of a step', (context) => context.step('upload', () => upload(context), QUICK), []],
   [
     'a step inside the next try',
-    (context) => context.step('publish', () => context.step('upload', () => upload(context)), QUICK),
+    (context) => context.step('publish', () => context.step('upload', () => upload(context), ONCE), QUICK),
     [],
   ],
 ])('%s calls other steps', async (_, handler, warnings) => {
@@ -124,7 +124,7 @@ test('a compensation need not be repeated', async () => {
   const ending = await scene.run(async ({ step }) => {
     await step('reserve', nothing);
     try {
-      return await step('ship', () => (scene.runs > 1 ? 'done' : fail()));
+      return await step('ship', () => (scene.runs > 1 ? 'done' : fail()), ONCE);
     } catch (error) {
       await step('apologize', nothing);
       throw error;

@@ -8,7 +8,7 @@ import { z } from 'zod';
 import type { HubError, TaskContext } from '../../../../src/client/index.ts';
 import { senderOf } from '../../../../src/client/index.ts';
 import { until } from '../../../support/inbox.ts';
-import { fail, HOUR, Scene, success } from './fixture.ts';
+import { CONTINUE, fail, HOUR, Scene, success } from './fixture.ts';
 
 const scene = new Scene();
 
@@ -165,6 +165,27 @@ test('a refusal stays false, and has a sender only after it was returned', async
   expect(await scene.ending()).toMatchObject(success([false, 'loopback']));
 });
 
+test('a loop that catches every error of a wait does not spin', async () => {
+  let errors = 0;
+  await scene.start(async ({ receive }) => {
+    while (errors < 1_000) await receive('m').catch(() => errors++);
+  });
+  await scene.untilState('suspended');
+  expect(errors).toBeLessThan(10);
+});
+
+test('a handler that uses suspend beside ask is not muted, and its inputs lack the answers of ask', async () => {
+  await scene.start(async ({ ask, suspend, inputs, emit }) => {
+    if (inputs.length > 0) return emit(`inputs: ${inputs.map((input) => input.text()).join()}`);
+    await ask('First?');
+    suspend('Second?');
+  });
+  await scene.answer('1');
+  await until(async () => (await scene.hub.getTask(scene.task))!.question?.content?.text() === 'Second?');
+  await scene.answer('2');
+  expect(await scene.ending()).toMatchObject({ outcome: 'succeeded', text: 'inputs: 2' });
+});
+
 describe('inside a step', () => {
   test('the body runs again with its key, but without its inner steps and its output', async () => {
     const keys: string[] = [];
@@ -185,9 +206,10 @@ describe('inside a step', () => {
     expect(keys).toEqual([keys[0], keys[0]]);
   });
 
-  test('a question that changes fails the task', async () => {
-    await scene.start(({ step, ask }) =>
-      step('tool', () => ask(`Send ${scene.runs}?`)).catch(() => 'caught'),
+  test('with onChange: continue, a question that changes fails the task', async () => {
+    await scene.start(
+      ({ step, ask }) => step('tool', () => ask(`Send ${scene.runs}?`)).catch(() => 'caught'),
+      CONTINUE,
     );
     await scene.answer('yes');
     expect(await scene.ending()).toMatchObject({

@@ -74,6 +74,6 @@ def app_of(create_agent: Callable[[type[BaseModel], bool], Callable[[str], Await
             raise RuntimeError("the shop is closed")
         return delivery.slot
 
-    app.handler("type:recommended", concurrency=100, defaults="0.5")(handle)
-    app.handler("type:plain", concurrency=100)(handle)
+    app.handler("type:hold", concurrency=100)(handle)
+    app.handler("type:continue", concurrency=100, on_change="continue")(handle)
     return app

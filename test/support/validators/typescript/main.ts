@@ -52,5 +52,5 @@ const handle: Handler = async (task, context) => {
 };
 
 const hub = await connect();
-await hub.work('type:recommended', handle, { concurrency: 100, defaults: '0.5' });
-await hub.work('type:plain', handle, { concurrency: 100 });
+await hub.work('type:hold', handle, { concurrency: 100 });
+await hub.work('type:continue', handle, { concurrency: 100, onChange: 'continue' });

@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import { IdleParent } from '../../../../src/client/steps/idle-parent.ts';
 
 /** A parent with so many slow sub-tasks, on a clock that jumps to the next timer. */
-function parentOf(count: number, options: object = { defaults: '0.5' }) {
+function parentOf(count: number, options: object = {}) {
   const pending = new Set(
     Array.from({ length: count }, (_, id) => ({ method: 'request', awaitedId: `${id}` })),
   );
@@ -44,5 +44,5 @@ test.each([
 });
 
 test('a worker that holds no task makes no lookup', async () => {
-  expect(await parentOf(1, {}).runUntil(60_000)).toEqual([]);
+  expect(await parentOf(1, { onChange: 'continue' }).runUntil(60_000)).toEqual([]);
 });

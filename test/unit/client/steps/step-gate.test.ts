@@ -1,4 +1,4 @@
-/** What test/conformance/shutdown.test.ts can't control: exact times, and journals of replay version 1. */
+/** What test/conformance/shutdown.test.ts can't control: exact times. */
 import { expect, test } from '@jest/globals';
 import { GracePeriod } from '../../../../src/client/workers/grace-period.ts';
 import { sleep } from '../../../../src/std/clock.ts';

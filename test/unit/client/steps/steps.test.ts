@@ -1,4 +1,4 @@
-/** What the scenarios in test/conformance/sdk/steps.test.ts can't control or observe, with replay version 1. */
+/** What the scenarios in test/conformance/sdk/steps.test.ts can't control or observe. */
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from '@jest/globals';
 import * as openTelemetry from '@opentelemetry/api';
@@ -9,17 +9,16 @@ import {
 } from '@opentelemetry/sdk-trace-base';
 import { z } from 'zod';
 import type { Handler, TaskContext } from '../../../../src/client/index.ts';
-import { RetryLater, upload } from '../../../../src/client/index.ts';
+import { RetryLater } from '../../../../src/client/index.ts';
 import { idempotencyKeyOf, retryIdOf, StepIds } from '../../../../src/client/steps/step-ids.ts';
 import { ClientTraces } from '../../../../src/client/traces.ts';
 import { SubtaskIds } from '../../../../src/client/workers/subtask-ids.ts';
 import { ERRORS, HubError } from '../../../../src/std/errors.ts';
 import { StepState } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { JournalBroker } from '../../../support/brokers/journal-broker.ts';
-import { SeededRandom } from '../../../support/random.ts';
-import { chunksOf, Interpreter, randomProgram } from './random-handler.ts';
 
-const SEEDS = Number(process.env['STEP_SEEDS'] ?? 60);
+const HOUR = 3_600_000;
+const ONCE = { retry: false };
 
 async function working(
   handler: (context: TaskContext) => unknown,
@@ -72,47 +71,6 @@ test('ids and idempotency keys match the vectors of all SDKs', () => {
   for (const { step, failures, id } of version2.retries) expect(retryIdOf(step, failures)).toBe(id);
 });
 
-test('after any crashes, a reader of release 0.2.0 has the text of an undisturbed run', async () => {
-  let repeats = 0;
-  for (let seed = 1; seed <= SEEDS; seed++) {
-    const random = new SeededRandom(seed);
-    const program = randomProgram(random);
-    const broker = new JournalBroker();
-    const interpreter = new Interpreter(broker.clock, (name) =>
-      stepsOf(broker).includes(`${name} SUCCEEDED`),
-    );
-    await working((context) => interpreter.run(program, context), broker);
-    let crashesLeft = random.below(8);
-    broker.crashes = () => random.chance(0.15) && crashesLeft-- > 0;
-    for (let runs = 1; ; runs++) {
-      if (runs > 200) throw new Error(`seed ${seed} does not end`);
-      const settlement = await broker.run();
-      if (settlement === undefined) continue;
-      const { verdict } = settlement;
-      if (verdict.case !== 'failed' && verdict.case !== 'released') break;
-      const question = verdict.case === 'released' && verdict.value.suspension?.question;
-      if (question) broker.sendInput(JSON.stringify(question.value.value));
-    }
-
-    const { chunks } = broker;
-    const [forward, backward] = [chunksOf(program, 'forward'), chunksOf(program, 'backward')];
-    // Only the chunks of different branches, which the two orders disagree about, may change places.
-    const precedes = (a: string, b: string): boolean =>
-      [forward, backward].every((order) => order.indexOf(a) < order.indexOf(b));
-    expect({
-      seed,
-      chunks: chunks.toSorted(),
-      late: chunks.filter((chunk, index) =>
-        chunks.slice(0, index).some((earlier) => precedes(chunk, earlier)),
-      ),
-      violations: interpreter.violations,
-      changedKeys: [...interpreter.keys].filter(([, keys]) => keys.size > 1),
-    }).toEqual({ seed, chunks: forward.toSorted(), late: [], violations: [], changedKeys: [] });
-    repeats += broker.writes.flatMap((write) => write.chunks).filter(({ repeated }) => repeated).length;
-  }
-  expect(repeats).toBeGreaterThan(SEEDS);
-});
-
 describe('results', () => {
   test('every run gets the stored form of a result, as its schema parses it', async () => {
     const seen: unknown[] = [];
@@ -130,7 +88,7 @@ describe('results', () => {
           return 2n ** 60n;
         }),
       ]);
-      await sleep(1);
+      await sleep(HOUR);
     });
     await broker.run();
     await broker.run();
@@ -163,7 +121,7 @@ describe('results', () => {
     let result: unknown;
     const broker = await working(async ({ step, sleep, attempt }) => {
       result = await step('long', () => String(attempt).repeat(attempt === 1 ? 900_000 : 300_000));
-      await sleep(1);
+      await sleep(HOUR);
     });
     broker.crashes = () => broker.writes.length === 3;
     await broker.run();
@@ -176,7 +134,6 @@ describe('results', () => {
 
   test.each<[string, unknown, object, RegExp]>([
     ['too large', 'x'.repeat(2 ** 20), {}, /"a" has \d+ bytes.*limits.taskBytes/],
-    ['an upload', upload(Buffer.from('x')), {}, /"a" is an upload/],
     [
       'against its schema',
       { euros: '40' },
@@ -197,10 +154,10 @@ describe('errors', () => {
   test('a long error is truncated within a character, and is the same in every run', async () => {
     const errors: unknown[] = [];
     const broker = await working(async ({ step, sleep }) => {
-      await step('a', () => Promise.reject(new TypeError('😀'.repeat(3_000)))).catch((error) =>
+      await step('a', () => Promise.reject(new TypeError('😀'.repeat(3_000))), ONCE).catch((error) =>
         errors.push(error),
       );
-      await sleep(1);
+      await sleep(HOUR);
     });
     await broker.run();
     await broker.run();
@@ -215,7 +172,7 @@ describe('errors', () => {
         step('slow', () => slow.promise.then(() => step('inner', () => emit('late')))).then(() =>
           step('next', fail),
         ),
-        step('failing', fail),
+        step('failing', fail, ONCE),
       ]),
     );
     broker.deliver();
@@ -236,39 +193,23 @@ describe('errors', () => {
   test.each<[string, (context: TaskContext) => unknown, string[]]>([
     [
       'is replaced',
-      ({ step }) => step('a', fail).catch(() => Promise.reject(new RetryLater(5))),
+      ({ step }) => step('a', fail, ONCE).catch(() => Promise.reject(new RetryLater(5))),
       ['a DISCARDED'],
     ],
     [
       'is thrown after a cleanup step',
-      ({ step }) => step('a', fail).finally(() => step('b', () => {})),
+      ({ step }) => step('a', fail, ONCE).finally(() => step('b', () => {})),
       ['b SUCCEEDED', 'a DISCARDED'],
     ],
     [
       'was followed by a step',
-      ({ step }) => step('a', fail).catch(() => step('b', () => {}).then(fail)),
+      ({ step }) => step('a', fail, ONCE).catch(() => step('b', () => {}).then(fail)),
       ['b SUCCEEDED'],
     ],
-  ])('whether a step runs again if its error %s', async (_what, handler, later) => {
+  ])('whether a step without retry runs again if its error %s', async (_what, handler, later) => {
     const broker = await working(handler);
     await broker.run();
     expect(stepsOf(broker)).toEqual(['a FAILED', ...later]);
-  });
-
-  test('retry records only its last error, as a permanent one', async () => {
-    const tries: number[] = [];
-    const retry = { maxAttempts: 2, backoffMs: 10 };
-    const broker = await working(({ step }) =>
-      step('a', ({ attempt }) => (tries.push(attempt), fail()), { retry }),
-    );
-    broker.deliver();
-    await broker.settle();
-    await broker.pass(10);
-    expect(await broker.serve()).toMatchObject(failure(/too far/));
-    expect([tries, stepsOf(broker)]).toEqual([
-      [1, 2],
-      ['a FAILED', 'a DISCARDED'],
-    ]);
   });
 
   const nested = (context: TaskContext): Promise<unknown> => context.step('a', () => nested(context));
@@ -280,9 +221,6 @@ describe('errors', () => {
     [/did you mean cost/, ({ step }) => step('a', () => {}, { costs: 1 } as never)],
     [/at most 16 levels/, nested],
     [/suspend\(\) can't be called inside a step/, ({ step, suspend }) => step('a', () => suspend('?'))],
-    [/sleep\(\) can't be called inside a step/, ({ step, sleep }) => step('a', () => sleep(1))],
-    [/takeInputs\(\) can't be called in a task whose journal/, ({ takeInputs }) => takeInputs('a')],
-    [/too old for cleanups/, ({ cleanup }) => cleanup({ to: 'a' })],
     [/ms must be milliseconds.*NaN/, ({ sleep }) => sleep(NaN)],
     [/timeoutMs must be .*ten years/, ({ ask }) => ask('?', { timeoutMs: 1e12 })],
     [/answer must be one schema/, ({ ask }) => ask('?', { answer: { ok: z.boolean() } })],
@@ -295,97 +233,6 @@ describe('errors', () => {
     expect(await broker.run()).toMatchObject(failure(error));
     expect(stepsOf(broker)).toEqual([]);
   });
-
-  test.each([
-    [3, 0, /too old for steps/],
-    [4, 3, /some brokers of the cluster have an earlier version/],
-  ])(
-    'a broker of level %d in a cluster of level %d gets no step and no cost write',
-    async (level, clusterLevel, error) => {
-      const broker = Object.assign(new JournalBroker(), { level });
-      let hasRun = false;
-      await working(async ({ step, emit, reportCost }) => {
-        reportCost(5);
-        await emit('a');
-        await step('a', () => (hasRun = true));
-      }, broker);
-      broker.link.send({ clusterLevel });
-      expect(await broker.run()).toMatchObject({ ...failure(error), cost: 5 });
-      expect([hasRun, ...broker.writes.map(({ cost }) => cost)]).toEqual([false, undefined]);
-    },
-  );
-});
-
-describe('waits', () => {
-  test('a loop that catches every error does not spin', async () => {
-    let errors = 0;
-    const broker = await working(async ({ receive }) => {
-      while (errors < 1_000) await receive('m').catch(() => errors++);
-    });
-    expect(await broker.run()).toMatchObject(SUSPENDED);
-    expect(errors).toBeLessThan(10);
-  });
-
-  test('a wait unwinds the handler only after its running steps, and catching does not undo it', async () => {
-    const order: string[] = [];
-    const broker = await working(async ({ step, ask, emit }) => {
-      const running = step('a', async () => {
-        await step('inner', () => emit('a'));
-        order.push('body');
-      });
-      // Neither rejection may count as unhandled.
-      const [first] = [ask('First?'), ask('Second?'), step('refused', fail)];
-      await first.catch(() => order.push('unwound'));
-      await running;
-    });
-    expect(await broker.run()).toMatchObject({
-      verdict: { value: { suspension: { question: { value: { value: 'First?' } } } } },
-    });
-    expect(order).toEqual(['body', 'unwound']);
-    expect(stepsOf(broker)).toEqual(['inner SUCCEEDED', 'a SUCCEEDED']);
-  });
-
-  test('a timeout that has failed the task is forgotten, but not one before a retry', async () => {
-    const broker = await working(({ ask, attempt }) =>
-      ask('Refund?', { timeoutMs: 1 }).catch((error) => {
-        if (attempt === 1) return fail();
-        throw error;
-      }),
-    );
-    await broker.run();
-    broker.timeOut();
-    expect(await broker.run()).toMatchObject(failure(/too far/, true));
-    expect(await broker.run()).toMatchObject(failure(/not answered in time/));
-    expect(await broker.run()).toMatchObject(SUSPENDED);
-  });
-
-  test('an answer that the schema refuses is asked for again', async () => {
-    const answer = z.number().refine((euros) => euros % 10 === 0);
-    const broker = await working(async ({ ask, emit }) => {
-      await emit('before');
-      await emit(String(await ask('How much?', { answer })));
-    });
-    for (const euros of ['41', '40']) {
-      expect(await broker.run()).toMatchObject(SUSPENDED);
-      broker.sendInput(euros);
-    }
-    await broker.run();
-    expect(broker.chunks).toEqual(['before', '40']);
-  });
-
-  test('a handler that uses suspend beside steps is not muted, and its inputs lack the answers of ask', async () => {
-    const broker = await working(async ({ ask, suspend, inputs, emit }) => {
-      if (inputs.length > 0) return emit(`inputs: ${inputs.map((input) => input.text()).join()}`);
-      await ask('First?');
-      suspend('Second?');
-    });
-    for (const answer of ['1', '2']) {
-      await broker.run();
-      broker.sendInput(answer);
-    }
-    await broker.run();
-    expect(broker.chunks).toEqual(['inputs: 2']);
-  });
 });
 
 describe('the rest of a journal', () => {
@@ -394,7 +241,7 @@ describe('the rest of a journal', () => {
     const broker = await working(async ({ step, sleep }) => {
       calls++;
       await step('a', () => {});
-      await sleep(1);
+      await sleep(HOUR);
     });
     await broker.run();
     broker.link.answer = new HubError('aborted', 'the owner does not know the lease yet');
@@ -478,7 +325,7 @@ describe('cost', () => {
     let hasRun = false;
     const broker = await working(async ({ step, sleep }) => {
       await step('a', () => (hasRun = true), { cost: 30 });
-      await sleep(1);
+      await sleep(HOUR);
     });
     broker.link.answer = new HubError('unavailable', 'the owner is changing');
     broker.deliver();
@@ -487,7 +334,9 @@ describe('cost', () => {
     broker.link.answer = { reserved: true };
     await broker.pass(900);
     expect(await broker.serve()).toMatchObject({ ...SUSPENDED, cost: 30 });
-    expect(broker.writes).toMatchObject([{ cost: 30, steps: [{ cost: 30 }] }]);
+    expect(broker.writes.filter(({ steps }) => steps.length > 0)).toMatchObject([
+      { cost: 30, steps: [{ cost: 30 }] },
+    ]);
     expect(await broker.run()).toMatchObject({ cost: 0 });
   });
 
@@ -519,7 +368,7 @@ test('each step that runs is a span below its outer step, and its sub-tasks are 
       await publish({ to: 'child', type: 'leaf' });
     };
     await step('outer', () => step('inner', inner, { key: 'k' }));
-    await step('failing', fail).catch(() => sleep(1));
+    await step('failing', fail, ONCE).catch(() => sleep(HOUR));
   };
   await broker.work(handler, { traces: new ClientTraces(openTelemetry, provider.getTracer('test')) });
   await broker.run();
@@ -527,7 +376,7 @@ test('each step that runs is a span below its outer step, and its sub-tasks are 
 
   const spans = exporter.getFinishedSpans();
   const nameOf = (id: string | undefined) => spans.find((span) => span.spanContext().spanId === id)?.name;
-  expect(spans.filter(({ name }) => !name.startsWith('process'))).toMatchObject([
+  expect(spans.filter(({ name }) => /^(publish|step) /.test(name))).toMatchObject([
     { name: 'publish task:leaf' },
     { attributes: { 'agenthub.step.name': 'inner', 'agenthub.step.key': 'k', 'agenthub.step.cost': 3 } },
     { name: 'step outer' },

@@ -71,7 +71,8 @@ export const cases = fc.record({
     /** Whether the second agent runs beside the first. */
     isConcurrent: yes,
     wait: oneOf('sleep', 'ask'),
-    hasOldDefaults: yes,
+    // Whether a release that begins the task gets its argument `defaults`.
+    releaseHasDefaults: yes,
   }),
   disturbance: someOf({ crashAt: fc.nat(30), errorAt: fc.nat(30), isHourLater: yes, beginsOnRelease: yes }),
 });

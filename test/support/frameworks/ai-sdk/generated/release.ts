@@ -8,7 +8,7 @@ import { RELEASES } from '../../../../release/versions.ts';
 export interface ReleaseWorkers {
   readonly version: string;
   /** The release gets the first run of the harness's next task. This checkout gets all later runs. */
-  readonly beginNextTask: () => void;
+  readonly beginNextTask: (defaults: string | undefined) => void;
   /** The function `durable` of the hub's own version. */
   readonly adapterOf: (hub: Hub) => typeof durable;
 }
@@ -24,7 +24,7 @@ export async function releaseWorkers(version: string): Promise<ReleaseWorkers> {
   };
 
   /** The release's worker crashes at the second delivery, if not earlier. The harness then starts its own worker. */
-  function startOldWorker(this: AppWorker): Promise<void> {
+  function startOldWorker(this: AppWorker, defaults: string | undefined): Promise<void> {
     const probe = this['probe'];
     const receiving = probe.receiving.bind(probe);
     let deliveries = 0;
@@ -34,13 +34,19 @@ export async function releaseWorkers(version: string): Promise<ReleaseWorkers> {
       if (crashes) probe.receiving = receiving;
       return crashes;
     };
-    return old.AppWorker.prototype.keepRunning.call(this);
+    const connection = this['connection'];
+    Reflect.set(this, 'connection', { ...connection, defaults });
+    return old.AppWorker.prototype.keepRunning
+      .call(this)
+      .finally(() => Reflect.set(this, 'connection', connection));
   }
 
   return {
     version,
-    beginNextTask: () =>
-      void jest.spyOn(AppWorker.prototype, 'keepRunning').mockImplementationOnce(startOldWorker),
+    beginNextTask: (defaults) =>
+      void jest.spyOn(AppWorker.prototype, 'keepRunning').mockImplementationOnce(function (this: AppWorker) {
+        return startOldWorker.call(this, defaults);
+      }),
     adapterOf: (hub) => (hub.constructor === old.Hub ? old.durable : durable),
   };
 }

@@ -87,7 +87,7 @@ export async function expectSameOutcome(setup: Setup, given: Case): Promise<void
     errorAt === undefined ? undefined : errorAt % plain.points,
   );
   const crashAfter = crashAt === undefined ? undefined : (crashAt % steps) + 1;
-  if (beginsOnRelease) setup.release.beginNextTask();
+  if (beginsOnRelease) setup.release.beginNextTask(given.program.releaseHasDefaults ? '0.5' : undefined);
   expect({ crashAfter, ...(await disturbed.runTask(crashAfter)).facts }).toEqual({ crashAfter, ...expected });
 }
 
@@ -129,7 +129,6 @@ class GeneratedTrial {
       this.setup.harness,
       {
         crashAfter,
-        defaults: this.given.program.hasOldDefaults ? undefined : '0.5',
         answers: (question) => answerTo(this.given, Buffer.from(question.payload).toString()),
       },
       this.setup.release?.adapterOf,
