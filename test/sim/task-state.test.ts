@@ -57,8 +57,7 @@ test.each(OFFLOADED)('every task survives the rewriting of sparse packs (seed $s
   const { owner, cluster } = tasks;
   const { state } = owner;
   const isGarbage = (slot: number): boolean => slot % 3 > 0;
-  for (const slot of taskSlots(state).filter(isGarbage))
-    owner.tasks.transitions.purge(slot, cluster.clock.now());
+  for (const slot of taskSlots(state).filter(isGarbage)) owner.tasks.repairs.purge(slot, cluster.clock.now());
   cluster.clock.advance(100);
   const ranges = () => taskSlots(state).map((slot) => state.offloadedOf(slot));
   const before = { views: viewsOf(tasks), ranges: ranges() };

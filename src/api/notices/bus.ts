@@ -2,7 +2,7 @@ import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { callAll } from '../../broker/rpc/call-all.ts';
 import { nothing } from '../../broker/rpc/method.ts';
-import type { BrokerRpc } from '../../broker/rpc/router.ts';
+import type { BrokerRpc } from '../../broker/rpc/broker-rpc.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Quotas } from '../quotas/quotas.ts';
 import { checkSize } from '../quotas/size.ts';

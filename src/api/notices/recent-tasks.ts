@@ -1,7 +1,7 @@
 import type { Broker } from '../../broker/broker.ts';
 import { callAll } from '../../broker/rpc/call-all.ts';
 import { text } from '../../broker/rpc/method.ts';
-import type { BrokerRpc } from '../../broker/rpc/router.ts';
+import type { BrokerRpc } from '../../broker/rpc/broker-rpc.ts';
 import { NamespaceCache } from './namespace-cache.ts';
 
 const CAPACITY = 65_536;

@@ -1,7 +1,7 @@
 import type { Caller } from '../../auth/access-control.ts';
 import type { Scoped } from '../../broker/rpc/method.ts';
 import { nothing, raw, scoped } from '../../broker/rpc/method.ts';
-import type { BrokerRpc } from '../../broker/rpc/router.ts';
+import type { BrokerRpc } from '../../broker/rpc/broker-rpc.ts';
 import type { Reporter, ReportsBroker } from '../../broker/tasks/reports.ts';
 import { ReportStatus, TaskReports } from '../../broker/tasks/reports.ts';
 import { BROADCAST, checkAgentId } from '../../core/mailbox-name.ts';

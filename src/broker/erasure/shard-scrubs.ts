@@ -8,7 +8,8 @@ import type { Logger } from '../../std/logger.ts';
 import { SCRUB_STATUS } from '../../wire/erasure/sweep.ts';
 import type { Owner } from '../owner/owner.ts';
 import { json, text } from '../rpc/method.ts';
-import type { Router, ShardRpc } from '../rpc/router.ts';
+import type { Router } from '../rpc/router.ts';
+import type { ShardRpc } from '../rpc/shard-rpc.ts';
 import type { MaintenanceScheduler } from '../shards/maintenance-scheduler.ts';
 import { ShardScrub } from './shard-scrub.ts';
 

@@ -295,17 +295,17 @@ export class TaskListener implements StateListener {
     const { state, now } = this;
     const { tasks } = state;
     const { ready, subscriptions, leaseTable } = this.queues;
-    const { transitions, broadcasts, schedules, waits } = this.tasks;
+    const { attempts, expiry, broadcasts, schedules, waits } = this.tasks;
     if (leaseTable.isLeased(slot)) {
       leaseTable.abort(slot, 'the task ran longer than its max_run_ms');
       this.delivery.health.failed(slot);
-      transitions.timedOut(slot, now);
+      attempts.timedOut(slot, now);
       this.tasks.requeues.count(slot, 'timeout');
     } else if (this.log.uncommitted.transition[slot] !== PendingTransition.none) return;
     else if (tasks.kind[slot] === Kind.broadcast) broadcasts.graceElapsed(slot, now);
     else if (tasks.kind[slot] === Kind.schedule) schedules.due(slot, now);
     else if (isOverdue(state, slot, now))
-      transitions.overdue(slot, subscriptions.hasWorkers(tasks.mailbox[slot]!), now);
+      expiry.overdue(slot, subscriptions.hasWorkers(tasks.mailbox[slot]!), now);
     else if (timeoutOf(state, slot) <= now) waits.timeOut(slot, now);
     else if (tasks.state[slot] === State.queued && !ready.has(slot)) this.makeReady(slot);
   }

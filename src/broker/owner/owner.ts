@@ -362,13 +362,13 @@ export class Owner {
   endSession(session: string, end: SessionEnd, culprit?: Suspect): void {
     if (this.phase !== 'serving') return;
     const { leaseTable } = this.queues;
-    const { transitions, requeues } = this.tasks;
+    const { transitions, attempts, requeues } = this.tasks;
     const now = this.options.clock.now();
     this.guard(() => {
       for (const slot of leaseTable.heldBy(session)) {
         const agent = leaseTable.executor(slot);
         if (end.cause === 'released') transitions.requeue(slot, now);
-        else transitions.workerLost(slot, culprit, now, end);
+        else attempts.workerLost(slot, culprit, now, end);
         requeues.sessionEnded(slot, session, agent, end);
       }
       for (const consumer of leaseTable.windows.of(session)) this.detach(consumer);

@@ -22,11 +22,12 @@ import type { EventWaiters } from './streams/event-waiters.ts';
 import type { EventWriter } from './streams/event-writer.ts';
 import type { StreamQuota } from './streams/stream-quota.ts';
 import type { WatchBuffer } from './streams/watch-buffer.ts';
+import type { Attempts } from './tasks/attempts.ts';
 import type { FailureWriter } from './tasks/failure-writer.ts';
 import type { Holds } from './tasks/holds.ts';
 import type { Migrator } from './tasks/migrator.ts';
+import type { Replies } from './tasks/replies.ts';
 import type { Schedules } from './tasks/schedules.ts';
-import type { Transitions } from './tasks/transitions.ts';
 import type { TreeWriter } from './trees/tree-writer.ts';
 
 /**
@@ -68,14 +69,10 @@ export interface OwnerView extends Only<
   };
   readonly trees: { readonly writer: Only<TreeWriter, 'ledgerOf'> };
   readonly tasks: Only<Owner['tasks'], 'arrivals' | 'deadLetterIndex'> & {
-    readonly transitions: Only<
-      Transitions,
-      | 'defaultMaxAttempts'
-      | 'failureOf'
-      | 'pendingReply'
-      | 'findPendingReply'
-      | 'findReplied'
-      | 'uncommittedOutcome'
+    readonly attempts: Only<Attempts, 'defaultMaxAttempts' | 'failureOf'>;
+    readonly replies: Only<
+      Replies,
+      'pendingReply' | 'findPendingReply' | 'findReplied' | 'uncommittedOutcome'
     >;
     readonly holds: Only<Holds, 'count'>;
     readonly schedules: Only<Schedules, 'maybeSkipping' | 'isSkipping'>;

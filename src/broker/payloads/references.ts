@@ -17,7 +17,8 @@ import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 import type { OwnerView } from '../owner/view.ts';
 import { scanTasks } from '../scans/scan.ts';
 import { json, nothing } from '../rpc/method.ts';
-import type { Router, ShardRpc } from '../rpc/router.ts';
+import type { Router } from '../rpc/router.ts';
+import type { ShardRpc } from '../rpc/shard-rpc.ts';
 
 /** Responses have only the random end of each id. A collision merely delays a deletion. */
 const SUFFIX_LENGTH = 12;

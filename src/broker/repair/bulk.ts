@@ -49,7 +49,7 @@ export function purge(
     broker,
     clock,
     operation,
-    (owner, slot) => owner.tasks.transitions.purge(slot, clock.now()),
+    (owner, slot) => owner.tasks.repairs.purge(slot, clock.now()),
     done,
   );
 }
@@ -68,14 +68,14 @@ export function purgeHeldBack(
   let [count, left] = [0, owners.length];
   for (const owner of owners) {
     const { state } = owner;
-    const { migrator, transitions } = owner.tasks;
+    const { migrator, repairs } = owner.tasks;
     const isWaitingTask = (slot: number): boolean =>
       state.tasks.kind[slot] === Kind.task && state.tasks.state[slot] !== State.dead;
     const slots = [...migrator.heldBack().filter(isWaitingTask), ...migrator.directResults()];
     for (const slot of slots) {
       const isSelected =
         belongsTo(addresseeOf(state, slot), mailbox) && (ids.size === 0 || ids.has(fieldsOf(state, slot).id));
-      if (isSelected && transitions.purge(slot, clock.now())) count++;
+      if (isSelected && repairs.purge(slot, clock.now())) count++;
     }
   }
   for (const owner of owners)
@@ -141,7 +141,7 @@ export function replay(
     const reason = isFinal || operation.confirm ? '' : streams.cleanups.confirmationOf(slot) || ofSubtask;
     const warning = owner.trees.writer.lateWarningOf(slot, clock.now());
     const isReplayed =
-      !isFinal && !refuses('unconfirmed', reason) && tasks.transitions.redrive(slot, clock.now(), budget);
+      !isFinal && !refuses('unconfirmed', reason) && tasks.repairs.redrive(slot, clock.now(), budget);
     if (isReplayed && warning !== '' && late.count++ === 0)
       late.first = `task ${fieldsOf(state, slot).id}: ${warning}`;
     return isReplayed;

@@ -1,4 +1,4 @@
-import type { BrokerResponse, BrokerRpc } from './router.ts';
+import type { BrokerResponse, BrokerRpc } from './broker-rpc.ts';
 import { promised } from '../../std/done.ts';
 
 const TIMEOUT_MS = 2000;

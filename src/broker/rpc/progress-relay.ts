@@ -8,7 +8,8 @@ import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Progress } from '../owner/queues/consumer.ts';
 import type { Codec } from './method.ts';
 import { nothing, text } from './method.ts';
-import type { BrokerRpc, Router } from './router.ts';
+import type { BrokerRpc } from './broker-rpc.ts';
+import type { Router } from './router.ts';
 
 /** The approximate maximum size of a batch, in bytes. */
 const BATCH_BYTES = 1024 * 1024;

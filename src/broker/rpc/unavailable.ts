@@ -25,3 +25,15 @@ export function poolsWithoutBrokers(cluster: Cluster): Pools {
       !livePools.has(name) && Array.from({ length: shards }, (_, index) => first + index).every(isOwnerless),
   );
 }
+
+/** The error for a call to a broker that does not exist. */
+export function noSuchBroker(broker: string): HubError {
+  return new HubError('unavailable', `there is no broker ${broker}`, { retryAfterMs: 1000 });
+}
+
+/** The error for a call that may have been executed. */
+export function outcomeUnknown(what: string): HubError {
+  return new HubError('unavailable', `${what}; check whether the operation took effect, and try again`, {
+    retryAfterMs: 1000,
+  });
+}

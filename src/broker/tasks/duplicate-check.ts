@@ -3,7 +3,8 @@ import type { Done } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { Codec } from '../rpc/method.ts';
-import type { Router, ShardRpc } from '../rpc/router.ts';
+import type { Router } from '../rpc/router.ts';
+import type { ShardRpc } from '../rpc/shard-rpc.ts';
 
 /** Number of words in the hash of a task's id. */
 const WORDS = 4;

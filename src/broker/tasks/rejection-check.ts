@@ -7,7 +7,8 @@ import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { Codec } from '../rpc/method.ts';
-import type { Router, ShardRpc } from '../rpc/router.ts';
+import type { Router } from '../rpc/router.ts';
+import type { ShardRpc } from '../rpc/shard-rpc.ts';
 
 /** Asks the local or remote owner of a shard which tasks it has rejected because their serial keys were busy. */
 export class RejectionCheck {

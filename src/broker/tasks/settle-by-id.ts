@@ -2,7 +2,7 @@ import type { PendingReply } from '../../core/shard/pending-replies.ts';
 import { bareName, broadcastMailboxFor, isIn } from '../../core/namespace.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import { Kind } from '../../core/shard/task-table.ts';
-import type { Failure } from '../owner/tasks/transitions.ts';
+import type { Failure } from '../owner/tasks/failure.ts';
 import { fieldsOf, originOf } from '../owner/base/task-fields.ts';
 import type { Owner } from '../owner/owner.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
@@ -29,9 +29,9 @@ export interface Requester {
 
 /** Finds the task that a result without a lease refers to. Returns `undefined` if the shard has no such task. */
 export function findTarget(owner: Owner, mailbox: string, id: string): SettleTarget | undefined {
-  const awaited = owner.tasks.transitions.pendingReply(id, mailbox);
+  const awaited = owner.tasks.replies.pendingReply(id, mailbox);
   if (awaited) return { state: 'awaited', owner, awaited };
-  const uncommittedOutcome = owner.tasks.transitions.uncommittedOutcome(id, mailbox);
+  const uncommittedOutcome = owner.tasks.replies.uncommittedOutcome(id, mailbox);
   if (uncommittedOutcome !== undefined) return { state: 'ended', outcome: uncommittedOutcome };
   const found = findTaskIn([owner], mailbox, id);
   if (!found || !('slot' in found)) {
@@ -94,11 +94,11 @@ export function findDelivery(
 ): DeliveryLocation | undefined {
   const matches = (mailbox: string): boolean => isIn(namespace, mailbox);
   for (const { tasks } of owners) {
-    const awaited = tasks.transitions.findPendingReply(id, matches);
+    const awaited = tasks.replies.findPendingReply(id, matches);
     if (awaited) return { mailbox: awaited.mailbox, hasResult: false };
   }
   for (const { tasks } of owners) {
-    const replied = tasks.transitions.findReplied(id, matches);
+    const replied = tasks.replies.findReplied(id, matches);
     if (replied) return { mailbox: replied.mailbox, hasResult: true };
   }
   return undefined;

@@ -236,7 +236,7 @@ export function viewSlot(
     requester: fields.requester,
     priority: priorityOf(tasks.priority[slot]!),
     attempts: owner.queues.leaseTable.attempts(slot),
-    maxAttempts: entryMaxAttempts(bytes, tasks.offset[slot]!) || owner.tasks.transitions.defaultMaxAttempts,
+    maxAttempts: entryMaxAttempts(bytes, tasks.offset[slot]!) || owner.tasks.attempts.defaultMaxAttempts,
     acceptedAtMs: milliseconds(tasks.accepted[slot]!),
     notBeforeMs: tasks.state[slot] === State.queued ? milliseconds(tasks.notBefore[slot]!) : 0n,
     deadlineMs: tasks.flags[slot]! & Flag.deadline ? milliseconds(tasks.deadline[slot]!) : 0n,

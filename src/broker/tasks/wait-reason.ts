@@ -26,7 +26,7 @@ export function waitOf(owner: OwnerView, slot: number, now: number): Wait | unde
   const { state } = owner;
   const { ready, subscriptions, leaseTable } = owner.queues;
   const { uncommitted } = owner.log;
-  const { transitions } = owner.tasks;
+  const { attempts } = owner.tasks;
   const { tasks, types } = state;
   if (tasks.state[slot] === State.dead) return undefined;
   const mailbox = addresseeOf(owner.state, slot);
@@ -40,7 +40,7 @@ export function waitOf(owner: OwnerView, slot: number, now: number): Wait | unde
       ...(timeoutAt < Infinity && { untilMs: milliseconds(timeoutAt) }),
     };
   }
-  const error = transitions.failureOf(slot);
+  const error = attempts.failureOf(slot);
   if (leaseTable.isLeased(slot)) {
     return {
       cause: causeOfHeld(owner, slot),

@@ -9,7 +9,8 @@ import { parentOf } from '../owner/base/task-fields.ts';
 import { isInTree } from '../owner/base/membership.ts';
 import type { Codec } from '../rpc/method.ts';
 import { json } from '../rpc/method.ts';
-import type { Router, ShardRpc } from '../rpc/router.ts';
+import type { Router } from '../rpc/router.ts';
+import type { ShardRpc } from '../rpc/shard-rpc.ts';
 import { findTaskIn } from '../tasks/views.ts';
 
 const RETRY_MS = 200;
@@ -83,20 +84,20 @@ export class EarlierSubtasks {
 function free(owner: Owner, earlier: EarlierSubtask): boolean | HubError {
   const { partition, id, outcome } = earlier;
   const { state } = owner;
-  const { transitions } = owner.tasks;
+  const { repairs } = owner.tasks;
   const { uncommitted } = owner.log;
   const found = findTaskIn([owner], partition, id);
   if (!found) return true;
   if (!('slot' in found)) {
     if (found.outcome !== outcome) return false;
-    transitions.forget(partition, id, found.kept);
+    repairs.forget(partition, id, found.kept);
     return true;
   }
   const { slot } = found;
   const parent = parentOf(state, slot);
   if (!isInTree(parent, earlier)) return false;
   if (state.tasks.state[slot] === State.dead && uncommitted.transition[slot] === PendingTransition.none) {
-    transitions.forget(partition, id, slot);
+    repairs.forget(partition, id, slot);
     return true;
   }
   if (parent.detached) return false;

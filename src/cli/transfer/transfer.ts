@@ -166,7 +166,7 @@ export class Transfer {
         continue;
       }
       if (owner.state.find(order, tag, slot) === slot)
-        owner.tasks.transitions.markExported(slot, this.clock.now());
+        owner.tasks.repairs.markExported(slot, this.clock.now());
       if (task.content.case === 'result' || task.deadReason === 'cancelled') this.imported.results++;
       else if (task.deadReason !== '') this.imported.deadLetters++;
       else this.imported.tasks++;

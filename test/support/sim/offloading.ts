@@ -135,7 +135,7 @@ export class Offloading {
     const { brokers, clock } = this.world;
     for (const { state, tasks } of brokers.flatMap(({ owners }) => owners)) {
       for (const slot of state.tasks.slots())
-        if (state.tasks.state[slot] === State.dead) tasks.transitions.purge(slot, clock.now());
+        if (state.tasks.state[slot] === State.dead) tasks.repairs.purge(slot, clock.now());
     }
   }
 

@@ -42,7 +42,7 @@ export class DeliveryGroup implements Lifecycle {
     { contents, packReader }: OffloadGroup,
     { ready, subscriptions, leaseTable, partitions, serialKeys, throttling }: QueueGroup,
     { events, watchBuffer }: StreamGroup,
-    { transitions, holds, requeues }: TaskGroup,
+    { transitions, attempts, expiry, replies, holds, requeues }: TaskGroup,
   ) {
     const poll = (mailbox: number): void => this.dispatcher.poll(mailbox);
     this.poisonDetector = options.poisonDetector;
@@ -71,6 +71,7 @@ export class DeliveryGroup implements Lifecycle {
       leaseTable,
       partitions,
       transitions,
+      attempts,
       prefetcher,
     };
     const health = (this.health = new WorkerHealth(parts));
@@ -80,6 +81,7 @@ export class DeliveryGroup implements Lifecycle {
     const unparkAndPoll = (mailbox: number): void => this.dispatcher.unparkAndPoll(mailbox);
     this.dispatcher = new Dispatcher({
       ...parts,
+      expiry,
       throttling,
       logWriter,
       outboxRelay,
@@ -87,7 +89,7 @@ export class DeliveryGroup implements Lifecycle {
       replyQueues,
       chooser,
       writer,
-      listeners: new ListenerDelivery({ ...parts, writer, unparkAndPoll }),
+      listeners: new ListenerDelivery({ ...parts, replies, writer, unparkAndPoll }),
       ownership: new OwnershipCheck({ ...options, logWriter }),
     });
   }

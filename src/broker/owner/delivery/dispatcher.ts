@@ -14,7 +14,7 @@ import type { Gate } from '../queues/gate.ts';
 import type { Partitions } from '../queues/partitions.ts';
 import type { Throttling } from '../queues/throttling.ts';
 import { claimantOf, fieldsOf } from '../base/task-fields.ts';
-import type { Transitions } from '../tasks/transitions.ts';
+import type { Expiry } from '../tasks/expiry.ts';
 import type { Consumer } from '../queues/consumer.ts';
 import type { DeliveryWriter } from './delivery-writer.ts';
 import type { ListenerDelivery, Listeners, Offer } from './listener-delivery.ts';
@@ -55,7 +55,7 @@ export interface DispatcherOptions {
   readonly subscriptions: Subscriptions<Consumer>;
   readonly replyQueues: ReplyQueues;
   readonly partitions: Partitions;
-  readonly transitions: Transitions;
+  readonly expiry: Expiry;
   /** Whether tasks must wait because settling them could fill the log. Results are still delivered. */
   readonly deliveryBlocked: () => boolean;
   readonly throttling: Throttling;
@@ -257,7 +257,7 @@ export class Dispatcher {
   }
 
   private deliverReady(mailbox: number): void {
-    const { state, ready, subscriptions, transitions, writer, clock } = this.options;
+    const { state, ready, subscriptions, expiry, writer, clock } = this.options;
     if (ready.count(mailbox) === 0 || (this.held.size > 0 && this.held.has(mailbox))) return;
     const receivers = this.receiversOf(mailbox);
     if (!receivers) return;
@@ -270,7 +270,7 @@ export class Dispatcher {
       if (writer.sent > this.maxBytes) return this.mark(mailbox);
       const slot = receivers.gate === undefined ? first : this.nextAt(receivers.gate, first);
       const isTask = state.tasks.kind[slot] === Kind.task;
-      if (isOverdue(state, slot, this.now)) transitions.overdue(slot, true, this.now);
+      if (isOverdue(state, slot, this.now)) expiry.overdue(slot, true, this.now);
       else if (isTask && this.isDeliveryBlocked()) return;
       else if (isTask && isCongested) return this.pollAfterCongestion(mailbox);
       else if (slot === first && ready.isParked(slot)) ready.park(slot);

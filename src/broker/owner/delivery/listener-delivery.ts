@@ -8,6 +8,7 @@ import { payloadRefIn, unreadablePayload } from '../../../wire/native/tasks/payl
 import { entryBodyStart } from '../../../wire/records/entry.ts';
 import type { Gate } from '../queues/gate.ts';
 import { claimantOf, fieldsOf } from '../base/task-fields.ts';
+import type { Replies } from '../tasks/replies.ts';
 import type { Transitions } from '../tasks/transitions.ts';
 import type { Consumer } from '../queues/consumer.ts';
 import type { DeliveryWriter } from './delivery-writer.ts';
@@ -32,6 +33,7 @@ export interface ListenerDeliveryOptions {
   readonly state: ShardState;
   readonly ready: ReadyQueues;
   readonly transitions: Transitions;
+  readonly replies: Replies;
   readonly prefetcher: Prefetcher;
   readonly writer: DeliveryWriter;
   readonly metrics: Metrics;
@@ -95,7 +97,7 @@ export class ListenerDelivery {
 
   /** Waits for listeners that are not ready, and skips them after a timeout. Returns false if no copy was sent. */
   private copyToAll(listeners: readonly Consumer[], slot: number, now: number): boolean {
-    const { state, ready, writer, prefetcher, metrics, transitions } = this.options;
+    const { state, ready, writer, prefetcher, metrics, replies } = this.options;
     const readyListeners: Consumer[] = [];
     const late: Consumer[] = [];
     for (const listener of listeners) (isReady(listener) ? readyListeners : late).push(listener);
@@ -110,7 +112,7 @@ export class ListenerDelivery {
     metrics.routing.observe((now - state.tasks.accepted[slot]!) / 1000);
     prefetcher.clear(slot);
     ready.remove(slot, true);
-    transitions.delivered(slot, now);
+    replies.delivered(slot, now);
     return true;
   }
 

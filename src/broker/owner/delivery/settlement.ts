@@ -49,7 +49,7 @@ function applyVerdict(
   now: number,
 ): void {
   const { leaseTable, throttling, outages } = owner.queues;
-  const { transitions, holds } = owner.tasks;
+  const { transitions, attempts, holds } = owner.tasks;
   const { events } = owner.streams;
   const { costs } = owner.trees;
   const { health } = owner.delivery;
@@ -79,7 +79,7 @@ function applyVerdict(
   if (scan.holdsMailbox && kind[slot] === Kind.task) throttling.hold(mailbox[slot]!, scan.retryAfterMs);
   const isOutage = scan.isOutage && kind[slot] === Kind.task;
   if (scan.verdict === Verdict.released) {
-    if (isOutage) transitions.countOutage(slot, textOf(bytes, scan.errorStart, scan.errorEnd));
+    if (isOutage) attempts.countOutage(slot, textOf(bytes, scan.errorStart, scan.errorEnd));
     else health.yielded(slot, false);
     return transitions.requeue(slot, now, now + scan.retryAfterMs);
   }
@@ -99,9 +99,9 @@ function applyVerdict(
     const publicError = textOf(bytes, scan.publicErrorStart, scan.publicErrorEnd);
     return transitions.deadLetter(slot, 'rejected', error, now, { ...by, publicError });
   }
-  if (isOutage) return transitions.postpone(slot, error, scan.retryAfterMs, now, by);
+  if (isOutage) return attempts.postpone(slot, error, scan.retryAfterMs, now, by);
   health.failed(slot);
-  transitions.retry(slot, error, scan.retryAfterMs, now, by);
+  attempts.retry(slot, error, scan.retryAfterMs, now, by);
 }
 
 /** Writes the question or the wait of a suspension. Returns the error if it can never be stored, and throws any other. */

@@ -16,7 +16,7 @@ import type { Eligible } from '../queues/partition-workers.ts';
 import type { Partitions } from '../queues/partitions.ts';
 import type { Holds } from '../tasks/holds.ts';
 import type { DeliveryDefaults } from '../base/delivery-defaults.ts';
-import type { Transitions } from '../tasks/transitions.ts';
+import type { Attempts } from '../tasks/attempts.ts';
 import type { Consumer } from '../queues/consumer.ts';
 import type { PoisonDetector } from '../queues/poison-detector.ts';
 import type { WorkerAffinity } from './worker-affinity.ts';
@@ -34,7 +34,7 @@ export interface WorkerChooserOptions {
   readonly subscriptions: Subscriptions<Consumer>;
   readonly leaseTable: LeaseTable;
   readonly partitions: Partitions;
-  readonly transitions: Pick<Transitions, 'maxAttemptsOf'>;
+  readonly attempts: Pick<Attempts, 'maxAttemptsOf'>;
   readonly holds: Holds;
   readonly health: WorkerHealth;
   readonly affinity: WorkerAffinity;
@@ -82,9 +82,10 @@ export class WorkerChooser {
 
   /** A number that is equal for tasks that avoid the same workers: see {@link failureClassOf}. */
   failureClass(slot: number): number {
-    const { state, transitions } = this.options;
+    const { state } = this.options;
     const { deliveries, attempts } = state.tasks;
-    const isUsual = deliveries[slot]! + attempts[slot]! === 0 && transitions.maxAttemptsOf(slot) > 1;
+    const isUsual =
+      deliveries[slot]! + attempts[slot]! === 0 && this.options.attempts.maxAttemptsOf(slot) > 1;
     return isUsual ? 0 : failureClassOf(this.failures(slot));
   }
 
@@ -193,7 +194,7 @@ export class WorkerChooser {
   }
 
   private failures(slot: number): Failures {
-    const { state, health, transitions, delivery } = this.options;
+    const { state, health, delivery } = this.options;
     const { kind, flags, attempts } = state.tasks;
     if (kind[slot] !== Kind.task)
       return { hasFailed: false, hasFailedRepeatedly: false, isLastAttempt: false };
@@ -208,7 +209,8 @@ export class WorkerChooser {
       hasFailed,
       hasFailedRepeatedly: hasFailed && setAsideAfter > 0 && failedAttempts + failedTries >= setAsideAfter,
       isLastAttempt:
-        failedTries > 0 || attemptsLeft(attempts[slot]!, transitions.maxAttemptsOf(slot), journal) <= 1,
+        failedTries > 0 ||
+        attemptsLeft(attempts[slot]!, this.options.attempts.maxAttemptsOf(slot), journal) <= 1,
     };
   }
 }

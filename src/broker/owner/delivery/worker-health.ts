@@ -9,7 +9,7 @@ import type { Clock } from '../../../std/clock.ts';
 import type { Step } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { DeliveryDefaults } from '../base/delivery-defaults.ts';
-import type { Transitions } from '../tasks/transitions.ts';
+import type { Attempts } from '../tasks/attempts.ts';
 import type { Consumer } from '../queues/consumer.ts';
 
 /** The failures of a worker since its last success. */
@@ -41,7 +41,7 @@ export interface WorkerHealthOptions {
   readonly state: ShardState;
   readonly subscriptions: Subscriptions<Consumer>;
   readonly leaseTable: LeaseTable;
-  readonly transitions: Pick<Transitions, 'maxAttemptsOf'>;
+  readonly attempts: Pick<Attempts, 'maxAttemptsOf'>;
   readonly delivery: DeliveryDefaults;
   readonly clock: Clock;
 }
@@ -146,7 +146,7 @@ export class WorkerHealth {
 
   /** Call when the holder has failed the task with a retryable error, or has exceeded its time limit. */
   failed(slot: number): void {
-    const { state, subscriptions, leaseTable, transitions, delivery } = this.options;
+    const { state, subscriptions, leaseTable, attempts, delivery } = this.options;
     const { tasks, mailboxes, types } = state;
     // The workers of webhooks are brokers, whose failures are those of the receivers.
     if (tasks.kind[slot] !== Kind.task || isIn(WEBHOOKS_NAMESPACE, mailboxes.name(tasks.mailbox[slot]!)))
@@ -158,7 +158,7 @@ export class WorkerHealth {
     const worker = leaseTable.consumer(slot);
     if (!worker || delivery.setAsideAfter === 0) return;
     // A task with one attempt is a poor trial, so a worker that gets only such tasks would be slow to return.
-    if (transitions.maxAttemptsOf(slot) === 1) return;
+    if (attempts.maxAttemptsOf(slot) === 1) return;
     const type = types.text(tasks.type[slot]!);
     if (!subscriptions.workers(worker.mailbox).some((other) => other !== worker && acceptsType(other, type)))
       return;

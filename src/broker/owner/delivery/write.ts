@@ -39,7 +39,7 @@ export function applyWrite(
     // The client skipped a write, or the log lost one in a power failure. The output must not continue after a gap.
     const reason = `write ${last + 1} of the task's output is missing`;
     leaseTable.abort(slot, reason);
-    owner.tasks.transitions.retry(slot, reason, 0, now);
+    owner.tasks.attempts.retry(slot, reason, 0, now);
     owner.tasks.requeues.count(slot, 'failed');
     throw new HubError('aborted', reason);
   }

@@ -18,7 +18,7 @@ import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { TaskContents } from '../offload/task-contents.ts';
 import type { SummaryBatcher } from './summary-batcher.ts';
-import { currentBodyOf, offloadedPayloadBytes } from '../base/task-fields.ts';
+import { addresseeOf, currentBodyOf, fieldsOf, offloadedPayloadBytes } from '../base/task-fields.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
 
 /** How many bytes of summaries may wait for their offloaded payloads. Further summaries are indexed without payloads. */
@@ -133,6 +133,19 @@ export class EndedTasks {
   /** The summaries that wait for their offloaded payloads, each with the end of its task. */
   waitingSummaries(): [RecordSource, Ending][] {
     return [...this.loading];
+  }
+
+  /** Drops the unstored record of a task that runs again. Stored late, it could replace the record of the next end. */
+  dropRecord(mailbox: string, id: string): void {
+    const { state, logWriter } = this.options;
+    const stale = state.records.get(mailbox, id);
+    if (stale) logWriter.record.archived(stale.mailbox, stale.id, stale.sequence);
+  }
+
+  /** Like {@link dropRecord}, for the task in this slot. */
+  dropRecordOf(slot: number): void {
+    const { state } = this.options;
+    this.dropRecord(addresseeOf(state, slot), fieldsOf(state, slot).id);
   }
 
   /** Keeps one of the {@link waitingSummaries} from the index. */

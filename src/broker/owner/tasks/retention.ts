@@ -94,7 +94,7 @@ export class RetentionSweeper {
   /** Expires the entry if it is too old. */
   private expire(slot: number, now: number): void {
     const { state } = this.owner;
-    const { transitions } = this.owner.tasks;
+    const { expiry } = this.owner.tasks;
     const { tasks } = state;
     const isResult = tasks.kind[slot] === Kind.result;
     const isDead = tasks.state[slot] === State.dead;
@@ -110,7 +110,7 @@ export class RetentionSweeper {
       const what = tasks.state[slot] === State.suspended ? 'got no input' : 'was not delivered';
       // A question with a timeout waits that long, so that its handler can react.
       if (this.waitingSince(slot, now) + this.retention.taskMs <= now && timeoutOf(state, slot) === Infinity)
-        transitions.expire(slot, 'retention', `the task ${what} within its retention time`, now);
+        expiry.expire(slot, 'retention', `the task ${what} within its retention time`, now);
     }
   }
 
@@ -119,7 +119,7 @@ export class RetentionSweeper {
     const { state, trees } = this.owner;
     const mayBeNeeded = state.isKept(slot) || state.isCutOff(slot) || trees.writer.keepsTree(slot);
     if (!mayBeNeeded || !this.subtaskResults.discard(slot, limit))
-      this.owner.tasks.transitions.discard(slot, limit, now, isRoutine);
+      this.owner.tasks.repairs.discard(slot, limit, now, isRoutine);
   }
 
   /** When the current wait of a task began. Time with a worker does not count. */
@@ -138,7 +138,7 @@ export class RetentionSweeper {
   private trimStreams(now: number): void {
     const { state } = this.owner;
     const { quota } = this.owner.streams;
-    const { transitions } = this.owner.tasks;
+    const { repairs } = this.owner.tasks;
     const { streams, deadLetters } = state;
     if (streams.bytes <= quota.deadLetterBytes) return;
     const oldestFirst = [...deadLetters]
@@ -148,7 +148,7 @@ export class RetentionSweeper {
     for (const [slot] of oldestFirst) {
       if (excess <= 0) break;
       excess -= streams.get(slot)!.bytes;
-      transitions.discard(slot, EVENTS_LIMIT, now);
+      repairs.discard(slot, EVENTS_LIMIT, now);
     }
   }
 

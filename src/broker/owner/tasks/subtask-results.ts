@@ -144,7 +144,7 @@ export class SubtaskResults {
     // The dead letter of a detached sub-task may have been replayed meanwhile.
     if (!serving || slot === NONE || !state.deadLetters.has(slot)) return;
     const isRoutine = state.isKept(slot) || state.isCutOff(slot);
-    if (limit !== undefined) tasks.transitions.discard(slot, limit, this.clock.now(), isRoutine);
-    else if (state.isCutOff(slot)) tasks.transitions.purge(slot, this.clock.now());
+    if (limit !== undefined) tasks.repairs.discard(slot, limit, this.clock.now(), isRoutine);
+    else if (state.isCutOff(slot)) tasks.repairs.purge(slot, this.clock.now());
   }
 }

@@ -15,7 +15,7 @@ import type { WatchBuffer } from '../streams/watch-buffer.ts';
 import type { TreeMessages } from '../trees/tree-messages.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
 import { addresseeOf, bodyOf, fieldsOf } from '../base/task-fields.ts';
-import type { Transitions } from './transitions.ts';
+import type { Replies } from './replies.ts';
 
 /** Options of {@link TaskEraser}. */
 export interface TaskEraserOptions {
@@ -28,7 +28,7 @@ export interface TaskEraserOptions {
   readonly watchBuffer: WatchBuffer;
   readonly trees: TreeWriter;
   readonly messages: TreeMessages;
-  readonly transitions: Transitions;
+  readonly replies: Replies;
   readonly metrics: Metrics;
 }
 
@@ -58,13 +58,13 @@ export class TaskEraser {
 
   /** Ends a task that was delivered without a lease, so that its result is refused. */
   erasePendingReply(id: string, mailbox: string, now: number): void {
-    const { transitions } = this.options;
-    const reply = transitions.pendingReply(id, mailbox);
+    const { replies } = this.options;
+    const reply = replies.pendingReply(id, mailbox);
     if (!reply) return;
     const [requester = ''] = reply.requester.split('#');
     const names = { taskId: id, type: reply.type, requester, contextId: '' };
     const result = encodeResult({ ...names, ...erasedOutcome(withoutPartition(mailbox), now) }, undefined);
-    transitions.resolve(id, reply, Outcome.cancelled, result, now);
+    replies.resolve(id, reply, Outcome.cancelled, result, now);
   }
 
   private isInTransit(slot: number): boolean {

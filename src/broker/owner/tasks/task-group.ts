@@ -8,17 +8,21 @@ import type { QueueGroup, QueueGroupOptions } from '../queues/queue-group.ts';
 import type { TaskTimers } from '../queues/task-timers.ts';
 import type { StreamGroup, StreamGroupOptions } from '../streams/stream-group.ts';
 import type { TreeGroup } from '../trees/tree-group.ts';
+import { Attempts } from './attempts.ts';
 import type { AwaitedResultsOptions } from './awaited-results.ts';
 import { AwaitedResults } from './awaited-results.ts';
 import { Broadcasts } from './broadcasts.ts';
 import { BusyPolicies } from './busy-policies.ts';
 import { DeadLetterIndex } from './dead-letter-index.ts';
 import { EndedTasks } from './ended-tasks.ts';
+import { Expiry } from './expiry.ts';
 import { FailureWriter } from './failure-writer.ts';
 import type { FanOutPacer } from './fan-out-pacer.ts';
 import { Holds } from './holds.ts';
 import { LostWork, PENDING_REPLIES } from './lost-work.ts';
 import { Migrator } from './migrator.ts';
+import { Repairs } from './repairs.ts';
+import { Replies } from './replies.ts';
 import { Requeues } from './requeues.ts';
 import { Schedules } from './schedules.ts';
 import { SummaryBatcher } from './summary-batcher.ts';
@@ -46,6 +50,10 @@ export interface TaskGroupOptions extends QueueGroupOptions, StreamGroupOptions 
 /** Decides and writes the transitions of tasks, including those that no worker causes, such as a migration. */
 export class TaskGroup implements Lifecycle {
   readonly transitions: Transitions;
+  readonly attempts: Attempts;
+  readonly expiry: Expiry;
+  readonly replies: Replies;
+  readonly repairs: Repairs;
   readonly eraser: TaskEraser;
   readonly endedTasks: EndedTasks;
   readonly summaries: SummaryBatcher;
@@ -93,35 +101,25 @@ export class TaskGroup implements Lifecycle {
     });
     this.lostWork = new LostWork(options);
     this.requeues = new Requeues({ ...options, state, leaseTable });
-    const transitions = new Transitions({
+    const parts = {
       ...options,
-      lostWork: this.lostWork,
       state,
       logWriter,
       outbox,
       uncommitted,
+      leaseTable,
       events,
-      failures,
+      watchBuffer,
+      trees,
       endedTasks,
-      trees,
-      leaseTable,
-      outages,
-      watchBuffer,
-    });
-    this.transitions = transitions;
-    this.eraser = new TaskEraser({
-      ...options,
-      state,
-      logWriter,
-      outbox,
-      uncommitted,
-      leaseTable,
-      waiters,
-      watchBuffer,
-      trees,
-      messages,
-      transitions,
-    });
+      lostWork: this.lostWork,
+    };
+    const transitions = (this.transitions = new Transitions(parts));
+    const attempts = (this.attempts = new Attempts({ ...parts, outages, failures, transitions }));
+    this.expiry = new Expiry({ ...parts, attempts, transitions });
+    this.replies = new Replies({ ...parts, transitions });
+    this.repairs = new Repairs({ ...parts, transitions });
+    this.eraser = new TaskEraser({ ...parts, waiters, messages, replies: this.replies });
     this.waits = new Waits({
       state,
       logWriter,

@@ -18,7 +18,8 @@ import {
 import type { OwnerView } from '../../owner/view.ts';
 import { callAll } from '../../rpc/call-all.ts';
 import { rpcMethodOf } from '../../rpc/method.ts';
-import type { BrokerRpc, Router } from '../../rpc/router.ts';
+import type { BrokerRpc } from '../../rpc/broker-rpc.ts';
+import type { Router } from '../../rpc/router.ts';
 import type { ShardManager } from '../../shards/shard-manager.ts';
 import type { BrokerStatus } from './status.ts';
 

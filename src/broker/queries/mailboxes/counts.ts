@@ -6,7 +6,8 @@ import type { CardView, ListCardsResponse } from '../../../wire/gen/agenthub/v1/
 import { ListCardsResponseSchema } from '../../../wire/gen/agenthub/v1/registry_pb.ts';
 import type { OwnerView } from '../../owner/view.ts';
 import { message } from '../../rpc/method.ts';
-import type { Router, ShardRpc } from '../../rpc/router.ts';
+import type { Router } from '../../rpc/router.ts';
+import type { ShardRpc } from '../../rpc/shard-rpc.ts';
 import { readParts } from '../../scans/scan.ts';
 import type { MailboxLoad } from '../../scans/shard-load.ts';
 import { mergeLoads, ShardLoad } from '../../scans/shard-load.ts';

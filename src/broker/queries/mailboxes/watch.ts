@@ -8,7 +8,8 @@ import {
   WatchTasksResponseSchema,
 } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { rpcMethodOf } from '../../rpc/method.ts';
-import type { Router, ShardRpc } from '../../rpc/router.ts';
+import type { Router } from '../../rpc/router.ts';
+import type { ShardRpc } from '../../rpc/shard-rpc.ts';
 
 /** Reads the task events of a mailbox from the owners of its partitions. */
 export class TaskWatch {

@@ -5,7 +5,8 @@ import { runSliced } from '../../../std/slices.ts';
 import type { OwnerView } from '../../owner/view.ts';
 import type { Codec } from '../../rpc/method.ts';
 import { nothing } from '../../rpc/method.ts';
-import type { Router, ShardRpc } from '../../rpc/router.ts';
+import type { Router } from '../../rpc/router.ts';
+import type { ShardRpc } from '../../rpc/shard-rpc.ts';
 import { scanTasks } from '../../scans/scan.ts';
 
 /** Numbers of tasks, by type. */

@@ -4,7 +4,7 @@ import { slowest } from '../../../obs/sliding-histogram.ts';
 import { whenSettled } from '../../../std/done.ts';
 import { SharedResults } from '../../../std/shared-results.ts';
 import { callAll } from '../../rpc/call-all.ts';
-import type { BrokerResponse, BrokerRpc } from '../../rpc/router.ts';
+import type { BrokerResponse, BrokerRpc } from '../../rpc/broker-rpc.ts';
 import { poolsWithoutBrokers } from '../../rpc/unavailable.ts';
 import { sumCounts } from './counts.ts';
 import { FLOW_WINDOW_MS, mergeFlows } from './flows.ts';

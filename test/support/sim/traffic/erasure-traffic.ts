@@ -197,14 +197,14 @@ export class ErasureTraffic {
           ),
         );
       else if (!this.isFinishing && random.chance(0.01) && !this.taskIn(owner, slot).root)
-        tasks.transitions.redrive(slot, clock.now());
+        tasks.repairs.redrive(slot, clock.now());
     }
     owner.settled(() => {});
   }
 
   private handle(owner: Owner, slot: number, session: string): void {
     const { random, clock } = this.world;
-    const { transitions } = owner.tasks;
+    const { transitions, attempts } = owner.tasks;
     const task = this.taskIn(owner, slot);
     const text = this.text(task.fields.id, task.belongs);
     const output = resultPayloadOf(Buffer.from(text));
@@ -212,7 +212,7 @@ export class ErasureTraffic {
     const choice = this.isFinishing ? 1 : random.float();
     if (choice < 0.35 && mayWait && task.depth < 2) this.add(task, choice < 0.12 ? CLEANUP : EMPTY_PARENT);
     else if (choice < 0.55 && mayWait) unlessDeferred(() => this.ask(owner, slot, session));
-    else if (choice < 0.6) transitions.retry(slot, text, 0, clock.now());
+    else if (choice < 0.6) attempts.retry(slot, text, 0, clock.now());
     else if (choice < 0.7)
       transitions.deadLetter(slot, 'rejected', text, clock.now(), { executor: 'w', payload: output });
     else transitions.succeed(slot, 'w', output, clock.now());

@@ -749,8 +749,8 @@ export class ClusterWorld implements StreamEnvironment {
         if (!history) continue;
         // An owner that is about to be replaced may never commit the request.
         if (random.chance(0.3)) {
-          if (owner.tasks.transitions.purge(slot, this.clock.now())) history.purgeRequested = true;
-        } else if (owner.tasks.transitions.redrive(slot, this.clock.now())) this.ledger.redriving(history);
+          if (owner.tasks.repairs.purge(slot, this.clock.now())) history.purgeRequested = true;
+        } else if (owner.tasks.repairs.redrive(slot, this.clock.now())) this.ledger.redriving(history);
       }
     }
   }

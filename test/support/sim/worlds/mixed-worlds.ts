@@ -203,8 +203,8 @@ function administerTrees(world: StreamEnvironment, traffic: TreeTraffic, everyMs
         const task = traffic.tasks.get(fieldsOf(state, slot).id);
         if (!task) continue;
         const isReplayable = !task.parent && task.openBatches === 0;
-        if (random.chance(0.2)) task.history.purgeRequested ||= tasks.transitions.purge(slot, clock.now());
-        else if (isReplayable && tasks.transitions.redrive(slot, clock.now())) ledger.redriving(task.history);
+        if (random.chance(0.2)) task.history.purgeRequested ||= tasks.repairs.purge(slot, clock.now());
+        else if (isReplayable && tasks.repairs.redrive(slot, clock.now())) ledger.redriving(task.history);
       }
     }
     administerTrees(world, traffic, everyMs);

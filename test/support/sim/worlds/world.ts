@@ -431,8 +431,8 @@ export class World implements StreamEnvironment, Tap {
         const history = this.historyAt(owner, slot);
         if (!history) continue;
         if (random.chance(0.3)) {
-          if (owner.tasks.transitions.purge(slot, this.clock.now())) history.purgeRequested = true;
-        } else if (owner.tasks.transitions.redrive(slot, this.clock.now())) this.ledger.redriving(history);
+          if (owner.tasks.repairs.purge(slot, this.clock.now())) history.purgeRequested = true;
+        } else if (owner.tasks.repairs.redrive(slot, this.clock.now())) this.ledger.redriving(history);
       }
     }
   }

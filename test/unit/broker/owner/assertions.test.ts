@@ -2,7 +2,6 @@ import { describe, expect, test } from '@jest/globals';
 import { mayBegin, PendingTransition } from '../../../../src/broker/owner/log/uncommitted.ts';
 import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { State } from '../../../../src/core/shard/task-table.ts';
-import { FEATURE_LEVEL } from '../../../../src/wire/feature-level.ts';
 import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';
 import { expectedFaults } from '../../../support/strict-logger.ts';
 
@@ -28,7 +27,7 @@ const MAILBOX = 'clerk';
 
 test('an owner that fails while it begins to deliver does not open its dispatcher', () => {
   using _ = expectedFaults('planted');
-  const [{ broker }] = new SimBrokers(1, { level: FEATURE_LEVEL }).start('a');
+  const [{ broker }] = new SimBrokers(1).start('a');
   const owner = broker.servedHere(MAILBOX);
   owner.delivery.dispatcher.close();
   owner.tasks.deliver = () => owner.assert(false, 0, 'planted');
@@ -60,7 +59,7 @@ const FAULTS = {
 describe.each(['the owner', 'another broker'])('with a worker at %s', (where) => {
   test.each(Object.keys(FAULTS))('a shard recovers from the fault "%s", and runs each task once', (fault) => {
     using _ = expectedFaults(fault);
-    const cluster = new SimBrokers(2, { level: FEATURE_LEVEL });
+    const cluster = new SimBrokers(2);
     const { clock } = cluster;
     cluster.start('a', 'b');
     const home = cluster.ownerOf(MAILBOX);

@@ -100,7 +100,7 @@ test('a task with an absolute start time follows the clock when it is set', () =
 test('a back-off ends on time although the clock was set back', () => {
   const { clock, owner, ...fixture } = new ClockFixture({});
   expect(fixture.deliveries).toBe(1);
-  owner.tasks.transitions.retry(0, 'no luck', 5000, clock.now());
+  owner.tasks.attempts.retry(0, 'no luck', 5000, clock.now());
   clock.advance(10);
   clock.set(-HOUR);
   clock.advance(4900);
@@ -111,7 +111,7 @@ test('a back-off ends on time although the clock was set back', () => {
 
 test('a back-off ends on time at the next owner although the clock was set back', () => {
   const fixture = new ClockFixture({});
-  fixture.owner.tasks.transitions.retry(0, 'no luck', 5000, fixture.clock.now());
+  fixture.owner.tasks.attempts.retry(0, 'no luck', 5000, fixture.clock.now());
   fixture.clock.advance(100);
   fixture.owner.stop();
   fixture.clock.set(-HOUR);

@@ -1,6 +1,7 @@
 import { expect, test } from '@jest/globals';
 import type { Codec, RpcMethod } from '../../../../src/broker/rpc/method.ts';
-import type { PartialResponses, ShardRpcHandler, ShardRpc } from '../../../../src/broker/rpc/router.ts';
+import type { ShardRpcHandler } from '../../../../src/broker/rpc/local-call.ts';
+import type { PartialResponses, ShardRpc } from '../../../../src/broker/rpc/shard-rpc.ts';
 import { Router } from '../../../../src/broker/rpc/router.ts';
 import type { Done } from '../../../../src/std/done.ts';
 import { HubError } from '../../../../src/std/errors.ts';

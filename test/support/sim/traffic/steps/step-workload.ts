@@ -241,7 +241,7 @@ export class StepWorkload {
         if (!plan) continue;
         const history = this.historyOf(plan);
         if (this.random.chance(0.1))
-          history.purgeRequested = tasks.transitions.purge(slot, clock.now()) || history.purgeRequested;
+          history.purgeRequested = tasks.repairs.purge(slot, clock.now()) || history.purgeRequested;
         else if (!plan.fields.parent) this.replay(plan, owner, slot);
       }
     }
@@ -253,11 +253,7 @@ export class StepWorkload {
     const { replaySurvey } = brokers.find(({ owners }) => owners.includes(owner))!;
     replaySurvey.run(owner, [slot], true, (_error, surveyed) => {
       const isSurveyed = surveyed?.get(owner.state.deadLetters.get(slot)) !== undefined;
-      if (
-        !isSurveyed ||
-        this.parts.world.faultsStopped ||
-        !owner.tasks.transitions.redrive(slot, clock.now())
-      )
+      if (!isSurveyed || this.parts.world.faultsStopped || !owner.tasks.repairs.redrive(slot, clock.now()))
         return;
       ledger.redriving(this.historyOf(plan));
       // Descendants that have not succeeded get new names in the log.

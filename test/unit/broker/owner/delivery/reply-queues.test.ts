@@ -7,7 +7,6 @@ import {
   ListMailboxesRequestSchema,
   PurgeMailboxRequestSchema,
 } from '../../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
-import { FEATURE_LEVEL } from '../../../../../src/wire/feature-level.ts';
 import type { SimClient } from '../../../../support/sim/fakes/sim-brokers.ts';
 import { SimBrokers } from '../../../../support/sim/fakes/sim-brokers.ts';
 
@@ -102,7 +101,7 @@ describe.each(['the owner of the tasks', 'another broker'] as const)(
   (where) => {
     /** Three capabilities in shards of their own, other than that of ann's reply mailbox. */
     function setUpDirect({ window = 10, resultBytes = 2000 } = {}) {
-      const world = new SimBrokers(12, { level: FEATURE_LEVEL, taskBytes: 1_000_000 });
+      const world = new SimBrokers(12, { taskBytes: 1_000_000 });
       world.start('a', 'b', 'c');
       const { broker } = world.brokers[0];
       const names = Array.from({ length: 50 }, (_, index) => `type:t${index}`);
@@ -334,7 +333,7 @@ describe.each(['the owner of the tasks', 'another broker'] as const)(
 );
 
 test('a broker that stops without a successor leaves no unleased direct result', () => {
-  const world = new SimBrokers(4, { level: FEATURE_LEVEL });
+  const world = new SimBrokers(4);
   const [only] = world.start('a');
   const { broker } = only;
   const requester = only.connect({ hello: { incarnation: 1 }, attach: RESULTS });

@@ -1,7 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { fieldsOf } from '../../../../../src/broker/owner/base/task-fields.ts';
 import { waitOf } from '../../../../../src/broker/tasks/wait-reason.ts';
-import { FEATURE_LEVEL } from '../../../../../src/wire/feature-level.ts';
 import { WaitCause } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { StepState } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { SimBrokers } from '../../../../support/sim/fakes/sim-brokers.ts';
@@ -17,7 +16,7 @@ const FAILED_TRY = {
 
 function setUp(delivery = {}) {
   const settings = { backoffInitialMs: 1000, backoffMaxMs: 8000, maxOutageMs: 60_000, ...delivery };
-  const cluster = new SimBrokers(1, { level: FEATURE_LEVEL, delivery: settings });
+  const cluster = new SimBrokers(1, { delivery: settings });
   const { clock } = cluster;
   const [member] = cluster.start('a');
   const owner = member.broker.servedHere(MAILBOX);

@@ -3,7 +3,6 @@ import { fieldsOf } from '../../../../../src/broker/owner/base/task-fields.ts';
 import { ShardLoad } from '../../../../../src/broker/scans/shard-load.ts';
 import { waitOf } from '../../../../../src/broker/tasks/wait-reason.ts';
 import { Throttles } from '../../../../../src/core/throttles.ts';
-import { FEATURE_LEVEL } from '../../../../../src/wire/feature-level.ts';
 import { WaitCause } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { StepState } from '../../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { SimBrokers } from '../../../../support/sim/fakes/sim-brokers.ts';
@@ -15,7 +14,7 @@ const COMPLETED = { case: 'completed', value: {} };
 
 /** A broker, and a worker that settles each task with `worker.verdict`, unless `worker.keepsFailing` its id. */
 function setUp({ maxOutageMs = 60_000, window = 10 } = {}) {
-  const cluster = new SimBrokers(1, { level: FEATURE_LEVEL, delivery: { maxOutageMs } });
+  const cluster = new SimBrokers(1, { delivery: { maxOutageMs } });
   const { clock } = cluster;
   const [member] = cluster.start('a');
   const { broker } = member;

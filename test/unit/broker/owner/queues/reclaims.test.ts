@@ -74,11 +74,11 @@ class ReclaimFixture {
   }
 
   expire(task: Held): void {
-    this.commit(task, (slot, now) => this.owner.tasks.transitions.expire(slot, 'deadline', 'too late', now));
+    this.commit(task, (slot, now) => this.owner.tasks.expiry.expire(slot, 'deadline', 'too late', now));
   }
 
   replay(task: Held): void {
-    this.commit(task, (slot, now) => expect(this.owner.tasks.transitions.redrive(slot, now)).toBe(true));
+    this.commit(task, (slot, now) => expect(this.owner.tasks.repairs.redrive(slot, now)).toBe(true));
   }
 
   slotOf({ lease }: Held): number {

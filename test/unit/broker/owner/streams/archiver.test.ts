@@ -108,10 +108,10 @@ test('replaying a dead letter discards the pending record of its failure', () =>
   const fixture = new ArchiverFixture();
   const { owner, clock } = fixture;
   const slot = fixture.publish('a');
-  owner.tasks.transitions.expire(slot, 'deadline', 'too late', clock.now());
+  owner.tasks.expiry.expire(slot, 'deadline', 'too late', clock.now());
   clock.advance(10);
   expect(fixture.pending).toEqual(['a']);
-  owner.tasks.transitions.redrive(slot, clock.now());
+  owner.tasks.repairs.redrive(slot, clock.now());
   clock.advance(10);
   expect(fixture.pending).toEqual([]);
 });
@@ -218,7 +218,7 @@ test('a record that a replay drops while it is being loaded is not written', () 
   owner.tasks.transitions.deadLetter(slot, 'rejected', 'no luck', clock.now());
   clock.advance(10);
   expect(fixture.pending).toEqual(['a']);
-  owner.tasks.transitions.redrive(slot, clock.now());
+  owner.tasks.repairs.redrive(slot, clock.now());
   clock.advance(200);
   expect(fixture.puts).toEqual([]);
 });

@@ -150,13 +150,10 @@ describe('sizes', () => {
 describe('an imported task', () => {
   const journal = { ...NO_JOURNAL, hasSteps: true };
   const step = listOf(EVENTS.step('a'));
-  const check =
-    (extensions, level = 4) =>
-    () =>
-      checkExtensions(
-        create(ImportedTaskSchema, { mailbox: 'agent', extensions: encodeExtensions(extensions) }),
-        level,
-      );
+  const check = (extensions) => () =>
+    checkExtensions(
+      create(ImportedTaskSchema, { mailbox: 'agent', extensions: encodeExtensions(extensions) }),
+    );
 
   test.each([
     ['a gap', { sealed: [partOf(), partOf({ firstNumber: 4, lastNumber: 5 })] }],
@@ -179,10 +176,9 @@ describe('an imported task', () => {
   });
 
   test.each([{ sealed: [partOf()] }, { events: step, journal }, { events: listOf(EVENTS.earlyInput('a')) }])(
-    'with a journal needs feature level 4 (%#)',
+    'with a journal is accepted (%#)',
     (extensions) => {
       expect(check(extensions)).not.toThrow();
-      expect(check(extensions, 3)).toThrow('update them first');
     },
   );
 });

@@ -192,7 +192,7 @@ test('a broadcast that has expired is not fanned out by the next owner', () => {
   clock.advance(100);
   const { state, tasks } = takeOver();
   const [slot] = state.tasks.slots();
-  tasks.transitions.expire(slot!, 'retention', 'too old', clock.now());
+  tasks.expiry.expire(slot!, 'retention', 'too old', clock.now());
   clock.advance(100);
   takeOver();
   shards.attachMany(0, 3);

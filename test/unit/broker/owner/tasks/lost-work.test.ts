@@ -9,7 +9,7 @@ const UNSET = { ...RETENTION, deadPerMailbox: undefined };
 function failTasks(shard: MaintenanceFixture, count: number): void {
   shard.publish(...Array.from({ length: count }, (_, id) => ({ id: `${id}` })));
   for (const slot of shard.tasks.values())
-    shard.owner.tasks.transitions.expire(slot, 'deadline', 'too late', shard.clock.now());
+    shard.owner.tasks.expiry.expire(slot, 'deadline', 'too late', shard.clock.now());
   shard.clock.advance(100);
 }
 
@@ -98,7 +98,7 @@ describe('lost work', () => {
   test('includes an evicted reply address, which a replay does not count again', () => {
     const shard = new MaintenanceFixture(NEVER);
     shard.publish(...Array.from({ length: 16_386 }, (_, id) => ({ id: `${id}`, requester: 'asker' })));
-    for (const slot of shard.tasks.values()) shard.owner.tasks.transitions.delivered(slot, shard.clock.now());
+    for (const slot of shard.tasks.values()) shard.owner.tasks.replies.delivered(slot, shard.clock.now());
     shard.clock.advance(100);
     shard.restart();
     expect(shard.lostWork).toEqual({ pendingReplies: 2 });

@@ -1,5 +1,4 @@
 import { describe, expect, test } from '@jest/globals';
-import { FEATURE_LEVEL } from '../../../../../src/wire/feature-level.ts';
 import { decodeFailures } from '../../../../../src/wire/records/failure-list.ts';
 import type { SimBroker, SimClient } from '../../../../support/sim/fakes/sim-brokers.ts';
 import { GRACE_MS, SimBrokers } from '../../../../support/sim/fakes/sim-brokers.ts';
@@ -11,7 +10,7 @@ const attachAs = (agent: string) => [{ attachment: 1, mailbox: MAILBOX, agent, w
 
 /** Brokers, and the worker `ann`, which has just received the task `invoice`. */
 class Scene {
-  readonly world = new SimBrokers(4, { level: FEATURE_LEVEL });
+  readonly world = new SimBrokers(4);
   readonly owner: SimBroker;
   readonly gateway: SimBroker;
   readonly ann: SimClient;

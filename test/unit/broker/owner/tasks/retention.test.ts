@@ -33,7 +33,7 @@ describe('retention', () => {
     [
       'loses its worker to another task',
       (owner: Owner, slot: number, now: number) =>
-        owner.tasks.transitions.workerLost(slot, { shard: 1, order: 0 }, now),
+        owner.tasks.attempts.workerLost(slot, { shard: 1, order: 0 }, now),
     ],
   ])('taskMs starts again for a task that %s', (_, comeBack) => {
     const shard = new MaintenanceFixture(NEVER);
@@ -194,7 +194,7 @@ describe('retention', () => {
     shard.maintain();
     expect(shard.orders('dead:planner')).toHaveLength(1);
     shard.clock.advance(RETENTION.taskMs);
-    shard.owner.tasks.transitions.redrive(shard.tasks.get('died')!);
+    shard.owner.tasks.repairs.redrive(shard.tasks.get('died')!);
     shard.clock.advance(RETENTION.taskMs - DAY);
     shard.maintain();
     expect(shard.orders('planner')).toHaveLength(2);
@@ -207,7 +207,7 @@ describe('retention', () => {
     const shard = new MaintenanceFixture(NEVER);
     // Reuse a slot, so that slot order differs from age.
     for (const mailbox of ['reply:asker', 'reply:other', 'reply:asker']) shard.result(mailbox);
-    shard.owner.tasks.transitions.purge([...shard.owner.state.tasks.slots()][0]!, shard.clock.now());
+    shard.owner.tasks.repairs.purge([...shard.owner.state.tasks.slots()][0]!, shard.clock.now());
     shard.clock.advance(100);
     for (let number = 0; number < 3; number++) shard.result('reply:asker');
     const before = shard.orders('reply:asker');

@@ -81,7 +81,7 @@ describe('replayed runs', () => {
   }
 
   function replay(): void {
-    for (const { owner, slot } of slots()) owner.tasks.transitions.redrive(slot, pools.clock.now());
+    for (const { owner, slot } of slots()) owner.tasks.repairs.redrive(slot, pools.clock.now());
     pools.clock.advance(5);
   }
 
@@ -235,7 +235,6 @@ describe('schedules', () => {
   });
 
   test('a run that is due during a migration does not overtake an earlier task with its serial key', () => {
-    pools.level = 3;
     const keyed = { to: 'type:ocr', serialKey: 'ann' };
     pools.publish({ ...DAILY, ...keyed });
     pools.clock.advance(HOUR - (pools.clock.now() % HOUR) - 50);

@@ -117,10 +117,10 @@ test.each(['purge', 'redrive'])('a %s spares a dead child whose next run is on i
   run.pass(100);
   const { owner, slot } = find(run, CHILD.id);
   const { trees, tasks } = owner;
-  tasks.transitions.redrive(find(run).slot, run.cluster.clock.now());
+  tasks.repairs.redrive(find(run).slot, run.cluster.clock.now());
   const addChild = trees.writer.addChild.bind(trees.writer);
   const spy = jest.spyOn(trees.writer, 'addChild').mockImplementationOnce((...args) => {
-    tasks.transitions[operation](slot, run.cluster.clock.now());
+    tasks.repairs[operation](slot, run.cluster.clock.now());
     return addChild(...args);
   });
   const { task } = start().child;
