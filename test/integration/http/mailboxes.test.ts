@@ -237,8 +237,6 @@ test('a broker with many mailboxes shows a pause at once, and a new mailbox soon
 });
 
 describe('refusals of the routes for mailboxes and dead letters', () => {
-  const KEY = '0123456789abcdef';
-
   async function statuses(port: number, calls: Readonly<Record<string, number>>): Promise<object> {
     const found: Record<string, number> = {};
     for (const call of Object.keys(calls)) {
