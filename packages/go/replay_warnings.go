@@ -14,7 +14,7 @@ import (
 // task may be wrong.
 type ReplayWarning struct {
 	// Kind is changed, keys, discarded, unrecorded, unstored, receive, late, diverged, early_return, unreached, converted, held,
-	// unawaited, orphaned or context. Later releases may add kinds.
+	// unawaited, orphaned or context. Expect further kinds.
 	Kind string
 	// Message says what has happened, and what to change.
 	Message string
@@ -163,7 +163,7 @@ func warningOfReceives(name string) *pb.ReplayWarning {
 
 func warningOfDiscard(call string) *pb.ReplayWarning {
 	return newWarning("discarded", "%s runs again, although later steps have reacted to its error: "+
-		"give steps a retry policy (StepOptions.Retry), so that the handler gets only final errors", call)
+		"turn its retry on (StepOptions.Retry), so that the handler gets only final errors", call)
 }
 
 func warningOfUnrecorded(call string) *pb.ReplayWarning {

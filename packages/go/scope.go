@@ -34,7 +34,7 @@ type scope struct {
 	id    string
 	depth int
 	ctx   context.Context
-	// This step or an enclosing one has a retry policy, so this run may replay the scope.
+	// This step or an enclosing one has retry on, so this run may replay the scope.
 	mayRepeat bool
 
 	stepIDs              stepIDs
