@@ -7,7 +7,7 @@ import type { TaskWatch } from '../broker/queries/mailboxes/watch.ts';
 import type { ClusterOverview } from '../broker/queries/overview/overview.ts';
 import type { ShardPage } from '../broker/queries/tasks/shard-tasks.ts';
 import { taskNotFound } from '../broker/tasks/views.ts';
-import type { Hub } from '../client/hub.ts';
+import type { Hub } from '../client/hub/hub.ts';
 import type { Standing } from '../core/answerers.ts';
 import type { TaskName } from '../core/task-name.ts';
 import type { Clock } from '../std/clock.ts';

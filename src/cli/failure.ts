@@ -1,5 +1,5 @@
 import { CommanderError } from 'commander';
-import { TaskFailedError } from '../client/failures.ts';
+import { TaskFailedError } from '../client/tasks/failures.ts';
 import { ERRORS, HubError } from '../std/errors.ts';
 import type { Screen } from '../std/terminal.ts';
 import { colorsOf, continued, printableJson } from '../std/terminal.ts';

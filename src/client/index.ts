@@ -1,14 +1,15 @@
 /** The TypeScript SDK: the public API for programs that use AgentHub. */
-export { connect, addressFromEnv } from './connect.ts';
-export type { ConnectOptions } from './connect.ts';
+export { connect, addressFromEnv } from './hub/connect.ts';
+export type { ConnectOptions } from './hub/connect.ts';
 export type { TlsOptions } from './connection/dial.ts';
-export type { Logger } from './logger.ts';
-export { isReplaying, logFields, pinoOptions } from './log-context.ts';
-export type { PinoOptions, TaskLogFields } from './log-context.ts';
-export type { Hub } from './hub.ts';
-export type { Mailbox } from './mailboxes.ts';
-export type { PublishOptions, RequestOptions } from './publishing/request.ts';
-export type { SessionState } from './connection/session.ts';
+export type { Logger } from './base/logger.ts';
+export { isReplaying, logFields, pinoOptions } from './base/log-context.ts';
+export type { PinoOptions, TaskLogFields } from './base/log-context.ts';
+export type { Hub } from './hub/hub.ts';
+export type { Mailbox } from './tasks/mailboxes.ts';
+export type { RequestOptions } from './publishing/request.ts';
+export type { PublishOptions } from './session/publisher.ts';
+export type { SessionState } from './connection/connector.ts';
 export type {
   BusyPolicy,
   Cancellation,
@@ -22,11 +23,11 @@ export type {
   TaskOutcome,
   TaskProgress,
   TaskResult,
-} from './messages.ts';
-export { upload } from './transfers/upload.ts';
-export type { Upload, UploadOptions } from './transfers/upload.ts';
-export type { UploadSource } from './transfers/upload-source.ts';
-export type { BatchOutcome, PublishOutcome, Receipt, TaskHandle } from './publishing/publisher.ts';
+} from './tasks/messages.ts';
+export { upload } from './values/upload.ts';
+export type { Upload, UploadOptions } from './values/upload.ts';
+export type { UploadSource } from './values/upload-source.ts';
+export type { BatchOutcome, PublishOutcome, Receipt, TaskHandle } from './session/publisher.ts';
 export type {
   OpenQuestion,
   TaskCause,
@@ -36,7 +37,7 @@ export type {
   TaskState,
   TaskWait,
 } from './queries/task-query.ts';
-export type { ParentInput, TaskParent } from './publishing/task-parent.ts';
+export type { ParentInput, TaskParent } from './tasks/task-parent.ts';
 export type { TaskTree, TreeTask } from './queries/task-tree.ts';
 export type { HistoryGap, SearchFilters, TaskSearch } from './queries/task-search.ts';
 export type { EventsOptions, StreamOptions, TaskStream } from './events/task-stream.ts';
@@ -53,13 +54,13 @@ export type {
   SubtaskQuestionClosedEvent,
   SubtaskQuestionEvent,
   WaitEvent,
-} from './events/stream-event.ts';
+} from './tasks/stream-event.ts';
 export type { Content, Input } from './values/content.ts';
-export type { TaskRef } from './events/event-reader.ts';
-export type { TaskAddress, TaskSelector } from './task-address.ts';
+export type { TaskRef } from './tasks/task-address.ts';
+export type { TaskAddress, TaskSelector } from './tasks/task-address.ts';
 export type { AnswerOptions, AnswerOutcome } from './publishing/answer.ts';
 export type { QuestionHandler } from './publishing/question-responder.ts';
-export type { TaskContext } from './task-context.ts';
+export type { TaskContext } from './job/task-context.ts';
 export type {
   AskOptions,
   RunningStep,
@@ -75,15 +76,15 @@ export type { Sender } from './steps/senders.ts';
 export { senderOf } from './steps/senders.ts';
 export { OUTAGE_RETRY } from './steps/retry-policy.ts';
 export type { RetryOptions, StepDefaults } from './steps/retry-policy.ts';
-export type { ReplayWarning } from './steps/warnings.ts';
-export type { CleanupOptions } from './workers/cleanup.ts';
+export type { ReplayWarning } from './tasks/replay-warning.ts';
+export type { CleanupOptions } from './subtasks/cleanup.ts';
 export type { TaskStep } from './steps/task-steps.ts';
 export type {
   SubtaskInput,
   SubtaskOptions,
   SubtaskPublishOptions,
   SubtaskRequestOptions,
-} from './workers/subtasks.ts';
+} from './subtasks/subtasks.ts';
 export type { Handler, Worker, WorkOptions } from './workers/worker.ts';
 export type { TypedHandler, TypedTask } from './workers/typed-handler.ts';
 export { contract } from './contracts/contract.ts';
@@ -98,8 +99,8 @@ export type { BatchHandler, BatchWorker } from './workers/batch-worker.ts';
 export type { Delivery } from './connection/delivery.ts';
 export type { Listener } from './workers/listener.ts';
 export type { TaskEvent, Watcher } from './events/watcher.ts';
-export { AnswerTimeout, PermanentError, RetryLater, StepError, TaskFailedError } from './failures.ts';
-export type { RetryLaterOptions, StepFailure } from './failures.ts';
+export { AnswerTimeout, PermanentError, RetryLater, StepError, TaskFailedError } from './tasks/failures.ts';
+export type { RetryLaterOptions, StepFailure } from './tasks/failures.ts';
 export { HubError } from '../std/errors.ts';
 export type { ErrorCode } from '../std/errors.ts';
 /** Service descriptors, for `hub.call`. */

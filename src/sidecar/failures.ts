@@ -5,7 +5,7 @@ import {
   RequestMalformedError,
   UnsupportedOperationError,
 } from '@a2a-js/sdk/errors';
-import { PermanentError, RetryLater } from '../client/failures.ts';
+import { PermanentError, RetryLater } from '../client/tasks/failures.ts';
 import { messageOf } from '../std/errors.ts';
 import { Unavailable } from './server-fetch.ts';
 

@@ -1,7 +1,7 @@
 import type { Message, SendMessageRequest } from '@a2a-js/sdk';
 import { create } from '@bufbuild/protobuf';
 import { encodeContent } from '../client/values/content.ts';
-import { PermanentError } from '../client/failures.ts';
+import { PermanentError } from '../client/tasks/failures.ts';
 import type { Input, ReceivedTask } from '../client/index.ts';
 import { InputSchema } from '../wire/gen/agenthub/v1/task_pb.ts';
 import { A2A_MEDIA_TYPE, A2aHeader } from '../wire/a2a/media-type.ts';

@@ -1,4 +1,4 @@
-import { PermanentError, TaskSuspended } from '../client/failures.ts';
+import { PermanentError, TaskSuspended } from '../client/tasks/failures.ts';
 import type { Hub, ReceivedTask, TaskContext, Worker } from '../client/index.ts';
 import { backoff } from '../std/backoff.ts';
 import type { Clock } from '../std/clock.ts';

@@ -10,7 +10,7 @@ import { PartsReply } from '../../src/client/chat/parts/parts-reply.ts';
 import { parsePost, Refusal } from '../../src/client/chat/request.ts';
 import { TextReply } from '../../src/client/chat/text-reply.ts';
 import { encodeTurn } from '../../src/client/chat/turn.ts';
-import { streamEventOf } from '../../src/client/events/stream-event.ts';
+import { streamEventOf } from '../../src/client/tasks/stream-event.ts';
 import { StreamEventSchema } from '../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { preparePython } from '../support/clients/python.ts';
 import { Cases, TASK_ID } from './chat/random-cases.ts';

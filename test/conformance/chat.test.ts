@@ -8,7 +8,7 @@ import { chatHandler } from '../../src/client/chat/index.ts';
 import { serverSentEvent } from '../../src/client/chat/http.ts';
 import { TextReply } from '../../src/client/chat/text-reply.ts';
 import { parsePost } from '../../src/client/chat/request.ts';
-import { streamEventOf } from '../../src/client/events/stream-event.ts';
+import { streamEventOf } from '../../src/client/tasks/stream-event.ts';
 import type { Hub } from '../../src/client/index.ts';
 import { connect, HubError } from '../../src/client/index.ts';
 import { StreamEventSchema } from '../../src/wire/gen/agenthub/v1/stream_pb.ts';

@@ -40,9 +40,9 @@ const ALLOWED = {
     'obs',
     'broker',
     'auth',
-    'client/failures.ts',
-    'client/hub.ts',
-    'client/task-context.ts',
+    'client/tasks/failures.ts',
+    'client/hub/hub.ts',
+    'client/job/task-context.ts',
     'client/connection/link.ts',
     'config/throttle.ts',
     'transport/call-info.ts',
@@ -87,6 +87,26 @@ const OWNER_FLOORS = [
   ['trees'],
   ['tasks'],
   ['delivery'],
+];
+
+/** The folders of src/client, like BROKER_FLOORS. */
+const CLIENT_FLOORS = [
+  ['base'],
+  ['async', 'values'],
+  ['tasks'],
+  ['connection'],
+  ['transfers'],
+  ['session'],
+  ['queries'],
+  ['events'],
+  ['contracts', 'publishing'],
+  ['subtasks'],
+  ['steps'],
+  ['job'],
+  ['workers'],
+  ['hub'],
+  ['chat', 'testing'],
+  ['ai-sdk'],
 ];
 
 // fingerprint.ts uses node:crypto, but its results depend only on its arguments.
@@ -138,6 +158,7 @@ function floorRules(root, floors, topFiles) {
 module.exports = {
   forbidden: [
     ...direction,
+    ...floorRules('client', CLIENT_FLOORS, ['index.ts']),
     ...floorRules('broker', BROKER_FLOORS, ['broker.ts', 'broker-options.ts']),
     ...floorRules('broker/owner', OWNER_FLOORS, ['owner.ts', 'options.ts', 'listener.ts', 'view.ts']),
     {

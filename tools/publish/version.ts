@@ -17,7 +17,7 @@ export const VERSION_PATTERNS: Readonly<Record<string, RegExp>> = {
   'operator/package.json': MANIFEST_VERSION,
   'operator/config.ts': /(?<='agenthub:)[^']+/g,
   'packages/client/package.json': MANIFEST_VERSION,
-  'src/client/version.ts': /(?<=SDK_VERSION: string = ')[^']+/g,
+  'src/client/base/version.ts': /(?<=SDK_VERSION: string = ')[^']+/g,
   'packages/python/pyproject.toml': PYTHON_VERSION,
   'packages/server/pyproject.toml': PYTHON_VERSION,
   'charts/agenthub/Chart.yaml': /(?<=^(?:version|appVersion): ).+/gm,

@@ -1,4 +1,4 @@
-import { Hub } from '../../client/hub.ts';
+import { Hub } from '../../client/hub/hub.ts';
 import type { Link, LinkEvents } from '../../client/connection/link.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';

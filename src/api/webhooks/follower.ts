@@ -1,5 +1,5 @@
-import { PermanentError, RetryLater } from '../../client/failures.ts';
-import type { TaskContext } from '../../client/task-context.ts';
+import { PermanentError, RetryLater } from '../../client/tasks/failures.ts';
+import type { TaskContext } from '../../client/job/task-context.ts';
 import { nameOfNamespace } from '../../core/namespace.ts';
 import type { Metrics } from '../../obs/metrics.ts';
 import { backoff } from '../../std/backoff.ts';

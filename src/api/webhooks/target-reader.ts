@@ -1,5 +1,5 @@
 import { create } from '@bufbuild/protobuf';
-import { PermanentError } from '../../client/failures.ts';
+import { PermanentError } from '../../client/tasks/failures.ts';
 import { HubError, unless } from '../../std/errors.ts';
 import type { GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema, ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';

@@ -1,7 +1,7 @@
 import type { Broker } from '../../broker/broker.ts';
-import { PermanentError, RetryLater } from '../../client/failures.ts';
-import type { Hub } from '../../client/hub.ts';
-import type { TaskContext } from '../../client/task-context.ts';
+import { PermanentError, RetryLater } from '../../client/tasks/failures.ts';
+import type { Hub } from '../../client/hub/hub.ts';
+import type { TaskContext } from '../../client/job/task-context.ts';
 import type { Timer } from '../../std/clock.ts';
 import { messageOf, retryable } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';

@@ -1,4 +1,4 @@
-import { isTemporary } from '../../client/failures.ts';
+import { isTemporary } from '../../client/tasks/failures.ts';
 import type { Clock } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';

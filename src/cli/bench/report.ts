@@ -1,4 +1,4 @@
-import { durabilityName } from '../../client/messages.ts';
+import { durabilityName } from '../../client/tasks/messages.ts';
 import type { DescribeClusterResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { bytes, count, milliseconds, percent, rate } from '../output/format.ts';
 import type { Output } from '../output/output.ts';

@@ -1,4 +1,4 @@
-import { durabilityName } from '../../client/messages.ts';
+import { durabilityName } from '../../client/tasks/messages.ts';
 import { sleep } from '../../std/clock.ts';
 import { toHubError } from '../../std/errors.ts';
 import { shortDuration } from '../../std/duration.ts';

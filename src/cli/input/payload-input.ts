@@ -1,7 +1,7 @@
 import { createReadStream, openAsBlob } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import type { Hub, TaskInput, Upload } from '../../client/index.ts';
-import { upload } from '../../client/transfers/upload.ts';
+import { upload } from '../../client/values/upload.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Terminal } from '../terminal.ts';
 import { isText, textChunks, textPayload } from './text-payload.ts';

@@ -1,5 +1,5 @@
 import { InvalidArgumentError, Option } from 'commander';
-import { isFinalTreeRefusal, TaskFailedError } from '../../client/failures.ts';
+import { isFinalTreeRefusal, TaskFailedError } from '../../client/tasks/failures.ts';
 import type { ParentInput, ReceivedTask, TaskInput } from '../../client/index.ts';
 import { ERRORS, HubError } from '../../std/errors.ts';
 import { BadOutcome, exitCodeOf } from '../failure.ts';

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer';
 import { addAbortSignal } from 'node:stream';
-import type { Body } from '../../client/messages.ts';
+import type { Body } from '../../client/tasks/messages.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 import { HubError } from '../../std/errors.ts';
 import { withoutOpenEscape } from '../../std/json-escapes.ts';

@@ -1,5 +1,5 @@
 import type { TaskRef } from '../../client/index.ts';
-import { answerCommand } from '../../client/task-commands.ts';
+import { answerCommand } from '../../client/tasks/task-commands.ts';
 import { time } from './format.ts';
 import type { AnyQuestion } from './views.ts';
 import { payloadText, schemaText } from './views.ts';

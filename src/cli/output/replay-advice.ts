@@ -1,10 +1,10 @@
-import { namesBudget } from '../../client/failures.ts';
+import { namesBudget } from '../../client/tasks/failures.ts';
 import type { TaskRef } from '../../client/index.ts';
 import { sourceMailbox } from '../../core/mailbox-name.ts';
 import { withoutPartition } from '../../core/placement/rules.ts';
 import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { commandWith, taskCommand } from '../../client/task-commands.ts';
+import { commandWith, taskCommand } from '../../client/tasks/task-commands.ts';
 import type { Caller } from '../caller.ts';
 
 /** All reasons why the broker does not replay a dead letter. */

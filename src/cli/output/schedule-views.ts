@@ -1,6 +1,6 @@
 import type { TaskView } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { withoutPartition } from '../../core/placement/rules.ts';
-import { taskCommand } from '../../client/task-commands.ts';
+import { taskCommand } from '../../client/tasks/task-commands.ts';
 import { time } from './format.ts';
 
 /** The unfinished task of a schedule, and the first occurrence that was skipped because of it, as JSON. */

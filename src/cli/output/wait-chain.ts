@@ -2,7 +2,7 @@ import type { TaskCause } from '../../client/index.ts';
 import type { TaskWait, WaitStep } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { causeName } from '../../wire/native/tasks/task-state.ts';
-import { taskCommand } from '../../client/task-commands.ts';
+import { taskCommand } from '../../client/tasks/task-commands.ts';
 
 /** What the last task of a chain does. */
 const PREDICATES: Readonly<Record<TaskCause, string>> = {

@@ -1,4 +1,4 @@
-import { RetryLater } from '../../client/failures.ts';
+import { RetryLater } from '../../client/tasks/failures.ts';
 import type { ReceivedTask, TaskContext } from '../../client/index.ts';
 import type { Line } from '../input/line-decoder.ts';
 import { LineDecoder } from '../input/line-decoder.ts';

@@ -1,7 +1,7 @@
 import type { FileHandle } from 'node:fs/promises';
-import { PermanentError } from '../../client/failures.ts';
+import { PermanentError } from '../../client/tasks/failures.ts';
 import type { Hub } from '../../client/index.ts';
-import { Upload } from '../../client/transfers/upload.ts';
+import { Upload } from '../../client/values/upload.ts';
 import { messageOf } from '../../std/errors.ts';
 import { openUnnamedFile } from '../unnamed-file.ts';
 

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import type { Readable, Writable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Hub, ReceivedTask, TaskContext, Upload } from '../../client/index.ts';
-import { PermanentError, RetryLater } from '../../client/failures.ts';
+import { PermanentError, RetryLater } from '../../client/tasks/failures.ts';
 import { withoutControls } from '../../std/terminal.ts';
 import { OutputSplitter } from './output-splitter.ts';
 import { OutputSpool } from './output-spool.ts';

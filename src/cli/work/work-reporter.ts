@@ -1,4 +1,4 @@
-import { RetryLater, TaskSuspended } from '../../client/failures.ts';
+import { RetryLater, TaskSuspended } from '../../client/tasks/failures.ts';
 import type { ReceivedTask, TaskContext } from '../../client/index.ts';
 import type { Clock } from '../../std/clock.ts';
 import { shortDuration } from '../../std/duration.ts';

@@ -2,7 +2,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { sleep } from '../../std/clock.ts';
 import { systemClock } from '../../std/system.ts';
-import type { Job } from '../job.ts';
+import type { Job } from '../job/job.ts';
 import type { RecordedStep } from '../steps/journal.ts';
 import { relays } from './output/mode.ts';
 import { Interruption } from './placeholders.ts';

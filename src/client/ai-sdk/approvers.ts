@@ -1,9 +1,9 @@
 /** Who may decide on a tool call, and who has decided. */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { shared } from '../brand.ts';
-import type { Job } from '../job.ts';
-import type { TaskContext } from '../task-context.ts';
-import { checkContext } from '../job.ts';
+import { shared } from '../base/brand.ts';
+import type { Job } from '../job/job.ts';
+import type { TaskContext } from '../job/task-context.ts';
+import { checkContext } from '../job/job.ts';
 import type { Scope } from '../steps/scope.ts';
 import type { Sender } from '../steps/senders.ts';
 

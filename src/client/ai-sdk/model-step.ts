@@ -1,7 +1,7 @@
 /** Runs each call of a model as a step. */
 import { AISDKError, createIdGenerator } from 'ai';
 import { isError, messageOf } from '../../std/errors.ts';
-import type { Job } from '../job.ts';
+import type { Job } from '../job/job.ts';
 import type { RunningStep } from '../steps/context.ts';
 import { hasTimedOut } from './aborts.ts';
 import { reportedError } from './finish-reasons.ts';

@@ -1,6 +1,12 @@
 /** The options of `durable`. Pure. */
-import { checkHandler, checkOptionNames, checkTimeout, invalidField, optionNames } from '../checks.ts';
-import { shortName } from '../steps/values.ts';
+import {
+  checkHandler,
+  checkOptionNames,
+  checkTimeout,
+  invalidField,
+  optionNames,
+  shortName,
+} from '../base/checks.ts';
 import { checkedAnswerers } from '../steps/waits/answerers.ts';
 import type { Answerers } from './approvers.ts';
 import type { ModelResponse } from './response.ts';

@@ -1,5 +1,5 @@
 /** What the adapter puts into an agent's stream for its own purposes. Readers of the task must not get it. */
-import { brand } from '../brand.ts';
+import { brand } from '../base/brand.ts';
 import type { Chunk } from '../chat/parts/message.ts';
 import { isObject } from './stored-values.ts';
 

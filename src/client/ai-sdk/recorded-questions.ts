@@ -1,5 +1,5 @@
 /** Finds the question that an earlier run has asked about a tool call. */
-import type { Job } from '../job.ts';
+import type { Job } from '../job/job.ts';
 import { outerOf } from '../steps/step-ids.ts';
 import { Content } from '../values/content.ts';
 import type { ApprovalRequest } from './approvers.ts';

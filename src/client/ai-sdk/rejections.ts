@@ -1,7 +1,7 @@
 /** Keeps a schema's rejection of a response in a note of the next step, so that no later run accepts that response. */
 import { isError, messageOf } from '../../std/errors.ts';
-import { shared } from '../brand.ts';
-import type { Job } from '../job.ts';
+import { shared } from '../base/brand.ts';
+import type { Job } from '../job/job.ts';
 import type { Scope } from '../steps/scope.ts';
 import { outerOf } from '../steps/step-ids.ts';
 import { resultNotesOf } from './stored-values.ts';

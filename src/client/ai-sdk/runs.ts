@@ -1,9 +1,9 @@
 /** Gives the calls of each run of an agent the same names and keys in every run of the handler. */
 import type { ModelMessage } from 'ai';
 import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
-import { shared } from '../brand.ts';
+import { shared } from '../base/brand.ts';
 import type { Scope } from '../steps/scope.ts';
-import { idOf } from '../workers/subtask-ids.ts';
+import { idOf } from '../subtasks/subtask-ids.ts';
 import type { TappedTurn } from './output/tapped-turn.ts';
 import type { RunInput } from './run-inputs.ts';
 import { HASH_DIGITS, inputOf, runsWithInput, sampledContexts } from './run-inputs.ts';

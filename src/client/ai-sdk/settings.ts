@@ -7,11 +7,11 @@ import type {
   ToolSet,
 } from 'ai';
 import type { HubError } from '../../std/errors.ts';
-import { invalidField } from '../checks.ts';
-import { TaskSuspended } from '../failures.ts';
-import type { Job } from '../job.ts';
-import type { TaskContext } from '../task-context.ts';
-import { checkContext } from '../job.ts';
+import { invalidField } from '../base/checks.ts';
+import { TaskSuspended } from '../tasks/failures.ts';
+import type { Job } from '../job/job.ts';
+import type { TaskContext } from '../job/task-context.ts';
+import { checkContext } from '../job/job.ts';
 import type { ToolApproval } from './approvals.ts';
 import { askingApproval } from './approvals.ts';
 import type { DecisionSettings } from './decisions.ts';

@@ -1,6 +1,6 @@
 /** Stores with a step how its body has changed the declared state, and repeats those changes in later runs. */
 import { messageOf } from '../../std/errors.ts';
-import { shared } from '../brand.ts';
+import { shared } from '../base/brand.ts';
 import type { Scope } from '../steps/scope.ts';
 import type { DurableOptions } from './options.ts';
 import { isLarge, sampleOf } from './samples.ts';

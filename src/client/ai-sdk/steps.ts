@@ -1,9 +1,9 @@
 /** Runs the calls of an agent as steps, with their values and errors as the AI SDK would get them. */
 import { HubError, isError, messageOf } from '../../std/errors.ts';
 import { MAX_ERROR_BYTES } from '../../wire/native/streams/step-events.ts';
-import { shared } from '../brand.ts';
-import { hiddenCauses, standsFor, StepError, unrecordedErrors } from '../failures.ts';
-import type { Job } from '../job.ts';
+import { shared } from '../base/brand.ts';
+import { hiddenCauses, standsFor, StepError, unrecordedErrors } from '../tasks/failures.ts';
+import type { Job } from '../job/job.ts';
 import type { RunningStep } from '../steps/context.ts';
 import { OWN_OUTPUT } from '../steps/context.ts';
 import { decodeFields, isRecorded } from '../steps/errors.ts';
@@ -11,7 +11,7 @@ import type { Thrown } from '../steps/host.ts';
 import type { RecordedStep } from '../steps/journal.ts';
 import { ROLE } from '../steps/outages.ts';
 import type { Scope } from '../steps/scope.ts';
-import { typeOf } from '../workers/handler-error.ts';
+import { typeOf } from '../tasks/handler-error.ts';
 import { mayBeRefusal } from './hook-errors.ts';
 import type { DurableOptions } from './options.ts';
 import type { Rejection } from './rejections.ts';

@@ -2,8 +2,8 @@
  * Stores a large field of the state as a patch. Its base is the record of an earlier step, and not the value in memory,
  * which may be another one in a later run.
  */
-import { shared } from '../brand.ts';
-import type { Job } from '../job.ts';
+import { shared } from '../base/brand.ts';
+import type { Job } from '../job/job.ts';
 import type { Run } from '../steps/run.ts';
 import type { Scope } from '../steps/scope.ts';
 import type { Patch } from './json-patches.ts';

@@ -2,7 +2,7 @@
 import { types } from 'node:util';
 import { decode } from '../../wire/codec/decode.ts';
 import { ContentSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { shared } from '../brand.ts';
+import { shared } from '../base/brand.ts';
 import { hasDisplayJson } from '../values/display-json.ts';
 import { isPlainObject } from '../values/schema.ts';
 

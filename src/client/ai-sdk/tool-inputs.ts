@@ -2,7 +2,7 @@
 import { types } from 'node:util';
 import type { Schema, Tool } from 'ai';
 import * as ai from 'ai';
-import { shared } from '../brand.ts';
+import { shared } from '../base/brand.ts';
 import { decide } from './hook-steps.ts';
 import type { Patch } from './json-patches.ts';
 import { patched, patchOf } from './json-patches.ts';

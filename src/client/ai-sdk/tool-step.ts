@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { HubError } from '../../std/errors.ts';
-import { shared } from '../brand.ts';
-import type { TaskContext } from '../task-context.ts';
+import { shared } from '../base/brand.ts';
+import type { TaskContext } from '../job/task-context.ts';
 import type { RunningStep } from '../steps/context.ts';
 
 /** What a tool knows about its step. */

@@ -1,11 +1,11 @@
 /** Runs each call of a tool as a step. */
 import { types } from 'node:util';
 import type { JSONValue, Tool, ToolExecutionOptions, ToolSet } from 'ai';
-import { shared } from '../brand.ts';
-import type { StepError } from '../failures.ts';
-import { lacksBudget, standsFor } from '../failures.ts';
+import { shared } from '../base/brand.ts';
+import type { StepError } from '../tasks/failures.ts';
+import { lacksBudget, standsFor } from '../tasks/failures.ts';
 import type { RunningStep } from '../steps/context.ts';
-import { failureOf, typeOf } from '../workers/handler-error.ts';
+import { failureOf, typeOf } from '../tasks/handler-error.ts';
 import { hasTimedOut, repeatAbort, withTimeout } from './aborts.ts';
 import { passingOnAnswerers } from './approvers.ts';
 import type { Patch } from './json-patches.ts';

@@ -2,9 +2,9 @@
 import { channel } from 'node:diagnostics_channel';
 import type { ToolSet } from 'ai';
 import * as ai from 'ai';
-import { shared } from '../brand.ts';
-import type { Job } from '../job.ts';
-import { isOwnJob } from '../job.ts';
+import { shared } from '../base/brand.ts';
+import type { Job } from '../job/job.ts';
+import { isOwnJob } from '../job/job.ts';
 import { warn } from './steps.ts';
 import { runningTool } from './tool-step.ts';
 

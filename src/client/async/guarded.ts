@@ -1,4 +1,4 @@
-import type { Logger } from '../logger.ts';
+import type { Logger } from '../base/logger.ts';
 
 /**
  * Calls `run`, and passes its error to `failed`. That includes rejections, which would otherwise end the process.

@@ -2,10 +2,10 @@
 import { CHAT_ID_HEADER, PREVIOUS_HEADER, TRANSCRIPT_HEADER } from '../../core/chat-turn.ts';
 import { systemClock } from '../../std/system.ts';
 import { withTimeout } from '../../std/timeout.ts';
-import type { Hub } from '../hub.ts';
-import type { TaskInput } from '../messages.ts';
-import { upload } from '../transfers/upload.ts';
-import { idOf } from '../workers/subtask-ids.ts';
+import type { Hub } from '../hub/hub.ts';
+import type { TaskInput } from '../tasks/messages.ts';
+import { upload } from '../values/upload.ts';
+import { idOf } from '../subtasks/subtask-ids.ts';
 import type { Owner } from './notes.ts';
 import { ChatNotes, headersOf, UNDELIVERED } from './notes.ts';
 import type { ChatOptions } from './options.ts';

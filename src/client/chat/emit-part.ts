@@ -1,5 +1,5 @@
-import { invalidField } from '../checks.ts';
-import type { TaskContext } from '../task-context.ts';
+import { invalidField } from '../base/checks.ts';
+import type { TaskContext } from '../job/task-context.ts';
 import { isObject } from './parts/message.ts';
 import { piecesOf } from './parts/output.ts';
 

@@ -1,6 +1,6 @@
 import { CHAT_USER_HEADER } from '../../core/chat-turn.ts';
-import { invalidField } from '../checks.ts';
-import type { Hub } from '../hub.ts';
+import { invalidField } from '../base/checks.ts';
+import type { Hub } from '../hub/hub.ts';
 import type { EraseOptions, Erasure } from '../queries/erasures.ts';
 import { CHAT_ID, conversationOf } from './request.ts';
 

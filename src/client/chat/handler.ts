@@ -1,7 +1,7 @@
 import { HubError, messageOf } from '../../std/errors.ts';
 import { systemClock, systemRandom } from '../../std/system.ts';
-import type { Hub } from '../hub.ts';
-import { warnings } from '../logger.ts';
+import type { Hub } from '../hub/hub.ts';
+import { warnings } from '../base/logger.ts';
 import type { Answer } from './chats.ts';
 import { Chats } from './chats.ts';
 import { emptyResponse, readJson, refusalResponse, streamResponse } from './http.ts';

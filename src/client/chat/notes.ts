@@ -1,7 +1,7 @@
 /** What the replicas of a back end must know about a chat, beside its turns. */
 import { CHAT_USER_HEADER, USER_HEADER } from '../../core/chat-turn.ts';
 import { HubError } from '../../std/errors.ts';
-import type { Hub } from '../hub.ts';
+import type { Hub } from '../hub/hub.ts';
 import type { UiMessage } from './parts/message.ts';
 
 /** Whose chat a note belongs to. */

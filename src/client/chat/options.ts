@@ -7,9 +7,9 @@ import {
   invalidField,
   name,
   optionNames,
-} from '../checks.ts';
-import type { Logger } from '../logger.ts';
-import type { Payload, TaskInput, TaskResult } from '../messages.ts';
+} from '../base/checks.ts';
+import type { Logger } from '../base/logger.ts';
+import type { Payload, TaskInput, TaskResult } from '../tasks/messages.ts';
 import type { UiMessage } from './parts/message.ts';
 import type { Turn } from './turn.ts';
 

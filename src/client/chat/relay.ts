@@ -1,5 +1,5 @@
 /** Follows the events of a turn for one response. */
-import type { QuestionEvent, StreamEvent, SubtaskQuestionEvent } from '../events/stream-event.ts';
+import type { QuestionEvent, StreamEvent, SubtaskQuestionEvent } from '../tasks/stream-event.ts';
 import type { Decision } from './decision.ts';
 import { answerFor, toolCallIn } from './decision.ts';
 import type { Chunk } from './parts/message.ts';

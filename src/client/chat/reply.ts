@@ -1,6 +1,6 @@
 /** What the two forms of an assistant's message have in common. Pure. */
-import type { StreamEvent } from '../events/stream-event.ts';
-import type { TaskResult } from '../messages.ts';
+import type { StreamEvent } from '../tasks/stream-event.ts';
+import type { TaskResult } from '../tasks/messages.ts';
 import type { Decision } from './decision.ts';
 import type { Chunk } from './parts/message.ts';
 

@@ -1,6 +1,6 @@
 /** Validates the requests of `useChat`, and derives the ids of their tasks. Pure. */
 import { TURN_ID } from '../../core/chat-turn.ts';
-import { idOf } from '../workers/subtask-ids.ts';
+import { idOf } from '../subtasks/subtask-ids.ts';
 import type { Decision } from './decision.ts';
 import { decisionOf } from './decision.ts';
 import type { Part, UiMessage } from './parts/message.ts';

@@ -2,9 +2,9 @@
 import { HubError, unless } from '../../std/errors.ts';
 import { systemClock } from '../../std/system.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { QuestionTerms, StreamEvent, SubtaskQuestionEvent } from '../events/stream-event.ts';
-import type { Hub } from '../hub.ts';
-import type { TaskInput } from '../messages.ts';
+import type { QuestionTerms, StreamEvent, SubtaskQuestionEvent } from '../tasks/stream-event.ts';
+import type { Hub } from '../hub/hub.ts';
+import type { TaskInput } from '../tasks/messages.ts';
 import type { TaskInfo } from '../queries/task-query.ts';
 import { listAllTasks } from '../queries/task-query.ts';
 import type { Decision } from './decision.ts';

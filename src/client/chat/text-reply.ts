@@ -1,6 +1,6 @@
 /** Turns the events of a task into a message that has only text and approvals. Pure. */
-import type { EndEvent, QuestionEvent, StepEvent, StreamEvent } from '../events/stream-event.ts';
-import type { TaskResult } from '../messages.ts';
+import type { EndEvent, QuestionEvent, StepEvent, StreamEvent } from '../tasks/stream-event.ts';
+import type { TaskResult } from '../tasks/messages.ts';
 import type { Content } from '../values/content.ts';
 import type { Decision } from './decision.ts';
 import { decisionIn, toolCallIn } from './decision.ts';

@@ -1,7 +1,7 @@
 /** What a handler learns about a turn. */
 import { buffer } from 'node:stream/consumers';
-import { PermanentError } from '../failures.ts';
-import type { ReceivedTask } from '../messages.ts';
+import { PermanentError } from '../tasks/failures.ts';
+import type { ReceivedTask } from '../tasks/messages.ts';
 import type { UiMessage } from './parts/message.ts';
 import { isObject } from './parts/message.ts';
 

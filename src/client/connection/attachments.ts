@@ -5,8 +5,8 @@ import { encodeFrame } from '../../wire/native/frames/client-frame.ts';
 import type { Attached, AttachSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { errorOfRefusal } from '../../wire/native/status.ts';
 import type { Receiver } from './delivery.ts';
-import { isTemporary } from '../failures.ts';
-import type { Logger } from '../logger.ts';
+import { isTemporary } from '../tasks/failures.ts';
+import type { Logger } from '../base/logger.ts';
 import type { SendBuffer } from './send-buffer.ts';
 
 const RETRY_MS = 1_000;

@@ -8,7 +8,7 @@ import { Client, credentials } from '@grpc/grpc-js';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { unaryMethod } from '../../wire/native/service.ts';
 import { errorOf } from '../../wire/native/status.ts';
-import { checkOptionNames, optionNames } from '../checks.ts';
+import { checkOptionNames, optionNames } from '../base/checks.ts';
 import type { UnaryMethod } from './link.ts';
 
 /** Certificates, in PEM. */

@@ -3,7 +3,7 @@ import { brokerAddressesFromEnv, envValue, parseBrokerAddresses } from '../../co
 import type { Environment } from '../../std/environment.ts';
 import { HubError, messageOf } from '../../std/errors.ts';
 import { pemIn, textIn } from '../../std/text.ts';
-import { invalidField, text } from '../checks.ts';
+import { invalidField, text } from '../base/checks.ts';
 import type { TlsOptions } from './dial.ts';
 import type { GrpcOptions, Token } from './grpc.ts';
 

@@ -14,7 +14,7 @@ import { DialHedger } from './dial-hedger.ts';
 import { askAbout, checkHealth, checkServing, closing } from './health-check.ts';
 import { canLookUp } from './redirect-lookups.ts';
 import type { Liveness } from './silence-watch.ts';
-import { EventChannels } from '../events/event-channels.ts';
+import { EventChannels } from './event-channels.ts';
 import type { EventCall, Link, LinkEvents, Transport, UnaryMethod } from './link.ts';
 
 /** A bearer token, or a function that returns one. */

@@ -1,6 +1,6 @@
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
-import type { Logger } from '../logger.ts';
+import type { Logger } from '../base/logger.ts';
 
 /** How grpc-js reports an HTTP/2 stream reset. A broker ends a stream with a gRPC status instead. */
 const STREAM_RESET = /RST_STREAM|Stream closed with error code|^Call cancelled$/;

@@ -1,7 +1,7 @@
 import { promises as dns } from 'node:dns';
 import { isIP } from 'node:net';
 import type { Clock } from '../../std/clock.ts';
-import { shared } from '../brand.ts';
+import { shared } from '../base/brand.ts';
 
 /** A lookup that fails later than this has hung. After an earlier failure, gRPC's proxy may still know the name. */
 const HUNG_MS = 1000;

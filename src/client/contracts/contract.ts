@@ -1,6 +1,6 @@
-import { brand } from '../brand.ts';
-import { checkOptionNames, invalidField, name, optionNames } from '../checks.ts';
-import type { TaskInput } from '../messages.ts';
+import { brand } from '../base/brand.ts';
+import { checkOptionNames, invalidField, name, optionNames } from '../base/checks.ts';
+import type { TaskInput } from '../tasks/messages.ts';
 import type { JsonSchema, Schema, StandardSchema } from '../values/schema.ts';
 import { checkSchema } from '../values/schema.ts';
 

@@ -1,4 +1,4 @@
-import type { EndEvent, StreamEvent } from '../events/stream-event.ts';
+import type { EndEvent, StreamEvent } from '../tasks/stream-event.ts';
 import { TaskStream } from '../events/task-stream.ts';
 import type { Schema } from '../values/schema.ts';
 import type { Contract } from './contract.ts';

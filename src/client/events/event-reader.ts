@@ -1,6 +1,5 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import { backoff } from '../../std/backoff.ts';
-import type { Clock, Random } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { toHubError } from '../../std/errors.ts';
@@ -10,35 +9,19 @@ import type { StreamEvent as WireEvent } from '../../wire/gen/agenthub/v1/stream
 import { readEventsResponse } from '../../wire/native/streams/events-response.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 import { nextResponse } from '../connection/link.ts';
-import { isTransient } from '../failures.ts';
+import { isTransient } from '../tasks/failures.ts';
 import type { EventCall, Link } from '../connection/link.ts';
-import type { Logger } from '../logger.ts';
-import type { Session } from '../connection/session.ts';
-import { DeclinedError } from './shared-call.ts';
-import type { StreamEvent } from './stream-event.ts';
-import { progressEventOf, streamEventOf } from './stream-event.ts';
+import { DeclinedError } from '../connection/shared-call.ts';
+import type { StreamEvent } from '../tasks/stream-event.ts';
+import { progressEventOf, streamEventOf } from '../tasks/stream-event.ts';
+import type { TaskRef } from '../tasks/task-address.ts';
+import type { StreamDependencies } from '../session/stream-dependencies.ts';
 
 /** A broker responds at least every 5 s. After this time without a response, the connection counts as lost. */
 export const SILENCE_MS = 15_000;
 const RETRY = { initialMs: 100, maxMs: 2_000 };
 /** Failures in a row after which a warning is logged. Fewer are normal when a broker restarts. */
 const WARNING_FAILURES = 5;
-
-/** Identifies a task. */
-export interface TaskRef {
-  readonly mailbox: string;
-  readonly id: string;
-}
-
-/** What the functions for streams and inputs need from a connection. */
-export interface StreamDependencies {
-  readonly session: Session;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
-  /** Timeout of unary calls, in milliseconds. */
-  readonly callMs: number;
-}
 
 /** Reads the events of a task, response by response. After a transient error it resumes at its cursor. */
 export class EventReader {

@@ -5,9 +5,10 @@ import { ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts
 import { readEventsResponse } from '../../wire/native/streams/events-response.ts';
 import type { EventCall } from '../connection/link.ts';
 import { nextResponse } from '../connection/link.ts';
-import { TaskProgress } from '../messages.ts';
-import type { StreamDependencies, TaskRef } from './event-reader.ts';
+import { TaskProgress } from '../tasks/messages.ts';
 import { SILENCE_MS } from './event-reader.ts';
+import type { TaskRef } from '../tasks/task-address.ts';
+import type { StreamDependencies } from '../session/stream-dependencies.ts';
 
 /** As many calls as share one connection. Further requests poll, so that thousands of them open no more connections. */
 const MAX_CALLS = 100;

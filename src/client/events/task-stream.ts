@@ -1,12 +1,12 @@
 import { HubError } from '../../std/errors.ts';
-import { checkSignal, count, invalidField, optionNames } from '../checks.ts';
-import type { StreamDependencies } from './event-reader.ts';
+import { checkSignal, count, invalidField, optionNames } from '../base/checks.ts';
 import { EventReader } from './event-reader.ts';
-import type { PublishOptions } from '../publishing/request.ts';
-import type { TaskAddress } from '../task-address.ts';
-import { taskRefOf } from '../task-address.ts';
-import type { StreamEvent } from './stream-event.ts';
-import type { WaitWarnings } from '../publishing/wait-warnings.ts';
+import type { TaskAddress } from '../tasks/task-address.ts';
+import { taskRefOf } from '../tasks/task-address.ts';
+import type { StreamEvent } from '../tasks/stream-event.ts';
+import type { WaitWarnings } from '../queries/wait-warnings.ts';
+import type { StreamDependencies } from '../session/stream-dependencies.ts';
+import type { PublishOptions } from '../session/publisher.ts';
 
 /** What a {@link TaskStream} needs from a connection. */
 export interface TaskStreamDependencies extends StreamDependencies {

@@ -6,11 +6,11 @@ import type { TaskEvent as WireEvent } from '../../wire/gen/agenthub/v1/broker_p
 import { Broker, WatchTasksRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskState } from '../queries/task-query.ts';
 import { receivedTask, stateOf } from '../queries/task-query.ts';
-import { isTemporary } from '../failures.ts';
+import { isTemporary } from '../tasks/failures.ts';
 import { guarded } from '../async/guarded.ts';
-import type { Logger } from '../logger.ts';
-import type { Downloader, ReceivedTask } from '../messages.ts';
-import type { Session } from '../connection/session.ts';
+import type { Logger } from '../base/logger.ts';
+import type { Downloader, ReceivedTask } from '../tasks/messages.ts';
+import type { Session } from '../session/session.ts';
 
 /** The polling interval, in milliseconds. */
 const POLL_MS = 250;

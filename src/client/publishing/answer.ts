@@ -1,13 +1,12 @@
 import { create } from '@bufbuild/protobuf';
 import { asksForNumber, withNumberAdvice } from '../../core/question-number.ts';
 import { Broker, SendInputRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { checkOptionNames, count, name, optionNames } from '../checks.ts';
-import { requiredName } from '../steps/values.ts';
-import type { TaskAddress } from '../task-address.ts';
-import { taskRefOf } from '../task-address.ts';
+import { checkOptionNames, count, name, optionNames, requiredName } from '../base/checks.ts';
+import type { TaskAddress } from '../tasks/task-address.ts';
+import { taskRefOf } from '../tasks/task-address.ts';
 import { encodeContent } from '../values/content.ts';
-import type { StreamDependencies } from '../events/event-reader.ts';
-import { callWithRetries } from '../connection/retried-call.ts';
+import { callWithRetries } from '../session/retried-call.ts';
+import type { StreamDependencies } from '../session/stream-dependencies.ts';
 
 /** Options of `Hub.answer`. */
 export interface AnswerOptions {

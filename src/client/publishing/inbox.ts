@@ -9,10 +9,10 @@ import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Attachment } from '../connection/attachments.ts';
 import { Channel } from '../async/channel.ts';
 import type { Delivery, Receiver } from '../connection/delivery.ts';
-import type { TaskProgress } from '../messages.ts';
-import { TaskResult } from '../messages.ts';
-import type { Session } from '../connection/session.ts';
-import type { TaskHandle } from './publisher.ts';
+import type { TaskProgress } from '../tasks/messages.ts';
+import { TaskResult } from '../tasks/messages.ts';
+import type { Session } from '../session/session.ts';
+import type { TaskHandle } from '../session/publisher.ts';
 
 /** Initial window: results that may wait here until they are read. */
 const WINDOW = 256;

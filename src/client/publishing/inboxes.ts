@@ -1,8 +1,8 @@
 import type { Progress } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
-import { name } from '../checks.ts';
-import type { Session } from '../connection/session.ts';
-import { TaskProgress } from '../messages.ts';
+import { name } from '../base/checks.ts';
+import type { Session } from '../session/session.ts';
+import { TaskProgress } from '../tasks/messages.ts';
 import { Inbox } from './inbox.ts';
 
 /** How many caller-chosen task ids are remembered as published by this connection. */

@@ -2,8 +2,8 @@
 import { create } from '@bufbuild/protobuf';
 import type { Question, StreamEvent, WaitOpened } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { QuestionSchema, WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import type { QuestionEvent } from '../events/stream-event.ts';
-import { questionEventOf, subtaskQuestionOf } from '../events/stream-event.ts';
+import type { QuestionEvent } from '../tasks/stream-event.ts';
+import { questionEventOf, subtaskQuestionOf } from '../tasks/stream-event.ts';
 
 /** How long a running task may take to show a question as an event, which all readers see. */
 const UNSHOWN_MS = 250;

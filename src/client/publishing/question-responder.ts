@@ -2,12 +2,13 @@ import { create } from '@bufbuild/protobuf';
 import { sleep } from '../../std/clock.ts';
 import { HubError, toHubError, unless } from '../../std/errors.ts';
 import { Broker, GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { callWithRetries } from '../connection/retried-call.ts';
+import { callWithRetries } from '../session/retried-call.ts';
 import { sendInput } from './answer.ts';
-import type { StreamDependencies, TaskRef } from '../events/event-reader.ts';
 import { EventReader } from '../events/event-reader.ts';
-import type { QuestionEvent, StreamEvent } from '../events/stream-event.ts';
+import type { QuestionEvent, StreamEvent } from '../tasks/stream-event.ts';
 import { OpenQuestions } from './open-questions.ts';
+import type { TaskRef } from '../tasks/task-address.ts';
+import type { StreamDependencies } from '../session/stream-dependencies.ts';
 
 const RETRY_MS = 1_000;
 

@@ -2,14 +2,14 @@ import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError, messageOf } from '../../std/errors.ts';
 import type { TaskInfo } from '../queries/task-query.ts';
 import { hasEnded } from '../queries/task-query.ts';
-import { optionNames } from '../checks.ts';
-import { TaskFailedError } from '../failures.ts';
+import { optionNames } from '../base/checks.ts';
+import { TaskFailedError } from '../tasks/failures.ts';
 import { guarded } from '../async/guarded.ts';
 import type { Expectation, Inbox } from './inbox.ts';
-import type { Logger } from '../logger.ts';
-import type { Cancellation, Durability, OutgoingTask, TaskProgress, TaskResult } from '../messages.ts';
+import type { Logger } from '../base/logger.ts';
+import type { Cancellation, OutgoingTask, TaskProgress, TaskResult } from '../tasks/messages.ts';
 import type { ProxyCutDetector } from '../connection/proxy-cuts.ts';
-import type { RetryPredicate, TaskHandle } from './publisher.ts';
+import type { PublishOptions, RetryPredicate, TaskHandle } from '../session/publisher.ts';
 import type { QuestionHandler, QuestionResponder } from './question-responder.ts';
 import type { ProgressReaders } from '../events/progress-readers.ts';
 import type { TaskPoller } from '../events/task-poller.ts';
@@ -18,12 +18,6 @@ import { LostResultDetector } from './lost-result-detector.ts';
 
 /** The prefix of generated requester names. */
 export const GENERATED_NAME_PREFIX = 'client-';
-
-/** Options of `Hub.publish`. */
-export interface PublishOptions {
-  /** The minimum durability. Default: whatever the broker provides. */
-  readonly durability?: Durability | undefined;
-}
 
 /** Options of `Hub.request`. */
 export interface RequestOptions extends PublishOptions {

@@ -3,11 +3,10 @@ import { BROADCAST } from '../../core/mailbox-name.ts';
 import type { Timer } from '../../std/clock.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
 import { HubError } from '../../std/errors.ts';
-import type { StreamDependencies } from '../events/event-reader.ts';
 import type { Inbox } from './inbox.ts';
-import type { OutgoingTask, TaskResult } from '../messages.ts';
-import { durabilityNumber } from '../messages.ts';
-import type { RetryPredicate, TaskHandle } from './publisher.ts';
+import type { OutgoingTask, TaskResult } from '../tasks/messages.ts';
+import { durabilityNumber } from '../tasks/messages.ts';
+import type { RetryPredicate, TaskHandle } from '../session/publisher.ts';
 import { QuestionResponder } from './question-responder.ts';
 import type { RequestOptions } from './request.ts';
 import { Request } from './request.ts';
@@ -15,7 +14,8 @@ import { Semaphore } from '../async/semaphore.ts';
 import { ProgressReaders } from '../events/progress-readers.ts';
 import { TaskPoller } from '../events/task-poller.ts';
 import type { TaskInfo } from '../queries/task-query.ts';
-import type { WaitWarnings } from './wait-warnings.ts';
+import type { WaitWarnings } from '../queries/wait-warnings.ts';
+import type { StreamDependencies } from '../session/stream-dependencies.ts';
 
 /** Maximum concurrent task lookups by requests. Thousands would overload the broker. */
 const MAX_LOOKUPS = 8;

@@ -1,23 +1,25 @@
 import type { Context } from '@opentelemetry/api';
 import { HubError } from '../../std/errors.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { checkHandler, checkIsTask, checkSignal, checkTimeout, name } from '../checks.ts';
+import { checkHandler, checkIsTask, checkSignal, checkTimeout, name } from '../base/checks.ts';
 import type { UnaryCaller } from '../connection/mailbox-hints.ts';
-import type { Session } from '../connection/session.ts';
+import type { Session } from '../session/session.ts';
 import type { TaskStreamDependencies } from '../events/task-stream.ts';
-import type { Cancellation, OutgoingTask, TaskInput, TaskResult } from '../messages.ts';
-import { cancellationOf, fieldsOf } from '../messages.ts';
+import type { Cancellation, OutgoingTask, TaskInput, TaskResult } from '../tasks/messages.ts';
+import { cancellationOf, fieldsOf } from '../tasks/messages.ts';
 import type { TaskLookups } from '../queries/task-lookups.ts';
-import type { TaskSelector } from '../task-address.ts';
-import { selectedMailbox } from '../task-address.ts';
-import type { ClientTraces } from '../traces.ts';
-import { TaskUploads } from '../transfers/task-uploads.ts';
-import type { IdDerivation, SubtaskSender } from '../workers/subtasks.ts';
+import type { TaskSelector } from '../tasks/task-address.ts';
+import { selectedMailbox } from '../tasks/task-address.ts';
+import type { ClientTraces } from '../tasks/traces.ts';
+import { TaskUploads } from './task-uploads.ts';
 import type { Inboxes } from './inboxes.ts';
-import type { BatchOutcome, RetryPredicate, TaskHandle } from './publisher.ts';
+import type { BatchOutcome, RetryPredicate, TaskHandle } from '../session/publisher.ts';
 import type { RequestOptions } from './request.ts';
 import { abortError, GENERATED_NAME_PREFIX } from './request.ts';
 import { Requests } from './requests.ts';
+
+/** Returns the id of a validated task. It counts as chosen by the caller. */
+export type IdDerivation = (task: OutgoingTask) => string;
 
 interface TaskSenderDependencies extends TaskStreamDependencies {
   /** The default requester; empty: none. */
@@ -29,7 +31,7 @@ interface TaskSenderDependencies extends TaskStreamDependencies {
 }
 
 /** Validates, uploads, publishes and cancels the tasks of a connection, including those of its handlers. */
-export class TaskSender implements SubtaskSender {
+export class TaskSender {
   readonly requests: Requests;
   readonly uploads: TaskUploads;
   private readonly deps: TaskSenderDependencies;

@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import type { Card, CardView } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import { CardSchema } from '../../wire/gen/agenthub/v1/registry_pb.ts';
-import { invalidField, name } from '../checks.ts';
+import { invalidField, name } from '../base/checks.ts';
 import { parseJson, stringifyJson } from '../values/json.ts';
 import type { JsonSchema, Schema } from '../values/schema.ts';
 import { isPlainObject, jsonSchemaText } from '../values/schema.ts';

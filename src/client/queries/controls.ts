@@ -1,7 +1,7 @@
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { invalidField } from '../checks.ts';
+import { invalidField } from '../base/checks.ts';
 import type { UnaryCaller } from '../connection/mailbox-hints.ts';
-import type { Logger } from '../logger.ts';
+import type { Logger } from '../base/logger.ts';
 
 /** A concurrency limit such as `5`, or a rate limit such as `'60/1m'` or `'90000 cost/1m shared openai'`. */
 export type ThrottleLimit = number | string;

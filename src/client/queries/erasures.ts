@@ -5,11 +5,18 @@ import { HubError, toHubError } from '../../std/errors.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { erasureNames } from '../../wire/native/erasure.ts';
-import { checkOptionNames, checkSignal, enumNumber, invalidField, name, optionNames } from '../checks.ts';
+import {
+  checkOptionNames,
+  checkSignal,
+  enumNumber,
+  invalidField,
+  name,
+  optionNames,
+} from '../base/checks.ts';
 import type { UnaryCaller } from '../connection/mailbox-hints.ts';
-import { isTemporary } from '../failures.ts';
-import type { TaskAddress } from '../task-address.ts';
-import { taskRefOf } from '../task-address.ts';
+import { isTemporary } from '../tasks/failures.ts';
+import type { TaskAddress } from '../tasks/task-address.ts';
+import { taskRefOf } from '../tasks/task-address.ts';
 
 /** The tasks to erase: one task, a conversation, or all tasks that have a header with exactly this value. */
 export type ErasureSelector =

@@ -7,8 +7,8 @@ import { Registry } from '../../wire/gen/agenthub/v1/registry_pb.ts';
 import type { AgentCard } from './card.ts';
 import { agentCardOf } from './card.ts';
 import type { UnaryMethod } from '../connection/link.ts';
-import type { Logger } from '../logger.ts';
-import type { Session } from '../connection/session.ts';
+import type { Logger } from '../base/logger.ts';
+import type { Session } from '../session/session.ts';
 
 /** Calls the broker's registry. */
 export class RegistryClient {

@@ -1,12 +1,12 @@
 import { noBrokerMessage } from '../../core/placement/pools.ts';
 import { unless } from '../../std/errors.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { checkOptionNames, name } from '../checks.ts';
+import { checkOptionNames, name } from '../base/checks.ts';
 import type { UnaryCaller } from '../connection/mailbox-hints.ts';
-import type { Session } from '../connection/session.ts';
-import type { Logger } from '../logger.ts';
-import type { TaskSelector } from '../task-address.ts';
-import { selectedMailbox } from '../task-address.ts';
+import type { Session } from '../session/session.ts';
+import type { Logger } from '../base/logger.ts';
+import type { TaskSelector } from '../tasks/task-address.ts';
+import { selectedMailbox } from '../tasks/task-address.ts';
 import type { TaskQuery } from './task-query.ts';
 import { listAllTasks, QUERY, TaskInfo } from './task-query.ts';
 import type { TaskTree } from './task-tree.ts';

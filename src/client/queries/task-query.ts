@@ -13,14 +13,14 @@ import type { Result, Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { CAUSES_BY_NAME } from '../../wire/native/tasks/task-state.ts';
 import { causeName, isUnfinished, STATES_BY_NAME } from '../../wire/native/tasks/task-state.ts';
-import { count, invalidField, name, optionNames } from '../checks.ts';
-import type { ReplayWarning } from '../steps/warnings.ts';
+import { count, invalidField, name, optionNames } from '../base/checks.ts';
 import { Content } from '../values/content.ts';
-import type { QuestionTerms, SubtaskQuestionEvent } from '../events/stream-event.ts';
-import { subtaskQuestionOf, termsOf } from '../events/stream-event.ts';
-import type { Downloader, Priority, Repetition } from '../messages.ts';
+import type { QuestionTerms, SubtaskQuestionEvent } from '../tasks/stream-event.ts';
+import { subtaskQuestionOf, termsOf } from '../tasks/stream-event.ts';
+import type { Downloader, Priority, Repetition } from '../tasks/messages.ts';
 import { PRIORITIES } from '../../wire/native/tasks/task-options.ts';
-import { ReceivedTask, TaskProgress, TaskResult } from '../messages.ts';
+import { ReceivedTask, TaskProgress, TaskResult } from '../tasks/messages.ts';
+import type { ReplayWarning } from '../tasks/replay-warning.ts';
 
 /**
  * State of a task. `suspended`: it waits for the answer to a question. `dead`: it is a dead letter. `finished`: it has

@@ -1,9 +1,9 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { invalid } from '../../std/errors.ts';
 import type { SearchTasksRequestSchema, SearchTasksResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { checkHeaders, checkOptionNames, count, name, optionNames, time } from '../checks.ts';
-import type { Downloader } from '../messages.ts';
-import type { TaskOutcome } from '../messages.ts';
+import { checkHeaders, checkOptionNames, count, name, optionNames, time } from '../base/checks.ts';
+import type { Downloader } from '../tasks/messages.ts';
+import type { TaskOutcome } from '../tasks/messages.ts';
 import { stateNumber, TaskRecord } from './task-query.ts';
 
 /** Which ended tasks to find. A task must match all filters that are set. */

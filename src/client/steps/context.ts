@@ -1,5 +1,5 @@
 /** The public types of steps and waits. */
-import type { Upload } from '../transfers/upload.ts';
+import type { Upload } from '../values/upload.ts';
 import type { JsonSchema, Schema, StandardSchema } from '../values/schema.ts';
 import type { Role } from './call-name.ts';
 import type { ROLE } from './outages.ts';

@@ -1,7 +1,7 @@
 /** Converts the error of a body to its record, and the record to the error that the handler gets. Pure. */
 import { isError, messageOf } from '../../std/errors.ts';
 import { MAX_ERROR_BYTES, MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
-import type { StepFailure } from '../failures.ts';
+import type { StepFailure } from '../tasks/failures.ts';
 import {
   addFields,
   hiddenCauses,
@@ -9,10 +9,10 @@ import {
   StepError,
   TaskSuspended,
   unrecordedErrors,
-} from '../failures.ts';
+} from '../tasks/failures.ts';
 import { parseJson, stringifyJson } from '../values/json.ts';
 import { isPlainObject } from '../values/schema.ts';
-import { errorsIn, failureOf, typeOf } from '../workers/handler-error.ts';
+import { errorsIn, failureOf, typeOf } from '../tasks/handler-error.ts';
 
 /** See `agenthub.v1.StepError`. */
 export interface RecordedError extends StepFailure {

@@ -1,6 +1,6 @@
 /** The options of handlers that a connection can set for all its workers. Pure. */
-import { count, invalidField } from '../checks.ts';
-import type { ReceivedTask } from '../messages.ts';
+import { count, invalidField } from '../base/checks.ts';
+import type { ReceivedTask } from '../tasks/messages.ts';
 import type { StepDefaults } from './retry-policy.ts';
 import { stepDefaultsOf } from './retry-policy.ts';
 

@@ -1,13 +1,13 @@
-import type { StreamDependencies } from '../events/event-reader.ts';
-import type { ReceivedTask } from '../messages.ts';
-import type { Processing } from '../traces.ts';
-import type { GracePeriod } from '../workers/grace-period.ts';
-import type { LeaseWriter } from '../workers/lease-writer.ts';
-import type { LimitedLog } from '../workers/limited-log.ts';
+import type { ReceivedTask } from '../tasks/messages.ts';
+import type { Processing } from '../tasks/traces.ts';
+import type { GracePeriod } from './grace-period.ts';
+import type { LeaseWriter } from '../session/lease-writer.ts';
+import type { LimitedLog } from '../base/limited-log.ts';
 import type { HandlerOptions } from './handler-options.ts';
 import type { LeasedTask } from './lease-calls.ts';
 import type { TaskOrigin } from './step-ids.ts';
-import type { ReplayWarning } from './warnings.ts';
+import type { StreamDependencies } from '../session/stream-dependencies.ts';
+import type { ReplayWarning } from '../tasks/replay-warning.ts';
 
 /** What the runs of one worker share. */
 export interface RunDependencies extends StreamDependencies, HandlerOptions {

@@ -4,13 +4,13 @@ import { REPLAY_VERSION } from '../../wire/feature-level.ts';
 import type { OmittedOutput, StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StreamEventSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { JournalStart } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { StreamDependencies } from '../events/event-reader.ts';
 import type { Journal } from './journal.ts';
 import { foldJournal } from './journal.ts';
 import { countOf, foldChunks } from './journal/chunks.ts';
 import { OutputMatch, tentativeStart } from './journal/output-match.ts';
 import type { LeasedTask } from './lease-calls.ts';
 import { readPage } from './lease-calls.ts';
+import type { StreamDependencies } from '../session/stream-dependencies.ts';
 
 /** The workers whose handler has needed all chunks. They would otherwise read each journal twice. */
 const needAllOutput = new WeakSet<StreamDependencies>();

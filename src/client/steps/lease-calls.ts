@@ -14,9 +14,9 @@ import {
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { StreamEvent } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Delivery } from '../connection/delivery.ts';
-import type { StreamDependencies } from '../events/event-reader.ts';
-import { isTransient } from '../failures.ts';
+import { isTransient } from '../tasks/failures.ts';
 import { LEASE_CALL_TIMEOUT_MS, MAX_LEASE_CALL_PAUSE_MS, MIN_LEASE_CALL_PAUSE_MS } from './time-limits.ts';
+import type { StreamDependencies } from '../session/stream-dependencies.ts';
 
 const RETRY = { initialMs: MIN_LEASE_CALL_PAUSE_MS, maxMs: MAX_LEASE_CALL_PAUSE_MS };
 /** Failures in a row after which a warning is logged. Fewer are normal when a shard moves. */

@@ -6,8 +6,8 @@ import type { Recorder } from './recorder.ts';
 import type { Scope } from './scope.ts';
 import { isIgnored, reportIfUnhandled } from './waits/unhandled.ts';
 import { watchPromise } from './waits/watched-promise.ts';
-import type { ReplayWarning } from './warnings.ts';
 import { describeCall, LOOSE_ENDS } from './warnings.ts';
+import type { ReplayWarning } from '../tasks/replay-warning.ts';
 
 /** A call of any function of a handler's context. */
 export interface ContextCall {

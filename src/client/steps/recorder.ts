@@ -13,8 +13,8 @@ import type { HandOver } from './journal/hand-overs.ts';
 import type { OutputMatch } from './journal/output-match.ts';
 import { outerOf } from './step-ids.ts';
 import { recordOf } from './step-records.ts';
-import type { ReplayWarning } from './warnings.ts';
 import { labelOf } from './warnings.ts';
+import type { ReplayWarning } from '../tasks/replay-warning.ts';
 
 type NewEntry = NonNullable<MessageInitShape<typeof JournalEntrySchema>['entry']>;
 /** The fields of a step's record. */

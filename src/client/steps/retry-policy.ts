@@ -1,7 +1,7 @@
 /** The options `retry` and `timeoutMs` of steps. Pure. */
 import { backoff } from '../../std/backoff.ts';
 import { messageOf } from '../../std/errors.ts';
-import { checkOptionNames, checkTimeout, clampMs, count, invalidField, optionNames } from '../checks.ts';
+import { checkOptionNames, checkTimeout, clampMs, count, invalidField, optionNames } from '../base/checks.ts';
 import { MAX_LOCAL_DELAY_MS } from './time-limits.ts';
 
 /** How often a step is tried, and how long it waits between its tries. */

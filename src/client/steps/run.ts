@@ -2,9 +2,9 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { HubError, isError } from '../../std/errors.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 import type { Suspension } from '../../wire/native/frames/client-batch.ts';
-import { shared } from '../brand.ts';
-import { TaskSuspended, unrecordedErrors } from '../failures.ts';
-import type { SizedContent } from '../workers/lease-writer.ts';
+import { shared } from '../base/brand.ts';
+import { TaskSuspended, unrecordedErrors } from '../tasks/failures.ts';
+import type { SizedContent } from '../session/lease-writer.ts';
 import type { CallName, Method } from './call-name.ts';
 import { kindOf } from './call-name.ts';
 import { ChangeGuard } from './change-guard.ts';
@@ -29,8 +29,9 @@ import { Suspender } from './waits/suspender.ts';
 import { ignoreIfUnhandled } from './waits/unhandled.ts';
 import { Unwinding } from './waits/unwinding.ts';
 import { traceWait } from './waits/wait-span.ts';
-import type { ReplayWarning } from './warnings.ts';
-import { AWAIT_CALLER, describeCall, WARNINGS } from './warnings.ts';
+import { describeCall, WARNINGS } from './warnings.ts';
+import { lateCallError } from '../tasks/late-call.ts';
+import type { ReplayWarning } from '../tasks/replay-warning.ts';
 
 /** Where code runs. Callbacks of other tasks may inherit it, so it names its run. */
 interface Place {
@@ -196,7 +197,8 @@ export class Run {
     const refusal = this.refusalOf(method, scope);
     if (refusal !== undefined) return this.refuse(method, scope, refusal.error);
     const sleepsBefore = scope.ids.sleepCount;
-    scope.ids.occasion = this.place?.aside?.occasion;
+    // Replay version 1 counts the calls of callbacks together with all others.
+    if (!this.journal.beganInVersion1) scope.ids.occasion = this.place?.aside?.occasion;
     let given: Given;
     try {
       given = validate(scope);
@@ -492,19 +494,6 @@ export class Run {
     this.suspender.stop();
     for (const scope of this.root.tree) this.guardOf(scope).addBranches(scope.scheduler?.pending.size ?? 0);
   }
-}
-
-/** The error of a call after the end of the handler, or of the step with this name. */
-export function lateCallError(
-  method: string,
-  { id, mailbox }: { readonly id: string; readonly mailbox: string },
-  step = '',
-): HubError {
-  const what = step === '' ? 'the handler' : `the step ${JSON.stringify(step)}`;
-  return new HubError(
-    'precondition',
-    `${method}() was called after ${what} had ended (task ${JSON.stringify(id)} in ${JSON.stringify(mailbox)}); ${AWAIT_CALLER}`,
-  );
 }
 
 /** Delays a rejection by one callback. The order of calls in stored journals depends on the number of callbacks. */

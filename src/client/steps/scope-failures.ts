@@ -1,6 +1,6 @@
 /** Collects the facts for the failure table while a scope runs. Pure. */
-import { AnswerTimeout, lacksBudget, StepError } from '../failures.ts';
-import { errorsIn, failureOf } from '../workers/handler-error.ts';
+import { AnswerTimeout, lacksBudget, StepError } from '../tasks/failures.ts';
+import { errorsIn, failureOf } from '../tasks/handler-error.ts';
 import type { CallName, Method } from './call-name.ts';
 import { kindOf } from './call-name.ts';
 import type { FailureDecision, FailureFacts } from './failure-table.ts';

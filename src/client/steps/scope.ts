@@ -1,6 +1,6 @@
 import { MAX_COST } from '../../wire/native/tasks/task-options.ts';
-import type { Processing } from '../traces.ts';
-import type { SubtaskIds } from '../workers/subtask-ids.ts';
+import type { Processing } from '../tasks/traces.ts';
+import type { SubtaskIds } from '../subtasks/subtask-ids.ts';
 import type { CallName, Role } from './call-name.ts';
 import type { CatchUp } from './catch-up.ts';
 import type { Muting } from './journal/muting.ts';

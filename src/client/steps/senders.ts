@@ -1,7 +1,7 @@
 /** Who has answered a wait. The sender is no part of the result, because an object around `false` would be truthy. */
 import type { Input as WireInput } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { shared } from '../brand.ts';
-import { invalidField } from '../checks.ts';
+import { shared } from '../base/brand.ts';
+import { invalidField } from '../base/checks.ts';
 import { Input } from '../values/content.ts';
 
 /** The sender and the time of an answer, which are the same in every run. */

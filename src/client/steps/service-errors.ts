@@ -1,5 +1,5 @@
 /** Recognizes the errors of HTTP clients, databases, model providers and frameworks, without importing them. Pure. */
-import { hiddenCauses } from '../failures.ts';
+import { hiddenCauses } from '../tasks/failures.ts';
 import { MAX_RETRY_AFTER_MS } from './time-limits.ts';
 
 /** After an `outage`, the same request may succeed later. A `hopeless` request would be refused again. */

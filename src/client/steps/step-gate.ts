@@ -5,6 +5,7 @@ import type { Journal } from './journal.ts';
 import type { Recorder } from './recorder.ts';
 import type { Scope } from './scope.ts';
 import { GATE_CHECK_INTERVAL_MS } from './time-limits.ts';
+import type { ParentStep } from '../subtasks/subtasks.ts';
 
 /** Blocks the steps that a stopping worker may not finish, and requeues the task when its running steps have ended. */
 export class StepGate {
@@ -62,7 +63,7 @@ export class StepGate {
   }
 
   /** Whether an abort would lose the work of a step. `requesting` has the scopes that wait for sub-tasks. */
-  hasWorkBeside(requesting: ReadonlySet<Scope | undefined>): boolean {
+  hasWorkBeside(requesting: ReadonlySet<ParentStep | undefined>): boolean {
     const waits = (body: Scope): boolean =>
       Boolean(body.inner?.size) || body.isBlocked || (!body.isClosed && requesting.has(body));
     return this.recorder.unacknowledged !== undefined || !this.running.keys().every(waits);

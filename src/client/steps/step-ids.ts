@@ -1,7 +1,7 @@
 import type { ContentValue } from '../../wire/native/frames/client-batch.ts';
-import { invalidField } from '../checks.ts';
-import type { IdPart } from '../workers/subtask-ids.ts';
-import { idOf } from '../workers/subtask-ids.ts';
+import { invalidField } from '../base/checks.ts';
+import type { IdPart } from '../subtasks/subtask-ids.ts';
+import { idOf } from '../subtasks/subtask-ids.ts';
 
 const OWN_DIGITS = 16;
 

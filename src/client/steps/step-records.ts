@@ -2,7 +2,7 @@
 import { create, toBinary } from '@bufbuild/protobuf';
 import type { Step } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepPartSchema, StepSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import type { StepRecord } from '../workers/lease-writer.ts';
+import type { StepRecord } from '../session/lease-writer.ts';
 
 /** Cuts the result into parts of at most `partBytes`. The step itself has the last one. */
 export function recordOf(step: Step, partBytes: number): StepRecord {

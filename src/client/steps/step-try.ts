@@ -1,10 +1,10 @@
 /** Runs the body of a step once, and records its outcome. */
 import type { Timer } from '../../std/clock.ts';
 import { StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { clampMs } from '../checks.ts';
-import type { StepError } from '../failures.ts';
-import { TaskSuspended } from '../failures.ts';
-import { Upload } from '../transfers/upload.ts';
+import { clampMs } from '../base/checks.ts';
+import type { StepError } from '../tasks/failures.ts';
+import { TaskSuspended } from '../tasks/failures.ts';
+import { Upload } from '../values/upload.ts';
 import type { Schema } from '../values/schema.ts';
 import { hasLostBigint } from './bigints.ts';
 import type { CallName } from './call-name.ts';

@@ -2,10 +2,17 @@
 import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
 import { WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { checkHandler, checkOptionNames, count, optionNames } from '../checks.ts';
+import {
+  checkHandler,
+  checkOptionNames,
+  count,
+  optionNames,
+  requiredName,
+  shortName,
+} from '../base/checks.ts';
 import { checkSchema } from '../values/schema.ts';
-import type { Emitter } from '../workers/generator-handler.ts';
-import { runHandler } from '../workers/generator-handler.ts';
+import type { Emitter } from '../async/generator-handler.ts';
+import { runHandler } from '../async/generator-handler.ts';
 import type { StepBody, StepOptions } from './context.ts';
 import { OWN_OUTPUT } from './context.ts';
 import { stepErrorOf } from './errors.ts';
@@ -20,7 +27,7 @@ import { retryIdOf } from './step-ids.ts';
 import type { GivenStep, TryOutcome } from './step-try.ts';
 import { StepTry } from './step-try.ts';
 import { MAX_LOCAL_DELAY_MS } from './time-limits.ts';
-import { decodeResult, requiredName, shortName } from './values.ts';
+import { decodeResult } from './values.ts';
 
 /** Deeper ids would exceed the broker's limit. */
 const MAX_DEPTH = 16;

@@ -7,13 +7,13 @@ import {
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { ListedStep } from '../../wire/native/streams/step-list.ts';
 import { StepList } from '../../wire/native/streams/step-list.ts';
-import { callWithRetries } from '../connection/retried-call.ts';
-import type { StreamDependencies } from '../events/event-reader.ts';
-import { stepFailureIn } from '../events/stream-event.ts';
-import type { StepFailure } from '../failures.ts';
-import type { TaskAddress } from '../task-address.ts';
-import { taskRefOf } from '../task-address.ts';
+import { callWithRetries } from '../session/retried-call.ts';
+import { stepFailureIn } from '../tasks/stream-event.ts';
+import type { StepFailure } from '../tasks/failures.ts';
+import type { TaskAddress } from '../tasks/task-address.ts';
+import { taskRefOf } from '../tasks/task-address.ts';
 import { Content } from '../values/content.ts';
+import type { StreamDependencies } from '../session/stream-dependencies.ts';
 
 /** One execution of a step, or one wait. A step that has failed and run again has two. */
 export interface TaskStep {

@@ -5,9 +5,7 @@ import { decode } from '../../wire/codec/decode.ts';
 import type { Content as WireContent } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ContentSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { ContentValue } from '../../wire/native/frames/client-batch.ts';
-import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
-import { invalidField, name } from '../checks.ts';
-import { Upload } from '../transfers/upload.ts';
+import { Upload } from '../values/upload.ts';
 import { encodeContent } from '../values/content.ts';
 import { parseJson } from '../values/json.ts';
 import type { Schema, Validation } from '../values/schema.ts';
@@ -21,20 +19,6 @@ const NO_RESULT = new Uint8Array(0);
 /** The media type of bytes that were no Buffer. Other bytes are read as a Buffer. */
 const PLAIN_BYTES = 'application/octet-stream';
 const TOO_LARGE_ADVICE = 'store the data elsewhere, and return a reference';
-
-/** Checks the name of a step or an input. @throws HubError `invalid`, naming the field. */
-export function requiredName(value: unknown, field: string): string {
-  if (value === '') throw invalidField(field, 'must not be empty');
-  return shortName(value, field);
-}
-
-/** Checks a name or a key, which may be empty. @throws HubError `invalid`, naming the field. */
-export function shortName(value: unknown, field: string): string {
-  const given = name(value, field);
-  if (Buffer.byteLength(given) > MAX_NAME_BYTES)
-    throw invalidField(field, `must have at most ${MAX_NAME_BYTES} bytes`);
-  return given;
-}
 
 /** The largest result of a step, and the name of that limit. */
 export interface ResultLimit {

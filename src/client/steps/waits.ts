@@ -1,7 +1,14 @@
 /** `context.ask`, `context.receive`, `context.sleep` and `context.takeInputs`. */
 import { messageOf } from '../../std/errors.ts';
 import { MAX_WAIT_MS } from '../../wire/native/streams/step-events.ts';
-import { checkOptionNames, checkSignal, invalidField, optionNames } from '../checks.ts';
+import {
+  checkOptionNames,
+  checkSignal,
+  invalidField,
+  optionNames,
+  requiredName,
+  shortName,
+} from '../base/checks.ts';
 import { encodeContent } from '../values/content.ts';
 import { wellFormed } from '../values/payload.ts';
 import { checkSchema } from '../values/schema.ts';
@@ -9,7 +16,6 @@ import type { AskOptions, SleepOptions, TakeOptions } from './context.ts';
 import type { Run } from './run.ts';
 import type { Scope } from './scope.ts';
 import { questionIdOf } from './step-ids.ts';
-import { requiredName, shortName } from './values.ts';
 import { checkedAnswerers } from './waits/answerers.ts';
 import type { GivenWait } from './waits/given-wait.ts';
 import { outcomeOfWait, withdrawIfOutdated } from './waits/wait-outcome.ts';

@@ -1,13 +1,7 @@
 /** The replay warnings. Each text is the same in every run, because the broker drops repeated texts. Pure. */
 import type { CallName } from './call-name.ts';
-
-/** Says that a run of a handler may differ from an earlier one. */
-export interface ReplayWarning {
-  /** `changed`, `keys`, `discarded`, `unrecorded`, `unstored`, `receive`, `late`, `diverged`, `early_return`, `unreached`, `converted`, `unawaited`, `orphaned`, `context` or `held`. Later releases may add kinds. */
-  readonly kind: string;
-  /** What has happened, and what to change. */
-  readonly message: string;
-}
+import { AWAIT_CALLER } from '../tasks/late-call.ts';
+import type { ReplayWarning } from '../tasks/replay-warning.ts';
 
 /** A call as a message names it, such as `step("charge")`. */
 export function describeCall({ method, name }: { readonly method: string; readonly name: string }): string {
@@ -114,9 +108,6 @@ export const WARNINGS = {
       'put I/O and timers that run beside a wait into steps',
   }),
 } satisfies Record<string, (call: string) => ReplayWarning>;
-
-/** The cure for a call after the end of its handler or step. */
-export const AWAIT_CALLER = 'await the code that makes this call, or stop that code before returning';
 
 /** The warnings for what a handler has left behind. `call` is from {@link describeCall}. */
 export const LOOSE_ENDS = {

@@ -1,9 +1,9 @@
-import type { ConnectOptions } from '../connect.ts';
-import { connectWith } from '../connect.ts';
+import type { ConnectOptions } from '../hub/connect.ts';
+import { connectWith } from '../hub/connect.ts';
 import { Contract } from '../contracts/contract.ts';
-import { Hub } from '../hub.ts';
-import type { Mailbox } from '../mailboxes.ts';
-import { nameOf } from '../mailboxes.ts';
+import { Hub } from '../hub/hub.ts';
+import type { Mailbox } from '../tasks/mailboxes.ts';
+import { nameOf } from '../tasks/mailboxes.ts';
 import type { Handler, WorkOptions } from '../workers/worker.ts';
 import type { Probe } from './probe.ts';
 import { ProbedTransport } from './probed-transport.ts';

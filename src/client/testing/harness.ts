@@ -10,16 +10,16 @@ import {
   count,
   invalidField,
   optionNames,
-} from '../checks.ts';
-import type { ConnectOptions } from '../connect.ts';
-import { connectWith } from '../connect.ts';
+} from '../base/checks.ts';
+import type { ConnectOptions } from '../hub/connect.ts';
+import { connectWith } from '../hub/connect.ts';
 import type { ContractTask, GivenTask } from '../contracts/contract.ts';
 import { contractOf, plainTask } from '../contracts/contract.ts';
 import type { ContractOutcome, ContractResult } from '../contracts/results.ts';
 import { withValueIfSucceeded } from '../contracts/results.ts';
-import { TaskFailedError } from '../failures.ts';
-import { Hub } from '../hub.ts';
-import type { TaskInput } from '../messages.ts';
+import { TaskFailedError } from '../tasks/failures.ts';
+import { Hub } from '../hub/hub.ts';
+import type { TaskInput } from '../tasks/messages.ts';
 import type { HandlerOptions } from '../steps/handler-options.ts';
 import { HANDLER_OPTIONS, handlerOptionsOf } from '../steps/handler-options.ts';
 import type { Schema } from '../values/schema.ts';

@@ -1,4 +1,4 @@
-import { checkList, checkOptionNames, optionNames, text } from '../checks.ts';
+import { checkList, checkOptionNames, optionNames, text } from '../base/checks.ts';
 import { BrokerProcess } from './broker-process.ts';
 
 /** Options of {@link startBroker}. */

@@ -3,9 +3,7 @@ import type { ClientFrame, ServerFrame, Settlement, Write } from '../../wire/gen
 import type { Step, WaitOpened } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState, WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { TaskRef } from '../events/event-reader.ts';
 import type { RunObserver } from '../steps/host.ts';
-import type { ReplayWarning } from '../steps/warnings.ts';
 import { Content } from '../values/content.ts';
 import { resultChanges } from './result-changes.ts';
 import type { Script } from './script.ts';
@@ -13,6 +11,8 @@ import { quoted } from './script.ts';
 import { SCRIPTED_ANSWERERS, ScriptedWaits } from './scripted-waits.ts';
 import type { Timeline } from './timeline.ts';
 import { realClock } from './real-timers.ts';
+import type { TaskRef } from '../tasks/task-address.ts';
+import type { ReplayWarning } from '../tasks/replay-warning.ts';
 
 /** Reads the frames of the workers of one run, shortens the delays in them, and decides when a worker crashes. */
 export class Probe implements RunObserver {

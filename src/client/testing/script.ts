@@ -1,8 +1,8 @@
 /** Assigns the answers of a test to the questions of its tasks. */
 import { fail } from 'node:assert';
 import { inspect } from 'node:util';
-import { brand } from '../brand.ts';
-import { checkList } from '../checks.ts';
+import { brand } from '../base/brand.ts';
+import { checkList } from '../base/checks.ts';
 import type { Content } from '../values/content.ts';
 
 /** The answer to each question in order, or a function that returns the answer to a question. */

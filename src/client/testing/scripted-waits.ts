@@ -3,7 +3,7 @@ import { REQUESTER_OR_MANAGER } from '../../core/answerers.ts';
 import type { Idle, Suspension } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { WaitOpened } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { AnswerTimeout } from '../failures.ts';
+import { AnswerTimeout } from '../tasks/failures.ts';
 import { Content } from '../values/content.ts';
 import type { Reply, Script } from './script.ts';
 import { quoted } from './script.ts';

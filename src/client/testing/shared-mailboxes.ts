@@ -1,7 +1,7 @@
-import type { Hub } from '../hub.ts';
-import type { Logger } from '../logger.ts';
-import { warnings } from '../logger.ts';
-import type { Mailbox } from '../mailboxes.ts';
+import type { Hub } from '../hub/hub.ts';
+import type { Logger } from '../base/logger.ts';
+import { warnings } from '../base/logger.ts';
+import type { Mailbox } from '../tasks/mailboxes.ts';
 import type { WorkOptions } from '../workers/worker.ts';
 import type { StartWorkers } from './app-worker.ts';
 

@@ -2,8 +2,8 @@
 import { isUtf8 } from 'node:buffer';
 import { buffer } from 'node:stream/consumers';
 import { inspect } from 'node:util';
-import type { StreamEvent } from '../events/stream-event.ts';
-import type { TaskResult } from '../messages.ts';
+import type { StreamEvent } from '../tasks/stream-event.ts';
+import type { TaskResult } from '../tasks/messages.ts';
 import type { TreeTask } from '../queries/task-tree.ts';
 import type { TaskStep } from '../steps/task-steps.ts';
 import type { Content } from '../values/content.ts';

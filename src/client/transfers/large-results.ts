@@ -1,6 +1,6 @@
 /** The results of sub-tasks that are too large to send or to keep. The SDKs upload and download them unnoticed. */
 import { buffer } from 'node:stream/consumers';
-import { TaskResult, wireResultOf } from '../messages.ts';
+import { TaskResult, wireResultOf } from '../tasks/messages.ts';
 
 const HEADER = 'agenthub-auto-upload';
 /** The broker keeps no larger result. */

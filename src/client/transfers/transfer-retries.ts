@@ -2,7 +2,7 @@ import { backoff } from '../../std/backoff.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError } from '../../std/errors.ts';
-import { isTransient } from '../failures.ts';
+import { isTransient } from '../tasks/failures.ts';
 import type { Link, PayloadCalls } from '../connection/link.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 

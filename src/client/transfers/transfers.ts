@@ -3,9 +3,9 @@ import { HubError } from '../../std/errors.ts';
 import type { Welcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { Download } from './download.ts';
-import type { Downloader } from '../messages.ts';
+import type { Downloader } from '../tasks/messages.ts';
 import type { TransferDependencies } from './transfer-retries.ts';
-import type { Upload } from './upload.ts';
+import type { Upload } from '../values/upload.ts';
 import type { UploadTarget } from './uploader.ts';
 import { Uploader } from './uploader.ts';
 

@@ -3,12 +3,12 @@ import { create } from '@bufbuild/protobuf';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { UploadPayloadRequestSchema } from '../../wire/gen/agenthub/v1/payload_pb.ts';
 import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { isTransient, RetryLater } from '../failures.ts';
+import { isTransient, RetryLater } from '../tasks/failures.ts';
 import type { UploadCall } from '../connection/link.ts';
 import { unlessAborted } from '../../std/timeout.ts';
 import type { TransferDependencies } from './transfer-retries.ts';
 import { TransferRetries } from './transfer-retries.ts';
-import type { ChunkSource } from './upload-source.ts';
+import type { ChunkSource } from '../values/upload-source.ts';
 
 /** The largest chunk that the protocol allows. */
 const CHUNK_BYTES = 256 * 1024;

@@ -1,6 +1,6 @@
 import { AnswerSchema, CHECKED_BY_WORKER } from '../../core/answers/schema.ts';
 import { MAX_SCHEMA_BYTES } from '../../wire/native/streams/step-events.ts';
-import { invalidField } from '../checks.ts';
+import { invalidField } from '../base/checks.ts';
 import type { Schema } from './schema.ts';
 import { isStandardSchema, jsonSchemaText } from './schema.ts';
 

@@ -1,8 +1,8 @@
 import { HubError, messageOf } from '../../std/errors.ts';
 import type { Content as WireContent, Input as WireInput } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { ContentValue } from '../../wire/native/frames/client-batch.ts';
-import { brand } from '../brand.ts';
-import { invalidField } from '../checks.ts';
+import { brand } from '../base/brand.ts';
+import { invalidField } from '../base/checks.ts';
 import { parseJson } from './json.ts';
 import { decodeText, encodePayload } from './payload.ts';
 

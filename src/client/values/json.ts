@@ -1,7 +1,7 @@
 import { Stream } from 'node:stream';
 import { types } from 'node:util';
 import { HubError, isError, messageOf } from '../../std/errors.ts';
-import { invalidField } from '../checks.ts';
+import { invalidField } from '../base/checks.ts';
 import { hasDisplayJson } from './display-json.ts';
 
 /** A part of a value that JSON can't represent. */

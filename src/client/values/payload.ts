@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { types } from 'node:util';
 import type { TaskOutput } from '../../wire/native/frames/client-batch.ts';
-import { invalidField, name } from '../checks.ts';
+import { invalidField, name } from '../base/checks.ts';
 import { stringifyJson } from './json.ts';
 
 const EMPTY_PAYLOAD = { payload: new Uint8Array(0), contentType: '' };

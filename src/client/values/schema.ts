@@ -1,5 +1,5 @@
 import { HubError, messageOf } from '../../std/errors.ts';
-import { invalidField } from '../checks.ts';
+import { invalidField } from '../base/checks.ts';
 import { stringifyJson } from './json.ts';
 
 /** The schema of a payload or a result. A {@link StandardSchema} also validates; a {@link JsonSchema} only describes. */

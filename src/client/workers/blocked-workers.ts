@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../../std/clock.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
-import type { Logger } from '../logger.ts';
+import type { Logger } from '../base/logger.ts';
 import { BLOCKED_CHECK_INTERVAL_MS, BLOCKED_WARNING_DELAY_MS } from '../steps/time-limits.ts';
 
 const WARNING =

@@ -1,4 +1,4 @@
-import type { Logger } from '../logger.ts';
+import type { Logger } from '../base/logger.ts';
 import { isPlainObject } from '../values/schema.ts';
 
 interface CloseOptions {

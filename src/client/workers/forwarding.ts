@@ -1,8 +1,8 @@
 import { Content } from '../values/content.ts';
-import { PermanentError } from '../failures.ts';
-import { Body, TaskResult } from '../messages.ts';
+import { PermanentError } from '../tasks/failures.ts';
+import { Body, TaskResult } from '../tasks/messages.ts';
 import { BytesResult } from '../values/payload.ts';
-import { upload } from '../transfers/upload.ts';
+import { upload } from '../values/upload.ts';
 
 /**
  * Replaces a received task, result or content by its payload, so that a handler can pass it on. Returns other values as

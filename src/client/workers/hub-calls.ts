@@ -1,6 +1,6 @@
 /** Keeps the error of a hub's method from ending the process, if a handler has called that method. */
-import { logContext } from '../log-context.ts';
-import type { Logger } from '../logger.ts';
+import { logContext } from '../base/log-context.ts';
+import type { Logger } from '../base/logger.ts';
 import { reportIfUnhandled } from '../steps/waits/unhandled.ts';
 
 /** Outside a running handler, returns the promise itself. */

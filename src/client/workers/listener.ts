@@ -3,9 +3,9 @@ import { TaskReader } from '../../wire/native/tasks/task.ts';
 import type { Attachment } from '../connection/attachments.ts';
 import type { Delivery, Receiver } from '../connection/delivery.ts';
 import { runCatching } from '../async/guarded.ts';
-import type { Logger } from '../logger.ts';
-import { ReceivedTask } from '../messages.ts';
-import type { Session } from '../connection/session.ts';
+import type { Logger } from '../base/logger.ts';
+import { ReceivedTask } from '../tasks/messages.ts';
+import type { Session } from '../session/session.ts';
 import { StartGate } from './start-gate.ts';
 
 /** Above this backlog, handlers run without pauses. The blocked connection then makes the broker wait. */

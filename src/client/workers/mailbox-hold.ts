@@ -1,5 +1,5 @@
 import type { Delivery } from '../connection/delivery.ts';
-import type { Settler } from './settler.ts';
+import type { Settler } from '../session/settler.ts';
 
 /** Holds the mailbox of one worker, and returns the tasks that the broker has sent before it knew of the hold. */
 export class MailboxHold {

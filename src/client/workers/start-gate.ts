@@ -1,6 +1,6 @@
 import type { Clock } from '../../std/clock.ts';
-import type { Pacer } from './pacer.ts';
-import { SLICE_MS } from './pacer.ts';
+import type { Pacer } from '../session/pacer.ts';
+import { SLICE_MS } from '../session/pacer.ts';
 
 /** How long a probe runs alone, unless it returns earlier. */
 export const PROBE_MS = 200;

@@ -1,17 +1,17 @@
 import { isUtf8 } from 'node:buffer';
 import { messageOf } from '../../std/errors.ts';
-import { PermanentError } from '../failures.ts';
-import { runHandler } from './generator-handler.ts';
+import { PermanentError } from '../tasks/failures.ts';
+import { runHandler } from '../async/generator-handler.ts';
 import { andThen } from '../async/guarded.ts';
-import type { Job } from '../job.ts';
-import type { TaskContext } from '../task-context.ts';
-import type { ReceivedTask } from '../messages.ts';
+import type { Job } from '../job/job.ts';
+import type { TaskContext } from '../job/task-context.ts';
+import type { ReceivedTask } from '../tasks/messages.ts';
 import { ACCEPT_STORED } from '../steps/warnings.ts';
 import { JsonResult } from '../values/payload.ts';
 import type { JsonSchema, Schema, StandardSchema, Validation } from '../values/schema.ts';
 import { isStandardSchema, jsonSchemaText } from '../values/schema.ts';
 import { describeIssues } from '../values/schema-issues.ts';
-import { Upload } from '../transfers/upload.ts';
+import { Upload } from '../values/upload.ts';
 import type { Handler, WorkOptions } from './worker.ts';
 
 /** A property of a handler: a function that tells whether a task is one of the SDK's own, to which no schema applies. */

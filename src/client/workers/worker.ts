@@ -9,38 +9,38 @@ import type { Attachment } from '../connection/attachments.ts';
 import { HOLD_DELAY_MS } from '../steps/time-limits.ts';
 import type { BlockedWorkers, ObservedWorker } from './blocked-workers.ts';
 import type { CardOptions } from '../queries/card.ts';
-import { count, optionNames } from '../checks.ts';
+import { count, optionNames } from '../base/checks.ts';
 import type { Delivery, Receiver } from '../connection/delivery.ts';
 import { graceOf } from './close-options.ts';
 import { forwarded } from './forwarding.ts';
-import { runHandler } from './generator-handler.ts';
-import { GracePeriod } from './grace-period.ts';
+import { runHandler } from '../async/generator-handler.ts';
+import { GracePeriod } from '../steps/grace-period.ts';
 import { isThenable } from '../async/guarded.ts';
-import type { Failure } from './handler-error.ts';
-import { failureOf } from './handler-error.ts';
-import type { JobDependencies } from '../job.ts';
-import type { TaskContext } from '../task-context.ts';
-import { Job } from '../job.ts';
+import type { Failure } from '../tasks/handler-error.ts';
+import { failureOf } from '../tasks/handler-error.ts';
+import type { JobDependencies, RunningTask } from '../job/running-task.ts';
+import type { TaskContext } from '../job/task-context.ts';
+import { Job } from '../job/job.ts';
 import type { RunDependencies } from '../steps/host.ts';
 import type { HandlerOptions } from '../steps/handler-options.ts';
 import { HANDLER_OPTIONS } from '../steps/handler-options.ts';
-import { LimitedLog } from './limited-log.ts';
-import { logContext } from '../log-context.ts';
-import type { Logger } from '../logger.ts';
+import { LimitedLog } from '../base/limited-log.ts';
+import { logContext } from '../base/log-context.ts';
+import type { Logger } from '../base/logger.ts';
 import { MailboxHold } from './mailbox-hold.ts';
-import { ReceivedTask } from '../messages.ts';
+import { ReceivedTask } from '../tasks/messages.ts';
 import { outputOf } from '../values/payload.ts';
 import { Prefetch } from './prefetch.ts';
 import type { Schema } from '../values/schema.ts';
-import type { Session } from '../connection/session.ts';
+import type { Session } from '../session/session.ts';
 import { StartGate } from './start-gate.ts';
-import { StrandedParents } from './stranded-parents.ts';
-import type { SubtaskSender } from './subtasks.ts';
-import type { ClientTraces } from '../traces.ts';
+import { StrandedParents } from '../subtasks/stranded-parents.ts';
+import type { SubtaskSender } from '../subtasks/subtasks.ts';
+import type { ClientTraces } from '../tasks/traces.ts';
 import { withTimeout } from '../../std/timeout.ts';
 import { AUTO_UPLOAD_HEADERS, needsUpload } from '../transfers/large-results.ts';
-import { Upload, upload } from '../transfers/upload.ts';
-import { WaitingHandlers } from './waiting-handlers.ts';
+import { Upload, upload } from '../values/upload.ts';
+import { WaitingHandlers } from '../subtasks/waiting-handlers.ts';
 
 /**
  * Processes a task. The return value (bytes, text, JSON-serializable data or an `upload`) is the result. A received
@@ -208,7 +208,8 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     this.traces = traces;
     const isUnthrottled = (): boolean =>
       this.attachment !== undefined && session.attachments.isUnthrottled(this.attachment);
-    const abandonHandler = (job: Job, error: unknown): void => this.handlerEnded(job, this.failed, error);
+    const abandonHandler = (job: RunningTask, error: unknown): void =>
+      this.handlerEnded(job, this.failed, error);
     this.jobDeps = {
       ...options,
       mailbox,
@@ -419,7 +420,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
    * overrides that outcome, and missing output overrides both.
    */
   private handlerEnded(
-    job: Job,
+    job: RunningTask,
     settle: (delivery: Delivery, outcome: unknown) => void | Promise<void>,
     outcome: unknown,
   ): void {
@@ -442,7 +443,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
       });
   }
 
-  private continueLater({ delivery, heldReason, suspension, outageDelay }: Job): void {
+  private continueLater({ delivery, heldReason, suspension, outageDelay }: RunningTask): void {
     const { settler } = this.session;
     if (heldReason !== undefined)
       settler.held(delivery, HOLD_DELAY_MS * (1 + this.jobDeps.random.float()), heldReason);

@@ -1,12 +1,12 @@
 import { hostname } from 'node:os';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import { HubError } from '../../std/errors.ts';
-import { checkHandler, checkOptionNames, name, optionNames } from '../checks.ts';
+import { checkHandler, checkOptionNames, name, optionNames } from '../base/checks.ts';
 import type { TaskEvent } from '../events/watcher.ts';
 import { Watcher } from '../events/watcher.ts';
-import type { Mailbox } from '../mailboxes.ts';
-import { nameOf, taskMailboxName, typesOf } from '../mailboxes.ts';
-import type { ReceivedTask } from '../messages.ts';
+import type { Mailbox } from '../tasks/mailboxes.ts';
+import { nameOf, taskMailboxName, typesOf } from '../tasks/mailboxes.ts';
+import type { ReceivedTask } from '../tasks/messages.ts';
 import { GENERATED_NAME_PREFIX } from '../publishing/request.ts';
 import { cardOf } from '../queries/card.ts';
 import type { RegistryClient } from '../queries/registry.ts';

@@ -1,9 +1,9 @@
 import type { DescMessage, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import { Hub } from '../../../src/client/hub.ts';
-import type { HubOptions } from '../../../src/client/hub.ts';
+import { Hub } from '../../../src/client/hub/hub.ts';
+import type { HubOptions } from '../../../src/client/hub/hub.ts';
 import type { EventCall, Link, LinkEvents, Transport } from '../../../src/client/connection/link.ts';
-import type { SessionState } from '../../../src/client/connection/session.ts';
+import type { SessionState } from '../../../src/client/connection/connector.ts';
 import { HubError } from '../../../src/std/errors.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { FEATURE_LEVEL } from '../../../src/wire/feature-level.ts';

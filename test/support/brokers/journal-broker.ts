@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, toBinary } from '@bufbuild/protobuf';
-import type { HubOptions } from '../../../src/client/hub.ts';
+import type { HubOptions } from '../../../src/client/hub/hub.ts';
 import type { Handler } from '../../../src/client/index.ts';
 import { MIN_QUIET_MS } from '../../../src/client/steps/time-limits.ts';
 import type { Idle, Settlement, Write } from '../../../src/wire/gen/agenthub/v1/session_pb.ts';

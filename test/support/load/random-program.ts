@@ -1,10 +1,10 @@
-import { PermanentError, RetryLater } from '../../../src/client/failures.ts';
-import type { Hub } from '../../../src/client/hub.ts';
+import { PermanentError, RetryLater } from '../../../src/client/tasks/failures.ts';
+import type { Hub } from '../../../src/client/hub/hub.ts';
 import type { BatchWorker } from '../../../src/client/workers/batch-worker.ts';
 import type { Listener } from '../../../src/client/workers/listener.ts';
-import type { TaskInput } from '../../../src/client/messages.ts';
-import type { TaskHandle } from '../../../src/client/publishing/publisher.ts';
-import type { TaskContext } from '../../../src/client/task-context.ts';
+import type { TaskInput } from '../../../src/client/tasks/messages.ts';
+import type { TaskHandle } from '../../../src/client/session/publisher.ts';
+import type { TaskContext } from '../../../src/client/job/task-context.ts';
 import type { Worker } from '../../../src/client/workers/worker.ts';
 import type { Clock, Timer } from '../../../src/std/clock.ts';
 import { HubError } from '../../../src/std/errors.ts';

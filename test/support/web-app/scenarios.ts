@@ -4,7 +4,7 @@ import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Handler, Hub } from '../../../src/client/index.ts';
-import { SDK_VERSION } from '../../../src/client/version.ts';
+import { SDK_VERSION } from '../../../src/client/base/version.ts';
 import type { MockProvider } from '../frameworks/ai-sdk/provider.ts';
 import { turns, use } from '../frameworks/ai-sdk/provider.ts';
 import type * as Copy from './copy.ts';

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { answerCommand, quoted } from '../../../src/client/task-commands.ts';
+import { answerCommand, quoted } from '../../../src/client/tasks/task-commands.ts';
 import { Cli } from '../../../src/cli/cli.ts';
 import { run } from '../../../src/cli/run.ts';
 import { Outcome } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';

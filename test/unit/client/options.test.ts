@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
-import { connect } from '../../../src/client/connect.ts';
-import type { Hub } from '../../../src/client/hub.ts';
+import { connect } from '../../../src/client/hub/connect.ts';
+import type { Hub } from '../../../src/client/hub/hub.ts';
 import { FakeBroker } from '../../support/brokers/fake-broker.ts';
 
 /** The API as JavaScript callers see it, without type checks. */

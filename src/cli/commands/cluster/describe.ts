@@ -1,4 +1,4 @@
-import { durabilityName } from '../../../client/messages.ts';
+import { durabilityName } from '../../../client/tasks/messages.ts';
 import { shortDuration } from '../../../std/duration.ts';
 import type { BrokerView, DescribeClusterResponse } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker } from '../../../wire/gen/agenthub/v1/broker_pb.ts';

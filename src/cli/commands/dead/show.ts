@@ -3,7 +3,7 @@ import { HubError } from '../../../std/errors.ts';
 import type { ListedStep } from '../../../wire/native/streams/step-list.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
-import { commandWith } from '../../../client/task-commands.ts';
+import { commandWith } from '../../../client/tasks/task-commands.ts';
 import { stepColumns, stepRows, stepView } from '../../output/step-views.ts';
 import { stepsOf } from '../../steps.ts';
 import { getTask } from '../../tasks.ts';

@@ -1,5 +1,5 @@
 import { HubError } from '../../../std/errors.ts';
-import { cancellationOf } from '../../../client/messages.ts';
+import { cancellationOf } from '../../../client/tasks/messages.ts';
 import { Broker } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';

@@ -1,8 +1,8 @@
 import { ReadStream } from 'node:fs';
 import { Option } from 'commander';
-import { TaskFailedError } from '../../../client/failures.ts';
+import { TaskFailedError } from '../../../client/tasks/failures.ts';
 import type { Durability, Hub, Payload, TaskInput, TaskProgress, TaskResult } from '../../../client/index.ts';
-import { DURABILITIES } from '../../../client/messages.ts';
+import { DURABILITIES } from '../../../client/tasks/messages.ts';
 import { timeZoneWarning } from '../../../core/cron.ts';
 import { withTimeout } from '../../../std/timeout.ts';
 import { HubError } from '../../../std/errors.ts';
@@ -62,10 +62,7 @@ export function addTaskPublish(task: Command, cli: Cli): void {
       '--file <path>',
       'read the payload from a file; above limits.taskBytes it is uploaded, as is standard input',
     )
-    .option(
-      '--lines',
-      'publish each line of standard input (UTF-8) as a task; blank lines are skipped',
-    )
+    .option('--lines', 'publish each line of standard input (UTF-8) as a task; blank lines are skipped')
     .option('--type <type>', 'type of the task (default: its capability)')
     .option(
       '--id <id>',

@@ -1,5 +1,5 @@
 import { HubError } from '../../../std/errors.ts';
-import { TaskFailedError } from '../../../client/failures.ts';
+import { TaskFailedError } from '../../../client/tasks/failures.ts';
 import type { BatchWorker, Delivery, Hub, TaskRef, TaskResult } from '../../../client/index.ts';
 import { replyMailbox } from '../../../core/mailbox-name.ts';
 import { shortDuration } from '../../../std/duration.ts';

@@ -4,7 +4,7 @@ import { shortDuration } from '../../../std/duration.ts';
 import type { TaskWait } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { causeName } from '../../../wire/native/tasks/task-state.ts';
-import { answerCommand, commandWith, taskCommand } from '../../../client/task-commands.ts';
+import { answerCommand, commandWith, taskCommand } from '../../../client/tasks/task-commands.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { count, time } from '../../output/format.ts';

@@ -1,8 +1,8 @@
 /** Decides what a model call adds to the task's output. */
 import { TURN_ID } from '../../../core/chat-turn.ts';
-import { shared } from '../../brand.ts';
+import { shared } from '../../base/brand.ts';
 import type { Chunk } from '../../chat/parts/message.ts';
-import type { Job } from '../../job.ts';
+import type { Job } from '../../job/job.ts';
 import type { Scope } from '../../steps/scope.ts';
 import type { Output } from '../options.ts';
 import type { Agent } from '../steps.ts';

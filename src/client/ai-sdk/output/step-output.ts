@@ -1,5 +1,5 @@
 /** Emits a model's response inside its step. This is the usual case, in which no transform can change the response. */
-import type { Job } from '../../job.ts';
+import type { Job } from '../../job/job.ts';
 import type { StreamPart } from '../response.ts';
 import { ChunkWriter } from './chunk-writer.ts';
 import { chunkOfModel } from './chunks.ts';

@@ -2,9 +2,9 @@
 import { setImmediate } from 'node:timers/promises';
 import type { Chunk } from '../../chat/parts/message.ts';
 import { piecesOf } from '../../chat/parts/output.ts';
-import type { Job } from '../../job.ts';
+import type { Job } from '../../job/job.ts';
 import type { Scope } from '../../steps/scope.ts';
-import { idOf } from '../../workers/subtask-ids.ts';
+import { idOf } from '../../subtasks/subtask-ids.ts';
 import { warn } from '../steps.ts';
 import { ChunkWriter } from './chunk-writer.ts';
 import { defaultTextOf, TOOL_FAILED } from './chunks.ts';

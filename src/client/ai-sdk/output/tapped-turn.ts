@@ -4,7 +4,7 @@
  */
 import type { ToolSet } from 'ai';
 import type { Chunk } from '../../chat/parts/message.ts';
-import type { Job } from '../../job.ts';
+import type { Job } from '../../job/job.ts';
 import type { Scope } from '../../steps/scope.ts';
 import type { Output } from '../options.ts';
 import { DISCARDED_ID, Interruption } from '../placeholders.ts';

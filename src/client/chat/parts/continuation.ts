@@ -2,7 +2,7 @@
 import { sleep } from '../../../std/clock.ts';
 import { systemClock } from '../../../std/system.ts';
 import { hasEnded } from '../../queries/task-query.ts';
-import { idOf } from '../../workers/subtask-ids.ts';
+import { idOf } from '../../subtasks/subtask-ids.ts';
 import type { ChatNotes } from '../notes.ts';
 import { readReply } from '../relay.ts';
 import { NO_SUCH_ANSWER } from '../reply.ts';

@@ -1,6 +1,6 @@
 /** Turns the events of a task into a message with all kinds of parts. Pure. */
-import type { EndEvent, QuestionEvent, StreamEvent } from '../../events/stream-event.ts';
-import type { TaskResult } from '../../messages.ts';
+import type { EndEvent, QuestionEvent, StreamEvent } from '../../tasks/stream-event.ts';
+import type { TaskResult } from '../../tasks/messages.ts';
 import type { Content } from '../../values/content.ts';
 import type { Decision } from '../decision.ts';
 import { decisionIn, toolCallIn } from '../decision.ts';

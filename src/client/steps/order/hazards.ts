@@ -1,7 +1,7 @@
 /** Notices the calls that the order of outcomes can't make safe. Pure. */
-import type { ReplayWarning } from '../warnings.ts';
 import { describeCall, WARNINGS } from '../warnings.ts';
 import type { Call } from './call.ts';
+import type { ReplayWarning } from '../../tasks/replay-warning.ts';
 
 /** The pending calls that differ only in their numbers. */
 interface Group {

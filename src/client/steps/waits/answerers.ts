@@ -1,7 +1,7 @@
 /** The option `answerers` of a wait. Pure. */
 import { checkAnswerers, REQUESTER_OR_MANAGER } from '../../../core/answerers.ts';
 import type { Suspension } from '../../../wire/native/frames/client-batch.ts';
-import { checkOptionNames, invalidField, optionNames } from '../../checks.ts';
+import { checkOptionNames, invalidField, optionNames } from '../../base/checks.ts';
 import type { SenderOptions } from '../context.ts';
 import type { RunObserver } from '../host.ts';
 

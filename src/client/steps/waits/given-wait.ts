@@ -2,7 +2,7 @@
 import { HubError } from '../../../std/errors.ts';
 import type { Input as WireInput } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { ContentValue } from '../../../wire/native/frames/client-batch.ts';
-import { AnswerTimeout } from '../../failures.ts';
+import { AnswerTimeout } from '../../tasks/failures.ts';
 import { answerSchemaText } from '../../values/answer-schema.ts';
 import type { Issue, Schema } from '../../values/schema.ts';
 import { describeIssues, describeRule } from '../../values/schema-issues.ts';

@@ -5,8 +5,8 @@
  * would still get these errors. So the events are filtered before they reach a listener.
  */
 import { isError } from '../../../std/errors.ts';
-import { shared } from '../../brand.ts';
-import { standsFor } from '../../failures.ts';
+import { shared } from '../../base/brand.ts';
+import { standsFor } from '../../tasks/failures.ts';
 
 const BRAND = Symbol.for('agenthub.unwinding');
 const ERROR_EVENTS = new Set<unknown>([

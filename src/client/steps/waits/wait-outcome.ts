@@ -5,7 +5,7 @@ import { HubError } from '../../../std/errors.ts';
 import type { WaitEnded } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { WaitEnd, WaitKind } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { takenContent } from '../../../wire/native/streams/taken-content.ts';
-import { clampMs } from '../../checks.ts';
+import { clampMs } from '../../base/checks.ts';
 import { answerSchemaText } from '../../values/answer-schema.ts';
 import type { Journal } from '../journal.ts';
 import type { Call, Outcome } from '../order/call.ts';

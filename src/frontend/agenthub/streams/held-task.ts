@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf';
-import { PermanentError } from '../../../client/failures.ts';
-import type { TaskContext } from '../../../client/task-context.ts';
+import { PermanentError } from '../../../client/tasks/failures.ts';
+import type { TaskContext } from '../../../client/job/task-context.ts';
 import { REQUESTER_OR_MANAGER } from '../../../core/answerers.ts';
 import type { Clock, Timer } from '../../../std/clock.ts';
 import { HubError } from '../../../std/errors.ts';

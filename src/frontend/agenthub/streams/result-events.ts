@@ -1,5 +1,5 @@
 import { create } from '@bufbuild/protobuf';
-import type { TaskOutcome, TaskResult } from '../../../client/messages.ts';
+import type { TaskOutcome, TaskResult } from '../../../client/tasks/messages.ts';
 import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Task } from '../../../wire/gen/compat/a2a_pb.ts';
 import { TaskSchema } from '../../../wire/gen/compat/a2a_pb.ts';

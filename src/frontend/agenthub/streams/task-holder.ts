@@ -1,7 +1,7 @@
 import { create } from '@bufbuild/protobuf';
 import type { Client } from '../../../api/client.ts';
-import type { TaskContext } from '../../../client/task-context.ts';
-import type { ReceivedTask } from '../../../client/messages.ts';
+import type { TaskContext } from '../../../client/job/task-context.ts';
+import type { ReceivedTask } from '../../../client/tasks/messages.ts';
 import { PRIORITIES } from '../../../wire/native/tasks/task-options.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { HubError } from '../../../std/errors.ts';

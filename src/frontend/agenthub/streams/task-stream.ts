@@ -1,6 +1,6 @@
 import type { Notice } from '../../../api/notices/audience.ts';
-import type { Hub } from '../../../client/hub.ts';
-import type { TaskResult } from '../../../client/messages.ts';
+import type { Hub } from '../../../client/hub/hub.ts';
+import type { TaskResult } from '../../../client/tasks/messages.ts';
 import type { Task } from '../../../wire/gen/compat/a2a_pb.ts';
 import { TaskState } from '../../../wire/gen/compat/a2a_pb.ts';
 import type { SubscribeToTasksRequest } from '../../../wire/gen/compat/agenthub_pb.ts';

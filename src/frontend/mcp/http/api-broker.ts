@@ -15,9 +15,9 @@ import type {
   TaskQuery,
 } from '../../../client/index.ts';
 import type { UnaryMethod } from '../../../client/connection/link.ts';
-import type { Downloader } from '../../../client/messages.ts';
-import { cancellationOf, fieldsOf, TaskProgress } from '../../../client/messages.ts';
-import { streamEventOf } from '../../../client/events/stream-event.ts';
+import type { Downloader } from '../../../client/tasks/messages.ts';
+import { cancellationOf, fieldsOf, TaskProgress } from '../../../client/tasks/messages.ts';
+import { streamEventOf } from '../../../client/tasks/stream-event.ts';
 import { listAllTasks, TaskInfo } from '../../../client/queries/task-query.ts';
 import type { TaskName } from '../../../core/task-name.ts';
 import { HubError, unless } from '../../../std/errors.ts';

@@ -1,6 +1,6 @@
 import { PassThrough } from 'node:stream';
 import type { Client } from '../../../api/client.ts';
-import type { Downloader } from '../../../client/messages.ts';
+import type { Downloader } from '../../../client/tasks/messages.ts';
 import { HubError } from '../../../std/errors.ts';
 
 /** Reads uploads with the rights of one caller. Destroying a stream ends its download. */

@@ -1,5 +1,5 @@
 /** What the model is told to do about an open question. */
-import { answerCommand } from '../../../client/task-commands.ts';
+import { answerCommand } from '../../../client/tasks/task-commands.ts';
 import type { TaskName } from '../../../core/task-name.ts';
 import { printableJson } from '../../../std/terminal.ts';
 

@@ -1,7 +1,7 @@
 /** Turns the parts of an answer or a question into the content of a tool result. */
 import { isUtf8 } from 'node:buffer';
 import type { CallToolResult, ContentBlock } from '@modelcontextprotocol/server';
-import type { Body } from '../../../client/messages.ts';
+import type { Body } from '../../../client/tasks/messages.ts';
 import { HubError } from '../../../std/errors.ts';
 import { unescapeUnicode, withoutOpenEscape } from '../../../std/json-escapes.ts';
 import { continued, singleLine } from '../../../std/terminal.ts';

@@ -1,6 +1,6 @@
 /** What a tool tells the model about a task that has ended, or has asked a question. */
 import type { CallToolResult, ContentBlock } from '@modelcontextprotocol/server';
-import { TaskFailedError } from '../../../client/failures.ts';
+import { TaskFailedError } from '../../../client/tasks/failures.ts';
 import type { StreamEvent, TaskResult } from '../../../client/index.ts';
 import { stringifyJson } from '../../../client/values/json.ts';
 import { unless } from '../../../std/errors.ts';

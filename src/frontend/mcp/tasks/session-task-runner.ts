@@ -1,6 +1,6 @@
-import { TaskFailedError } from '../../../client/failures.ts';
+import { TaskFailedError } from '../../../client/tasks/failures.ts';
 import type { TaskProgress } from '../../../client/index.ts';
-import { TaskResult } from '../../../client/messages.ts';
+import { TaskResult } from '../../../client/tasks/messages.ts';
 import { sleep } from '../../../std/clock.ts';
 import { BoundedCache } from '../../../std/collections/bounded-cache.ts';
 import type { SessionClient, TaskRef } from '../broker-client.ts';

@@ -1,7 +1,7 @@
 import type { CallToolResult, ServerContext } from '@modelcontextprotocol/server';
 import type { TaskProgress } from '../../../client/index.ts';
 import { isServed, suggestMailbox } from '../../../client/connection/mailbox-hints.ts';
-import { TaskResult } from '../../../client/messages.ts';
+import { TaskResult } from '../../../client/tasks/messages.ts';
 import { withTimeout } from '../../../std/timeout.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { retryable, toHubError } from '../../../std/errors.ts';

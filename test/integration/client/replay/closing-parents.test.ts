@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import type { Handler, Hub, TaskContext } from '../../../../src/client/index.ts';
 import { connect } from '../../../../src/client/index.ts';
-import { Session } from '../../../../src/client/connection/session.ts';
+import { Session } from '../../../../src/client/session/session.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { Broker } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TestBroker } from '../../../support/brokers/broker.ts';

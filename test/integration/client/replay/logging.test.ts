@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { pino } from 'pino';
 import { pinoOptions } from '../../../../src/client/index.ts';
-import { LimitedLog } from '../../../../src/client/workers/limited-log.ts';
+import { LimitedLog } from '../../../../src/client/base/limited-log.ts';
 import { VirtualClock } from '../../../support/clock.ts';
 import { fail, ONCE, QUICK, Scene, success } from './fixture.ts';
 

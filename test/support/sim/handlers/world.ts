@@ -1,5 +1,5 @@
 import type { Client } from '../../../../src/api/client.ts';
-import { Hub } from '../../../../src/client/hub.ts';
+import { Hub } from '../../../../src/client/hub/hub.ts';
 import { silent } from '../../../../src/std/logger.ts';
 import { randomProgram } from '../../../conformance/replay/generator.ts';
 import type { Note, Program } from '../../../conformance/replay/program.ts';

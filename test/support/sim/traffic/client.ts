@@ -1,6 +1,6 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import type { TaskFields } from '../../../../src/wire/native/tasks/task.ts';
-import { TaskIds } from '../../../../src/client/publishing/task-ids.ts';
+import { TaskIds } from '../../../../src/client/session/task-ids.ts';
 import { namedPartition } from '../../../../src/core/placement/partition-id.ts';
 import type { Clock, Timer } from '../../../../src/std/clock.ts';
 import { PublishWriter, SettleWriter } from '../../../../src/wire/native/frames/client-batch.ts';

@@ -4,7 +4,7 @@ import { afterEach, expect, jest, test } from '@jest/globals';
 import { readUIMessageStream } from 'ai';
 import { Page } from '../../../../src/client/chat/parts/page.ts';
 import { PartsReply } from '../../../../src/client/chat/parts/parts-reply.ts';
-import { streamEventOf } from '../../../../src/client/events/stream-event.ts';
+import { streamEventOf } from '../../../../src/client/tasks/stream-event.ts';
 import { Content } from '../../../../src/client/values/content.ts';
 import { StreamEventSchema } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { Cases } from '../../../conformance/chat/random-cases.ts';

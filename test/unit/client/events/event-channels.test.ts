@@ -1,7 +1,7 @@
 import { PassThrough } from 'node:stream';
 import { Metadata } from '@grpc/grpc-js';
 import { expect, jest, test } from '@jest/globals';
-import { EventChannels } from '../../../../src/client/events/event-channels.ts';
+import { EventChannels } from '../../../../src/client/connection/event-channels.ts';
 import { BROKER_HEADER } from '../../../../src/wire/native/broker-liveness.ts';
 
 test('an upload outlasts a broker that has served another call of its channel', () => {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import type { Hub } from '../../../../src/client/hub.ts';
+import type { Hub } from '../../../../src/client/hub/hub.ts';
 import type { RequestOptions } from '../../../../src/client/publishing/request.ts';
 import { ERRORS, HubError } from '../../../../src/std/errors.ts';
 import { TaskState } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';

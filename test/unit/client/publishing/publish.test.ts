@@ -1,12 +1,12 @@
 import { toBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from '@jest/globals';
-import type { Hub } from '../../../../src/client/hub.ts';
-import type { PublishOptions } from '../../../../src/client/publishing/request.ts';
-import type { TaskInput } from '../../../../src/client/messages.ts';
+import type { Hub } from '../../../../src/client/hub/hub.ts';
+import type { TaskInput } from '../../../../src/client/tasks/messages.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { ClientFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 import fc from '../../../support/fast-check.ts';
+import type { PublishOptions } from '../../../../src/client/session/publisher.ts';
 
 const task = (id?: string): TaskInput => ({ to: 'x', type: 't', ...(id === undefined ? {} : { id }) });
 

@@ -1,7 +1,7 @@
 import { describe, expect, jest, test } from '@jest/globals';
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import type { TaskResult } from '../../../../src/client/messages.ts';
-import type { Hub } from '../../../../src/client/hub.ts';
+import type { TaskResult } from '../../../../src/client/tasks/messages.ts';
+import type { Hub } from '../../../../src/client/hub/hub.ts';
 import type { ResultSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { TaskState, WaitCause } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { Outcome } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';

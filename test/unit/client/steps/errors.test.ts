@@ -1,14 +1,14 @@
 import { readFileSync } from 'node:fs';
 /** The records of errors, retry policies, and which failed steps run again. */
 import { expect, test } from '@jest/globals';
-import { brand } from '../../../../src/client/brand.ts';
+import { brand } from '../../../../src/client/base/brand.ts';
 import { PermanentError, StepError } from '../../../../src/client/index.ts';
 import type { FailureDecision, FailureFacts, ScopeEnd } from '../../../../src/client/steps/failure-table.ts';
 import { decideFailures } from '../../../../src/client/steps/failure-table.ts';
 import { ScopeFailures } from '../../../../src/client/steps/scope-failures.ts';
 import { recordedErrorOf, stepErrorOf } from '../../../../src/client/steps/errors.ts';
 import { delayAfter, retryPolicyOf, stepDefaultsOf } from '../../../../src/client/steps/retry-policy.ts';
-import { failureOf } from '../../../../src/client/workers/handler-error.ts';
+import { failureOf } from '../../../../src/client/tasks/handler-error.ts';
 
 const circular: Record<string, unknown> = {};
 circular['self'] = circular;

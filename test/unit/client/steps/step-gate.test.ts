@@ -1,6 +1,6 @@
 /** What test/conformance/shutdown.test.ts can't control: exact times. */
 import { expect, test } from '@jest/globals';
-import { GracePeriod } from '../../../../src/client/workers/grace-period.ts';
+import { GracePeriod } from '../../../../src/client/steps/grace-period.ts';
 import { sleep } from '../../../../src/std/clock.ts';
 import { JournalBroker } from '../../../support/brokers/journal-broker.ts';
 

@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import { create, toBinary } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
-import { failureOf } from '../../../../src/client/workers/handler-error.ts';
+import { failureOf } from '../../../../src/client/tasks/handler-error.ts';
 import type { Link } from '../../../../src/client/connection/link.ts';
 import { Transfers } from '../../../../src/client/transfers/transfers.ts';
-import { Upload, upload } from '../../../../src/client/transfers/upload.ts';
+import { Upload, upload } from '../../../../src/client/values/upload.ts';
 import { limitReached } from '../../../../src/std/errors.ts';
 import { systemClock, systemRandom } from '../../../../src/std/system.ts';
 import { DownloadPayloadResponseSchema as Response } from '../../../../src/wire/gen/agenthub/v1/payload_pb.ts';

@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream';
 import { describe, expect, test } from '@jest/globals';
-import { Body, fieldsOf } from '../../../../src/client/messages.ts';
+import { Body, fieldsOf } from '../../../../src/client/tasks/messages.ts';
 import { encodePayload } from '../../../../src/client/values/payload.ts';
 
 class Ping {}

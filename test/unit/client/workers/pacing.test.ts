@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import { expect, jest, test } from '@jest/globals';
-import type { Hub } from '../../../../src/client/hub.ts';
+import type { Hub } from '../../../../src/client/hub/hub.ts';
 import { PROBE_MS } from '../../../../src/client/workers/start-gate.ts';
 import { sleep } from '../../../../src/std/clock.ts';
 import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';

@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Delivery } from '../../../../src/client/connection/delivery.ts';
-import { PermanentError, RetryLater } from '../../../../src/client/failures.ts';
-import type { Hub } from '../../../../src/client/hub.ts';
+import { PermanentError, RetryLater } from '../../../../src/client/tasks/failures.ts';
+import type { Hub } from '../../../../src/client/hub/hub.ts';
 import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
 
 async function attached(attach: (hub: Hub) => Promise<unknown>): Promise<FakeBroker> {

@@ -2,7 +2,7 @@ import { EventEmitter } from 'node:events';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
-import { SharedCall } from '../../../../src/client/events/shared-call.ts';
+import { SharedCall } from '../../../../src/client/connection/shared-call.ts';
 import { EventStreamsCall } from '../../../../src/frontend/native/event-streams-call.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import type {

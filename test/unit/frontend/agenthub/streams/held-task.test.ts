@@ -1,6 +1,6 @@
 import { create } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
-import { PermanentError } from '../../../../../src/client/failures.ts';
+import { PermanentError } from '../../../../../src/client/tasks/failures.ts';
 import {
   HeldTask,
   HOLD_MS,

@@ -5,7 +5,7 @@ import { describe, expect, test } from '@jest/globals';
 import { Command } from 'commander';
 import * as cli from '../../../../../src/cli/input/task-options.ts';
 import type { TaskInput } from '../../../../../src/client/index.ts';
-import { fieldsOf, ReceivedTask } from '../../../../../src/client/messages.ts';
+import { fieldsOf, ReceivedTask } from '../../../../../src/client/tasks/messages.ts';
 import * as http from '../../../../../src/frontend/http/task-options.ts';
 import { idKey } from '../../../../../src/std/hash/id-hash.ts';
 import { ByteWriter } from '../../../../../src/wire/codec/bytes.ts';
