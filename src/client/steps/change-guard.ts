@@ -5,18 +5,18 @@ import { changedQuestion } from './changed-question.ts';
 import type { OnChange } from './handler-options.ts';
 import { onChangeFor } from './handler-options.ts';
 import type { Call, Outcome } from './order/call.ts';
-import type { Run } from './run.ts';
-import { never } from './run.ts';
+import type { RunParts } from './run-parts.ts';
 import type { Scope } from './scope.ts';
 import { ANSWER_CHECK_INTERVAL_MS, CATCH_UP_DELAY_MS, STALL_DELAY_MS } from './time-limits.ts';
 import { describeKeyedCall, unreachedStep, WARNINGS } from './warnings.ts';
+import { never } from '../async/never.ts';
 
 /** Applies the option `onChange` to the calls of one run. */
 export class ChangeGuard {
-  private readonly run: Run;
+  private readonly run: RunParts;
   private onChange: OnChange | undefined;
 
-  constructor(run: Run) {
+  constructor(run: RunParts) {
     this.run = run;
   }
 

@@ -4,7 +4,7 @@ import { Broker, GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_
 import { IDLE_PREFIX } from '../../wire/native/streams/idle-position.ts';
 import type { HandOver } from './journal/hand-overs.ts';
 import type { Call } from './order/call.ts';
-import type { Run } from './run.ts';
+import type { RunParts } from './run-parts.ts';
 import { FIRST_LOOKUP_ROUND_MS, MAX_LOOKUP_ROUND_MS } from './time-limits.ts';
 
 /** A handler that only awaits sub-tasks and open waits. */
@@ -21,14 +21,14 @@ interface Awaiting {
  * deployment can change it just as well. A sub-task that is only slow does not count: its parent may request in any order.
  */
 export class IdleParent {
-  private readonly run: Run;
+  private readonly run: RunParts;
   private timer: Timer | undefined;
   private roundMs = FIRST_LOOKUP_ROUND_MS;
   private lookups = 0;
   private recordedKey = '';
   private isStopped = false;
 
-  constructor(run: Run) {
+  constructor(run: RunParts) {
     this.run = run;
   }
 

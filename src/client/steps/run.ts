@@ -32,6 +32,7 @@ import { traceWait } from './waits/wait-span.ts';
 import { describeCall, WARNINGS } from './warnings.ts';
 import { lateCallError } from '../tasks/late-call.ts';
 import type { ReplayWarning } from '../tasks/replay-warning.ts';
+import { never } from '../async/never.ts';
 
 /** Where code runs. Callbacks of other tasks may inherit it, so it names its run. */
 interface Place {
@@ -499,11 +500,6 @@ export class Run {
 /** Delays a rejection by one callback. The order of calls in stored journals depends on the number of callbacks. */
 function rethrow(error: unknown): never {
   throw error;
-}
-
-/** A new promise that never settles, so that the code that awaits it can be collected. */
-export function never(): Promise<never> {
-  return new Promise(() => {});
 }
 
 /** The refusal of a sub-task is an ordinary error of the step around it. Other refusals are not. */

@@ -21,13 +21,13 @@ import type { Outcome } from './order/call.ts';
 import { ROLE } from './outages.ts';
 import { retryPolicyOf, timeoutOf } from './retry-policy.ts';
 import type { CallSite, Run } from './run.ts';
-import { never } from './run.ts';
 import type { Scope } from './scope.ts';
 import { retryIdOf } from './step-ids.ts';
 import type { GivenStep, TryOutcome } from './step-try.ts';
 import { StepTry } from './step-try.ts';
 import { MAX_LOCAL_DELAY_MS } from './time-limits.ts';
 import { decodeResult } from './values.ts';
+import { never } from '../async/never.ts';
 
 /** Deeper ids would exceed the broker's limit. */
 const MAX_DEPTH = 16;

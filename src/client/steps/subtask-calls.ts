@@ -18,8 +18,8 @@ import { cancellationBy, hasTimer, recordedSignalOf } from './order/cancellation
 import type { CallSite, Run } from './run.ts';
 import { decodeFailure, encodeFailure } from './request-failures.ts';
 import { timeoutOf } from './retry-policy.ts';
-import { never } from './run.ts';
 import type { Scope } from './scope.ts';
+import { never } from '../async/never.ts';
 
 interface GivenSubtask extends CallName {
   readonly prepared: PreparedSubtask;

@@ -11,7 +11,6 @@ import type { Journal } from '../journal.ts';
 import type { Call, Outcome } from '../order/call.ts';
 import { cancellationBy, recordedSignalOf } from '../order/cancellation.ts';
 import type { CallSite, Run } from '../run.ts';
-import { never } from '../run.ts';
 import { outerOf } from '../step-ids.ts';
 import { CHANGED_SLEEP_FACTOR, CHANGED_SLEEP_MARGIN_MS, REPEATED_QUESTION_DELAY_MS } from '../time-limits.ts';
 import { parseContent } from '../values.ts';
@@ -19,6 +18,7 @@ import { describeCall, WARNINGS } from '../warnings.ts';
 import { haveChanged } from './answerers.ts';
 import type { GivenWait } from './given-wait.ts';
 import { cancellationError, encodeQuestion, reportRefused, timeoutError } from './given-wait.ts';
+import { never } from '../../async/never.ts';
 
 const KINDS = {
   ask: WaitKind.ASK,
