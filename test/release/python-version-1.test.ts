@@ -13,7 +13,7 @@ import { CURRENT, RELEASES } from './versions.ts';
 
 jest.setTimeout(TIMEOUT_MS);
 
-const MAILBOXES = ['waits', 'errors', 'branches', 'refused', 'suspends'];
+const MAILBOXES = ['waits', 'errors', 'branches', 'refused', 'suspends', 'parent'];
 
 const taskIn = (mailbox: string): TaskRef => ({ mailbox, id: 'task' });
 
@@ -110,6 +110,11 @@ describe.each([
     const again = await worker.during(untilAsked(hub, 'refused', questions.get('refused')));
     await answer('refused', { by: 'ann' }, again);
     expect(await resultIn('refused')).toEqual(['before', 'ann']);
+  });
+
+  test('keeps the calls in the callback of a request', async () => {
+    await answer('parent', true);
+    expect(await resultIn('parent')).toEqual(['before', true]);
   });
 
   test('is held below level 7, and then gets the answer to `suspend`', async () => {

@@ -101,7 +101,7 @@ def test_a_retry_and_the_replay_of_a_dead_letter_keep_new_lines_and_warnings(hub
             log.warning("careful")
             job.step("read", lambda: pool.submit(job.bind(log.info), "reading").result())
         log.info("read")
-        job.step("pay", lambda: log.info("paying") or pay())
+        job.step("pay", lambda: log.info("paying") or pay(), retry=False)
         log.info("paid")
 
     hub.work(mailbox, handler)

@@ -142,7 +142,9 @@ def test_after_a_failure_in_gather_the_other_step_finishes_and_only_the_failed_o
             await job.emit("late")
 
         try:
-            await asyncio.gather(job.step("slow", slow), job.step("flaky", explode if job.attempt == 1 else int))
+            await asyncio.gather(
+                job.step("slow", slow), job.step("flaky", explode if job.attempt == 1 else int, retry=False)
+            )
         finally:
             has_failed.set()
 
@@ -158,7 +160,7 @@ def test_a_cancelled_step_is_not_recorded_and_does_not_delay_the_task(run):
     async def handler(task, job):
         async with asyncio.TaskGroup() as group:
             group.create_task(job.step("endless", lambda: asyncio.Event().wait()))
-            group.create_task(job.step("broken", explode))
+            group.create_task(job.step("broken", explode, retry=False))
 
     stream = run(handler, max_attempts=1)
     assert steps_of(stream) == [("broken", "failed"), ("broken", "discarded")]
@@ -169,7 +171,7 @@ def test_steps_that_fail_together_in_a_task_group_all_run_in_the_next_attempt(ru
     async def handler(task, job):
         async with asyncio.TaskGroup() as group:
             for _ in range(5):
-                group.create_task(job.step("model", lambda: job.attempt > 1 or explode()))
+                group.create_task(job.step("model", lambda: job.attempt > 1 or explode(), retry=False))
             # The steps are cancelled while their errors are being written.
             await asyncio.sleep(0)
             if job.attempt == 1:
@@ -238,10 +240,10 @@ def test_a_crash_of_the_fallback_does_not_repeat_the_failed_step(run):
 
     async def handler(task, job):
         try:
-            await job.step("first", explode)
+            await job.step("first", explode, retry=False)
         except StepError as error:
             errors.append((error.step, error.type, error.message, repr(error.__cause__)))
-            await job.step("fallback", explode if job.attempt == 1 else int)
+            await job.step("fallback", explode if job.attempt == 1 else int, retry=False)
 
     assert run(handler).result.outcome == "succeeded"
     assert errors == [("first", "ValueError", "no luck", "ValueError('no luck')")] * 2
@@ -254,7 +256,7 @@ def test_retry_later_passes_through_a_step_and_a_permanent_error_stays_permanent
         raise errors.pop()
 
     stream = run(lambda task, job: job.step("call", body))
-    assert steps_of(stream) == [("call", "failed"), ("call", "discarded")]
+    assert steps_of(stream) == [("call", "failed")]
     assert (stream.result.outcome, stream.result.attempts) == ("failed", 1)
 
 
@@ -392,7 +394,7 @@ def test_an_aborted_step_does_not_raise_the_error_of_its_inner_step(hub, mailbox
     def handler(task, job):
         def pay():
             try:
-                job.step("charge", lambda: 1 / 0)
+                job.step("charge", lambda: 1 / 0, retry=False)
             finally:
                 hub.cancel(mailbox, task.id)
                 job.aborted.wait(TIMEOUT_S)

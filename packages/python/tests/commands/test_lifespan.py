@@ -68,7 +68,7 @@ def test_each_reload_has_its_own(run, source):
     assert "closes second" in command.output
 
 
-def recording_app(log, mailbox):
+def recording_app(log, mailbox, **options):
     @contextlib.asynccontextmanager
     async def lifespan(_app):
         task = asyncio.current_task()
@@ -79,7 +79,7 @@ def recording_app(log, mailbox):
         assert asyncio.current_task() is task
         log.append("close")
 
-    app = App(lifespan=lifespan)
+    app = App(lifespan=lifespan, **options)
 
     @app.handler(mailbox)
     async def handle(task, job):

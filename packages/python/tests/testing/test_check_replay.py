@@ -86,8 +86,9 @@ def test_a_compensation_passes_with_retry_and_waits_for_no_delay(agenthub):
 
 
 def test_a_compensation_without_retry_fails_with_the_warning(agenthub):
+    (app := App(step_retry=False)).handler("type:a")(seat_booking)
     with pytest.raises(AssertionError, match=r"without a crash, there is a replay warning:\n  type:a: discarded: "):
-        agenthub.run(seat_booking, "type:a", "flaky", check_replay=True)
+        agenthub.run(app, "type:a", "flaky", check_replay=True)
 
 
 def test_a_variable_that_a_step_sets_is_found(agenthub):
@@ -148,8 +149,13 @@ def test_another_question_is_found(agenthub):
         job.step("price", lambda: prices.append(40))
         job.ask(f"Pay {sum(prices)}?")
 
-    with pytest.raises(AssertionError, match=r"question: none instead of 'Pay 40\?'"):
+    with pytest.raises(
+        AssertionError, match=r'is held: the task has asked "Pay 40\?", but the handler now asks "Pay 0\?"'
+    ):
         agenthub.run(handler, "type:a", answers=lambda question: True, check_replay=True)
+    (accepting := App(on_change="continue")).handler("type:a")(handler)
+    with pytest.raises(AssertionError, match=r"question: none instead of 'Pay 40\?'"):
+        agenthub.run(accepting, "type:a", answers=lambda question: True, check_replay=True)
 
 
 @pytest.mark.parametrize(("answer", "expected"), [("yes", "yes"), (AnswerTimeout, "too late")])

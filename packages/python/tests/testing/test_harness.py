@@ -195,7 +195,7 @@ def test_a_crash_after_a_failed_step_keeps_its_error(agenthub):
 
     run = agenthub.run(handler, "type:a", crash_after=1)
     assert run.result.text() == "ZeroDivisionError"
-    assert runs_of(run) == [("divide", 1), ("fallback", 1)]
+    assert runs_of(run) == [("divide", 5), ("fallback", 1)]
     assert run.steps[0].state == "failed"
 
 

@@ -96,9 +96,20 @@ def suspends(task, job):
     return [first, job.inputs[0].json()]
 
 
+async def parent(task, job):
+    async def on_question(question):
+        return [await job.step("a", lambda: when), await job.ask("go on?")]
+
+    return (await job.request("child", on_question=on_question)).json()
+
+
+def child(task, job):
+    return job.ask("which?")
+
+
 async def main():
     async with Hub() as hub:
-        for handler in waits, errors, branches, refused, suspends:
+        for handler in waits, errors, branches, refused, suspends, parent, child:
             hub.work(handler.__name__, handler)
         await hub.wait_closed()
 

@@ -138,7 +138,8 @@ class SubtaskCall:
 
     def begin_question(self, question: QuestionEvent) -> None:
         """Called before `on_question`. Later runs skip answered questions, so each question counts its own calls."""
-        if scope := callback_scope.get():
+        # In replay version 1, those calls are counted together with the calls of the scope around them.
+        if (scope := callback_scope.get()) and not self._run.recorder.began_in_version_1:
             scope.ids = StepIds(scope.id, ("question", f"{self.call.name}/{identity_of(question)}"))
 
     def accept(self, child: task_pb2.Task) -> None:

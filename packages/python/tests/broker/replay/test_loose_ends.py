@@ -77,7 +77,7 @@ def test_a_forgotten_step_in_its_retry_delay_is_named(run):
 def test_a_request_after_a_caught_error_is_named(run, mailbox):
     async def handler(task, job):
         with contextlib.suppress(Exception):
-            await job.step("divide", lambda: 1 / 0)
+            await job.step("divide", lambda: 1 / 0, retry=1)
         job.request(f"{mailbox}-nobody")
         return "ok"
 
@@ -169,7 +169,7 @@ async def sleeps_in_the_background(job, mailbox):
 
 
 async def awaits_a_failed_task_later(job, mailbox):
-    failing = asyncio.create_task(job.step("divide", lambda: 1 / 0))
+    failing = asyncio.create_task(job.step("divide", lambda: 1 / 0, retry=1))
     await job.step("work", lambda: asyncio.sleep(0.05))
     with contextlib.suppress(Exception):
         await failing
@@ -183,7 +183,7 @@ async def finishes_a_step_after_the_return(job, mailbox):
 async def skips_a_request_after_a_failed_step(job, mailbox):
     request = job.request(f"{mailbox}-nobody")
     with contextlib.suppress(Exception):
-        await job.step("divide", lambda: 1 / 0)
+        await job.step("divide", lambda: 1 / 0, retry=1)
         await request
 
 

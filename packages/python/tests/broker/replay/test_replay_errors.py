@@ -80,7 +80,7 @@ def test_a_confirmed_replay_repeats_a_response_that_an_adapter_has_rejected(hub,
 
 def reports_the_error(job, call):
     try:
-        job.step("call", call)
+        job.step("call", call, retry=1)
     except StepError:
         job.step("report", int)
         raise PermanentError("given up") from None
@@ -163,7 +163,7 @@ def test_nothing_waits_for_a_thread_that_has_timed_out_and_its_later_calls_have_
         types = []
         for function in late, lambda: job.step("stuck", never.wait):
             with pytest.raises(StepError) as raised:
-                job.step("slow", function, timeout_s=0.05)
+                job.step("slow", function, timeout_s=0.05, retry=False)
             types.append(raised.value.type)
         has_timed_out.set()
         return [types, has_ended.wait(TIMEOUT_S)]
@@ -196,7 +196,7 @@ def test_an_error_has_the_same_fields_in_every_run(run):
 
     def handler(task, job):
         try:
-            job.step("charge", charge)
+            job.step("charge", charge, retry=1)
         except StepError as error:
             seen.append(
                 (error.message, error.fields, error.code, isinstance(error.__cause__, Declined), error.__cause__.code)
@@ -213,12 +213,15 @@ def test_another_reaction_to_a_recorded_error_gets_a_warning(run, effects, later
 
     def handler(task, job):
         with contextlib.suppress(StepError):
-            job.step("charge", effects.does("charge", failures=1))
+            job.step("charge", effects.does("charge", failures=1), retry=False)
         if reaction := reactions.pop():
             job.step(reaction, int)
             job.sleep(0)
 
-    value_of(run(handler), *(["changed", "diverged"] if later else ["early_return", "changed"]))
+    value_of(
+        run(handler, options={"on_change": "continue"}),
+        *(["changed", "diverged"] if later else ["early_return", "changed"]),
+    )
 
 
 def test_a_cancellation_of_something_else_is_an_error_of_the_step(run, effects):
@@ -229,7 +232,7 @@ def test_a_cancellation_of_something_else_is_an_error_of_the_step(run, effects):
 
     async def handler(task, job):
         with contextlib.suppress(StepError):
-            await job.step("call", call)
+            await job.step("call", call, retry=1)
         await job.sleep(0)
 
     value_of(run(handler))

@@ -13,6 +13,8 @@ from waiting import TIMEOUT_S
 from agenthub import AnswerTimeout, RetryLater
 from agenthub._workers.steps.recorder import Recorder
 
+CONTINUE = {"on_change": "continue"}
+
 
 async def in_task_group(*coroutines):
     async with asyncio.TaskGroup() as group:
@@ -147,7 +149,9 @@ def test_steps_that_an_error_has_cancelled_run_in_the_next_attempt(run, error, i
             has_started.set()
             return await forever() if errors else "done"
 
-        return await in_task_group(job.step("work", work), job.step("fail", fail) if is_in_step else fail())
+        return await in_task_group(
+            job.step("work", work), job.step("fail", fail, retry=False) if is_in_step else fail()
+        )
 
     assert value_of(run(handler)) == ["done", None]
 
@@ -155,7 +159,7 @@ def test_steps_that_an_error_has_cancelled_run_in_the_next_attempt(run, error, i
 def test_the_reaction_to_a_discarded_error_does_not_hold_back_the_next_attempt(run, effects):
     async def handler(task, job):
         try:
-            await job.step("call", effects.does("call", failures=1))
+            await job.step("call", effects.does("call", failures=1), retry=False)
         except Exception:
             await asyncio.gather(job.step("mail", int), job.step("page", int))
             raise
@@ -181,7 +185,7 @@ def test_a_changed_handler_continues(run, effects, later, warnings):
         await job.sleep(0)
         return "".join(values)
 
-    assert value_of(run(handler), *warnings) == later.split()[-1]
+    assert value_of(run(handler, options=CONTINUE), *warnings) == later.split()[-1]
     assert set(effects.values()) == {1}
 
 
@@ -193,7 +197,7 @@ def test_a_sleep_does_not_take_the_record_of_a_removed_one(run, hub, mailbox):
         assert job.attempt > 1
         await job.sleep(0.01)
 
-    value_of(stream := run(handler), "changed", "diverged")
+    value_of(stream := run(handler, options=CONTINUE), "changed", "diverged")
     assert [each.kind for each in hub.steps(mailbox, stream.id).result(TIMEOUT_S)] == ["sleep", "step", "sleep"]
 
 

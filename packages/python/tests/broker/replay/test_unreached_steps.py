@@ -141,7 +141,7 @@ def test_the_steps_inside_the_next_try_may_call_other_steps_too(replay, effects)
             await job.emit("uploading")
             effects.does("upload", failures=1)()
 
-        await job.step("publish", lambda: job.step("upload", upload), retry=Retry(backoff_s=0.001))
+        await job.step("publish", lambda: job.step("upload", upload, retry=False), retry=Retry(backoff_s=0.001))
 
     value_of(replay(handler))
 
@@ -206,7 +206,7 @@ def test_a_compensation_need_not_be_repeated(replay, effects):
     async def handler(task, job):
         await job.step("reserve", lambda: None)
         try:
-            await job.step("ship", effects.does("ship", failures=1))
+            await job.step("ship", effects.does("ship", failures=1), retry=False)
         except StepError:
             await job.step("apologize", lambda: None)
             raise
@@ -225,7 +225,7 @@ def test_a_branch_that_nobody_waits_for_need_not_get_as_far(replay):
             await prefetched.wait()
             raise ConnectionError
 
-        searching = asyncio.ensure_future(job.step("search", search))
+        searching = asyncio.ensure_future(job.step("search", search, retry=False))
         await searches.wait()
         await job.step("prefetch", lambda: None)
         prefetched.set()
