@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, test } from '@jest/globals';
 import { connect } from '../../src/client/index.ts';
-import { CURRENT, testedReleases } from '../release/versions.ts';
+import { CURRENT, LAST_RELEASE } from '../release/versions.ts';
 import { IS_FULL_FORM, longTest } from '../support/full-form.ts';
 import { until } from '../support/inbox.ts';
 import type { Fleet } from './overload/fleets.ts';
@@ -12,8 +12,7 @@ import { GoFleet, TypeScriptFleet } from './overload/fleets.ts';
 import { Line, longMailbox } from './overload/protocol.ts';
 import { SlowCluster } from './overload/slow-cluster.ts';
 
-const SDKS = [CURRENT, ...testedReleases(5)];
-/** The load does not depend on the number of releases. */
+const SDKS = [CURRENT, LAST_RELEASE];
 const AGENTS_PER_SDK = Math.ceil((IS_FULL_FORM ? 180 : 120) / SDKS.length);
 const GO_AGENTS = 60;
 const PAUSE_MS = 10_000;

@@ -1,6 +1,6 @@
 import { EventEmitter, once } from 'node:events';
 import { afterAll, beforeAll, expect } from '@jest/globals';
-import { CURRENT, testedReleases } from '../release/versions.ts';
+import { CURRENT, LAST_RELEASE } from '../release/versions.ts';
 import { until } from '../support/inbox.ts';
 import type { Fault } from './agent/deployment.ts';
 import { Deployment } from './agent/deployment.ts';
@@ -28,7 +28,7 @@ export function stepFaults(brokers: number): StepFaults {
     await deployment.start();
     readers = {
       current: await CURRENT.connect(deployment.address, 'current'),
-      released: await testedReleases(3)[0]!.connect(deployment.address, 'released'),
+      released: await LAST_RELEASE.connect(deployment.address, 'released'),
     };
   });
 

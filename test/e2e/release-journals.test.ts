@@ -10,7 +10,7 @@ import { answerTo, CONVERSATIONS } from '../release/journals/new-handlers.ts';
 import { poll } from '../release/polling.ts';
 import type { BrokerProcess } from '../release/sandbox.ts';
 import { Sandbox } from '../release/sandbox.ts';
-import { CURRENT, LAST_RELEASE, REPLAY_1_RELEASE as release } from '../release/versions.ts';
+import { CURRENT, LAST_RELEASE, REPLAY_1_RELEASE } from '../release/versions.ts';
 
 /** LangGraph's concurrent tools are one step, so the journal does not show when the first of them has finished. */
 const firstKillOf = ({ name }) => (name === 'LangGraph' ? 'plan' : 'policy');
@@ -23,11 +23,12 @@ beforeAll(async () => {
   broker = await sandbox.serve(CURRENT.cli, '--session-grace-ms', '100ms', '--auth-local-groups', 'clerks');
 });
 
-// test/release/journals.test.ts passes a task of each older release to this checkout. Only this one has replay version 1.
-test.each(AGENTS)(
-  `a task of $file passes between the workers of ${release.name} and this checkout`,
-  (agent) => expectAgentToContinue(release, broker, agent, [firstKillOf(agent), 'approval', 'answer']),
-);
+// test/release/journals.test.ts stops such a task only in its refund.
+describe.each(AGENTS)(`a task of $file that ${REPLAY_1_RELEASE.name} has begun continues`, (agent) => {
+  test.each([firstKillOf(agent), 'approval', 'answer'] as const)('at %s', (kill) =>
+    expectAgentToContinue(REPLAY_1_RELEASE, broker, agent, [kill]),
+  );
+});
 
 describe(`between the workers of ${LAST_RELEASE.name} and this checkout passes`, () => {
   test.each(AGENTS)('a task of the example for $name', (agent) =>
@@ -55,15 +56,15 @@ describe(`between the workers of ${LAST_RELEASE.name} and this checkout passes`,
 });
 
 describe.each(['Python', 'Go'])(
-  `the %s SDK of ${release.name} answers and reads the task of a new worker:`,
+  `the %s SDK of ${LAST_RELEASE.name} answers and reads the task of a new worker:`,
   (sdk) => {
     let driver: Driver;
 
     beforeAll(async () => {
-      const [drivers, binary] = [release.path('test/conformance/sdk'), join(sandbox.dir, 'driver')];
+      const [drivers, binary] = [LAST_RELEASE.path('test/conformance/sdk'), join(sandbox.dir, 'driver')];
       if (sdk === 'Go')
         await sandbox.runIn(
-          release.path('packages/go'),
+          LAST_RELEASE.path('packages/go'),
           'go',
           'build',
           '-o',
@@ -71,7 +72,7 @@ describe.each(['Python', 'Go'])(
           `${drivers}/go/main.go`,
         );
       const python = {
-        program: release.path('.tools/python/bin/python'),
+        program: LAST_RELEASE.path('.tools/python/bin/python'),
         args: [`${drivers}/python/main.py`],
       };
       driver = new Driver(sdk === 'Go' ? { program: binary, args: [] } : python);

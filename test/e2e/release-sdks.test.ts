@@ -1,9 +1,9 @@
 import { join } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import { Sandbox } from '../release/sandbox.ts';
-import { removed } from '../release/surface.ts';
+import { documented, removed } from '../release/surface.ts';
 import type { Version } from '../release/versions.ts';
-import { CURRENT, mixedVersions, RELEASES } from '../release/versions.ts';
+import { CURRENT, LAST_RELEASE as release, MIXED_VERSIONS } from '../release/versions.ts';
 
 /** What the programs in test/release/python and test/release/go print. */
 const OUTPUT = `plain in attempt 1
@@ -19,22 +19,27 @@ cancelled
 aborted
 `;
 
+/** The changelog has an upgrade step for each of these. */
+const PYTHON_BREAKS = / defaults\b|^Hub is a ABC$/;
+const GO_BREAKS = /Options\.Defaults: removed$/;
+
 /** A new RPC adds a method to the generated client interface, which programs call but don't implement. */
 const ADDED_RPC = /^- \.\/agenthubv1\.\w+Client\.\w+: added$/;
 
-describe.each(RELEASES)('the Python SDK of $name', (release) => {
+describe(`the Python SDK of ${release.name}`, () => {
   const python = (version: Version): string => version.path('.tools/python/bin/python');
 
-  test('every export, member and parameter still exists', async () => {
+  test('every documented export, member and parameter still exists', async () => {
     await using sandbox = new Sandbox();
     const exports = async (version: Version): Promise<string[]> =>
       (await sandbox.run(python(version), CURRENT.path('test/release/python/exports.py'))).split('\n');
     const released = await exports(release);
     expect(released).toContain('Hub.work takes concurrency by keyword');
-    expect(removed(released, await exports(CURRENT))).toEqual([]);
+    const lost = removed(documented(release, released, /^\w+/), await exports(CURRENT));
+    expect(lost.filter((fact) => !PYTHON_BREAKS.test(fact))).toEqual([]);
   });
 
-  test.each(mixedVersions(release))(
+  test.each(MIXED_VERSIONS)(
     'a program works with the SDK of $sdk.name and the broker of $broker.name',
     async ({ sdk, broker }) => {
       await using sandbox = new Sandbox();
@@ -46,7 +51,7 @@ describe.each(RELEASES)('the Python SDK of $name', (release) => {
   );
 });
 
-describe.each(RELEASES)('the Go SDK of $name', (release) => {
+describe(`the Go SDK of ${release.name}`, () => {
   test('apidiff finds no incompatible change', async () => {
     await using sandbox = new Sandbox();
     const apidiff = CURRENT.path('.tools/bin/apidiff');
@@ -57,10 +62,12 @@ describe.each(RELEASES)('the Go SDK of $name', (release) => {
     };
     const files = [await exportData(release), await exportData(CURRENT)];
     const changes = (await sandbox.run(apidiff, '-m', '-incompatible', ...files)).split('\n');
-    expect(changes.filter((line) => line !== '' && !ADDED_RPC.test(line))).toEqual([]);
+    expect(changes.filter((line) => line !== '' && !ADDED_RPC.test(line) && !GO_BREAKS.test(line))).toEqual(
+      [],
+    );
   });
 
-  test.each(mixedVersions(release))(
+  test.each(MIXED_VERSIONS)(
     'a program works with the SDK of $sdk.name and the broker of $broker.name',
     async ({ sdk, broker }) => {
       await using sandbox = new Sandbox();

@@ -1,4 +1,4 @@
-/** Every case of an upgrade from the last release, and one upgrade from each older release. */
+/** Every case of an upgrade from the last release, and the truncated logs of each older release. */
 import { describe, test } from '@jest/globals';
 import { FeatureData } from '../release/feature-data.ts';
 import { expectRollingUpgrade } from '../release/rolling-upgrade.ts';
@@ -23,7 +23,7 @@ describe.each(['SIGTERM', 'SIGKILL'] as const)(
     );
 
     test('three brokers on three NATS servers upgrade one at a time under load without losing a task', () =>
-      expectRollingUpgrade(LAST_RELEASE, { brokers: 3, replicas: 3, signal, tasksPerStep: 50, sdks }));
+      expectRollingUpgrade({ brokers: 3, replicas: 3, signal, tasksPerStep: 50, sdks }));
   },
 );
 
@@ -46,9 +46,6 @@ describe.each(OLDER_RELEASES)('an upgrade from $name', (release) => {
     await expectStoredDataToOpen(release, { ...stored, count: 40 });
     if (release.level >= 3) await expectStoredFeaturesToOpen(release, { ...stored, count: 1 });
   });
-
-  test('replaces one broker at a time under load without losing a task', () =>
-    expectRollingUpgrade(release, { brokers: 2, replicas: 1, signal: 'SIGTERM', tasksPerStep: 5, sdks }));
 });
 
 test.each(['file', 'jetstream'] as const)(

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, expect, test } from '@jest/globals';
 import { failoverKindOf } from '../../src/broker/sessions/session-id.ts';
 import { readCapacity } from '../../src/wire/documents/capacity.ts';
-import { CURRENT, RELEASES } from '../release/versions.ts';
+import { CURRENT } from '../release/versions.ts';
 import { ServeProcess } from '../support/brokers/serve.ts';
 import { until } from '../support/inbox.ts';
 import { NatsServer } from '../support/nats/server.ts';
@@ -111,55 +111,6 @@ test.each([
 async function shardsOf({ http }: ServeProcess) {
   return readCapacity(await (await fetch(`http://${http}/capacity`)).text()).shards;
 }
-
-test('workers of release 0.3.0 keep their tasks, and run no step twice, while their broker is frozen', async () => {
-  const release = RELEASES.find(({ version }) => version === '0.3.0')!;
-  const { faulty, healthy } = await startBrokers();
-  await until(async () => (await shardsOf(faulty)).length === 1 && (await shardsOf(healthy)).length === 1);
-  const hub = await CURRENT.connect(healthy.grpc, 'requester');
-  cleanups.push(() => hub.close({ graceMs: 0 }));
-  const mailboxesOf = (sdk: string) => [0, 1, 2, 3].map((number) => `type:${sdk}-${number}`);
-  const mailboxes = ['ts', 'python'].flatMap(mailboxesOf);
-  const results = Promise.all(mailboxes.map((to) => hub.request({ to, id: to })));
-  results.catch(() => {});
-  // Some tasks lose their owner too.
-  for (const broker of [faulty, healthy])
-    await until(async () => (await shardsOf(broker)).some(({ queued }) => queued > 0));
-
-  const steps: string[] = [];
-  let hasFrozen = false;
-  async function startWorker(sdk: string, program: string, file: string) {
-    // The first attempt to reconnect meets the frozen broker again.
-    const route = [faulty, healthy];
-    const service = await startService(() => portOf((hasFrozen ? (route.shift() ?? healthy) : faulty).grpc));
-    const args = [CURRENT.path(`test/support/silence/${file}`), service.address, ...mailboxesOf(sdk)];
-    const child = spawn(program, args, { cwd: release.path(), stdio: ['pipe', 'pipe', 'inherit'] });
-    cleanups.push(
-      () => service.close(),
-      () => child.kill('SIGKILL'),
-    );
-    createInterface(child.stdout).on('line', (line) => steps.push(line));
-    return { child, route };
-  }
-  const workers = [
-    await startWorker('ts', process.execPath, 'step-worker.ts'),
-    await startWorker('python', release.path('.tools/python/bin/python'), 'step_worker.py'),
-  ];
-  await until(() => mailboxes.every((id) => steps.includes(`${id} long`)));
-  // Without another worker, a late one would get its tasks back.
-  for (const mailbox of mailboxes) await hub.work(mailbox, () => 'taken');
-
-  hasFrozen = true;
-  faulty.signal('SIGSTOP');
-  await sleep(FREEZE_MS);
-  await until(() => workers.every(({ route }) => route.length === 0));
-  faulty.signal('SIGCONT');
-  await until(async () => (await shardsOf(healthy)).length === 1);
-  for (const { child } of workers) child.stdin.end();
-  expect((await results).map((result) => result.text())).toEqual(mailboxes.map(() => 'kept'));
-  await until(() => mailboxes.every((id) => steps.includes(`${id} last`)));
-  expect(steps.sort()).toEqual(mailboxes.flatMap((id) => [`${id} first`, `${id} long`, `${id} last`]).sort());
-}, 240_000);
 
 test('all SDKs keep their tasks although a proxy sends their sessions back to a frozen broker three times', async () => {
   const { dir, faulty, healthy } = await startBrokers();

@@ -3,7 +3,7 @@ import { expect } from '@jest/globals';
 import { generateText, isStepCount } from 'ai';
 import { z } from 'zod';
 import type * as Adapter from '../../src/client/ai-sdk/index.ts';
-import type { Hub, TaskRef, WorkOptions } from '../../src/client/index.ts';
+import type { Hub, TaskRef } from '../../src/client/index.ts';
 import { prompt, toolOf } from '../support/frameworks/ai-sdk/helpers.ts';
 import { call, scriptedModel } from '../support/frameworks/scripted-model.ts';
 import type { Feature, Features } from './features.ts';
@@ -16,8 +16,8 @@ const stateFeature = (
   marker: string,
   handlerOf: (adapter: typeof Adapter) => Handler,
   result: unknown,
-  /** For the worker that stores the steps. */
-  options?: WorkOptions,
+  /** For the worker of the release that stores the steps. */
+  options?: object,
 ): Feature => {
   return ({ to, version }) => {
     const task = { mailbox: to, id: 'agent' };

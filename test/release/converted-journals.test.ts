@@ -164,3 +164,36 @@ test('a replay from a step asks the later questions of both versions again', asy
   for (const question of ['wrap?', 'insure?']) await order.answer(hub, question, 'no');
   await order.expectToEnd(hub, ['no', 'no'], ['charge', 'ship', 'charge', 'ship']);
 });
+
+test('an answer that no run has got does not count for a question that has other answerers now', async () => {
+  const order = new Order('answerers');
+  await order.begin(REPLAY_1_RELEASE, broker);
+  await order.answer(hub, 'wrap?');
+  await hub.work(order.mailbox, async (_, { step, sleep, ask }) => {
+    await step('charge', () => order.effects.push('charge'));
+    await sleep(1);
+    return ask('wrap?', { answerers: ['group:clerks'] });
+  });
+  await order.question(hub, 'wrap?');
+  expect((await hub.getTask(order))!.question).toMatchObject({ answerers: ['group:clerks'] });
+});
+
+test("a parent keeps the answer to a question that it has passed on from its sub-task's callback", async () => {
+  const order = new Order('callback');
+  await hub.work('helper', (_, { ask }) => ask('wrap?'));
+  const parent = async (_: ReceivedTask, { request, ask }: TaskContext) =>
+    (
+      await request({ to: 'helper' }, { onQuestion: ({ content }) => ask(`Parent: ${content.text()}`) })
+    ).text();
+  {
+    await using old = await REPLAY_1_RELEASE.connect(broker.grpc, 'worker');
+    await old.work(order.mailbox, parent);
+    await old.publish({ to: order.mailbox, id: order.id, requester: '', retain: true });
+    await order.question(hub, 'Parent: wrap?');
+  }
+  await order.answer(hub, 'Parent: wrap?');
+  await hub.work(order.mailbox, parent);
+  const events = await Array.fromAsync(hub.events(order));
+  expect(events.filter(({ kind }) => kind === 'question')).toHaveLength(1);
+  expect((await end(hub, order)).text()).toBe('yes');
+});

@@ -6,7 +6,7 @@ import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
 import fc from 'fast-check';
 import type { Hub, TaskContext, TaskRef } from '../../src/client/index.ts';
-import { IS_FULL_FORM } from '../suites.ts';
+import { IS_FULL_FORM } from '../support/full-form.ts';
 import { expectNoReplayWarning } from './journals/checks.ts';
 import type { Operation } from './journals/generated.ts';
 import { interpret, modelOf, operations } from './journals/generated.ts';

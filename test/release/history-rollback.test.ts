@@ -3,13 +3,15 @@ import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
 import { HISTORY_FILE } from '../../src/history/sqlite/schema.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
-import { CURRENT, LEVEL_3_RELEASES, RELEASES } from './versions.ts';
+import { CURRENT, LAST_RELEASE as release } from './versions.ts';
 
-test.each(RELEASES)(
-  'after a rollback, $name starts on a data folder with a history, and has its plain tasks',
-  async (release) => {
+const PIN = ['--cluster-feature-level', `${release.level}`];
+
+test(
+  `after a rollback, ${release.name} starts on a data folder with a history, and has its plain tasks`,
+  async () => {
     await using sandbox = new Sandbox();
-    const upgraded = await sandbox.serve(CURRENT.cli, '--data-dir', sandbox.dir);
+    const upgraded = await sandbox.serve(CURRENT.cli, '--data-dir', sandbox.dir, ...PIN);
     const publisher = await CURRENT.connect(upgraded.grpc, 'publisher');
     await publisher.publish({ to: 'planner', id: 'queued' });
     await publisher.close();
@@ -24,11 +26,11 @@ test.each(RELEASES)(
   TIMEOUT_MS,
 );
 
-test.each(LEVEL_3_RELEASES)(
-  'after a rollback, $name delivers the unread result of a closed session, and none that was acknowledged',
-  async (release) => {
+test(
+  `after a rollback, ${release.name} delivers the unread result of a closed session, and none that was acknowledged`,
+  async () => {
     await using sandbox = new Sandbox();
-    const upgraded = await sandbox.serve(CURRENT.cli, '--data-dir', sandbox.dir);
+    const upgraded = await sandbox.serve(CURRENT.cli, '--data-dir', sandbox.dir, ...PIN);
     const requester = await CURRENT.connect(upgraded.grpc, 'asker');
     await requester.work('planner', () => 'a plan');
     await requester.request({ to: 'planner', id: 'read', retain: true });

@@ -1,7 +1,4 @@
-import { readdirSync } from 'node:fs';
-import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
-import { HISTORY_FILE } from '../../src/history/sqlite/schema.ts';
 import { poll } from './polling.ts';
 import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
@@ -35,7 +32,7 @@ async function search(broker: BrokerProcess, namespace: string, query: string): 
 }
 
 test(
-  'the history of release 0.2.0 is searched by decoded text, survives a flood of another namespace, and can be rolled back',
+  'the history of release 0.2.0 is searched by decoded text, and survives a flood of another namespace',
   async () => {
     await using sandbox = new Sandbox();
     const flags = ['--data-dir', sandbox.dir, '--history-max-bytes', '1MiB', '--sync', 'none'];
@@ -55,18 +52,6 @@ test(
     expect(await search(upgraded, 'quiet', 'text=written')).toEqual(['sequel', 'book']);
     expect(await search(upgraded, 'loud', 'idPrefix=10')).toEqual([]);
     expect(await search(upgraded, 'quiet', 'text=MÜLLER&ignoreCase=true')).toEqual(['letter']);
-    await upgraded.stop('SIGTERM');
-
-    const rolledBack = await sandbox.serve(release.cli, ...flags);
-    expect(await search(rolledBack, 'quiet', 'text=name')).toEqual(['letter']);
-    expect(await search(rolledBack, 'quiet', 'idPrefix=sequel')).toEqual(['sequel']);
-    await flood(rolledBack, 300, 70);
-    await rolledBack.stop('SIGTERM');
-
-    // The release has evicted the summaries that were in files.
-    const again = await sandbox.serve(CURRENT.cli, ...flags);
-    expect(await search(again, 'loud', 'idPrefix=369&text=xxx')).toEqual(['369']);
-    expect(readdirSync(join(sandbox.dir, `${HISTORY_FILE}-summaries`))).toEqual([]);
   },
   TIMEOUT_MS,
 );

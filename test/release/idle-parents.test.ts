@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import { Broker } from '../../src/client/index.ts';
 import { until } from '../support/inbox.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
-import { CURRENT, testedReleases } from './versions.ts';
+import { CURRENT, LAST_RELEASE as release } from './versions.ts';
 
 test(
   'released workers continue a parent that has recorded its position',
@@ -11,29 +11,27 @@ test(
     const { grpc } = await sandbox.serve(CURRENT.cli, '--data-log', 'memory');
     await using hub = await CURRENT.connect(grpc, 'admin');
     await hub.work('review', (_task, { ask }) => ask('Ship?'));
-    for (const release of testedReleases(5)) {
-      const task = { mailbox: `order-${release.version}`, id: 't' };
-      let charges = 0;
-      const parent = (_task, { step, request }) =>
-        Promise.all([
-          step('charge', () => ++charges),
-          step('tool', async () => (await request({ to: 'review' })).text()),
-        ]);
-      await using first = await CURRENT.connect(grpc, 'worker');
-      await first.work(task.mailbox, parent, { defaults: '0.5' });
-      await hub.publish({ to: task.mailbox, id: task.id, retain: true });
-      await until(async () => {
-        const page = await hub.call(Broker.method.readJournal, { mailbox: task.mailbox, taskId: task.id });
-        return page.events.some(({ event }) => event.case === 'handOver' && event.value.id === 'idle/');
-      });
-      await first.close({ graceMs: 0 });
-      await using old = await release.connect(grpc, 'worker');
-      await old.work(task.mailbox, parent);
-      await old.answer(task, 'yes');
-      const events = await Array.fromAsync(old.events(task));
-      expect(events.find((event) => event.kind === 'end')?.result.json()).toEqual([1, 'yes']);
-      expect((await hub.getTask({ ...task, includeHistory: true }))?.replayWarnings).toEqual([]);
-    }
+    const task = { mailbox: 'order', id: 't' };
+    let charges = 0;
+    const parent = (_task, { step, request }) =>
+      Promise.all([
+        step('charge', () => ++charges),
+        step('tool', async () => (await request({ to: 'review' })).text()),
+      ]);
+    await using first = await CURRENT.connect(grpc, 'worker');
+    await first.work(task.mailbox, parent);
+    await hub.publish({ to: task.mailbox, id: task.id, retain: true });
+    await until(async () => {
+      const page = await hub.call(Broker.method.readJournal, { mailbox: task.mailbox, taskId: task.id });
+      return page.events.some(({ event }) => event.case === 'handOver' && event.value.id === 'idle/');
+    });
+    await first.close({ graceMs: 0 });
+    await using old = await release.connect(grpc, 'worker');
+    await old.work(task.mailbox, parent);
+    await old.answer(task, 'yes');
+    const events = await Array.fromAsync(old.events(task));
+    expect(events.find((event) => event.kind === 'end')?.result.json()).toEqual([1, 'yes']);
+    expect((await hub.getTask({ ...task, includeHistory: true }))?.replayWarnings).toEqual([]);
   },
   TIMEOUT_MS,
 );

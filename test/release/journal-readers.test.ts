@@ -5,22 +5,21 @@ import type { Hub, TaskContext, TaskRef } from '../../src/client/index.ts';
 import { answerTo, CONVERSATIONS } from './journals/new-handlers.ts';
 import { poll } from './polling.ts';
 import { Sandbox } from './sandbox.ts';
-import { CURRENT, testedReleases } from './versions.ts';
+import { CURRENT, LAST_RELEASE as release } from './versions.ts';
 
-const release = testedReleases(4)[0]!;
 const sandbox = new Sandbox();
 let worker: Hub;
 let requester: Hub;
-let readers: Hub[];
+let reader: Hub;
 
 beforeAll(async () => {
   const { grpc } = await sandbox.serve(CURRENT.cli, '--data-log', 'memory');
   worker = await CURRENT.connect(grpc, 'worker');
   requester = await release.connect(grpc, 'requester');
-  readers = await Promise.all(testedReleases(3).map((one) => one.connect(grpc, 'reader')));
+  reader = await release.connect(grpc, 'reader');
 });
 
-afterAll(() => Promise.all([worker, requester, ...readers].map((hub) => hub.close({ graceMs: 0 }))));
+afterAll(() => Promise.all([worker, requester, reader].map((hub) => hub.close({ graceMs: 0 }))));
 
 /** Requests and reads a task of a new worker. `think` delays the first answer. */
 async function converse(
@@ -45,8 +44,8 @@ async function converse(
       },
     },
   );
-  const [result, ...texts] = await Promise.all([request, ...readers.map(read)]);
-  return { questions, texts: [...new Set(texts)], result: result.json() };
+  const [result, text] = await Promise.all([request, read(reader)]);
+  return { questions, text, result: result.json() };
 }
 
 /** Sends the input `go`, and waits until the task is suspended after its step `next`. */
@@ -56,9 +55,9 @@ async function moveOn(task: TaskRef): Promise<void> {
   await poll(async () => (await requester.getTask(task))?.state === 'suspended');
 }
 
-describe(`a requester of ${release.name} answers once, and the released readers get the right text:`, () => {
+describe(`a requester of ${release.name} answers once, and its reader gets the right text:`, () => {
   test.each(CONVERSATIONS)('$name', async ({ handler, questions, text, result }) => {
-    expect(await converse(handler)).toEqual({ questions, texts: [text], result });
+    expect(await converse(handler)).toEqual({ questions, text, result });
   });
 
   test('a question that stays open while another branch continues', async () => {
@@ -73,7 +72,7 @@ describe(`a requester of ${release.name} answers once, and the released readers 
     };
     expect(await converse(handler, moveOn)).toEqual({
       questions: ['a?'],
-      texts: ['Hello next bye'],
+      text: 'Hello next bye',
       result: ['a!'],
     });
   });
@@ -91,7 +90,7 @@ describe(`a requester of ${release.name} answers once, and the released readers 
       };
       expect(await converse(handler, moveOn)).toEqual({
         questions: ['a?', 'b?'],
-        texts: ['Hello next'],
+        text: 'Hello next',
         result: ['go', 'b!'],
       });
     },

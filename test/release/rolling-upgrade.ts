@@ -7,19 +7,13 @@ import { freePort } from '../support/network/ports.ts';
 import { convergenceProblems } from '../support/brokers/convergence.ts';
 import { FeatureData, featuresOf } from './feature-data.ts';
 import { PROGRAMS, Shop } from './journals/shop.ts';
-import { expectOldJournalsToOvertake, JournalUpgrade, replayEnabled } from './journals/upgrade.ts';
 import { poll } from './polling.ts';
 import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox } from './sandbox.ts';
-import {
-  expectOldWorkersToContinueSteps,
-  expectOldWorkersToGetNoSteps,
-  stepsEnabled,
-  StepWorker,
-} from './steps.ts';
-import { expectStreamsRefused, expectStreamsToWork } from './streams.ts';
-import type { Release, Version } from './versions.ts';
-import { CURRENT, REPLAY_1_RELEASE } from './versions.ts';
+import { expectOldWorkersToContinueSteps, StepWorker } from './steps.ts';
+import { expectStreamsToWork } from './streams.ts';
+import type { Version } from './versions.ts';
+import { CURRENT, LAST_RELEASE as release, REPLAY_1_RELEASE } from './versions.ts';
 
 /** The cluster that is upgraded. */
 export interface UpgradeCase {
@@ -38,21 +32,19 @@ export interface UpgradeCase {
 const MAILBOXES = Array.from({ length: 12 }, (_, index) => `mailbox-${index}`);
 
 /**
- * Replaces the brokers of a release with this checkout's, one at a time under load. Checks that no task is lost.
- * If the release has the features of level 3, they must keep working while the versions are mixed. Otherwise they must be
- * refused until the last broker is replaced, and the same holds for durable steps.
+ * Replaces the brokers of the last release with this checkout's, one at a time under load. Checks that no task is lost, and
+ * that all features work while the versions are mixed. Journals of replay version 1 continue at the workers of the
+ * release until the last broker is replaced, and then at new workers.
  */
-export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCase): Promise<void> {
+export async function expectRollingUpgrade(upgrade: UpgradeCase): Promise<void> {
   await using sandbox = new Sandbox();
-  using data = release.level >= 3 ? await FeatureData.open(release) : undefined;
-  const hasSteps = release.level >= 4;
-  const hasReplay1 = release === REPLAY_1_RELEASE;
+  using data = await FeatureData.open(release);
   // Built first, because the load would slow the compilers.
-  const drivers = hasSteps ? [] : await Promise.all(upgrade.sdks.map((sdk) => DRIVERS[sdk]!(sandbox.dir)));
-  const programs = PROGRAMS.filter(
-    (program) => hasReplay1 && upgrade.sdks.some((sdk) => program.startsWith(sdk)),
+  const drivers = await Promise.all(upgrade.sdks.map((sdk) => DRIVERS[sdk]!(sandbox.dir)));
+  const programs = PROGRAMS.filter((program) => upgrade.sdks.some((sdk) => program.startsWith(sdk)));
+  const shops = await Promise.all(
+    programs.map((program) => Shop.open(sandbox, program, REPLAY_1_RELEASE, release)),
   );
-  const shops = await Promise.all(programs.map((program) => Shop.open(sandbox, program, release)));
   const nats = await sandbox.nats(upgrade.replicas);
   const ports = await Promise.all(Array.from({ length: upgrade.brokers }, freePort));
   const serve = (version: Version, port: number) =>
@@ -65,9 +57,9 @@ export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCas
       ...(upgrade.signal === 'SIGKILL'
         ? ['--cluster-address', `127.0.0.1:${port}`, '--cluster-sessions', 'stay']
         : []),
-      ...(data?.flags ?? []),
+      ...data.flags,
       // The tasks of a killed worker wait for this long.
-      ...(hasSteps ? ['--session-grace-ms', '2s'] : []),
+      ...['--session-grace-ms', '2s'],
     );
   const released = await Promise.all(ports.map((port) => serve(release, port)));
 
@@ -93,41 +85,38 @@ export async function expectRollingUpgrade(release: Release, upgrade: UpgradeCas
   };
 
   await runStep();
-  await data?.store(released[0]!, featuresOf(release), upgrade.brokers - 1);
-  const journals = shops.map((shop) => new JournalUpgrade(shop, requester));
-  for (const one of journals) await one.before(released[0]!);
+  await data.store(released[0]!, featuresOf(release), upgrade.brokers - 1);
+  const journals = shops.map((shop) => ({
+    shop,
+    mixed: shop.orders(requester),
+    later: shop.orders(requester),
+  }));
+  for (const { shop, mixed, later } of journals)
+    await shop.begin(REPLAY_1_RELEASE, released[0]!, [...mixed, ...later]);
   const upgraded = await replace(0);
-  if (data) {
-    // Each version is a gateway to the shards of the other one.
-    for (const gateway of [upgraded, released.at(-1)!]) await data.expectIntact(gateway);
-    await data.expectToResume(upgraded);
-    await data.purge(upgraded);
+  // Each version is a gateway to the shards of the other one.
+  for (const gateway of [upgraded, released.at(-1)!]) await data.expectIntact(gateway);
+  await data.expectToResume(upgraded);
+  await data.purge(upgraded);
+  {
     await using hub = await release.connect(released.at(-1)!.grpc, 'released-streamer');
     await expectStreamsToWork(hub, mailboxes('released'));
   }
-  for (const one of journals) await one.whileMixed(released.at(-1)!, upgraded);
-  // These clients stay connected, so they must get new features without a reconnect.
+  for (const { shop, mixed } of journals) await shop.expectOldJournalsToEnd(release, upgraded, mixed);
   await using streamer = await CURRENT.connect(upgraded.grpc, 'streamer');
   await using cleanup = new AsyncDisposableStack();
   const stepWorkers: StepWorker[] = [];
   for (const [index, driver] of drivers.entries())
     stepWorkers.push(cleanup.use(await StepWorker.start(driver, upgraded, mailboxes(`steps-${index}`))));
   for (let index = 1; index < upgrade.brokers; index++) {
-    await (data ? expectStreamsToWork : expectStreamsRefused)(streamer, mailboxes(`mixed-${index}`));
-    for (const stepWorker of stepWorkers) await stepWorker.expectStepsRefused(streamer);
+    await expectStreamsToWork(streamer, mailboxes(`mixed-${index}`));
+    for (const stepWorker of stepWorkers) await stepWorker.expectStepsToWork();
     await replace(index);
   }
   await expectStreamsToWork(streamer, mailboxes('upgraded'));
-  await stepsEnabled(streamer);
   for (const stepWorker of stepWorkers) await stepWorker.expectStepsToWork();
-  if (hasReplay1) {
-    await replayEnabled(streamer);
-    await expectOldJournalsToOvertake(streamer, worker);
-  }
-  for (const one of journals) await one.after(upgraded);
-  if (release.level < 5)
-    await expectOldWorkersToGetNoSteps(release, sandbox, upgraded, mailboxes('old-workers'));
-  else await expectOldWorkersToContinueSteps(streamer, worker, mailboxes('old-workers'));
+  for (const { shop, later } of journals) await shop.expectOldJournalsToEnd(CURRENT, upgraded, later);
+  await expectOldWorkersToContinueSteps(streamer, worker, mailboxes('old-workers'));
 
   await load.stop();
   for (const { to } of backlog) await worker.work(to, (task) => task.text());

@@ -1,13 +1,12 @@
-/** The readers of a hub share one call. At release 0.3.0, each makes its own, and must behave the same. */
+/** The readers of a hub share one call. */
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub, TaskStream } from '../../src/client/index.ts';
 import { connect } from '../../src/client/index.ts';
-import { IS_FULL_FORM } from '../support/full-form.ts';
 import type { Proxy } from '../support/network/proxy.ts';
 import { startProxy } from '../support/network/proxy.ts';
 import { Sandbox } from './sandbox.ts';
-import { CURRENT, REPLAY_1_RELEASE } from './versions.ts';
+import { CURRENT, LAST_RELEASE } from './versions.ts';
 
 const tokens = (name: string, count: number) => Array.from({ length: count }, (_, n) => `${name}:${n} `);
 
@@ -18,10 +17,7 @@ async function chunksOf(stream: TaskStream, onChunk = (_count: number): unknown 
   return chunks;
 }
 
-describe.each([
-  { version: CURRENT, isShared: true },
-  ...(IS_FULL_FORM ? [{ version: REPLAY_1_RELEASE, isShared: false }] : []),
-])('with the broker of $version.name', ({ version, isShared }) => {
+describe.each([CURRENT, LAST_RELEASE])('with the broker of $name', (version) => {
   const sandbox = new Sandbox();
   let proxy: Proxy;
   let worker: Hub;
@@ -68,7 +64,7 @@ describe.each([
       code: 'not_found',
     });
     expect(await read).toEqual(names.map((name) => tokens(name, 10)));
-    if (isShared) expect(proxy.accepted - before).toBe(1);
+    expect(proxy.accepted - before).toBe(1);
   });
 
   test('a reader that pauses in megabytes of output delays no other, and then gets the rest', async () => {

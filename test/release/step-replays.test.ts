@@ -1,10 +1,8 @@
 import { expect, test } from '@jest/globals';
-import { Admin } from '../../src/client/index.ts';
 import { replayFromStep } from '../support/clients/step-replay.ts';
-import { longTest } from '../support/full-form.ts';
 import { until } from '../support/inbox.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
-import { CURRENT, RELEASES, testedReleases } from './versions.ts';
+import { CURRENT, LAST_RELEASE as release } from './versions.ts';
 
 test(
   'released workers run a discarded step, and ask its question again',
@@ -12,48 +10,29 @@ test(
     await using sandbox = new Sandbox();
     const { grpc } = await sandbox.serve(CURRENT.cli, '--data-log', 'memory');
     await using hub = await CURRENT.connect(grpc, 'admin');
-    for (const release of testedReleases(4)) {
-      const task = { mailbox: `pay-${release.version}`, id: 't' };
-      const reaches = (state: string) => until(async () => (await hub.getTask(task))?.state === state);
-      let euros = 40;
-      await using worker = await release.connect(grpc, 'worker');
-      await worker.work(task.mailbox, async (_task, context) => {
-        const results = [
-          await context.step('scan', () => euros),
-          await context.step('model', () => euros),
-          await context.ask('Pay?'),
-        ];
-        if (euros === 40) throw new Error('the amount is wrong');
-        return results;
-      });
-      await hub.publish({ to: task.mailbox, id: task.id, maxAttempts: 1 });
-      await reaches('suspended');
-      await hub.answer(task, 'yes');
-      await reaches('dead');
-      euros = 400;
-      await replayFromStep(hub, task, 'model');
-      await reaches('suspended');
-      await hub.answer(task, 'no', { question: (await hub.getTask(task))!.question!.number });
-      const events = await Array.fromAsync(hub.events(task));
-      expect(events.find((event) => event.kind === 'end')?.result.json()).toEqual([40, 400, 'no']);
-    }
-  },
-  TIMEOUT_MS,
-);
-
-longTest(
-  'a broker of feature level 5 refuses a replay from a step',
-  async () => {
-    await using sandbox = new Sandbox();
-    const { grpc } = await sandbox.serve(
-      RELEASES.find(({ level }) => level === 5)!.cli,
-      '--data-log',
-      'memory',
-    );
-    await using hub = await CURRENT.connect(grpc, 'admin');
-    await expect(
-      hub.call(Admin.method.replayFromStep, { mailbox: 'a', step: 'model' }),
-    ).rejects.toMatchObject({ code: 'unimplemented' });
+    const task = { mailbox: 'pay', id: 't' };
+    const reaches = (state: string) => until(async () => (await hub.getTask(task))?.state === state);
+    let euros = 40;
+    await using worker = await release.connect(grpc, 'worker');
+    await worker.work(task.mailbox, async (_task, context) => {
+      const results = [
+        await context.step('scan', () => euros),
+        await context.step('model', () => euros),
+        await context.ask('Pay?'),
+      ];
+      if (euros === 40) throw new Error('the amount is wrong');
+      return results;
+    });
+    await hub.publish({ to: task.mailbox, id: task.id, maxAttempts: 1 });
+    await reaches('suspended');
+    await hub.answer(task, 'yes');
+    await reaches('dead');
+    euros = 400;
+    await replayFromStep(hub, task, 'model');
+    await reaches('suspended');
+    await hub.answer(task, 'no', { question: (await hub.getTask(task))!.question!.number });
+    const events = await Array.fromAsync(hub.events(task));
+    expect(events.find((event) => event.kind === 'end')?.result.json()).toEqual([40, 400, 'no']);
   },
   TIMEOUT_MS,
 );

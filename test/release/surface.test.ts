@@ -4,7 +4,11 @@ import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
 import * as surface from './surface.ts';
 import type { Version } from './versions.ts';
-import { CURRENT, testedReleases } from './versions.ts';
+import { CURRENT, LAST_RELEASE as release } from './versions.ts';
+
+/** The changelog has an upgrade step for each of these. */
+const REMOVED =
+  /maxResetsPerSecond|maxPingsPerSecond|penaltyMs|--grpc-(max-(resets|pings)-per-second|penalty-ms)|--a2a-separate-contexts/;
 
 test.each([
   ['command and flag', surface.commands],
@@ -15,14 +19,13 @@ test.each([
 ])(
   'every released %s still exists',
   async (_kind, facts) => {
-    const current = await facts(CURRENT);
-    for (const release of testedReleases())
-      expect([release.name, surface.removed(await facts(release), current)]).toEqual([release.name, []]);
+    const removed = surface.removed(await facts(release), await facts(CURRENT));
+    expect(removed.filter((fact) => !REMOVED.test(fact))).toEqual([]);
   },
   TIMEOUT_MS,
 );
 
-describe.each(testedReleases())('the public surface of $name', (release) => {
+describe(`the public surface of ${release.name}`, () => {
   test(
     'a running broker still serves every HTTP route, and exports every metric series',
     async () => {
@@ -34,7 +37,7 @@ describe.each(testedReleases())('the public surface of $name', (release) => {
       const paths = await surface.httpPaths(released);
       const facts = async (broker: BrokerProcess): Promise<string[]> => [
         ...(await surface.httpRoutes(broker, paths)),
-        ...(release.level >= 3 ? await surface.httpApi(broker) : []),
+        ...(await surface.httpApi(broker)),
         ...(await surface.exportedMetrics(broker)),
       ];
       const expected = await facts(released);

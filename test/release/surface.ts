@@ -2,6 +2,7 @@
  * Describes the public surface of a version as lists of facts, such as `agenthub task list --state <value>`. A later
  * version is compatible if it has every fact of an earlier one.
  */
+import { globSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'yaml';
 import type { BrokerProcess } from './sandbox.ts';
@@ -14,6 +15,13 @@ export function removed(released: readonly string[], current: readonly string[])
   return [...new Set(released).difference(new Set(current))];
 }
 
+/** The facts whose name appears in the manual of their version. Programs may rely only on those. */
+export function documented(version: Version, facts: readonly string[], nameOf: RegExp): string[] {
+  const pages = globSync('{README.md,docs/**/*.md}', { cwd: version.path() });
+  const words = new Set(pages.flatMap((page) => version.read(page).match(/\w+/g) ?? []));
+  return facts.filter((fact) => words.has(nameOf.exec(fact)?.[0] ?? ''));
+}
+
 /** Commands, aliases, flags and numbers of arguments. */
 export async function commands(version: Version): Promise<string[]> {
   await using sandbox = new Sandbox();
@@ -23,14 +31,14 @@ export async function commands(version: Version): Promise<string[]> {
 
 /** Configuration keys with their flags and variables, from the reference that is generated from the schema. */
 export function configuration(version: Version): string[] {
-  return tableRows(version.reference('configuration.md')).flatMap(([key = '', ...cells]) =>
+  return tableRows(version.read('docs/reference/configuration.md')).flatMap(([key = '', ...cells]) =>
     codeSpans(cells.at(-1)).map((name) => `${key} is set by ${name}`),
   );
 }
 
 /** Metrics of broker and operator with their labels, from the reference that is generated from the metric tables. */
 export function declaredMetrics(version: Version): string[] {
-  return tableRows(version.reference('metrics.md')).flatMap(([name = '', , labels]) => [
+  return tableRows(version.read('docs/reference/metrics.md')).flatMap(([name = '', , labels]) => [
     name,
     ...codeSpans(labels).map((label) => `${name} has the label ${label}`),
   ]);

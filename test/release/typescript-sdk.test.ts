@@ -1,10 +1,10 @@
-import { existsSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import { readExamples } from '../support/manual/examples.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
 import type { Version } from './versions.ts';
-import { CURRENT, mixedVersions, testedReleases } from './versions.ts';
+import { CURRENT, LAST_RELEASE as release, MIXED_VERSIONS, programFor } from './versions.ts';
 
 /** Types that resolve to `never` unless `New` lacks something that `Old` has. */
 const TYPE_CHECKS = `
@@ -18,9 +18,11 @@ type ChangedArities<Old, New> = {
 }[keyof Old & keyof New];
 // Only the SDK's own session calls these methods of workers and listeners.
 type SessionCallbacks = 'deliver' | 'aborted' | 'lost';
+// The changelog has an upgrade step for these.
+type Breaks = 'defaults';
 type Removed<Old, New> = Exclude<
   RemovedMembers<Old, New> | ([Old] extends [object] ? ChangedArities<Old, New> : never),
-  SessionCallbacks
+  SessionCallbacks | Breaks
 >;
 `;
 
@@ -36,7 +38,7 @@ const TYPE_ARGUMENTS: Readonly<Record<string, string>> = {
   TypedTask: '<unknown>',
 };
 
-describe.each(testedReleases())('the TypeScript SDK of $name', (release) => {
+describe(`the TypeScript SDK of ${release.name}`, () => {
   test(
     'every export, member and argument still exists, and the programs in its manual still compile',
     async () => {
@@ -54,7 +56,7 @@ describe.each(testedReleases())('the TypeScript SDK of $name', (release) => {
         }),
       ];
       writeFileSync(join(sandbox.dir, 'exports.mts'), comparison.join('\n'));
-      writeFileSync(join(sandbox.dir, 'manual.mts'), manual(release, CURRENT, 'localhost:50051').program);
+      writeFileSync(join(sandbox.dir, 'manual.mts'), manual(CURRENT, 'localhost:50051').program);
       const project = {
         extends: CURRENT.path('tsconfig.json'),
         compilerOptions: {
@@ -69,14 +71,13 @@ describe.each(testedReleases())('the TypeScript SDK of $name', (release) => {
     TIMEOUT_MS,
   );
 
-  test.each(mixedVersions(release))(
+  test.each(MIXED_VERSIONS)(
     'the programs in its manual print the documented output with the SDK of $sdk.name and the broker of $broker.name',
     async ({ sdk, broker }) => {
       await using sandbox = new Sandbox();
-      // From release 0.5.0 on, the examples answer as members of these groups.
-      const groups = release.level >= 6 ? ['--auth-local-groups', 'clerks,payments'] : [];
+      const groups = ['--auth-local-groups', 'clerks,payments'];
       const { grpc } = await sandbox.serve(broker.cli, '--data-log', 'memory', ...groups);
-      const { program, output } = manual(release, sdk, grpc);
+      const { program, output } = manual(sdk, grpc);
       expect(output).not.toBe('');
       writeFileSync(join(sandbox.dir, 'manual.mts'), program);
       expect(await sandbox.run('node', 'manual.mts')).toBe(output);
@@ -94,10 +95,11 @@ function exportedTypes(version: Version): string[] {
     .filter((name) => !/^(Admin|Broker|[A-Z_]+)$/.test(name));
 }
 
-/** The TypeScript examples of a release as one program that imports `sdk`, and the output that its manual shows. */
-function manual(release: Version, sdk: Version, address: string): { program: string; output: string } {
-  const { blocks, outputs } = examplesOf(release);
-  const [connection = '', ...examples] = blocks;
+/** The TypeScript examples of the release as one program that imports `sdk`, and the output that its manual shows. */
+function manual(sdk: Version, address: string): { program: string; output: string } {
+  const all = readExamples(release.path(), 'ts');
+  const blocks = ['frame', 'fragment'].flatMap((kind) => all.filter((example) => example.kind === kind));
+  const [connection = '', ...examples] = blocks.map(({ code }) => programFor(sdk, code));
   const imports = new Set(examples.flatMap((example) => example.match(IMPORT) ?? []));
   const scopes = examples.map((example) => `{\n${example.replace(IMPORT, '')}}\n`);
   const program = [...imports, connection, ...scopes]
@@ -106,19 +108,5 @@ function manual(release: Version, sdk: Version, address: string): { program: str
     .replace("from 'pino'", () => `from '${release.path('node_modules/pino/pino.js')}'`)
     .replaceAll('agenthub/client', sdk.sdk)
     .replaceAll('localhost:50051', address);
-  return { program, output: outputs.join('') };
-}
-
-/** The first block opens the connection that the others use. Up to release 0.2.0, all examples were on the SDK's page. */
-function examplesOf(release: Version): { blocks: string[]; outputs: string[] } {
-  if (!existsSync(release.path('docs/guides'))) {
-    const page = release.reference('typescript.md');
-    return {
-      blocks: page.match(/(?<=^```ts\n).*?(?=^```)/gms) ?? [],
-      outputs: page.match(/(?<=^```text\n).*?(?=^```)/gms) ?? [],
-    };
-  }
-  const all = readExamples(release.path(), 'ts');
-  const examples = ['frame', 'fragment'].flatMap((kind) => all.filter((example) => example.kind === kind));
-  return { blocks: examples.map(({ code }) => code), outputs: examples.map(({ output }) => output) };
+  return { program, output: blocks.map(({ output }) => output).join('') };
 }

@@ -24,12 +24,6 @@ export class Version {
     return readFileSync(this.path(file), 'utf8');
   }
 
-  /** The text of a reference page. Up to release 0.2.0, all pages were in docs/ itself. */
-  reference(page: string): string {
-    const path = `docs/reference/${page}`;
-    return this.read(existsSync(this.path(path)) ? path : `docs/${page.replace('typescript', 'sdk')}`);
-  }
-
   /** The entry point of the command line. */
   get cli(): string {
     return this.path('src/cli/main.ts');
@@ -87,26 +81,29 @@ export const LAST_RELEASE = RELEASES.at(-1)!;
 export const OLDER_RELEASES = RELEASES.slice(0, -1);
 
 /**
- * The releases of a compatibility test, oldest first: only the last one in CI, and all from `minLevel` on in `make e2e`.
- * So the test's file belongs in `TWO_FORMS`. Tests of stored data use {@link RELEASES} instead.
+ * The releases whose unfinished journals a test opens: the last one in CI, and all from `minLevel` on in `make e2e`. So the
+ * test's file belongs in `TWO_FORMS`. Only {@link LAST_RELEASE} runs beside this checkout.
  */
-export function testedReleases(minLevel = 0): readonly Release[] {
+export function testedReleases(minLevel: number): readonly Release[] {
   return IS_FULL_FORM ? RELEASES.filter(({ level }) => level >= minLevel) : [LAST_RELEASE];
 }
 
 /** The releases that have streams, the history and the other features of level 3. */
 export const LEVEL_3_RELEASES = RELEASES.filter(({ level }) => level >= 3);
 
-/** The only release that writes journals of replay version 1. */
+/** The release whose SDKs begin every journal with replay version 1. */
 export const REPLAY_1_RELEASE = RELEASES.find(({ level }) => level === 4)!;
 
 /** The last release whose managed NATS has no password for its routes. */
 export const OPEN_ROUTES_RELEASE = RELEASES.find(({ version }) => version === '0.8.0')!;
 
-/** Both ways to combine the SDK and the broker of a release and of this checkout. */
-export function mixedVersions(release: Version): { sdk: Version; broker: Version }[] {
-  return [
-    { sdk: release, broker: CURRENT },
-    { sdk: CURRENT, broker: release },
-  ];
+/** Both ways to combine the SDK and the broker of the last release and of this checkout. */
+export const MIXED_VERSIONS: readonly { sdk: Version; broker: Version }[] = [
+  { sdk: LAST_RELEASE, broker: CURRENT },
+  { sdk: CURRENT, broker: LAST_RELEASE },
+];
+
+/** Applies the changelog's upgrade step to a program of a release, if the program is to run with this checkout's SDK. */
+export function programFor(sdk: Version, source: string): string {
+  return sdk === CURRENT ? source.replaceAll(/defaults(="0\.\d"|: '0\.\d'),? ?/g, '') : source;
 }

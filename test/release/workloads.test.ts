@@ -27,15 +27,12 @@ const candidate = CANDIDATE ? release(CANDIDATE) : CURRENT;
 const baseline = BASELINE ? release(BASELINE) : LAST_RELEASE;
 
 describe(`${candidate.name} against ${baseline.name}`, () => {
-  // Release 0.6.0 lets tasks wait for a busy worker, so it only supplies the outcomes.
-  const patienceMs = baseline.version === '0.6.0' ? 0 : WATCHDOG_MS;
-
   test.each(seeds)(
     'the workload of seed %i ends, with the same outcomes',
     async (seed) => {
       const workload = drawWorkload(seed);
       const [expected, actual] = await Promise.all([
-        run(baseline, workload, patienceMs),
+        run(baseline, workload, WATCHDOG_MS),
         run(candidate, workload, WATCHDOG_MS),
       ]);
       const faults = workload.scripts.flatMap((script, index) => {

@@ -1,6 +1,6 @@
 /**
  * `main.ts <entry point>`: prints every command, alias, flag and accepted number of arguments of a command line, one a
- * line, including those that its help hides.
+ * line. Flags that its help hides are omitted.
  *
  * Intercepts Commander's `parseAsync`, and so depends on no internal name of the version under test.
  */
@@ -21,7 +21,8 @@ function* describe(command: Commander.Command, path: string): Generator<string> 
   const fewest = args.filter(({ required }) => required).length;
   for (let count = fewest; count <= args.length; count++) yield `${path} with ${count} arguments`;
   if (args.at(-1)?.variadic) yield `${path} with any number of arguments`;
-  for (const { short, long, required, optional } of options) {
+  for (const { short, long, required, optional, hidden } of options) {
+    if (hidden) continue;
     for (const flag of [short, long].filter((spelling) => spelling !== undefined)) {
       if (!required) yield `${path} ${flag}`;
       if (required || optional) yield `${path} ${flag} <value>`;

@@ -6,7 +6,7 @@ import { NO_TELEMETRY, pythonOf } from '../../support/frameworks/environments.ts
 import { SupportServices } from '../../support/frameworks/support-services.ts';
 import type { BrokerProcess, Sandbox } from '../sandbox.ts';
 import type { Version } from '../versions.ts';
-import { CURRENT } from '../versions.ts';
+import { CURRENT, programFor } from '../versions.ts';
 import { pythonPath, WorkerProcess } from './worker-process.ts';
 
 export type Agent = {
@@ -57,8 +57,12 @@ export async function openSite(sandbox: Sandbox, release: Version, { grpc }: Bro
   symlinkSync(CURRENT.path('node_modules'), join(sandbox.dir, 'node_modules'));
 
   function commandOf(sdk: Version): string[] {
-    if (environment) return [pythonOf(environment), '-m', 'agenthub', 'run', file.replace('.py', ':app')];
-    const program = readFileSync(join(folder, file), 'utf8')
+    const source = programFor(sdk, readFileSync(join(folder, file), 'utf8'));
+    if (environment) {
+      writeFileSync(join(sandbox.dir, file), source);
+      return [pythonOf(environment), '-m', 'agenthub', 'run', file.replace('.py', ':app')];
+    }
+    const program = source
       .replaceAll(/(\.\.\/)+src/g, sdk.path('src'))
       .replace(/[\w./]+\/shop\.ts/, join(examples, 'shop.ts'));
     writeFileSync(join(sandbox.dir, 'agent.mts'), program);
@@ -74,7 +78,9 @@ export async function openSite(sandbox: Sandbox, release: Version, { grpc }: Bro
       OPENAI_API_KEY: 'unused',
       SHOP_URL: origin,
       CHECKPOINTS: join(sandbox.dir, 'checkpoints.sqlite'),
-      PYTHONPATH: pythonPath(sdk, folder, examples),
+      PYTHONPATH: pythonPath(sdk, sandbox.dir, folder, examples),
+      // The two forms of a program may be written within one second.
+      PYTHONDONTWRITEBYTECODE: '1',
     });
   const connect = async (sdk: Version) =>
     (await sdk.importSdk()).connect({ address: grpc, namespace, logger: false });

@@ -9,7 +9,7 @@ import type { Version } from '../versions.ts';
 import { expectReleasedKeys } from './checks.ts';
 
 /** Where an order can be interrupted: in the call that begins with this text, or while its second question is open. */
-export type Point = 'charge bob' | 'write label' | 'question' | 'pay' | 'ship';
+export type Point = 'charge bob' | 'write label' | 'question' | 'pay';
 
 /**
  * Each of these calls waits until the journal has the other one. So `find` and `quote` are recorded in the reverse order

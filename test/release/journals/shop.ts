@@ -30,8 +30,13 @@ export class Shop {
     this.release = release;
   }
 
-  /** Builds the program with both SDKs, and starts the server that its steps call. */
-  static async open(sandbox: Sandbox, program: Program, release: Version): Promise<Shop> {
+  /** Builds the program with the SDKs of the release, this checkout and any others, and starts the server that its steps call. */
+  static async open(
+    sandbox: Sandbox,
+    program: Program,
+    release: Version,
+    ...others: Version[]
+  ): Promise<Shop> {
     const shop = new Shop(program, release);
     const url = await sandbox.listen((request, response) => {
       const respond = async (): Promise<void> => {
@@ -40,7 +45,7 @@ export class Shop {
       };
       respond().catch(() => response.destroy());
     });
-    for (const sdk of [release, CURRENT])
+    for (const sdk of new Set([release, CURRENT, ...others]))
       shop.commands.set(sdk, [...(await build(sandbox, program, sdk)), url]);
     return shop;
   }
@@ -66,12 +71,6 @@ export class Shop {
     await worker.during(
       Promise.all(orders.map((order, index) => order.runTo(POINTS[index % POINTS.length]!))),
     );
-  }
-
-  /** Continues the orders up to their last step, and kills the worker. */
-  async advance(sdk: Version, broker: BrokerProcess, orders: readonly Order[]): Promise<void> {
-    await using worker = this.worker(sdk, broker, orders);
-    await worker.during(Promise.all(orders.map((order) => order.runTo('ship'))));
   }
 
   /**

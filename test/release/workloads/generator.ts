@@ -37,7 +37,7 @@ export type Action =
 export const PHASES = ['up', 'lastMoment', 'down', 'restarted'] as const;
 
 /** The program of one mailbox. */
-export type Script = Record<(typeof PHASES)[number], Action[]> & { mailbox: string; defaults?: '0.5' };
+export type Script = Record<(typeof PHASES)[number], Action[]> & { mailbox: string };
 
 export interface Workload {
   /** `delivery.backoffMaxMs`, which bounds each wait for a better worker. */
@@ -157,7 +157,7 @@ function drawScript(random: SeededRandom, mailbox: string, waitsEnd: boolean): S
   down.push(send(pick(0, 2), () => ({ kind: 'good' })));
   maySuspend = false;
   const restarted = [start(), ...wave(), ...goodTasks(), ...unblock(), ...free.map(close)];
-  return { mailbox, ...pick({}, { defaults: '0.5' as const }), up, lastMoment, down, restarted };
+  return { mailbox, up, lastMoment, down, restarted };
 }
 
 /** The most failures that the broker can see of the task. */

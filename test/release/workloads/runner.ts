@@ -3,6 +3,7 @@ import type * as Sdk from '../../../src/client/index.ts';
 import { freePort } from '../../support/network/ports.ts';
 import { Sandbox, TIMEOUT_MS } from '../sandbox.ts';
 import type { Version } from '../versions.ts';
+import { CURRENT } from '../versions.ts';
 import type { Action, Script, Task, Workload } from './generator.ts';
 import { BUSY, PHASES } from './generator.ts';
 import { behave, SUBTASKS } from './handler.ts';
@@ -22,6 +23,8 @@ export interface Report {
 /** What the scripts of a run share. */
 interface World {
   readonly sdk: typeof Sdk;
+  /** With these, a release has the behaviour of this checkout. */
+  readonly workOptions: object;
   readonly connect: () => Promise<Sdk.Hub>;
   readonly requester: Sdk.Hub;
   readonly patienceMs: number;
@@ -52,7 +55,9 @@ export async function run(version: Version, workload: Workload, patienceMs: numb
       hub.close({ graceMs: 0 }),
     );
   const { promise: restart, resolve: restarted } = Promise.withResolvers<void>();
-  const world: World = { sdk, connect, requester: await connect(), patienceMs, restart, phase: 'up' };
+  const workOptions = version === CURRENT ? {} : { defaults: '0.5' };
+  const requester = await connect();
+  const world: World = { sdk, workOptions, connect, requester, patienceMs, restart, phase: 'up' };
   await (await connect()).work(SUBTASKS, (task, context) => behave(sdk, task.json(), context, SUBTASKS));
 
   const runs = workload.scripts.map((script) => new ScriptRun(script, world));
@@ -109,10 +114,13 @@ class ScriptRun {
   }
 
   private async start({ worker: name, concurrency }: Action & { do: 'start' }): Promise<void> {
-    const { mailbox, defaults } = this.script;
+    const { mailbox } = this.script;
     const hub = await this.world.connect();
     const handler: Sdk.Handler = ({ id }, context) => this.handle(id, context, name);
-    this.workers.set(name, { hub, worker: await hub.work(mailbox, handler, { concurrency, defaults }) });
+    this.workers.set(name, {
+      hub,
+      worker: await hub.work(mailbox, handler, { concurrency, ...this.world.workOptions }),
+    });
   }
 
   private async handle(id: string, context: Sdk.TaskContext, worker: string): Promise<unknown> {

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { shardOf } from '../../../src/core/mailbox-name.ts';
-import { CURRENT, LAST_RELEASE, RELEASES } from '../../release/versions.ts';
+import { CURRENT, LAST_RELEASE } from '../../release/versions.ts';
 import { startClients } from '../silence/clients.ts';
 import type { PartitionCluster } from './cluster.ts';
 import { SHARDS } from './cluster.ts';
@@ -13,7 +13,6 @@ const AGENTS = [
   { label: 'python', sdk: 'python', version: CURRENT },
   { label: 'go', sdk: 'go', version: CURRENT },
   { label: 'last-release', sdk: 'ts', version: LAST_RELEASE },
-  { label: 'old-release', sdk: 'ts', version: RELEASES.find(({ version }) => version === '0.3.0')! },
 ] as const;
 const START_MS = 120_000;
 

@@ -319,13 +319,13 @@ describe('a journal of replay version 2', () => {
     expect(run.stream.journal.warnings.map(({ message }) => message)).toEqual(['one', 'é'.repeat(256)]);
   });
 
-  test('has a summary that survives its encoding, under the tag 15', () => {
+  test('has a summary that survives its encoding, under the tag 16', () => {
     const run = new WaitingRun([ask('q'), receive('r', 'm'), sleep('s', HOUR), warning('one')]);
     run.idle('q', 'r', 's');
     run.say('a', { name: 'm' });
     run.next();
     const bytes = encodeExtensions({ journal: run.stream.journal });
-    expect([bytes[0], decodeExtensions(bytes).journal]).toEqual([15, run.stream.journal]);
+    expect([bytes[0], decodeExtensions(bytes).journal]).toEqual([16, run.stream.journal]);
   });
 
   test.each([
