@@ -149,7 +149,7 @@ def test_after_an_error_of_on_finish_the_answer_of_the_next_attempt_is_saved(hub
             raise ConnectionError("the database is down")
         saved.append(turn.message)
 
-    hub.work(mailbox, with_on_finish(hub, handler, save))
+    hub.work(mailbox, with_on_finish(hub, handler, save), step_retry=False)
     asyncio.run(post(route_of(hub, mailbox, fields={"backoff_s": 0.001}), HI))
     assert [message["parts"] for message in saved] == [[done("Attempt 2")]]
     assert hub.get_task(mailbox, saved[0]["id"], include_history=True).result().replay_warnings == ()

@@ -102,7 +102,7 @@ def test_a_new_field_of_the_output_holds_the_task(work, mode, retries, streams):
 def test_without_a_hold_a_new_field_warns(run, retries):
     model = Planner()
     agents = [durable(model, output_type=each, retries=retries) for each in (Slot, RoomSlot)]
-    assert run(booking(agents, []), warns="is no longer valid").output == "10"
+    assert run(booking(agents, []), defaults={"on_change": "continue"}, warns="is no longer valid").output == "10"
 
 
 @pytest.mark.parametrize("retries", [0, 1])

@@ -48,7 +48,7 @@ def test_a_response_stays_if_the_program_has_handled_its_error(harness):
     def handler(task, job):
         with contextlib.suppress(ValueError):
             return parse(job, responses)
-        return job.step("fallback", lambda: 1 // (job.attempt - 1))
+        return job.step("fallback", lambda: 1 // (job.attempt - 1), retry=False)
 
     responses = ["Sure:", "40"]
     assert harness.run(handler, "type:a").result.json() == 1
@@ -257,7 +257,9 @@ def test_a_response_that_an_earlier_run_has_gone_past_holds_the_task(hub, mailbo
 @pytest.mark.parametrize("retries", [0, 1])
 def test_without_a_hold_such_a_response_is_requested_again_with_a_warning(harness, caplog, retries):
     log = []
-    run = after_crash(harness, booking(log, accepts="1"), booking(log, accepts="2", retries=retries), 3)
+    run = after_crash(
+        harness, booking(log, accepts="1"), booking(log, accepts="2", retries=retries), 3, on_change="continue"
+    )
     assert run.result.text() == "2"
     assert warnings_in(caplog) == ["diverged"]
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agenthub import Hub, StepError, TaskFailedError
+from agenthub import StepError, TaskFailedError
 from agenthub.frameworks._shared.agent_run import AgentRun
 from agenthub.frameworks._shared.options import Options
 from agenthub.frameworks._shared.output import Output
@@ -13,14 +13,15 @@ pytestmark = pytest.mark.usefixtures("version_1")
 
 def test_runs_share_their_keys(harness):
     def handler(task, job):
+        results = []
         for prompt in "ab":
             with AgentRun(job, "", prompt, Options()) as run:
-                run.model("model", prompt.upper, run.counted_key("model"))
-                run.tool("tool", prompt.lower, run.call_key("call"))
+                results.append(run.model("model", prompt.upper, run.counted_key("model")))
+                results.append(run.tool("tool", prompt.lower, run.call_key("call")))
+        return results
 
-    with Hub(harness.address, namespace=harness.namespace) as hub:
-        steps = hub.steps("type:a", harness.run(handler, "type:a", crash_after=3).result.task_id).result()
-    assert [(step.key, step.result.text()) for step in steps] == [("", "A"), ("call", "a"), ("", "B"), ("call#2", "b")]
+    run = harness.run(handler, "type:a", crash_after=3)
+    assert (run.result.json(), [step.key for step in run.steps]) == (list("AaBb"), ["", "call", "", "call#2"])
 
 
 def test_the_output_has_no_parts(harness):
