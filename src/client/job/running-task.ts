@@ -1,4 +1,4 @@
-import { HubError } from '../../std/errors.ts';
+import type { HubError } from '../../std/errors.ts';
 import type { Timer } from '../../std/clock.ts';
 import { CONVERSION_LEVEL } from '../../wire/feature-level.ts';
 import type { Continuation, JournalStart } from '../../wire/gen/agenthub/v1/task_pb.ts';
