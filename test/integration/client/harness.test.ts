@@ -152,9 +152,12 @@ describe('checkReplay passes', () => {
 
 describe('checkReplay finds', () => {
   test('a compensation without retry', async () => {
-    await expect(check(seatBooking((attempt) => attempt === 1))).rejects.toThrow(
-      'without a crash, there is a replay warning:\n  type:a: discarded: ',
-    );
+    await expect(
+      check(
+        seatBooking((attempt) => attempt === 1),
+        { steps: { retry: false } },
+      ),
+    ).rejects.toThrow('without a crash, there is a replay warning:\n  type:a: discarded: ');
   });
 
   test('a variable that a step sets', async () => {
@@ -206,6 +209,9 @@ describe('checkReplay finds', () => {
       await ask(`Pay ${price}?`);
     };
     await expect(check(handler, { answers: () => true })).rejects.toThrow(
+      'is held: the task has asked "Pay 40?", but the handler now asks "Pay 0?"',
+    );
+    await expect(check(handler, { answers: () => true, onChange: 'continue' })).rejects.toThrow(
       'question: none instead of "Pay 40?"',
     );
   });
@@ -319,6 +325,7 @@ describe('a run', () => {
     ['crashAfter 1 was not reached', () => {}, { crashAfter: 1 }],
     ["can't be combined", () => {}, { crashAfter: 1, checkReplay: true }],
     ['did you mean answers?', asking, { answer: [true] }],
+    ['`defaults` was removed', asking, { defaults: '0.5' }],
     ["waits for the input 'card'", (_task, { receive }) => receive('card'), {}],
     ['type:b has no worker', (_task, { request }) => request({ to: 'type:b' }), {}],
     ['has not ended within', (_task, { signal }) => delay(DAY_MS, 0, { signal }), { timeoutMs: 50 }],
@@ -414,7 +421,7 @@ describe('checkChange', () => {
   });
 
   test.each<[string, Code, Code, string[]]>([
-    ['a renamed step', [step('a'), ask], [step('b'), ask], ['repeated', 'repeated', 'diverged']],
+    ['a renamed step', [step('a'), ask], [step('b'), ask], ['repeated', 'held']],
     ['a renamed step beside a branch', [step('charge'), step('a')], [branch, step('b')], ['repeated']],
     [
       'a wrapped step',
@@ -433,8 +440,16 @@ describe('checkChange', () => {
     expect(findings.map(({ kind }) => kind)).toEqual(kinds);
   });
 
+  test('finds the repetition after a wait if a renamed step may continue', async () => {
+    const findings = await change([step('a'), ask], [step('b'), ask], {
+      onChange: 'continue',
+      returnFindings: true,
+    });
+    expect(findings.map(({ kind }) => kind)).toEqual(['repeated', 'repeated', 'diverged']);
+  });
+
   test('fails with all findings in one message', async () => {
-    await expect(change([step('a'), ask], [step('b'), ask], { onChange: 'hold' })).rejects.toThrow(
+    await expect(change([step('a'), ask], [step('b'), ask])).rejects.toThrow(
       "  repeated, with a switch after step 1 ('a'): the new code ignores the old step 'a', and runs step 'b'\n" +
         `  held, with a switch at wait 1 (question 'Sure?'): a task of type:a is held: step("b")`,
     );

@@ -94,7 +94,7 @@ test('server-sent events have progress on request, without an id', async () => {
   advance();
   await Promise.all([published, plain, ...resumed].map(({ closed }) => closed));
   expect(published.text).toMatch(
-    /\n\nevent: progress\ndata: \{"percent":60,"message":"writing","executor":"w","at":"[^"]+","json":\{"page":2\},"contentType":"application\/json"\}\n\n/,
+    /\n\nevent: progress\ndata: \{"percent":60,"message":"writing","executor":"client-[\w-]+","at":"[^"]+","json":\{"page":2\},"contentType":"application\/json"\}\n\n/,
   );
   expect(eventsIn(published.text)).toEqual(eventsIn(plain.text));
   expect(plain.text).not.toContain('progress');

@@ -708,7 +708,11 @@ describe('withOnFinish', () => {
     const onFinish = ({ message }) =>
       texts.push(message.parts[0].text) > 1 || Promise.reject(new Error('busy'));
     const page = (
-      await serve(withOnFinish(hub, (_task, { emit, attempt }) => emit(`Try ${attempt}`), onFinish))
+      await serve(
+        withOnFinish(hub, (_task, { emit, attempt }) => emit(`Try ${attempt}`), onFinish),
+        undefined,
+        { steps: { retry: false } },
+      )
     ).page();
     await page.sendMessage({ text: 'Hi' });
     expect([page.answer, texts]).toEqual([['Try 2'], ['Try 1', 'Try 2']]);

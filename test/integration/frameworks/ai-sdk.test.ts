@@ -768,7 +768,7 @@ test('a stream without a finish reason is complete only with requiresFinishReaso
     finishReason: { unified: 'other' },
     usage: { inputTokens: {}, outputTokens: {} },
   });
-  expect(() => builder.build({})).toThrow('has ended before its response');
+  expect(() => builder.build({ requiresFinishReason: true })).toThrow('has ended before its response');
   expect(builder.build({ requiresFinishReason: false }).content).toMatchObject([{ text: 'Whole' }]);
 });
 

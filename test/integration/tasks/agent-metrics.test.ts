@@ -73,7 +73,7 @@ test('each try of a step counts once, across retries, suspensions, sub-tasks and
       cost: 5,
     });
     await ask('Go on?');
-    await step('discarded', () => attempt === 2 || fail());
+    await step('discarded', () => attempt === 2 || fail(), { retry: false });
   });
   await hub.request({ to: 'type:turn', backoffMs: 1 }, { onQuestion: () => 'yes' });
   await expectSeries(RUNS, [broker], {

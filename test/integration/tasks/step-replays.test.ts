@@ -79,7 +79,7 @@ describe('a replay from a step', () => {
     };
     await scene.publish();
     await scene.send('account', 'DE1');
-    await scene.work(handler, { onChange: 'hold' });
+    await scene.work(handler);
     await scene.answer('yes');
     await scene.untilState('dead');
     euros = 400;
