@@ -91,7 +91,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
       );
     },
     simulation: 'clusters',
-    hint: 9,
+    hint: 4,
     plan: only(
       { pause: 3, isolation: 1, partition: 1 },
       { logMs: 20, garbageBytes: 256, maintenanceMs: 100 },
@@ -103,7 +103,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         passed(),
       ),
     simulation: 'clusters',
-    hint: 83,
+    hint: 44,
     plan: only(
       { crash: 1 },
       {
@@ -153,7 +153,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'leases of local sessions are forgotten when their owner is replaced': {
     plant: () => replace(RelayClient, 'adoptLease', () => undefined),
     simulation: 'clusters',
-    hint: 1,
+    hint: 4,
   },
   'a replaced incarnation is accepted, and the current one is not reintroduced': {
     plant: () =>
@@ -176,7 +176,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         replace(RelayClient, 'reintroduce', () => undefined),
       ),
     simulation: 'clusters',
-    hint: 7,
+    hint: 1,
     plan: only(
       { cut: 3, partition: 2, noise: 1 },
       { faultPhaseMs: 6000, faultMs: 100, latencyMs: 20, affinity: 'stay' },
@@ -185,14 +185,14 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a task is identified without its tag after the log has lost its tail': {
     plant: () => replace(ShardState, 'find', (self: ShardState, _, [order]: [number]) => self.at(order)),
     simulation: 'clusters',
-    hint: 2,
+    hint: 3,
     plan: LOST_TAILS,
   },
   'outbox numbers continue from a log that has lost its tail': {
     plant: () =>
       replace(OutboxWriter, 'nextNumber', (_, original, [destination]) => original(destination, 0)),
     simulation: 'clusters',
-    hint: 3,
+    hint: 6,
     plan: LOST_TAILS,
   },
   'the log is truncated before the records that replace it are flushed': {
@@ -240,7 +240,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 1,
+    hint: 5,
   },
   'a settlement is not sent again after its link broke': {
     plant: () => {
@@ -274,7 +274,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 12,
+    hint: 3,
   },
   'a result is in the log before the end of its task': {
     plant: () =>
@@ -303,7 +303,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'the log is truncated past a result that was not forwarded': {
     plant: () => replace(Outbox, 'oldest', () => Infinity),
     simulation: 'clusters',
-    hint: 1,
+    hint: 3,
     plan: only(
       {},
       { ...EAGER_COMPACTION, faultPhaseMs: 3000, logLoss: 0.1, busMs: 20, logMs: 20, compareEvery: 1 },
@@ -325,7 +325,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 37,
+    hint: 8,
     plan: only({ 'stale reads': 3, 'lost answers': 1, crash: 1, move: 3 }, { faultPhaseMs: 3000 }),
   },
   'a broker keeps outdated placement rules': {
@@ -349,7 +349,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a schedule starts a run while the previous one is live': {
     plant: () => replace(Schedules, 'unfinishedRun', () => undefined),
     simulation: 'clusters',
-    hint: 18,
+    hint: 29,
   },
   'a duplicate frame on a link is processed twice': {
     plant: () =>
@@ -387,7 +387,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'an owner that was suspended delivers from its stale state': {
     plant: () => replace(OwnershipCheck, 'confirmed', () => true),
     simulation: 'clusters',
-    hint: 24,
+    hint: 3,
     plan: only({ pause: 1 }),
   },
 };

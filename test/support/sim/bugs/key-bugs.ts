@@ -22,7 +22,7 @@ export const KEY_BUGS: Readonly<Record<string, PlantedBug>> = {
         ({ options }, original, [slot]) => options.state.tasks.state[slot] !== State.leased && original(slot),
       ),
     simulation: 'cluster-keys',
-    hint: 8,
+    hint: 2,
     symptom: /is delivered while \S+ is held/,
   },
   'a key is never freed after an abort': {

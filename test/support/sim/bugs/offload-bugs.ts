@@ -76,7 +76,7 @@ export const OFFLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
           original(slot, { ...task, entry: entryOf(options.state, slot) }),
       ),
     simulation: 'cluster-offloading',
-    hint: 5,
+    hint: 3,
     symptom: /a task that nobody has published|the payload "" has changed/,
   },
   'a task record is stored without its offloaded payload': {
