@@ -1,5 +1,6 @@
 import type { Done } from '../../std/done.ts';
-import { HubError, toHubError } from '../../std/errors.ts';
+import type { HubError } from '../../std/errors.ts';
+import { toHubError } from '../../std/errors.ts';
 import type { CallContext } from './call-context.ts';
 import type { RpcMethod } from './method.ts';
 import type { PendingCall } from './pending-calls.ts';

@@ -1,5 +1,6 @@
 import type { Done } from '../../std/done.ts';
-import { HubError, toHubError } from '../../std/errors.ts';
+import type { HubError } from '../../std/errors.ts';
+import { toHubError } from '../../std/errors.ts';
 
 /** The body of a response that has none. */
 export const NO_BYTES = new Uint8Array(0);

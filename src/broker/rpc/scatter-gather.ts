@@ -1,5 +1,5 @@
 import type { Done } from '../../std/done.ts';
-import { HubError } from '../../std/errors.ts';
+import type { HubError } from '../../std/errors.ts';
 import { readShardMessage, writeShardMessage } from '../../wire/peer/shard-rpc.ts';
 import type { CallContext } from './call-context.ts';
 import type { ShardResponse } from './local-call.ts';
