@@ -99,7 +99,7 @@ describe('a raised budget', () => {
   });
 
   test.each([
-    ['steps', false, (step, key, body) => step('tool', body, { key })],
+    ['steps', false, (step, key, body) => step('tool', body, { key, retry: false })],
     ['steps with tries', true, (step, key, body) => step('tool', body, { key, retry: { maxAttempts: 3 } })],
     ['requests', true, (_step, _key, body) => body()],
   ])('continues all children, although the errors of their %s were caught', async (_, confirm, run) => {
