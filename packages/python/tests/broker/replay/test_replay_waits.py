@@ -154,7 +154,10 @@ def test_a_step_that_catches_its_suspension_is_not_recorded(run):
 
 
 def test_a_step_that_asks_a_new_question_in_each_run_fails_with_advice(run):
-    stream = run(lambda task, job: job.step("tool", lambda: job.ask(time.time_ns())), answers=[1])
+    def handler(task, job):
+        job.step("tool", lambda: job.ask(time.time_ns()))
+
+    stream = run(handler, answers=[1], options={"on_change": "continue"})
     assert "the step 'tool' asks a different question" in stream.result.error
 
 
