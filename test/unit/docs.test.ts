@@ -3,6 +3,7 @@ import { dirname, join, relative } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import { parse } from 'yaml';
 import { configKeys } from '../../src/config/keys.ts';
+import { REMOVED_KEY } from '../../src/config/load.ts';
 import { EXCERPT_PAGES } from '../support/manual/examples.ts';
 import { TUTORIAL_TEXT, tutorialFile } from '../support/manual/tutorial.ts';
 
@@ -132,9 +133,9 @@ describe('the documentation', () => {
     const sections = new Set([...keys].map((key) => key.split('.')[0]));
     // Not keys: chart values after `helm --set`, files such as `tls.crt`, `grpc.aio`, and names in snake case.
     const named = /(?<![\w./-]|--set )([a-z]+)\.(?!(?:crt|key|sqlite|aio)\b)([a-z][a-zA-Z0-9]*)(?![\w./-])/g;
-    expect(unknown(named, (section, key) => !sections.has(section) || keys.has(`${section}.${key}`))).toEqual(
-      [],
-    );
+    const missing = unknown(named, (section, key) => !sections.has(section) || keys.has(`${section}.${key}`));
+    // An upgrade step has to name a key that was removed.
+    expect(missing.filter((use) => !(use.startsWith('CHANGELOG.md:') && REMOVED_KEY.test(use)))).toEqual([]);
   });
 
   test('every documented metric exists', () => {
