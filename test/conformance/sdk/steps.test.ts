@@ -281,7 +281,9 @@ describe.each(SDKS)('the %s SDK', (sdk) => {
     ]);
   });
 
-  test('a question that a later run asks differently is asked again', async () => {
+  test('with onChange: continue, a question that a later run asks differently is asked again', async () => {
+    await agent.stop({ mailbox });
+    await agent.work({ mailbox, concurrency: 2, onChange: 'continue' });
     const steps = [inAttempt(1, ask('Refund 40?'), fail), ask('Refund 400?'), returnNotes];
     const answers = { 'Refund 40?': { text: 'yes' }, 'Refund 400?': { text: 'no' } };
     expect((await agent.request({ task: { mailbox, steps }, answers })).value).toEqual(['no']);
