@@ -15,13 +15,13 @@ const QUICK_DIAL_MS = 750;
 
 /** Decides where a session dials next, when, and with what timeout. */
 export class Addresses {
-  readonly configured: readonly string[];
   /** The address of the current or last connection. */
   target = '';
   /** The address that a broker has redirected the session to, or empty. */
   redirect = '';
   /** Failed attempts since the last welcome. */
   failures = 0;
+  private readonly address: string;
   private readonly clock: Clock;
   /**
    * Redirect addresses that were unreachable or refused the session, and until when to avoid them. Clients outside the
@@ -36,8 +36,12 @@ export class Addresses {
 
   /** @param address one or more addresses, separated by commas */
   constructor(address: string, clock: Clock) {
-    this.configured = address.split(',');
+    this.address = address;
     this.clock = clock;
+  }
+
+  get configured(): string[] {
+    return this.address.split(',');
   }
 
   /** The configured addresses except {@link target}. */
