@@ -37,7 +37,11 @@ const TIMEOUTS: Program = { file: 'timeouts.py', environment: 'pydantic-ai', mai
 const taskIn = (mailbox: string): TaskRef => ({ mailbox, id: 'task' });
 
 /** Before the tests, runs a task in each mailbox on the release until it asks, and upgrades the broker and the worker. */
-function upgradeFrom(release: Version, { file, environment, mailboxes, maxAttempts = 1 }: Program) {
+function upgradeFrom(
+  release: Version,
+  { file, environment, mailboxes, maxAttempts = 1 }: Program,
+  ...flags: string[]
+) {
   const sandbox = new Sandbox();
   let hub: Hub;
   let worker: WorkerProcess;
@@ -49,7 +53,7 @@ function upgradeFrom(release: Version, { file, environment, mailboxes, maxAttemp
   }
 
   beforeAll(async () => {
-    const released = await sandbox.serve(release.cli);
+    const released = await sandbox.serve(release.cli, ...flags);
     {
       await using requester = await release.connect(released.grpc, 'requester');
       await using first = startWorker(release, released, 'before');
@@ -152,40 +156,71 @@ describe.each(RELEASES.filter((each) => each.isAtLeast('0.8.0')))('an agent of $
   });
 });
 
-describe.each([
+const RELEASE_0_8 = RELEASES.find(({ version }) => version === '0.8.0')!;
+const AGENTS = [
   { file: 'inferred_pydantic_ai.py', environment: 'pydantic-ai' },
   { file: 'inferred_openai_agents.py', environment: 'openai-agents' },
   { file: 'inferred_langchain.py', environment: 'langchain' },
-])('an agent in $environment that release 0.8.0 has begun without `defaults`', (program) => {
-  const { finish, recordsIn, infoIn } = upgradeFrom(
-    RELEASES.find(({ version }) => version === '0.8.0')!,
-    {
+];
+const WITH_VERSION_1 = ['--cluster-feature-level', '4'];
+
+describe.each(AGENTS)(
+  'an agent in $environment that release 0.8.0 has begun without `defaults`',
+  (program) => {
+    const { finish, recordsIn, infoIn } = upgradeFrom(RELEASE_0_8, {
       ...program,
       mailboxes: ['large', 'hook_has_passed', 'hook_has_failed', 'hook_was_caught'],
       maxAttempts: 2,
-    },
+    });
+
+    test('finds its steps by the whole of its large deps, and patches the state that was stored whole', async () => {
+      expect(await recordsIn('large')).not.toContain('"state-patch"');
+      const notes = (name: string) => ['before', 'before', 'after', 'after'].map((when) => `${name} ${when}`);
+      expect(await finish('large')).toEqual({ a: notes('a'), b: notes('b') });
+      expect(await recordsIn('large')).toContain('"state-patch"');
+      expect((await infoIn('large'))!.replayWarnings).toEqual([]);
+    });
+
+    test('continues after a hook whose refusal was retried', async () => {
+      const warnings = [{ kind: 'discarded', message: expect.stringContaining('was retried') }];
+      expect((await infoIn('hook_has_passed'))!.replayWarnings).toMatchObject(warnings);
+      expect(await finish('hook_has_passed')).toEqual(['before', 'before']);
+      expect((await infoIn('hook_has_passed'))!.replayWarnings).toMatchObject(warnings);
+    });
+
+    test('calls a hook again whose error has ended an attempt', async () => {
+      expect(await finish('hook_has_failed')).toEqual(['after', 'after']);
+    });
+
+    test('keeps the error of a hook that the handler has caught', async () => {
+      expect(await finish('hook_was_caught')).toEqual(['refused', 'fallback before']);
+    });
+  },
+);
+
+describe.each(AGENTS)('an agent in $environment that has begun in replay version 1', (program) => {
+  const { hub, finish } = upgradeFrom(
+    RELEASE_0_8,
+    { ...program, mailboxes: ['three_runs'] },
+    ...WITH_VERSION_1,
   );
 
-  test('finds its steps by the whole of its large deps, and patches the state that was stored whole', async () => {
-    expect(await recordsIn('large')).not.toContain('"state-patch"');
-    const notes = (name: string) => ['before', 'before', 'after', 'after'].map((when) => `${name} ${when}`);
-    expect(await finish('large')).toEqual({ a: notes('a'), b: notes('b') });
-    expect(await recordsIn('large')).toContain('"state-patch"');
-    expect((await infoIn('large'))!.replayWarnings).toEqual([]);
+  test('keeps the keys of its runs, and gets no steps for its hooks, also in a further run', async () => {
+    expect(await finish('three_runs')).toEqual(['before', 'before', 'after'].flatMap((when) => [when, when]));
+    const steps = (await hub().steps(taskIn('three_runs'))).filter(({ kind }) => kind === 'step');
+    const run = ['model', 'tool:note', 'model', 'tool:note', 'model'];
+    expect(steps.map(({ name }) => name)).toEqual([...run, ...run, ...run]);
   });
+});
 
-  test('continues after a hook whose refusal was retried', async () => {
-    const warnings = [{ kind: 'discarded', message: expect.stringContaining('was retried') }];
-    expect((await infoIn('hook_has_passed'))!.replayWarnings).toMatchObject(warnings);
-    expect(await finish('hook_has_passed')).toEqual(['before', 'before']);
-    expect((await infoIn('hook_has_passed'))!.replayWarnings).toMatchObject(warnings);
-  });
+describe('a deep agent that has begun in replay version 1', () => {
+  const program = { file: 'deep_agent.py', environment: 'langchain', mailboxes: ['delegates'] };
+  const { hub, finish } = upgradeFrom(RELEASE_0_8, program, ...WITH_VERSION_1);
 
-  test('calls a hook again whose error has ended an attempt', async () => {
-    expect(await finish('hook_has_failed')).toEqual(['after', 'after']);
-  });
-
-  test('keeps the error of a hook that the handler has caught', async () => {
-    expect(await finish('hook_was_caught')).toEqual(['refused', 'fallback before']);
+  test('keeps the names of its steps, and gets no steps for the tools of its sub-agent, also in a further run', async () => {
+    expect(await finish('delegates')).toEqual(['before', 'after']);
+    const steps = (await hub().steps(taskIn('delegates'))).filter(({ kind }) => kind === 'step');
+    const run = ['modelNone', 'model:general-purpose', 'model:general-purpose', 'tool:task', 'modelNone'];
+    expect(steps.map(({ name }) => name)).toEqual([...run, ...run]);
   });
 });

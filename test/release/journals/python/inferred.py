@@ -66,9 +66,18 @@ def serve(run):
         await job.ask("go on?")
         return outcome
 
+    async def three_runs(task, job):
+        cases = Case(), Case(), Case()
+        for case in cases:
+            if case is cases[-1]:
+                await job.ask("go on?")
+            await run("Note.", case, False)
+        await job.sleep(0.001)
+        return [note for case in cases for note in case.summary()]
+
     async def main():
         async with Hub() as hub:
-            for handler in large, hook_has_passed, hook_has_failed, hook_was_caught:
+            for handler in large, hook_has_passed, hook_has_failed, hook_was_caught, three_runs:
                 hub.work(handler.__name__, handler)
             await hub.wait_closed()
 
