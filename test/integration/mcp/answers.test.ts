@@ -223,9 +223,12 @@ describe.each([
     await expect(model.call('ask_agent', { agent: 'type:echo', task: ID })).rejects.toThrow('task');
   });
 
-  test('a long name is listed shortened, and can still be called', async () => {
-    expect(await model.request('tools/list')).not.toContain(`type_${LONG_NAME}`);
-    expect(await model.call(`type_${LONG_NAME}`, { id: 1 })).toBe('{"id":1}');
+  test('a long name is listed shortened, and is called only by that name', async () => {
+    const list = await model.request('tools/list');
+    expect(list).not.toContain(`type_${LONG_NAME}`);
+    const [listed] = /type-a-capability-with--[0-9a-f]{16}/.exec(list)!;
+    expect(await model.call(listed, { id: 1 })).toBe('{"id":1}');
+    await expect(model.call(`type_${LONG_NAME}`, { id: 1 })).rejects.toThrow('not found');
   });
 
   test('a request that is nested too deeply gets an error', async () => {
