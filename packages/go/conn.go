@@ -161,7 +161,7 @@ func (s *session) runConnection(running context.Context, failures int, isQuick b
 		return false, cmp.Or(context.Cause(ctx), error(statusError(err, nil)))
 	}
 	l.batcher.inFlight = map[uint64][]*call{}
-	l.readers = newReaderPool(s.dialer.failover, l.outgoing, func() (*grpc.ClientConn, error) { return s.dialer.open(address) })
+	l.readers = newReaderConn(s.dialer.failover, l.outgoing, func() (*grpc.ClientConn, error) { return s.dialer.open(address) })
 	defer l.readers.close()
 	s.sendHello(l)
 	written := make(chan struct{})

@@ -13,7 +13,7 @@ import (
 // acknowledgement resend on the next connection.
 type link struct {
 	conn       *grpc.ClientConn
-	readers    *readerPool
+	readers    *readerConn
 	outgoing   func(context.Context) context.Context
 	disconnect func()
 	wake       chan struct{}

@@ -31,11 +31,12 @@ func untilConnectedTo(t *testing.T, client *Client, address string) {
 
 func TestCallsFinishAtTheOldBrokerAfterARedirect(t *testing.T) {
 	old, client := startScripted(t)
-	stream, err := pb.NewBrokerClient(client).ReadEvents(t.Context(), &pb.ReadEventsRequest{})
+	calls := old.shareReads()
+	stream, err := pb.NewBrokerClient(client).ReadEventStreams(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	read := <-old.reads
+	read := <-calls
 	next, _ := startScripted(t)
 	left := redirect(t, client, next.address)
 	untilConnectedTo(t, client, next.address)

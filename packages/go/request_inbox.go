@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	pb "agenthub/agenthubv1"
@@ -30,8 +31,8 @@ type inbox struct {
 	lookups chan struct{}
 	// Held for followSpacing by the follower whose turn it is to poll.
 	followTurn chan struct{}
-	// The followers that wait at the broker.
-	progressReaders progressReaders
+	// When a broker has last refused a reader of progress, or nil.
+	progressRefusedAt atomic.Pointer[time.Time]
 	// The rest is guarded by the lock of the session.
 	replies *attachment
 	waiting map[taskKey][]*waiter

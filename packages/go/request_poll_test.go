@@ -43,7 +43,7 @@ func finishFollower(t *testing.T, b *scriptedBroker, events <-chan string) {
 		}
 	}
 	if len(b.reads) > 0 {
-		t.Errorf("%d more calls of ReadEvents", len(b.reads))
+		t.Errorf("%d more readers", len(b.reads))
 	}
 }
 
@@ -51,7 +51,8 @@ func TestRequestFollowsItsTaskUnlessTheAckSaysCreated(t *testing.T) {
 	for name, duplicates := range map[string][]uint32{"duplicate": {0}, "unknown": nil} {
 		t.Run(name, func(t *testing.T) {
 			b, client := startScripted(t)
-			client.inbox.progressReaders.calls = callsPerConnection
+			now := time.Now()
+			client.inbox.progressRefusedAt.Store(&now)
 			events := startFollower(t, b, client, duplicates)
 			for _, message := range []string{"one", "one", "two"} {
 				b.views <- viewWithProgress(message)
@@ -70,8 +71,8 @@ func TestFollowerWaitsAtTheBrokerAndResumesAfterAFailover(t *testing.T) {
 		if !read.request.ProgressOnly {
 			t.Errorf("the request is %v", read.request)
 		}
-		read.Send(&pb.ReadEventsResponse{Progress: &pb.Progress{}})
-		read.Send(&pb.ReadEventsResponse{Progress: &pb.Progress{UpdatedAtMs: int64(i + 1), Message: []string{"one", "two"}[i]}})
+		read.send(&pb.ReadEventsResponse{Progress: &pb.Progress{}})
+		read.send(&pb.ReadEventsResponse{Progress: &pb.Progress{UpdatedAtMs: int64(i + 1), Message: []string{"one", "two"}[i]}})
 		read.end <- end
 	}
 	finishFollower(t, b, events)

@@ -2,7 +2,6 @@ package agenthub
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -11,42 +10,13 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// How long no call for progress starts after a broker has refused one.
+// How long no reader of progress starts after a broker has refused one.
 const declinedPause = time.Minute
 
-// progressReaders limits the calls in which followers wait at the broker to those that share one connection. Further
-// followers poll, so that thousands of them open no more connections.
-type progressReaders struct {
-	mu            sync.Mutex
-	calls         int
-	declinedUntil time.Time
-}
-
-func (r *progressReaders) acquire() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.calls >= callsPerConnection || time.Now().Before(r.declinedUntil) {
-		return false
-	}
-	r.calls++
-	return true
-}
-
-// release ends a call that has ended with err.
-func (r *progressReaders) release(err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.calls--
-	if code := status.Code(err); code == codes.PermissionDenied || code == codes.ResourceExhausted {
-		r.declinedUntil = time.Now().Add(declinedPause)
-	}
-}
-
 // readProgress calls responded with each new report of a task, and with nil at least every five seconds. It returns when
-// the task ends, the call fails or ctx is done, and at once if no call can be made.
+// the task ends, the call fails or ctx is done, and at once after a recent refusal.
 func (c *Client) readProgress(ctx context.Context, task taskKey, responded func(*pb.Progress)) {
-	readers := &c.inbox.progressReaders
-	if !readers.acquire() {
+	if at := c.inbox.progressRefusedAt.Load(); at != nil && time.Since(*at) < declinedPause {
 		return
 	}
 	request := &pb.ReadEventsRequest{Mailbox: task.mailbox, TaskId: task.id, ProgressOnly: true}
@@ -58,5 +28,8 @@ func (c *Client) readProgress(ctx context.Context, task taskKey, responded func(
 		}
 		return nil
 	})
-	readers.release(err)
+	if code := status.Code(err); code == codes.PermissionDenied || code == codes.ResourceExhausted {
+		now := time.Now()
+		c.inbox.progressRefusedAt.Store(&now)
+	}
 }

@@ -23,17 +23,11 @@ const readerCreditBytes = 64 << 10
 // After this long without a request, an empty one keeps proxies from ending the call.
 const keepAliveInterval = 10 * time.Second
 
-// How long readers make their own calls after the shared one has exceeded a limit.
-const exhaustedInterval = 10 * time.Second
-
-var errNotShared = errors.New("the reader needs a call of its own")
-
-// One reader may have exceeded the limit, and only a call of its own shows which. So all readers resume.
-var errSharedExhausted = &Error{Code: codes.Unavailable, Message: "the shared call for events has exceeded a limit"}
-
 // sharedCall is one ReadEventStreams call. It ends with its last reader.
 type sharedCall struct {
-	conn   *grpc.ClientConn
+	conn *grpc.ClientConn
+	// Done when the call has ended.
+	ctx    context.Context
 	cancel func()
 	// Signalled when there are requests, or the call is closing.
 	wake chan struct{}
@@ -62,8 +56,9 @@ type sharedReader struct {
 	end error
 }
 
-func newSharedCall(conn *grpc.ClientConn, cancel func()) *sharedCall {
-	return &sharedCall{conn: conn, cancel: cancel, wake: make(chan struct{}, 1), readers: map[uint32]*sharedReader{}}
+func newSharedCall(ctx context.Context, conn *grpc.ClientConn) *sharedCall {
+	ctx, cancel := context.WithCancel(ctx)
+	return &sharedCall{conn: conn, ctx: ctx, cancel: cancel, wake: make(chan struct{}, 1), readers: map[uint32]*sharedReader{}}
 }
 
 // add starts a reader, which the caller must stop. It returns nil if the call takes no more readers.
@@ -81,14 +76,14 @@ func (c *sharedCall) add(request *pb.ReadEventsRequest) *sharedReader {
 }
 
 // run makes the call, and returns the error for the readers that are left at its end.
-func (c *sharedCall) run(ctx context.Context, p *readerPool) error {
+func (c *sharedCall) run(r *readerConn) error {
 	defer c.cancel()
-	stream, err := pb.NewBrokerClient(c.conn).ReadEventStreams(p.outgoing(ctx))
+	stream, err := pb.NewBrokerClient(c.conn).ReadEventStreams(r.outgoing(c.ctx))
 	if err != nil {
 		return statusError(err, nil)
 	}
-	go c.send(ctx, stream)
-	p.served(c.conn, stream)
+	go c.send(stream)
+	r.served(c.conn, stream)
 	for {
 		response, err := stream.Recv()
 		switch {
@@ -96,8 +91,9 @@ func (c *sharedCall) run(ctx context.Context, p *readerPool) error {
 			c.receive(response)
 		case errors.Is(err, io.EOF):
 			return &Error{Code: codes.Unavailable, Message: "the broker has ended the call"}
+		// A broker that is short of memory resets the call. That refuses no reader, so all resume.
 		case status.Code(err) == codes.ResourceExhausted:
-			return errSharedExhausted
+			return &Error{Code: codes.Unavailable, Message: status.Convert(err).Message()}
 		default:
 			return statusError(err, stream.Trailer())
 		}
@@ -105,11 +101,11 @@ func (c *sharedCall) run(ctx context.Context, p *readerPool) error {
 }
 
 // send sends the requests, and half-closes the call after its last reader.
-func (c *sharedCall) send(ctx context.Context, stream pb.Broker_ReadEventStreamsClient) {
+func (c *sharedCall) send(stream pb.Broker_ReadEventStreamsClient) {
 	for closed := false; !closed; {
 		var requests []*pb.ReadEventStreamsRequest
 		select {
-		case <-ctx.Done():
+		case <-c.ctx.Done():
 			return
 		case <-time.After(keepAliveInterval):
 			requests = append(requests, &pb.ReadEventStreamsRequest{})

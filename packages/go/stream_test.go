@@ -158,7 +158,7 @@ func textEvent(text string) *pb.StreamEvent {
 }
 
 func (r scriptedRead) respond(events ...*pb.StreamEvent) {
-	r.Send(&pb.ReadEventsResponse{Events: events, FirstNumber: r.request.After + 1})
+	r.send(&pb.ReadEventsResponse{Events: events, FirstNumber: r.request.After + 1})
 }
 
 func TestReaderResumesAtItsCursorAndEndsItsCallWhenTheLoopIsLeft(t *testing.T) {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -31,9 +30,9 @@ type scriptedBroker struct {
 	pages chan *pb.SearchTasksResponse
 	// The broker's level and version in the next welcome, and the cluster's level in the same frame.
 	greeting atomic.Pointer[greeting]
-	// The calls of ReadEvents.
+	// The readers of ReadEventStreams, while sharedReads is unset.
 	reads chan scriptedRead
-	// The calls of ReadEventStreams. While it is unset, they exceed a limit, so that each reader makes its own call.
+	// The calls of ReadEventStreams, for a test that handles their requests itself.
 	sharedReads atomic.Pointer[chan scriptedSharedRead]
 	// The answers to PutCard. A call waits for the next one.
 	puts chan error
@@ -46,14 +45,15 @@ type greeting struct {
 	version             string
 }
 
-// scriptedRead is a call of ReadEvents, which lasts until the test sends its status to end, or the client leaves.
+// scriptedRead is a reader in a call of ReadEventStreams, which lasts until the test sends its status to end, or the call ends.
 type scriptedRead struct {
-	pb.Broker_ReadEventsServer
+	pb.Broker_ReadEventStreamsServer
+	number  uint32
 	request *pb.ReadEventsRequest
 	end     chan error
 }
 
-// scriptedSharedRead is a call of ReadEventStreams, which lasts like a scriptedRead.
+// scriptedSharedRead is a call of ReadEventStreams, which lasts until the test sends its status to end, or the client leaves.
 type scriptedSharedRead struct {
 	pb.Broker_ReadEventStreamsServer
 	end chan error
@@ -143,18 +143,24 @@ func (b *scriptedBroker) SearchTasks(_ context.Context, _ *pb.SearchTasksRequest
 	return <-b.pages, nil
 }
 
-func (b *scriptedBroker) ReadEvents(request *pb.ReadEventsRequest, stream pb.Broker_ReadEventsServer) error {
-	read := scriptedRead{stream, request, make(chan error, 1)}
-	b.reads <- read
+func (r scriptedRead) send(page *pb.ReadEventsResponse) {
+	data, _ := proto.Marshal(page)
+	r.Send(&pb.ReadEventStreamsResponse{Pages: []*pb.ReaderPage{{Reader: r.number, Page: data}}})
+}
+
+func (r scriptedRead) awaitEnd() {
 	select {
-	case err := <-read.end:
-		return err
-	case <-stream.Context().Done():
-		return nil
+	case err := <-r.end:
+		end := &pb.ReaderEnd{Reader: r.number}
+		if err != nil {
+			end.Refusal = &pb.Refusal{Code: uint32(status.Code(err)), Message: err.Error()}
+		}
+		r.Send(&pb.ReadEventStreamsResponse{Ends: []*pb.ReaderEnd{end}})
+	case <-r.Context().Done():
 	}
 }
 
-// shareReads makes the broker accept ReadEventStreams, and returns its calls.
+// shareReads returns the calls of ReadEventStreams, instead of their readers.
 func (b *scriptedBroker) shareReads() <-chan scriptedSharedRead {
 	calls := make(chan scriptedSharedRead, 10)
 	b.sharedReads.Store(&calls)
@@ -164,7 +170,14 @@ func (b *scriptedBroker) shareReads() <-chan scriptedSharedRead {
 func (b *scriptedBroker) ReadEventStreams(stream pb.Broker_ReadEventStreamsServer) error {
 	calls := b.sharedReads.Load()
 	if calls == nil {
-		return status.Error(codes.ResourceExhausted, "too large")
+		for request, err := stream.Recv(); err == nil; request, err = stream.Recv() {
+			if start := request.GetStart(); start != nil {
+				read := scriptedRead{stream, request.Reader, start, make(chan error, 1)}
+				b.reads <- read
+				go read.awaitEnd()
+			}
+		}
+		return nil
 	}
 	read := scriptedSharedRead{stream, make(chan error, 1)}
 	*calls <- read
