@@ -2,14 +2,13 @@
 
 import asyncio
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import grpc
 
 from agenthub._connection.route import Route
 from agenthub._connection.silence import MAX_SPARES
-
-R = TypeVar("R")
+from agenthub.v1.broker_pb2 import ReadEventStreamsResponse
 
 BROKER_HEADER = "agenthub-broker"
 
@@ -18,7 +17,7 @@ BROKER_HEADER = "agenthub-broker"
 class Connection:
     route: Route
     channel: grpc.aio.Channel
-    calls: set["Call[Any]"] = field(default_factory=set)
+    calls: set["Call"] = field(default_factory=set)
     takes_calls: bool = True
     has_read_events: bool = False
     brokers: set[str] = field(default_factory=set)
@@ -56,16 +55,16 @@ class Connection:
 
 
 @dataclass(eq=False)
-class Call(Generic[R]):
-    """One call with a stream of responses."""
+class Call:
+    """One `ReadEventStreams` call."""
 
     connection: Connection
     stream: Any
-    """A `grpc.aio.UnaryStreamCall` or `grpc.aio.StreamStreamCall`."""
+    """A `grpc.aio.StreamStreamCall`."""
     is_interrupted: bool = False
     has_headers: bool = False
 
-    async def read(self) -> R | None:
+    async def read(self) -> ReadEventStreamsResponse | None:
         """The next response, or None if the call has ended with OK."""
         try:
             if not self.has_headers:

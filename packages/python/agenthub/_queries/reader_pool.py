@@ -25,8 +25,6 @@ from agenthub.v1 import broker_pb2, broker_pb2_grpc
 
 T = TypeVar("T")
 
-# gRPC queues the calls beyond a server's limit silently. HTTP/2 recommends a limit of at least 100.
-CALLS_PER_CONNECTION = 100
 # How often a reader checks whether the session has connected, in seconds.
 CONNECTED_POLL_S = 0.1
 # How often connections with calls are checked, in seconds, and after how many checks their brokers are.
@@ -80,44 +78,35 @@ class ReaderPool:
 
     async def subscribe(self, request: broker_pb2.ReadEventsRequest, on_page: OnPage) -> Subscription:
         """Waits until the session is connected. The caller must stop the subscription."""
-        await self._wait_connected()
-        shared = self._shared
-        if not (shared and shared.is_open and self._is_current(shared.call.connection)):
-            call = self._start(lambda stub: stub.ReadEventStreams, reads_events=True)
-            shared = self._shared = SharedCall(call, partial(self.end_call, call))
-            self._tasks.add(shared.running)
-            shared.running.add_done_callback(self._tasks.discard)
-        return shared.subscribe(request, on_page)
-
-    def renew_credentials(self, call: Call[Any]) -> None:
-        """Makes the session replace the token of a call that was refused."""
-        self.link.renew_credentials(call.connection.route)
-
-    async def start_call(self, request: broker_pb2.ReadEventsRequest) -> Call[broker_pb2.ReadEventsResponse]:
-        """Calls `ReadEvents` for progress when the session is connected. The caller must pass the call to `end_call`."""
-        await self._wait_connected()
-        return self._start(lambda stub: partial(stub.ReadEvents, request), reads_events=False)
-
-    async def _wait_connected(self) -> None:
         self.raise_if_ended()
         while not self.link.welcomed:
             await asyncio.sleep(CONNECTED_POLL_S)
             self.raise_if_ended()
+        shared = self._shared
+        if not (shared and shared.is_open and self._is_current(shared.call.connection)):
+            call = self._start_call()
+            shared = self._shared = SharedCall(call, partial(self._end_call, call))
+            self._tasks.add(shared.running)
+            shared.running.add_done_callback(self._tasks.discard)
+        return shared.subscribe(request, on_page)
 
-    def _start(self, method: Callable[[Any], Callable[..., Any]], *, reads_events: bool) -> Call[Any]:
-        connection = self._free_connection(self.link.route)
-        stream = method(broker_pb2_grpc.BrokerStub(connection.channel))(metadata=connection.route.metadata)
-        connection.calls.add(call := Call[Any](connection, stream))
-        connection.has_read_events |= reads_events
+    def renew_credentials(self, call: Call) -> None:
+        """Makes the session replace the token of a call that was refused."""
+        self.link.renew_credentials(call.connection.route)
+
+    def _start_call(self) -> Call:
+        connection = next(filter(self._is_current, self._connections), None) or self._connect(self.link.route)
+        stream = broker_pb2_grpc.BrokerStub(connection.channel).ReadEventStreams(metadata=connection.route.metadata)
+        connection.calls.add(call := Call(connection, stream))
         self._next_check = self._next_check or background_loop().call_later(CHECK_S, self._check, 1)
         return call
 
-    def end_call(self, call: Call[Any]) -> None:
+    def _end_call(self, call: Call) -> None:
         call.stream.cancel()
         call.connection.calls.discard(call)
         self._close_idle()
 
-    def retire(self, call: Call[Any], error: HubError) -> None:
+    def retire(self, call: Call, error: HubError) -> None:
         """Starts no more calls on the connection of a call that has failed."""
         call.connection.takes_calls = False
         # Log each error once, because thousands of readers may have it.
@@ -150,10 +139,7 @@ class ReaderPool:
         if self.link.is_dead(broker):
             self.call_soon(leave)
 
-    def _free_connection(self, route: Route) -> Connection:
-        for connection in self._connections:
-            if self._is_current(connection) and len(connection.calls) < CALLS_PER_CONNECTION:
-                return connection
+    def _connect(self, route: Route) -> Connection:
         self._close_idle()
         check_not_forked()
         open_connections[os.getpid()] += 1
@@ -164,14 +150,12 @@ class ReaderPool:
         return connection.takes_calls and connection.route is self.link.route
 
     def _close_idle(self) -> None:
-        """Keeps one idle connection for the next stream, unless the connection has served only requests.
+        """Keeps the current connection for the next stream, unless the connection has served only requests.
 
         An open connection keeps a forked child from reading events, and a mere request must not have that effect.
         """
-        idle = [each for each in self._connections if not each.calls]
-        spare = next((each for each in idle if each.has_read_events and self._is_current(each)), None)
-        for connection in idle:
-            if connection is not spare:
+        for connection in list(self._connections):
+            if not (connection.calls or (connection.has_read_events and self._is_current(connection))):
                 self._close(connection)
 
     def _close_all(self) -> None:

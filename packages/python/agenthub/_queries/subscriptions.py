@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
 
 import grpc
 
@@ -39,7 +38,7 @@ OnPage = Callable[[ReadEventsResponse, int], None]
 class Subscription:
     """One reader in one call."""
 
-    call: Call[Any]
+    call: Call
     ended: asyncio.Future[None]
     """Raises `grpc.RpcError`, HubError for a refusal, or TimeoutError for a silent broker."""
     add_credit: Callable[[int], None]
@@ -49,7 +48,7 @@ class Subscription:
 class SharedCall:
     """One `ReadEventStreams` call. It ends with its last reader, and then calls `on_end`."""
 
-    def __init__(self, call: Call[ReadEventStreamsResponse], on_end: Callable[[], None]) -> None:
+    def __init__(self, call: Call, on_end: Callable[[], None]) -> None:
         self.call = call
         self.is_open = True
         """Whether the call takes further readers."""
@@ -64,6 +63,7 @@ class SharedCall:
     def subscribe(self, request: ReadEventsRequest, on_page: OnPage) -> Subscription:
         number, ended = next(self._numbers), asyncio.get_running_loop().create_future()
         self._readers[number] = on_page, ended
+        self.call.connection.has_read_events |= not request.progress_only
         self._send(ReadEventStreamsRequest(reader=number, start=request))
         return Subscription(self.call, ended, partial(self._add_credit, number), partial(self._stop, number))
 
@@ -87,6 +87,9 @@ class SharedCall:
         if not self._readers:
             self.is_open = False
             self._requests.put_nowait(None)
+            if not self.call.connection.has_read_events:
+                # The connection closes at once, because the program may fork as soon as its request has ended.
+                self.running.cancel()
 
     async def _run(self) -> None:
         writing = asyncio.create_task(self._write())

@@ -1,4 +1,4 @@
-"""When a request waits at the broker and when it polls, with a pool whose calls follow a script."""
+"""When a request waits at the broker and when it polls, with a pool whose subscriptions follow a script."""
 
 import asyncio
 from concurrent.futures import Future
@@ -6,9 +6,11 @@ from concurrent.futures import Future
 import grpc
 import pytest
 
+from agenthub import HubError
 from agenthub._queries import progress_readers
 from agenthub._queries.progress_readers import ProgressReaders
-from agenthub._queries.reader_pool import CALLS_PER_CONNECTION
+from agenthub._queries.reader_connection import unavailable
+from agenthub._queries.subscriptions import CREDIT_BYTES, Subscription
 from agenthub.v1.broker_pb2 import ReadEventsResponse
 
 NOTHING_NEW = ReadEventsResponse(progress={})
@@ -16,33 +18,37 @@ REPORT = ReadEventsResponse(progress={"percent": 7, "updated_at_ms": 1})
 
 
 class Pool:
-    """Also stands for its calls. `submit` runs a call to its end."""
+    """`submit` runs a reader to its end. Each page costs a quarter of the credit."""
 
     def __init__(self, *script):
         self.script = list(script)
-        self.open = 0
+        self.open = self.credit = 0
 
     def submit(self, coroutine):
         future = Future()
         future.set_result(asyncio.run(coroutine))
         return future
 
-    async def start_call(self, request):
+    async def subscribe(self, request, on_page):
         assert request.progress_only
         self.open += 1
-        return self
+        return Subscription(None, asyncio.create_task(self._play(on_page)), self._add_credit, self._stop)
 
-    async def read(self):
-        if isinstance(step := self.script.pop(0) if self.script else None, Exception):
-            raise step
-        return step
+    async def _play(self, on_page):
+        while self.script and (step := self.script.pop(0)):
+            if isinstance(step, Exception):
+                raise step
+            on_page(step, CREDIT_BYTES // 4)
 
-    def end_call(self, call):
+    def _add_credit(self, size):
+        self.credit += size
+
+    def _stop(self):
         self.open -= 1
 
 
 def failure(code):
-    return grpc.aio.AioRpcError(grpc.StatusCode[code], grpc.aio.Metadata(), grpc.aio.Metadata())
+    return HubError("refused", grpc.StatusCode[code])
 
 
 def start(readers, seen, is_wanted=True):
@@ -61,7 +67,7 @@ def no_pause(monkeypatch):
     [
         (None, True),
         (failure("NOT_FOUND"), True),
-        (failure("UNAVAILABLE"), True),
+        (unavailable("lost"), True),
         (TimeoutError(), True),
         (failure("PERMISSION_DENIED"), False),
         (failure("RESOURCE_EXHAUSTED"), False),
@@ -82,10 +88,7 @@ def test_a_call_ends_when_its_task_is_no_longer_wanted():
     assert seen == ["end"]
 
 
-def test_a_call_beyond_the_limit_starts_only_after_another_has_ended():
-    pool, call = Pool(), Future()
-    pool.submit = lambda coroutine: coroutine.close() or call
-    readers = ProgressReaders(pool)
-    assert [start(readers, []) for _ in range(CALLS_PER_CONNECTION + 1)] == [True] * CALLS_PER_CONNECTION + [False]
-    call.cancel()
-    assert start(readers, [])
+def test_a_reader_returns_the_credit_of_reports_and_of_empty_pages():
+    pool = Pool(*[NOTHING_NEW, REPORT] * 4)
+    start(ProgressReaders(pool), [])
+    assert pool.credit == 2 * CREDIT_BYTES
