@@ -77,14 +77,48 @@ describe.each([CURRENT, LAST_RELEASE])('with the broker of $name', (version) => 
     expect((await slow).join()).toBe(tokens(name, 200).join());
   });
 
-  test('a page that is too large for the client fails only its own reader', async () => {
+  test('a page above the frame limit of the client fails no reader', async () => {
     await using small = await connect({ address: proxy.address, maxFrameBytes: 500_000, logger: false });
     const large = chat('x'.repeat(100_000), 9);
     await chunksOf(large);
     const other = small.stream({ to: 'type:chat', payload: { name: 'other', count: 30, gapMs: 10 } });
-    const readLarge = () =>
-      expect(chunksOf(small.events(large))).rejects.toMatchObject({ code: 'exhausted' });
+    const readLarge = async () =>
+      expect((await chunksOf(small.events(large))).join()).toBe(tokens('x'.repeat(100_000), 9).join());
     expect(await chunksOf(other, (count) => count === 1 && readLarge())).toEqual(tokens('other', 30));
+  });
+
+  test('a request above the message size of the broker fails only its own reader', async () => {
+    const other = chunksOf(chat('other', 30, 10), async (count) => {
+      if (count > 1) return;
+      const huge = hub.events({ mailbox: 'type:chat', id: 'x'.repeat(20 * 2 ** 20) });
+      await expect(chunksOf(huge)).rejects.toMatchObject({ code: 'exhausted' });
+    });
+    expect(await other).toEqual(tokens('other', 30));
+  });
+
+  test('150 requests for tasks of another session get their progress and results over one connection', async () => {
+    const tasks = Array.from({ length: 150 }, (_, n) => ({ to: 'type:slow', id: `t${n}`, keepResult: true }));
+    await Promise.all(tasks.map((task) => worker.publish({ ...task, requester: 'first' })));
+    await using second = await CURRENT.connect(proxy.address, 'second');
+    const before = proxy.accepted;
+    const reported = new Set<string>();
+    const allReported = Promise.withResolvers<void>();
+    const results = tasks.map((task) =>
+      second.request(task, {
+        onProgress: () => void (reported.add(task.id).size === tasks.length && allReported.resolve()),
+      }),
+    );
+    await worker.work(
+      'type:slow',
+      async (_, job) => {
+        job.progress({ percent: 50 });
+        await allReported.promise;
+        return 'done';
+      },
+      { concurrency: tasks.length },
+    );
+    expect((await Promise.all(results)).map((result) => result.text())).toEqual(tasks.map(() => 'done'));
+    expect(proxy.accepted - before).toBe(1);
   });
 
   test('readers continue after a lost connection, and one that leaves ends no other', async () => {

@@ -11,7 +11,10 @@ export type TlsSource = TlsOptions | (() => TlsOptions) | undefined;
 export class Dialer {
   private readonly source: TlsSource;
   private readonly options: ChannelOptions;
-  private readonly dialed = new WeakMap<Client, { address: string; tls: TlsOptions | undefined }>();
+  private readonly dialed = new WeakMap<
+    Client,
+    { address: string; overrides: ChannelOptions; tls: TlsOptions | undefined }
+  >();
   private lastTls: TlsOptions | undefined;
 
   constructor(source: TlsSource, options: ChannelOptions) {
@@ -20,9 +23,9 @@ export class Dialer {
   }
 
   /** A client that connects when it is first used. Throws if the certificates can't be used. */
-  dial(address: string, tls = this.loadTls()): Client {
-    const client = dial(address, tls, this.options);
-    this.dialed.set(client, { address, tls });
+  dial(address: string, tls = this.loadTls(), overrides: ChannelOptions = {}): Client {
+    const client = dial(address, tls, { ...this.options, ...overrides });
+    this.dialed.set(client, { address, overrides, tls });
     return client;
   }
 
@@ -38,7 +41,7 @@ export class Dialer {
     const isIncomplete = [tls?.ca, tls?.cert, tls?.key].some((pem) => pem?.length === 0);
     if (isIncomplete || isDeepStrictEqual(tls, dialed.tls)) return client;
     try {
-      const renewed = this.dial(dialed.address, tls);
+      const renewed = this.dial(dialed.address, tls, dialed.overrides);
       client.close();
       return renewed;
     } catch {

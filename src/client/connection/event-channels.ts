@@ -11,17 +11,15 @@ import type { EventCall, PayloadCalls, UploadCall } from './link.ts';
 import { GrpcUploadCall } from './upload-call.ts';
 import { SharedCall } from './shared-call.ts';
 
-const { readEvents, readEventStreams } = serviceDefinition(Broker, ['readEvents', 'readEventStreams']);
+const { readEventStreams } = serviceDefinition(Broker, ['readEventStreams']);
 const { downloadPayload } = serviceDefinition(Payloads, ['downloadPayload']);
 
 /** The least that servers and proxies should allow (https://www.rfc-editor.org/rfc/rfc9113#section-6.5.2). */
 const CALLS_PER_CHANNEL = 100;
 /** How often the brokers of the channels are checked, in milliseconds. */
 const CHECK_MS = 2000;
-/** How long readers make their own calls after the shared one has exceeded a limit, in milliseconds. */
-const EXHAUSTED_MS = 10_000;
 
-type Call = SharedCall | GrpcEventCall | GrpcUploadCall;
+type Call = SharedCall | DownloadCall | GrpcUploadCall;
 
 interface Channel {
   client: Client;
@@ -56,8 +54,6 @@ export class EventChannels implements PayloadCalls {
   private readonly channels = new Set<Channel>();
   private isClosed = false;
   private shared: { readonly call: SharedCall; readonly channel: Channel } | undefined;
-  /** Until this time of `Clock.elapsed`, each reader makes a call of its own. */
-  private separateUntil = -Infinity;
 
   constructor(options: EventChannelsOptions) {
     this.options = options;
@@ -65,7 +61,6 @@ export class EventChannels implements PayloadCalls {
 
   /** Starts a reader with a serialized `agenthub.v1.ReadEventsRequest`. @throws HubError `unavailable`. */
   read(request: Buffer): EventCall {
-    if (this.options.clock.elapsed() < this.separateUntil) return this.start(request, readEvents);
     if (!this.shared?.call.isOpen || this.shared.channel.isRetired) this.shared = this.startShared();
     return this.shared.call.add(request);
   }
@@ -80,18 +75,14 @@ export class EventChannels implements PayloadCalls {
       responseDeserialize,
       metadata,
     );
-    const call = new SharedCall(stream, {
-      clock,
-      onTimeout: () => (channel.isRetired = true),
-      onExhausted: () => (this.separateUntil = clock.elapsed() + EXHAUSTED_MS),
-    });
+    const call = new SharedCall(stream, clock, () => (channel.isRetired = true));
     this.track(channel, call, stream);
     return { call, channel };
   }
 
-  private start(request: Buffer, method: typeof readEvents): EventCall {
+  download(request: Buffer): EventCall {
     const channel = this.channelWithRoom();
-    const { path, requestSerialize, responseDeserialize } = method;
+    const { path, requestSerialize, responseDeserialize } = downloadPayload;
     const stream = channel.client.makeServerStreamRequest(
       path,
       requestSerialize,
@@ -99,7 +90,7 @@ export class EventChannels implements PayloadCalls {
       request,
       this.options.metadata,
     );
-    const call = new GrpcEventCall(stream, () => (channel.isRetired = true));
+    const call = new DownloadCall(stream, () => (channel.isRetired = true));
     this.track(channel, call, stream);
     return call;
   }
@@ -110,10 +101,6 @@ export class EventChannels implements PayloadCalls {
       for (const broker of headers.get(BROKER_HEADER)) channel.brokers.add(broker.toString());
     });
     stream.on('status', () => this.release(channel, call));
-  }
-
-  download(request: Buffer): EventCall {
-    return this.start(request, downloadPayload);
   }
 
   upload(): UploadCall {
@@ -207,7 +194,7 @@ export class EventChannels implements PayloadCalls {
   }
 }
 
-class GrpcEventCall implements EventCall {
+class DownloadCall implements EventCall {
   private readonly stream: ClientReadableStream<Buffer>;
   private readonly responses: AsyncIterator<Buffer, undefined>;
   private readonly onTimeout: () => void;

@@ -35,6 +35,8 @@ const { connect } = serviceDefinition(Broker, ['connect']);
 
 /** HTTP/2 flow-control window. The protocol's default of 64 KiB is slow over long distances. */
 const FLOW_CONTROL_BYTES = 1024 * 1024;
+/** For the readers of events. The broker limits their pages, and one above a limit here would fail all readers. */
+const ANY_SIZE = { 'grpc.max_receive_message_length': -1 };
 
 /** Connects over gRPC. Each connection has its own channel, so that reconnecting opens a new socket. */
 export class GrpcTransport implements Transport {
@@ -151,7 +153,10 @@ class GrpcLink implements Link {
       hedger,
       ifDead: this.ifDead.bind(this),
     };
-    this.eventChannels = new EventChannels(channels);
+    this.eventChannels = new EventChannels({
+      ...channels,
+      dial: () => dialer.dial(address, undefined, ANY_SIZE),
+    });
     this.payloads = new EventChannels(channels);
     this.clock = clock;
     this.events = events;

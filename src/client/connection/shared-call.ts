@@ -14,38 +14,27 @@ import type { EventCall } from './link.ts';
 
 /** After this long without a request, an empty one keeps proxies from ending the call, in milliseconds. */
 const KEEP_ALIVE_MS = 10_000;
+/** Far above any valid request, in bytes. One above the broker's message size would end the call for all readers. */
+const MAX_REQUEST_BYTES = 64 * 1024;
 const EMPTY_REQUEST = Buffer.alloc(0);
-
-/** Options of {@link SharedCall}. */
-export interface SharedCallOptions {
-  readonly clock: Clock;
-  /** Called when a reader has had no response for too long. */
-  readonly onTimeout: () => void;
-  /** Called when the call has exceeded a limit. */
-  readonly onExhausted: () => void;
-}
-
-/** The shared call has ended, and the reader should continue at once in a call of its own. */
-export class DeclinedError extends HubError {
-  constructor() {
-    super('unavailable', "the readers of events can't share a call now");
-  }
-}
 
 /** One `ReadEventStreams` call. Each of its readers behaves like a `ReadEvents` call. It ends with its last reader. */
 export class SharedCall {
   /** Whether the call takes further readers. */
   isOpen = true;
   private readonly stream: ClientDuplexStream<Buffer, Buffer>;
-  private readonly options: SharedCallOptions;
+  private readonly clock: Clock;
+  private readonly onTimeout: () => void;
   private readonly readers = new ChurnMap<number, SharedReader>();
   private lastNumber = 0;
   private lastRequestAt = 0;
   private hasTimedOut = false;
 
-  constructor(stream: ClientDuplexStream<Buffer, Buffer>, options: SharedCallOptions) {
+  /** `onTimeout` is called when a reader has had no response for too long. */
+  constructor(stream: ClientDuplexStream<Buffer, Buffer>, clock: Clock, onTimeout: () => void) {
     this.stream = stream;
-    this.options = options;
+    this.clock = clock;
+    this.onTimeout = onTimeout;
     stream.on('data', (response: Buffer) => this.receive(response));
     stream.on('error', (error: ServiceError) => this.failed(error));
     stream.on('end', () => this.fail(new HubError('unavailable', 'the broker has ended the call')));
@@ -53,6 +42,11 @@ export class SharedCall {
 
   /** Starts a reader with a serialized `agenthub.v1.ReadEventsRequest`. */
   add(request: Buffer): EventCall {
+    if (request.length > MAX_REQUEST_BYTES)
+      throw new HubError(
+        'exhausted',
+        `the mailbox and id have ${request.length} bytes; pass those of a task`,
+      );
     const number = ++this.lastNumber;
     const reader = new SharedReader({
       returnCredit: (credit) => this.change(number, { credit }),
@@ -85,20 +79,18 @@ export class SharedCall {
     } catch (error) {
       this.fail(toHubError(error));
     }
-    if (this.isOpen && this.options.clock.elapsed() - this.lastRequestAt >= KEEP_ALIVE_MS)
-      this.send(EMPTY_REQUEST);
+    if (this.isOpen && this.clock.elapsed() - this.lastRequestAt >= KEEP_ALIVE_MS) this.send(EMPTY_REQUEST);
   }
 
   private failed(error: ServiceError): void {
-    // One reader may have exceeded a limit, and only a call of its own shows which.
-    if (error.code !== status.RESOURCE_EXHAUSTED) return this.fail(errorOf(error));
-    this.options.onExhausted();
-    this.fail(new DeclinedError());
+    // A broker that is short of memory resets the call. That refuses no reader, so all resume.
+    const isOverload = error.code === status.RESOURCE_EXHAUSTED;
+    this.fail(isOverload ? new HubError('unavailable', error.details) : errorOf(error));
   }
 
   private timedOut(): void {
     this.hasTimedOut = true;
-    this.options.onTimeout();
+    this.onTimeout();
   }
 
   private remove(number: number): void {
@@ -114,7 +106,7 @@ export class SharedCall {
   }
 
   private send(request: Buffer): void {
-    this.lastRequestAt = this.options.clock.elapsed();
+    this.lastRequestAt = this.clock.elapsed();
     this.stream.write(request);
   }
 }

@@ -11,7 +11,6 @@ import { unlessAborted } from '../../std/timeout.ts';
 import { nextResponse } from '../connection/link.ts';
 import { isTransient } from '../tasks/failures.ts';
 import type { EventCall, Link } from '../connection/link.ts';
-import { DeclinedError } from '../connection/shared-call.ts';
 import type { StreamEvent } from '../tasks/stream-event.ts';
 import { progressEventOf, streamEventOf } from '../tasks/stream-event.ts';
 import type { TaskRef } from '../tasks/task-address.ts';
@@ -116,7 +115,6 @@ export class EventReader {
   private async recover(error: HubError): Promise<void> {
     const { session, clock, random, logger } = this.deps;
     if (session.ended !== undefined) throw session.ended;
-    if (error instanceof DeclinedError) return;
     this.failures++;
     if (error.code === 'unauthenticated' && !this.hasRenewed && this.link !== undefined) {
       this.hasRenewed = true;

@@ -10,15 +10,12 @@ import { SILENCE_MS } from './event-reader.ts';
 import type { TaskRef } from '../tasks/task-address.ts';
 import type { StreamDependencies } from '../session/stream-dependencies.ts';
 
-/** As many calls as share one connection. Further requests poll, so that thousands of them open no more connections. */
-const MAX_CALLS = 100;
-/** How long no call starts after a broker has refused one, in milliseconds. */
+/** How long no reader starts after a broker has refused one, in milliseconds. */
 const DECLINED_MS = 60_000;
 
 /** Lets the requests of a connection wait at the broker for the progress and the end of their tasks. */
 export class ProgressReaders {
   private readonly deps: StreamDependencies;
-  private callCount = 0;
   private declinedUntil = 0;
 
   constructor(deps: StreamDependencies) {
@@ -27,7 +24,7 @@ export class ProgressReaders {
 
   /**
    * Passes each new report to `onProgress`. Resolves when the task ends, the call fails or the signal is aborted, and at
-   * once if no call can be made. The caller finds out with a lookup whether the task has ended.
+   * once after a recent refusal. The caller finds out with a lookup whether the task has ended.
    */
   async read(
     task: TaskRef,
@@ -35,7 +32,7 @@ export class ProgressReaders {
     signal: AbortSignal,
   ): Promise<void> {
     const { session, clock, callMs } = this.deps;
-    if (clock.elapsed() < this.declinedUntil || this.callCount >= MAX_CALLS) return;
+    if (clock.elapsed() < this.declinedUntil) return;
     const request = create(ReadEventsRequestSchema, {
       mailbox: task.mailbox,
       taskId: task.id,
@@ -43,7 +40,6 @@ export class ProgressReaders {
     });
     let call: EventCall | undefined;
     const cancel = (): void => call?.cancel();
-    this.callCount++;
     signal.addEventListener('abort', cancel);
     try {
       const link = await session.currentLink(callMs);
@@ -59,7 +55,6 @@ export class ProgressReaders {
       if (code === 'permission' || code === 'exhausted') this.declinedUntil = clock.elapsed() + DECLINED_MS;
     } finally {
       cancel();
-      this.callCount--;
       signal.removeEventListener('abort', cancel);
     }
   }

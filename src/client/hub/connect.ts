@@ -50,7 +50,7 @@ export interface ConnectOptions extends HandlerOptions {
   readonly env?: Environment | undefined;
   /** Name and version of your program, shown to operators. */
   readonly client?: string | undefined;
-  /** Largest frame to receive, in bytes. Default: 64 MiB. */
+  /** Largest frame to receive, in bytes. The broker limits the pages of a task's events instead. Default: 64 MiB. */
   readonly maxFrameBytes?: number | undefined;
   /** Bytes of unacknowledged tasks above which `publish` waits. Default: 16 MiB. */
   readonly maxUnacknowledgedBytes?: number | undefined;

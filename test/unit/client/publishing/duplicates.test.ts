@@ -214,7 +214,7 @@ describe('a request for an id that another session may have published', () => {
     expect(broker.link.calls).toEqual([]);
   });
 
-  test('requests share 200 lookups a second fairly, and at most 100 of them wait at the broker', async () => {
+  test('requests share 200 lookups a second fairly, and then all of them wait at the broker', async () => {
     const broker = new FakeBroker();
     const hub = await broker.connected();
     broker.link.answer = running(0);
@@ -222,6 +222,6 @@ describe('a request for an id that another session may have published', () => {
     await broker.pass(100 + 150 * 5 - 1);
     const ids = broker.link.calls.map((call) => (call as { taskId: string }).taskId);
     expect(ids).toEqual(Array.from({ length: 150 }, (_, id) => `${id}`));
-    expect(broker.link.eventCalls).toHaveLength(100);
+    expect(broker.link.eventCalls).toHaveLength(150);
   });
 });
