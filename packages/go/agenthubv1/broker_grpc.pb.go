@@ -69,8 +69,8 @@ type BrokerClient interface {
 	ReadEvents(ctx context.Context, in *ReadEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadEventsResponse], error)
 	// Serves any number of `ReadEvents` readers over one call, with one response for the pages that are ready together. A
 	// response comes at least every five seconds. Half-closing the call ends it and all its readers. The broker ends a call
-	// that has had no readers for a few seconds. Call `ReadEvents` instead for a while after RESOURCE_EXHAUSTED, which
-	// one reader may have caused.
+	// that has had no readers for a few seconds. Accept responses of any size: the broker limits each page, and one above
+	// the client's limit would end the call for all readers.
 	ReadEventStreams(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReadEventStreamsRequest, ReadEventStreamsResponse], error)
 	// Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
 	// to read both its mailbox and its events.
@@ -339,8 +339,8 @@ type BrokerServer interface {
 	ReadEvents(*ReadEventsRequest, grpc.ServerStreamingServer[ReadEventsResponse]) error
 	// Serves any number of `ReadEvents` readers over one call, with one response for the pages that are ready together. A
 	// response comes at least every five seconds. Half-closing the call ends it and all its readers. The broker ends a call
-	// that has had no readers for a few seconds. Call `ReadEvents` instead for a while after RESOURCE_EXHAUSTED, which
-	// one reader may have caused.
+	// that has had no readers for a few seconds. Accept responses of any size: the broker limits each page, and one above
+	// the client's limit would end the call for all readers.
 	ReadEventStreams(grpc.BidiStreamingServer[ReadEventStreamsRequest, ReadEventStreamsResponse]) error
 	// Returns a page of the events of a task, with the results of its steps. Needs the task's lease, or the permissions
 	// to read both its mailbox and its events.

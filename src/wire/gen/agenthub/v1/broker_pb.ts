@@ -2616,8 +2616,8 @@ export const Broker: GenService<{
   /**
    * Serves any number of `ReadEvents` readers over one call, with one response for the pages that are ready together. A
    * response comes at least every five seconds. Half-closing the call ends it and all its readers. The broker ends a call
-   * that has had no readers for a few seconds. Call `ReadEvents` instead for a while after RESOURCE_EXHAUSTED, which
-   * one reader may have caused.
+   * that has had no readers for a few seconds. Accept responses of any size: the broker limits each page, and one above
+   * the client's limit would end the call for all readers.
    *
    * @generated from rpc agenthub.v1.Broker.ReadEventStreams
    */
