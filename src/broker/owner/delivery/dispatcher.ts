@@ -313,6 +313,8 @@ export class Dispatcher {
       return this.nextAt(gate, first) === slot ? 'blocked' : 'overtaken';
     if (isOffloaded && !prefetcher.load(slot)) return 'blocked';
     const worker = chooser.choose(slot, mailbox, type, tiers, this.now);
+    // If the task were parked, a later one of another group could take a free worker before it.
+    if (worker === 'wait') return 'blocked';
     if (!worker) return this.awaitWorker(slot, first, mailbox);
     if (receivers.listeners.length > 0) listeners.copy(slot, type, receivers.listeners);
     writer.lease(slot, worker, this.now);

@@ -115,8 +115,17 @@ export class WorkerChooser {
     return partition !== undefined && !partition.isAwaiting && partition.hasCandidate;
   }
 
-  /** Chooses a worker from the first tier that has one with credit. Within a tier, the last worker of the task's key goes first. */
-  choose(slot: number, mailbox: number, type: string, tiers: Tiers, now: number): Consumer | undefined {
+  /**
+   * Chooses a worker from the first tier that has one with credit. Within a tier, the last worker of the task's key goes first.
+   * Returns `wait` while that worker is asked for credit.
+   */
+  choose(
+    slot: number,
+    mailbox: number,
+    type: string,
+    tiers: Tiers,
+    now: number,
+  ): Consumer | 'wait' | undefined {
     const { subscriptions, partitions, affinity } = this.options;
     const key = affinity.keyOf(slot);
     const last =
@@ -126,7 +135,7 @@ export class WorkerChooser {
     for (const eligible of tiers) {
       const preferred =
         last && acceptsType(last, type) && eligible?.(last) !== false ? this.prefer(last) : undefined;
-      if (preferred === 'wait') return undefined;
+      if (preferred === 'wait') return preferred;
       const worker =
         preferred ??
         subscriptions.choose(mailbox, type, this.hasCredit, eligible) ??
