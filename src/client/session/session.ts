@@ -1,6 +1,6 @@
 import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
 import { HubError, toHubError } from '../../std/errors.ts';
-import { REPLAY_VERSION } from '../../wire/feature-level.ts';
+import { CONVERTED_REPLAY_VERSION } from '../../wire/feature-level.ts';
 import type { Welcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Progress } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { encodeFrame } from '../../wire/native/frames/client-frame.ts';
@@ -184,7 +184,7 @@ export class Session {
       attachmentsComplete: true,
       readsPayloadRefs: link.payloads !== undefined,
       readsJournals: this.options.readsJournals ?? true,
-      replayVersion: REPLAY_VERSION,
+      replayVersion: CONVERTED_REPLAY_VERSION,
       failsOverQuickly: this.transport.askAbout !== undefined,
       settleAcksMayWaitBriefly: this.settler.acksMayWait,
     };
