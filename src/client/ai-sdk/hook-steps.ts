@@ -61,7 +61,7 @@ export async function guarded<T>(
   try {
     result = await hook();
   } catch (error) {
-    if (agent.job.beganInVersion1 || !mayBeRefusal(agent.job, error)) throw error;
+    if (!mayBeRefusal(agent.job, error)) throw error;
     return refuseRun(run, name, key, error);
   }
   return recordOf(agent.job, name, key) ? refuseRun(run, name, key) : result;
