@@ -252,7 +252,6 @@ export class Broker {
           applyTreeMessage: (message, done) => this.treeUpdates.apply(message, done),
           updateBudget: (update, done) => this.budgetKeeper.update(update, done),
           history,
-          level: () => cluster.level,
           isKeyMoving: (mailbox, key) => this.keyMigration.isMoving(mailbox, key),
           cache: this.cache,
           sealedStore: this.sealedStore,

@@ -101,11 +101,15 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         const progressSeen = Promise.withResolvers<void>();
         await (
           await worker()
-        ).work(name, async (task, context) => {
-          context.progress(50, 'thinking', { half: true });
-          await progressSeen.promise;
-          return { hello: task.json<{ name: string }>()?.name, by: task.headers['tenant'] };
-        });
+        ).work(
+          name,
+          async (task, context) => {
+            context.progress(50, 'thinking', { half: true });
+            await progressSeen.promise;
+            return { hello: task.json<{ name: string }>()?.name, by: task.headers['tenant'] };
+          },
+          { agent: name },
+        );
         const progress: unknown[] = [];
         const result = await (
           await connectRequester(self)
@@ -892,7 +896,7 @@ export function describeBehaviour(what: string, deploy: () => Promise<Deployment
         expect(wait).toMatchObject({ cause: WaitCause.NO_WORKER, workers: 0 });
         // Brokers exchange their counts of attached agents only periodically.
         await until(async () => (await hub.publish({ to: '*' })).recipients === 0);
-        await (await worker()).work(to, (task) => task.text().toUpperCase());
+        await (await worker()).work(to, (task) => task.text().toUpperCase(), { agent: to });
         expect((await request).text()).toBe('HELLO');
         await until(() => events.length === 3);
         expect(events.map(summarize)).toEqual(['a queued 1', `a running 1 ${to}`, `a succeeded 1 ${to}`]);

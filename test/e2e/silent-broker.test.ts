@@ -1,12 +1,8 @@
-import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, expect, test } from '@jest/globals';
 import { failoverKindOf } from '../../src/broker/sessions/session-id.ts';
-import { readCapacity } from '../../src/wire/documents/capacity.ts';
 import { CURRENT } from '../release/versions.ts';
 import { ServeProcess } from '../support/brokers/serve.ts';
 import { until } from '../support/inbox.ts';
@@ -15,9 +11,6 @@ import { Balancer } from '../support/network/balancer.ts';
 import { startProxy } from '../support/network/proxy.ts';
 import { startService } from '../support/network/service.ts';
 import { SDKS, startClients } from '../support/silence/clients.ts';
-
-/** Longer than the cluster keeps the leases of a frozen broker's workers, with the default settings. */
-const FREEZE_MS = 55_000;
 
 const cleanups: (() => unknown)[] = [];
 const portOf = (address: string): number => Number(address.split(':').at(-1));
@@ -107,10 +100,6 @@ test.each([
   },
   180_000,
 );
-
-async function shardsOf({ http }: ServeProcess) {
-  return readCapacity(await (await fetch(`http://${http}/capacity`)).text()).shards;
-}
 
 test('all SDKs keep their tasks although a proxy sends their sessions back to a frozen broker three times', async () => {
   const { dir, faulty, healthy } = await startBrokers();

@@ -4,7 +4,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
-import fc from 'fast-check';
+import fc from '../support/fast-check.ts';
 import type { Hub, TaskContext, TaskRef } from '../../src/client/index.ts';
 import { IS_FULL_FORM } from '../support/full-form.ts';
 import { expectNoReplayWarning } from './journals/checks.ts';

@@ -42,9 +42,8 @@ describe(`${candidate.name} against ${baseline.name}`, () => {
           .filter(([, is, was]) => is !== was)
           .map(([id, is, was]) => `${id} has the outcome ${is} instead of ${was}`);
         if (!now.hang && changes.length === 0) return [];
-        const baselineHang = patienceMs > 0 ? before.hang : 'not checked';
         const program = JSON.stringify(script).replaceAll('"', '');
-        return { seed, hang: now.hang, baselineHang, changes, program };
+        return { seed, hang: now.hang, baselineHang: before.hang, changes, program };
       });
       expect(faults).toEqual([]);
     },

@@ -1,5 +1,5 @@
 /** Generated handlers that use only the API of replay version 1, with a model of what they must do. */
-import fc from 'fast-check';
+import fc from '../../support/fast-check.ts';
 import type { TaskContext } from '../../../src/client/index.ts';
 
 /** A step is `plain`, emits its label, has an inner step, or fails and has a fallback. */

@@ -56,12 +56,9 @@ export class EventBatch implements StreamPosition {
   /** The schemas of the waits that this batch has opened, by event number. */
   schemas: Map<number, string> | undefined;
   readonly checks: EarlyChecks;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
 
-  constructor(checks: EarlyChecks, level: () => number) {
+  constructor(checks: EarlyChecks) {
     this.checks = checks;
-    this.level = level;
   }
 
   get waits(): readonly TaskWait[] {

@@ -77,8 +77,6 @@ export interface EventWriterOptions {
   readonly earlyChecks: EarlyChecks;
   readonly metrics: Metrics;
   readonly logger: Logger;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
   /** The size of the task's ledger, which shares a log record with its unsealed events. */
   readonly ledgerBytes: (slot: number) => number;
 }
@@ -96,7 +94,7 @@ export class EventWriter {
 
   constructor(options: EventWriterOptions) {
     this.options = options;
-    this.batch = new EventBatch(options.earlyChecks, options.level);
+    this.batch = new EventBatch(options.earlyChecks);
   }
 
   /** The number of events of the task, including uncommitted ones. */

@@ -21,8 +21,6 @@ import { WatchBuffer } from './watch-buffer.ts';
 export interface StreamGroupOptions extends OffloadGroupOptions {
   readonly streamLimits: StreamLimits;
   readonly history: History;
-  /** The feature level of the cluster. */
-  readonly level: () => number;
   /** Whether the log is so full that no task may be delivered. */
   readonly deliveryBlocked: () => boolean;
 }

@@ -74,7 +74,7 @@ export function takeMatching(
 }
 
 /**
- * The number of the event from which a worker of replay version 1 reads a taken input. Released SDKs read that event as it
+ * The number of the event from which a worker of replay version 1 reads a taken input. Such a worker reads that event as it
  * is, so a text that counts as JSON is written again. The id stays with the first event.
  */
 export function eventForVersion1(batch: EventBatch, { number, isJson }: EarlyInput): number {

@@ -112,7 +112,6 @@ export function explainTask(info: TaskInfo, wait: TaskWait | undefined, now: num
 
 function explainWait(info: TaskInfo, wait: TaskWait, now: number): string {
   const { state, type } = info;
-  // Older brokers don't report `wait.mailbox`.
   const mailbox = wait.mailbox || info.mailbox;
   const [asked] = info.subtaskQuestions;
   if (asked && wait.cause !== WaitCause.INPUT)
