@@ -28,9 +28,9 @@ def hashes_of(functions: Iterable[object], kind: type[Snapshot] = Snapshot) -> d
     return {name: digest(texts[str(id(value))])[:8] for name, value in variables.items()}
 
 
-def changed(before: dict[str, str], functions: Iterable[object]) -> dict[str, str]:
+def changed(before: dict[str, str], functions: Iterable[object], kind: type[Snapshot] = Snapshot) -> dict[str, str]:
     """The earlier hashes of the variables that have changed."""
-    return dict(sorted(before.items() - hashes_of(functions).items())[:MAX_CHANGES]) if before else {}
+    return dict(sorted(before.items() - hashes_of(functions, kind).items())[:MAX_CHANGES]) if before else {}
 
 
 def lost(changes: dict[str, str], functions: Iterable[object], kind: type[Snapshot] = Snapshot) -> list[str]:

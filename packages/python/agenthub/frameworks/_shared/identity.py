@@ -96,9 +96,9 @@ def has_unbounded_hashes(job: Job) -> bool:
     return bool(vars(run)["has_unbounded_hashes"])
 
 
-def recorded_snapshot_types(job: Job) -> tuple[type[Snapshot], type[Snapshot]]:
-    """The types with which a record may have hashed what a hook has changed. New records use `Snapshot`."""
-    return Snapshot, UnboundedSnapshot if has_unbounded_hashes(job) else ThoroughSnapshot
+def snapshot_types(job: Job) -> tuple[type[Snapshot], type[Snapshot]]:
+    """The type with which this run hashes what a hook changes, and the type that an earlier run may have used."""
+    return UnboundedSnapshot if has_unbounded_hashes(job) else ThoroughSnapshot, Snapshot
 
 
 def deps_budget(job: Job) -> Budget:

@@ -144,7 +144,7 @@ class Snapshot(Dumper):
 
 
 class ThoroughSnapshot(Snapshot):
-    """Reads 16 MB of a field instead of 1 MB. Only for the comparison with hashes that a journal has."""
+    """Reads 16 MB of a field instead of 1 MB. A sample would miss a word that a hook removes from a long text."""
 
     budget_factor = 16
 

@@ -13,7 +13,7 @@ from langgraph.runtime import get_runtime
 
 from agenthub.frameworks._shared import closures
 from agenthub.frameworks._shared.calling import resolved
-from agenthub.frameworks._shared.identity import recorded_snapshot_types
+from agenthub.frameworks._shared.identity import snapshot_types
 from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks._shared.repeats import call_again
 from agenthub.frameworks._shared.snapshots import Snapshot
@@ -29,15 +29,19 @@ async def decided(call: Call, step: str, middleware: Middleware, function: Hook,
     """A hook that changes objects in memory or returns a resource is called in each run, but its first decision counts."""
     live: Any = None
     messages, context = list(state["messages"]), get_runtime().context
+    kind, _ = kinds = snapshot_types(call.job)
 
     async def decide() -> object:
         nonlocal live
-        fields, enclosed = copy.deepcopy(list(map(editable_fields, messages))), closures.hashes_of(call.functions)
-        watches = watch_attributes(middleware), watch(lambda: state | {"messages": list(map(id, state["messages"]))})
-        changes_context = watch(lambda: {"context": context})
+        fields, enclosed = copy.deepcopy(list(map(editable_fields, messages))), closures.hashes_of(call.functions, kind)
+        watches = (
+            watch_attributes(middleware, kind),
+            watch(kind, lambda: state | {"messages": list(map(id, state["messages"]))}),
+        )
+        changes_context = watch(kind, lambda: {"context": context})
         with call.marking_errors():
             live = await resolved(function())
-        variables, resources = closures.changed(enclosed, call.functions), resources_in(middleware, live)
+        variables, resources = closures.changed(enclosed, call.functions, kind), resources_in(middleware, live)
         repeats = bool(resources) or any(has_changed() for has_changed in watches)
         repeats |= changes_context() and (bool(variables) or not call.options.state)
         # Such a hook changes the context again, so its step must not.
@@ -58,7 +62,7 @@ async def decided(call: Call, step: str, middleware: Middleware, function: Hook,
     call.results.refer_to(messages)
     step_id = next_step_id(call.job, step, key := call.run.counted_key(step))
     outcome = await call.step(call.run.decide, step, decide, key, is_permanent=is_final_in_hook, hook=repeat)
-    losses = (closures.lost(outcome["closures"], call.functions, each) for each in recorded_snapshot_types(call.job))
+    losses = (closures.lost(outcome["closures"], call.functions, each) for each in kinds)
     if not call.has_run and (outcome["repeats"] or any(losses)):
         live = await call_again(call.job, step_id, step, repeat)
     for index, fields in outcome["edits"]:
@@ -78,19 +82,19 @@ def is_built_in(middleware: Middleware) -> bool:
     return module.startswith(("langchain", "deepagents.")) and module != AgentMiddleware.__module__
 
 
-def watch_attributes(middleware: Middleware) -> Callable[[], bool]:
+def watch_attributes(middleware: Middleware, kind: type[Snapshot] = Snapshot) -> Callable[[], bool]:
     """Returns a function that says whether the program's middleware has changed itself since. Models have caches."""
 
     def attributes() -> dict[str, Any]:
         own = {} if is_built_in(middleware) else vars(middleware).copy()
         return {name: each for name, each in own.items() if name != "tools" and not isinstance(each, Runnable)}
 
-    return watch(attributes)
+    return watch(kind, attributes)
 
 
-def watch(read: Callable[[], dict[str, Any]]) -> Callable[[], bool]:
-    before = Snapshot(read(), lambda _: False)
-    return lambda: bool(Snapshot(read(), lambda _: False).changed_since(before))
+def watch(kind: type[Snapshot], read: Callable[[], dict[str, Any]]) -> Callable[[], bool]:
+    before = kind(read(), lambda _: False)
+    return lambda: bool(kind(read(), lambda _: False).changed_since(before))
 
 
 def resources_in(middleware: Middleware, update: object) -> dict[str, Any]:

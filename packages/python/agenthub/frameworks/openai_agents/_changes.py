@@ -9,7 +9,7 @@ from agenthub.frameworks._shared import closures
 from agenthub.frameworks._shared.snapshots import Snapshot
 
 
-def hashes_of(callback: object, agent: object, context: object, kind: type[Snapshot] = Snapshot) -> dict[str, str]:
+def hashes_of(callback: object, agent: object, context: object, kind: type[Snapshot]) -> dict[str, str]:
     """By a name for a warning."""
     hashes = closures.hashes_of([callback], kind)
     for _, each in ("", agent), *closures.variables_of(callback, closures.MAX_DEPTH):

@@ -11,7 +11,7 @@ from agents import RunContextWrapper
 
 from agenthub._workers.job import Job
 from agenthub.frameworks._keys import bounded_key
-from agenthub.frameworks._shared.identity import recorded_snapshot_types
+from agenthub.frameworks._shared.identity import snapshot_types
 from agenthub.frameworks._shared.refusals import is_signal, refuse, run_of, warn
 from agenthub.frameworks._shared.repeats import call_again, warn_of_lost_change
 from agenthub.frameworks._shared.steps import next_step_id
@@ -43,10 +43,11 @@ async def decide(
 
     watched, deps = (None, None) if recording.has_state else (callback or function, recording.deps)
     hashes = partial(hashes_of, watched, recording.agent, deps)
+    kind, other_kind = snapshot_types(recording.job)
     has_repeated = False
 
     def any_hashes() -> set[tuple[str, str]]:
-        return {each for kind in recorded_snapshot_types(recording.job) for each in hashes(kind).items()}
+        return hashes(kind).items() | hashes(other_kind).items()
 
     async def invoke() -> tuple[Any, dict[str, Any]]:
         with counting_usage(own := copy.copy(context)) as usage:
@@ -58,10 +59,10 @@ async def decide(
         await invoke()
 
     async def call() -> dict[str, Any]:
-        before = hashes()
+        before = hashes(kind)
         value, stored = await invoke()
         live.append(value)
-        if changes := dict(sorted(before.items() - hashes().items())):
+        if changes := dict(sorted(before.items() - hashes(kind).items())):
             stored |= {"changes": changes, "has_calls": run_of(recording.job).scope().has_calls}
         return stored | dumped(recording, name, live[-1])
 
