@@ -33,7 +33,7 @@ test.each([
   ['test/integration/cluster/new.test.ts', 'test-broker'],
   ['test/integration/client/new.test.ts', 'test-sdks'],
   ['test/release/new.test.ts', 'test-releases'],
-  ['test/release/history-rollback.test.ts', 'e2e'],
+  ['test/release/held-level.test.ts', 'e2e'],
   ['test/kube/new.test.ts', 'kube-test'],
 ])('%s runs in make %s', (file, target) => {
   expect(targetOf(file)).toBe(target);

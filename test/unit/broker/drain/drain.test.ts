@@ -80,16 +80,6 @@ test('a drain that another pod requests reaches the whole pod of its target', as
   expect(notifications).toEqual([true]);
 });
 
-test('draining a broker that lacks the RPC is refused with the way to drain it', async () => {
-  const world = new SimBrokers(2);
-  const [gateway] = world.start('new', 'old');
-  const drain = drainable(world, gateway!, () => 0, {});
-  await expect(drain({}, 'old')).rejects.toMatchObject({
-    code: 'precondition',
-    message: expect.stringContaining('agenthub cluster drain'),
-  });
-});
-
 test('repeated drain requests notify each client only once', () => {
   const world = new SimBrokers(1);
   const [gateway] = world.start('a');

@@ -219,7 +219,7 @@ test.each(Array.from({ length: 20 }, (_, seed) => seed))(
       write: (request: Buffer) => requests.push(request),
       end: () => (isHalfClosed = true),
     });
-    const shared = new SharedCall(stream as never, { clock: served.clock, onTimeout() {}, onDeclined() {} });
+    const shared = new SharedCall(stream as never, served.clock, () => {});
     const pause = () => new Promise<void>((resolve) => served.clock.after(random.below(200), resolve));
 
     function add(sizes: number[]) {
