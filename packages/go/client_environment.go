@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"sync/atomic"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -71,6 +72,9 @@ func (e environment) tokenSource() (func(context.Context) (string, error), error
 	read := func(context.Context) (string, error) {
 		content, err := readText(tokenFileVariable, path)
 		token := strings.TrimSpace(string(content))
+		if !utf8.ValidString(token) || strings.ContainsRune(token, 0) {
+			return "", fmt.Errorf("agenthub: %s: %q is not valid UTF-8; save it as UTF-8", tokenFileVariable, path)
+		}
 		if token != "" {
 			hadToken.Store(true)
 		} else if err == nil && hadToken.Load() {

@@ -135,6 +135,8 @@ func TestInvalidCredentialVariablesAreNamedBeforeConnecting(t *testing.T) {
 		want string
 	}{
 		{variables{tokenFileVariable: junk + ".missing"}, tokenFileVariable},
+		{variables{tokenFileVariable: writeFile(t, junk+".utf16", "a\x00b\x00")}, "save it as UTF-8"},
+		{variables{tokenFileVariable: writeFile(t, junk+".latin1", "caf\xe9")}, "save it as UTF-8"},
 		{variables{tlsVariable: "maybe"}, tlsVariable},
 		{variables{caFileVariable: junk}, caFileVariable},
 		{variables{certFileVariable: junk}, keyFileVariable},

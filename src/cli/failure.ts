@@ -1,5 +1,6 @@
 import { CommanderError } from 'commander';
 import { TaskFailedError } from '../client/tasks/failures.ts';
+import { REMOVED_KEY } from '../config/load.ts';
 import { ERRORS, HubError } from '../std/errors.ts';
 import type { Screen } from '../std/terminal.ts';
 import { colorsOf, continued, printableJson } from '../std/terminal.ts';
@@ -66,7 +67,10 @@ function errorFields(error: unknown): object {
 }
 
 function hintOf(error: unknown): string {
-  if (error instanceof CommanderError) return 'see --help';
+  if (error instanceof CommanderError) {
+    const [flag = ''] = /--[\w-]+/.exec(error.message) ?? [];
+    return REMOVED_KEY.test(flag) ? `${flag} had no effect, and is gone; remove it` : 'see --help';
+  }
   if (error instanceof BadOutcome || error instanceof TaskFailedError) return '';
   if (!(error instanceof HubError)) return 'this is a bug in AgentHub; --debug prints the stack trace';
   const { code, field, limit, retryAfterMs } = error;

@@ -2,7 +2,7 @@
  * Seeded ordinary workloads on two versions. On the candidate, everything must end in the order that the workload asks for,
  * and with the outcome that it has on the baseline. A seed fixes the program, but not the timing.
  *
- * `BASELINE=0.5.0 CANDIDATE=0.6.0 WORKLOAD_SEEDS=1-4 make test-releases TESTS=workloads` chooses the versions and the seeds.
+ * `BASELINE=0.7.0 CANDIDATE=0.8.0 WORKLOAD_SEEDS=1-4 make test-releases TESTS=workloads` chooses the versions and the seeds.
  */
 import { describe, expect, test } from '@jest/globals';
 import { TIMEOUT_MS } from './sandbox.ts';

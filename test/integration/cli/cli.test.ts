@@ -1145,6 +1145,7 @@ test('mcp exits on the first signal, even while it is connecting', async () => {
 describe('errors', () => {
   test.each([
     ['an unknown option', ['task', 'list', '--nope'], /unknown option '--nope'/],
+    ['a removed flag', ['serve', '--grpc-penalty-ms=5'], /had no effect, and is gone; remove it/],
     ['a misspelled option', ['bench', '--ratee', '5'], /Did you mean --rate/],
     ['a misspelled short name of a flag', ['serve', '--prot', '1'], /Did you mean --port\?/],
     ['a longer name of a command', ['deadletters'], /Did you mean dead\?/],

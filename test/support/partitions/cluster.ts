@@ -30,7 +30,7 @@ export interface ClusterOptions {
   readonly pingsRoutes?: boolean | undefined;
 }
 
-/** Three NATS servers and three broker processes, with a proxy on every link. `CANDIDATE=0.7.0` runs a release's brokers. */
+/** Three NATS servers and three broker processes, with a proxy on every link. `CANDIDATE=0.8.0` runs a release's brokers. */
 export class PartitionCluster implements AsyncDisposable {
   readonly network = new Network();
   readonly nats = new NatsCluster(this.network);

@@ -165,8 +165,11 @@ def read_text(env: Environment, variable: str) -> str | None:
     if not (path := value_of(env, variable)):
         return None
     try:
-        return Path(path).read_text("utf-8-sig")
+        # UTF-16 without a byte order mark decodes, with NUL characters.
+        if "\0" not in (text := Path(path).read_text("utf-8-sig")):
+            return text
     except UnicodeError:
-        raise ValueError(f"{variable}: {path!r} is not valid UTF-8; save it as UTF-8") from None
+        pass
     except OSError as error:
         raise ValueError(f"{variable}: can't read {path!r}: {error}") from error
+    raise ValueError(f"{variable}: {path!r} is not valid UTF-8; save it as UTF-8")

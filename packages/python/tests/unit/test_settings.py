@@ -43,9 +43,9 @@ def test_the_token_file_wins_over_the_token_and_is_read_for_each_connection(tmp_
 
 
 @pytest.mark.parametrize("variable", ["AGENTHUB_CLIENT_TOKEN_FILE", "AGENTHUB_CLIENT_CA_FILE"])
-@pytest.mark.parametrize("encoding", ["utf-16", "latin-1"])
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "latin-1"])
 def test_a_file_in_another_encoding_is_refused_by_name(tmp_path, variable, encoding):
-    (file := tmp_path / "secret").write_text("é", encoding)
+    (file := tmp_path / "secret").write_text("é" if encoding == "latin-1" else "secret", encoding)
     with pytest.raises(ValueError) as raised:
         resolve_settings({variable: str(file)})
     assert str(raised.value) == f"{variable}: {str(file)!r} is not valid UTF-8; save it as UTF-8"
