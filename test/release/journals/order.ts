@@ -106,7 +106,9 @@ export class Order implements TaskRef {
       await poll(async () =>
         (await this.hub.steps(this)).some(({ result }) => result?.text() === AFTER[call]),
       );
-    if (!this.stopsAt(call)) return call === 'print label' ? 500 : 200;
+    // The first worker retries no error, and the next one must keep that outcome. Its own error must be permanent.
+    if (call === 'print label') return this.cutOff.length === 0 ? 500 : 403;
+    if (!this.stopsAt(call)) return 200;
     this.cutOff.push(call);
     return new Promise(() => {});
   }

@@ -28,8 +28,11 @@ func callShop(order, call, key string) (string, error) {
 		return "", err
 	}
 	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
+	if response.StatusCode == http.StatusForbidden {
 		return "", agenthub.Permanent(errors.New("refused"))
+	}
+	if response.StatusCode != http.StatusOK {
+		return "", errors.New("failed")
 	}
 	text, err := io.ReadAll(response.Body)
 	return string(text), err

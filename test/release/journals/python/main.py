@@ -5,16 +5,22 @@ import json
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from urllib.error import HTTPError
 from urllib.request import urlopen
 
-from agenthub import Hub, StepError
+from agenthub import Hub, PermanentError, StepError
 
 style, shop, *mailboxes = sys.argv[1:]
 
 
 def call_shop(order, call, key):
-    with urlopen(shop, json.dumps({"order": order, "call": call, "key": key}).encode()) as response:
-        return response.read().decode()
+    try:
+        with urlopen(shop, json.dumps({"order": order, "call": call, "key": key}).encode()) as response:
+            return response.read().decode()
+    except HTTPError as error:
+        if error.code == 403:
+            raise PermanentError("refused") from error
+        raise
 
 
 async def with_asyncio(task, job):

@@ -6,7 +6,8 @@ const { connect, PermanentError, StepError } = (await import(sdk!)) as typeof Sd
 
 async function callShop(order: string, call: string, key: string): Promise<string> {
   const response = await fetch(shop!, { method: 'POST', body: JSON.stringify({ order, call, key }) });
-  if (!response.ok) throw new PermanentError('refused');
+  if (response.status === 403) throw new PermanentError('refused');
+  if (!response.ok) throw new Error('failed');
   return response.text();
 }
 
