@@ -86,6 +86,7 @@ export const TWO_FORMS = [
   'test/release/generated-journals.test.ts',
   'test/release/journals.test.ts',
   'test/release/ordinary-upgrade.test.ts',
+  'test/release/too-old.test.ts',
 ];
 
 /** Whether the files of {@link TWO_FORMS} run all of their tests, as in `make e2e`. */

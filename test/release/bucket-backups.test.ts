@@ -25,7 +25,7 @@ test.each(RELEASES.filter(({ level }) => level >= 5))(
     const serve = ({ cli }: Version, folder: string) =>
       sandbox.serve(cli, '--shards', '1', '--data-dir', folder);
     const publish = async ({ grpc }: BrokerProcess, id: string): Promise<void> => {
-      await using hub = await CURRENT.connect(grpc, 'writer');
+      await using hub = await release.connect(grpc, 'writer');
       await hub.publish({ to: 'clerk', id });
     };
     const tasksAt = async ({ grpc }: BrokerProcess): Promise<string[]> => {

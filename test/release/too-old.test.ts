@@ -1,6 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { Broker } from '../../src/client/index.ts';
 import { FEATURE_LEVEL, MIN_FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
+import { IS_FULL_FORM } from '../support/full-form.ts';
 import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
 import type { Version } from './versions.ts';
@@ -30,7 +31,7 @@ async function expectUpgraded({ grpc }: BrokerProcess, featureLevel: number): Pr
   expect(await delivered.promise).toBe('kept');
 }
 
-test.each(OLDER_RELEASES)(
+test.each(IS_FULL_FORM ? OLDER_RELEASES : ['0.1.0', '0.7.0'].map(releaseOf))(
   'a broker refuses to start beside $name, which keeps working, and starts once that has stopped',
   async (release) => {
     await using sandbox = new Sandbox();
