@@ -20,8 +20,8 @@ aborted
 `;
 
 /** The changelog has an upgrade step for each of these. */
-const PYTHON_BREAKS = / defaults\b|^Hub is a ABC$/;
-const GO_BREAKS = /Options\.Defaults: removed$/;
+const PYTHON_BREAKS = / defaults\b|^Answer\b|^Hub is a ABC$/;
+const GO_BREAKS = /(Options\.Defaults|SettleAcksMayWait): removed$/;
 
 /** A new RPC adds a method to the generated client interface, which programs call but don't implement. */
 const ADDED_RPC = /^- \.\/agenthubv1\.\w+Client\.\w+: added$/;

@@ -23,7 +23,9 @@ def members(name: str, cls: type) -> Iterator[str]:
     for base in cls.__mro__[1:]:
         if not base.__module__.startswith("agenthub"):
             yield f"{name} is a {base.__name__}"
-    annotated = (field for base in cls.__mro__ for field in inspect.get_annotations(base))
+    # Release 0.8.0 annotates `Message` with the fields of all its subclasses, although no object has them all.
+    bases = (base for base in cls.__mro__ if base is not agenthub.Message)
+    annotated = (field for base in bases for field in inspect.get_annotations(base))
     for member in {*dir(cls), *annotated}:
         if member.startswith("_") and member != "__init__":
             continue
