@@ -70,7 +70,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
         }),
       ),
     simulation: 'cluster-mixed',
-    hint: 9,
+    hint: 21,
     symptom: /arrives changed: stream/,
   },
   'a replayed root keeps its former tree': {

@@ -25,7 +25,7 @@ export const OVERLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
         'isHeartbeatDue',
         (self) => (self.checks = (self.checks ?? -1) + 1) % 4 === 0,
       ),
-    hint: 15,
+    hint: 26,
     simulation: 'overload',
     symptom: /counts as dead/,
   },
@@ -42,18 +42,18 @@ export const OVERLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
           ({ options, sentAt = 0 }) => options.clock.now() - sentAt > 1000,
         ),
       ),
-    hint: 15,
+    hint: 7,
     simulation: 'overload',
     symptom: /it is cut off|dead worker has not moved/,
   },
   'a grace period ends while connections wait to be accepted': {
     plant: () => replace(Overload, 'mayExpire', () => true),
-    hint: 2,
+    hint: 3,
     ...LOST,
   },
   'a broker does not tell the others that connections wait for it': {
     plant: () => replace(Overload, 'loadReport', () => ({})),
-    hint: 2,
+    hint: 3,
     ...LOST,
   },
   'a slow broker always counts as behind with connections': {
@@ -74,7 +74,7 @@ export const OVERLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
         args[0].keepAlive = () => {};
         return apply(...args);
       }),
-    hint: 24,
+    hint: 29,
     simulation: 'mesh',
     symptom: /missing heartbeat|never connect/,
   },
@@ -95,7 +95,7 @@ export const OVERLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
           self.clock.after(500, () => self.pass(args[0]));
         },
       ),
-    hint: 2,
+    hint: 1,
     simulation: 'overload',
     symptom: /has run twice/,
   },

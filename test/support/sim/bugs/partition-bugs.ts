@@ -34,7 +34,7 @@ export const PARTITION_BUGS: Readonly<Record<string, PlantedBug>> = {
         }),
       ),
     simulation: 'partitions',
-    hint: 2,
+    hint: 1,
     symptom: /~p\d+ .*(accepted twice|as new twice)/,
   },
   'a root recognizes a repeated sub-task only in the shard of its id': {
@@ -52,7 +52,7 @@ export const PARTITION_BUGS: Readonly<Record<string, PlantedBug>> = {
         }
       }),
     simulation: 'partitioned-trees',
-    hint: 19,
+    hint: 12,
     symptom: /by mistake/,
   },
   'an id that names a partition takes precedence over the serial key': {

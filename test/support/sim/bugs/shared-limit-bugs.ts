@@ -50,7 +50,10 @@ export const SHARED_LIMIT_BUGS: Readonly<Record<string, PlantedBug>> = {
     symptom: /limit of \d+ cost per \d+ ms is exceeded/,
   },
   'a waiting parent keeps its estimate': {
-    plant: () => replace<Gate, [number]>(Gate, 'releaseSlot', (_, original, [slot]) => original(slot, false)),
+    plant: () =>
+      replace<Gate, [number, object | undefined]>(Gate, 'change', (_, original, [slot, run]) =>
+        original(slot, run && { ...run, awaitsChildren: false }),
+      ),
     simulation: 'waiting-parents',
     hint: 1,
     symptom: /turns have not ended/,

@@ -19,17 +19,17 @@ export const STOP_BUGS: Readonly<Record<string, PlantedBug>> = {
       replace<RemoteOwner, [unknown, unknown, () => void]>(RemoteOwner, 'confirm', (_, __, [, , done]) =>
         done(),
       ),
-    hint: 5,
+    hint: 1,
     ...LOST,
   },
   'an owner leaves the cluster before its last copies have arrived': {
     plant: () => replace(RelayServer, 'awaitingCopies', () => 0),
-    hint: 70,
+    hint: 113,
     ...LOST,
   },
   'a listener is asked to leave while copies are on their way': {
     plant: () => replace(SessionClosing, 'listens', () => false),
-    hint: 5,
+    hint: 1,
     ...LOST,
   },
 };

@@ -46,7 +46,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
         remove();
       }),
     simulation: 'continued-trees',
-    hint: 1,
+    hint: 2,
     symptom: /has not succeeded/,
   },
   'a sub-task continues without its journal': {
@@ -128,7 +128,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
     plant: forgetWithholding,
     simulation: 'cluster-trees',
     plan: only({ move: 1 }, { faultMs: 50, faultPhaseMs: 4000, shards: 4, busMs: 20, logMs: 5 }),
-    hint: 10,
+    hint: 8,
     symptom: /has a result before the ledger has its cost/,
   },
 };

@@ -20,7 +20,7 @@ export const WINDOW_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a gateway forgets the leases of a shard whose owner it has lost': {
     plant: () => replace(RelayedLeases, 'countFor', () => 0),
     simulation: 'windows',
-    hint: 1,
+    hint: 3,
     symptom: /holds \d+ tasks with a window of/,
   },
   'the loans of a lost owner are never cancelled': {
@@ -31,7 +31,7 @@ export const WINDOW_BUGS: Readonly<Record<string, PlantedBug>> = {
         share.window.count(share, held, lent);
       }),
     simulation: 'windows',
-    hint: 4,
+    hint: 5,
     symptom: /tasks wait/,
   },
   'an owner does not repay the unused part of a loan': {
