@@ -49,7 +49,8 @@ class AgentRun(Identity):
     ) -> None:
         self.job, self.options, self._step_errors = job, options, step_errors
         state = self._shared_state = state_for(job, deps, options.state)
-        functions, whole, deps = list(functions), deps, deps_budget(job).shortened(deps)
+        budget = deps_budget(job)
+        functions, whole, deps = list(functions), deps, deps if state else budget.shortened(deps)
         bindings: Bindings = vars(run_of(job)).setdefault("agent_bindings", Bindings())
         subject = subject_hash(state.subject if state else [], functions, deps_budget(job))
 
@@ -61,7 +62,13 @@ class AgentRun(Identity):
                 return hash_with(state.thorough_fingerprint())
             return hash_with("" if deps is whole else fingerprint_of([whole], ThoroughSnapshot))
 
-        hashes = DepsHashes(hash_with(state.fingerprint if state else ""), thorough_hash)
+        budgets = state.budgets if state else [budget]
+        hashes = DepsHashes(
+            hash_with(state.fingerprint if state else ""),
+            thorough_hash,
+            any(map(ThoroughSnapshot.completes, budgets)),
+            [text for each in budgets for text in each.unread],
+        )
         given = input_of(
             [prompt if input is None else input, state.subject if state else deps], functions, deps_budget(job)
         )

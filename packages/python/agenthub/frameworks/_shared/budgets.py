@@ -17,11 +17,14 @@ class Budget:
     """The number of values that may still be read. A long text or buffer counts as many values."""
 
     def __init__(self, values: float = math.inf) -> None:
-        self.values = values
+        self.values, self.refused = values, 0
+        self.unread: list[object] = []
+        """The texts that were shortened."""
 
     def take(self, values: int) -> bool:
         """Takes nothing if the budget is too small."""
         if values > self.values:
+            self.refused += values
             return False
         self.values -= values
         return True
@@ -37,6 +40,7 @@ class Budget:
         is_long = issubclass(type(value), TEXTS) and len(value) > 3 * SAMPLE_LENGTH
         if not is_long or self.take(len(value) // BYTES_PER_VALUE):
             return value
+        self.unread.append(value)
         return sample_of(value) if self.take(VALUES_PER_SAMPLE) else len(value)
 
     def checksum_of(self, value: Any) -> int:

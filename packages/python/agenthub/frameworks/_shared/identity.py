@@ -57,6 +57,8 @@ class Series:
         self.numbering = Numbering(starts, {number: Input(*hashes) for number, *hashes in inputs})
         self.running: set[int] = set()
         self.has_overlapped = False
+        self.unread: dict[tuple[str, str], list[object]] = {}
+        """By the hashes of a start: the texts that those hashes may not cover."""
         self.shared_keys: defaultdict[str, UniqueKeys] = defaultdict(UniqueKeys)
         """In replay version 1, the runs have no numbers, and so draw their keys from one sequence."""
 
@@ -131,6 +133,9 @@ class Identity:
                 self._start = series.numbering.start(hashed, series.numbering.hash_for(hashed, deps), input)
             except Swapped:
                 raise refuse(job, f"{subject} have started in another order than before: {ADVICE}") from None
+            unread = series.unread.setdefault(self._start[1:], deps.unread)
+            if unread != deps.unread and self._start.number in series.numbering.unstored:
+                raise refuse(job, f"two {subject} differ only in deps that are too large to compare: {ADVICE}")
             series.has_overlapped |= bool(series.running)
             series.running.add(number := self._start.number)
         is_shared = self.began_in_version_1 and not (is_always_numbered or key)

@@ -33,10 +33,14 @@ class Input(NamedTuple):
 
 
 class DepsHashes(NamedTuple):
-    """The two hashes that a `Start` may have. They differ only for large deps. A new `Start` gets the sampled one."""
+    """The two hashes that a `Start` may have. They differ only for large deps."""
 
     sampled: str
     thorough: Callable[[], str]
+    prefers_thorough: bool
+    """Whether a new `Start` gets the thorough hash. That is not worth its time if it is a sample too."""
+    unread: list[object]
+    """The texts that the sampled hash does not cover."""
 
 
 class Swapped(Exception):
@@ -61,11 +65,13 @@ class Numbering:
         """Whether a run has taken a number that was recorded for another prompt, or for other deps."""
 
     def hash_for(self, prompt: str, deps: DepsHashes) -> str:
-        """The hash that an earlier run has recorded, or else the sampled one."""
-        recorded = {each.deps for each in self._by_prompt.get(prompt, [])}
-        if recorded - {deps.sampled} and (thorough := deps.thorough()) in recorded:
-            return thorough
-        return deps.sampled
+        """The hash that an earlier run has recorded, or else the preferred one."""
+        free = {each.deps for each in self._by_prompt.get(prompt, []) if each.number not in self._taken}
+        if deps.sampled in free:
+            return deps.sampled
+        if deps.prefers_thorough:
+            return deps.thorough()
+        return thorough if free and (thorough := deps.thorough()) in free else deps.sampled
 
     def start(self, prompt: str, deps: str, input: Input | None = None) -> Start:
         """Raises Swapped."""

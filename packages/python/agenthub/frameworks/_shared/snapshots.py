@@ -66,12 +66,14 @@ class Snapshot(Dumper):
         """The objects in each field, by their paths."""
         self._opaque: dict[str, dict[str, int]] = {}
         self.max_parts = max_parts
+        self.budgets: list[Budget] = []
         item_budgets, text_budgets = (field_budgets(max_parts * self.budget_factor) for _ in range(2))
         for name, value in self.fields_of(root).items():
             self._field, self._room = name, math.inf if is_declared(name) else max_parts
             is_bounded = self.has_budget and not is_declared(name)
             self._item_budget = next(item_budgets) if is_bounded else Budget()
             self._text_budget = next(text_budgets) if is_bounded else Budget()
+            self.budgets += self._item_budget, self._text_budget
             self.parts[name], self._opaque[name] = {}, {}
             self.values[name] = self.dump(value, repr(name))
 
@@ -147,6 +149,11 @@ class ThoroughSnapshot(Snapshot):
     """Reads 16 MB of a field instead of 1 MB. A sample would miss a word that a hook removes from a long text."""
 
     budget_factor = 16
+
+    @classmethod
+    def completes(cls, budget: Budget) -> bool:
+        """Whether such a snapshot has the whole of a field for which this budget was too small."""
+        return 0 < budget.refused <= cls.budget_factor * VALUES_PER_PART * UNDECLARED_PARTS
 
 
 class UnboundedSnapshot(Snapshot):

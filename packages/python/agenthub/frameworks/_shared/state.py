@@ -65,6 +65,7 @@ class State:
         self._base = (UnboundedSnapshot if has_unbounded_hashes(job) else Snapshot)(root, self._declared.covers)
         self.fingerprint = digest(*self._base.texts.values())[:8]
         """Tells runs with equal prompts apart."""
+        self.budgets = self._base.budgets
         fields = self._base.fields_of(root)
         self.subject = subject_of(fields, deps_budget(job)) + amounts_of(fields, deps_budget(job))
         self._thorough = self.fingerprint if has_unbounded_hashes(job) else ""

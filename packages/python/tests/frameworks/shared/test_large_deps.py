@@ -11,6 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from agenthub import TaskFailedError
 from agenthub.frameworks._shared import budgets, fingerprints, identity, snapshots, state
 from agenthub.frameworks._shared.agent_run import AgentRun
 from agenthub.frameworks._shared.numbering import Numbering
@@ -138,9 +139,9 @@ def test_long_texts_hide_neither_a_small_field_nor_an_object(harness):
 
 
 @pytest.mark.parametrize("wrap", [Deps, str])
-@pytest.mark.parametrize(("is_thorough", "indent"), [(True, 100), (False, 0)])
-def test_one_character_of_large_deps_tells_runs_apart(harness, monkeypatch, wrap, is_thorough, indent):
-    """A sample has the first character of a text, but not the one at 100. A journal may have thorough hashes."""
+@pytest.mark.parametrize(("has_samples", "indent"), [(False, 100), (True, 0)])
+def test_one_character_of_large_deps_tells_runs_apart(harness, monkeypatch, wrap, has_samples, indent):
+    """A journal may have samples, which have the first character of a text, but not the one at 100."""
 
     def handler(task, job):
         names = next(orders)
@@ -152,6 +153,18 @@ def test_one_character_of_large_deps_tells_runs_apart(harness, monkeypatch, wrap
         return results
 
     orders = iter(["ab", "ba"])
-    if is_thorough:
-        monkeypatch.setattr(Numbering, "hash_for", lambda _, prompt, deps: deps.thorough())
+    if has_samples:
+        monkeypatch.setattr(Numbering, "hash_for", lambda _, prompt, deps: deps.sampled)
     assert harness.run(handler, "type:a").result.json() == ["A", "B"]
+
+
+@pytest.mark.parametrize("wrap", [Deps, str])
+def test_runs_that_differ_only_in_a_text_that_is_too_long_to_read_are_refused(harness, wrap):
+    def handler(task, job):
+        for name in task.json():
+            with AgentRun(job, "", "", Options(), deps=wrap((" " * 100 + name).ljust(20_000_000))) as run:
+                yield run.tool("name", name.upper, run.call_key("1"))
+
+    assert harness.run(handler, "type:a", ["a", "a"], check_replay=True).output == "AA"
+    with pytest.raises(TaskFailedError, match="too large.*run_key"):
+        harness.run(handler, "type:a", ["a", "b"])
