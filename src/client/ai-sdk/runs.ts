@@ -11,7 +11,7 @@ import { isHashable } from './samples.ts';
 import type { Contexts } from './state.ts';
 import { fingerprintOf } from './state-values.ts';
 import type { Agent } from './steps.ts';
-import { holdOrRefuse, inheritedOptions, notesOf, recordOf, refuse, warn } from './steps.ts';
+import { hold, holdOrRefuse, inheritedOptions, notesOf, recordOf, refuse, warn } from './steps.ts';
 import { withoutTimes } from './times.ts';
 
 /** Runs that were cut off in their first call have no record, so the search for records passes this many gaps. */
@@ -24,9 +24,11 @@ interface Start {
   readonly prompt: unknown;
   readonly messages: readonly ModelMessage[];
   readonly contexts: Contexts;
-  /** Set if `contexts` has samples, and the whole contexts count too. */
+  /** Set if `contexts` has samples, unless the whole contexts are too large for a hash. */
   readonly wholeContexts?: Contexts | undefined;
-  /** What no hash covers: its tools' functions, and the large values of its contexts. */
+  /** The values of which `contexts` has only excerpts. */
+  readonly skipped?: readonly unknown[];
+  /** Its tools' functions, which no hash covers. */
   readonly unread: readonly unknown[];
 }
 
@@ -42,8 +44,7 @@ export interface RunHashes {
 
 interface RecordedRun {
   readonly number: number;
-  /** Of its prompt and its contexts. */
-  readonly hash: string;
+  readonly identity: readonly string[];
   /** A record without it has hashes of whole contexts. */
   readonly input: RunInput | undefined;
   readonly isConcurrent: boolean;
@@ -174,25 +175,22 @@ class Runs {
   private readonly recorded = new Map<string, number>();
   private readonly byNumber = new Map<number, RecordedRun>();
   private readonly claimed = new Set<number>();
-  /** The latest run with each prompt and contexts. */
-  private readonly twins = new Map<string, Pick<Start, 'unread'> & { readonly number: number }>();
+  /** The latest run with each prompt and each sample of the contexts. */
+  private readonly twins = new Map<string, Start & { readonly number: number; readonly hash: string }>();
   private firstFree = 1;
   private searched = 0;
-  private hasWholeHashes = false;
 
   constructor(agent: Agent) {
     this.agent = agent;
   }
 
-  /** Replaces large contexts by samples. A task whose records have hashes of whole contexts continues to compare those. */
+  /** Adds the samples of large contexts. A task whose records have no hashes of samples continues without them. */
   bounded(start: Start): Start {
     this.search();
     if (this.byNumber.values().some(({ input }) => input === undefined)) return start;
     const { contexts, skipped } = sampledContexts(start.contexts);
-    const wholeContexts =
-      skipped.length > 0 && this.hasWholeHashes && isHashable(start.contexts) ? start.contexts : undefined;
-    const unread = wholeContexts ? start.unread : [...start.unread, ...skipped];
-    return { ...start, contexts, wholeContexts, unread };
+    const wholeContexts = skipped.length > 0 && isHashable(start.contexts) ? start.contexts : undefined;
+    return { ...start, contexts, wholeContexts, skipped };
   }
 
   /** Equal prompts are counted, so that a run without a record does not take the record of a later one. */
@@ -214,7 +212,7 @@ class Runs {
   }
 
   /** Returns the recorded number of a run, or else the first free one. */
-  claim({ identity, input }: RunHashes, { unread }: Start): number {
+  claim({ identity, input }: RunHashes, start: Start): number {
     const { job } = this.agent;
     while (this.claimed.has(this.firstFree)) this.firstFree++;
     this.search();
@@ -228,36 +226,45 @@ class Runs {
       );
       return this.firstFree;
     }
-    const isRecognized =
-      this.decisive(identity).some((one) => this.recorded.has(one)) || isUnambiguous(edited);
+    const isRecognized = this.isOwn(this.byNumber.get(number), identity) || isUnambiguous(edited);
     if (!isRecognized && !this.agent.options.key && this.byNumber.has(number))
       warn(
         job,
         `a run gets the recorded responses to another prompt or context; read what these depend on in a step, or ${KEY_ADVICE}`,
         'changed',
       );
-    const hash = hashOf(this.hasWholeHashes ? identity : identity.slice(-USUAL_HASHES));
-    const twin = this.twins.get(hash);
-    if (
-      twin?.unread.some((one, at) => one !== unread[at]) &&
-      [number, twin.number].some((one) => this.byNumber.has(one))
-    )
-      warn(
-        job,
-        `runs differ only in their tools or in large values of their contexts, so they may get each other's results; ${KEY_ADVICE}`,
-        'keys',
-      );
-    this.twins.set(hash, { unread, number });
+    this.checkTwin(start, identity, number);
     this.claimed.add(number);
     return number;
   }
 
   /** With `state: false`, a context may have a cache. So a prompt that only one run had is enough to recognize that run. */
-  private decisive(identity: readonly string[]): readonly string[] {
+  private isOwn(record: RecordedRun | undefined, identity: readonly string[]): boolean {
     const isPromptUnique = !this.recorded.has(`${hashOf(identity.slice(-1))}#2`);
-    return this.agent.options.state === false && isPromptUnique
-      ? identity
-      : identity.slice(0, this.hasWholeHashes ? 2 : -1);
+    const count = this.agent.options.state === false && isPromptUnique ? Infinity : 2;
+    return record?.identity.slice(0, count).some((one) => identity.includes(one)) === true;
+  }
+
+  /** Only their order tells runs apart if their contexts differ in a part of which the journal has no hash. */
+  private checkTwin(start: Start, identity: readonly string[], number: number): void {
+    const { job } = this.agent;
+    const [hash, sample] = [hashOf(identity), hashOf(identity.slice(-USUAL_HASHES))];
+    const twin = this.twins.get(sample);
+    this.twins.set(sample, { ...start, number, hash });
+    if (twin === undefined) return;
+    const records = [number, twin.number].flatMap((one) => this.byNumber.get(one) ?? []);
+    const reason = `runs differ only in large values of their contexts, so they may get each other's results; ${KEY_ADVICE}`;
+    const differs = start.wholeContexts
+      ? twin.hash !== hash
+      : twin.skipped?.some((one, at) => one !== start.skipped![at]);
+    if (differs && records.some((one) => one.identity.length <= USUAL_HASHES)) hold(job, reason);
+    else if (differs && !start.wholeContexts) refuse(job, reason);
+    else if (!differs && records.length > 0 && twin.unread.some((one, at) => one !== start.unread[at]))
+      warn(
+        job,
+        `runs differ only in their tools, so they may get each other's results; ${KEY_ADVICE}`,
+        'keys',
+      );
   }
 
   private unclaimedWith(input: RunInput): RecordedRun[] {
@@ -275,16 +282,18 @@ class Runs {
       if (record === undefined) continue;
       end = number + MAX_GAP;
       const { identity = [], input }: Partial<RunHashes> = notesOf(record);
-      this.hasWholeHashes ||= identity.length > USUAL_HASHES;
       for (const hash of identity) if (!this.recorded.has(hash)) this.recorded.set(hash, number);
-      this.byNumber.set(number, { number, hash: hashOf(identity), input, isConcurrent: record.concurrent });
+      this.byNumber.set(number, { number, identity, input, isConcurrent: record.concurrent });
     }
   }
 }
 
 /** Example: two reviewers read one text concurrently. After an edit, only their order tells them apart, and that may vary. */
 function isUnambiguous([first, ...others]: readonly RecordedRun[]): boolean {
-  return first !== undefined && !others.some(({ hash, isConcurrent }) => isConcurrent && hash !== first.hash);
+  return (
+    first !== undefined &&
+    !others.some((one) => one.isConcurrent && hashOf(one.identity) !== hashOf(first.identity))
+  );
 }
 
 function hashOf([exact = '']: readonly string[]): string {

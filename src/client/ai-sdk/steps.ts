@@ -162,6 +162,13 @@ export function holdOrRefuse(job: Job, reason: string): void {
   });
 }
 
+/** For a record that this run may not use. With `onChange: 'continue'`, the task gets a warning, and the run goes on. */
+export function hold(job: Job, message: string): void {
+  const run = job.currentRun;
+  if (run.changes.holds) run.hold({ kind: 'held', message });
+  else warn(job, message, 'changed');
+}
+
 /** Records a replay warning. */
 export function warn(job: Job, message: string, kind = 'unrecorded'): void {
   job.currentRun.recorder.warn({ kind, message }, job.isSettling);

@@ -10,6 +10,7 @@ import { brokers } from '../../support/brokers/broker.ts';
 import { prompt, toolOf } from '../../support/frameworks/ai-sdk/helpers.ts';
 import { call, scriptedModel } from '../../support/frameworks/scripted-model.ts';
 import { longTest } from '../../support/full-form.ts';
+import { until } from '../../support/inbox.ts';
 
 const { start } = brokers();
 
@@ -123,40 +124,50 @@ test('a large context and a large state keep their samples and patches', async (
     return new ToolLoopAgent(durable(context, settings, { state: { notes } })).generate({ prompt });
   });
   expect([steps[0], steps[3]]).toEqual([
-    'model 01447bd677118d34#1 26e6f92fe7aa098e#1 9215bd332d0325c4#1',
+    'model 2219688ca854d6de#1 00431a4c1054edb3#1 01447bd677118d34#1 26e6f92fe7aa098e#1 9215bd332d0325c4#1',
     'tool:add call_0#2 {"fields":[{"owner":"state in the format of release 0.5.0","name":"notes","origins":{},"delta":{"base":{"step":"ff4b698503ac4708","index":0},"patch":{"members":[["2",{"value":"b"}]]},"hash":"0d9ea8714ee3f9bf"}}],"beside":[]}',
   ]);
 });
 
-longTest(
-  'one item of a large context tells runs apart if their records have the hashes of whole contexts',
-  async () => {
-    // Without its argument `defaults`, this release writes such records.
-    const release = RELEASES.find(({ version }) => version === '0.8.0')!;
-    const load = (file: string) => import(release.path(`src/client/${file}`));
-    const old = { ...(await load('index.ts')), ...(await load('ai-sdk/index.ts')) };
-    const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
-    await using hub = await connect({ address, env: {}, logger: false });
-    await using oldHub = await old.connect({ address, env: {}, logger: false });
-    const handlerFor = (adapt: typeof durable, users: string[]) => async (_task, context) => {
-      const greet = async (user: string) => {
-        const runtimeContext = { rows: Array(2_000).fill('').with(1, user) };
-        return (await generateText(adapt(context, { model: scriptedModel([user]), prompt, runtimeContext })))
-          .text;
-      };
-      const texts = await Promise.all(users.map(greet));
-      await context.ask('OK?');
-      return texts;
+/** Greets users with large contexts on a worker of release 0.8.0, and then in the opposite order on a new worker. */
+async function upgraded(users: string[], defaults?: string) {
+  const release = RELEASES.find(({ version }) => version === '0.8.0')!;
+  const load = (file: string) => import(release.path(`src/client/${file}`));
+  const old = { ...(await load('index.ts')), ...(await load('ai-sdk/index.ts')) };
+  const address = `127.0.0.1:${(await start()).embedded.grpcPort}`;
+  await using hub = await connect({ address, env: {}, logger: false });
+  await using oldHub = await old.connect({ address, env: {}, logger: false, defaults });
+  const handlerFor = (adapt: typeof durable, names: string[], when: string) => async (_task, context) => {
+    const greet = async (user: string) => {
+      const runtimeContext = { rows: Array(2_000).fill('').with(1, user) };
+      const model = scriptedModel([`${user} ${when}`]);
+      return (await generateText(adapt(context, { model, prompt, runtimeContext }))).text;
     };
-    const first = await oldHub.work('agent', handlerFor(old.durable, ['Ann', 'Bob']));
-    async function onQuestion() {
-      await first.close();
-      await hub.work('agent', handlerFor(durable, ['Bob', 'Ann']));
-      return true;
-    }
-    expect((await hub.request({ to: 'agent', id: 'task' }, { onQuestion })).json()).toEqual(['Bob', 'Ann']);
-    expect(
-      (await hub.getTask({ mailbox: 'agent', id: 'task', includeHistory: true })).replayWarnings,
-    ).toEqual([]);
-  },
-);
+    const texts = await Promise.all(names.map(greet));
+    await context.ask('OK?', { answer: z.boolean() });
+    return texts;
+  };
+  const first = await oldHub.work('agent', handlerFor(old.durable, users, 'before'));
+  async function onQuestion() {
+    await first.close();
+    await hub.work('agent', handlerFor(durable, users.toReversed(), 'after'));
+    return true;
+  }
+  let texts: unknown;
+  hub.request({ to: 'agent', id: 'task' }, { onQuestion }).then(
+    (result) => (texts = result.json()),
+    () => {},
+  );
+  const read = () => hub.getTask({ mailbox: 'agent', id: 'task', includeHistory: true });
+  await until(async () => texts ?? (await read().catch(() => undefined))?.hold);
+  return { texts, warnings: (await read()).replayWarnings.map(({ kind }) => kind) };
+}
+
+// With its argument `defaults`, the release stores only the hashes of samples.
+longTest.each([
+  ['hashes of whole contexts tell runs apart', ['Ann', 'Bob'], undefined, ['Bob before', 'Ann before'], []],
+  ['sample finds its run', ['Ann'], '0.5', ['Ann before'], []],
+  ['samples hold runs that they do not tell apart', ['Ann', 'Bob'], '0.5', undefined, ['held']],
+])('the recorded %s', async (_title, users, defaults, texts, warnings) => {
+  expect(await upgraded(users, defaults)).toEqual({ texts, warnings });
+});

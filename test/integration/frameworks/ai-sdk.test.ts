@@ -538,15 +538,16 @@ describe('a large context', () => {
     return { reads, warnings };
   }
 
-  test('is read only in part, and with state: false only at the start of a run', async () => {
+  test('is read only up to a limit, and with state: false only at the start of a run', async () => {
     const [small, large, ignored] = [
-      await search(20),
-      await search(200),
-      await search(200, { state: false }),
+      await search(400),
+      await search(1_000),
+      await search(1_000, { state: false }),
     ];
     expect(large.reads).toBeLessThan(2 * small.reads);
     expect(large.warnings).toContainEqual(expect.stringMatching(/has changed its context.*plain data/));
-    expect(ignored).toEqual({ reads: large.reads / 2, warnings: [] });
+    expect(ignored.reads).toBeLessThan(large.reads);
+    expect(ignored.warnings).toEqual([]);
   });
 
   longTest.each([
@@ -564,6 +565,26 @@ describe('a large context', () => {
       },
     );
     expect(seen).toMatchObject({ result: 'Reply 1', warnings: [] });
+  });
+
+  const greetings = (rows: number) =>
+    replayed(turns(), (adapt, { attempt }) => {
+      const greet = (user) =>
+        textOf(
+          adapt({
+            model: scriptedModel([user]),
+            runtimeContext: { rows: Array(rows).fill('').with(1, user) },
+          }),
+        );
+      return Promise.all((attempt === 1 ? ['Ann', 'Bob'] : ['Bob', 'Ann']).map(greet));
+    });
+
+  test('tells runs apart by an item outside its sample', async () => {
+    expect(await greetings(2_000)).toMatchObject({ result: '["Bob","Ann"]', warnings: [] });
+  });
+
+  test('that is too large for a hash needs keys for runs with equal samples', async () => {
+    expect((await greetings(200_000)).result).toMatch(/^failed: .*large values.*its own key/);
   });
 });
 
@@ -692,13 +713,6 @@ describe('a replay warning', () => {
           adapt(
             acting(() => Promise.reject(Object.assign(new Error('bad'), { rows: Array(9_000).fill(1) }))),
           ),
-        ),
-    ],
-    [
-      'large values',
-      (adapt) =>
-        Promise.all(
-          [1, 2].map((row) => textOf(adapt({ runtimeContext: { rows: Array(200_000).fill({ row }) } }))),
         ),
     ],
     [
