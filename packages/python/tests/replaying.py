@@ -55,6 +55,12 @@ def value_of(stream, *warnings):
     return result.text() if result.content_type == "text/plain" else result.json()
 
 
+def mistake_of(stream):
+    """The error of a task that has failed in its first attempt."""
+    assert (stream.result.outcome, stream.result.attempts) == ("failed", 1)
+    return stream.result.error
+
+
 async def race(*awaitables, cancel=True):
     tasks = [asyncio.ensure_future(each) for each in awaitables]
     done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

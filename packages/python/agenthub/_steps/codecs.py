@@ -4,6 +4,7 @@ import contextlib
 import functools
 import json
 import re
+import sys
 from collections import Counter
 from collections.abc import Mapping
 from typing import Any, Literal, get_args, get_origin
@@ -11,6 +12,8 @@ from typing import Any, Literal, get_args, get_origin
 from agenthub._payloads.schemas import Schema, describe_problems, is_type, model_of, schema_text
 from agenthub._payloads.tables import detach_rows, is_row, load_rows, media_type_of, restore_rows, validate_rows
 from agenthub._payloads.values import encode, well_formed
+from agenthub._steps.lost_content import is_equal, lost_paths
+from agenthub._steps.mistakes import CONVERTED, LOST
 from agenthub._steps.schema_errors import schema_errors
 from agenthub._tasks.content import encode_content
 from agenthub.v1 import task_pb2
@@ -67,9 +70,8 @@ class Codec:
         """Like `decode`, for what `encode` has made."""
         return self.decode(content)
 
-    def converts(self, content: task_pb2.Content, decoded: object) -> bool:
-        """Whether the type changes a result each time that it validates the result."""
-        return False
+    def check_result(self, returned: object, content: task_pb2.Content, decoded: object) -> None:
+        """Raises ValueError if storing changes a result in a way that its type does not show."""
 
     def _from_json(self, text: str) -> Any:
         return json.loads(text)
@@ -165,7 +167,17 @@ class ModelCodec(TypedCodec):
         value = validated(restore_rows, super().decode(content))
         return detach_rows(value, content.content_type) if content else value
 
+    def check_result(self, returned: object, content: task_pb2.Content, decoded: object) -> None:
+        # Rows are equal although their relationships differ.
+        if is_equal(returned, decoded) and "sqlmodel" not in sys.modules:
+            return
+        if self.converts(content, decoded):
+            raise ValueError(CONVERTED)
+        if path := next(lost_paths(returned, decoded, "result"), None):
+            raise ValueError(LOST.format(path=path))
+
     def converts(self, content: task_pb2.Content, decoded: object) -> bool:
+        """Whether the type changes a result each time that it validates the result."""
         try:
             if not content.json or (once := self._json_of(decoded)) == content.json:
                 return False

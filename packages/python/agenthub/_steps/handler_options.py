@@ -47,10 +47,10 @@ class HandlerOptions:
             self.version if version is None else version,
         )
 
-    @property
-    def own_steps(self) -> StepPolicy:
-        """The policy of the steps that no adapter makes. Unlike those of adapters, they are retried by default."""
-        return self.steps if self.is_retry_set else replace(self.steps, retry=Retry())
+    def own_steps(self, max_attempts: int) -> StepPolicy:
+        """The policy of the steps that no adapter makes. By default, they get no more tries than their task."""
+        tries = min(max_attempts or Retry.max_attempts, Retry.max_attempts)
+        return self.steps if self.is_retry_set else replace(self.steps, retry=Retry(tries))
 
     def on_change_for(self, task: Task) -> OnChange:
         """Raises what a function raises, or InvalidArgument if it returns another value."""

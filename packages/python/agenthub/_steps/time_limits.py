@@ -120,7 +120,7 @@ PREMATURE_QUIET_FACTOR = 2
 PREMATURE_QUIET_MARGIN_MS = 1000
 
 # A suspension loses the timer of `asyncio.timeout`. If that timer is due this soon after the last activity, the task
-# keeps its worker until then, plus the margin in which the timer fires. A later timer gets a warning.
+# keeps its worker until then, plus the margin in which the timer fires. A later timer fails the task.
 MAX_LOCAL_TIMEOUT_S = 5.0
 LOCAL_TIMEOUT_MARGIN_S = 0.02
 
@@ -151,6 +151,9 @@ REACTION_TIME_S = 0.25
 # frees the worker.
 MAX_LOCAL_DELAY_MS = 5000
 
+# How long a coroutine may clean up after the timeout of its step. If it still runs then, no further try follows.
+STOP_DELAY_S = 1.0
+
 # Limits the delay that a service requests, so that a wrong Retry-After header can't postpone a task for days.
 MAX_RETRY_AFTER_MS = 3_600_000
 
@@ -178,9 +181,3 @@ BLOCKED_CHECK_INTERVAL_S = 1.0
 # How long the lambda of a step may block the event loop before that is logged. Such a lambda should only create an
 # awaitable.
 BLOCKING_LAMBDA_S = 0.5
-
-# A replay repeats the timeout of `asyncio.wait` only if a call or a cancellation has followed that timeout. The SDK
-# notes the pending calls the lead time before the timeout, and warns if nothing has followed after twice the reaction
-# time.
-WAIT_TIMEOUT_LEAD_S = 0.001
-WAIT_TIMEOUT_REACTION_S = 0.05

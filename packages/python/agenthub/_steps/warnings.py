@@ -26,14 +26,6 @@ LATE = ReplayWarning(
 CUT_WORK = ReplayWarning(
     "late", "the retry of a step has cut off parallel work, which runs again: put its side effects into steps"
 )
-LOCAL_TIMEOUT = ReplayWarning(
-    "unrecorded",
-    "a timeout of asyncio does not run while the task is suspended: pass `timeout_s` to the wait, or wait for "
-    "`job.sleep` beside it",
-)
-TIMEOUT_OF_WAIT = ReplayWarning(
-    "unrecorded", "the timeout of `asyncio.wait` may differ between runs: wait for `job.sleep` beside the calls instead"
-)
 HELD_VERSION_1 = ReplayWarning(
     "held",
     "the task's journal has replay version 1, which this SDK continues only at feature level 7; upgrade all brokers, "
@@ -56,6 +48,10 @@ def describe_call(method: str, name: str, key: str = "") -> str:
 
 def held(call: str) -> ReplayWarning:
     return ReplayWarning("held", f"{call} is new to this task, and has not started: {IS_BEHIND}; {TO_CONTINUE}")
+
+
+def changed(change: str) -> ReplayWarning:
+    return ReplayWarning("changed", f'{change}; on_change="continue" has accepted that (see "Held tasks")')
 
 
 def diverged(call: str) -> ReplayWarning:
@@ -135,49 +131,14 @@ def unrecorded_error(kind: str) -> ReplayWarning:
     )
 
 
-def outdated_answer(call: str, *, holds: bool) -> ReplayWarning:
-    return ReplayWarning(
-        "held" if holds else "diverged",
-        f"the answer to {call} is no longer valid, although an earlier run has continued after it; {ACCEPT_STORED}",
-    )
-
-
-def converted(call: str) -> ReplayWarning:
-    return ReplayWarning(
-        "converted",
-        f"the result of {call} changes by being stored, because its type validates the stored value again: convert "
-        "values in the step's function instead of a validator",
-    )
+def outdated_answer(call: str) -> str:
+    return f"the answer to {call} is no longer valid, although an earlier run has continued after it"
 
 
 def unstored(call: str) -> ReplayWarning:
     return ReplayWarning(
         "unstored",
         f"{call} has no stored outcome, so a replay from an earlier step may repeat its effect with another key",
-    )
-
-
-def unawaited(call: str, cure: str) -> ReplayWarning:
-    return ReplayWarning("unawaited", f"the handler has returned without awaiting {call}; {cure}")
-
-
-def unobserved_failure(call: str, cure: str) -> ReplayWarning:
-    return ReplayWarning("unawaited", f"{call} has failed, but the handler has returned without its error; {cure}")
-
-
-def refused_late(call: str) -> ReplayWarning:
-    return ReplayWarning(
-        "unawaited",
-        f"{call} was called after the handler had returned, so it has not run; "
-        "wait in the handler for the asyncio task or thread that makes the call",
-    )
-
-
-def orphaned(mailbox: str) -> ReplayWarning:
-    return ReplayWarning(
-        "orphaned",
-        f"the handler has returned before its sub-task in {json.dumps(mailbox, ensure_ascii=False)} has ended, so that "
-        "sub-task is cancelled; publish it with detached=True, or use request()",
     )
 
 

@@ -10,10 +10,10 @@ from agenthub.v1 import stream_pb2
 
 @dataclass(frozen=True)
 class ReplayWarning:
-    """A run of the task's handler may differ from an earlier one, or has left a call behind."""
+    """A notice about the runs of a task's handler."""
 
     kind: str
-    """Such as `changed`, `keys`, `late`, `unawaited` or `orphaned`."""
+    """`held`, `changed`, `late`, `input` or `unstored`. The tasks of earlier SDKs may have other kinds."""
     message: str
     """What has happened, and what to change."""
 

@@ -200,9 +200,9 @@ class Job(StepMethods):
 
         The handler gives up its slot only while a temporary refusal is retried.
 
-        This task ends only after the ack. An unfinished sub-task is cancelled then, with the warning `orphaned`, unless
-        it is `detached`. To request its result later with the same key, set `keep_result`. Only then does `requester`
-        default to the hub's agent.
+        This task ends only after the ack. The sub-task continues after this task has succeeded, within its budget and
+        deadline. Unless it is `detached`, it is cancelled if this task fails or is cancelled. To request its result
+        later with the same key, set `keep_result`. Only then does `requester` default to the hub's agent.
         """
         child = subtask(
             mailbox_of(mailbox), payload, key, detached, self._inherited(fields) if inherit_fairness_key else fields

@@ -11,17 +11,16 @@ from agenthub._connection.session import Session
 from agenthub._steps import warnings
 from agenthub._steps.outages import EscapedOutage
 from agenthub._steps.version_1 import CONTINUED_LEVEL
-from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.job import Job
 from agenthub._workers.output import Output
 from agenthub._workers.steps.branches import Branch
 from agenthub._workers.steps.call import Call
-from agenthub._workers.steps.run import RESTART, Run, RunOptions
+from agenthub._workers.steps.run import RESTART, RunOptions
 from agenthub._workers.steps.step import Step
 from agenthub._workers.subtasks import Subtasks
 from agenthub.v1 import session_pb2
 
-# How long a settlement waits until the warnings about loose ends are stored, in seconds.
+# How long a settlement waits until the last warning is stored, in seconds.
 WARNINGS_S = 2
 
 
@@ -133,11 +132,6 @@ class RunningJob(Job):
                 run.note_return(run.root)
             run.end()
 
-    @property
-    def unawaited_question(self) -> ReplayWarning | None:
-        """For `agenthub.testing`: the warning for a question whose answer nobody could have read."""
-        return self._run.forgotten.question if self._run else None
-
     def awaited_subtasks(self) -> list[Call]:
         """See `Subtasks.awaited`."""
         if not self._run or not self._subtasks or self._run.root.has_ended or self._aborted.is_set():
@@ -185,7 +179,11 @@ class RunningJob(Job):
             return True
         is_writing = self._output.end() is not None
         is_publishing = self._subtasks is not None and self._subtasks.end()
-        return is_writing or is_publishing or (self._run is not None and self._run.forgotten.may_warn)
+        return (
+            is_writing
+            or is_publishing
+            or (self._run is not None and self._run.root.has_calls and self._run.root.forgotten.has_any)
+        )
 
     def finish(self, error: BaseException | None) -> None:
         """Waits until the task may be settled. `error` has ended the handler. Raises if anything is not stored."""
@@ -198,12 +196,8 @@ class RunningJob(Job):
         finally:
             if self._subtasks:
                 self._subtasks.finish()
-        if self._run and error is None and self.suspension is None and not self._aborted.is_set():
-            self._warn_of_loose_ends(self._run)
-
-    def _warn_of_loose_ends(self, run: Run) -> None:
-        found = list(self._subtasks.loose.warnings()) if self._subtasks else []
-        with run.lock:
-            stored = run.recorder.warn_last([*run.forgotten.warnings(), *found])
-        if not stored.done() and not running_loop():
-            concurrent.futures.wait([stored], WARNINGS_S)
+        if run := self._run:
+            if error is None and self.suspension is None and not self._aborted.is_set():
+                run.check_loose_ends(run.root, self._subtasks.loose_ends() if self._subtasks else ())
+            if not run.recorder.last_warning.done() and not running_loop():
+                concurrent.futures.wait([run.recorder.last_warning], WARNINGS_S)

@@ -119,6 +119,9 @@ class StepMethods:
         if its error ends the attempt. `timeout_s` limits each try. Both default to the worker's `step_retry` and
         `step_timeout_s`; False and `math.inf` turn them off. Give the call of a model `retry=OUTAGE_RETRY`.
 
+        Without any option, a step gets five tries, or the task's `max_attempts` if that is lower. The timeout of a
+        function that can't be stopped, as in a thread, is final.
+
         A generator or an async iterable emits its items, like a handler.
 
         In a coroutine, an async function or a lambda runs on the event loop, and any other function in a thread.
@@ -171,7 +174,7 @@ class StepMethods:
         self,
         question: object,
         *,
-        answer: object = None,
+        answer: object,
         timeout_s: Timeout = None,
         answerers: Answerers = None,
         with_sender: Literal[False] = False,
@@ -182,7 +185,7 @@ class StepMethods:
         self,
         question: object,
         *,
-        answer: object = None,
+        answer: object,
         timeout_s: Timeout = None,
         answerers: Answerers = None,
         with_sender: Literal[True],
@@ -202,8 +205,8 @@ class StepMethods:
         The call ends this run with `Suspended` when the handler does nothing but wait. After the answer, the handler runs
         again, and the same call returns. An answer belongs to its question: a different question is asked anew.
 
-        `answer` is the type of the answer, or a JSON Schema. The question carries the schema, and the broker refuses
-        other answers. Raises `AnswerTimeout` after `timeout_s`. Cancelling the call withdraws the question.
+        `answer` is required: a type, such as `bool` or `str`, or a JSON Schema. The broker refuses other answers.
+        Raises `AnswerTimeout` after `timeout_s`. Cancelling the call withdraws the question.
 
         `answerers` says who may answer: `requester`, or patterns like the `who` of an access rule, such as `group:clerks`.
         A pattern that begins with `!` excludes. The default is whoever has `manage` on the mailbox, or every agent if

@@ -16,8 +16,6 @@ class SubtaskIds:
     def __init__(self, delivery: session_pb2.Delivery) -> None:
         self._parent = delivery.task.to, delivery.task.id, str(delivery.accepted_at_ms)
         self._occurrences: Counter[str] = Counter()
-        # A digest of the first call with each key, by the id of its sub-task.
-        self._keyed_calls: dict[str, str] = {}
 
     def next(self, child: task_pb2.Task, key: str, step_id: str = "", counts: Counter[str] | None = None) -> str:
         """The id for the key or, without one, for the next occurrence of the mailbox, type and payload.
@@ -41,14 +39,15 @@ class SubtaskIds:
         counts[content] += 1
         return digest(*parts, str(occurrence))
 
-    def conflicts(self, child: task_pb2.Task) -> bool:
-        """Records a call with a key, and returns whether an earlier call with the child's id has asked for something else.
 
-        A call without a payload only asks for the result of the earlier one.
-        """
-        content = child.payload_ref.sha256 or child.payload
-        call = digest(child.type, content, child.context_id, *headers_of(child))
-        return self._keyed_calls.setdefault(child.id, call) != call and bool(content)
+def conflicts(calls: dict[str, str], child_id: str, child: task_pb2.Task) -> bool:
+    """Adds a call with a key to `calls`, and returns whether an earlier one with that id has asked for something else.
+
+    A call without a payload only asks for the result of the earlier one.
+    """
+    content = child.payload_ref.sha256 or child.payload
+    call = digest(child.type, content, child.context_id, *headers_of(child))
+    return calls.setdefault(child_id, call) != call and bool(content)
 
 
 def options_of(child: task_pb2.Task) -> list[str]:

@@ -10,25 +10,24 @@ from typing import Any
 from agenthub._base.abort import Aborted, current_abort
 from agenthub._base.errors import Suspended, late_call
 from agenthub._base.futures import HubFuture, on_done
-from agenthub._base.logs import log
 from agenthub._payloads.upload import Upload
 from agenthub._requests.publishing import PublishAck, PublishFuture
 from agenthub._requests.questions import OnQuestion
 from agenthub._requests.request import OnProgress, ProgressCallback, Request
 from agenthub._requests.sender import Sender
 from agenthub._requests.task_upload import DelayedTask, TaskUpload, copy_outcome
+from agenthub._steps.mistakes import NOT_AWAITED, SHARED_KEY, UNOBSERVED_FAILURE, Mistake
 from agenthub._steps.order import Kind
 from agenthub._steps.warnings import describe_call
 from agenthub._tasks.contracts import Validate
 from agenthub._tasks.tracing import Span
-from agenthub._workers.loose_subtasks import LooseSubtasks
 from agenthub._workers.output import READY
 from agenthub._workers.slot import Slot
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.run import Run
 from agenthub._workers.steps.scope import Scope
 from agenthub._workers.steps.subtask_call import SubtaskCall
-from agenthub._workers.subtask_ids import SubtaskIds
+from agenthub._workers.subtask_ids import SubtaskIds, conflicts
 from agenthub._workers.subtask_request import SubtaskAck, SubtaskRequest
 from agenthub.v1 import session_pb2, task_pb2
 
@@ -50,7 +49,9 @@ class Subtasks:
         # In a retry: whether each sub-task existed before this attempt, by id.
         self._existed: dict[str, bool] = {}
         self._requests: dict[SubtaskCall, SubtaskRequest] = {}
-        self.loose = LooseSubtasks(sender.session.link, self._parent)
+        # The calls whose futures the handler has not used yet. An accepted publish needs no attention.
+        self._unobserved: dict[SubtaskCall, None] = {}
+        self._awaited_ids: set[str] = set()
         self._unanswered_publishes = 0
         self._has_ended = False
         aborted.on_set(self._abort)
@@ -118,13 +119,25 @@ class Subtasks:
         for request in requests:
             # The result is kept, so this does not cancel the sub-task.
             request.cancel()
-        return self._unanswered_publishes > 0 or self.loose.may_warn
+        return self._unanswered_publishes > 0 or bool(self._unobserved)
 
     def finish(self) -> None:
         """Like `end`, but waits for the answers to all publishes: the broker refuses the children of a settled task."""
         self.end()
         with self._lock:
             self._lock.wait_for(lambda: not self._unanswered_publishes or self._aborted.is_set())
+
+    def loose_ends(self) -> list[Mistake]:
+        """Called when the handler has returned, and all publishes are answered."""
+        cure = "await it, call its result(), or cancel it"
+        with self._lock:
+            return [
+                each.call.mistake(UNOBSERVED_FAILURE if each.call.has_failed else NOT_AWAITED, cure=cure)
+                for each in self._unobserved
+                if each.call.name not in self._awaited_ids
+                and not each.is_skipped
+                and (each.call.has_failed or (each.call.kind == "request" and not each.is_detached))
+            ]
 
     def awaited(self, root: Scope) -> list[Call]:
         """The requests that the handler awaits, or none if it has other running calls. Called with the lock held."""
@@ -150,6 +163,8 @@ class Subtasks:
         """
         scope, sender = run.call_scope(), self._sender
         child.parent.MergeFrom(self._parent)
+        if key and not isinstance(payload, Upload):
+            self._check_key(run, scope, kind, child, key)
         with self._lock:
             if self._has_ended:
                 raise RuntimeError(late_call(describe_call(kind, child.to), self._parent.id))
@@ -164,13 +179,15 @@ class Subtasks:
                 self._assign_id(child, key, scope)
             name = child.id or (self._ids.next(child, key, scope.id) if key else child.to)
             ordered = SubtaskCall(run, scope, kind, name, child)
-            self.loose.add(ordered)
+            self._unobserved[ordered], ordered.on_observed = None, self._observed
             stored = run.recorder.stored
             self._unanswered_publishes += 1
         may_send = ordered.expect_existing(child, stored)
 
         def uploaded() -> None:
             self._assign_id(child, key, scope)
+            if key and self._check_key(run, scope, kind, child, key):
+                raise CancelledError("the task is held")
             may_send.result()
 
         delay: TaskUpload | DelayedTask | None = None
@@ -195,15 +212,19 @@ class Subtasks:
     def _assign_id(self, child: task_pb2.Task, key: str, scope: Scope) -> None:
         with self._lock:
             child.id = self._ids.next(child, key, scope.id, scope.subtask_counts)
-            conflicts = key and self._ids.conflicts(child)
-        if conflicts:
-            log.warning(
-                "two different sub-tasks of task %s for %s have the same key %s, so the second gets the result of the "
-                "first: give each its own key",
-                self._parent.id,
-                child.to,
-                repr(key),
-            )
+
+    def _check_key(self, run: Run, scope: Scope, kind: Kind, child: task_pb2.Task, key: str) -> bool:
+        """Call it without the lock. Raises, or returns whether the task is held, if another sub-task has the key."""
+        with self._lock:
+            scope.prepare()
+            if not conflicts(scope.keyed_subtasks, self._ids.next(child, key, scope.id), child):
+                return False
+        return run.refuse(Mistake(SHARED_KEY.format(call=describe_call(kind, child.to), key=key), scope.is_replaying))
+
+    def _observed(self, ordered: SubtaskCall) -> None:
+        self._unobserved.pop(ordered, None)
+        if ordered.call.kind == "request":
+            self._awaited_ids.add(ordered.call.name)
 
     def _publish(self, child: task_pb2.Task) -> HubFuture[PublishAck]:
         """After a temporary refusal, the future is done only when the handler has a slot again."""
@@ -230,7 +251,7 @@ class Subtasks:
         ordered.note_answer(error, None if error else ack.result().duplicate)
         if not error:
             with self._lock:
-                self.loose.note_ack(ordered, child)
+                self._unobserved.pop(ordered, None)
         if self._is_retry and not error:
             self._existed_before(child, ack.result().duplicate)
 

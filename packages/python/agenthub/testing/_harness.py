@@ -125,17 +125,15 @@ class Harness:
         - `inputs`: for each name that `receive` waits for, such a list.
         - `crash_after`: the worker crashes when this many steps of the task have ended, and a new worker continues.
         - `check_replay`: after the undisturbed run, runs a new task for each step, with a crash after that step. Fails on
-          a replay warning other than `converted`, `diverged`, `early_return`, `input`, `orphaned`, `unawaited`,
-          `unreached` or `unstored`, if storing loses a part of a step's result, or if steps, questions, sub-tasks or
-          the result differ. A function in place of True is called before each run, to reset your fakes.
+          the replay warning `late`, or if steps, questions, sub-tasks or the result differ.
+          A function in place of True is called before each run, to reset your fakes.
         - `read_state`: a function that returns plain values, such as a table's rows. `check_replay` calls it after each
           task, and compares the items in any order. It then also runs a task that its waits don't suspend.
         - `check`: unless it is False, a task that does not succeed raises TaskFailedError from the handler's exception.
         - `timeout_s`: how long the task may take. The default is 60, and None means no limit.
 
         Raises AssertionError if an answer or an input is missing, refused or unused, if a requested mailbox has no
-        handler, if a task is held, if a question is never awaited, if the task ends before its crash, if `check_replay`
-        fails, and after the timeout.
+        handler, if a task is held, if the task ends before its crash, if `check_replay` fails, and after the timeout.
         """
         return self._run(app, mailbox, payload, sync_caller("run"), **options)
 
@@ -361,7 +359,6 @@ class Harness:
             cost=tree.tasks[0].total_cost,
             events=events,
             changed_results=list(probe.timeline.result_changes),
-            loose_ends=list(probe.timeline.loose_ends),
         )
         return Trial(run, tree, probe, state)
 

@@ -77,8 +77,8 @@ class Probe:
 
     def step_returned(self, name: str, returned: object, stored: object) -> None:
         with self._keeping_mistakes():
-            for text, is_loss in result_changes(returned, stored):
-                self.timeline.result_changes[f"step {name!r}: {text}"] = is_loss
+            for text in result_changes(returned, stored):
+                self.timeline.result_changes[f"step {name!r}: {text}"] = None
 
     def step_ended(self, step_id: str, name: str, key: str) -> bool:
         """Called when the outcome of a step is stored. Returns whether the worker must crash now."""
@@ -110,25 +110,11 @@ class Probe:
                         self.waits[task].shorten_sleep(entry.open_wait)
                 case "withdraw_wait":
                     self.waits[task].withdrawn(entry.withdraw_wait)
-                case "warning" if (kind := entry.warning.kind) in ("unawaited", "orphaned"):
-                    if task not in self._leftovers:
-                        self.timeline.loose_ends[f"{task.mailbox}: {kind}: {entry.warning.message}"] = None
-                # A refused answer is no fault of the handler, the settlement reports a hold, and results are compared.
-                case "warning" if (kind := entry.warning.kind) not in (
-                    "input",
-                    "held",
-                    "early_return",
-                    "unreached",
-                    "converted",
-                ) and task not in self._leftovers:
+                # A refused answer is no fault of the handler, and the settlement reports a hold.
+                case "warning" if (kind := entry.warning.kind) not in ("input", "held") and task not in self._leftovers:
                     self.timeline.warnings[f"{task.mailbox}: {kind}: {entry.warning.message}"] = kind
         if task == self.root:
             self._add_to_timeline(write)
-
-    def left_question(self, task: Task, message: str) -> None:
-        """Called before the settlement of a task whose handler has never awaited a question."""
-        if key_of(task) not in self._leftovers:
-            self.mistake = self.mistake or AssertionError(f"{task.to}: unawaited: {message}")
 
     def settling(self, task: Task, settlement: session_pb2.Settlement, error: BaseException | None) -> None:
         """Called before a settlement is sent. Changes the delays in it that no call to the broker can end."""

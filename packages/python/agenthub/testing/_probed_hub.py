@@ -120,8 +120,6 @@ class ProbedWorker(AttachedWorker):
     def _settle(self, attempt: Attempt, job: RunningJob, settlement: session_pb2.Settlement) -> None:
         error = self._errors.pop(attempt, None)
         if attempt.delivery.HasField("task") and not attempt.aborted.is_set():
-            if warning := job.unawaited_question:
-                self._hub.probe.left_question(job.task, warning.message)
             self._hub.probe.settling(job.task, settlement, error)
         super()._settle(attempt, job, settlement)
 

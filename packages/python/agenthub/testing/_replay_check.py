@@ -14,8 +14,6 @@ from agenthub.testing._timeline import Point, Timeline
 
 __tracebackhide__ = True
 
-SHOWN_LOSSES = 10
-
 
 @dataclass(frozen=True)
 class Trial:
@@ -54,17 +52,10 @@ class Trial:
             return "without a suspension"
         return f"with a crash {self.probe.timeline.points.get(crash_at, f'after step {crash_at.number} (not reached)')}"
 
-    def check_results(self) -> None:
-        if losses := [text for text, is_loss in self.probe.timeline.result_changes.items() if is_loss]:
-            raise AssertionError(
-                "\n  ".join(["a result changes by being stored:", *losses[:SHOWN_LOSSES]])
-                + "\nReturn only the data that the handler needs, in public fields of the declared type."
-            )
-
     def check_warnings(self, where: str) -> None:
         # Under `on_change="continue"`, a handler may make new calls before it reaches its last wait.
         # With `unstored`, the task has failed, and its error names the cause.
-        allowed = "diverged", "unstored"
+        allowed = "changed", "diverged", "unstored"
         if warnings := [text for text, kind in self.probe.timeline.warnings.items() if kind not in allowed]:
             raise AssertionError("\n  ".join([f"{where}, there is a replay warning:", *sorted(warnings)]))
 
@@ -79,7 +70,6 @@ def compare_with_crashes(first: Trial, rerun: Callable[[Timeline], Trial]) -> No
             raise AssertionError(f"{where}: {error}") from error
 
     first.check_warnings("without a crash")
-    first.check_results()
     timelines = [Timeline(point) for point in first.probe.timeline.points_of("step")]
     # A wait inside a transaction rolls it back in every run that is suspended, also in the undisturbed one.
     if first.state is not None and first.probe.timeline.points_of("wait"):

@@ -39,8 +39,6 @@ class TaskRun:
     """All events of the task, including those of failed attempts."""
     changed_results: list[str] = field(default_factory=list)
     """How storing has changed the results of the task's own steps: `step 'load': result.due changes from date to str`."""
-    loose_ends: list[str] = field(default_factory=list)
-    """The warnings `unawaited` and `orphaned` of the task and its sub-tasks, each with its mailbox."""
 
 
 class TypedTaskRun(TaskRun, Generic[Out]):

@@ -68,7 +68,7 @@ def test_an_async_callback_that_exits_does_not_end_the_loop(hub, mailbox):
 
     def handler(task, job):
         job.progress(50)
-        return job.ask("Proceed?") if task.text() == "ask" else "done"
+        return job.ask("Proceed?", answer=object) if task.text() == "ask" else "done"
 
     async def main():
         hub.work(mailbox, handler)

@@ -62,7 +62,7 @@ def test_a_hub_with_a_connect_timeout_raises_if_no_broker_answers(address, caplo
 
 
 def test_list_tasks_filters_for_held_tasks(hub, mailbox):
-    newer = hub.work(mailbox, lambda task, job: job.ask("OK?"), version=2)
+    newer = hub.work(mailbox, lambda task, job: job.ask("OK?", answer=object), version=2)
     hub.publish(mailbox, id="later", delay_ms=3_600_000).result(TIMEOUT_S)
     hub.publish(mailbox, id="held").result(TIMEOUT_S)
     until(lambda: list(hub.list_tasks(mailbox, states=["suspended"])))

@@ -79,13 +79,13 @@ def test_concurrent_branches_log_each_line_once_across_suspensions(hub, mailbox,
         async def branch(name):
             await job.step(name, lambda: log.info("working"))
             log.info("asking %s", name)
-            await job.ask(name)
+            await job.ask(name, answer=object)
             log.info("answered %s", name)
 
         await job.request(f"{mailbox}-child")
         log.info("begun")
         await asyncio.gather(branch("a"), branch("b"))
-        return await job.ask("last")
+        return await job.ask("last", answer=object)
 
     value_of(asyncio.run(run_task(hub, mailbox, handler, answers=[1, 2, 3], workers={"child": lambda task, job: 1})))
     own = [f"1//{verb} {name}" for verb in ("answered", "asking") for name in "ab"]
@@ -117,7 +117,7 @@ def test_a_hold_is_no_error_and_loses_no_line(hub, mailbox, lines, caplog):
 
     def handler(task, job):
         log.info("begun")
-        job.ask(questions.pop(0))
+        job.ask(questions.pop(0), answer=object)
         log.info("approved")
 
     hub.work(mailbox, handler, on_change="hold")

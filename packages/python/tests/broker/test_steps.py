@@ -120,7 +120,7 @@ def test_a_question_in_a_task_group_waits_for_running_and_new_steps(run):
 
         async with asyncio.TaskGroup() as group:
             group.create_task(job.step("slow", slow))
-            answers = [group.create_task(job.ask(text)) for text in "ab"]
+            answers = [group.create_task(job.ask(text, answer=object)) for text in "ab"]
             group.create_task(later())
         return [each.result() for each in answers]
 
@@ -184,7 +184,7 @@ def test_a_handler_that_goes_on_after_its_suspension_has_no_effects(run, mailbox
     refusals = []
 
     async def handler(task, job):
-        (answer,) = await asyncio.gather(job.ask("Refund?"), return_exceptions=True)
+        (answer,) = await asyncio.gather(job.ask("Refund?", answer=object), return_exceptions=True)
         if answer != "yes":
             for call in (job.emit, job.save, job.publish, job.request):
                 try:
@@ -265,7 +265,7 @@ async def forgets_a_step(task, job):
 
 
 async def branches_on_a_question(task, job):
-    return "refunded" if job.ask("Refund?") else "kept"
+    return "refunded" if job.ask("Refund?", answer=object) else "kept"
 
 
 async def formats_a_step(task, job):
@@ -298,6 +298,7 @@ async def hides_an_invalid_result(task, job):
         (lambda task, job: job.step("a", int, cost=-1), "the step 'a': a cost must be"),
         (lambda task, job: job.step_key, "step_key exists only inside a step"),
         (lambda task, job: job.sleep("1h"), "the duration of a sleep must be a number of seconds"),
+        (lambda task, job: job.ask("?"), "ask() has no `answer`"),
         (lambda task, job: job.ask("?", answer="bool"), "answer: expected a type"),
     ],
 )
@@ -333,7 +334,7 @@ def test_a_model_from_a_lambda_is_a_dict_with_a_warning(run, caplog):
 
 
 def test_an_input_with_an_empty_name_does_not_answer_the_open_question(hub, mailbox):
-    hub.work(mailbox, lambda task, job: job.ask("Refund?"))
+    hub.work(mailbox, lambda task, job: job.ask("Refund?", answer=object))
     request = hub.request(mailbox, id="a")
     until(lambda: (found := hub.get_task(mailbox, "a").result(TIMEOUT_S)) and found.state == "suspended")
     with pytest.raises(ValueError, match="name must be text that is not empty"):
@@ -376,7 +377,7 @@ def test_an_abort_ends_the_wait_for_a_running_step(hub, mailbox):
         threading.Thread(target=step).start()
         started.wait(TIMEOUT_S)
         try:
-            job.ask("Never asked?")
+            job.ask("Never asked?", answer=object)
         finally:
             ended.set()
 

@@ -164,7 +164,7 @@ def test_a_wait_has_one_span_despite_later_tries_runs_and_attempts(address, mail
                 await job.receive("paid", timeout_s=0.001)
             fail_once("try")
 
-        await job.ask("Go on?")
+        await job.ask("Go on?", answer=object)
         await job.step("plan", lambda: 1)
         fail_once("run")
         await job.step("print", body, retry=Retry(backoff_s=0.001))

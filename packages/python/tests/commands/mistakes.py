@@ -25,7 +25,11 @@ def fail():
 # By method: a call that ends soon, one that stays pending, and one that fails; None where there is no such call.
 CALLS = {
     "step": (lambda job: job.step("mail", lambda: 1), None, lambda job: job.step("mail", fail)),
-    "ask": (lambda job: job.ask("Pay?", timeout_s=0.01), lambda job: job.ask("Pay?"), None),
+    "ask": (
+        lambda job: job.ask("Pay?", answer=object, timeout_s=0.01),
+        lambda job: job.ask("Pay?", answer=object),
+        None,
+    ),
     "receive": (lambda job: job.receive("card", timeout_s=0.01), lambda job: job.receive("card"), None),
     "take_inputs": (lambda job: job.take_inputs("card"), None, None),
     "sleep": (lambda job: job.sleep(0.01), lambda job: job.sleep(HOUR_S), None),

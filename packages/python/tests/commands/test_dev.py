@@ -117,7 +117,7 @@ app = App(namespace="acme")
 def shop(task, job):
     print(task.id, "runs")
     job.step("charge", int)
-    return job.ask("Ship?")
+    return job.ask("Ship?", answer=object)
 """
 
 

@@ -20,9 +20,8 @@ WRITES = "emit", "save"
 HARMLESS = "progress", "extend", "bind"
 RETURNING = *COROUTINES, *SUBTASKS, *WRITES, *HARMLESS, "report_cost"
 
-QUIET, FAILS, LATE = "no warning", "fails", "an error for the caller"
-NOT_AWAITED, FAILED, REFUSED = "unawaited: without awaiting", "unawaited: has failed", "unawaited: has not run"
-ORPHANED = "orphaned: detached=True"
+QUIET, LATE = "no warning", "an error for the caller"
+FAILS = NOT_AWAITED, FAILED, REFUSED = "was never awaited", "has failed, but", "was called after the handler"
 
 # The kind of handler, its use of the call, the calls for which that use is possible, and what must happen.
 TABLE = [
@@ -40,18 +39,19 @@ TABLE = [
         row
         for use in ("not awaited", "in a comprehension")
         for row in (
-            ("async", use, COROUTINES, FAILS),
+            ("async", use, COROUTINES, NOT_AWAITED),
             ("both", use, ["request"], NOT_AWAITED),
             ("both", use, ("publish", "cleanup", *WRITES), QUIET),
         )
     ),
-    ("async", "task forgotten at once", COROUTINES, NOT_AWAITED),
+    ("async", "task forgotten at once", COROUTINES, REFUSED),
     ("async", "task forgotten", (*WAITS, "request"), NOT_AWAITED),
     ("async", "task forgotten in a step", WAITS, NOT_AWAITED),
-    ("async", "coroutine forgotten", COROUTINES, REFUSED),
+    ("async", "coroutine forgotten", ("step", "ask"), REFUSED),
+    ("async", "coroutine forgotten", ("receive", "sleep", "take_inputs"), QUIET),
     ("async", "fails unobserved", ["step"], FAILED),
     ("both", "fails unobserved", SUBTASKS, FAILED),
-    ("both", "left unfinished", ["publish"], ORPHANED),
+    ("both", "left unfinished", ["publish"], QUIET),
     ("both", "after the return", (*COROUTINES, *SUBTASKS, *WRITES, "suspend", "report_cost"), LATE),
     ("both", "after the return", HARMLESS, QUIET),
 ]
@@ -88,9 +88,11 @@ def test_each_call_of_a_job_has_rows():
 def test_a_use_of_a_call(worker, kind, method, use):
     program, hub, requests = worker
     expected, request = ROWS[kind, method, use], requests[kind, method, use]
-    if expected == FAILS:
-        assert f"job.{method}(" in str(request.exception(TIMEOUT_S))
-        assert "was never awaited" in str(request.exception())
+    if expected in FAILS:
+        error = request.exception(TIMEOUT_S)
+        assert f"{method}(" in str(error)
+        assert expected in str(error)
+        assert error.result.attempts == 1
         return
     result = request.result(TIMEOUT_S)
     assert result.attempts == 1
@@ -100,11 +102,4 @@ def test_a_use_of_a_call(worker, kind, method, use):
         assert f" {method}(" in line
         return
     warnings = hub.get_task(result.to, result.task_id, include_history=True).result(TIMEOUT_S).replay_warnings
-    if expected == QUIET:
-        assert warnings == ()
-        return
-    warning_kind, text = expected.split(": ")
-    assert [each.kind for each in warnings] == [warning_kind]
-    assert text in warnings[0].message
-    assert f"{method}(" in warnings[0].message or expected == ORPHANED
-    until(lambda: f"for task {result.task_id} of {result.to}: {warnings[0].message}" in program.output)
+    assert warnings == ()

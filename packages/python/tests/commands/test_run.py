@@ -180,7 +180,7 @@ app = App()
 @app.handler({mailbox!r})
 def handle(task, job):
     logging.getLogger("app").info("begun")
-    job.ask("Pay?")
+    job.ask("Pay?", answer=object)
     job.step("pay", lambda: logging.getLogger("app").info("paying"))
 """
 

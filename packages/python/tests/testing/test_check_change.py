@@ -17,7 +17,7 @@ def mail(payload):
 
 
 def ask(job, _):
-    return job.ask("Sure?")
+    return job.ask("Sure?", answer=object)
 
 
 def branch(job, _):
@@ -75,7 +75,7 @@ def test_findings_fail_an_async_test_with_one_message(agenthub):
         @app.handler("type:a")
         async def handler(task, job):
             await job.step(name, lambda: 1)
-            await job.ask("Sure?")
+            await job.ask("Sure?", answer=object)
 
         return app
 

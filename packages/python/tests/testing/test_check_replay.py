@@ -35,7 +35,7 @@ def test_concurrent_branches_pass_and_crash_after_each_step(agenthub):
 
         attempts[task.id] = job.attempt
         receipts = await asyncio.gather(bill("ann", 0.05), bill("bob", 0))
-        return receipts if await job.ask("Send the receipts?") else []
+        return receipts if await job.ask("Send the receipts?", answer=object) else []
 
     run = agenthub.run(handler, "type:a", answers=[True], check_replay=True, max_attempts=1, id="order-1")
     assert run.result.json() == ["charged ann", "charged bob"]
@@ -63,7 +63,7 @@ def test_steps_may_return_new_values_in_each_task(agenthub):
 
     def handler(task, job):
         order = job.step("create", lambda: f"{uuid.uuid4()} no. {next(numbers)} of 1 at {time.time()}")
-        job.ask(f"Pay 2 euros for {order}?")
+        job.ask(f"Pay 2 euros for {order}?", answer=object)
         return [task.id, order, job.step("pay", lambda: job.step_key, key=order)]
 
     assert "no. 1 " in agenthub.run(handler, "type:a", answers=[True], check_replay=True).result.text()
@@ -147,7 +147,7 @@ def test_another_question_is_found(agenthub):
     def handler(task, job):
         prices = []
         job.step("price", lambda: prices.append(40))
-        job.ask(f"Pay {sum(prices)}?")
+        job.ask(f"Pay {sum(prices)}?", answer=object)
 
     with pytest.raises(
         AssertionError, match=r'is held: the task has asked "Pay 40\?", but the handler now asks "Pay 0\?"'
@@ -161,7 +161,7 @@ def test_another_question_is_found(agenthub):
 @pytest.mark.parametrize(("answer", "expected"), [("yes", "yes"), (AnswerTimeout, "too late")])
 def test_a_sleep_wins_a_race_only_without_an_answer(agenthub, answer, expected):
     async def handler(task, job):
-        return await first_of(job.ask("Sure?"), job.sleep(DAY_S)) or "too late"
+        return await first_of(job.ask("Sure?", answer=object), job.sleep(DAY_S)) or "too late"
 
     assert agenthub.run(handler, "type:a", answers=[answer]).result.text() == expected
 
@@ -170,7 +170,7 @@ def test_concurrent_waits_get_their_own_replies_while_a_step_runs(agenthub):
     async def handler(task, job):
         answered = asyncio.Event()
         step = asyncio.ensure_future(job.step("work", answered.wait))
-        replies = await asyncio.gather(job.ask("a"), job.ask("b"), job.receive("c"))
+        replies = await asyncio.gather(job.ask("a", answer=object), job.ask("b", answer=object), job.receive("c"))
         answered.set()
         await step
         return replies
@@ -206,22 +206,28 @@ class Doubled(BaseModel):
     double = field_validator("euros")(lambda euros: 2 * euros)
 
 
-def test_lost_content_fails_the_check(agenthub):
-    def handler(task, job):
-        quote = Quote()
-        quote._cents = 4000
-        job.step("price", lambda: [quote, Offer()], result=list[Quote])
-        job.step("total", lambda: Doubled(euros=1), result=Doubled)
+def with_cents():
+    quote = Quote()
+    quote._cents = 4000
+    return [quote]
 
-    listed = agenthub.run(handler, "type:a").changed_results
-    assert "step 'price': result[1].discount is lost" in listed
-    with pytest.raises(AssertionError, match="a result changes by being stored") as failure:
-        agenthub.run(handler, "type:a", check_replay=True)
-    assert str(failure.value).splitlines()[1:-1] == [
-        "  step 'price': result[0]._cents changes from 4000 to 0",
-        "  step 'price': result[1].discount is lost",
-        "  step 'total': result.euros changes from 2 to 4",
-    ]
+
+@pytest.mark.parametrize(
+    ("function", "kind", "message"),
+    [
+        (with_cents, list[Quote], "result[0]._cents would be lost"),
+        (lambda: {"a": Offer()}, dict[str, Quote], "result['a'].discount would be lost"),
+        (lambda: Doubled(euros=1), Doubled, "its type changes the value in each validation"),
+    ],
+)
+def test_lost_content_fails_the_task(agenthub, function, kind, message):
+    def handler(task, job):
+        job.step("price", lambda: Doubled(euros=0), result=Doubled)
+        with contextlib.suppress(Exception):
+            job.step("price", function, result=kind)
+
+    error = agenthub.run(handler, "type:a", check=False).result.error
+    assert error.startswith(f"the step 'price' has an invalid result: {message}")
 
 
 def test_documented_conversions_pass_and_are_listed(agenthub):
@@ -261,7 +267,7 @@ def test_a_write_must_be_committed_inside_its_step(agenthub, tmp_path, calls, fa
             actions = {
                 "write": lambda row: job.step("write", lambda: db.execute(insert, row).rowcount),
                 "commit": lambda row: job.step("write", lambda: execute(insert, row)),
-                "ask": lambda _: job.ask("Pay?"),
+                "ask": lambda _: job.ask("Pay?", answer=object),
                 "sleep": lambda _: job.sleep(DAY_S),
             }
             for number, call in enumerate(calls.split()):

@@ -72,7 +72,7 @@ async def refund_async(question: str, job):
 @app.handler("type:policy")
 async def policy(question: str, job) -> str:
     await job.sleep(DAY_S)
-    answer = await job.ask(f"Allowed: {question}")
+    answer = await job.ask(f"Allowed: {question}", answer=object)
     job.report_cost(5)
     return answer
 
@@ -237,7 +237,7 @@ def test_inputs_and_timeouts_are_scripted(agenthub):
             return "timeout"
 
     def handler(task, job):
-        waits = (job.ask, "Sure?"), (job.receive, "payment")
+        waits = (lambda text, **options: job.ask(text, answer=object, **options), "Sure?"), (job.receive, "payment")
         return [attempt(*wait, timeout_s) for wait in waits for timeout_s in (DAY_S, 0.001)]
 
     run = agenthub.run(handler, "type:a", answers=[AnswerTimeout, None], inputs={"payment": [AnswerTimeout, "card"]})
@@ -386,7 +386,9 @@ def test_an_estimate_counts_as_cost_and_against_the_budget(agenthub):
 
 
 def test_a_restricted_question_is_asked_once(agenthub):
-    run = agenthub.run(lambda task, job: job.ask("Pay?", answerers=["group:clerks"]), "type:a", answers=[True])
+    run = agenthub.run(
+        lambda task, job: job.ask("Pay?", answer=object, answerers=["group:clerks"]), "type:a", answers=[True]
+    )
     assert (run.result.json(), run.answerers) == (True, [["group:clerks"]])
 
 

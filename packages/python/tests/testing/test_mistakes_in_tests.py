@@ -3,28 +3,15 @@ import warnings
 
 import pytest
 
-from agenthub import App, Hub
-
-
-def test_loose_ends_are_listed_and_pass_the_replay_check(agenthub):
-    async def handler(task, job):
-        await job.publish("type:mail")
-        await job.step("save", lambda: 1)
-
-    run = agenthub.run(handler, "type:order", check_replay=True)
-    expected = (
-        'type:order: orphaned: the handler has returned before its sub-task in "type:mail" has ended, so that '
-        "sub-task is cancelled; publish it with detached=True, or use request()"
-    )
-    assert run.loose_ends == [expected]
+from agenthub import App, Hub, TaskFailedError
 
 
 def test_a_question_that_is_never_awaited_fails_the_test(agenthub):
     async def handler(task, job):
-        approved = asyncio.create_task(job.ask("Pay?"))
+        approved = asyncio.create_task(job.ask("Pay?", answer=object))
         return "paid" if approved else "refused"
 
-    with pytest.raises(AssertionError, match=r"type:pay: unawaited: .* without awaiting ask\(\)"):
+    with pytest.raises(TaskFailedError, match=r"ask\(\) was called after the handler had returned"):
         agenthub.run(handler, "type:pay")
 
 

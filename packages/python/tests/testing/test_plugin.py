@@ -52,7 +52,7 @@ async def test_it(agenthub, number):
 def test_a_mistake_is_reported_at_the_line_of_the_test(tmp_path):
     tests = """
 def test_it(agenthub):
-    agenthub.run(lambda task, job: job.ask("Sure?"), "type:a")
+    agenthub.run(lambda task, job: job.ask("Sure?", answer=bool), "type:a")
 """
     report = run_pytest(tmp_path, tests)
     assert "question 1 has no answer" in report and "test_project.py:3: AssertionError" in report

@@ -55,7 +55,8 @@ def test_a_result_is_read_as_its_type(kind, value, expected):
     codec = codec_of(kind)
     decoded = codec.decode(content := codec.encode(value))
     assert (decoded, type(decoded)) == (expected, type(expected))
-    assert not (content and codec.converts(content, decoded))
+    if content:
+        codec.check_result(value, content, decoded)
 
 
 class Price(BaseModel):

@@ -147,7 +147,9 @@ def test_a_new_row_with_a_key_is_still_inserted(session):
 
 def test_a_lost_relationship_is_reported():
     bill = Bill(**COLUMNS, fees=[Fee(id=1)])
-    assert list(result_changes(bill, stored(Bill, bill))) == [("result.fees is lost", True)]
+    assert list(result_changes(bill, stored(Bill, bill))) == ["result.fees is lost"]
+    with pytest.raises(ValueError, match=r"result\.fees would be lost"):
+        codec_of(Bill).check_result(bill, codec_of(Bill).encode(bill), stored(Bill, bill))
 
 
 def test_a_row_is_not_read_as_another_table():

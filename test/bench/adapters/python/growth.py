@@ -37,7 +37,7 @@ async def waking(hub, steps, tokens):
         for _ in range(steps):
             await job.step("answer", partial(answer, job, tokens))
         for number in range(3):
-            await job.ask(number)
+            await job.ask(number, answer=object)
             passed_at.setdefault(number, time.process_time())
 
     answered_at, passed_at = [], {}

@@ -73,7 +73,7 @@ async def resume(hub: Hub, options: Options):
         for _ in range(steps):
             await job.step("answer", answer_async)
         for number in range(answers):
-            await job.ask(f"Go on with part {number}?")
+            await job.ask(f"Go on with part {number}?", answer=object)
             passed_at.setdefault(number, time.perf_counter())
 
     mailbox = f"{MAILBOX}-{os.urandom(4).hex()}"

@@ -74,7 +74,7 @@ class Price(BaseModel):
 
 
 TYPES: dict[str | None, Any] = {
-    None: None,
+    None: object,
     "slot": Annotated[str, AfterValidator(lambda slot: unless_taken(slot, slot))],
     "price": Price,
 }
@@ -186,7 +186,7 @@ def delegate(agent: str, job: Job, step: Json) -> Message:
 
 
 def restricted(job: Job, step: Json) -> list[object]:
-    wait = {"ask": job.ask, "receive": job.receive, "take": job.take_inputs}[step["wait"]]
+    wait = {"ask": partial(job.ask, answer=object), "receive": job.receive, "take": job.take_inputs}[step["wait"]]
     answerers = json.loads(os.environ.get("ANSWERERS", "null")) or step.get("answerers")
     got = wait(step["name"], answerers=answerers, with_sender=True)
     answers = got if isinstance(got, list) else [got]

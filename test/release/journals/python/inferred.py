@@ -42,19 +42,19 @@ def serve(run):
         cases = {name: Case("." * 100 + name + "." * 2_000_000) for name in names}
         for case in cases.values():
             await run("First.", case, False)
-        await job.ask("go on?")
+        await job.ask("go on?", answer=object)
         for case in cases.values():
             await run("Second.", case, False)
         return {name: case.summary() for name, case in cases.items()}
 
     async def hook_has_passed(task, job):
         await run("Note.", case := Case(), job.attempt == 1)
-        await job.ask("go on?")
+        await job.ask("go on?", answer=object)
         return case.summary()
 
     async def hook_has_failed(task, job):
         if job.attempt == 2:
-            await job.ask("go on?")
+            await job.ask("go on?", answer=object)
         await run("Note.", case := Case(), when == "before")
         return case.summary()
 
@@ -63,14 +63,14 @@ def serve(run):
             outcome = [await run("Note.", Case(), when == "before")]
         except ValueError as error:
             outcome = [error.args[0], await job.step("fallback", lambda: f"fallback {when}")]
-        await job.ask("go on?")
+        await job.ask("go on?", answer=object)
         return outcome
 
     async def three_runs(task, job):
         cases = Case(), Case(), Case()
         for case in cases:
             if case is cases[-1]:
-                await job.ask("go on?")
+                await job.ask("go on?", answer=object)
             await run("Note.", case, False)
         await job.sleep(0.001)
         return [note for case in cases for note in case.summary()]

@@ -34,7 +34,7 @@ def rows(task, job):
         return [saved, changed, Bill(note=when)]
 
     bills = job.step("load", load)
-    job.ask("go on?")
+    job.ask("go on?", answer=object)
     return [
         {
             "note": bill.note,
@@ -50,7 +50,7 @@ def patches(task, job):
     run = AgentRun(job, "", "", Options(["notes"]), deps={"notes": notes})
     for item in "abc":
         run.tool("add", partial(notes.append, f"{item} {when}"), item)
-    job.ask("go on?")
+    job.ask("go on?", answer=object)
     return notes
 
 
@@ -61,7 +61,7 @@ def hooks(task, job):
 
     deps = {"filled": "no"}
     decision = AgentRun(job, "", "", Options(), deps=deps).decide("fill", fill, hook=fill)
-    job.ask("go on?")
+    job.ask("go on?", answer=object)
     return [deps["filled"], decision]
 
 
@@ -72,13 +72,13 @@ def large_deps(task, job):
         text = "." * 100 + name + "." * 2_000_000
         with AgentRun(job, "", "", Options(), deps={"text": text}) as run:
             answers[name] = run.tool("name", partial(str, f"{name} {when}"), run.call_key("1"))
-    job.ask("go on?")
+    job.ask("go on?", answer=object)
     return answers
 
 
 def checkpoints(task, job):
     job.step("graph", note_checkpoint)
-    job.ask("go on?")
+    job.ask("go on?", answer=object)
     raise ValueError("a bug")
 
 

@@ -27,7 +27,7 @@ async def timed_out(task, job):
         outcome = (await agent.run("Pay.", timeout=1 if when == "before" else 600)).output
     except RunTimedOut:
         outcome = await job.step("fallback", lambda: f"fallback {when}")
-    await job.ask("go on?")
+    await job.ask("go on?", answer=object)
     return [outcome]
 
 

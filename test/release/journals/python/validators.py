@@ -54,7 +54,7 @@ async def rejected(task, job):
         return ModelResponse([call if hour <= 10 else TextPart("Done.")])
 
     result = await agent_of(propose_two_hours, tools=[book]).run("Book a slot.")
-    await job.ask("go on?")
+    await job.ask("go on?", answer=object)
     return [part.content for each in result.all_messages() for part in each.parts if isinstance(part, ToolReturnPart)]
 
 
@@ -63,7 +63,7 @@ async def changed_type(task, job):
         return ModelResponse([ToolCallPart(info.output_tools[0].name, {"hour": 9, "chosen": when})])
 
     await agent_of(propose, output_type=Slot if when == "before" else RoomSlot).run("Choose a slot.")
-    await job.ask("go on?")
+    await job.ask("go on?", answer=object)
 
 
 def converted(task, job):
@@ -71,7 +71,7 @@ def converted(task, job):
         return Price(amount=50_000 if when == "before" else 0)
 
     price = job.step("quote", quote)
-    job.ask("go on?")
+    job.ask("go on?", answer=object)
     return price.amount
 
 

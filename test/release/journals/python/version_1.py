@@ -15,11 +15,11 @@ def waits(task, job):
     job.sleep(0.001)
     results = [job.step("a", lambda: job.emit("Step. ") and when), job.receive("early")]
     try:
-        job.ask("now?", timeout_s=0.001)
+        job.ask("now?", answer=object, timeout_s=0.001)
     except AnswerTimeout:
         results.append(job.step("fallback", lambda: when))
     job.emit("Asking. ")
-    results.append(job.ask("go on?"))
+    results.append(job.ask("go on?", answer=object))
     job.emit("Thanks. ")
     job.sleep(0.001)
     results += job.receive("early"), job.step("b", lambda: when)
@@ -36,7 +36,7 @@ def errors(task, job):
     except StepError as error:
         message = error.message
     fallback = job.step("fallback", lambda: when)
-    job.ask("go on?")
+    job.ask("go on?", answer=object)
     calls = []
 
     def flaky():
@@ -56,9 +56,15 @@ async def branches(task, job):
             await job.step("new", is_charged.wait)
 
     async def charge(customer):
-        await job.step("find", has_found_bob.wait if customer == "ann" else bool, key=customer)
+        await job.step(
+            "find", has_found_bob.wait if customer == "ann" else bool, key=customer
+        )
         has_found_bob.set()
-        return None if is_first_run else await job.step("charge", lambda: f"{customer} {when}")
+        return (
+            None
+            if is_first_run
+            else await job.step("charge", lambda: f"{customer} {when}")
+        )
 
     async def both():
         charges = await asyncio.gather(charge("ann"), charge("bob"))
@@ -69,7 +75,7 @@ async def branches(task, job):
     if is_first_run:
         await job.save("found")
         raise RetryLater(0.001)
-    await job.ask("go on?")
+    await job.ask("go on?", answer=object)
     await job.sleep(0.001)
     return charges
 
@@ -98,13 +104,16 @@ def suspends(task, job):
 
 async def parent(task, job):
     async def on_question(question):
-        return [await job.step("a", lambda: when), await job.ask("go on?")]
+        return [
+            await job.step("a", lambda: when),
+            await job.ask("go on?", answer=object),
+        ]
 
     return (await job.request("child", on_question=on_question)).json()
 
 
 def child(task, job):
-    return job.ask("which?")
+    return job.ask("which?", answer=object)
 
 
 async def main():

@@ -7,6 +7,7 @@ from functools import partial
 from agenthub._base.errors import Suspended
 from agenthub._tasks.step_errors import StepTimeout
 from agenthub._workers.steps.branches import current_branch
+from agenthub._workers.steps.inspection import is_in_thread
 from agenthub._workers.steps.run import Run
 from agenthub._workers.steps.runners import Runner
 from agenthub._workers.steps.scope import Scope, current_scope
@@ -15,26 +16,39 @@ from agenthub._workers.steps.scope import Scope, current_scope
 def run_body(
     run: Run, runner: Runner, scope: Scope, function: Callable[[], object], timeout_s: float | None
 ) -> Awaitable[object]:
-    """Returns or raises when the function and the steps inside it have ended. A timeout does not wait for them."""
+    """Returns or raises when the function and the steps inside it have ended. A timeout ends the wait."""
     if timeout_s is None:
         return call_in_scope(run, runner, scope, function)
+    return call_with_timeout(run, runner, scope, function, timeout_s)
 
+
+async def call_with_timeout(
+    run: Run, runner: Runner, scope: Scope, function: Callable[[], object], timeout_s: float
+) -> object:
     def time_out() -> Exception:
         with run.lock:
             for each in scope.with_inner():
                 each.is_cancelled = each.has_timed_out = True
+                scope.may_still_run |= not each.has_ended and is_in_thread(each.owner)
                 each.close()
             if not scope.has_held_call:
                 run.recorder.withdraw(scope.id)
                 scope.detach()
         return StepTimeout(f"the function has not ended within {timeout_s:g} s")
 
-    return runner.limit(partial(call_in_scope, run, runner, scope, function), timeout_s, time_out)
+    try:
+        return await runner.limit(partial(call_in_scope, run, runner, scope, function), timeout_s, time_out)
+    finally:
+        if scope.has_timed_out and isinstance(scope.owner, asyncio.Task):
+            scope.may_still_run |= not scope.owner.done()
 
 
 async def call_in_scope(run: Run, runner: Runner, scope: Scope, function: Callable[[], object]) -> object:
     def adopt() -> None:
         scope.owner = current_branch()
+        if scope.has_timed_out:
+            # The thread has started too late to count as running.
+            raise runner.cancellation("the step has timed out")
 
     token = current_scope.set(scope)
     try:
@@ -51,7 +65,9 @@ async def call_in_scope(run: Run, runner: Runner, scope: Scope, function: Callab
         current_scope.reset(token)
     run.note_return(scope)
     await end_scope(run, runner, scope)
-    scope.check_awaited()
+    run.check_loose_ends(scope)
+    if scope.has_held_call:
+        raise Suspended
     if scope.has_calls:
         with run.lock:
             scope.turns.note_return()

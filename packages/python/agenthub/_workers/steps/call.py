@@ -5,8 +5,10 @@ from collections.abc import Callable
 from contextvars import ContextVar
 
 from agenthub._base.futures import HubFuture
+from agenthub._steps.mistakes import Mistake
 from agenthub._steps.order import Kind, OrderedCall
 from agenthub._steps.scope_failures import Failure
+from agenthub._steps.warnings import describe_call
 from agenthub._workers.steps.branches import Branch, current_branch
 from agenthub.v1 import task_pb2
 
@@ -47,6 +49,8 @@ class Call(OrderedCall):
     """The handler has made it, and no adapter."""
     unexpected: HubFuture[bool] | None = None
     """Set if the journal lacks the call, and its scope has not caught up. Gives False if the scope does so in time."""
+    is_known = False
+    """An earlier run or try has made it."""
     follows_io = False
     """Its branch has waited for something of its own, while other calls were pending."""
 
@@ -63,6 +67,9 @@ class Call(OrderedCall):
     def depends_on_order(self) -> bool:
         """Whether it is a recorded concurrent call that is identified only by its number."""
         return self.entry is not None and not (self.key or self.is_subtask or self.label[0] == "ask")
+
+    def mistake(self, text: str, **values: str) -> Mistake:
+        return Mistake(text.format(call=describe_call(*self.label, self.key), **values), self.is_known)
 
     def unblock(self, error: BaseException | None = None) -> None:
         blocked, self.blocked = self.blocked, None

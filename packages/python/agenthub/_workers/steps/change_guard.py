@@ -16,13 +16,16 @@ from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.runners import Runner, wait_despite_cancellation
 from agenthub._workers.steps.scope import Scope
+from agenthub._workers.steps.turns import Shared
 
 
 class ChangeGuard:
     """`hold` holds the task with a warning, and with a reason if that says more."""
 
-    def __init__(self, options: HandlerOptions, task: Task, hold: Callable[[ReplayWarning, str | None], None]) -> None:
-        self._options, self._task, self._hold = options, task, hold
+    def __init__(
+        self, options: HandlerOptions, task: Task, shared: Shared, hold: Callable[[ReplayWarning, str | None], None]
+    ) -> None:
+        self._options, self._task, self._shared, self._hold = options, task, shared, hold
         self._choosing = threading.Lock()
         self._on_change: OnChange | None = None
 
@@ -37,6 +40,15 @@ class ChangeGuard:
                 self._on_change = "hold"
                 log.exception("on_change has failed for task %s, so it counts as 'hold'", self._task.id)
         return self._on_change == "hold"
+
+    def report(self, change: str, cure: str = warnings.TO_CONTINUE, reason: str | None = None) -> bool:
+        """Holds the task and returns True, unless `on_change` accepts the change. Call it like `holds`."""
+        if self.holds():
+            self._hold(ReplayWarning("held", f"{change}; {cure}"), reason)
+            return True
+        with self._shared.lock:
+            self._shared.recorder.warn(warnings.changed(change))
+        return False
 
     async def start(self, runner: Runner, scope: Scope, call: Call) -> None:
         """Precedes the work of a step or a wait."""

@@ -1,15 +1,13 @@
 """Notices the calls of one scope that a later run may not repeat in the same way."""
 
-import asyncio
 import threading
-import weakref
 
-from agenthub._steps import time_limits, warnings
-from agenthub._steps.order import CANCELLED, Order
+from agenthub._steps import warnings
+from agenthub._steps.order import Order
 from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.steps.branches import Branch, loop_of
 from agenthub._workers.steps.call import Call
-from agenthub._workers.steps.inspection import is_in_as_completed, loops_over_set, timer_of_wait
+from agenthub._workers.steps.inspection import is_in_as_completed, loops_over_set
 from agenthub._workers.steps.turns import Shared
 
 
@@ -26,14 +24,10 @@ class Checks:
         # Inspecting is slow. So it is repeated for a name only after concurrent calls, of which this is the last.
         self._last_concurrent = ""
         self._inspected: dict[str | bytes, str] = {}
-        self._watched_burst = 0
 
-    def overlap(self, call: Call, owner: Branch | None) -> None:
+    def overlap(self, call: Call) -> None:
         """Called for each call that may have others beside it."""
         self._last_concurrent = call.id
-        if call.burst != self._watched_burst and (loop := loop_of(call.branch)):
-            self._watched_burst = call.burst
-            loop.call_soon(self._watch_timeout, loop, owner)
 
     def error(self, call: Call) -> None:
         """Called when the handler gets an error."""
@@ -79,33 +73,6 @@ class Checks:
             loop.call_soon(lambda: self._warn(warning) if loops_over_set(branch) else None)
         elif is_in_as_completed(branch):
             self._warn(warning)
-
-    def _watch_timeout(self, loop: asyncio.AbstractEventLoop, owner: Branch | None) -> None:
-        """A later run repeats the timeout of `asyncio.wait` only if a call or a cancellation has followed it."""
-        if not (timer := timer_of_wait(owner)):
-            return
-        if timer.when() <= loop.time():
-            self._before_timeout(loop)
-            return
-        # A long timeout must not keep the run in memory.
-        before_timeout = weakref.WeakMethod(self._before_timeout)
-        due = timer.when() - time_limits.WAIT_TIMEOUT_LEAD_S
-        loop.call_at(due, lambda: not timer.cancelled() and (call := before_timeout()) and call(loop))
-
-    def _before_timeout(self, loop: asyncio.AbstractEventLoop) -> None:
-        order, calls, pending = self._order, self._order.calls, list(self._order.pending.values())
-        # An earlier run may have got these outcomes before the timeout.
-        if any(each.entry and each.entry.calls <= calls and not each.was_cancelled for each in pending):
-            self._warn(warnings.TIMEOUT_OF_WAIT)
-
-        def check() -> None:
-            if pending and order.calls == calls and all(each.rank != CANCELLED for each in pending):
-                self._warn(warnings.TIMEOUT_OF_WAIT)
-
-        # Twice, so that the handler runs in between even if the loop is late.
-        loop.call_later(
-            time_limits.WAIT_TIMEOUT_REACTION_S, loop.call_later, time_limits.WAIT_TIMEOUT_REACTION_S, check
-        )
 
     def _warn(self, warning: ReplayWarning) -> None:
         with self._lock:

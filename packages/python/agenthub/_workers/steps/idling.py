@@ -1,5 +1,6 @@
 """Finds the moment at which a handler only waits, so that its task can be suspended."""
 
+import asyncio
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -7,11 +8,13 @@ from dataclasses import dataclass, field
 from agenthub._base.event_loops import MustRun, call_on_loop
 from agenthub._base.timers import Timer
 from agenthub._steps import time_limits, warnings
+from agenthub._steps.mistakes import LOCAL_TIMEOUT, Mistake
 from agenthub._workers.output import Output
 from agenthub._workers.steps.branches import loop_of
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.inspection import timeouts_of
 from agenthub._workers.steps.scope import Scope
+from agenthub._workers.steps.task_watch import has_callbacks
 from agenthub._workers.steps.wait_ends import WaitEnds
 from agenthub.v1 import stream_pb2
 
@@ -60,6 +63,16 @@ class Idle:
             self.is_aside |= call.branch is not scope.owner
         return len(self.waits) > waits
 
+    def wait_with_timeout(self) -> Call | None:
+        """A wait around which asyncio has a timeout. One around a request or a retried step may simply start again."""
+        waits = [call for call in self.waits if call.kind == "wait"]
+        others = {call.branch for call in (*self.waits, *self.requests) if call.kind != "wait"}
+        branches = {call.branch for call in waits}
+        if any(isinstance(each, asyncio.Task) and has_callbacks(each) for each in branches):
+            branches |= {scope.owner for scope in self.scopes if scope.owner} - others
+        timed = {each for each in branches if any(timeouts_of(each, with_sleeps=False))}
+        return next((call for call in waits if call.branch in timed), waits[0]) if timed else None
+
 
 class Idling:
     """Checks the handler after each of its activities, while calls are blocked. The lock of the session guards it."""
@@ -70,6 +83,8 @@ class Idling:
         self.restarts = False
         """Whether the run must end, so that readers discard the output of a failed try."""
         self.has_asked = False
+        self.lost_timeout: Mistake | None = None
+        """Set if the suspension ends a timeout around a wait."""
         self.keeps_worker: Callable[[list[str]], bool] | None = None
         """For `agenthub.testing`: whether the waits with these ids end without a suspension."""
         self.work: set[tuple[object, ...]] = set()
@@ -153,8 +168,8 @@ class Idling:
         # The limit counts from the last activity, so that a branch that polls does not keep the worker for ever.
         if timeouts and now + min(timeouts) <= self._active_at + time_limits.MAX_LOCAL_TIMEOUT_S:
             return max(min(timeouts), 0) + time_limits.LOCAL_TIMEOUT_MARGIN_S
-        if timeouts:
-            self._shared.recorder.warn(warnings.LOCAL_TIMEOUT)
+        if timeouts and (wait := idle.wait_with_timeout()):
+            self.lost_timeout = wait.mistake(LOCAL_TIMEOUT)
         return 0
 
     def _quiet_s(self, idle: Idle) -> float:

@@ -4,6 +4,7 @@ import asyncio
 import gc
 import inspect
 import os
+import threading
 from collections.abc import Iterator
 from types import CellType, CodeType
 from typing import Any
@@ -42,19 +43,20 @@ def is_timer(code: CodeType, held: object) -> bool:
     return type(held).__name__ == "TimerHandle" and code.co_filename == asyncio.wait.__code__.co_filename
 
 
-def timeouts_of(branch: Branch | None) -> Iterator[float]:
+def timeouts_of(branch: Branch | None, *, with_sleeps: bool = True) -> Iterator[float]:
     """The seconds until each `asyncio.timeout`, `wait_for`, `wait` or `sleep` ends in which a task is waiting."""
     if isinstance(branch, asyncio.Task):
         for code, held in held_by(coroutines_of(branch)):
             is_timeout = type(held) is asyncio.Timeout and "[active]" in repr(held)
-            if (is_timeout or is_timer(code, held)) and (when := held.when()):
+            is_counted = is_timeout or (is_timer(code, held) and (with_sleeps or code is not asyncio.sleep.__code__))
+            if is_counted and (when := held.when()):
                 yield when - branch.get_loop().time()
 
 
-def timer_of_wait(branch: Branch | None) -> asyncio.TimerHandle | None:
-    """The timeout of `asyncio.wait`, which cancels nothing."""
-    waits = (each for each in coroutines_of(branch) if each.cr_code.co_name == "_wait")
-    return next((held for code, held in held_by(waits) if is_timer(code, held)), None)
+def is_in_thread(branch: Branch | None) -> bool:
+    """Whether the branch is a thread or awaits one, so that a cancellation does not stop its work."""
+    codes = (each.cr_code for each in coroutines_of(branch))
+    return isinstance(branch, threading.Thread) or asyncio.to_thread.__code__ in codes
 
 
 def loops_over_set(branch: Branch) -> bool:

@@ -3,8 +3,6 @@
 from collections.abc import Callable, Coroutine, Generator
 from typing import Any, NoReturn, TypeVar
 
-from agenthub._base.errors import StepMisuse
-
 T = TypeVar("T")
 
 
@@ -14,12 +12,16 @@ class PendingCall(Coroutine[Any, Any, T]):
     It stays in `unawaited` until it is awaited, cancelled or closed.
     """
 
-    __slots__ = "_coroutine", "_description", "_start", "_unawaited"
+    __slots__ = "_coroutine", "_description", "_fail", "_start", "_unawaited"
 
     def __init__(
-        self, description: str, start: Callable[[], Coroutine[Any, Any, T]], unawaited: dict[object, str]
+        self,
+        description: str,
+        start: Callable[[], Coroutine[Any, Any, T]],
+        unawaited: dict[object, str],
+        fail: Callable[[str], Exception],
     ) -> None:
-        self._description = description
+        self._description, self._fail = description, fail
         self._start = start
         self._unawaited = unawaited
         self._coroutine: Coroutine[Any, Any, T] | None = None
@@ -38,13 +40,13 @@ class PendingCall(Coroutine[Any, Any, T]):
         self._started().close()
 
     def __bool__(self) -> NoReturn:
-        raise StepMisuse(self._advice())
+        raise self._fail(self._advice())
 
     def __format__(self, specification: str) -> NoReturn:
-        raise StepMisuse(self._advice())
+        raise self._fail(self._advice())
 
     def __getattr__(self, name: str) -> NoReturn:
-        # No StepMisuse, because asyncio looks for optional attributes.
+        # This does not fail the task, because asyncio looks for optional attributes.
         raise AttributeError(f"no attribute {name!r}: {self._advice()}")
 
     def __repr__(self) -> str:

@@ -1,7 +1,7 @@
 """Writes the journal of one run."""
 
 import contextlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from concurrent.futures import CancelledError
 from functools import partial
 
@@ -46,6 +46,8 @@ class Recorder:
 
     hold: Hold | None = None
     """Set once the task is held."""
+    last_warning = READY
+    """For a handler that has ended. The broker may drop a warning if the settlement precedes this future."""
 
     def __init__(self, session: Session, delivery: session_pb2.Delivery, output: Output, version: int) -> None:
         self._session, self._delivery, self._output = session, delivery, output
@@ -135,25 +137,8 @@ class Recorder:
 
     def warn(self, warning: ReplayWarning) -> None:
         """Also works after the settlement."""
-        if not (entry := self._log_once(warning)):
-            return
-        if self._output.has_ended:
-            write = session_pb2.Write(lease=self._delivery.lease, entries=[entry])
-            self._session.send_reliably(Item("write", write.SerializeToString()))
-        else:
-            self._add_entries(entry)
-
-    def warn_last(self, warnings: Iterable[ReplayWarning]) -> HubFuture[None]:
-        """For a handler that has ended. The broker may drop the warnings if the settlement precedes the future."""
-        stored = READY
-        for entry in filter(None, map(self._log_once, warnings)):
-            stored = self._output.add_last_warning(entry)
-        return stored
-
-    def _log_once(self, warning: ReplayWarning) -> session_pb2.JournalEntry | None:
-        """Returns the entry for a new warning."""
         if warning in self._warnings or self._output.has_failed or self.hold:
-            return None
+            return
         self._warnings.add(warning)
         task = self._delivery.task
         extra = (
@@ -161,10 +146,17 @@ class Recorder:
             if warning.kind == "held"
             else None
         )
-        label = "loose end" if warning.kind in ("unawaited", "orphaned") else "replay warning"
-        template = label + " (%s) for task %s of %s: %s"
-        log.warning(template, warning.kind, task.id, task.to, warning.message, extra=extra)
-        return session_pb2.JournalEntry(warning=stream_pb2.ReplayWarning(kind=warning.kind, message=warning.message))
+        log.warning(
+            "replay warning (%s) for task %s of %s: %s", warning.kind, task.id, task.to, warning.message, extra=extra
+        )
+        entry = session_pb2.JournalEntry(warning=stream_pb2.ReplayWarning(kind=warning.kind, message=warning.message))
+        if not self._output.has_ended:
+            self._add_entries(entry)
+        elif self._delivery.lease in self._session.held:
+            self.last_warning = self._output.add_last_warning(entry)
+        else:
+            write = session_pb2.Write(lease=self._delivery.lease, entries=[entry])
+            self._session.send_reliably(Item("write", write.SerializeToString()))
 
     def _before_effects(self, write: Callable[[], HubFuture[None]]) -> None:
         if self.has_begun:

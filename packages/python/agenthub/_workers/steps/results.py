@@ -8,7 +8,7 @@ from agenthub._payloads.tables import check_same_tables
 from agenthub._payloads.upload import Upload
 from agenthub._steps.codecs import UNTYPED
 from agenthub._steps.inference import result_type_of
-from agenthub._steps.warnings import ACCEPT_STORED, converted, describe_call
+from agenthub._steps.warnings import ACCEPT_STORED
 from agenthub._workers.steps.arguments import checked_codec
 from agenthub._workers.steps.outcomes import warn_if_type_is_lost
 from agenthub._workers.steps.run import Run
@@ -21,8 +21,10 @@ class StepResult:
     on_encoded: Callable[[object, object], None] | None = None
     """For `agenthub.testing`. It gets what the function has returned, and what the step returns."""
 
-    def __init__(self, run: Run, name: str, function: Callable[[], object], kind: Schema | None) -> None:
-        self._run, self._name = run, name
+    def __init__(
+        self, run: Run, name: str, function: Callable[[], object], kind: Schema | None, *, is_checked: bool
+    ) -> None:
+        self._run, self._name, self._is_checked = run, name, is_checked
         annotated = result_type_of(function) if kind is None else kind
         advice = ", or pass `result=object` for plain JSON" if kind is None else ""
         what = f"the result of the step {name!r}"
@@ -44,17 +46,14 @@ class StepResult:
             value = self._codec.decode_result(content)
             if self._codec is not UNTYPED:
                 check_same_tables(returned, value)
+                if content and self._is_checked:
+                    self._codec.check_result(returned, content, value)
         except Exception as error:  # noqa: BLE001 - a validator of the type may raise anything.
             raise self._run.fail(f"the step {self._name!r} has an invalid result: {error}") from None
         result = b"" if content is None else content.SerializeToString()
         self._check_size(len(result))
         if self._is_untyped:
             warn_if_type_is_lost(self._name, returned, value)
-        if content and self._name not in self._run.checked_results:
-            self._run.checked_results.add(self._name)
-            if self._codec.converts(content, value):
-                with self._run.lock:
-                    self._run.recorder.warn(converted(describe_call("step", self._name)))
         if self.on_encoded:
             self.on_encoded(returned, value)
         return result, value

@@ -1,6 +1,6 @@
 """The state that the calls of one delivery share."""
 
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import CancelledError
 from dataclasses import dataclass
 from functools import partial
@@ -13,10 +13,11 @@ from agenthub._base.errors import HubError, InvalidOutput, StepMisuse, Suspended
 from agenthub._base.event_loops import running_loop
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._base.grace_period import GracePeriod
-from agenthub._base.logs import LimitedLog
+from agenthub._base.logs import LimitedLog, log
 from agenthub._base.threads import Threads
 from agenthub._connection.session import Session
 from agenthub._steps.handler_options import HandlerOptions
+from agenthub._steps.mistakes import AFTER_RETURN, Mistake
 from agenthub._steps.warnings import describe_call
 from agenthub._tasks.answers import Input
 from agenthub._tasks.messages import Payload, Task
@@ -27,7 +28,6 @@ from agenthub._workers.output import READY, Output, wait_unless_on_loop
 from agenthub._workers.steps.branches import current_branch
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.change_guard import ChangeGuard
-from agenthub._workers.steps.forgotten_tasks import ForgottenTasks
 from agenthub._workers.steps.hold import Hold
 from agenthub._workers.steps.idle_parent import IdleParent
 from agenthub._workers.steps.idling import Idle, Idling
@@ -100,11 +100,11 @@ class Run:
         self.release = session_pb2.Released()
         """What the task is settled with after a restart."""
         self.recorder = Recorder(options.session, options.delivery, output, options.version)
-        self.policy = options.handler.own_steps
+        self.policy = options.handler.own_steps(options.delivery.task.max_attempts)
         self.adapter_policy = options.handler.steps
-        self.changes = ChangeGuard(options.handler, options.task, self.hold)
         self.journal = self.recorder.journal
         shared = Shared(self.lock, self.recorder, options.threads.timers, lambda: self.idling.note_activity())
+        self.changes = ChangeGuard(options.handler, options.task, shared, self.hold)
         self.root = Scope(shared, options.span)
         self.gate = StepGate(shared, options.session, options.grace, self.delivery.lease, self.aborted)
         self.ends = WaitEnds(shared, self.calls, options.threads, self.delivery.task.continuation.journal.event_count)
@@ -112,11 +112,9 @@ class Run:
         self.idle_parent = IdleParent(self.root, self.link, options.threads, options.handler)
         self.unwinding: Unwinding | None = None
         """Set once the handler gets `Suspended`."""
-        self.forgotten = ForgottenTasks()
         self.has_returned = False
         """Whether the handler has ended normally."""
-        self.checked_results: set[str] = set()
-        """The names of the steps whose result was compared with its stored form."""
+        self._has_just_returned = False
         # Why the task fails, whatever the handler does.
         self._fatal = ""
         self._loop_runner = LoopRunner(options.threads)
@@ -156,7 +154,7 @@ class Run:
     def dispatch(self, scope: Scope, description: str, call: Callable[[Runner], Coroutine[Any, Any, object]]) -> Any:
         """In a thread, returns the value of the call. On an event loop, returns a coroutine for it."""
         if running_loop():
-            return PendingCall(description, lambda: call(self._loop_runner), scope.unawaited)
+            return PendingCall(description, lambda: call(self._loop_runner), scope.unawaited, self.fail)
         return run_in_thread(call(self._thread_runner))
 
     def admit(self, runner: Runner, scope: Scope, label: tuple[str, str], *, is_recorded: bool) -> bool:
@@ -175,9 +173,11 @@ class Run:
         ended = f"the step {scope.name!r}" if scope.id else "the handler"
         message = late_call(describe_call(*label), self.aborted.task_id, ended)
         if not scope.id and self.has_returned and self.suspension is None:
-            # A cancellation ends an asyncio task, or the function of a thread pool, without a word.
-            for warning in self.forgotten.refused(current_branch(), label):
-                self.recorder.warn(warning)
+            if scope.forgotten.is_forgotten(current_branch(), label[0], is_prompt=self._has_just_returned):
+                self.fail(AFTER_RETURN.format(call=describe_call(*label)))
+            elif not scope.forgotten.is_known(current_branch()):
+                # A cancellation ends an asyncio task, or the function of a thread pool, without a word.
+                log.warning("%s", message)
         if not scope.id or scope.is_cancelled:
             return cancellation(message)
         return HubError(message, grpc.StatusCode.FAILED_PRECONDITION)
@@ -252,8 +252,10 @@ class Run:
         """Called when the handler or the function of a step has returned normally."""
         if scope.id and scope.has_calls and self.suspension is None and not scope.is_abandoned:
             with self.lock:
-                for warning in self.forgotten.left_in_step(scope.pending()):
-                    self.recorder.warn(warning)
+                scope.forgotten.note_return()
+        if scope is self.root and (loop := running_loop()):
+            self._has_just_returned = True
+            loop.call_soon(setattr, self, "_has_just_returned", False)
         if self.unwinding:
             with self.lock:
                 self.unwinding.note_progress(scope.owner)
@@ -270,6 +272,26 @@ class Run:
         """Returns an error that fails the task even if the handler catches it, so that no paid call is repeated."""
         self._fatal = self._fatal or message
         return StepMisuse(message)
+
+    def refuse(self, mistake: Mistake) -> bool:
+        """Raises like `fail`, or treats a recorded call as a change. Then returns whether the task is held."""
+        if not mistake.is_recorded:
+            raise self.fail(mistake.message)
+        return self.changes.report(mistake.message, 'nothing is lost, so start a corrected worker (see "Held tasks")')
+
+    def check_loose_ends(self, scope: Scope, of_subtasks: Iterable[Mistake] = ()) -> None:
+        """Called without the lock when a function has returned, and its steps have ended. Raises like `refuse`."""
+        if not scope.has_calls and not of_subtasks:
+            return
+        self.check_awaited(scope)
+        with self.lock:
+            found = [*(scope.forgotten.mistakes(scope.is_skipped) if scope.has_calls else ()), *of_subtasks]
+        for mistake in found:
+            scope.is_held |= self.refuse(mistake)
+
+    def check_awaited(self, scope: Scope) -> None:
+        for call in list(scope.unawaited.values()):
+            raise self.fail(f"{call} was never awaited, so it has not run: in a coroutine, put `await` before it")
 
     async def suspended(self, runner: Runner) -> Suspended:
         """The signal that ends the handler. It follows the running steps, which a task group would otherwise cancel."""
@@ -346,8 +368,8 @@ class Run:
         """Refuses further calls of the handler. Returns whether `finish` has to wait or to write."""
         with self.lock:
             root = self.root
-            if not root.has_ended:
-                self.forgotten.note_end(root.unawaited)
+            if root.has_calls and not root.has_ended:
+                root.forgotten.note_return()
             root.close()
             self.idling.stop()
             self.idle_parent.stop()
@@ -377,9 +399,12 @@ class Run:
             with self.lock:
                 root.checks.reaction(None)
                 root.turns.note_return()
-        # A forgotten `await` also makes a result invalid.
-        if (error is None or isinstance(error, InvalidOutput)) and self.suspension is None:
-            root.check_awaited()
+        if isinstance(error, InvalidOutput) and self.suspension is None:
+            # A forgotten `await` also makes a result invalid.
+            self.check_awaited(root)
+        elif self.idling.lost_timeout and self.suspension is not None and not self.suspension.idle.event.quiet_ms:
+            # Otherwise the handler was still working, so the timeout may surround only that work.
+            self.refuse(self.idling.lost_timeout)
 
     def _unwind(self, idle: Idle) -> None:
         if self.suspension is None:

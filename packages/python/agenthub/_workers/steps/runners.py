@@ -39,7 +39,7 @@ class Runner(Protocol):
     async def sleep(self, seconds: float, aborted: threading.Event) -> None: ...
 
     async def limit(self, start: Start[T], seconds: float, time_out: Callable[[], Exception]) -> T:
-        """Runs a coroutine beside the caller. If that takes too long, raises `time_out()` without waiting for it."""
+        """Runs a coroutine beside the caller. If that takes too long, cancels it if possible, and raises `time_out()`."""
 
     async def run_body(self, name: str, function: Callable[[], object], output: Emitter, adopt: Adopt) -> object:
         """Calls the function of a step, and emits the chunks that it returns or yields."""
@@ -126,6 +126,8 @@ class LoopRunner:
         if not task.done():
             timeout = time_out()
             task.cancel()
+            if not cancellation:
+                await asyncio.wait([task], timeout=time_limits.STOP_DELAY_S)
             raise cancellation or timeout
         if cancellation and (task.cancelled() or not task.cancelling()):
             raise cancellation

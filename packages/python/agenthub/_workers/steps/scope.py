@@ -1,15 +1,13 @@
 """One execution of a handler or of a step's function, in which calls are counted."""
 
 import itertools
-import math
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from concurrent.futures import CancelledError
 from contextvars import ContextVar
 
-from agenthub._base.errors import StepMisuse
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._steps import warnings
 from agenthub._steps.ids import StepIds
@@ -27,6 +25,7 @@ from agenthub._workers.steps.branches import Branch, is_cancelling, loop_of
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.catch_up import CatchUp
 from agenthub._workers.steps.checks import Checks
+from agenthub._workers.steps.forgotten_tasks import ForgottenTasks
 from agenthub._workers.steps.turns import Shared, Turns
 from agenthub.v1 import stream_pb2
 
@@ -45,6 +44,10 @@ class Scope:
     is_cancelled = False
     """Whether nobody waits for the function anymore. In a thread, it may still run."""
     has_timed_out = False
+    may_still_run = False
+    """Whether the timeout has not stopped the function, or a step inside it."""
+    is_held = False
+    """Whether the return of the function has held the task."""
     omits_calls = False
     is_replaying = False
     """True until the handler makes a new call, or gets an outcome after which no earlier run has continued."""
@@ -70,8 +73,6 @@ class Scope:
     # After a premature suspension: how many more chunks readers have.
     _muted_chunks: int | None = None
     _idle: HubFuture[None] | None = None
-    last_error_at = -math.inf
-    """When the function last got the error of a call, which may have made it skip the `await` of an earlier call."""
     # The class of an error that is not recorded, and the only branch that knows of it, if any.
     _unrecorded: tuple[str, Branch | None] | None = None
 
@@ -100,6 +101,11 @@ class Scope:
             self.checks = Checks(self.shared, self.turns.order)
             self.failures = ScopeFailures()
             self.subtask_counts: Counter[str] = Counter()
+            self.keyed_subtasks: dict[str, str] = {}
+            """A digest of the first call with each key, by the id of its sub-task."""
+            self.forgotten = ForgottenTasks()
+            # When the function has got the error of each call.
+            self._error_times: dict[str, float] = {}
             self.questions: set[str] = set()
             self.postponed_cancellations: dict[Branch, BaseException] = {}
             if not self.omits_calls and (suspension := self.shared.recorder.journal.progress.suspension_of(self.id)):
@@ -141,7 +147,7 @@ class Scope:
     @property
     def has_held_call(self) -> bool:
         """Whether the function must not be recorded, because one of its calls gets no outcome in this run."""
-        return self.shared.recorder.hold is not None and bool(self.pending())
+        return self.shared.recorder.hold is not None and (self.is_held or bool(self.pending()))
 
     def drops_chunk(self) -> bool:
         """Called for each chunk that the function emits itself."""
@@ -163,6 +169,7 @@ class Scope:
         recorder = self.shared.recorder
         if not recorder.has_begun:
             recorder.begin_call(is_subtask=call.is_subtask)
+        call.is_known = call.id in recorder.journal.progress.calls
         if self.catch_up:
             self.catch_up.calling(self.turns.order.calls)
         if record:
@@ -177,7 +184,7 @@ class Scope:
         if self.catch_up:
             self.catch_up.called(call.id)
         if call.is_concurrent or call.burst:
-            self.checks.overlap(call, self.owner)
+            self.checks.overlap(call)
         checks_sleeps = not (self.turns.is_closed or call.is_concurrent or call.is_immediate)
         if record and record.sleeps_before != sleeps_before and checks_sleeps:
             # The next sleep must not get the record of a removed one.
@@ -237,15 +244,20 @@ class Scope:
         if (failure := call.failure) and (failure.kind != "cancellation" or failure.hides_error or not turns.is_closed):
             failure.label = call.label
             if not call.is_subtask:
-                self.note_error()
+                self.note_error(call)
             self.failures.add(failure, call.branch if call.is_concurrent and not self._is_last(call) else None)
             if not self.omits_calls:
                 self.checks.error(call)
         turns.resume(call)
 
-    def note_error(self) -> None:
+    def note_error(self, call: Call) -> None:
         if not self.has_ended:
-            self.last_error_at = time.monotonic()
+            self._error_times[call.id] = time.monotonic()
+
+    def is_skipped(self, call: Call, unread: Container[str] = ()) -> bool:
+        """Whether the error of a call that is not `unread` may have kept the function from awaiting this one."""
+        times = (at for call_id, at in reversed(self._error_times.items()) if call_id not in unread)
+        return next(times, 0) > call.called_at
 
     def drop(self, call: Call, error: BaseException) -> None:
         """Ends a call with an error that is not recorded."""
@@ -347,11 +359,6 @@ class Scope:
         if not (suspension := self.shared.recorder.journal.progress.suspension_of(self.id)):
             return self.is_replaying and not self.id and not self.has_calls
         return not self.catch_up or not (self.catch_up.is_done or self.turns.order.calls >= suspension.calls)
-
-    def check_awaited(self) -> None:
-        """Raises StepMisuse if the scope has returned without running one of its calls."""
-        for call in list(self.unawaited.values()):
-            raise StepMisuse(f"{call} was never awaited, so it has not run: in a coroutine, put `await` before it")
 
     def _has_continued_after(self, call_id: str, record_number: int, entry_number: int = 0) -> bool:
         """Whether the journal shows that an earlier run has got this outcome, and has continued."""

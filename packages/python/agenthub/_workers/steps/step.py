@@ -65,7 +65,7 @@ class Step:
         self.role = role
         self._policy = checked_policy(run.policy if role == "handler" else run.adapter_policy, retry, timeout_s, name)
         self._has_own_retry = bool(retry)
-        self._result = StepResult(run, name, function, result)
+        self._result = StepResult(run, name, function, result, is_checked=role == "handler")
         self._run, self._name, self._function, self._key, self._estimate = run, name, function, key, cost
         self._outer = run.call_scope()
         self._numbered_in = current_branch()
@@ -116,7 +116,7 @@ class Step:
         call.record_number = recorded.number if recorded else 0
         outer.enter(call, recorded, self._sleeps_before)
         if call.is_own and call.branch is not outer.owner:
-            self._run.forgotten.note_call(call, call.branch)
+            outer.forgotten.note_call(call, call.branch)
         if not recorded:
             outer.count_running(1)
             if not self._key:
@@ -296,7 +296,9 @@ class Step:
         retry = self._policy.retry
         found = diagnose_try(error, scope.outage, self.role, retry, time.time())
         is_compensated = scope.outage is not None and scope.outage.is_final
-        failure.permanent |= found.kind == "hopeless" or is_compensated
+        # Another try could repeat the effect of the one that still runs. The call of a model has none.
+        is_final = is_compensated or (scope.may_still_run and self.role != "model")
+        failure.permanent |= found.kind == "hopeless" or is_final
         if is_compensated:
             failure.outage_ms = found.retry_after_ms
         if found.kind == "outage" and not failure.permanent:
@@ -308,7 +310,7 @@ class Step:
                 return
         if retry and not (failure.permanent or scope.is_last_attempt):
             self._delay_ms = self._retry_delay_ms(retry, scope.attempt)
-        elif retry or is_compensated:
+        elif retry or is_final:
             failure.permanent = failure.final = True
 
     def _postpone(self, retry: Retry, failure: stream_pb2.StepError, requested_ms: int) -> bool:

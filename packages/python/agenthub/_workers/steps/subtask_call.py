@@ -58,7 +58,7 @@ class SubtaskCall:
     @property
     def is_skipped(self) -> bool:
         """Whether the error of another call may have kept the handler from awaiting this one."""
-        return self._scope.last_error_at > self.call.called_at
+        return self._scope.is_skipped(self.call)
 
     def is_inside(self, scope: Scope) -> bool:
         return scope is self._scope or scope in self._scope.ancestors
@@ -71,15 +71,15 @@ class SubtaskCall:
                 if on_observed is not None:
                     on_observed(self)
                     if self.call.has_failed:
-                        self._scope.note_error()
+                        self._scope.note_error(self.call)
 
     def observe_in_task(self) -> None:
         """Like `observe`, for an `await`. The asyncio task may be one that the handler forgets."""
         self.observe()
-        scope, branch = self._run.scope(), current_branch()
-        if branch is not scope.owner and not self.is_detached:
+        branch = current_branch()
+        if self._run.scope() is self._scope and branch is not self._scope.owner and not self.is_detached:
             with self._run.lock:
-                self._run.forgotten.note_call(self.call, branch)
+                self._scope.forgotten.note_call(self.call, branch)
 
     def expect_existing(self, child: task_pb2.Task, stored: HubFuture[None]) -> HubFuture[None]:
         """Before its scope has caught up, a sub-task must be one that the task already has. Only the broker knows that.
@@ -109,6 +109,7 @@ class SubtaskCall:
         changes, is_refused = self._run.changes, is_unknown_subtask(error)
         with self._run.lock:
             self.call.has_failed |= error is not None and not isinstance(error, CancelledError)
+            self.call.is_known |= duplicate is True
             if self._must_exist and (is_refused or (duplicate is False and not changes.holds())):
                 changes.diverged(self._scope, self.call)
             if not self._checked.done():
@@ -155,7 +156,7 @@ class SubtaskCall:
         with self._run.lock:
             self.note_answer(error)
             if call.has_failed and not self.on_observed:
-                scope.note_error()
+                scope.note_error(call)
             if call.rank is not None:
                 return
             if error and not self.is_held and not self._recorded and not isinstance(error, TaskFailedError):

@@ -9,8 +9,9 @@ from agenthub._base.logs import log
 from agenthub._steps.answerers import have_changed
 from agenthub._steps.codecs import Codec
 from agenthub._steps.ids import scope_of
+from agenthub._steps.mistakes import NO_ANSWER_TYPE, Mistake
 from agenthub._steps.scope_failures import Failure
-from agenthub._steps.warnings import describe_call, outdated_answer, refused_input
+from agenthub._steps.warnings import ACCEPT_STORED, describe_call, outdated_answer, refused_input
 from agenthub._tasks.answers import Answered
 from agenthub._tasks.step_errors import AnswerTimeout
 from agenthub._workers.contents import check_suspension
@@ -34,6 +35,11 @@ METHODS = {
 }
 
 
+def is_text(given: task_pb2.Input) -> bool:
+    """Whether a handler would get text or bytes, which are true whatever they say."""
+    return not given.content.HasField("json") or given.content.json.lstrip().startswith('"')
+
+
 class Wait:
     """One call of `ask`, `receive`, `take_inputs` or `sleep`."""
 
@@ -48,8 +54,9 @@ class Wait:
         *,
         with_sender: bool = False,
         key: str = "",
+        lacks_type: bool = False,
     ) -> None:
-        self._with_sender, self._key = with_sender, key
+        self._with_sender, self._key, self._lacks_type = with_sender, key, lacks_type
         self._run, self._scope, self._opened, self._codec = run, scope, opened, codec
         self._id, self._numbered_in = opened.id, current_branch()
 
@@ -67,7 +74,7 @@ class Wait:
                 call.record_number = recorded.end_number if recorded else 0
                 scope.enter(call, recorded, self._opened.sleeps_before)
                 if call.branch is not scope.owner:
-                    run.forgotten.note_call(call, call.branch)
+                    scope.forgotten.note_call(call, call.branch)
                 if not recorded and self._opened.HasField("question"):
                     scope.checks.without_key(call, self._opened.question.SerializeToString(), self._numbered_in)
         if not is_admitted:
@@ -98,15 +105,15 @@ class Wait:
         await run.changes.await_questions(runner, self._scope, self._call)
         while True:
             inputs = await self._inputs(runner, is_refused)
+            if self._lacks_type and any(map(is_text, inputs)) and not self._was_accepted():
+                run.refuse(Mistake(NO_ANSWER_TYPE, is_recorded=True))
+                run.recorder.check_not_held()
             try:
                 return self._value_of(inputs)
             except INVALID_INPUT as error:
                 if self._was_accepted():
-                    holds = run.changes.holds()
-                    warning = outdated_answer(describe_call(*self._call.label), holds=holds)
-                    with run.lock:
-                        (run.hold if holds else run.recorder.warn)(warning)
-                        run.recorder.check_not_held()
+                    run.changes.report(outdated_answer(describe_call(*self._call.label)), ACCEPT_STORED)
+                    run.recorder.check_not_held()
                 log.warning("an answer is invalid, so task %s asks again: %s", run.aborted.task_id, error)
                 is_refused = True
 

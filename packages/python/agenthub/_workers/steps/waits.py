@@ -8,6 +8,7 @@ from agenthub._payloads.schemas import Schema
 from agenthub._steps import time_limits, warnings
 from agenthub._steps.answerers import Answerers, checked_answerers
 from agenthub._steps.codecs import UNTYPED
+from agenthub._steps.mistakes import NO_ANSWER_TYPE
 from agenthub._steps.retry_policy import Timeout
 from agenthub._tasks.content import Content
 from agenthub._workers.contents import checked_content
@@ -28,7 +29,10 @@ def ask(
         ids = scope.prepare()
         opened.sleeps_before, opened.id = ids.sleeps, ids.ask(Content(opened.question))
         scope.questions.add(opened.id)
-    return run.dispatch(scope, "job.ask(...)", Wait(run, scope, opened, codec, with_sender=with_sender).reach)
+    if answer is None and opened.id not in run.journal.progress.calls:
+        raise run.fail(NO_ANSWER_TYPE)
+    wait = Wait(run, scope, opened, codec, with_sender=with_sender, lacks_type=answer is None)
+    return run.dispatch(scope, "job.ask(...)", wait.reach)
 
 
 def receive(

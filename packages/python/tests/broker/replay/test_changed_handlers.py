@@ -26,18 +26,18 @@ class Deployments:
 
     def __init__(self, hub, mailbox):
         self.hub, self.mailbox = hub, mailbox
-        hub.publish(mailbox, id="a", retain=True, max_attempts=1).result(TIMEOUT_S)
+        hub.publish(mailbox, id="a", retain=True).result(TIMEOUT_S)
 
     def run(self, handler, **options):
         """Returns the settlement, once the broker has it. `writes` has what the run has written."""
         self.writes = []
         return asyncio.run(asyncio.wait_for(self._run(handler, options), TIMEOUT_S))
 
-    def begin(self, handler, **options):
+    def begin(self, handler, answer=True, **options):
         """Runs the handler until its question, and answers that."""
         assert self.run(handler, **options).released.HasField("suspension")
         question = self.hub.get_task(self.mailbox, "a").result(TIMEOUT_S).question
-        self.hub.answer(self.mailbox, "a", True, question=question.number).result(TIMEOUT_S)
+        self.hub.answer(self.mailbox, "a", answer, question=question.number).result(TIMEOUT_S)
 
     def held_by(self, handler, **options):
         return self.run(handler, **options).released.held
@@ -85,7 +85,7 @@ def short_delays(monkeypatch):
 def checkout(effects, name="charge"):
     def handler(task, job):
         job.step(name, effects.does("charge"))
-        job.ask("Ship?")
+        job.ask("Ship?", answer=object)
         job.step("ship", effects.does("ship"))
 
     return handler
@@ -104,6 +104,20 @@ def test_an_accepted_change_runs_with_a_warning(deploy, effects):
     assert effects == {"charge": 2, "ship": 1}
 
 
+@pytest.mark.parametrize(("answer", "warnings"), [(False, []), ("false", ["held"])])
+def test_a_recorded_question_without_a_type_is_held_for_a_text_until_it_gets_one(deploy, effects, answer, warnings):
+    def handler(options, task, job):
+        if job.ask("Refund?", **options):
+            job.step("pay", effects.does("pay"))
+
+    # `object` records what earlier SDKs have recorded without a type.
+    deploy.begin(partial(handler, {"answer": object}), answer)
+    if warnings:
+        assert deploy.held_by(partial(handler, {})).startswith("ask() has no `answer`")
+    assert deploy.finish(partial(handler, {"answer": bool} if warnings else {})) == warnings
+    assert effects == {}
+
+
 def test_a_function_decides_for_each_task_and_its_failure_holds(deploy, effects, caplog):
     deploy.begin(checkout(effects))
     changed = checkout(effects, "pay")
@@ -119,7 +133,7 @@ def test_a_step_from_after_the_wait_does_not_count_in_place_of_an_omitted_one(de
         raise RetryLater(0.001)
 
     def changed(task, job):
-        job.ask("Ship?")
+        job.ask("Ship?", answer=object)
         job.step("ship", effects.does("ship"))
         job.step("pay", effects.does("charge"))
 
@@ -154,7 +168,7 @@ def uses_a_pool(job, pay):
 
 
 def omits_the_first_step(job, pay):
-    job.ask("Ship?")
+    job.ask("Ship?", answer=object)
     job.step("pay", pay)
 
 
@@ -167,7 +181,7 @@ async def retries_for_ever(job, pay):
 
 
 async def cancels_the_question(job, pay):
-    await race(job.step("pay", pay), job.ask("Ship?"))
+    await race(job.step("pay", pay), job.ask("Ship?", answer=object))
 
 
 async def returns_early(job, pay):
@@ -202,7 +216,7 @@ def test_a_running_step_is_recorded_before_a_task_group_gets_the_hold(deploy, ef
         is_shipping, is_held = asyncio.Event(), asyncio.Event()
 
         async def ship():
-            await job.ask("Ship?")
+            await job.ask("Ship?", answer=object)
             effects["ship"] += 1
             is_shipping.set()
             await is_held.wait()
@@ -226,7 +240,7 @@ def test_a_running_step_is_recorded_before_a_task_group_gets_the_hold(deploy, ef
 @pytest.mark.parametrize("method", ["step", "request"])
 def test_the_cancellation_of_a_new_call_does_not_replace_an_omitted_step(deploy, effects, method):
     async def changed(task, job):
-        await job.ask("Ship?")
+        await job.ask("Ship?", answer=object)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(0):
                 await (job.step("new", forever) if method == "step" else job.request("type:new"))
@@ -240,7 +254,7 @@ def test_the_cancellation_of_a_new_call_does_not_replace_an_omitted_step(deploy,
 
 def test_a_new_wait_is_held(deploy, effects):
     deploy.begin(checkout(effects))
-    assert deploy.held_by(lambda task, job: job.ask(b"Send?")).startswith("ask() is new")
+    assert deploy.held_by(lambda task, job: job.ask(b"Send?", answer=object)).startswith("ask() is new")
     assert deploy.held_by(lambda task, job: job.sleep(0, key="k")).startswith('sleep() with the key "k" is new')
     assert deploy.writes == ["warning"]
 
@@ -255,17 +269,17 @@ def test_a_changed_subtask_is_held_even_if_nobody_waits_for_it(deploy, hub, mail
         sent = send(job, payload)
         if method != "request":
             sent.result()
-        job.ask("Ship?")
+        job.ask("Ship?", answer=object)
+        sent.cancel()
 
-    left = {"request": ["unawaited"], "publish": ["orphaned"], "cleanup": []}[method]
     deploy.begin(partial(handler, "old"))
     if is_accepted:
-        assert deploy.finish(partial(handler, "new"), on_change="continue") == ["diverged", *left]
+        assert deploy.finish(partial(handler, "new"), on_change="continue") == ["diverged"]
         return
     for changed in lambda task, job: send(job, "new").result(), lambda task, job: send(job, "new") and None:
         assert deploy.held_by(changed).startswith(f'{method}("{mailbox}-child") is new')
     # The second handler may return before the broker has refused its sub-task.
-    assert deploy.finish(partial(handler, "old")) in (["held", *left], ["held", "early_return", *left])
+    assert deploy.finish(partial(handler, "old")) in (["held"], ["held", "early_return"])
 
 
 @pytest.mark.parametrize("suspends", [False, True])
@@ -275,7 +289,7 @@ def test_a_task_keeps_its_version_and_a_lower_version_holds_it(deploy, suspends)
     def handler(task, job):
         versions.append(job.version)
         if not job.inputs:
-            (job.suspend if suspends else job.ask)("Ship?")
+            (job.suspend if suspends else partial(job.ask, answer=bool))("Ship?")
 
     deploy.begin(handler, version=2)
     assert "run a worker with version 2 or higher" in deploy.held_by(handler, version=1, on_change="continue")
@@ -295,7 +309,7 @@ def test_a_branch_on_the_version_keeps_the_calls_of_an_old_task(deploy, effects)
 async def cancels_steps(task, job):
     await race(job.step("slow", forever), job.step("fast", int))
     later = job.step("later", int)
-    await race(job.sleep(HOUR_S), job.ask("Ship?"))
+    await race(job.sleep(HOUR_S), job.ask("Ship?", answer=object))
     await later
 
 
@@ -308,7 +322,7 @@ async def cleans_up_in_a_loser(task, job):
             await job.step("undo", int)
             raise
 
-    await race(job.step("loser", loser), job.step("winner", lambda: job.ask("Ship?")))
+    await race(job.step("loser", loser), job.step("winner", lambda: job.ask("Ship?", answer=object)))
     await job.step("ship", int)
 
 
@@ -316,14 +330,14 @@ async def saves_its_position(task, job):
     if job.state is None:
         await job.step("first", int)
         await job.save(1)
-    await job.ask("Ship?")
+    await job.ask("Ship?", answer=object)
     await job.step("ship", int)
 
 
 async def takes_another_path_in_its_next_try(task, job):
     async def call():
         if job.step_attempt == 1:
-            await job.ask("Ship?")
+            await job.ask("Ship?", answer=object)
             raise ConnectionError
         await job.step("fallback", int)
 
@@ -346,7 +360,7 @@ async def with_a_semaphore(items, task, job):
             await job.step("fetch", int, key=item)
 
     await asyncio.gather(*map(fetch, items))
-    await job.ask("Ship?")
+    await job.ask("Ship?", answer=object)
     await job.step("ship", int)
 
 
@@ -359,7 +373,7 @@ def with_threads(count, items, task, job):
 
     with ThreadPoolExecutor(count) as pool:
         list(pool.map(job.bind(fetch), items))
-    job.ask("Ship?")
+    job.ask("Ship?", answer=object)
     job.step("ship", int)
 
 
@@ -409,7 +423,7 @@ def test_the_default_retry_applies_to_the_rest_of_a_journal_that_has_begun_witho
             with pytest.raises(StepError):
                 job.step(name, effects.does(name, failures=9))
             if name == "before":
-                job.ask("Ship?")
+                job.ask("Ship?", answer=object)
 
     deploy.begin(handler, step_retry=False)
     assert deploy.finish(handler) == []
@@ -511,7 +525,7 @@ def run_until_idle(hub, mailbox, effects):
                 old.close(0)
 
     hub.work(f"{mailbox}-billing", lambda task, job: effects.does("charge")())
-    hub.work(f"{mailbox}-review", lambda task, job: job.ask("Ship?"))
+    hub.work(f"{mailbox}-review", lambda task, job: job.ask("Ship?", answer=object))
     return run
 
 
@@ -535,20 +549,25 @@ def test_a_parent_whose_child_asks_is_held_after_a_change(deploy, run_until_idle
 @pytest.mark.parametrize("then", [lambda job: job.step("notify", lambda: None), lambda job: None])
 def test_a_parent_continues_after_its_own_work_beside_a_waiting_child(deploy, run_until_idle, mailbox, then):
     def parent(task, job, work=lambda job: None):
-        job.request(f"{mailbox}-review")
+        request = job.request(f"{mailbox}-review")
         work(job)
         then(job)
+        request.cancel()
 
     run_until_idle(lambda task, job: parent(task, job, lambda job: job.aborted.wait(TIMEOUT_S)))
-    assert deploy.finish(parent) == ["unawaited"]
+    assert deploy.finish(parent) == []
 
 
 @pytest.mark.parametrize("place", ["alone", "in a step", "after another one"])
 def test_the_reason_quotes_a_changed_question_and_the_warning_does_not(deploy, hub, mailbox, place):
     def handler(question, task, job):
         if place == "after another one":
-            job.ask("Go?")
-        return job.step("tool", lambda: job.ask(question)) if place == "in a step" else job.ask(question)
+            job.ask("Go?", answer=object)
+        return (
+            job.step("tool", lambda: job.ask(question, answer=object))
+            if place == "in a step"
+            else job.ask(question, answer=object)
+        )
 
     for _ in range(2 if place == "after another one" else 1):
         deploy.begin(partial(handler, "Refund 40 euros?"))
@@ -562,7 +581,7 @@ def test_the_reason_quotes_a_changed_question_and_the_warning_does_not(deploy, h
 
 def test_a_long_question_is_clipped_around_the_first_difference(deploy):
     def handler(euros, task, job):
-        job.ask("😀\n" * 300 + f"Pay {euros}?" + '"é' * 300)
+        job.ask("😀\n" * 300 + f"Pay {euros}?" + '"é' * 300, answer=object)
 
     deploy.begin(partial(handler, 40))
     reason = deploy.held_by(partial(handler, 41))
@@ -571,6 +590,6 @@ def test_a_long_question_is_clipped_around_the_first_difference(deploy):
 
 
 def test_a_changed_question_is_quoted_as_json(deploy):
-    deploy.begin(lambda task, job: job.ask({"euros": 40}))
-    reason = deploy.held_by(lambda task, job: job.ask({"euros": 41}))
+    deploy.begin(lambda task, job: job.ask({"euros": 40}, answer=object))
+    reason = deploy.held_by(lambda task, job: job.ask({"euros": 41}, answer=object))
     assert 'asked {"euros": 40}, but the handler now asks {"euros": 41};' in reason

@@ -4,12 +4,10 @@ import asyncio
 import contextlib
 import logging
 
-import grpc
 import pytest
-from replaying import HOUR_S, race, value_of
+from replaying import HOUR_S, mistake_of, race, value_of
 
-from agenthub import HubError, PermanentError, Retry
-from agenthub._connection.link import Link
+from agenthub import PermanentError, Retry
 
 
 def refuse_task(task, job):
@@ -19,49 +17,36 @@ def refuse_task(task, job):
 WORKERS = {"child": lambda task, job: "done"}
 
 
-@pytest.fixture
-def logged(caplog):
-    """The kinds of the logged warnings."""
-    return lambda: [each.args[0] for each in caplog.records if each.msg.startswith("loose end")]
-
-
-def test_a_child_is_orphaned_only_by_the_run_that_returns(run, mailbox, logged):
-    async def handler(task, job):
-        await job.publish(f"{mailbox}-nobody")
-        await job.ask("Go on?")
-        if job.attempt == 1:
-            raise ConnectionError
-        return "ok"
-
-    stream = run(handler, answers=[True])
-    assert value_of(stream, "orphaned") == "ok"
-    assert logged() == ["orphaned"]
-
-
-def test_a_handler_without_a_journal_gets_the_warnings(run, mailbox):
+def test_a_handler_without_a_journal_fails_for_a_forgotten_request(run, mailbox):
     def handler(task, job):
-        job.request(f"{mailbox}-nobody", 1)
-        job.publish(f"{mailbox}-nobody", 2)
-        return "ok"
+        job.publish(f"{mailbox}-nobody", 1)
+        job.request(f"{mailbox}-nobody", 2, on_question=print)
 
-    assert value_of(run(handler), "unawaited", "orphaned") == "ok"
+    assert mistake_of(run(handler)).startswith(f'request("{mailbox}-nobody") was never awaited')
 
 
-def test_a_forgotten_request_and_a_forgotten_step_are_named(run, mailbox, logged, caplog):
+def test_a_forgotten_step_that_fails_after_the_return_fails_the_task(run):
     async def refuse():
         await asyncio.sleep(0.05)
         raise PermanentError("no")
 
     async def handler(task, job):
-        job.request(f"{mailbox}-nobody", on_question=print)
         handler.task = asyncio.create_task(job.step("mail", refuse))
         await asyncio.sleep(0)
-        return "ok"
 
-    assert run(handler).result.text() == "ok"
-    assert logged() == ["unawaited"] * 2
-    assert 'step("mail") has failed' in caplog.text
-    assert f'without awaiting request("{mailbox}-nobody")' in caplog.text
+    assert mistake_of(run(handler)).startswith('step("mail") has failed, but nothing has read its error')
+
+
+def test_a_question_as_a_condition_fails_the_task_although_the_error_is_caught(run, effects):
+    async def handler(task, job):
+        question = job.ask("Pay?", answer=bool)
+        with contextlib.suppress(Exception):
+            bool(question)
+        question.close()
+        await job.step("pay", effects.does("pay"))
+
+    assert mistake_of(run(handler)).startswith("job.ask(...) is used without `await`")
+    assert effects == {}
 
 
 def test_a_forgotten_step_in_its_retry_delay_is_named(run):
@@ -69,9 +54,8 @@ def test_a_forgotten_step_in_its_retry_delay_is_named(run):
         retry = Retry(backoff_s=HOUR_S, max_backoff_s=HOUR_S)
         handler.task = asyncio.create_task(job.step("pay", lambda: 1 / 0, retry=retry))
         await asyncio.sleep(0)
-        return "ok"
 
-    assert value_of(run(handler), "unawaited") == "ok"
+    assert mistake_of(run(handler)).startswith('step("pay") was never awaited')
 
 
 def test_a_request_after_a_caught_error_is_named(run, mailbox):
@@ -79,22 +63,11 @@ def test_a_request_after_a_caught_error_is_named(run, mailbox):
         with contextlib.suppress(Exception):
             await job.step("divide", lambda: 1 / 0, retry=1)
         job.request(f"{mailbox}-nobody")
-        return "ok"
 
-    assert value_of(run(handler), "unawaited") == "ok"
-
-
-def test_a_child_that_has_ended_is_no_orphan(run, mailbox, hub):
-    async def handler(task, job):
-        await job.publish(f"{mailbox}-child")
-        while (await hub.task_tree(task.to, task.id)).tasks[1].state != "succeeded":
-            await asyncio.sleep(0.01)
-        return "ok"
-
-    assert value_of(run(handler, workers=WORKERS)) == "ok"
+    assert "was never awaited" in mistake_of(run(handler))
 
 
-def test_a_request_that_a_caught_error_skips_is_no_loose_end(run, mailbox, logged):
+def test_a_request_that_a_caught_error_skips_is_no_loose_end(run, mailbox):
     async def handler(task, job):
         first, second = job.request(f"{mailbox}-child"), job.request(f"{mailbox}-nobody")
         with contextlib.suppress(Exception):
@@ -103,23 +76,6 @@ def test_a_request_that_a_caught_error_skips_is_no_loose_end(run, mailbox, logge
         return "ok"
 
     assert value_of(run(handler, workers={"child": refuse_task})) == "ok"
-    assert logged() == []
-
-
-def test_a_refused_lookup_does_not_fail_the_task(run, mailbox, monkeypatch):
-    calling = Link.calling
-
-    def refuse_trees(link, method, wait_s):
-        if method() is link.broker.GetTaskTree:
-            raise HubError("denied", grpc.StatusCode.PERMISSION_DENIED)
-        return calling(link, method, wait_s)
-
-    async def handler(task, job):
-        await job.publish(f"{mailbox}-nobody")
-        return "ok"
-
-    monkeypatch.setattr(Link, "calling", refuse_trees)
-    assert value_of(run(handler)) == "ok"
 
 
 async def requests_a_published_child(job, mailbox):
@@ -148,7 +104,7 @@ async def catches_a_bad_argument(job, mailbox):
 
 
 async def races_a_task_later(job, mailbox):
-    answer = asyncio.create_task(job.ask("Stop?"))
+    answer = asyncio.create_task(job.ask("Stop?", answer=object))
     await job.step("first", lambda: 1)
     await race(answer, job.step("second", lambda: 2), cancel=False)
 
@@ -187,8 +143,21 @@ async def skips_a_request_after_a_failed_step(job, mailbox):
         await request
 
 
+async def skips_tasks_after_a_failed_one(job, mailbox):
+    tasks = [asyncio.create_task(job.step("divide", lambda: 1 / 0, retry=1)) for _ in range(2)]
+    tasks.append(asyncio.create_task(job.ask("Stop?", answer=bool)))
+    await job.step("work", lambda: asyncio.sleep(0.05))
+    with contextlib.suppress(Exception):
+        for each in tasks:
+            await each
+
+
+async def publishes_a_child(job, mailbox):
+    await job.publish(f"{mailbox}-nobody")
+
+
 async def cancels_a_task_at_once(job, mailbox):
-    asyncio.create_task(job.ask("Stop?")).cancel()
+    asyncio.create_task(job.ask("Stop?", answer=object)).cancel()
 
 
 @pytest.mark.parametrize(
@@ -204,6 +173,8 @@ async def cancels_a_task_at_once(job, mailbox):
         sleeps_in_the_background,
         awaits_a_failed_task_later,
         cancels_a_task_at_once,
+        publishes_a_child,
+        skips_tasks_after_a_failed_one,
         finishes_a_step_after_the_return,
         skips_a_request_after_a_failed_step,
     ],
@@ -214,4 +185,4 @@ def test_a_right_program_gets_no_warning(run, mailbox, caplog, program):
         return "ok"
 
     assert value_of(run(handler, workers=WORKERS)) == "ok"
-    assert [each.message for each in caplog.records if each.levelno >= logging.WARNING] == []
+    assert [each.message for each in caplog.records if each.levelno >= logging.WARNING and each.name != "asyncio"] == []

@@ -7,12 +7,13 @@ from concurrent.futures import CancelledError
 
 import grpc
 import pytest
-from replaying import HOUR_S, forever, value_of
+from replaying import HOUR_S, forever, mistake_of, value_of
 from waiting import TIMEOUT_S, state_of, until
 
 from agenthub import App, Hub, HubError, PermanentError, Retry, RetryLater, StepError, Upload
 from agenthub._steps.ids import idempotency_key
 from agenthub._steps.scope_failures import Failure
+from agenthub._workers.steps.step import Step
 from agenthub.v1.admin_pb2 import ReplayDeadLettersRequest
 
 FAST = Retry(3, backoff_s=0.001)
@@ -183,6 +184,49 @@ def test_each_try_of_a_coroutine_has_the_timeout(run):
     assert errors == [("StepTimeout", False), ("StepTimeout", False), ("StepTimeout", True)]
 
 
+@pytest.mark.parametrize(("max_attempts", "retry", "tries"), [(1, None, 1), (2, None, 2), (9, None, 5), (1, 3, 3)])
+def test_a_step_without_an_option_gets_no_more_tries_than_its_task(
+    run, effects, monkeypatch, max_attempts, retry, tries
+):
+    monkeypatch.setattr(Step, "_retry_delay_ms", lambda *_: 0)
+    run(lambda task, job: job.step("mail", effects.does("mail", failures=9), retry=retry), max_attempts=max_attempts)
+    assert effects == {"mail": tries}
+
+
+@pytest.mark.parametrize("retry", [FAST, False])
+@pytest.mark.parametrize("place", ["handler", "function", "to_thread", "inner step", "stubborn coroutine"])
+def test_no_try_follows_the_timeout_of_a_function_that_still_runs(run, effects, monkeypatch, place, retry):
+    monkeypatch.setattr("agenthub._steps.time_limits.STOP_DELAY_S", 0.05)
+    has_ended = threading.Event()
+
+    def pay():
+        effects["pay"] += 1
+        has_ended.wait(TIMEOUT_S)
+
+    async def stubborn():
+        effects["pay"] += 1
+        with contextlib.suppress(asyncio.CancelledError):
+            await forever()
+        await forever()
+
+    def in_thread(task, job):
+        job.step("pay", pay, timeout_s=0.3, retry=retry)
+
+    async def on_loop(task, job):
+        functions = {
+            "function": pay,
+            "to_thread": lambda: asyncio.to_thread(pay),
+            "inner step": lambda: job.step("inner", pay),
+            "stubborn coroutine": stubborn,
+        }
+        await job.step("pay", functions[place], timeout_s=0.3, retry=retry)
+
+    error = mistake_of(run(in_thread if place == "handler" else on_loop))
+    has_ended.set()
+    assert "StepTimeout" in error
+    assert effects == {"pay": 1}
+
+
 def test_an_error_has_the_same_fields_in_every_run(run):
     class Declined(Exception):
         def __init__(self):
@@ -256,7 +300,7 @@ def test_half_an_emoji_fails_nothing(run):
         text = job.step("cut", lambda: "a\ud83d")
         assert job.step("typed", lambda: [text], result=list[str]) == ["a\ufffd"]
         job.emit(text)
-        job.ask(text)
+        job.ask(text, answer=object)
         assert text == "a\ud83d"
         return job.request(f"{task.to}-echo", text).result().text() + text
 

@@ -59,7 +59,7 @@ def test_a_race_has_one_winner_and_its_loser_starts_once(run, effects, cancel):
 
         winners.append(await race(job.step("a", slow), job.step("b", lambda: "b"), cancel=cancel))
         is_decided.set()
-        await job.ask("Go on?")
+        await job.ask("Go on?", answer=object)
 
     value_of(run(handler, answers=[True]))
     assert winners == ["b", "b"]
@@ -266,13 +266,13 @@ def test_steps_in_the_order_of_a_set_need_keys(run, has_keys, warnings):
         value_of(run(handler), *warnings)
 
 
-def test_a_timeout_of_wait_that_leaves_no_trace_gets_a_warning(run):
+def test_a_handler_may_poll_a_step_with_the_timeout_of_wait(run):
     async def handler(task, job):
         slow = asyncio.create_task(job.step("slow", lambda: asyncio.sleep(1)))
         await asyncio.wait([slow], timeout=0.2)
         await slow
 
-    value_of(run(handler), "unrecorded")
+    value_of(run(handler))
 
 
 @pytest.mark.parametrize(
@@ -312,7 +312,7 @@ def test_equal_waits_in_threads_or_under_as_completed_warn(run, method, question
     async def on_loop(task, job):
         async def branch(question):
             with contextlib.suppress(AnswerTimeout):
-                await getattr(job, method)(question, timeout_s=0.001)
+                await getattr(job, method)(question, answer=str, timeout_s=0.001)
 
         for each in asyncio.as_completed([branch(question) for question in questions]):
             await each
@@ -324,7 +324,7 @@ def test_equal_waits_in_threads_or_under_as_completed_warn(run, method, question
         def branch(question):
             both.wait()
             with contextlib.suppress(AnswerTimeout):
-                getattr(job, method)(question, timeout_s=0.5)
+                getattr(job, method)(question, answer=str, timeout_s=0.5)
 
         with ThreadPoolExecutor() as pool:
             return list(pool.map(branch, questions))

@@ -1,14 +1,15 @@
 """Sub-tasks and cleanups beside steps and waits."""
 
 import asyncio
+import contextlib
 import queue
 import threading
 
 import pytest
-from replaying import HOUR_S, race, value_of
+from replaying import HOUR_S, mistake_of, race, value_of
 from waiting import TIMEOUT_S, state_of, until
 
-from agenthub import PermanentError, TaskFailedError
+from agenthub import PermanentError, Retry, TaskFailedError
 
 
 def echo(task, job):
@@ -101,12 +102,33 @@ def test_a_failed_request_is_equal_in_every_run_and_is_no_step_for_readers(run):
 
 def test_a_parent_passes_a_question_of_its_child_on(run):
     def handler(task, job):
-        result = job.request(f"{task.to}-child", on_question=lambda each: job.ask(each.content)).result()
+        result = job.request(f"{task.to}-child", on_question=lambda each: job.ask(each.content, answer=object)).result()
         job.sleep(0)
         return result
 
-    workers = {"child": lambda task, job: [job.ask("Refund?"), job.ask("Refund?")]}
+    workers = {"child": lambda task, job: [job.ask("Refund?", answer=object), job.ask("Refund?", answer=object)]}
     assert value_of(run(handler, answers=["yes", "no"], workers=workers)) == ["yes", "no"]
+
+
+def test_one_key_for_two_sub_tasks_fails_the_task(run):
+    def handler(task, job):
+        for euros in 10, 25:
+            with contextlib.suppress(Exception):
+                job.request(f"{task.to}-echo", euros, key="order").result()
+
+    assert "have the key 'order'" in mistake_of(run(handler, workers={"echo": echo}))
+
+
+def test_the_next_try_of_a_step_finds_its_sub_task_with_another_payload(run):
+    def handler(task, job):
+        def call():
+            result = job.request(f"{task.to}-echo", job.step_attempt, key="order").result()
+            assert job.step_attempt > 1
+            return result.json()
+
+        return job.step("call", call, retry=Retry(backoff_s=0.001))
+
+    assert value_of(run(handler, workers={"echo": echo})) == 1
 
 
 def test_a_fan_out_above_a_thousand_needs_no_journal(run, hub):
@@ -125,7 +147,7 @@ def test_a_cleanup_runs_when_a_waiting_task_is_cancelled(hub, mailbox):
         job.cleanup(f"{mailbox}-undo", "kept", on=["succeeded"]).result()
         job.cleanup(f"{mailbox}-undo", "machine").result()
         job.sleep(0)
-        job.ask("Done?")
+        job.ask("Done?", answer=object)
 
     hub.work(mailbox, handler)
     hub.publish(mailbox, id="a")

@@ -20,7 +20,7 @@ def test_the_first_of_several_waits_wins_in_every_run(run, cancel, sleep_s, inpu
 
     async def handler(task, job):
         winners.append(await race(job.sleep(sleep_s), job.receive("a"), job.receive("b"), cancel=cancel))
-        await job.ask("Go on?")
+        await job.ask("Go on?", answer=object)
 
     value_of(run(handler, inputs=inputs, answers=[True]))
     assert winners == [winner] * 2
@@ -93,18 +93,31 @@ async def with_wait(awaitable, seconds):
 
 
 @pytest.mark.parametrize("limit", [with_timeout, with_wait, asyncio.wait_for])
-def test_a_short_timeout_of_asyncio_ends_a_wait_and_a_long_one_gets_a_warning(run, limit):
+def test_a_short_timeout_of_asyncio_ends_a_wait_and_a_long_one_fails_the_task(run, limit):
     async def handler(task, job):
         with pytest.raises(TimeoutError):
             await limit(job.receive("never"), 0.3)
-        return await limit(job.ask("Go on?"), HOUR_S)
+        return await limit(job.ask("Go on?", answer=str), HOUR_S)
 
-    assert value_of(run(handler, answers=["yes"]), "unrecorded") == "yes"
+    result = run(handler, answers=["yes"]).result
+    assert result.error.startswith("a timeout of asyncio surrounds ask()")
+    assert result.attempts == 1
+
+
+def test_a_timeout_of_asyncio_may_surround_other_work_beside_a_wait(run):
+    async def handler(task, job):
+        listener = asyncio.create_task(job.receive("stop"))
+        listener.add_done_callback(lambda _: None)
+        await with_timeout(asyncio.sleep(0.3), HOUR_S)
+        await job.step("work", int)
+        listener.cancel()
+
+    value_of(run(handler))
 
 
 def test_a_recorded_answer_wins_over_a_deadline_that_has_passed(run):
     def handler(task, job):
-        answer = job.ask("Refund?", timeout_s=HOUR_S if job.attempt == 1 else -5)
+        answer = job.ask("Refund?", answer=object, timeout_s=HOUR_S if job.attempt == 1 else -5)
         assert job.attempt > 1
         return answer
 
@@ -120,7 +133,7 @@ def test_a_step_that_waits_keeps_its_key_its_inner_steps_and_its_text(run, effec
         keys.add(job.step_key)
         job.emit("b")
         job.step("inner", effects.does("inner"))
-        job.emit(job.ask("Which?"))
+        job.emit(job.ask("Which?", answer=object))
         job.sleep(0)
         job.emit("d")
 
@@ -146,7 +159,7 @@ def test_a_step_that_catches_its_suspension_is_not_recorded(run):
     def handler(task, job):
         def tool():
             with contextlib.suppress(Suspended):
-                return job.ask("Which?")
+                return job.ask("Which?", answer=object)
 
         return job.step("tool", tool)
 
@@ -155,7 +168,7 @@ def test_a_step_that_catches_its_suspension_is_not_recorded(run):
 
 def test_a_step_that_asks_a_new_question_in_each_run_fails_with_advice(run):
     def handler(task, job):
-        job.step("tool", lambda: job.ask(time.time_ns()))
+        job.step("tool", lambda: job.ask(time.time_ns(), answer=object))
 
     stream = run(handler, answers=[1], options={"on_change": "continue"})
     assert "the step 'tool' asks a different question" in stream.result.error
@@ -201,7 +214,7 @@ def test_on_question_answers_while_a_step_runs(hub, mailbox):
             has_started = threading.Event()
             working = pool.submit(job.step, "work", lambda: has_started.set() or has_answer.wait(TIMEOUT_S))
             has_started.wait(TIMEOUT_S)
-            answers = list(pool.map(job.ask, "ab"))
+            answers = list(pool.map(lambda text: job.ask(text, answer=str), "ab"))
             has_answer.set()
             return [*answers, working.result()]
 
@@ -242,7 +255,7 @@ def test_the_limit_of_inputs_counts_only_untaken_ones(run, hub):
 def test_a_timeout_that_a_step_has_followed_stays_whether_or_not_the_task_was_suspended(run, timeout_s):
     def handler(task, job):
         with contextlib.suppress(AnswerTimeout):
-            job.ask("Now?", timeout_s=timeout_s)
+            job.ask("Now?", answer=object, timeout_s=timeout_s)
         if job.attempt == 2:
             raise PermanentError("gone")
         job.step("fallback", int)

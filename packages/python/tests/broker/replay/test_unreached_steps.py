@@ -242,7 +242,7 @@ def test_a_branch_that_nobody_waits_for_need_not_get_as_far(replay):
 
 def test_the_steps_of_a_callback_need_not_be_repeated(replay, mailbox):
     async def child(task, job):
-        return await job.ask("Which?")
+        return await job.ask("Which?", answer=object)
 
     async def request(job):
         async def on_question(question):

@@ -1,0 +1,50 @@
+"""Finds the attributes that a model or a data class loses by being stored. Pure."""
+
+import dataclasses
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+from agenthub._payloads.models import fields_of
+
+
+def is_equal(first: object, second: object) -> bool:
+    try:
+        return bool(first == second)
+    except Exception:  # noqa: BLE001 - arrays have no truth value, and `__eq__` may be the program's.
+        return False
+
+
+def lost_paths(returned: Any, stored: Any, path: str) -> Iterator[str]:
+    """The private attributes, relationships and fields of subclasses that `stored` lacks. It has no cycles, so the walk ends."""
+    if isinstance(returned, (list, tuple)) and isinstance(stored, (list, tuple)):
+        for index, pair in enumerate(zip(returned, stored, strict=False)):
+            yield from lost_paths(*pair, f"{path}[{index}]")
+    elif isinstance(returned, dict) and isinstance(stored, dict):
+        for key in filter(stored.__contains__, returned):
+            yield from lost_paths(returned[key], stored[key], f"{path}[{key!r}]")
+    elif (fields_of(stored) or dataclasses.is_dataclass(stored)) and isinstance(returned, type(stored)):
+        kept = public_fields(stored)
+        for name, value in public_fields(returned).items():
+            if name in kept:
+                yield from lost_paths(value, kept[name], f"{path}.{name}")
+            elif value is not None and not getattr(fields_of(returned).get(name), "exclude", False):
+                yield f"{path}.{name}"
+        for name in getattr(returned, "__sqlmodel_relationships__", ()):
+            # A saved row raises when the relationship is read, but a new row has an empty one.
+            if vars(returned).get(name) and sys.modules["sqlalchemy"].inspect(stored).transient:
+                yield f"{path}.{name}"
+        for name, value in (getattr(returned, "__pydantic_private__", None) or {}).items():
+            default = getattr(stored, name, None)
+            # A default factory may make another lock or client for each instance.
+            is_comparable = type(value) is not type(default) or type(value).__eq__ is not object.__eq__
+            if value is not None and is_comparable and not is_equal(value, default):
+                yield f"{path}.{name}"
+
+
+def public_fields(value: Any) -> dict[str, Any]:
+    if dataclasses.is_dataclass(value):
+        return {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
+    return {name: vars(value).get(name) for name in fields_of(value)} | (
+        getattr(value, "__pydantic_extra__", None) or {}
+    )
