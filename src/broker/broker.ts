@@ -69,6 +69,7 @@ import { ChildCreator } from './trees/child-creator.ts';
 import { LedgerReader } from './trees/ledger-reader.ts';
 import { ReplaySurvey } from './trees/replay-survey.ts';
 import { NeededResults } from './trees/needed-results.ts';
+import { SurvivorCheck } from './trees/survivor-check.ts';
 import { TreeUpdates } from './trees/tree-updates.ts';
 
 const MAINTENANCE_MS = 1000;
@@ -132,6 +133,7 @@ export class Broker {
   private readonly cleanupRegistrar: CleanupRegistrar;
   private readonly treeUpdates: TreeUpdates;
   private readonly neededResults: NeededResults;
+  private readonly survivorCheck: SurvivorCheck;
   private readonly budgetKeeper: BudgetKeeper;
   private readonly duplicateCheck: DuplicateCheck;
   private readonly duplicateReporter: DuplicateReporter;
@@ -249,6 +251,7 @@ export class Broker {
           },
           streamLimits,
           treeLimits: treeLimitsOf(options.limits),
+          featureLevel: () => cluster.level,
           applyTreeMessage: (message, done) => this.treeUpdates.apply(message, done),
           updateBudget: (update, done) => this.budgetKeeper.update(update, done),
           history,
@@ -296,6 +299,7 @@ export class Broker {
       retention: options.retention,
       slotsPerSweep: options.slotsPerSweep,
       areResultsNeeded: (root, tasks, done) => this.neededResults.check(root, tasks, done),
+      isAnyUnfinished: (root, tasks, done) => this.survivorCheck.check(root, tasks, done),
       nearLimit: (shard, namespace) => options.nearQuota?.(namespace) ?? this.capacity.nearLimit(shard),
       compaction: options.compaction,
       everyMs: options.maintenanceMs ?? MAINTENANCE_MS,
@@ -348,6 +352,7 @@ export class Broker {
     this.childCreator = new ChildCreator(this.router, this);
     this.cleanupRegistrar = new CleanupRegistrar(this.router, this, treeLimitsOf(options.limits).treeDepth);
     this.neededResults = new NeededResults(this.router, this);
+    this.survivorCheck = new SurvivorCheck(this.router, this);
     this.budgetKeeper = new BudgetKeeper(this.router, this);
     this.trees = new LedgerReader(this.router, this, this.records);
     this.replaySurvey = new ReplaySurvey(this.router, this, this.records);

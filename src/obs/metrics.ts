@@ -141,26 +141,7 @@ export class Metrics {
   readonly stalls = new Counter();
   /** Stored events of tasks, by kind. */
   readonly streamEvents = counters(['output', 'attempt', 'question', 'input', 'step', 'wait']);
-  readonly replayWarnings = counters([
-    'changed',
-    'keys',
-    'discarded',
-    'unrecorded',
-    'receive',
-    'late',
-    'subtask',
-    'expired',
-    'output',
-    'held',
-    'diverged',
-    'early_return',
-    'unreached',
-    'unstored',
-    'converted',
-    'unawaited',
-    'orphaned',
-    'context',
-  ]);
+  readonly replayWarnings = counters(['held', 'changed', 'late', 'input', 'unstored']);
   readonly streamBytes = new Counter();
   /** Task records that were passed to the history: `stored`, `failed`. */
   readonly historyRecords = counters(['stored', 'failed']);

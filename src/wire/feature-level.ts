@@ -12,3 +12,6 @@ export const CONVERTED_REPLAY_VERSION = 3;
 
 /** The feature level of {@link CONVERTED_REPLAY_VERSION}. */
 export const CONVERSION_LEVEL = 7;
+
+/** The feature level from which published sub-tasks outlive the success of their parent. */
+export const SURVIVOR_LEVEL = 7;

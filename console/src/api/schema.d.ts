@@ -1921,7 +1921,7 @@ export interface operations {
                 parent?: string;
                 /** @description The mailbox of the `parent`. Default: the task's own. */
                 parentMailbox?: string;
-                /** @description The sub-task is not cancelled when its `parent` ends. */
+                /** @description The sub-task is not cancelled when its `parent` fails or is cancelled. */
                 detached?: boolean;
                 /** @description Refuse the task if the log is less durable. */
                 durability?: "memory" | "stored" | "replicated" | "synced";
@@ -6490,7 +6490,7 @@ export interface operations {
                 group?: string;
                 /** @description Only those that were dead-lettered at or before this time. */
                 until?: string;
-                /** @description Also replay the tasks whose work a cleanup or a compensation may have undone, and the tasks in `id` that were run again. Otherwise only the others are replayed, and the response is 409 with the field `confirm`. */
+                /** @description Also replay the tasks in `id` that were run again, and those whose replay may repeat or omit an effect: their work may have been undone, they began over 24 hours ago, or a published sub-task may stay undone. Otherwise only the others are replayed, and the response is 409 with the field `confirm`. */
                 confirm?: boolean;
                 /** @description Raise the budget of each task to this total, which includes what the task has spent. If that is not possible for some tasks, only the others are replayed, and the response is 409 with the field `budget`. */
                 budget?: number;
@@ -6515,7 +6515,7 @@ export interface operations {
                 content: {
                     "application/json": {
                         replayed: number;
-                        /** @description Set if a replayed task began over 24 hours ago, so services may have forgotten its idempotency keys. It also mentions `skippedReruns`. */
+                        /** @description Explains `skippedReruns`. */
                         warning?: string;
                         /** @description Dead letters that stay, because they were run again and the request has no `id`. */
                         skippedReruns?: number;

@@ -787,7 +787,8 @@ type ReplayDeadLettersRequest struct {
 	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
 	// Only those that were dead-lettered at or before this time, in Unix milliseconds; 0 means all.
 	UntilMs int64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
-	// Also replays the tasks whose work a cleanup or a compensation may have undone. Without it, such dead letters stay, the
+	// Also replays the tasks whose replay may repeat or omit an effect: their work may have been undone, they began over 24
+	// hours ago, or a published sub-task may stay undone. Without it, such dead letters stay, the
 	// others are replayed, and the call fails with FAILED_PRECONDITION for the field `confirm`, with the counts and a reason.
 	// A dead letter with a `TaskView.rerun_id` needs both this and its id in `task_ids`.
 	Confirm bool `protobuf:"varint,5,opt,name=confirm,proto3" json:"confirm,omitempty"`
@@ -884,8 +885,7 @@ type ReplayDeadLettersResponse struct {
 	UnraisedReason string `protobuf:"bytes,6,opt,name=unraised_reason,json=unraisedReason,proto3" json:"unraised_reason,omitempty"`
 	// The `budget` of the request.
 	Budget uint64 `protobuf:"varint,7,opt,name=budget,proto3" json:"budget,omitempty"`
-	// Set if a replayed task may have had an effect, and began over 24 hours ago: a service may have forgotten the
-	// idempotency key of a step that runs again. It is about the first such task. It also mentions `skipped_reruns`.
+	// Explains `skipped_reruns`.
 	Warning string `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`
 	// Dead letters that stay, because they have a `TaskView.rerun_id` and the request has no `task_ids`.
 	SkippedReruns uint64 `protobuf:"varint,9,opt,name=skipped_reruns,json=skippedReruns,proto3" json:"skipped_reruns,omitempty"`

@@ -835,6 +835,8 @@ type Step struct {
 	// How many sleeps without a key its scope had called before it.
 	SleepsBefore uint32 `protobuf:"varint,13,opt,name=sleeps_before,json=sleepsBefore,proto3" json:"sleeps_before,omitempty"`
 	// The call is no step, but the request of a sub-task that has failed or timed out. Lists of steps omit it.
+	// If it has succeeded, it has the values that a schema has generated for the task's input (`generated/input`), or for the
+	// input with an event number (`generated/7`).
 	Subtask bool `protobuf:"varint,14,opt,name=subtask,proto3" json:"subtask,omitempty"`
 	// The result, or its end if `StepPart`s have the rest. At most `Limits.chunk_bytes`. `ReadEvents` omits it.
 	Result []byte `protobuf:"bytes,15,opt,name=result,proto3" json:"result,omitempty"`
@@ -1525,7 +1527,7 @@ func (x *ScopePosition) GetPosition() uint32 {
 // A run of the handler may differ from an earlier one.
 type ReplayWarning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// `changed`, `keys`, `discarded`, `unrecorded`, `receive`, `late`, `diverged`, `early_return` or `held`. At most
+	// `held`, `changed`, `late`, `input` or `unstored`. Earlier releases have further kinds, which a task keeps. At most
 	// 32 bytes.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// What has happened, and what to change. Truncated to 512 bytes.
@@ -2232,7 +2234,9 @@ type TreeLedger struct {
 	// Of a detached sub-task that continues: the part of its tree's cost that its earlier nodes have counted.
 	EarlierCost uint64 `protobuf:"varint,9,opt,name=earlier_cost,json=earlierCost,proto3" json:"earlier_cost,omitempty"`
 	// Replaces `Task.budget`, unless it is 0. A replay of the dead letter has raised the budget.
-	Budget        uint64 `protobuf:"varint,10,opt,name=budget,proto3" json:"budget,omitempty"`
+	Budget uint64 `protobuf:"varint,10,opt,name=budget,proto3" json:"budget,omitempty"`
+	// Set once the root has ended before its survivors. The ledger then belongs to the root's kept result.
+	EndedRoot     *EndedRoot `protobuf:"bytes,11,opt,name=ended_root,json=endedRoot,proto3" json:"ended_root,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2337,6 +2341,76 @@ func (x *TreeLedger) GetBudget() uint64 {
 	return 0
 }
 
+func (x *TreeLedger) GetEndedRoot() *EndedRoot {
+	if x != nil {
+		return x.EndedRoot
+	}
+	return nil
+}
+
+// What a tree needs of a root that has ended.
+type EndedRoot struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The root's estimate and its last budget.
+	Cost   uint64 `protobuf:"varint,1,opt,name=cost,proto3" json:"cost,omitempty"`
+	Budget uint64 `protobuf:"varint,2,opt,name=budget,proto3" json:"budget,omitempty"`
+	// Unless this is set, the kept result exists only for the ledger. It has no payload, and no lookup returns it.
+	KeepsResult   bool `protobuf:"varint,3,opt,name=keeps_result,json=keepsResult,proto3" json:"keeps_result,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndedRoot) Reset() {
+	*x = EndedRoot{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndedRoot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndedRoot) ProtoMessage() {}
+
+func (x *EndedRoot) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndedRoot.ProtoReflect.Descriptor instead.
+func (*EndedRoot) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *EndedRoot) GetCost() uint64 {
+	if x != nil {
+		return x.Cost
+	}
+	return 0
+}
+
+func (x *EndedRoot) GetBudget() uint64 {
+	if x != nil {
+		return x.Budget
+	}
+	return 0
+}
+
+func (x *EndedRoot) GetKeepsResult() bool {
+	if x != nil {
+		return x.KeepsResult
+	}
+	return false
+}
+
 // What the last deliveries of a task have reported and reserved while they ran.
 type CostAccount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2350,7 +2424,7 @@ type CostAccount struct {
 
 func (x *CostAccount) Reset() {
 	*x = CostAccount{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2362,7 +2436,7 @@ func (x *CostAccount) String() string {
 func (*CostAccount) ProtoMessage() {}
 
 func (x *CostAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2375,7 +2449,7 @@ func (x *CostAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CostAccount.ProtoReflect.Descriptor instead.
 func (*CostAccount) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{22}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CostAccount) GetVersion() uint32 {
@@ -2410,7 +2484,7 @@ type DeliveryCost struct {
 
 func (x *DeliveryCost) Reset() {
 	*x = DeliveryCost{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2496,7 @@ func (x *DeliveryCost) String() string {
 func (*DeliveryCost) ProtoMessage() {}
 
 func (x *DeliveryCost) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2509,7 @@ func (x *DeliveryCost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliveryCost.ProtoReflect.Descriptor instead.
 func (*DeliveryCost) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{23}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeliveryCost) GetTag() uint32 {
@@ -2490,7 +2564,7 @@ type StepEstimate struct {
 
 func (x *StepEstimate) Reset() {
 	*x = StepEstimate{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2502,7 +2576,7 @@ func (x *StepEstimate) String() string {
 func (*StepEstimate) ProtoMessage() {}
 
 func (x *StepEstimate) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2515,7 +2589,7 @@ func (x *StepEstimate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepEstimate.ProtoReflect.Descriptor instead.
 func (*StepEstimate) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{24}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StepEstimate) GetId() string {
@@ -2545,7 +2619,7 @@ type RunningCost struct {
 
 func (x *RunningCost) Reset() {
 	*x = RunningCost{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2557,7 +2631,7 @@ func (x *RunningCost) String() string {
 func (*RunningCost) ProtoMessage() {}
 
 func (x *RunningCost) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2570,7 +2644,7 @@ func (x *RunningCost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunningCost.ProtoReflect.Descriptor instead.
 func (*RunningCost) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{25}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RunningCost) GetReported() uint64 {
@@ -2607,7 +2681,7 @@ type RoutedInput struct {
 
 func (x *RoutedInput) Reset() {
 	*x = RoutedInput{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2619,7 +2693,7 @@ func (x *RoutedInput) String() string {
 func (*RoutedInput) ProtoMessage() {}
 
 func (x *RoutedInput) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2632,7 +2706,7 @@ func (x *RoutedInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutedInput.ProtoReflect.Descriptor instead.
 func (*RoutedInput) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{26}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RoutedInput) GetIdHash() uint64 {
@@ -2694,7 +2768,7 @@ type JournalSummary struct {
 
 func (x *JournalSummary) Reset() {
 	*x = JournalSummary{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2706,7 +2780,7 @@ func (x *JournalSummary) String() string {
 func (*JournalSummary) ProtoMessage() {}
 
 func (x *JournalSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2719,7 +2793,7 @@ func (x *JournalSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalSummary.ProtoReflect.Descriptor instead.
 func (*JournalSummary) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{27}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JournalSummary) GetHasSteps() bool {
@@ -2854,7 +2928,7 @@ type TaskHold struct {
 
 func (x *TaskHold) Reset() {
 	*x = TaskHold{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2866,7 +2940,7 @@ func (x *TaskHold) String() string {
 func (*TaskHold) ProtoMessage() {}
 
 func (x *TaskHold) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2879,7 +2953,7 @@ func (x *TaskHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskHold.ProtoReflect.Descriptor instead.
 func (*TaskHold) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{28}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TaskHold) GetReason() string {
@@ -2923,7 +2997,7 @@ type WaitSummary struct {
 
 func (x *WaitSummary) Reset() {
 	*x = WaitSummary{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2935,7 +3009,7 @@ func (x *WaitSummary) String() string {
 func (*WaitSummary) ProtoMessage() {}
 
 func (x *WaitSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2948,7 +3022,7 @@ func (x *WaitSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitSummary.ProtoReflect.Descriptor instead.
 func (*WaitSummary) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{29}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WaitSummary) GetId() string {
@@ -3051,7 +3125,7 @@ type EarlyInput struct {
 
 func (x *EarlyInput) Reset() {
 	*x = EarlyInput{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3063,7 +3137,7 @@ func (x *EarlyInput) String() string {
 func (*EarlyInput) ProtoMessage() {}
 
 func (x *EarlyInput) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3076,7 +3150,7 @@ func (x *EarlyInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlyInput.ProtoReflect.Descriptor instead.
 func (*EarlyInput) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{30}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *EarlyInput) GetName() string {
@@ -3124,7 +3198,7 @@ type SealedEvents struct {
 
 func (x *SealedEvents) Reset() {
 	*x = SealedEvents{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3136,7 +3210,7 @@ func (x *SealedEvents) String() string {
 func (*SealedEvents) ProtoMessage() {}
 
 func (x *SealedEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3149,7 +3223,7 @@ func (x *SealedEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedEvents.ProtoReflect.Descriptor instead.
 func (*SealedEvents) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{31}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SealedEvents) GetParts() []*SealedPart {
@@ -3182,7 +3256,7 @@ type SealedPart struct {
 
 func (x *SealedPart) Reset() {
 	*x = SealedPart{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3194,7 +3268,7 @@ func (x *SealedPart) String() string {
 func (*SealedPart) ProtoMessage() {}
 
 func (x *SealedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3207,7 +3281,7 @@ func (x *SealedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedPart.ProtoReflect.Descriptor instead.
 func (*SealedPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{32}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SealedPart) GetFirstNumber() uint32 {
@@ -3278,7 +3352,7 @@ type SealedInputId struct {
 
 func (x *SealedInputId) Reset() {
 	*x = SealedInputId{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3290,7 +3364,7 @@ func (x *SealedInputId) String() string {
 func (*SealedInputId) ProtoMessage() {}
 
 func (x *SealedInputId) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3303,7 +3377,7 @@ func (x *SealedInputId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedInputId.ProtoReflect.Descriptor instead.
 func (*SealedInputId) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{33}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SealedInputId) GetNumber() uint32 {
@@ -3333,7 +3407,7 @@ type EarlierNode struct {
 
 func (x *EarlierNode) Reset() {
 	*x = EarlierNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[34]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3345,7 +3419,7 @@ func (x *EarlierNode) String() string {
 func (*EarlierNode) ProtoMessage() {}
 
 func (x *EarlierNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[34]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3358,7 +3432,7 @@ func (x *EarlierNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierNode.ProtoReflect.Descriptor instead.
 func (*EarlierNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{34}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *EarlierNode) GetNameHash() uint64 {
@@ -3415,14 +3489,19 @@ type TreeNode struct {
 	// Unix milliseconds from which the keys of its steps and the ids of its children derive. Set if it may run again.
 	FirstAcceptedAtMs int64 `protobuf:"varint,21,opt,name=first_accepted_at_ms,json=firstAcceptedAtMs,proto3" json:"first_accepted_at_ms,omitempty"`
 	// Its journal is deleted, and a replay has confirmed that the task may run again.
-	MayRestart    bool `protobuf:"varint,22,opt,name=may_restart,json=mayRestart,proto3" json:"may_restart,omitempty"`
+	MayRestart bool `protobuf:"varint,22,opt,name=may_restart,json=mayRestart,proto3" json:"may_restart,omitempty"`
+	// The task has `keep_result`, but its parent has published it. A task without `keep_result` is always published.
+	IsPublished bool `protobuf:"varint,23,opt,name=is_published,json=isPublished,proto3" json:"is_published,omitempty"`
+	// The task was published by a parent that has succeeded, or descends from such a task. The end of the root does not
+	// cancel it. Needs feature level 7.
+	IsSurvivor    bool `protobuf:"varint,24,opt,name=is_survivor,json=isSurvivor,proto3" json:"is_survivor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TreeNode) Reset() {
 	*x = TreeNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[35]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3434,7 +3513,7 @@ func (x *TreeNode) String() string {
 func (*TreeNode) ProtoMessage() {}
 
 func (x *TreeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[35]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3447,7 +3526,7 @@ func (x *TreeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeNode.ProtoReflect.Descriptor instead.
 func (*TreeNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{35}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TreeNode) GetNumber() uint32 {
@@ -3604,6 +3683,20 @@ func (x *TreeNode) GetMayRestart() bool {
 	return false
 }
 
+func (x *TreeNode) GetIsPublished() bool {
+	if x != nil {
+		return x.IsPublished
+	}
+	return false
+}
+
+func (x *TreeNode) GetIsSurvivor() bool {
+	if x != nil {
+		return x.IsSurvivor
+	}
+	return false
+}
+
 // A batch of records for the search index.
 type TaskRecords struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3614,7 +3707,7 @@ type TaskRecords struct {
 
 func (x *TaskRecords) Reset() {
 	*x = TaskRecords{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[36]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3626,7 +3719,7 @@ func (x *TaskRecords) String() string {
 func (*TaskRecords) ProtoMessage() {}
 
 func (x *TaskRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[36]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3639,7 +3732,7 @@ func (x *TaskRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecords.ProtoReflect.Descriptor instead.
 func (*TaskRecords) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{36}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TaskRecords) GetRecords() []*TaskRecord {
@@ -3831,7 +3924,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12\x14\n" +
-	"\x05stack\x18\x05 \x01(\tR\x05stack\"\xe4\x03\n" +
+	"\x05stack\x18\x05 \x01(\tR\x05stack\"\x9b\x04\n" +
 	"\n" +
 	"TreeLedger\x12(\n" +
 	"\rreported_cost\x18\x01 \x01(\x04H\x00R\freportedCost\x88\x01\x01\x12+\n" +
@@ -3844,9 +3937,15 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x0fawaits_subtasks\x18\b \x01(\bH\x01R\x0eawaitsSubtasks\x88\x01\x01\x12!\n" +
 	"\fearlier_cost\x18\t \x01(\x04R\vearlierCost\x12\x16\n" +
 	"\x06budget\x18\n" +
-	" \x01(\x04R\x06budgetB\x10\n" +
+	" \x01(\x04R\x06budget\x125\n" +
+	"\n" +
+	"ended_root\x18\v \x01(\v2\x16.agenthub.v1.EndedRootR\tendedRootB\x10\n" +
 	"\x0e_reported_costB\x12\n" +
-	"\x10_awaits_subtasks\"b\n" +
+	"\x10_awaits_subtasks\"Z\n" +
+	"\tEndedRoot\x12\x12\n" +
+	"\x04cost\x18\x01 \x01(\x04R\x04cost\x12\x16\n" +
+	"\x06budget\x18\x02 \x01(\x04R\x06budget\x12!\n" +
+	"\fkeeps_result\x18\x03 \x01(\bR\vkeepsResult\"b\n" +
 	"\vCostAccount\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x129\n" +
 	"\n" +
@@ -3938,7 +4037,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x04hash\x18\x02 \x01(\x06R\x04hash\"Z\n" +
 	"\vEarlierNode\x12\x1b\n" +
 	"\tname_hash\x18\x01 \x01(\x06R\bnameHash\x12.\n" +
-	"\aoutcome\x18\x02 \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\"\xd2\x05\n" +
+	"\aoutcome\x18\x02 \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\"\x96\x06\n" +
 	"\bTreeNode\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\rR\x06parent\x12\x18\n" +
@@ -3964,7 +4063,10 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\thas_steps\x18\x14 \x01(\bR\bhasSteps\x12/\n" +
 	"\x14first_accepted_at_ms\x18\x15 \x01(\x03R\x11firstAcceptedAtMs\x12\x1f\n" +
 	"\vmay_restart\x18\x16 \x01(\bR\n" +
-	"mayRestart\"@\n" +
+	"mayRestart\x12!\n" +
+	"\fis_published\x18\x17 \x01(\bR\visPublished\x12\x1f\n" +
+	"\vis_survivor\x18\x18 \x01(\bR\n" +
+	"isSurvivor\"@\n" +
 	"\vTaskRecords\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.agenthub.v1.TaskRecordR\arecords*r\n" +
 	"\tStepState\x12\x1a\n" +
@@ -4000,7 +4102,7 @@ func file_agenthub_v1_stream_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_agenthub_v1_stream_proto_goTypes = []any{
 	(StepState)(0),                // 0: agenthub.v1.StepState
 	(WaitKind)(0),                 // 1: agenthub.v1.WaitKind
@@ -4027,40 +4129,41 @@ var file_agenthub_v1_stream_proto_goTypes = []any{
 	(*TaskRecord)(nil),            // 22: agenthub.v1.TaskRecord
 	(*AttemptFailure)(nil),        // 23: agenthub.v1.AttemptFailure
 	(*TreeLedger)(nil),            // 24: agenthub.v1.TreeLedger
-	(*CostAccount)(nil),           // 25: agenthub.v1.CostAccount
-	(*DeliveryCost)(nil),          // 26: agenthub.v1.DeliveryCost
-	(*StepEstimate)(nil),          // 27: agenthub.v1.StepEstimate
-	(*RunningCost)(nil),           // 28: agenthub.v1.RunningCost
-	(*RoutedInput)(nil),           // 29: agenthub.v1.RoutedInput
-	(*JournalSummary)(nil),        // 30: agenthub.v1.JournalSummary
-	(*TaskHold)(nil),              // 31: agenthub.v1.TaskHold
-	(*WaitSummary)(nil),           // 32: agenthub.v1.WaitSummary
-	(*EarlyInput)(nil),            // 33: agenthub.v1.EarlyInput
-	(*SealedEvents)(nil),          // 34: agenthub.v1.SealedEvents
-	(*SealedPart)(nil),            // 35: agenthub.v1.SealedPart
-	(*SealedInputId)(nil),         // 36: agenthub.v1.SealedInputId
-	(*EarlierNode)(nil),           // 37: agenthub.v1.EarlierNode
-	(*TreeNode)(nil),              // 38: agenthub.v1.TreeNode
-	(*TaskRecords)(nil),           // 39: agenthub.v1.TaskRecords
-	(*Content)(nil),               // 40: agenthub.v1.Content
-	(*Input)(nil),                 // 41: agenthub.v1.Input
-	(*Result)(nil),                // 42: agenthub.v1.Result
-	(*Task)(nil),                  // 43: agenthub.v1.Task
-	(*JournalHeader)(nil),         // 44: agenthub.v1.JournalHeader
-	(*InputSender)(nil),           // 45: agenthub.v1.InputSender
-	(*PayloadRef)(nil),            // 46: agenthub.v1.PayloadRef
-	(Outcome)(0),                  // 47: agenthub.v1.Outcome
+	(*EndedRoot)(nil),             // 25: agenthub.v1.EndedRoot
+	(*CostAccount)(nil),           // 26: agenthub.v1.CostAccount
+	(*DeliveryCost)(nil),          // 27: agenthub.v1.DeliveryCost
+	(*StepEstimate)(nil),          // 28: agenthub.v1.StepEstimate
+	(*RunningCost)(nil),           // 29: agenthub.v1.RunningCost
+	(*RoutedInput)(nil),           // 30: agenthub.v1.RoutedInput
+	(*JournalSummary)(nil),        // 31: agenthub.v1.JournalSummary
+	(*TaskHold)(nil),              // 32: agenthub.v1.TaskHold
+	(*WaitSummary)(nil),           // 33: agenthub.v1.WaitSummary
+	(*EarlyInput)(nil),            // 34: agenthub.v1.EarlyInput
+	(*SealedEvents)(nil),          // 35: agenthub.v1.SealedEvents
+	(*SealedPart)(nil),            // 36: agenthub.v1.SealedPart
+	(*SealedInputId)(nil),         // 37: agenthub.v1.SealedInputId
+	(*EarlierNode)(nil),           // 38: agenthub.v1.EarlierNode
+	(*TreeNode)(nil),              // 39: agenthub.v1.TreeNode
+	(*TaskRecords)(nil),           // 40: agenthub.v1.TaskRecords
+	(*Content)(nil),               // 41: agenthub.v1.Content
+	(*Input)(nil),                 // 42: agenthub.v1.Input
+	(*Result)(nil),                // 43: agenthub.v1.Result
+	(*Task)(nil),                  // 44: agenthub.v1.Task
+	(*JournalHeader)(nil),         // 45: agenthub.v1.JournalHeader
+	(*InputSender)(nil),           // 46: agenthub.v1.InputSender
+	(*PayloadRef)(nil),            // 47: agenthub.v1.PayloadRef
+	(Outcome)(0),                  // 48: agenthub.v1.Outcome
 }
 var file_agenthub_v1_stream_proto_depIdxs = []int32{
-	40, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
+	41, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
 	6,  // 1: agenthub.v1.StreamEvent.attempt:type_name -> agenthub.v1.AttemptStarted
 	7,  // 2: agenthub.v1.StreamEvent.question:type_name -> agenthub.v1.Question
-	41, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
+	42, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
 	21, // 4: agenthub.v1.StreamEvent.end:type_name -> agenthub.v1.Ended
 	8,  // 5: agenthub.v1.StreamEvent.step:type_name -> agenthub.v1.Step
 	17, // 6: agenthub.v1.StreamEvent.step_part:type_name -> agenthub.v1.StepPart
 	18, // 7: agenthub.v1.StreamEvent.wait:type_name -> agenthub.v1.Wait
-	41, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
+	42, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
 	19, // 9: agenthub.v1.StreamEvent.subtask_question:type_name -> agenthub.v1.SubtaskQuestion
 	20, // 10: agenthub.v1.StreamEvent.subtask_question_closed:type_name -> agenthub.v1.SubtaskQuestionClosed
 	10, // 11: agenthub.v1.StreamEvent.hand_over:type_name -> agenthub.v1.HandOver
@@ -4069,53 +4172,54 @@ var file_agenthub_v1_stream_proto_depIdxs = []int32{
 	13, // 14: agenthub.v1.StreamEvent.suspended:type_name -> agenthub.v1.Suspended
 	4,  // 15: agenthub.v1.StreamEvent.omitted_output:type_name -> agenthub.v1.OmittedOutput
 	5,  // 16: agenthub.v1.OmittedOutput.steps:type_name -> agenthub.v1.ChunkCount
-	40, // 17: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
+	41, // 17: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
 	0,  // 18: agenthub.v1.Step.state:type_name -> agenthub.v1.StepState
 	9,  // 19: agenthub.v1.Step.error:type_name -> agenthub.v1.StepError
 	1,  // 20: agenthub.v1.WaitOpened.kind:type_name -> agenthub.v1.WaitKind
-	40, // 21: agenthub.v1.WaitOpened.question:type_name -> agenthub.v1.Content
+	41, // 21: agenthub.v1.WaitOpened.question:type_name -> agenthub.v1.Content
 	2,  // 22: agenthub.v1.WaitEnded.end:type_name -> agenthub.v1.WaitEnd
 	14, // 23: agenthub.v1.Suspended.scopes:type_name -> agenthub.v1.ScopePosition
 	15, // 24: agenthub.v1.ReplayPlan.warning:type_name -> agenthub.v1.ReplayWarning
 	7,  // 25: agenthub.v1.SubtaskQuestion.question:type_name -> agenthub.v1.Question
-	42, // 26: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
+	43, // 26: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
 	3,  // 27: agenthub.v1.TaskRecord.events:type_name -> agenthub.v1.StreamEvent
-	43, // 28: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
-	42, // 29: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
+	44, // 28: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
+	43, // 29: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
 	24, // 30: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
 	23, // 31: agenthub.v1.TaskRecord.failures:type_name -> agenthub.v1.AttemptFailure
-	34, // 32: agenthub.v1.TaskRecord.sealed:type_name -> agenthub.v1.SealedEvents
+	35, // 32: agenthub.v1.TaskRecord.sealed:type_name -> agenthub.v1.SealedEvents
 	15, // 33: agenthub.v1.TaskRecord.replay_warnings:type_name -> agenthub.v1.ReplayWarning
-	38, // 34: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
-	37, // 35: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
-	29, // 36: agenthub.v1.TreeLedger.routed_inputs:type_name -> agenthub.v1.RoutedInput
-	25, // 37: agenthub.v1.TreeLedger.account:type_name -> agenthub.v1.CostAccount
-	26, // 38: agenthub.v1.CostAccount.deliveries:type_name -> agenthub.v1.DeliveryCost
-	27, // 39: agenthub.v1.DeliveryCost.steps:type_name -> agenthub.v1.StepEstimate
-	33, // 40: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
-	44, // 41: agenthub.v1.JournalSummary.header:type_name -> agenthub.v1.JournalHeader
-	32, // 42: agenthub.v1.JournalSummary.waits:type_name -> agenthub.v1.WaitSummary
-	15, // 43: agenthub.v1.JournalSummary.warnings:type_name -> agenthub.v1.ReplayWarning
-	16, // 44: agenthub.v1.JournalSummary.replay_plan:type_name -> agenthub.v1.ReplayPlan
-	45, // 45: agenthub.v1.JournalSummary.senders:type_name -> agenthub.v1.InputSender
-	31, // 46: agenthub.v1.JournalSummary.hold:type_name -> agenthub.v1.TaskHold
-	1,  // 47: agenthub.v1.WaitSummary.kind:type_name -> agenthub.v1.WaitKind
-	2,  // 48: agenthub.v1.WaitSummary.end:type_name -> agenthub.v1.WaitEnd
-	33, // 49: agenthub.v1.WaitSummary.inputs:type_name -> agenthub.v1.EarlyInput
-	35, // 50: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
-	46, // 51: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
-	46, // 52: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
-	46, // 53: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
-	36, // 54: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
-	47, // 55: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
-	47, // 56: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
-	28, // 57: agenthub.v1.TreeNode.running:type_name -> agenthub.v1.RunningCost
-	22, // 58: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
-	59, // [59:59] is the sub-list for method output_type
-	59, // [59:59] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	39, // 34: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
+	38, // 35: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
+	30, // 36: agenthub.v1.TreeLedger.routed_inputs:type_name -> agenthub.v1.RoutedInput
+	26, // 37: agenthub.v1.TreeLedger.account:type_name -> agenthub.v1.CostAccount
+	25, // 38: agenthub.v1.TreeLedger.ended_root:type_name -> agenthub.v1.EndedRoot
+	27, // 39: agenthub.v1.CostAccount.deliveries:type_name -> agenthub.v1.DeliveryCost
+	28, // 40: agenthub.v1.DeliveryCost.steps:type_name -> agenthub.v1.StepEstimate
+	34, // 41: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
+	45, // 42: agenthub.v1.JournalSummary.header:type_name -> agenthub.v1.JournalHeader
+	33, // 43: agenthub.v1.JournalSummary.waits:type_name -> agenthub.v1.WaitSummary
+	15, // 44: agenthub.v1.JournalSummary.warnings:type_name -> agenthub.v1.ReplayWarning
+	16, // 45: agenthub.v1.JournalSummary.replay_plan:type_name -> agenthub.v1.ReplayPlan
+	46, // 46: agenthub.v1.JournalSummary.senders:type_name -> agenthub.v1.InputSender
+	32, // 47: agenthub.v1.JournalSummary.hold:type_name -> agenthub.v1.TaskHold
+	1,  // 48: agenthub.v1.WaitSummary.kind:type_name -> agenthub.v1.WaitKind
+	2,  // 49: agenthub.v1.WaitSummary.end:type_name -> agenthub.v1.WaitEnd
+	34, // 50: agenthub.v1.WaitSummary.inputs:type_name -> agenthub.v1.EarlyInput
+	36, // 51: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
+	47, // 52: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
+	47, // 53: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
+	47, // 54: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
+	37, // 55: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
+	48, // 56: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
+	48, // 57: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
+	29, // 58: agenthub.v1.TreeNode.running:type_name -> agenthub.v1.RunningCost
+	22, // 59: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
+	60, // [60:60] is the sub-list for method output_type
+	60, // [60:60] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_stream_proto_init() }
@@ -4147,14 +4251,14 @@ func file_agenthub_v1_stream_proto_init() {
 	file_agenthub_v1_stream_proto_msgTypes[7].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[8].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[21].OneofWrappers = []any{}
-	file_agenthub_v1_stream_proto_msgTypes[23].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_stream_proto_rawDesc), len(file_agenthub_v1_stream_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   37,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

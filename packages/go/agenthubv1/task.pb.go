@@ -627,7 +627,8 @@ type TaskParent struct {
 	// The parent's mailbox, as its publisher named it, and its id.
 	Mailbox string `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	Id      string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// The sub-task is not cancelled when its parent ends, does not get its deadline, and is the root of its own sub-tasks.
+	// The sub-task is not cancelled when its parent fails or is cancelled, does not get its deadline, and is the root of its
+	// own sub-tasks.
 	Detached bool `protobuf:"varint,3,opt,name=detached,proto3" json:"detached,omitempty"`
 	// Set by the broker: the root of the parent's tree, and the number of the sub-task's ancestors.
 	RootMailbox string `protobuf:"bytes,4,opt,name=root_mailbox,json=rootMailbox,proto3" json:"root_mailbox,omitempty"`
@@ -642,6 +643,7 @@ type TaskParent struct {
 	// Set by the broker: 1 plus the number of the sub-task's partition, if that was chosen to be in the shard of the root.
 	Placement uint32 `protobuf:"varint,10,opt,name=placement,proto3" json:"placement,omitempty"`
 	// Only this parent publishes the sub-task's id. The tree then deduplicates the id, so the broker may choose the partition.
+	// With `keep_result`, it marks a request: the parent's success cancels the sub-task. Any other one continues then.
 	PrivateId bool `protobuf:"varint,11,opt,name=private_id,json=privateId,proto3" json:"private_id,omitempty"`
 	// Makes the task a cleanup of the parent: the broker keeps it, and publishes it once if the parent ends with one of these
 	// outcomes. Needs `detached`.
@@ -1099,8 +1101,11 @@ type Continuation struct {
 	Journal *JournalStart `protobuf:"bytes,3,opt,name=journal,proto3" json:"journal,omitempty"`
 	// Unix milliseconds at which the task was first accepted. Set if a replay has changed `Delivery.accepted_at_ms`.
 	FirstAcceptedAtMs int64 `protobuf:"varint,4,opt,name=first_accepted_at_ms,json=firstAcceptedAtMs,proto3" json:"first_accepted_at_ms,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The task has no `journal`, and an earlier delivery may have created sub-tasks. `Delivery.attempt` does not count all
+	// earlier deliveries.
+	Redelivered   bool `protobuf:"varint,5,opt,name=redelivered,proto3" json:"redelivered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Continuation) Reset() {
@@ -1159,6 +1164,13 @@ func (x *Continuation) GetFirstAcceptedAtMs() int64 {
 		return x.FirstAcceptedAtMs
 	}
 	return 0
+}
+
+func (x *Continuation) GetRedelivered() bool {
+	if x != nil {
+		return x.Redelivered
+	}
+	return false
 }
 
 // The beginning of the journal of a delivered task: its events, with the results of its steps.
@@ -1742,12 +1754,13 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\x12has_unknown_groups\x18\x03 \x01(\bR\x10hasUnknownGroups\x12!\n" +
 	"\flacks_manage\x18\x04 \x01(\bR\vlacksManage\x12(\n" +
 	"\x10is_not_requester\x18\x05 \x01(\bR\x0eisNotRequester\x12(\n" +
-	"\x10manages_as_agent\x18\x06 \x01(\bR\x0emanagesAsAgent\"\xcc\x01\n" +
+	"\x10manages_as_agent\x18\x06 \x01(\bR\x0emanagesAsAgent\"\xee\x01\n" +
 	"\fContinuation\x12*\n" +
 	"\x05state\x18\x01 \x01(\v2\x14.agenthub.v1.ContentR\x05state\x12*\n" +
 	"\x06inputs\x18\x02 \x03(\v2\x12.agenthub.v1.InputR\x06inputs\x123\n" +
 	"\ajournal\x18\x03 \x01(\v2\x19.agenthub.v1.JournalStartR\ajournal\x12/\n" +
-	"\x14first_accepted_at_ms\x18\x04 \x01(\x03R\x11firstAcceptedAtMs\"\xd0\x01\n" +
+	"\x14first_accepted_at_ms\x18\x04 \x01(\x03R\x11firstAcceptedAtMs\x12 \n" +
+	"\vredelivered\x18\x05 \x01(\bR\vredelivered\"\xd0\x01\n" +
 	"\fJournalStart\x12\x16\n" +
 	"\x06events\x18\x01 \x03(\fR\x06events\x12\x1f\n" +
 	"\vevent_count\x18\x02 \x01(\rR\n" +

@@ -15,7 +15,10 @@ import {
   PurgeMailboxResponseSchema,
   ReplayDeadLettersResponseSchema,
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
+import { SURVIVOR_LEVEL } from '../../wire/feature-level.ts';
+import { requireFeature } from '../base/feature-gate.ts';
 import { BatchAck } from '../ingress/batch-ack.ts';
+import { hasSurvivors } from '../ingress/extension-check.ts';
 import type { Ingress } from '../ingress/ingress.ts';
 import { TaskImporter } from '../ingress/task-importer.ts';
 import type { Owner } from '../owner/owner.ts';
@@ -30,6 +33,7 @@ import { purge, purgeHeldBack, replay } from '../repair/bulk.ts';
 import type { ReplaySurvey } from '../trees/replay-survey.ts';
 
 interface BulkBroker {
+  readonly cluster: { readonly level: number };
   readonly router: Router;
   readonly log: Log;
   readonly ingress: Ingress;
@@ -54,26 +58,21 @@ export class BulkOperations {
       rpcMethodOf(Admin.method.replayDeadLetters),
       false,
       (request, _owners, done) =>
-        replay(
-          broker,
-          clock,
-          request,
-          (replayed, skipped, { unconfirmed, unraised, warning, reruns }, error) =>
-            error
-              ? done(error, undefined)
-              : done(
-                  undefined,
-                  create(ReplayDeadLettersResponseSchema, {
-                    replayed: BigInt(replayed),
-                    skipped: BigInt(skipped),
-                    skippedReruns: BigInt(reruns),
-                    unconfirmed: BigInt(unconfirmed.count),
-                    unconfirmedReason: unconfirmed.reason,
-                    unraised: BigInt(unraised.count),
-                    unraisedReason: unraised.reason,
-                    warning,
-                  }),
-                ),
+        replay(broker, clock, request, (replayed, skipped, { unconfirmed, unraised, reruns }, error) =>
+          error
+            ? done(error, undefined)
+            : done(
+                undefined,
+                create(ReplayDeadLettersResponseSchema, {
+                  replayed: BigInt(replayed),
+                  skipped: BigInt(skipped),
+                  skippedReruns: BigInt(reruns),
+                  unconfirmed: BigInt(unconfirmed.count),
+                  unconfirmedReason: unconfirmed.reason,
+                  unraised: BigInt(unraised.count),
+                  unraisedReason: unraised.reason,
+                }),
+              ),
         ),
     );
     this.stepReplayRpc = router.defineShardRpc(
@@ -107,6 +106,7 @@ export class BulkOperations {
     const responses = await this.callPartitions(this.replayRpc, request);
     const replayed = responses.reduce((sum, response) => sum + response.replayed, 0n);
     const skipped = responses.reduce((sum, response) => sum + response.skipped, 0n);
+    // A broker of the previous release replays an old task without a confirmation, and warns.
     const [first = '', ...more] = responses.flatMap((response) => response.warning || []);
     const late = more.length > 0 ? `${first}. Other partitions have such tasks too` : first;
     const skippedReruns = responses.reduce((sum, response) => sum + response.skippedReruns, 0n);
@@ -153,7 +153,10 @@ export class BulkOperations {
       });
       for (const [index, task] of tasks.entries()) {
         try {
-          broker.ingress.import(importer.convert(task), index, ack);
+          const entry = importer.convert(task);
+          if (broker.cluster.level < SURVIVOR_LEVEL && hasSurvivors(task))
+            requireFeature(broker.cluster.level, SURVIVOR_LEVEL, 'extensions');
+          broker.ingress.import(entry, index, ack);
         } catch (error) {
           ack.refuse(index, toHubError(error));
         }
@@ -208,9 +211,9 @@ function confirmationNeeded(others: string, responses: readonly pb.ReplayDeadLet
       ? '1 dead letter needs a confirmation:'
       : `${count} dead letters need a confirmation, such as`;
   const advice = 'If that is acceptable, confirm the replay';
-  return new HubError('precondition', `${others}${subject} ${responses[0]!.unconfirmedReason}. ${advice}`, {
-    field: 'confirm',
-  });
+  // The longest reason names the most kinds of risks.
+  const [reason] = responses.map((one) => one.unconfirmedReason).sort((a, b) => b.length - a.length);
+  return new HubError('precondition', `${others}${subject} ${reason}. ${advice}`, { field: 'confirm' });
 }
 
 function budgetRefused(others: string, responses: readonly pb.ReplayDeadLettersResponse[]): HubError {

@@ -14,7 +14,7 @@ import { MAX_DATE_MS } from '../../wire/native/tasks/task-scan.ts';
 import { checkFailures } from '../../wire/records/failure-list.ts';
 import type { Extensions } from '../../wire/records/task-snapshot.ts';
 import { applyExtensions, decodeExtensions, encodeExtensions } from '../../wire/records/task-snapshot.ts';
-import { encodeLedger } from '../../wire/records/tree-ledger.ts';
+import { decodeLedger, encodeLedger } from '../../wire/records/tree-ledger.ts';
 import type { SealedKind } from '../payloads/upload-format.ts';
 import { nameHash, parseSealedName } from '../payloads/upload-format.ts';
 
@@ -33,6 +33,22 @@ export function checkExtensions({ extensions: bytes, mailbox, deadReason }: Impo
   } catch (error) {
     throw invalid('extensions', `must be as exported by this version or an earlier one: ${messageOf(error)}`);
   }
+}
+
+/** Like {@link checkExtensions}, for a kept result. It has only the ledger of a root with survivors. */
+export function checkKeptLedger(task: ImportedTask): void {
+  checkExtensions(task);
+  const { ledger, events, isSuspended, serialFlags, ...others } = decodeExtensions(task.extensions);
+  const hasMore = Boolean(events?.length) || isSuspended || serialFlags || Object.keys(others).length > 0;
+  if (hasMore || !ledger || !decodeLedger(ledger).endedRoot)
+    throw invalid('extensions', 'of a kept result must have only the ledger of an ended root');
+}
+
+/** Whether an imported task or kept result has a ledger with survivors. Its extensions must have been checked. */
+export function hasSurvivors({ extensions }: ImportedTask): boolean {
+  const { ledger } = decodeExtensions(extensions);
+  const change = ledger && decodeLedger(ledger);
+  return change?.endedRoot !== undefined || change?.nodes.some(({ isSurvivor }) => isSurvivor) === true;
 }
 
 /** Checks that sealed parts have all first events of a task in this qualified mailbox. @throws HubError `invalid` */

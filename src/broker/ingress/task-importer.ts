@@ -40,7 +40,7 @@ import { encodeEntry, resultHead, sessionWords } from '../../wire/records/entry.
 import { writeFailure } from '../../wire/records/failure-text.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
 import { decodeExtensions } from '../../wire/records/task-snapshot.ts';
-import { checkExtensions } from './extension-check.ts';
+import { checkExtensions, checkKeptLedger } from './extension-check.ts';
 
 const DEAD = deadMailbox('');
 const REPLY = replyMailbox('');
@@ -163,6 +163,7 @@ export class TaskImporter {
     const placement = readTaskParent(body, 0, body.length)?.placement;
     const mailbox = partitionOfTask(this.shardMap, this.key, { mailbox: to, id: taskId, keys, placement });
     const hash = taskHash(this.key, mailbox, taskId);
+    if (task.extensions.length > 0) checkKeptLedger(task);
     const entry = entryOf(task, Kind.result, resultHead(hash), hash, deadLetterInfoOf(task), body);
     return { mailbox: keptMailbox(mailbox), type, entry };
   }
@@ -177,7 +178,8 @@ function entryOf(
   body: Uint8Array,
 ): Buffer {
   const deadline = Number(task.deadlineMs);
-  const extensions = kind === Kind.task && task.extensions.length > 0 ? task.extensions : undefined;
+  const hasState = kind === Kind.task || (kind === Kind.result && deadLetter !== undefined);
+  const extensions = hasState && task.extensions.length > 0 ? task.extensions : undefined;
   const moved = {
     kind,
     flags: head.flags | (deadline > 0 ? Flag.deadline : 0),

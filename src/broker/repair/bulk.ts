@@ -26,7 +26,7 @@ export interface BulkOperation {
   readonly untilMs: bigint;
 }
 
-/** The dead letters that stay because they need a confirmation, or can't get the budget, with the reason of the first one. */
+/** The dead letters that stay because they need a confirmation, or can't get the budget, and why. */
 export type Refused = Record<'unconfirmed' | 'unraised', { count: number; reason: string }>;
 
 interface MailboxOwners {
@@ -98,17 +98,13 @@ export function replay(
   broker: ReplayBroker,
   clock: Clock,
   operation: BulkOperation & { readonly confirm?: boolean; readonly budget?: bigint },
-  done: (
-    count: number,
-    skipped: number,
-    notes: Refused & { warning: string; reruns: number },
-    error?: HubError,
-  ) => void,
+  done: (count: number, skipped: number, notes: Refused & { reruns: number }, error?: HubError) => void,
 ): void {
   const { mailbox } = operation;
   checkSourceMailbox(mailbox);
   let [skipped, reruns] = [0, 0];
-  const late = { count: 0, first: '' };
+  /** One confirmation accepts all risks, so the refusal has an example of each kind. */
+  const examples = new Map<number, string>();
   const budget = Number(operation.budget ?? 0n) || undefined;
   const refused = { unconfirmed: { count: 0, reason: '' }, unraised: { count: 0, reason: '' } };
   let surveyed: SubtaskReasons | undefined;
@@ -120,7 +116,7 @@ export function replay(
       next();
     });
   const redrive = (owner: Owner, slot: number): boolean => {
-    const { state, streams, tasks } = owner;
+    const { state, streams, tasks, trees } = owner;
     const ofSubtask = surveyed?.get(state.deadLetters.get(slot));
     if (ofSubtask === undefined) return false;
     // A confirmation for many tasks may be meant for their cleanups.
@@ -129,32 +125,35 @@ export function replay(
       return false;
     }
     const isFinal = isFinalDeadLetter(owner, slot);
-    const refuses = (cause: keyof Refused, reason: string): boolean => {
-      if (reason !== '' && refused[cause].count++ === 0)
-        refused[cause].reason = `task ${fieldsOf(state, slot).id}: ${reason}`;
-      return reason !== '';
-    };
+    const named = (reason: string): string => `task ${fieldsOf(state, slot).id}: ${reason}`;
     // A selection without ids may have the root of a sub-task too.
     const checksBudget = budget !== undefined && (!isFinal || operation.taskIds.length > 0);
-    if (checksBudget && refuses('unraised', budgetRefusal(owner, slot, budget))) return false;
-    if (isFinal) skipped++;
-    const reason = isFinal || operation.confirm ? '' : streams.cleanups.confirmationOf(slot) || ofSubtask;
-    const warning = owner.trees.writer.lateWarningOf(slot, clock.now());
-    const isReplayed =
-      !isFinal && !refuses('unconfirmed', reason) && tasks.repairs.redrive(slot, clock.now(), budget);
-    if (isReplayed && warning !== '' && late.count++ === 0)
-      late.first = `task ${fieldsOf(state, slot).id}: ${warning}`;
-    return isReplayed;
+    const refusal = checksBudget ? budgetRefusal(owner, slot, budget) : '';
+    if (refusal !== '' && refused.unraised.count++ === 0) refused.unraised.reason = named(refusal);
+    if (refusal !== '') return false;
+    if (isFinal) {
+      skipped++;
+      return false;
+    }
+    const risks = operation.confirm
+      ? []
+      : [streams.cleanups.confirmationOf(slot), ofSubtask, trees.writer.lateRiskOf(slot, clock.now())];
+    if (!risks.some(Boolean)) return tasks.repairs.redrive(slot, clock.now(), budget);
+    for (const [kind, risk] of risks.entries())
+      if (risk !== '' && !examples.has(kind)) examples.set(kind, named(risk));
+    refused.unconfirmed = {
+      count: refused.unconfirmed.count + 1,
+      reason: [...examples.values()].join('. Also '),
+    };
+    return false;
   };
-  const summary = (): string =>
-    late.first + (late.count > 1 ? `. The same applies to ${late.count - 1} more` : '');
   const deadLetters = { ...operation, mailbox: deadMailbox(mailbox) };
   applyToMatching(
     broker,
     clock,
     deadLetters,
     redrive,
-    (count) => done(count, skipped, { ...refused, warning: summary(), reruns }, failure),
+    (count) => done(count, skipped, { ...refused, reruns }, failure),
     survey,
   );
 }

@@ -149,6 +149,8 @@ export class RecordedCalls {
 
   private addStep(step: Step): void {
     const { id, name, key, state, subtask, savesState, restartsOutput } = step;
+    // The values that a schema has generated belong to an input, which a replay keeps.
+    if (subtask && state === StepState.SUCCEEDED) return;
     const call = this.calls.get(id);
     if (savesState) this.savers.add(id);
     if (state !== StepState.DISCARDED) {
@@ -180,6 +182,8 @@ export class RecordedCalls {
   }
 
   private addHandOver({ id, cancelledAfterMs }: HandOver): void {
+    // A marker is a note of an SDK, and no call.
+    if (id.startsWith(IDLE_PREFIX) && id.includes('\n')) return;
     if (id.startsWith(IDLE_PREFIX)) return this.mentioned(id.slice(IDLE_PREFIX.length));
     const kind = this.calls.get(id)?.kind ?? 'unfinished';
     if (cancelledAfterMs !== undefined && kind === 'unfinished') this.cancellations.set(id, this.count);

@@ -211,7 +211,7 @@ function describe(owner: Owner, slot: number, finding: Finding, now: number): pb
     ...risksOf(owner, slot, finding),
     wasInterrupted(owner, slot, finding) ? INTERRUPTED : '',
     repeated.some(({ kind, response }) => kind === 'step' && !response) ? NEW_KEYS : '',
-    owner.trees.writer.lateWarningOf(slot, now),
+    owner.trees.writer.lateRiskOf(slot, now),
   ]);
   return create(StepReplaySchema, {
     taskId: fieldsOf(owner.state, slot).id,

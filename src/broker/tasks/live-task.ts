@@ -1,4 +1,5 @@
 import { Kind } from '../../core/shard/task-table.ts';
+import type { TaskName } from '../../core/task-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import type { TreeName } from '../../wire/records/tree-message.ts';
@@ -9,6 +10,7 @@ import { parentOf } from '../owner/base/task-fields.ts';
 import { isInTree } from '../owner/base/membership.ts';
 import type { TaskCall, TaskResponse } from './task-rpc.ts';
 import { Presence } from './task-rpc.ts';
+import { ledgerSlotOf } from './views.ts';
 
 /** Calls `use` if the task of the call is here and unfinished. Otherwise responds, once that fact is committed. */
 export function withLiveTask<Value>(
@@ -25,6 +27,29 @@ export function withLiveTask<Value>(
   // A pending end may never be committed.
   else if (owner.queues.leaseTable.hasEnded(slot)) owner.settled(() => respond(Presence.ended));
   else use(owner, slot);
+}
+
+/**
+ * Like {@link withLiveTask}, for a call about `member` to the root of its tree. For a survivor, that root may have ended.
+ * The member has no namespace.
+ */
+export function withTree<Value>(
+  call: TaskCall<unknown>,
+  member: TaskName,
+  done: Done<TaskResponse<Value>>,
+  use: (owner: Owner, slot: number) => void,
+): void {
+  const found = call.find();
+  const slot = found && ledgerSlotOf(found);
+  if (!found || slot === undefined || !found.owner.queues.leaseTable.hasEnded(slot))
+    return withLiveTask(call, done, use);
+  const { owner } = found;
+  const transition = owner.log.uncommitted.transition[slot];
+  const node = owner.trees.writer.ledgerOfSurvivors(slot)?.find(member.mailbox, member.id);
+  if (!node?.isSurvivor) withLiveTask(call, done, use);
+  else if (transition === PendingTransition.migrating) done(undefined, { presence: Presence.moving });
+  else if (transition === PendingTransition.none) use(owner, slot);
+  else afterApplied(owner, () => withTree(call, member, done, use));
 }
 
 /**

@@ -14,7 +14,7 @@ import type { RecentPartitions } from '../shards/recent-partitions.ts';
 import type { TaskEnvelope, TaskRequest, TaskResponse } from './task-envelope.ts';
 import { binaryEnvelope, Presence } from './task-envelope.ts';
 import type { Found } from './views.ts';
-import { checkTaskId, findInPartitions, findTaskIn, isInOutbox, stillMoving } from './views.ts';
+import { checkTaskId, findInPartitions, findTaskIn, isInOutbox, ledgerSlotOf, stillMoving } from './views.ts';
 
 export type { TaskResponse };
 export { Presence };
@@ -223,11 +223,12 @@ export class TaskRpc<Argument, Value> {
   }
 }
 
-/** The number of the partition that holds a live task or a dead letter. */
+/** The number of the partition that holds a live task, a dead letter or the ledger of survivors. */
 function partitionNumberOf(found: Found | undefined): number | undefined {
-  if (!found || !('slot' in found)) return undefined;
+  const slot = found && ledgerSlotOf(found);
+  if (!found || slot === undefined) return undefined;
   const { mailboxes, tasks } = found.owner.state;
-  const number = parsePartition(mailboxes.name(tasks.mailbox[found.slot]!))?.number;
+  const number = parsePartition(mailboxes.name(tasks.mailbox[slot]!))?.number;
   // A publisher may address a partition with any number.
   return number !== undefined && number < MAX_SPREAD ? number : undefined;
 }

@@ -54,11 +54,11 @@ const PARTITION_SUFFIXES = [
 
 /**
  * A task that was found: live or a dead letter, or ended with an outcome (0 if the outcome is no longer known). `kept`
- * is the slot of its result, if that is kept.
+ * is the slot of its result, if that is kept, and `ledger` the slot that has the ledger of its survivors.
  */
 export type Found<O extends OwnerView = Owner> =
   | { readonly owner: O; readonly slot: number }
-  | { readonly owner: O; readonly outcome: number; readonly kept?: number };
+  | { readonly owner: O; readonly outcome: number; readonly kept?: number; readonly ledger?: number };
 
 /**
  * Finds a task by mailbox and id in any of these shards, wherever the mailbox lives now. Throws HubError `invalid` if
@@ -77,13 +77,27 @@ function findHashIn(owners: readonly Owner[], hash: Uint32Array): Found | undefi
     const entry = owner.state.dedup.findHash(hash);
     if (entry < 0) continue;
     const slot = owner.state.dedup.slot(entry);
-    if (slot !== NONE && owner.state.isKept(slot))
-      return { owner, outcome: keptResult(owner.state, slot).outcome, kept: slot };
+    if (slot !== NONE && owner.state.isKept(slot)) return foundKept(owner, slot);
     if (slot !== NONE) return { owner, slot };
     const outcome = owner.state.dedup.outcome(entry);
     if (outcome !== Outcome.moved && outcome !== Outcome.rejected) ended = { owner, outcome };
   }
   return ended;
+}
+
+function foundKept(owner: Owner, slot: number): Found {
+  const { state } = owner;
+  return {
+    owner,
+    outcome: keptResult(state, slot).outcome,
+    ...(!state.isOnlyLedger(slot) && { kept: slot }),
+    ...(state.streams.get(slot)?.ledger && { ledger: slot }),
+  };
+}
+
+/** The slot that has the ledger of a root, if it has one: that of the task, or of its kept result. */
+export function ledgerSlotOf(found: Found): number | undefined {
+  return 'slot' in found ? found.slot : found.ledger;
 }
 
 /**

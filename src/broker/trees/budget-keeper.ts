@@ -2,14 +2,13 @@ import { z } from 'zod';
 import { stepRefusal } from '../../core/shard/tree-limits.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Owner } from '../owner/owner.ts';
-import { fieldsOf } from '../owner/base/task-fields.ts';
 import type { BudgetUpdate } from '../owner/trees/budget-updates.ts';
 import type { RpcMethod } from '../rpc/method.ts';
 import { json, nothing } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { MailboxLocator } from '../tasks/task-rpc.ts';
 import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
-import { withLiveTask } from '../tasks/live-task.ts';
+import { withTree } from '../tasks/live-task.ts';
 
 const taskName = z.object({ mailbox: z.string(), id: z.string() });
 
@@ -35,8 +34,8 @@ export class BudgetKeeper {
 
   constructor(router: Router, broker: MailboxLocator) {
     this.rpc = new TaskRpc(router, broker, UPDATE_BUDGET, (call, done) =>
-      withLiveTask(call, done, (owner, slot) => {
-        const { budget } = fieldsOf(owner.state, slot);
+      withTree(call, call.argument.task, done, (owner, slot) => {
+        const { budget } = owner.trees.writer.budgetOf(slot);
         if (budget === 0 && !call.argument.isLate) return done(undefined, { presence: Presence.here });
         const error = apply(owner, slot, call.argument);
         // Also confirms that no later owner knows more of the tree.
@@ -47,7 +46,7 @@ export class BudgetKeeper {
     );
   }
 
-  /** See `UpdateBudget`. A root that has ended or can't exist has no budget: its descendants are being cancelled. */
+  /** See `UpdateBudget`. After the end of a root, only its survivors have a budget: the others are being cancelled. */
   update(update: BudgetUpdate, done: (error: HubError | undefined) => void): void {
     this.rpc.call(
       update.root,
@@ -59,7 +58,7 @@ export class BudgetKeeper {
 }
 
 /** Writes an update to the ledger of the root in this slot, or returns why that is not possible. */
-function apply({ state, trees }: Owner, slot: number, update: BudgetUpdate): HubError | undefined {
+function apply({ trees }: Owner, slot: number, update: BudgetUpdate): HubError | undefined {
   const { task, replays = 0, running, needed, isLate } = update;
   const ledger = trees.writer.ledgerOf(slot);
   const node = ledger?.find(task.mailbox, task.id, replays);
@@ -72,7 +71,7 @@ function apply({ state, trees }: Owner, slot: number, update: BudgetUpdate): Hub
     return undefined;
   }
   if (node.outcome !== 0) return undefined;
-  const refusal = stepRefusal({ ...fieldsOf(state, slot), ledger }, node, running, needed);
+  const refusal = stepRefusal(trees.writer.budgetOf(slot), node, running, needed);
   if (!refusal && running.version > (node.running?.version ?? 0))
     trees.writer.change(slot, { nodes: [{ ...node, running }] });
   return refusal;

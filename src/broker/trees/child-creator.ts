@@ -29,7 +29,7 @@ import type { Address } from './earlier-subtasks.ts';
 import { EarlierSubtasks } from './earlier-subtasks.ts';
 import type { Inherited } from './inheritance.ts';
 import { childEntry, inheritedCodec, inheritedFrom } from './inheritance.ts';
-import { withLiveTask } from '../tasks/live-task.ts';
+import { withLiveTask, withTree } from '../tasks/live-task.ts';
 
 /** How many creations begin in one turn of the event loop. A whole batch of 10,000 would delay heartbeats. */
 const MAX_PER_TICK = 100;
@@ -171,17 +171,19 @@ export class ChildCreator {
   ): void {
     const { argument: child } = call;
     const respond = (value: AddStatus): void => done(undefined, { presence: Presence.here, value });
-    withLiveTask(call, done, (owner, slot) => {
+    withTree(call, child.parent, done, (owner, slot) => {
       const { mailbox, id } = child.node;
       const root = { mailbox: call.mailbox, id: call.id, owner, slot };
       const ledger = owner.trees.writer.ledgerOf(slot);
       const known = ledger?.find(mailbox, id);
       const runsAgain = known && ledger?.runsAgain(known) && !progress.keptAt;
-      if (known && !runsAgain)
+      if (known && !runsAgain) {
+        owner.trees.writer.childRepeated(slot, known, child.entry);
         return owner.afterForwarded(
           () => [known.shard],
           () => respond(known.outcome !== 0 ? 'ended' : 'duplicate'),
         );
+      }
       if (child.room === Room.none) return respond('unknown');
       if (known && progress.fetched?.node !== known.number) {
         const task = { mailbox: qualified(namespaceOf(call.mailbox), mailbox), id };

@@ -52,7 +52,7 @@ export function continuedEntry(published: Uint8Array, earlier: EarlierRun, now: 
   // A raised budget stays, unless the parent now allows more.
   const { budget } = readTaskFields(task);
   if (budget === 0 || budget > (ledger.budget ?? 0)) ledger.budget = undefined;
-  const keepsTree = hasSteps || ledger.hasSteps;
+  const keepsTree = hasSteps || ledger.mustStay;
   const change = ledger.afterReplay(keepsTree, earlier.accepted);
   if (!keepsTree)
     return withState(entry, now, { ...extensions, cleanups: undefined, ledger: encodeLedger(change) }, now);

@@ -112,7 +112,6 @@ function prepare({ state, streams, tasks, trees }: Owner, slot: number, now: num
   const isRestarted =
     stream?.lastKind === EventKind.attempt && (!stream.journal.hasSteps || stream.writer?.session === '');
   if (!isRestarted && !streams.events.hasPending(slot)) streams.events.restart(slot, now);
-  trees.writer.warnIfLate(slot, now);
   tasks.repairs.reserve(slot, now);
   if (!parentOf(state, slot)?.detached) return;
   for (const node of trees.writer.ledgerOf(slot)?.asking() ?? [])

@@ -54,7 +54,7 @@ export class EarlierSubtasks {
   constructor(router: Router) {
     this.rpc = router.defineShardRpc(FREE_ID, true, (task, [owner], done) => {
       owner.log.readBarrier.waitForEnd((error) => {
-        const isFree = error ?? free(owner, task);
+        const isFree = error ?? free(owner, task, router.options.clock.now());
         if (typeof isFree === 'boolean') owner.settled(() => done(undefined, isFree));
         else done(isFree, undefined);
       });
@@ -81,7 +81,7 @@ export class EarlierSubtasks {
 }
 
 /** Returns whether the id is free, or a temporary error if the sub-task is still being cancelled. */
-function free(owner: Owner, earlier: EarlierSubtask): boolean | HubError {
+function free(owner: Owner, earlier: EarlierSubtask, now: number): boolean | HubError {
   const { partition, id, outcome } = earlier;
   const { state } = owner;
   const { repairs } = owner.tasks;
@@ -90,14 +90,14 @@ function free(owner: Owner, earlier: EarlierSubtask): boolean | HubError {
   if (!found) return true;
   if (!('slot' in found)) {
     if (found.outcome !== outcome) return false;
-    repairs.forget(partition, id, found.kept);
+    repairs.forget(partition, id, found.kept ?? found.ledger, now);
     return true;
   }
   const { slot } = found;
   const parent = parentOf(state, slot);
   if (!isInTree(parent, earlier)) return false;
   if (state.tasks.state[slot] === State.dead && uncommitted.transition[slot] === PendingTransition.none) {
-    repairs.forget(partition, id, slot);
+    repairs.forget(partition, id, slot, now);
     return true;
   }
   if (parent.detached) return false;

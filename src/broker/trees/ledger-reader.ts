@@ -10,6 +10,7 @@ import type { Router } from '../rpc/router.ts';
 import type { RecordReader } from '../tasks/records.ts';
 import type { MailboxLocator } from '../tasks/task-rpc.ts';
 import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
+import { ledgerSlotOf } from '../tasks/views.ts';
 
 const GET_LEDGER: RpcMethod<undefined, Uint8Array> = {
   name: 'GetLedger',
@@ -26,9 +27,10 @@ export class LedgerReader {
     this.records = records;
     this.rpc = new TaskRpc(router, broker, GET_LEDGER, (call, done) => {
       const found = call.find();
-      if (!found || !('slot' in found))
+      const slot = found && ledgerSlotOf(found);
+      if (!found || slot === undefined)
         return done(undefined, { presence: found ? Presence.ended : Presence.unknown });
-      const ledger = found.owner.trees.writer.ledgerOf(found.slot);
+      const ledger = found.owner.trees.writer.ledgerOf(slot);
       done(undefined, { presence: Presence.here, value: ledger && encodeLedger(ledger) });
     });
   }

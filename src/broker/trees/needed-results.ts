@@ -8,6 +8,7 @@ import type { RpcMethod } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { MailboxLocator, TaskCall, TaskResponse } from '../tasks/task-rpc.ts';
 import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
+import { ledgerSlotOf } from '../tasks/views.ts';
 
 /** The request is a list of names, and the response has one byte for each. */
 const NEEDED_RESULTS: RpcMethod<readonly TaskName[], readonly boolean[]> = {
@@ -39,7 +40,7 @@ export class NeededResults {
     this.rpc = new TaskRpc(router, broker, NEEDED_RESULTS, checkLocally);
   }
 
-  /** The flags are in the order of `tasks`. An ended root needs no result, unless it may be replayed with its steps. */
+  /** The flags are in the order of `tasks`. An ended root needs only those for its survivors, unless a replay may keep its tree. */
   check(root: TaskName, tasks: readonly TaskName[], done: Done<readonly boolean[]>): void {
     const none = tasks.map(() => false);
     this.rpc.call(
@@ -60,9 +61,10 @@ function checkLocally(
 ): void {
   const found = call.find();
   if (!found) return done(undefined, { presence: Presence.unknown });
+  const slot = ledgerSlotOf(found);
   // An ended root needs no search in other shards.
-  if (!('slot' in found)) return done(undefined, { presence: Presence.here });
-  const { owner, slot } = found;
+  if (slot === undefined) return done(undefined, { presence: Presence.here });
+  const { owner } = found;
   const { state, log } = owner;
   const [order, tag] = [state.tasks.order[slot]!, state.tasks.tag[slot]!];
   // This owner may have been replaced by one that has added the descendants, or has replayed the root.
@@ -73,11 +75,14 @@ function checkLocally(
     // A descendant whose end is not reported yet may have steps.
     const mayHaveSteps = (): boolean =>
       state.hasSteps(slot) ||
-      ledger?.nodes.some(({ hasSteps, outcome }) => hasSteps ?? outcome === 0) === true;
+      ledger?.mustStay === true ||
+      ledger?.nodes.some(({ outcome }) => outcome === 0) === true;
     const isOver =
-      state.tasks.state[slot] === State.dead && (fieldsOf(state, slot).noReplay || !mayHaveSteps());
+      state.tasks.state[slot] === State.dead &&
+      (state.isKept(slot) || fieldsOf(state, slot).noReplay || !mayHaveSteps());
     const value = call.argument.map(
-      ({ mailbox, id }) => !isOver && ledger?.needsResultOf(mailbox, id) === true,
+      ({ mailbox, id }) =>
+        (isOver ? ledger?.survivorNeedsResultOf(mailbox, id) : ledger?.needsResultOf(mailbox, id)) === true,
     );
     done(undefined, { presence: Presence.here, value });
   });

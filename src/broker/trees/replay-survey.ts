@@ -98,7 +98,7 @@ export class ReplaySurvey {
     const { state, trees, log } = owner;
     const { clock } = this.router.options;
     const nodes = trees.writer.ledgerOf(slot)?.unsuccessful() ?? [];
-    if (nodes.length === 0) return done(undefined, '');
+    if (nodes.length === 0) return done(undefined, trees.writer.leftBehindOf(slot));
     const root = { mailbox: addresseeOf(state, slot), id: fieldsOf(state, slot).id };
     const deadLetter = state.deadLetters.get(slot);
     let confirmation = '';
@@ -118,7 +118,10 @@ export class ReplaySurvey {
             confirmation ||= `sub-task ${id} in ${mailbox}: ${finding.confirmation}`;
         }
         if (from + SLICE < nodes.length) clock.soon(() => ask(from + SLICE));
-        else done(undefined, trees.writer.keepsTree(slot) ? confirmation : '');
+        else {
+          const reasons = trees.writer.keepsTree(slot) ? [confirmation, trees.writer.leftBehindOf(slot)] : [];
+          done(undefined, reasons.filter(Boolean).join('; '));
+        }
       };
       allOf<TreeNode, Finding>(
         slice,

@@ -1,4 +1,4 @@
-import { namespaceOf, qualified } from '../../core/namespace.ts';
+import { bareName, namespaceOf, qualified } from '../../core/namespace.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import type { Clock } from '../../std/clock.ts';
@@ -17,7 +17,7 @@ import type { RpcMethod } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { MailboxLocator, TaskCall, TaskResponse } from '../tasks/task-rpc.ts';
 import { Presence, TaskRpc } from '../tasks/task-rpc.ts';
-import { afterApplied, afterConfirmed, withLiveTask } from '../tasks/live-task.ts';
+import { afterApplied, afterConfirmed, withLiveTask, withTree } from '../tasks/live-task.ts';
 
 /** How many tasks of one message are cancelled at a time. */
 const CANCEL_SLICE = 500;
@@ -95,12 +95,16 @@ export class TreeUpdates {
       else if (found) afterConfirmed(found.owner, respond);
       else respond();
     };
-    withLiveTask(call, notLive, (owner, slot) => {
+    const use = (owner: Owner, slot: number): void => {
       // The pending transition may be the suspension.
       if (message.kind === 'wake' && owner.log.uncommitted.transition[slot]! > PendingTransition.leasing)
         afterApplied(owner, () => this.applyLocally(call, done));
       else this.applyTo(owner, slot, message, done);
-    });
+    };
+    if (message.kind === 'ended') withTree(call, message.task, notLive, use);
+    else if (message.kind === 'await')
+      withTree(call, { ...message.parent, mailbox: bareName(message.parent.mailbox) }, notLive, use);
+    else withLiveTask(call, notLive, use);
   }
 
   private applyTo(owner: Owner, slot: number, message: TreeMessage, done: Done<Response>): void {
@@ -139,7 +143,7 @@ function resultStatus({ queues, trees }: Owner, root: number, report: TaskEnded)
   if (report.outcome === Outcome.succeeded) return undefined;
   const ledger = trees.writer.ledgerOf(root);
   const node = ledger?.find(report.task.mailbox, report.task.id, report.replays ?? 0);
-  if (!ledger || !node?.keepsResult) return undefined;
+  if (!ledger || !node?.keepsResult || node.isSurvivor) return undefined;
   // The tree may get steps later. Only a request has a private id, and a request also finds the kept result.
   if (!trees.writer.keepsTree(root) && !report.run?.privateId) return undefined;
   return ledger.isCurrent(node) && !queues.leaseTable.hasEnded(root) ? 'provisional' : 'obsolete';

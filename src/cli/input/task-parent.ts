@@ -24,7 +24,7 @@ export function parentFlags(): Option[] {
       '--parent-mailbox <mailbox>',
       "with --parent: the parent's mailbox (default: that of the new task)",
     ).argParser(parseName),
-    new Option('--detached', 'with --parent: do not cancel the task when its parent ends'),
+    new Option('--detached', 'with --parent: do not cancel the task when its parent fails or is cancelled'),
   ];
 }
 

@@ -28,13 +28,15 @@ export interface SchemaNode {
   readonly path: string;
 }
 
-/** The JSON Schema of an answer. Each keyword is enforced, is an annotation, or is named in `errors` or `unchecked`. */
+/** The JSON Schema of an answer. Each keyword is enforced, is an annotation, or is named in one of the three lists. */
 export class AnswerSchema {
   readonly root: unknown;
   /** Why the schema is wrong. A stored question is checked without the wrong keywords. */
   readonly errors: string[] = [];
-  /** The keywords that may restrict an answer, but can't be enforced. */
+  /** The keywords that restrict an answer, but can't be enforced. */
   readonly unchecked: string[] = [];
+  /** The keywords to which JSON Schema gives no effect, such as unknown ones. */
+  readonly ignored: string[] = [];
   readonly nodes = new Map<unknown, SchemaNode>();
   readonly patterns = new Map<unknown, RegExp>();
   private readonly byUri = new Map<string, unknown>();
@@ -79,7 +81,7 @@ export class AnswerSchema {
     for (const [keyword, value] of Object.entries(schema)) {
       const at = `${path}/${keyword}`.slice(-MAX_QUOTED).toWellFormed();
       const shape = KEYWORDS.get(keyword);
-      if (isIneffective(schema, keyword)) this.unchecked.push(at);
+      if (isIneffective(schema, keyword)) this.ignored.push(at);
       else if (!shape) this.addUnknown(keyword, at);
       else if (!shape.fits(value)) this.errors.push(`${at} must be ${shape.expected}`);
       else {
@@ -95,7 +97,7 @@ export class AnswerSchema {
     if (isAnnotation(keyword)) return;
     const intended = intendedKeyword(keyword);
     if (intended) this.errors.push(`${at} is no keyword; did you mean ${intended}?`);
-    else this.unchecked.push(at);
+    else this.ignored.push(at);
   }
 
   private addPattern(source: string, at: string): void {

@@ -251,6 +251,11 @@ export class ShardState {
     return this.deadLetters.get(slot)?.reason === 'cancelled';
   }
 
+  /** Whether the slot holds a kept result that exists only for the ledger of its tree. */
+  isOnlyLedger(slot: number): boolean {
+    return this.streams.get(slot)?.ledger?.endedRoot?.keepsResult === false;
+  }
+
   /** Whether the slot holds a direct result, see `Flag.direct`. */
   isDirect(slot: number): boolean {
     return this.tasks.kind[slot] === Kind.result && (this.tasks.flags[slot]! & Flag.direct) !== 0;
@@ -458,7 +463,7 @@ export class ShardState {
     tasks.state[slot] = State.queued;
     tasks.attempts[slot] = 0;
     const ledger = this.streams.get(slot)?.ledger;
-    const hasSteps = this.hasSteps(slot) || ledger?.hasSteps === true;
+    const hasSteps = this.hasSteps(slot) || ledger?.mustStay === true;
     // The handler has to request its sub-tasks again.
     if (ledger?.awaitsSubtasks) tasks.notBefore[slot] = now;
     if (!hasSteps) tasks.accepted[slot] = now;

@@ -16,6 +16,8 @@ const MAX_EARLIER = 10_000;
 /** The same for {@link TreeLedger.routedInputs}. */
 const ROUTED_INPUT_BYTES = 24;
 const MAX_ROUTED_INPUTS = 1000;
+/** Up to this size, a ledger and the cancellation of its nodes fit into a log record with the root's result. */
+const MAX_WHOLE_BYTES = 1024 * 1024;
 /** `Outcome.succeeded` and `Outcome.cancelled`. */
 const SUCCEEDED = 1;
 export const CANCELLED = 3;
@@ -49,6 +51,15 @@ export interface TreeNode {
   readonly hasSteps?: boolean;
   readonly firstAcceptedAt?: number;
   readonly mayRestart?: boolean;
+  readonly isPublished?: boolean;
+  readonly isSurvivor?: boolean;
+}
+
+/** See `agenthub.v1.EndedRoot`. */
+export interface EndedRoot {
+  readonly cost: number;
+  readonly budget: number;
+  readonly keepsResult: boolean;
 }
 
 /** The question that an input was sent for: the number of the node, and that of the root's event. */
@@ -70,6 +81,7 @@ export interface LedgerChange {
   readonly awaitsSubtasks?: boolean | undefined;
   readonly earlierCost?: number | undefined;
   readonly budget?: number | undefined;
+  readonly endedRoot?: EndedRoot | undefined;
   /** Added to {@link TreeLedger.routedInputs}. */
   readonly routedInputs?: ReadonlyMap<bigint, RoutedInput> | undefined;
 }
@@ -88,8 +100,12 @@ export class TreeLedger implements LedgerChange {
   firstAcceptedAt: number | undefined;
   /** How often the root was replayed with its steps, which keeps the nodes. */
   replays = 0;
-  /** Whether a descendant has steps. */
-  hasSteps = false;
+  /** Whether a replay of the root must keep the nodes: a descendant has steps, or has outlived its parent. */
+  mustStay = false;
+  /** How many survivors have not ended. They need the ledger, also after the end of the root. */
+  survivors = 0;
+  /** Set if the ledger belongs to the kept result of the root. */
+  endedRoot: EndedRoot | undefined;
   /** Whether the task awaited sub-tasks when it was last idle. */
   awaitsSubtasks: boolean | undefined;
   /** Of a detached sub-task that continues: the part of its tree's cost that its earlier nodes have counted. */
@@ -112,6 +128,7 @@ export class TreeLedger implements LedgerChange {
     this.awaitsSubtasks = change.awaitsSubtasks ?? this.awaitsSubtasks;
     this.earlierCost = change.earlierCost ?? this.earlierCost;
     this.budget = change.budget ?? this.budget;
+    this.endedRoot = change.endedRoot ?? this.endedRoot;
     if (routedInputs) this.addRoutedInputs(routedInputs);
     this.firstAcceptedAt = firstAcceptedAt ?? this.firstAcceptedAt;
     this.reportedCost = reportedCost ?? this.reportedCost;
@@ -122,7 +139,8 @@ export class TreeLedger implements LedgerChange {
       const before = this.nodes[node.number - 1];
       if (!before) this.index(node);
       this.nodes[node.number - 1] = node;
-      if (node.hasSteps) this.hasSteps = true;
+      if (node.hasSteps || node.isSurvivor) this.mustStay = true;
+      this.survivors += Number(isOpenSurvivor(node)) - Number(before !== undefined && isOpenSurvivor(before));
       this.descendantCost +=
         countedCost(node.cost, node.running) - countedCost(before?.cost ?? 0, before?.running);
     }
@@ -155,6 +173,7 @@ export class TreeLedger implements LedgerChange {
 
   /** Whether the task runs again if its id is published again. A detached one that has not ended continues. */
   runsAgain(node: TreeNode): boolean {
+    if (node.isSurvivor) return false;
     return !this.isCurrent(node) && node.outcome !== SUCCEEDED && (node.outcome !== 0 || !node.detached);
   }
 
@@ -162,6 +181,11 @@ export class TreeLedger implements LedgerChange {
   needsResultOf(mailbox: string, id: string): boolean {
     const node = this.find(mailbox, id);
     return node !== undefined && this.parentOf(node)?.outcome !== SUCCEEDED;
+  }
+
+  /** Like {@link needsResultOf}, if the root never runs again. */
+  survivorNeedsResultOf(mailbox: string, id: string): boolean {
+    return this.survivors > 0 && this.find(mailbox, id)?.parent !== ROOT && this.needsResultOf(mailbox, id);
   }
 
   /** The latest node of the task's parent; `undefined` for a child of the root. */
@@ -187,14 +211,48 @@ export class TreeLedger implements LedgerChange {
       .flatMap((node) => [node, ...this.unsuccessful(node.number)]);
   }
 
-  /** A task that was published without a request before the last replay, and has neither succeeded nor run since then. */
-  leftBehind(): TreeNode | undefined {
-    return this.nodes.find(
-      (node) =>
-        !(node.outcome === SUCCEEDED || node.detached || node.keepsResult) &&
-        (node.replays ?? 0) < this.replays &&
-        this.find(node.mailbox, node.id) === node,
+  /**
+   * A published task that has not succeeded, and that a replay of the root may not publish again. Its parent has succeeded,
+   * or has steps: a finished step publishes nothing.
+   */
+  leftBehind(rootHasSteps: boolean): TreeNode | undefined {
+    const isLeft = (node: TreeNode): boolean =>
+      isPublished(node) && node.outcome !== SUCCEEDED && !node.detached && !node.isSurvivor;
+    const children = [ROOT, ...this.unsuccessful().map(({ number }) => number)].flatMap((number) =>
+      this.childrenOf(number),
     );
+    const parents = children.filter(({ hasSteps, outcome }) => hasSteps === true || outcome === SUCCEEDED);
+    return [...(rootHasSteps ? [ROOT] : []), ...parents.map(({ number }) => number)]
+      .flatMap((number) => this.childrenOf(number))
+      .find(isLeft);
+  }
+
+  /** The nodes that become survivors when a node or the {@link ROOT} succeeds, as they are then. */
+  survivorsOf(number: number): TreeNode[] {
+    const currentChildren = (parent: number): TreeNode[] =>
+      this.childrenOf(parent).filter((node) => this.isCurrent(node));
+    const subtree = (node: TreeNode): TreeNode[] => [node, ...currentChildren(node.number).flatMap(subtree)];
+    return currentChildren(number)
+      .filter((node) => isOpen(node) && isPublished(node))
+      .flatMap(subtree)
+      .filter(({ isSurvivor }) => !isSurvivor)
+      .map((node) => ({ ...node, isSurvivor: true }));
+  }
+
+  /** The survivors that have not ended. */
+  openSurvivors(): TreeNode[] {
+    return this.survivors > 0 ? this.nodes.filter(isOpenSurvivor) : [];
+  }
+
+  /** The whole ledger, for the kept result of the root. In a large one, the tasks that the root has cancelled lose their names. */
+  afterEnd(endedRoot: EndedRoot): LedgerChange {
+    const { reportedCost, account, earlier, replays } = this;
+    const nodes = this.nodes.map((node) =>
+      this.bytes > MAX_WHOLE_BYTES && isOpen(node) && !node.isSurvivor
+        ? { ...node, mailbox: '', id: '', type: '', outcome: CANCELLED }
+        : node,
+    );
+    return { reportedCost, account, earlier, replays, nodes, endedRoot };
   }
 
   /**
@@ -244,11 +302,14 @@ export class TreeLedger implements LedgerChange {
 
   /**
    * The tasks to cancel when a node or the {@link ROOT} ends. For a node these are its children, whose ends cancel
-   * theirs. The ledger ends with the root, so the root cancels all descendants at once.
+   * theirs. The ledger may end with the root, so the root cancels all descendants at once, except the survivors.
    */
   orphansOf(number: number): TreeNode[] {
-    const nodes = number === ROOT ? this.nodes : this.childrenOf(number);
-    return nodes.filter(({ outcome, detached }) => outcome === 0 && !detached);
+    if (number === ROOT) return this.nodes.filter((node) => isOpen(node) && !node.isSurvivor);
+    const hasSucceeded = this.nodes[number - 1]!.outcome === SUCCEEDED;
+    return this.childrenOf(number).filter(
+      (node) => isOpen(node) && !(hasSucceeded && node.isSurvivor && isPublished(node)),
+    );
   }
 
   private index(node: TreeNode): void {
@@ -280,6 +341,20 @@ export class TreeLedger implements LedgerChange {
     }
     this.bytes += ROUTED_INPUT_BYTES * (inputs.size - before);
   }
+}
+
+/** Whether the parent has published the task, instead of only requesting its result. */
+export function isPublished(node: TreeNode): boolean {
+  return !node.keepsResult || node.isPublished === true;
+}
+
+/** Whether the task is unfinished, and depends on this ledger. A detached one has its own. */
+function isOpen({ outcome, detached }: TreeNode): boolean {
+  return outcome === 0 && !detached;
+}
+
+function isOpenSurvivor(node: TreeNode): boolean {
+  return node.isSurvivor === true && isOpen(node);
 }
 
 /** The key of an input in {@link TreeLedger.routedInputs}, and in a sealed part. */

@@ -60,7 +60,7 @@ export function stepRefusal(
 }
 
 function budgetRefusal(
-  { budget }: Budget,
+  { budget, ledger }: Budget,
   what: string,
   cost: number,
   shortfall?: Shortfall,
@@ -68,10 +68,10 @@ function budgetRefusal(
   if (!shortfall) return undefined;
   const message = `the ${what} has an estimated cost of ${cost}, and ${shortfall.left} remains of the tree's budget of ${budget}`;
   if (!shortfall.isFinal) return limitReached('task.budget', message);
-  return finalRefusal(
-    'task.budget',
-    `${message}; to continue, replay the dead letter of the root with a higher budget`,
-  );
+  const cure = ledger.endedRoot
+    ? 'the root has ended, so publish the work as a new task'
+    : 'to continue, replay the dead letter of the root with a higher budget';
+  return finalRefusal('task.budget', `${message}; ${cure}`);
 }
 
 function finalRefusal(limit: string, problem: string): HubError {

@@ -9,7 +9,9 @@ import { boolean, text } from './parameters.ts';
 export const parentParameters = z.object({
   parent: text.optional().describe('The id of an unfinished task. The new task is its sub-task.'),
   parentMailbox: text.optional().describe("The mailbox of the `parent`. Default: the task's own."),
-  detached: boolean.optional().describe('The sub-task is not cancelled when its `parent` ends.'),
+  detached: boolean
+    .optional()
+    .describe('The sub-task is not cancelled when its `parent` fails or is cancelled.'),
 });
 
 /** The parent of a task, as a field of its document. */

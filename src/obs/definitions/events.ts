@@ -45,7 +45,7 @@ export const EVENT_METRICS = {
     type: 'counter',
     labels: ['kind'],
     unit: 'warnings',
-    help: 'Warnings that a run of a handler may differ from an earlier run of the same task, by kind: changed, keys, discarded, unrecorded, receive, late, subtask, expired, output, held, diverged, early_return, unreached, unstored, converted. Also input (an early input was dropped), schema (a keyword is not checked), and the mistakes unawaited, orphaned and context.',
+    help: "Replay warnings by kind: held (a worker's code does not fit the journal), changed (a change was accepted instead), late (a call came after the suspension), input (a wait has not taken an input) and unstored (an outcome has no record). Workers of earlier releases report further kinds.",
   },
   streamBytes: {
     name: 'agenthub_stream_written_bytes_total',

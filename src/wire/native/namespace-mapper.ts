@@ -89,7 +89,7 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   BackupItem ExportBackupRequest ExportBackupResponse RestoreBackupRequest RestoreBackupResponse PayloadPart InitialRestore
   UnfinishedErasure
   ExportPayloadRequest ExportPayloadResponse ImportPayloadRequest ImportPayloadResponse
-  LimitUsage GetTaskTreeResponse TaskParent TreeLedger TreeNode EarlierNode RoutedInput PayloadRef
+  LimitUsage GetTaskTreeResponse TaskParent TreeLedger TreeNode EndedRoot EarlierNode RoutedInput PayloadRef
   Step StepError StepPart Wait SubtaskQuestion SubtaskQuestionClosed OpenSubtaskQuestion JournalStart JournalSummary
   CostAccount DeliveryCost StepEstimate RunningCost
   EarlyInput HeldLease ReadJournalResponse ReserveCostResponse WakeTaskResponse RunScheduleResponse

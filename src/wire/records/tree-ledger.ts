@@ -45,13 +45,17 @@ export function decodeLedger(bytes: Uint8Array): LedgerChange {
 
 function hasRootFields(fields: RootFields): boolean {
   const { reportedCost, account, earlier, firstAcceptedAt, routedInputs, replays = 0 } = fields;
-  const first = reportedCost ?? account ?? earlier ?? firstAcceptedAt ?? routedInputs;
+  const first = reportedCost ?? account ?? earlier ?? firstAcceptedAt ?? routedInputs ?? fields.endedRoot;
   return (first ?? fields.awaitsSubtasks ?? fields.earlierCost ?? fields.budget) !== undefined || replays > 0;
 }
 
 function encodeRootFields(fields: RootFields): Uint8Array {
   const { reportedCost, account, earlier, firstAcceptedAt = 0, replays = 0, routedInputs } = fields;
+  const { endedRoot } = fields;
   const message = create(TreeLedgerSchema, {
+    ...(endedRoot && {
+      endedRoot: { ...endedRoot, cost: BigInt(endedRoot.cost), budget: BigInt(endedRoot.budget) },
+    }),
     ...(reportedCost === undefined ? {} : { reportedCost: BigInt(reportedCost) }),
     ...(account && { account: accountMessage(account) }),
     earlier: Array.from(earlier ?? [], ([nameHash, outcome]) => ({ nameHash, outcome: outcome as Outcome })),
@@ -76,6 +80,7 @@ function decodeRootFields(bytes: Uint8Array): RootFields {
     awaitsSubtasks,
     earlierCost,
     budget,
+    endedRoot,
   } = decode(TreeLedgerSchema, bytes);
   return {
     reportedCost: reportedCost === undefined ? undefined : Number(reportedCost),
@@ -84,6 +89,13 @@ function decodeRootFields(bytes: Uint8Array): RootFields {
     ...(awaitsSubtasks !== undefined && { awaitsSubtasks }),
     ...(earlierCost > 0n && { earlierCost: Number(earlierCost) }),
     ...(budget > 0n && { budget: Number(budget) }),
+    ...(endedRoot && {
+      endedRoot: {
+        cost: Number(endedRoot.cost),
+        budget: Number(endedRoot.budget),
+        keepsResult: endedRoot.keepsResult,
+      },
+    }),
     ...(routedInputs.length > 0 && {
       routedInputs: new Map(routedInputs.map(({ idHash, node, event }) => [idHash, { node, event }])),
     }),

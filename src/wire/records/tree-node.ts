@@ -38,6 +38,8 @@ const Field = {
   hasSteps: 20,
   firstAcceptedAt: 21,
   mayRestart: 22,
+  isPublished: 23,
+  isSurvivor: 24,
 } as const;
 
 const NAME = 'node';
@@ -65,6 +67,8 @@ export function writeTreeNode(writer: ByteWriter, node: TreeNode): void {
   writeNumberField(writer, Field.hasSteps, node.hasSteps);
   writeNumberField(writer, Field.firstAcceptedAt, node.firstAcceptedAt);
   writeNumberField(writer, Field.mayRestart, node.mayRestart);
+  writeNumberField(writer, Field.isPublished, node.isPublished);
+  writeNumberField(writer, Field.isSurvivor, node.isSurvivor);
   if (!node.running) return;
   const running = create(RunningCostSchema, runningMessage(node.running));
   writeBytesField(writer, Field.running, toBinary(RunningCostSchema, running));
@@ -113,6 +117,8 @@ export function readTreeNode(bytes: Uint8Array): TreeNode {
     else if (field === Field.hasSteps) node.hasSteps = number() !== 0;
     else if (field === Field.firstAcceptedAt) node.firstAcceptedAt = number();
     else if (field === Field.mayRestart) node.mayRestart = number() !== 0;
+    else if (field === Field.isPublished) node.isPublished = number() !== 0;
+    else if (field === Field.isSurvivor) node.isSurvivor = number() !== 0;
     else if (field === Field.running)
       node.running = runningOf(decode(RunningCostSchema, readBytesField(scanner, NAME)));
   }

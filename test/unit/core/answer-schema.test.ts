@@ -1,10 +1,6 @@
 import { expect, test } from '@jest/globals';
 import { z } from 'zod';
-import {
-  readingFor,
-  uncheckedKeywords,
-  validationOf,
-} from '../../../src/broker/owner/streams/answer-check.ts';
+import { readingFor, ignoredKeywords, validationOf } from '../../../src/broker/owner/streams/answer-check.ts';
 import { withinCpuLimit } from '../../../src/broker/owner/streams/cpu-limit.ts';
 import { answerSchemaText } from '../../../src/client/values/answer-schema.ts';
 import { schemaMismatch } from '../../../src/core/answers/check.ts';
@@ -105,7 +101,7 @@ test.each([
   [{ $ref: '#/definitions/a~1b', definitions: { 'a/b': { const: 1 } } }, 1, 2],
   [{ items: { maximum: 1 } }, Array(20_000).fill(1), [...Array(20_000).fill(1), 2]],
 ])('%j is enforced', (schema, valid, invalid) => {
-  expect(parsed(schema)).toMatchObject({ errors: [], unchecked: [] });
+  expect(parsed(schema)).toMatchObject({ errors: [], unchecked: [], ignored: [] });
   expect(schemaMismatch(parsed(schema), valid, 'it')).toBeUndefined();
   expect(schemaMismatch(parsed(schema), invalid, 'it')).toMatch('it');
 });
@@ -149,7 +145,8 @@ test('keywords without an effect are named, except for annotations', () => {
   };
   expect(parsed(schema)).toMatchObject({
     errors: [],
-    unchecked: ['#/cost', '#/format', '#/else', '#/items/pattern'],
+    ignored: ['#/cost', '#/format', '#/else'],
+    unchecked: ['#/items/pattern'],
   });
 });
 
@@ -167,7 +164,7 @@ test.each([
 ])('the broker accepts what zod accepts: %#', (type, value) => {
   const content = { value: { case: 'json', value: JSON.stringify(value) } };
   expect(type.safeParse(value).success).toBe(true);
-  expect(uncheckedKeywords(answerSchemaText(type), false)).toEqual([]);
+  expect(ignoredKeywords(answerSchemaText(type), false)).toEqual([]);
   expect(validationOf(content, answerSchemaText(type), false)).toEqual({ isJson: false });
   const released = JSON.stringify(z.toJSONSchema(type, { io: 'input' }));
   expect(validationOf(content, released, true)).toMatchObject({ isJson: false });
@@ -178,10 +175,21 @@ test.each([z.email(), { pattern: '^yes$' }])('an exact schema is not left to the
   expect(validationOf(content, answerSchemaText(type), false)).toEqual(refused('must'));
 });
 
-test.each([{ $ref: 'https://example.com/schema' }, { maximum: null }, z.string().meta({ patterns: [] })])(
-  'a schema that is usable in part is a warning: %#',
+test.each([{ maximum: null }, { format: 'iban' }, z.string().meta({ placeholder: 'a' })])(
+  'a keyword without an effect is accepted: %#',
   (schema) => {
-    expect(uncheckedKeywords(answerSchemaText(schema), false)).toHaveLength(1);
+    expect(ignoredKeywords(answerSchemaText(schema), false)).toHaveLength(1);
+  },
+);
+
+test.each([{ $ref: 'https://example.com/schema' }, { pattern: 'a++' }])(
+  "a restriction that can't be enforced is refused, unless the worker checks it or the wait is known: %#",
+  (schema) => {
+    const text = JSON.stringify(schema);
+    expect(() => ignoredKeywords(text, false)).toThrow("which the broker can't enforce");
+    expect(ignoredKeywords(text, false, true)).toHaveLength(1);
+    expect(ignoredKeywords(text, true)).toHaveLength(1);
+    expect(ignoredKeywords(JSON.stringify({ ...schema, 'x-checked-by-worker': true }), false)).toEqual([]);
   },
 );
 

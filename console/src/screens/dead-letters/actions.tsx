@@ -99,8 +99,7 @@ function ReplayDialog(selection: Selection): ReactNode {
       ) : (
         <p>
           Each task continues after its finished steps, with its attempts reset.
-          {'group' in query && ' Tasks that were run again are skipped.'} Services may forget an idempotency
-          key after 24 hours, so check first whether the unfinished step of an older task has had its effect.
+          {'group' in query && ' Tasks that were run again are skipped.'}
         </p>
       )}
       <FieldInputs fields={[BUDGET]} values={values} onChange={setValues} />

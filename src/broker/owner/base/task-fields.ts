@@ -69,6 +69,15 @@ export function parentOf(state: StateView, slot: number): ParentFields | undefin
   return readTaskParent(task, 0, task.length);
 }
 
+/** Whether an earlier delivery of the task may have created sub-tasks. Only the root's ledger lists those of a sub-task. */
+export function mayHaveChildren({ tasks, streams }: StateView, slot: number): boolean {
+  const stream = streams.get(slot);
+  if (stream?.ledger?.nodes.length) return true;
+  return (
+    (tasks.flags[slot]! & Flag.child) !== 0 && (tasks.deliveries[slot]! > 0 || stream?.writer !== undefined)
+  );
+}
+
 /** Like {@link parentOf}. For the kept result of a sub-task, only the root and the placement are set. */
 export function treeOf(state: StateView, slot: number): ParentFields | undefined {
   if ((state.tasks.flags[slot]! & Flag.child) === 0 && !state.isKept(slot)) return undefined;

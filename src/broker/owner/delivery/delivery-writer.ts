@@ -6,6 +6,7 @@ import { Delivery, NO_BYTES } from '../../../wire/native/frames/delivery.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
 import {
   continuationOf,
+  REDELIVERED,
   withContinuation,
   withoutContinuation,
 } from '../../../wire/native/streams/continuation.ts';
@@ -18,6 +19,7 @@ import type { EventWriter } from '../streams/event-writer.ts';
 import type { WatchBuffer } from '../streams/watch-buffer.ts';
 import type { Requeues } from '../tasks/requeues.ts';
 import type { OwnerTraces } from '../base/traces.ts';
+import { mayHaveChildren } from '../base/task-fields.ts';
 import type { Consumer } from '../queues/consumer.ts';
 import type { Prefetcher } from './prefetcher.ts';
 
@@ -102,16 +104,17 @@ export class DeliveryWriter {
     delivery.start = entryBodyStart(bytes, offset);
     delivery.end = offset + tasks.length[slot]!;
     const stream = streams.get(slot);
-    const body =
-      this.options.prefetcher.bodyOf(slot) ??
-      (stream &&
-        withContinuation(
-          withRaisedBudget(bytes.subarray(delivery.start, delivery.end), stream.ledger),
-          continuationOf(stream, this.options.events.earlierOutput(slot)),
-        ));
+    const isRedelivered = mayHaveChildren(this.options.state, slot);
+    const continues = stream !== undefined || isRedelivered;
+    let body = this.options.prefetcher.bodyOf(slot);
+    if (continues)
+      body ??= withContinuation(
+        withRaisedBudget(bytes.subarray(delivery.start, delivery.end), stream?.ledger),
+        stream ? continuationOf(stream, this.options.events.earlierOutput(slot), isRedelivered) : REDELIVERED,
+      );
     if (body) {
       // A listener may read the mailbox, but perhaps not the task's state and inputs.
-      delivery.bytes = lease || !stream ? body : withoutContinuation(body);
+      delivery.bytes = lease || !continues ? body : withoutContinuation(body);
       delivery.start = 0;
       delivery.end = delivery.bytes.length;
     }

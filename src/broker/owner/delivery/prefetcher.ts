@@ -9,10 +9,11 @@ import { onValue } from '../../../std/done.ts';
 import type { HubError } from '../../../std/errors.ts';
 import type { Logger } from '../../../std/logger.ts';
 import { NO_BYTES } from '../../../wire/native/frames/delivery.ts';
-import { continuationOf, withContinuation } from '../../../wire/native/streams/continuation.ts';
+import { continuationOf, REDELIVERED, withContinuation } from '../../../wire/native/streams/continuation.ts';
 import { withRaisedBudget } from '../../../wire/native/tasks/task-budget.ts';
 import { entryBody } from '../../../wire/records/entry.ts';
 import { decodeExtensions } from '../../../wire/records/task-snapshot.ts';
+import { mayHaveChildren } from '../base/task-fields.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { Transitions } from '../tasks/transitions.ts';
 import type { ContentCache } from '../offload/content-cache.ts';
@@ -136,8 +137,10 @@ export class Prefetcher {
     if (state.tasks.kind[slot] === Kind.result) return contents.loadResult(slot, done);
     const stream = state.streams.get(slot);
     const output = events.earlierOutput(slot);
+    const isRedelivered = mayHaveChildren(state, slot);
     if (!this.needsStream(slot)) {
-      const continuation = stream ? continuationOf(stream, output) : NO_BYTES;
+      const plain = isRedelivered ? REDELIVERED : NO_BYTES;
+      const continuation = stream ? continuationOf(stream, output, isRedelivered) : plain;
       return contents.loadBody(
         slot,
         onValue(done, (body) => done(undefined, withContinuation(body, continuation))),
@@ -150,7 +153,7 @@ export class Prefetcher {
       contents.loadSealedInputs(
         whole,
         onValue(done, (inputs) =>
-          done(undefined, withContinuation(body, continuationOf(whole, output, inputs))),
+          done(undefined, withContinuation(body, continuationOf(whole, output, isRedelivered, inputs))),
         ),
       );
     });

@@ -6,6 +6,7 @@ import { TREE_MESSAGES_MAILBOX } from '../../../core/namespace.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Outcome } from '../../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../../core/shard/task-table.ts';
+import type { TreeLedger } from '../../../core/shard/tree-ledger.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
 import {
@@ -25,10 +26,12 @@ import type { TextCache } from '../../../wire/codec/text-cache.ts';
 import { writePartitionKey } from '../../../wire/native/tasks/task-keys.ts';
 import { writeLabels } from '../../../wire/native/tasks/task-labels.ts';
 import { writeRootOf } from '../../../wire/native/tasks/task-parent.ts';
+import { encodeExtensions } from '../../../wire/records/task-snapshot.ts';
+import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
 import type { TaskEnded, TreeMessage } from '../../../wire/records/tree-message.ts';
 import { writeTreeMessage } from '../../../wire/records/tree-message.ts';
 import type { LogWriter } from './log-writer.ts';
-import { bodyOf, keysOf, treeOf } from '../base/task-fields.ts';
+import { bodyOf, fieldsOf, keysOf, treeOf } from '../base/task-fields.ts';
 
 /** The minimum silence of an owner before its shard can be taken over, in microseconds. */
 const PAUSE_US = 1_000_000;
@@ -182,6 +185,28 @@ export class OutboxWriter {
       this.keep(slot, tag[slot]!, resultOutcome, output);
   }
 
+  /**
+   * Like {@link keepResult}, for a root with survivors, whose kept result takes over the ledger. Unless the task has
+   * `keep_result`, and `mayKeepResult` is set, that result has only the names and the outcome.
+   */
+  keepTree(
+    slot: number,
+    ledger: TreeLedger,
+    ended: ResultOutcome,
+    output: ResultPayload | undefined,
+    mayKeepResult: boolean,
+  ): void {
+    const { state } = this.options;
+    const { tasks, batches } = state;
+    const { cost, budget } = fieldsOf(state, slot);
+    this.scan(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+    const keepsResult = mayKeepResult && this.wantsResult(slot) && this.fields.keepResult;
+    const change = ledger.afterEnd({ cost, budget, keepsResult });
+    const extensions = encodeExtensions({ ledger: encodeLedger(change) });
+    const outcome = keepsResult ? ended : { ...ended, error: '', publicError: '' };
+    this.keep(slot, tasks.tag[slot]!, outcome, keepsResult ? output : undefined, extensions);
+  }
+
   /** Replaces a kept result. Its `finish` must precede it in the same record. */
   replaceKept(slot: number, outcome: ResultOutcome): void {
     const { tasks, batches } = this.options.state;
@@ -195,6 +220,7 @@ export class OutboxWriter {
     tag: number,
     resultOutcome: ResultOutcome,
     output: ResultPayload | undefined,
+    extensions?: Uint8Array,
   ): void {
     const { state, logWriter } = this.options;
     const { tasks, mailboxes, types, batches } = state;
@@ -223,6 +249,7 @@ export class OutboxWriter {
         flags: 0,
         session: '',
         deadLetter: { ...KEPT, at: resultOutcome.finishedAtMs },
+        extensions,
       },
       encoded.written(),
     );

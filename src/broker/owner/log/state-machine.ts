@@ -581,9 +581,17 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     if (change.sealed) return this.state.isKept(slot) ? undefined : extendStream(this.state, slot, change);
     if (this.hasGap && change.ledger && this.lacksNodesBefore(slot, change.ledger)) return;
     extendStream(this.state, slot, change);
-    if (change.ledger) this.listener.ledgerChanged(slot);
+    if (change.ledger) this.ledgerChanged(slot);
     else if (change.cleanups) this.listener.cleanupsChanged(slot);
     else this.listener.eventsAdded(slot);
+  }
+
+  /** A kept result that has a requester stays after the last survivor of its tree, but needs no ledger then. */
+  private ledgerChanged(slot: number): void {
+    const { streams } = this.state;
+    const { endedRoot, survivors } = streams.get(slot)!.ledger!;
+    if (endedRoot?.keepsResult && survivors === 0) streams.delete(slot);
+    this.listener.ledgerChanged(slot);
   }
 
   /** Whether this change of a ledger follows sub-tasks that a lost record has added. It could never be applied. */

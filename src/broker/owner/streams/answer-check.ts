@@ -66,14 +66,23 @@ export function checkUnambiguous({ value }: Content): void {
   if (ambiguity) throw invalid('content', ambiguity);
 }
 
-/** The keywords of a new wait's schema that can't be enforced. @throws HubError `invalid` if the schema is wrong. */
-export function uncheckedKeywords(text: string, isVersion1: boolean): readonly string[] {
+/**
+ * The keywords of a wait's schema that nothing checks. A wait that `isReopened` may have been accepted by an earlier release.
+ *
+ * @throws HubError `invalid` if the schema is wrong, or has a restriction that would let any answer pass.
+ */
+export function ignoredKeywords(text: string, isVersion1: boolean, isReopened = false): readonly string[] {
   if (text === '') return [];
   const schema = withinCpuLimit(CHECK_MS, () => new AnswerSchema(text));
   if (!schema) throw invalid('schema', 'of the answer is too complex');
-  if (schema.isCheckedByWorker) return schema.errors;
+  if (schema.isCheckedByWorker) return [];
   // Replay version 1 allows wrong schemas.
-  if (isVersion1) return [...schema.errors, ...schema.unchecked];
+  if (isVersion1) return [...schema.errors, ...schema.unchecked, ...schema.ignored];
   if (schema.errors[0]) throw invalid('schema', `of the answer is wrong: ${schema.errors[0]}`);
-  return schema.unchecked;
+  if (schema.unchecked[0] && !isReopened)
+    throw invalid(
+      'schema',
+      `of the answer has ${schema.unchecked[0]}, which the broker can't enforce; remove it, and check the answer in the handler`,
+    );
+  return [...schema.unchecked, ...schema.ignored];
 }

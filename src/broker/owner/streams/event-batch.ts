@@ -51,8 +51,10 @@ export class EventBatch implements StreamPosition {
   lastKind = 0;
   waitNumber = 0;
   slot = 0;
-  /** The broker's own warnings about inputs and schemas. */
+  /** The broker's own warnings about inputs. */
   notices: ReplayWarning[] | undefined;
+  /** The first keyword without an effect in the schema of a new wait. */
+  ignoredKeyword: string | undefined;
   /** The schemas of the waits that this batch has opened, by event number. */
   schemas: Map<number, string> | undefined;
   readonly checks: EarlyChecks;
@@ -68,7 +70,7 @@ export class EventBatch implements StreamPosition {
   /** Begins an empty batch for a task with this summary and position. */
   begin(slot: number, journal: JournalSummary, position: Readonly<StreamPosition>): void {
     this.slot = slot;
-    this.notices = this.schemas = undefined;
+    this.notices = this.ignoredKeyword = this.schemas = undefined;
     this.count = position.count;
     this.lastKind = position.lastKind;
     this.waitNumber = position.waitNumber;

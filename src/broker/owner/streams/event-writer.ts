@@ -430,13 +430,23 @@ export class EventWriter {
       if (!tail.journal.warnings?.includes(warning)) metrics.replayWarnings.of(warning.kind).add();
     this.countSteps(slot);
     if (writer) this.options.earlyChecks.clear(slot);
-    // The message may quote an input, and a log can't be erased.
-    for (const { kind } of this.batch.notices ?? [])
-      this.options.logger.warn(
-        { mailbox: shard.mailboxes.name(shard.tasks.mailbox[slot]!) },
-        kind === 'input'
-          ? 'an input has not passed the checks of its wait; see the warnings of its task'
-          : "the broker does not check some keywords of an answer's schema",
+    if (this.batch.notices ?? this.batch.ignoredKeyword) this.logNotices(slot);
+  }
+
+  /** A notice may quote an input, and a log can't be erased. */
+  private logNotices(slot: number): void {
+    const { logger, state } = this.options;
+    const { notices, ignoredKeyword: keyword } = this.batch;
+    const mailbox = state.mailboxes.name(state.tasks.mailbox[slot]!);
+    if (notices)
+      logger.warn(
+        { mailbox },
+        'an input has not passed the checks of its wait; see the warnings of its task',
+      );
+    if (keyword)
+      logger.warn(
+        { mailbox, keyword },
+        "a keyword of an answer's schema has no effect; correct or remove it",
       );
   }
 

@@ -12,8 +12,8 @@ import { admitSchema, arrivedFor, takeMatching } from './wait-schemas.ts';
 /** Opens a wait, which replaces an earlier one with its id. The wait ends at once if its input has arrived. */
 export function openWait(batch: EventBatch, opened: WaitOpened, now: number): void {
   const { id, inputName, answerers, durationMs } = opened;
-  admitSchema(batch, opened.schema);
   const earlier = findWait(batch, id);
+  admitSchema(batch, opened.schema, earlier !== undefined);
   if (earlier && isOpen(earlier)) endWait(batch, earlier, 'withdrawn', now);
   const kind = waitKindOf(opened.kind);
   const arrived = arrivedFor(batch, opened);

@@ -4,15 +4,13 @@ import { inputsFor, withoutTaken } from '../../../core/shard/early-inputs.ts';
 import type { EarlyInput, TaskWait } from '../../../core/shard/task-waits.ts';
 import { textAsJson } from '../../../wire/native/streams/taken-content.ts';
 import type { Validation } from './answer-check.ts';
-import { uncheckedKeywords } from './answer-check.ts';
+import { ignoredKeywords } from './answer-check.ts';
 import type { EventBatch } from './event-batch.ts';
 
-/** Warns of the keywords that can't be enforced. @throws HubError `invalid` if the schema is wrong. */
-export function admitSchema(batch: EventBatch, schema: string): void {
-  const unchecked = uncheckedKeywords(schema, !batch.journal.header);
-  if (unchecked.length === 0) return;
-  const message = `the broker does not check these keywords of an answer's schema, so correct them or check the answer in the handler: ${unchecked.join(', ')}`;
-  batch.notify({ kind: 'schema', message });
+/** Throws like {@link ignoredKeywords}. */
+export function admitSchema(batch: EventBatch, schema: string, isReopened = false): void {
+  const [first] = ignoredKeywords(schema, !batch.journal.header, isReopened);
+  batch.ignoredKeyword ??= first?.split('/').at(-1);
 }
 
 /** The early inputs that a wait may take. Warns if it leaves one because its sender is only the requester. */

@@ -5,8 +5,9 @@ import { Flag, Kind, MAX_DELIVERIES, State } from '../../../core/shard/task-tabl
 import type { Metrics } from '../../../obs/metrics.ts';
 import { BoundedCache } from '../../../std/collections/bounded-cache.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { readOutcome } from '../../../wire/native/tasks/result.ts';
 import { hasRunKey } from '../base/serial-key.ts';
-import { deadLetterOutcome } from '../base/task-fields.ts';
+import { bodyOf, deadLetterOutcome } from '../base/task-fields.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxWriter } from '../log/outbox-writer.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
@@ -51,15 +52,20 @@ export class Repairs {
 
   /**
    * Deletes a dead letter, a result or a waiting task without notifying anybody. A sub-task is cancelled instead, because
-   * its parent may await it. Returns false if the entry is leased or reserved, or has a pending transition.
+   * its parent may await it. Returns false if the entry is leased or reserved, has a pending transition, or is a kept result
+   * with the ledger of survivors.
    */
   purge(slot: number, now: number): boolean {
-    const { state, logWriter, outbox, watchBuffer, transitions } = this.options;
+    const { state, logWriter, outbox, watchBuffer, transitions, trees } = this.options;
     const { tasks } = state;
     if (!this.isIdle(slot) || this.isReserved(slot, now)) return false;
+    const ledger = trees.ledgerOfSurvivors(slot);
     if (state.isKept(slot)) {
-      // A `drop` preserves the outcome of the task in the deduplication window.
-      logWriter.record.drop(tasks.order[slot]!, tasks.tag[slot]!, slot);
+      if (ledger) return false;
+      // A `drop` preserves the outcome of the task in the deduplication window, unless the entry has been migrated.
+      if (!state.isOnlyLedger(slot)) logWriter.record.drop(tasks.order[slot]!, tasks.tag[slot]!, slot);
+      else
+        logWriter.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, readOutcome(bodyOf(state, slot)));
     } else if ((tasks.flags[slot]! & Flag.child) === 0) {
       transitions.finishSilently(slot, Outcome.cancelled, now);
       return true;
@@ -68,7 +74,8 @@ export class Repairs {
       if (!failure) return transitions.cancel(slot, PURGED, now);
       // Keep the failure: the parent's next attempt would have read it from the dead letter.
       logWriter.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, failure.outcome);
-      outbox.keepFailure(slot, failure);
+      if (ledger) outbox.keepTree(slot, ledger, failure, undefined, true);
+      else outbox.keepFailure(slot, failure);
       if (!state.isCutOff(slot)) watchBuffer.record(slot, TaskState.CANCELLED);
     }
     logWriter.touch();
@@ -107,7 +114,6 @@ export class Repairs {
     if (tasks.deliveries[slot]! >= MAX_DELIVERIES) return false;
     uncommitted.begin(slot, PendingTransition.requeuing);
     events.restart(slot, now, discards);
-    trees.warnIfLate(slot, now);
     this.options.endedTasks.dropRecordOf(slot);
     // The redrive itself marks only a task with a serial key of its own.
     if (hasRunKey(state, slot))
@@ -119,10 +125,11 @@ export class Repairs {
   }
 
   /** Lets the id of an ended task be published again. Deletes its dead letter or kept result, if `slot` has one. */
-  forget(partition: string, id: string, slot: number | undefined): void {
-    const { state, logWriter, uncommitted } = this.options;
+  forget(partition: string, id: string, slot: number | undefined, now: number): void {
+    const { state, logWriter, uncommitted, trees } = this.options;
     this.options.endedTasks.dropRecord(withoutPartition(partition), id);
     if (slot !== undefined && this.isIdle(slot)) {
+      trees.cancelSurvivors(slot, `its ancestor ${id} runs again`, now);
       logWriter.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, Outcome.rejected);
       uncommitted.begin(slot, PendingTransition.ending);
     } else logWriter.record.resolved(id, partition, Outcome.rejected);

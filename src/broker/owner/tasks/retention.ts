@@ -4,6 +4,8 @@ import type { Clock } from '../../../std/clock.ts';
 import { PendingTransition } from '../log/uncommitted.ts';
 import type { ResultsOwner, SubtaskResultsOptions } from './subtask-results.ts';
 import { SubtaskResults } from './subtask-results.ts';
+import type { LedgerOwner } from './kept-ledgers.ts';
+import { KeptLedgers } from './kept-ledgers.ts';
 import { timeoutOf } from '../base/open-wait.ts';
 import type { CountLimits, Excess } from './count-limits.ts';
 import { excessesOf } from './count-limits.ts';
@@ -34,8 +36,8 @@ export interface Retention extends CountLimits {
 }
 
 /** What a {@link RetentionSweeper} needs of its owner. */
-interface SweptOwner extends ResultsOwner {
-  readonly log: Pick<LogGroup, 'uncommitted'>;
+interface SweptOwner extends ResultsOwner, Pick<LedgerOwner, 'afterForwarded'> {
+  readonly log: Pick<LogGroup, 'uncommitted' | 'logWriter'>;
   readonly streams: Pick<StreamGroup, 'quota'>;
   readonly trees: TreeGroup;
 }
@@ -47,6 +49,7 @@ export class RetentionSweeper {
   private readonly retention: Retention;
   private readonly slotsPerSweep: number;
   private readonly subtaskResults: SubtaskResults;
+  private readonly keptLedgers: KeptLedgers;
   private readonly nearLimit: SubtaskResultsOptions['nearLimit'];
   private cursor = 0;
   private freedRoomAt = -Infinity;
@@ -65,6 +68,7 @@ export class RetentionSweeper {
     this.retention = retention;
     this.slotsPerSweep = slotsPerSweep;
     this.subtaskResults = new SubtaskResults(owner, clock, trees, retention.restoreMs);
+    this.keptLedgers = new KeptLedgers(owner, clock, trees, retention.resultMs);
     this.nearLimit = trees.nearLimit;
   }
 
@@ -98,7 +102,8 @@ export class RetentionSweeper {
     const { tasks } = state;
     const isResult = tasks.kind[slot] === Kind.result;
     const isDead = tasks.state[slot] === State.dead;
-    if (isDead && state.isCutOff(slot)) this.subtaskResults.discard(slot, undefined);
+    if (isDead && isResult && state.streams.get(slot)) this.keptLedgers.sweep(slot, now);
+    else if (isDead && state.isCutOff(slot)) this.subtaskResults.discard(slot, undefined);
     else if (isResult || isDead) {
       const since = isDead ? state.deadLetters.get(slot)!.at : tasks.accepted[slot]!;
       const maxAge = isResult ? 'resultMs' : 'deadLetterMs';
@@ -117,6 +122,7 @@ export class RetentionSweeper {
   /** Deletes a dead letter or a result. The kept result or the journal of a sub-task stays while its parent needs it. */
   private discard(slot: number, limit: string, now: number, isRoutine = false): void {
     const { state, trees } = this.owner;
+    if (state.isKept(slot) && state.streams.get(slot)) return;
     const mayBeNeeded = state.isKept(slot) || state.isCutOff(slot) || trees.writer.keepsTree(slot);
     if (!mayBeNeeded || !this.subtaskResults.discard(slot, limit))
       this.owner.tasks.repairs.discard(slot, limit, now, isRoutine);
@@ -142,7 +148,7 @@ export class RetentionSweeper {
     const { streams, deadLetters } = state;
     if (streams.bytes <= quota.deadLetterBytes) return;
     const oldestFirst = [...deadLetters]
-      .filter(([slot]) => (streams.get(slot)?.bytes ?? 0) > 0)
+      .filter(([slot]) => (streams.get(slot)?.bytes ?? 0) > 0 && !state.isKept(slot))
       .sort(([, a], [, b]) => a.at - b.at);
     let excess = oldestFirst.reduce((sum, [slot]) => sum + streams.get(slot)!.bytes, -quota.deadLetterBytes);
     for (const [slot] of oldestFirst) {

@@ -24,6 +24,8 @@ export interface SubtaskResultsOptions {
     tasks: readonly TaskName[],
     done: Done<readonly boolean[]>,
   ) => void;
+  /** Asks whether any of these descendants of the root still exists, and is unfinished. They have no namespace. */
+  readonly isAnyUnfinished: (root: TaskName, tasks: readonly TaskName[], done: Done<boolean>) => void;
   /** The configuration key of a limit that may soon refuse tasks of the namespace in the shard, if there is one. */
   readonly nearLimit: (shard: number, namespace: string) => string | undefined;
 }

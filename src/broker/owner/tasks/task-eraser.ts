@@ -5,6 +5,7 @@ import type { Metrics } from '../../../obs/metrics.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { encodeResult, ERASED, erasedOutcome, readOutcome } from '../../../wire/native/tasks/result.ts';
 import { withoutPartition } from '../../../core/placement/rules.ts';
+import { ANCESTOR_ERASED } from '../../../wire/records/tree-message.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxWriter } from '../log/outbox-writer.ts';
 import type { Uncommitted } from '../log/uncommitted.ts';
@@ -45,8 +46,9 @@ export class TaskEraser {
 
   /** Deletes the entry in this slot. Does nothing while the entry is on its way to another place or state. */
   erase(slot: number, now: number): void {
-    const { state, logWriter, uncommitted, leaseTable } = this.options;
+    const { state, logWriter, uncommitted, leaseTable, trees } = this.options;
     if (this.isInTransit(slot)) return;
+    trees.cancelSurvivors(slot, ANCESTOR_ERASED, now);
     leaseTable.abort(slot, `cancelled: ${ERASED}`);
     if (state.tasks.kind[slot] === Kind.result) this.eraseResult(slot, now);
     else if (state.tasks.kind[slot] === Kind.task) this.eraseTask(slot, now);
@@ -94,6 +96,7 @@ export class TaskEraser {
     const { state, outbox } = this.options;
     const { to } = fieldsOf(state, slot);
     this.finish(slot);
+    if (state.isOnlyLedger(slot)) return;
     if (state.isKept(slot)) outbox.replaceKept(slot, erasedOutcome(to, now));
     // An event bus agent may send results that don't end their task.
     else if (readOutcome(bodyOf(state, slot)) !== 0)

@@ -99,6 +99,9 @@ export class Transitions {
       endedTasks.add(slot, ended, undefined, false);
     }
     logWriter.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, outcome);
+    const ledger = outcome === Outcome.moved ? undefined : trees.ledgerOfSurvivors(slot);
+    if (ledger)
+      outbox.keepTree(slot, ledger, this.outcomeOf(slot, outcome, '', '', now, 0), undefined, false);
     logWriter.touch();
     watchBuffer.record(slot, endedState(outcome));
     this.markPending(slot, PendingTransition.ending, now);
@@ -237,7 +240,9 @@ export class Transitions {
       );
     } else {
       logWriter.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, outcome);
-      if (isPosted) outbox.keepResult(slot, ended, output);
+      const ledger = trees.ledgerOfSurvivors(slot);
+      if (ended && ledger) outbox.keepTree(slot, ledger, ended, output, true);
+      else if (isPosted) outbox.keepResult(slot, ended, output);
     }
     logWriter.touch();
     watchBuffer.record(slot, endedState(outcome), error, executor);

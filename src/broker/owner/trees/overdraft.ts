@@ -9,7 +9,7 @@ import { taskKey } from '../../../core/task-name.ts';
 const MAX_TASKS = 64;
 const MAX_BYTES = 4 * 1024 * 1024;
 
-/** How long a detached sub-task counts after the end of its root, in milliseconds. Its own end may never be reported. */
+/** How long a detached sub-task or a survivor counts after the end of its root, in milliseconds. Its own end may never be reported. */
 const DETACHED_MS = 600_000;
 
 /** A sub-task that is accepted although a limit on the backlog is reached. */
@@ -17,7 +17,6 @@ export interface OverdraftTask extends TaskName {
   /** The number of its ancestors. */
   readonly depth: number;
   readonly bytes: number;
-  readonly detached: boolean;
 }
 
 /** Options of {@link Overdraft}. */
@@ -39,7 +38,7 @@ export class Overdraft {
   private readonly accounts = new Map<string, { tasks: number; bytes: number }>();
   /** The unfinished sub-tasks, by the slot of their root and their name. */
   private readonly trees = new Map<number, Map<string, OverdraftTask>>();
-  /** The detached sub-tasks of ended roots by name, oldest first, with the time until which they count. */
+  /** The sub-tasks that have outlived their roots, by name, oldest first, with the time until which they count. */
   private readonly orphans = new Map<string, OverdraftTask & { readonly until: number }>();
 
   constructor(options: OverdraftOptions) {
@@ -79,12 +78,12 @@ export class Overdraft {
     if (tasks.size === 0) this.trees.delete(root);
   }
 
-  /** Call when a root has ended, or has left the shard. Its detached sub-tasks keep counting. */
-  rootEnded(root: number): void {
+  /** Call when a root has ended, or has left the shard. The sub-tasks that outlive it keep counting. */
+  rootEnded(root: number, outlives: (task: TaskName) => boolean): void {
     if (this.trees.size === 0) return;
     const until = this.options.clock.elapsed() + DETACHED_MS;
     for (const [key, task] of this.trees.get(root) ?? []) {
-      if (task.detached && !this.orphans.has(key)) this.orphans.set(key, { ...task, until });
+      if (outlives(task) && !this.orphans.has(key)) this.orphans.set(key, { ...task, until });
       else this.count(task, -1);
     }
     this.trees.delete(root);

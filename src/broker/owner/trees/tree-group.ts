@@ -13,10 +13,11 @@ import { QuestionWriter } from './question-writer.ts';
 import { SubtaskWaits } from './subtask-waits.ts';
 import type { ApplyTreeMessage, TreeMessagesOptions } from './tree-messages.ts';
 import { TreeMessages } from './tree-messages.ts';
+import type { TreeWriterOptions } from './tree-writer.ts';
 import { TreeWriter } from './tree-writer.ts';
 
 /** Options of {@link TreeGroup}. */
-export interface TreeGroupOptions extends Environment {
+export interface TreeGroupOptions extends Environment, Pick<TreeWriterOptions, 'featureLevel'> {
   readonly treeLimits: TreeLimits;
   readonly applyTreeMessage: ApplyTreeMessage;
   readonly updateBudget: UpdateBudget;

@@ -1,15 +1,18 @@
-import { lateReplayWarning } from '../../../core/shard/late-replay.ts';
+import { lateReplayRisk } from '../../../core/shard/late-replay.ts';
 import { finalCost, withoutReservations } from '../../../core/cost/account.ts';
 import { bareName, namespaceOf, qualified } from '../../../core/namespace.ts';
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Outcome } from '../../../core/shard/state.ts';
 import { Flag, Kind } from '../../../core/shard/task-table.ts';
+import type { Budget } from '../../../core/shard/tree-budget.ts';
 import type { LedgerChange, TreeNode } from '../../../core/shard/tree-ledger.ts';
-import { nodeBytes, ROOT, TreeLedger } from '../../../core/shard/tree-ledger.ts';
+import { isPublished, nodeBytes, ROOT, TreeLedger } from '../../../core/shard/tree-ledger.ts';
 import type { TreeLimits } from '../../../core/shard/tree-limits.ts';
 import { treeRefusal } from '../../../core/shard/tree-limits.ts';
 import { HubError } from '../../../std/errors.ts';
+import type { Logger } from '../../../std/logger.ts';
+import { SURVIVOR_LEVEL } from '../../../wire/feature-level.ts';
 import type { ResultOutcome } from '../../../wire/native/tasks/result.ts';
 import { neverPublished, readTaskParent } from '../../../wire/native/tasks/task-parent.ts';
 import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
@@ -18,7 +21,6 @@ import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
 import type { TaskName } from '../../../core/task-name.ts';
 import type { TaskEnded } from '../../../wire/records/tree-message.ts';
 import { ANCESTOR_ERASED } from '../../../wire/records/tree-message.ts';
-import { addWarning } from '../streams/entry-events.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
@@ -58,6 +60,8 @@ export interface TreeWriterOptions extends OverdraftOptions {
   readonly quota: StreamQuota;
   readonly events: EventWriter;
   readonly treeLimits: TreeLimits;
+  readonly featureLevel: () => number;
+  readonly logger: Logger;
 }
 
 /**
@@ -86,9 +90,22 @@ export class TreeWriter {
     return changed ?? this.options.state.streams.get(slot)?.ledger;
   }
 
-  /** Whether the task or a descendant has steps, so that a replay of the task keeps its tree. */
+  /** The ledger of a root, if it has survivors that have not ended. */
+  ledgerOfSurvivors(slot: number): TreeLedger | undefined {
+    const ledger = this.ledgerOf(slot);
+    return ledger?.survivors ? ledger : undefined;
+  }
+
+  /** The budget of the root in this slot, or of the root whose kept result has the ledger. */
+  budgetOf(slot: number): Budget {
+    const ledger = this.ledgerOf(slot) ?? new TreeLedger();
+    const { cost, budget } = ledger.endedRoot ?? fieldsOf(this.options.state, slot);
+    return { ledger, cost, budget };
+  }
+
+  /** Whether a replay of the task keeps its tree: it has steps, or see `TreeLedger.mustStay`. */
   keepsTree(slot: number): boolean {
-    return this.options.events.journalOf(slot).hasSteps || this.ledgerOf(slot)?.hasSteps === true;
+    return this.options.events.journalOf(slot).hasSteps || this.ledgerOf(slot)?.mustStay === true;
   }
 
   /** The Unix millisecond from which the keys of the task's steps derive. */
@@ -138,6 +155,8 @@ export class TreeWriter {
   applied(slot: number): void {
     const left = (this.pending.get(slot) ?? 0) - 1;
     if (left > 0) this.pending.set(slot, left);
+    // A kept result loses its ledger with the last survivor.
+    else if (!this.options.state.streams.get(slot)) this.clear(slot);
     else this.pending.delete(slot);
   }
 
@@ -149,18 +168,23 @@ export class TreeWriter {
    */
   addChild(slot: number, child: NewChild, isOverLimit: boolean, now: number): boolean {
     const { state, outbox, quota, events, treeLimits } = this.options;
+    const own = fieldsOf(state, slot);
+    const { id, to } = own;
     const ledger = this.ledgerOf(slot) ?? new TreeLedger();
-    const { replays } = ledger;
+    const { cost, budget } = ledger.endedRoot ?? own;
+    const parent = numberOfParent({ mailbox: addresseeOf(state, slot), id }, ledger, child.parent);
+    const survivor = ledger.nodes[parent - 1]?.isSurvivor ? ledger.nodes[parent - 1] : undefined;
+    // A survivor stays in the run of the root that has created it.
+    const { replays = 0 } = survivor ?? ledger;
     const body = entryBody(child.entry, 0);
     // The parent has ended with the root's earlier run.
     if (replays > 0 && readTaskParent(body, 0, body.length)?.replays !== replays)
       throw parentEnded(child.parent);
     this.fields.read(body, 0, body.length);
-    const { id, to, cost, budget } = fieldsOf(state, slot);
     const node = {
       ...child.node,
       number: ledger.nodes.length + 1,
-      parent: numberOfParent({ mailbox: addresseeOf(state, slot), id }, ledger, child.parent),
+      parent,
       costReported: false,
       outcome: 0,
       acceptedAt: now,
@@ -168,6 +192,8 @@ export class TreeWriter {
       finishedAt: 0,
       ...(replays > 0 && { replays }),
       ...(this.fields.keepResult && { keepsResult: true }),
+      ...(this.fields.keepResult && !isRequest(child.entry) && { isPublished: true }),
+      ...(survivor && { isSurvivor: true }),
     };
     const roomBytes = events.maxLedgerBytes(slot);
     const refusal = treeRefusal({ cost, budget, ledger, roomBytes }, node, child.depth, treeLimits);
@@ -178,13 +204,7 @@ export class TreeWriter {
     quota.checkKeepingUp(slot);
     if (isOverLimit || quota.isFull(slot)) {
       const mailbox = qualified(namespaceOf(to), node.mailbox);
-      const task = {
-        mailbox,
-        id: node.id,
-        depth: child.depth,
-        bytes: child.entry.length,
-        detached: node.detached,
-      };
+      const task = { mailbox, id: node.id, depth: child.depth, bytes: child.entry.length };
       if (this.overdraft.allows(slot, task)) this.overdraft.add(slot, task);
       else if (isOverLimit) return false;
       else throw treesMustEnd();
@@ -202,9 +222,16 @@ export class TreeWriter {
     return true;
   }
 
+  /** Call when the id of a known sub-task is sent again. A requested sub-task may be published too. */
+  childRepeated(slot: number, node: TreeNode, entry: Uint8Array): void {
+    if (node.outcome !== 0 || isPublished(node) || isRequest(entry)) return;
+    this.change(slot, { nodes: [{ ...node, isPublished: true }] });
+    this.options.logWriter.touch();
+  }
+
   /**
-   * Records the end of a descendant of the root in this slot, closes its question, and cancels its children. Ignores a
-   * repeated report. The root may be a dead letter with steps, whose replay keeps the ledger.
+   * Records the end of a descendant of the root in this slot, closes its question, and cancels its orphans. Ignores a
+   * repeated report. The root may be a dead letter whose replay keeps the ledger, or the kept result of a root with survivors.
    */
   descendantEnded(slot: number, report: TaskEnded, now: number): void {
     const { task, outcome, cost, costReported, startedAt, finishedAt, run } = report;
@@ -214,20 +241,24 @@ export class TreeWriter {
     const ended = { ...node, outcome, cost, costReported, startedAt, finishedAt, running: undefined };
     if (run?.hasSteps) ended.hasSteps = true;
     if (run && outcome !== Outcome.succeeded) ended.firstAcceptedAt = run.firstAcceptedAt;
-    if (node.isAwaited && !this.options.leaseTable.hasEnded(slot)) {
-      const parent = ledger.parentOf(node);
+    const hasRootEnded = this.options.leaseTable.hasEnded(slot);
+    const parent = ledger.parentOf(node);
+    if (node.isAwaited && (!hasRootEnded || parent?.isSurvivor))
       this.wake(parent ? qualifiedTaskOf({ ...report, task: parent }) : report.root, now);
-    }
-    // The end of the root has cancelled all descendants, and a replay closes their questions.
-    if (this.options.leaseTable.hasEnded(slot) || !ledger.isCurrent(node))
-      return this.change(slot, { nodes: [ended] });
-    this.change(slot, { nodes: [this.closeQuestion(slot, ended, now)] });
+    // The end of the root has cancelled all descendants but the survivors, and a replay closes their questions.
+    const isOfLiveRun = !hasRootEnded && ledger.isCurrent(node);
+    this.change(slot, { nodes: [isOfLiveRun ? this.closeQuestion(slot, ended, now) : ended] });
+    if (!isOfLiveRun && !node.isSurvivor) return;
     this.overdraft.ended(slot, qualifiedTaskOf(report));
     // All levels at once, because the reports of the cancelled children don't mention the erasure.
     if (run?.isErased) {
-      const attached = ledger.unsuccessful(node.number).filter((one) => one.outcome === 0 && !one.detached);
-      this.cancel(slot, attached, ANCESTOR_ERASED, now);
-    } else this.cancelOrphans(slot, node.number, `its ancestor ${task.id} ${ENDINGS[outcome]}`, now);
+      const descendants = this.ledgerOf(slot)!.unsuccessful(node.number);
+      const attached = descendants.filter((one) => one.outcome === 0 && !one.detached);
+      return this.cancel(slot, attached, ANCESTOR_ERASED, now);
+    }
+    const { survivors, reason } = this.fateOfChildren(slot, node.number, task.id, outcome);
+    if (survivors.length > 0) this.change(slot, { nodes: survivors });
+    this.cancelOrphans(slot, node.number, reason, now);
   }
 
   /** Closes the open question of a current node in the root's events, if it has one. Returns the node without it. */
@@ -242,8 +273,8 @@ export class TreeWriter {
   }
 
   /**
-   * Call when a task ends, before its result is written. Cancels its descendants if it is a root. If it is a sub-task,
-   * returns the report that the caller must send to its root.
+   * Call when a task ends, before its result is written. Cancels its orphans if it is a root; the caller must keep
+   * the {@link ledgerOfSurvivors}. If it is a sub-task, returns the report that the caller must send to its root.
    */
   end(slot: number, { outcome, finishedAtMs, isErased = false }: ResultOutcome): TreeReport | undefined {
     const { state, shardMap, leaseTable } = this.options;
@@ -253,10 +284,11 @@ export class TreeWriter {
     // The replay of a dead letter with steps keeps the ledger.
     const account = ledger && withoutReservations(ledger);
     if (account) this.change(slot, { account, nodes: [] });
-    if (ledger?.replays && outcome === Outcome.succeeded) this.warnOfLeftBehind(slot, ledger);
-    this.overdraft.rootEnded(slot);
-    const reason = isErased ? ANCESTOR_ERASED : `its ancestor ${id} ${ENDINGS[outcome]}`;
-    this.cancelOrphans(slot, ROOT, reason, finishedAtMs);
+    const { survivors, reason } = this.fateOfChildren(slot, ROOT, id, outcome);
+    // The kept result gets the whole ledger, and the record has no room for a second copy of these nodes.
+    if (survivors.length > 0) this.apply(slot, { nodes: survivors });
+    this.rootEnded(slot);
+    this.cancelOrphans(slot, ROOT, isErased ? ANCESTOR_ERASED : reason, finishedAtMs);
     const parent = parentOf(state, slot);
     if (!parent) return undefined;
     const hasRun = leaseTable.delivery(slot) > 0 || outcome === Outcome.succeeded;
@@ -280,7 +312,7 @@ export class TreeWriter {
   }
 
   /** Why a replay of the task at this time may repeat the effect of a step in its tree, or ''. */
-  lateWarningOf(slot: number, now: number): string {
+  lateRiskOf(slot: number, now: number): string {
     const { tasks, deadLetters } = this.options.state;
     // A first step that was cut off leaves no journal. Only a handler that has rejected its task is known to have ended.
     const mayBeCutOff =
@@ -288,14 +320,15 @@ export class TreeWriter {
       tasks.deliveries[slot]! > 0 &&
       deadLetters.get(slot)?.reason !== 'rejected';
     const mayRepeat = mayBeCutOff || this.keepsTree(slot) || Boolean(this.ledgerOf(slot)?.nodes.length);
-    return mayRepeat ? lateReplayWarning(this.firstAcceptedAt(slot), now) : '';
+    return mayRepeat ? lateReplayRisk(this.firstAcceptedAt(slot), now) : '';
   }
 
-  /** Call when an ended task is about to continue. Records its {@link lateWarningOf}, once. */
-  warnIfLate(slot: number, now: number): void {
-    const { events } = this.options;
-    const message = this.lateWarningOf(slot, now);
-    if (message !== '') events.appendAlways(slot, (batch) => addWarning(batch, { kind: 'expired', message }));
+  /** Why a replay of the task may succeed without the work of a sub-task, or ''. */
+  leftBehindOf(slot: number): string {
+    const { hasSteps = false } = this.options.events.journalOf(slot);
+    const node = this.keepsTree(slot) ? this.ledgerOf(slot)?.leftBehind(hasSteps) : undefined;
+    if (!node) return '';
+    return `the sub-task ${node.id} in ${node.mailbox} has not succeeded, and stays undone if a finished step or sub-task has published it; in that case, publish its work yourself`;
   }
 
   /** Call right after the replay of a dead letter is written. Closes the questions that were open at its end. */
@@ -312,7 +345,7 @@ export class TreeWriter {
   clear(slot: number): void {
     if (this.published.size > 0) this.published.delete(slot);
     if (this.ledgers.size === 0) return;
-    this.overdraft.rootEnded(slot);
+    this.rootEnded(slot);
     this.ledgers.delete(slot);
     this.pending.delete(slot);
   }
@@ -331,23 +364,48 @@ export class TreeWriter {
       outbox.sendTreeMessage(shard, { kind: 'cancel', root: this.nameOf(slot), replays, tasks, reason }, now);
   }
 
+  /** Call before the ledger of a root is deleted although it may have survivors. They can't go on without it. */
+  cancelSurvivors(slot: number, reason: string, now: number): void {
+    this.cancel(slot, this.ledgerOf(slot)?.openSurvivors() ?? [], reason, now);
+  }
+
   /** Writes a change of the task's ledger. */
   change(slot: number, change: LedgerChange): void {
     const { state, logWriter } = this.options;
-    const ledger = this.ledgers.get(slot) ?? new TreeLedger().apply(this.ledgerOf(slot) ?? { nodes: [] });
-    this.ledgers.set(slot, ledger.apply(change));
+    this.apply(slot, change);
     this.pending.set(slot, (this.pending.get(slot) ?? 0) + 1);
     const { order, tag } = state.tasks;
     logWriter.record.events(order[slot]!, tag[slot]!, slot, { ledger: encodeLedger(change) });
   }
 
-  /** A sub-task continues when it is published again, which a finished step does not do. */
-  private warnOfLeftBehind(slot: number, ledger: TreeLedger): void {
-    const { events } = this.options;
-    const node = ledger.leftBehind();
-    if (!node) return;
-    const message = `the sub-task ${node.id} in ${node.mailbox} has not continued after the replay; publish sub-tasks outside steps`;
-    events.appendAlways(slot, (batch) => addWarning(batch, { kind: 'subtask', message }));
+  private apply(slot: number, change: LedgerChange): void {
+    const ledger = this.ledgers.get(slot) ?? new TreeLedger().apply(this.ledgerOf(slot) ?? { nodes: [] });
+    this.ledgers.set(slot, ledger.apply(change));
+  }
+
+  /** The new survivors at the end of the task with this number and id, and the reason for cancelling its other children. */
+  private fateOfChildren(
+    slot: number,
+    number: number,
+    id: string,
+    outcome: number,
+  ): { survivors: TreeNode[]; reason: string } {
+    const { state, featureLevel, logger } = this.options;
+    const reason = `its ancestor ${id} ${ENDINGS[outcome]}`;
+    // The copy of a broadcast has no id of its own, under which a ledger could be kept.
+    const maySurvive = outcome === Outcome.succeeded && (state.tasks.flags[slot]! & Flag.once) === 0;
+    const survivors = maySurvive ? (this.ledgerOf(slot)?.survivorsOf(number) ?? []) : [];
+    if (survivors.length === 0 || featureLevel() >= SURVIVOR_LEVEL) return { survivors, reason };
+    const why = `published sub-tasks continue only from feature level ${SURVIVOR_LEVEL}; finish the upgrade, or publish them as detached`;
+    logger.warn({ mailbox: addresseeOf(state, slot) }, `a task's success has cancelled sub-tasks: ${why}`);
+    return { survivors: [], reason: `${reason}, and ${why}` };
+  }
+
+  private rootEnded(slot: number): void {
+    this.overdraft.rootEnded(slot, ({ mailbox, id }) => {
+      const node = this.ledgerOf(slot)?.find(bareName(mailbox), id);
+      return node?.detached === true || node?.isSurvivor === true;
+    });
   }
 
   private cancelOrphans(slot: number, number: number, reason: string, now: number): void {
@@ -365,6 +423,12 @@ function numberOfParent(root: TaskName, ledger: TreeLedger, parent: TaskName): n
   const node = ledger.find(parent.mailbox, parent.id);
   if (node?.outcome !== 0) throw parentEnded(parent);
   return node.number;
+}
+
+/** Only the request of a handler has a private id. */
+function isRequest(entry: Uint8Array): boolean {
+  const task = entryBody(entry, 0);
+  return readTaskParent(task, 0, task.length)!.privateId;
 }
 
 function qualifiedTaskOf({ root, task }: TaskEnded): TaskName {

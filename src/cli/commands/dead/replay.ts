@@ -25,7 +25,7 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
     )
     .option(
       '--confirm',
-      'also replay tasks whose work may have been undone, and named tasks that were run again; with --from, do not ask',
+      'also replay tasks that may repeat or omit an effect, such as those older than 24 hours, and named tasks that were run again; with --from, do not ask',
     )
     .option(
       '--budget <cost>',

@@ -137,7 +137,7 @@ const replayRoute = createRoute({
       confirm: boolean
         .optional()
         .describe(
-          'Also replay the tasks whose work a cleanup or a compensation may have undone, and the tasks in `id` that were run again. Otherwise only the others are replayed, and the response is 409 with the field `confirm`.',
+          'Also replay the tasks in `id` that were run again, and those whose replay may repeat or omit an effect: their work may have been undone, they began over 24 hours ago, or a published sub-task may stay undone. Otherwise only the others are replayed, and the response is 409 with the field `confirm`.',
         ),
       budget: integer(1, Number.MAX_SAFE_INTEGER)
         .optional()
@@ -150,12 +150,7 @@ const replayRoute = createRoute({
     'How many were replayed.',
     z.object({
       replayed: z.int(),
-      warning: z
-        .string()
-        .optional()
-        .describe(
-          'Set if a replayed task began over 24 hours ago, so services may have forgotten its idempotency keys. It also mentions `skippedReruns`.',
-        ),
+      warning: z.string().optional().describe('Explains `skippedReruns`.'),
       skippedReruns: z
         .int()
         .optional()

@@ -9,7 +9,7 @@ import { upToChunks } from './omitted-output.ts';
 import { writeField, writeNumber } from './stream-events.ts';
 
 /** Field numbers of `agenthub.v1.Continuation` and `agenthub.v1.JournalStart`. */
-const ContinuationField = { state: 1, inputs: 2, journal: 3, firstAcceptedAt: 4 } as const;
+const ContinuationField = { state: 1, inputs: 2, journal: 3, firstAcceptedAt: 4, redelivered: 5 } as const;
 const JournalField = { eventCount: 2, continuesAttempt: 3, header: 4, mayKeepOutput: 5 } as const;
 
 /** How many bytes of a journal a delivery carries, unless its first event is larger. */
@@ -25,6 +25,9 @@ export interface EarlierOutput {
 
 const scanner = new Scanner();
 
+/** The continuation of a redelivered task without a stream. */
+export const REDELIVERED = Uint8Array.of(ContinuationField.redelivered << 3, 1);
+
 /**
  * Serializes the `agenthub.v1.Continuation` of a task; empty if the task needs none. The stream must have the saved state
  * in memory, and also the unsealed inputs unless the task has steps.
@@ -34,6 +37,7 @@ const scanner = new Scanner();
 export function continuationOf(
   stream: TaskStream,
   output: EarlierOutput,
+  isRedelivered: boolean,
   sealedInputs?: TaskStream,
 ): Uint8Array {
   const writer = new ByteWriter(256);
@@ -44,6 +48,7 @@ export function continuationOf(
     writeInputs(writer, stream);
   }
   writeNumber(writer, ContinuationField.firstAcceptedAt, stream.ledger?.firstAcceptedAt ?? 0);
+  writeNumber(writer, ContinuationField.redelivered, isRedelivered && !stream.journal.hasSteps ? 1 : 0);
   return writer.written();
 }
 

@@ -416,7 +416,8 @@ export type ReplayDeadLettersRequest = Message<"agenthub.v1.ReplayDeadLettersReq
   untilMs: bigint;
 
   /**
-   * Also replays the tasks whose work a cleanup or a compensation may have undone. Without it, such dead letters stay, the
+   * Also replays the tasks whose replay may repeat or omit an effect: their work may have been undone, they began over 24
+   * hours ago, or a published sub-task may stay undone. Without it, such dead letters stay, the
    * others are replayed, and the call fails with FAILED_PRECONDITION for the field `confirm`, with the counts and a reason.
    * A dead letter with a `TaskView.rerun_id` needs both this and its id in `task_ids`.
    *
@@ -489,8 +490,7 @@ export type ReplayDeadLettersResponse = Message<"agenthub.v1.ReplayDeadLettersRe
   budget: bigint;
 
   /**
-   * Set if a replayed task may have had an effect, and began over 24 hours ago: a service may have forgotten the
-   * idempotency key of a step that runs again. It is about the first such task. It also mentions `skipped_reruns`.
+   * Explains `skipped_reruns`.
    *
    * @generated from field: string warning = 8;
    */

@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/stream.proto.
  */
 export const file_agenthub_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIuwFCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIABIqCgloYW5kX292ZXIYDCABKAsyFS5hZ2VudGh1Yi52MS5IYW5kT3ZlckgAEi4KC3dhaXRfb3BlbmVkGA0gASgLMhcuYWdlbnRodWIudjEuV2FpdE9wZW5lZEgAEiwKCndhaXRfZW5kZWQYDiABKAsyFi5hZ2VudGh1Yi52MS5XYWl0RW5kZWRIABIrCglzdXNwZW5kZWQYDyABKAsyFi5hZ2VudGh1Yi52MS5TdXNwZW5kZWRIABI0Cg5vbWl0dGVkX291dHB1dBgQIAEoCzIaLmFnZW50aHViLnYxLk9taXR0ZWRPdXRwdXRIAEIHCgVldmVudCJiCg1PbWl0dGVkT3V0cHV0EhQKDGZpcnN0X251bWJlchgBIAEoDRITCgtsYXN0X251bWJlchgCIAEoDRImCgVzdGVwcxgDIAMoCzIXLmFnZW50aHViLnYxLkNodW5rQ291bnQiKQoKQ2h1bmtDb3VudBIMCgRzdGVwGAEgASgJEg0KBWNvdW50GAIgASgNIkIKDkF0dGVtcHRTdGFydGVkEg8KB2F0dGVtcHQYASABKA0SEAoIZXhlY3V0b3IYAiABKAkSDQoFYXRfbXMYAyABKAMixQEKCFF1ZXN0aW9uEiUKB2NvbnRlbnQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50Eg0KBWF0X21zGAIgASgDEgwKBHN0ZXAYAyABKAkSDgoGc2NoZW1hGAQgASgJEhIKCmlucHV0X25hbWUYBSABKAkSFQoNdGltZW91dF9hdF9tcxgGIAEoAxIVCg1vcGVuZWRfbnVtYmVyGAcgASgNEhAKCHJlcGVhdGVkGAggASgIEhEKCWFuc3dlcmVycxgJIAMoCSKsAwoEU3RlcBIKCgJpZBgBIAEoCRIMCgRuYW1lGAIgASgJEgsKA2tleRgDIAEoCRIlCgVzdGF0ZRgEIAEoDjIWLmFnZW50aHViLnYxLlN0ZXBTdGF0ZRIlCgVlcnJvchgFIAEoCzIWLmFnZW50aHViLnYxLlN0ZXBFcnJvchITCgtjaHVua19jb3VudBgGIAEoDRIRCgRjb3N0GAcgASgNSACIAQESEwoLZHVyYXRpb25fbXMYCCABKA0SDQoFYXRfbXMYCSABKAMSFAoMcmVzdWx0X2J5dGVzGAogASgNEhIKCmNvbmN1cnJlbnQYCyABKAgSGwoOcmV0cnlfYWZ0ZXJfbXMYDCABKA1IAYgBARIVCg1zbGVlcHNfYmVmb3JlGA0gASgNEg8KB3N1YnRhc2sYDiABKAgSDgoGcmVzdWx0GA8gASgMEhcKD3Jlc3RhcnRzX291dHB1dBgQIAEoCBITCgtzYXZlc19zdGF0ZRgRIAEoCBIaChJlYXJsaWVyX3JlamVjdGlvbnMYEiABKA1CBwoFX2Nvc3RCEQoPX3JldHJ5X2FmdGVyX21zIrQBCglTdGVwRXJyb3ISDAoEdHlwZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEhEKCXBlcm1hbmVudBgDIAEoCBIOCgZmaWVsZHMYBCABKAkSDQoFZmluYWwYBSABKAgSFgoJb3V0YWdlX21zGAYgASgNSACIAQESGgoSbmVlZHNfY29uZmlybWF0aW9uGAcgASgIEhQKDHB1YmxpY19lcnJvchgIIAEoCUIMCgpfb3V0YWdlX21zIoIBCghIYW5kT3ZlchIKCgJpZBgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDRINCgVjYWxscxgDIAEoDRIfChJjYW5jZWxsZWRfYWZ0ZXJfbXMYBCABKA1IAIgBARIRCgl0aW1lZF9vdXQYBSABKAhCFQoTX2NhbmNlbGxlZF9hZnRlcl9tcyKfAgoKV2FpdE9wZW5lZBIKCgJpZBgBIAEoCRIjCgRraW5kGAIgASgOMhUuYWdlbnRodWIudjEuV2FpdEtpbmQSJgoIcXVlc3Rpb24YAyABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50Eg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhgKC2R1cmF0aW9uX21zGAYgASgESACIAQESDQoFYXRfbXMYByABKAMSEgoKY29uY3VycmVudBgIIAEoCBIVCg1zbGVlcHNfYmVmb3JlGAkgASgNEhEKCWFuc3dlcmVycxgKIAMoCRIdChVkcm9wcGVkX2lucHV0X251bWJlcnMYCyADKA1CDgoMX2R1cmF0aW9uX21zInwKCVdhaXRFbmRlZBIKCgJpZBgBIAEoCRIhCgNlbmQYAiABKA4yFC5hZ2VudGh1Yi52MS5XYWl0RW5kEhUKDWlucHV0X251bWJlcnMYAyADKA0SDQoFYXRfbXMYBCABKAMSGgoSanNvbl9pbnB1dF9udW1iZXJzGAUgAygNIkkKCVN1c3BlbmRlZBIqCgZzY29wZXMYASADKAsyGi5hZ2VudGh1Yi52MS5TY29wZVBvc2l0aW9uEhAKCHF1aWV0X21zGAIgASgNIjAKDVNjb3BlUG9zaXRpb24SDQoFc2NvcGUYASABKAkSEAoIcG9zaXRpb24YAiABKA0iLgoNUmVwbGF5V2FybmluZxIMCgRraW5kGAEgASgJEg8KB21lc3NhZ2UYAiABKAkiYAoKUmVwbGF5UGxhbhIPCgdkaXNjYXJkGAEgAygJEhQKDGNvbmZpcm1hdGlvbhgCIAEoCRIrCgd3YXJuaW5nGAMgASgLMhouYWdlbnRodWIudjEuUmVwbGF5V2FybmluZyI4CghTdGVwUGFydBIMCgRzdGVwGAEgASgJEg4KBm9mZnNldBgCIAEoDRIOCgZyZXN1bHQYDyABKAwibgoEV2FpdBIMCgRzdGVwGAEgASgJEg0KBWF0X21zGAIgASgDEhAKCHVudGlsX21zGAMgASgDEhQKDGlucHV0X251bWJlchgEIAEoDRISCgppbnB1dF9uYW1lGAUgASgJEg0KBXdva2VuGAYgASgIInUKD1N1YnRhc2tRdWVzdGlvbhIPCgdtYWlsYm94GAEgASgJEg8KB3Rhc2tfaWQYAiABKAkSJwoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbhIXCg9xdWVzdGlvbl9udW1iZXIYBCABKA0iNgoVU3VidGFza1F1ZXN0aW9uQ2xvc2VkEg4KBm51bWJlchgBIAEoDRINCgVhdF9tcxgCIAEoAyJACgVFbmRlZBIjCgZyZXN1bHQYASABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQSEgoKaW5jb21wbGV0ZRgCIAEoCCLFAwoKVGFza1JlY29yZBIoCgZldmVudHMYASADKAsyGC5hZ2VudGh1Yi52MS5TdHJlYW1FdmVudBIfCgR0YXNrGAIgASgLMhEuYWdlbnRodWIudjEuVGFzaxIjCgZyZXN1bHQYAyABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQSFgoOYWNjZXB0ZWRfYXRfbXMYBCABKAMSFQoNc3RhcnRlZF9hdF9tcxgFIAEoAxIVCg1wYXlsb2FkX2J5dGVzGAYgASgNEhQKDHJlc3VsdF9ieXRlcxgHIAEoDRITCgtldmVudF9jb3VudBgIIAEoDRInCgZsZWRnZXIYCSABKAsyFy5hZ2VudGh1Yi52MS5UcmVlTGVkZ2VyEi0KCGZhaWx1cmVzGAogAygLMhsuYWdlbnRodWIudjEuQXR0ZW1wdEZhaWx1cmUSGAoQbWV0YWRhdGFfb21pdHRlZBgLIAEoCBIpCgZzZWFsZWQYDCABKAsyGS5hZ2VudGh1Yi52MS5TZWFsZWRFdmVudHMSMwoPcmVwbGF5X3dhcm5pbmdzGA0gAygLMhouYWdlbnRodWIudjEuUmVwbGF5V2FybmluZ0oECA8QECJgCg5BdHRlbXB0RmFpbHVyZRIPCgdhdHRlbXB0GAEgASgNEhAKCGV4ZWN1dG9yGAIgASgJEg0KBWF0X21zGAMgASgDEg0KBWVycm9yGAQgASgJEg0KBXN0YWNrGAUgASgJIu4CCgpUcmVlTGVkZ2VyEhoKDXJlcG9ydGVkX2Nvc3QYASABKARIAIgBARIkCgVub2RlcxgCIAMoCzIVLmFnZW50aHViLnYxLlRyZWVOb2RlEikKB2VhcmxpZXIYAyADKAsyGC5hZ2VudGh1Yi52MS5FYXJsaWVyTm9kZRIcChRmaXJzdF9hY2NlcHRlZF9hdF9tcxgEIAEoAxIPCgdyZXBsYXlzGAUgASgNEi8KDXJvdXRlZF9pbnB1dHMYBiADKAsyGC5hZ2VudGh1Yi52MS5Sb3V0ZWRJbnB1dBIpCgdhY2NvdW50GAcgASgLMhguYWdlbnRodWIudjEuQ29zdEFjY291bnQSHAoPYXdhaXRzX3N1YnRhc2tzGAggASgISAGIAQESFAoMZWFybGllcl9jb3N0GAkgASgEEg4KBmJ1ZGdldBgKIAEoBEIQCg5fcmVwb3J0ZWRfY29zdEISChBfYXdhaXRzX3N1YnRhc2tzIk0KC0Nvc3RBY2NvdW50Eg8KB3ZlcnNpb24YASABKA0SLQoKZGVsaXZlcmllcxgCIAMoCzIZLmFnZW50aHViLnYxLkRlbGl2ZXJ5Q29zdCKbAQoMRGVsaXZlcnlDb3N0EgsKA3RhZxgBIAEoDRIQCghkZWxpdmVyeRgCIAEoDRINCgVlcG9jaBgDIAEoDRIVCghyZXBvcnRlZBgEIAEoDUgAiAEBEigKBXN0ZXBzGAUgAygLMhkuYWdlbnRodWIudjEuU3RlcEVzdGltYXRlEg8KB3NldHRsZWQYBiABKAhCCwoJX3JlcG9ydGVkIigKDFN0ZXBFc3RpbWF0ZRIKCgJpZBgBIAEoCRIMCgRjb3N0GAIgASgNIkIKC1J1bm5pbmdDb3N0EhAKCHJlcG9ydGVkGAEgASgEEhAKCHJlc2VydmVkGAIgASgEEg8KB3ZlcnNpb24YAyABKA0iOwoLUm91dGVkSW5wdXQSDwoHaWRfaGFzaBgBIAEoBhIMCgRub2RlGAIgASgNEg0KBWV2ZW50GAMgASgNIp8ECg5Kb3VybmFsU3VtbWFyeRIRCgloYXNfc3RlcHMYASABKAgSHAoUYXR0ZW1wdHNfYXRfcHJvZ3Jlc3MYAiABKA0SEgoKc3RlcF9ieXRlcxgDIAEoBBIWCg5yZXBlYXRlZF9ieXRlcxgEIAEoBBItCgxlYXJseV9pbnB1dHMYBSADKAsyFy5hZ2VudGh1Yi52MS5FYXJseUlucHV0EioKBmhlYWRlchgGIAEoCzIaLmFnZW50aHViLnYxLkpvdXJuYWxIZWFkZXISJwoFd2FpdHMYByADKAsyGC5hZ2VudGh1Yi52MS5XYWl0U3VtbWFyeRIUCgxrZWVwc19vdXRwdXQYCCABKAgSLAoId2FybmluZ3MYCSADKAsyGi5hZ2VudGh1Yi52MS5SZXBsYXlXYXJuaW5nEiwKC3JlcGxheV9wbGFuGAogASgLMhcuYWdlbnRodWIudjEuUmVwbGF5UGxhbhIpCgdzZW5kZXJzGAsgAygLMhguYWdlbnRodWIudjEuSW5wdXRTZW5kZXISEwoLZWFybHlfY291bnQYDCABKA0SEwoLZWFybHlfYnl0ZXMYDSABKAQSFQoNaGFzX2Fuc3dlcmVycxgOIAEoCBIjCgRob2xkGA8gASgLMhUuYWdlbnRodWIudjEuVGFza0hvbGQSEAoIcmVydW5faWQYECABKAkSFwoPd2FzX2ludGVycnVwdGVkGBEgASgIIiwKCFRhc2tIb2xkEg4KBnJlYXNvbhgBIAEoCRIQCghzaW5jZV9tcxgCIAEoAyKpAgoLV2FpdFN1bW1hcnkSCgoCaWQYASABKAkSIwoEa2luZBgCIAEoDjIVLmFnZW50aHViLnYxLldhaXRLaW5kEhIKCmlucHV0X25hbWUYAyABKAkSDgoGbnVtYmVyGAQgASgNEhAKCHVudGlsX21zGAUgASgDEhgKEHF1ZXN0aW9uX251bWJlcnMYBiADKA0SEAoIaXNfc2hvd24YByABKAgSEgoKZW5kX251bWJlchgIIAEoDRIhCgNlbmQYCSABKA4yFC5hZ2VudGh1Yi52MS5XYWl0RW5kEicKBmlucHV0cxgKIAMoCzIXLmFnZW50aHViLnYxLkVhcmx5SW5wdXQSFAoMdGltZXJzX3NpbmNlGAsgASgNEhEKCWFuc3dlcmVycxgMIAMoCSJXCgpFYXJseUlucHV0EgwKBG5hbWUYASABKAkSDgoGbnVtYmVyGAIgASgNEgoKAmlkGAMgASgJEg4KBnNlbmRlchgEIAEoDRIPCgdpc19qc29uGAUgASgIIjYKDFNlYWxlZEV2ZW50cxImCgVwYXJ0cxgBIAMoCzIXLmFnZW50aHViLnYxLlNlYWxlZFBhcnQihAIKClNlYWxlZFBhcnQSFAoMZmlyc3RfbnVtYmVyGAEgASgNEhMKC2xhc3RfbnVtYmVyGAIgASgNEg0KBWJ5dGVzGAMgASgNEhEKCWxhc3Rfa2luZBgEIAEoDRInCgZldmVudHMYBSABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEigKB3Jlc3VsdHMYBiABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEicKBmlucHV0cxgHIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSLQoJaW5wdXRfaWRzGAggAygLMhouYWdlbnRodWIudjEuU2VhbGVkSW5wdXRJZCItCg1TZWFsZWRJbnB1dElkEg4KBm51bWJlchgBIAEoDRIMCgRoYXNoGAIgASgGIkcKC0VhcmxpZXJOb2RlEhEKCW5hbWVfaGFzaBgBIAEoBhIlCgdvdXRjb21lGAIgASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZSLmAwoIVHJlZU5vZGUSDgoGbnVtYmVyGAEgASgNEg4KBnBhcmVudBgCIAEoDRIPCgdtYWlsYm94GAMgASgJEgoKAmlkGAQgASgJEgwKBHR5cGUYBSABKAkSEAoIZGV0YWNoZWQYBiABKAgSDQoFc2hhcmQYByABKA0SDAoEY29zdBgIIAEoBBIVCg1jb3N0X3JlcG9ydGVkGAkgASgIEiUKB291dGNvbWUYCiABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lEhYKDmFjY2VwdGVkX2F0X21zGAsgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYDCABKAMSFgoOZmluaXNoZWRfYXRfbXMYDSABKAMSDwoHcmVwbGF5cxgOIAEoDRIXCg9xdWVzdGlvbl9udW1iZXIYDyABKA0SFgoOcXVlc3Rpb25fZXZlbnQYECABKA0SFAoMa2VlcHNfcmVzdWx0GBEgASgIEikKB3J1bm5pbmcYEiABKAsyGC5hZ2VudGh1Yi52MS5SdW5uaW5nQ29zdBISCgppc19hd2FpdGVkGBMgASgIEhEKCWhhc19zdGVwcxgUIAEoCBIcChRmaXJzdF9hY2NlcHRlZF9hdF9tcxgVIAEoAxITCgttYXlfcmVzdGFydBgWIAEoCCI3CgtUYXNrUmVjb3JkcxIoCgdyZWNvcmRzGAEgAygLMhcuYWdlbnRodWIudjEuVGFza1JlY29yZCpyCglTdGVwU3RhdGUSGgoWU1RFUF9TVEFURV9VTlNQRUNJRklFRBAAEhgKFFNURVBfU1RBVEVfU1VDQ0VFREVEEAESFQoRU1RFUF9TVEFURV9GQUlMRUQQAhIYChRTVEVQX1NUQVRFX0RJU0NBUkRFRBADKo0BCghXYWl0S2luZBIZChVXQUlUX0tJTkRfVU5TUEVDSUZJRUQQABIRCg1XQUlUX0tJTkRfQVNLEAESFQoRV0FJVF9LSU5EX1JFQ0VJVkUQAhITCg9XQUlUX0tJTkRfU0xFRVAQAxISCg5XQUlUX0tJTkRfVEFLRRAEEhMKD1dBSVRfS0lORF9SRVRSWRAFKnkKB1dhaXRFbmQSGAoUV0FJVF9FTkRfVU5TUEVDSUZJRUQQABISCg5XQUlUX0VORF9JTlBVVBABEhQKEFdBSVRfRU5EX0VMQVBTRUQQAhISCg5XQUlUX0VORF9XT0tFThADEhYKEldBSVRfRU5EX1dJVEhEUkFXThAEYgZwcm90bzM", [file_agenthub_v1_task]);
+  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIuwFCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIABIqCgloYW5kX292ZXIYDCABKAsyFS5hZ2VudGh1Yi52MS5IYW5kT3ZlckgAEi4KC3dhaXRfb3BlbmVkGA0gASgLMhcuYWdlbnRodWIudjEuV2FpdE9wZW5lZEgAEiwKCndhaXRfZW5kZWQYDiABKAsyFi5hZ2VudGh1Yi52MS5XYWl0RW5kZWRIABIrCglzdXNwZW5kZWQYDyABKAsyFi5hZ2VudGh1Yi52MS5TdXNwZW5kZWRIABI0Cg5vbWl0dGVkX291dHB1dBgQIAEoCzIaLmFnZW50aHViLnYxLk9taXR0ZWRPdXRwdXRIAEIHCgVldmVudCJiCg1PbWl0dGVkT3V0cHV0EhQKDGZpcnN0X251bWJlchgBIAEoDRITCgtsYXN0X251bWJlchgCIAEoDRImCgVzdGVwcxgDIAMoCzIXLmFnZW50aHViLnYxLkNodW5rQ291bnQiKQoKQ2h1bmtDb3VudBIMCgRzdGVwGAEgASgJEg0KBWNvdW50GAIgASgNIkIKDkF0dGVtcHRTdGFydGVkEg8KB2F0dGVtcHQYASABKA0SEAoIZXhlY3V0b3IYAiABKAkSDQoFYXRfbXMYAyABKAMixQEKCFF1ZXN0aW9uEiUKB2NvbnRlbnQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50Eg0KBWF0X21zGAIgASgDEgwKBHN0ZXAYAyABKAkSDgoGc2NoZW1hGAQgASgJEhIKCmlucHV0X25hbWUYBSABKAkSFQoNdGltZW91dF9hdF9tcxgGIAEoAxIVCg1vcGVuZWRfbnVtYmVyGAcgASgNEhAKCHJlcGVhdGVkGAggASgIEhEKCWFuc3dlcmVycxgJIAMoCSKsAwoEU3RlcBIKCgJpZBgBIAEoCRIMCgRuYW1lGAIgASgJEgsKA2tleRgDIAEoCRIlCgVzdGF0ZRgEIAEoDjIWLmFnZW50aHViLnYxLlN0ZXBTdGF0ZRIlCgVlcnJvchgFIAEoCzIWLmFnZW50aHViLnYxLlN0ZXBFcnJvchITCgtjaHVua19jb3VudBgGIAEoDRIRCgRjb3N0GAcgASgNSACIAQESEwoLZHVyYXRpb25fbXMYCCABKA0SDQoFYXRfbXMYCSABKAMSFAoMcmVzdWx0X2J5dGVzGAogASgNEhIKCmNvbmN1cnJlbnQYCyABKAgSGwoOcmV0cnlfYWZ0ZXJfbXMYDCABKA1IAYgBARIVCg1zbGVlcHNfYmVmb3JlGA0gASgNEg8KB3N1YnRhc2sYDiABKAgSDgoGcmVzdWx0GA8gASgMEhcKD3Jlc3RhcnRzX291dHB1dBgQIAEoCBITCgtzYXZlc19zdGF0ZRgRIAEoCBIaChJlYXJsaWVyX3JlamVjdGlvbnMYEiABKA1CBwoFX2Nvc3RCEQoPX3JldHJ5X2FmdGVyX21zIrQBCglTdGVwRXJyb3ISDAoEdHlwZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEhEKCXBlcm1hbmVudBgDIAEoCBIOCgZmaWVsZHMYBCABKAkSDQoFZmluYWwYBSABKAgSFgoJb3V0YWdlX21zGAYgASgNSACIAQESGgoSbmVlZHNfY29uZmlybWF0aW9uGAcgASgIEhQKDHB1YmxpY19lcnJvchgIIAEoCUIMCgpfb3V0YWdlX21zIoIBCghIYW5kT3ZlchIKCgJpZBgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDRINCgVjYWxscxgDIAEoDRIfChJjYW5jZWxsZWRfYWZ0ZXJfbXMYBCABKA1IAIgBARIRCgl0aW1lZF9vdXQYBSABKAhCFQoTX2NhbmNlbGxlZF9hZnRlcl9tcyKfAgoKV2FpdE9wZW5lZBIKCgJpZBgBIAEoCRIjCgRraW5kGAIgASgOMhUuYWdlbnRodWIudjEuV2FpdEtpbmQSJgoIcXVlc3Rpb24YAyABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50Eg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhgKC2R1cmF0aW9uX21zGAYgASgESACIAQESDQoFYXRfbXMYByABKAMSEgoKY29uY3VycmVudBgIIAEoCBIVCg1zbGVlcHNfYmVmb3JlGAkgASgNEhEKCWFuc3dlcmVycxgKIAMoCRIdChVkcm9wcGVkX2lucHV0X251bWJlcnMYCyADKA1CDgoMX2R1cmF0aW9uX21zInwKCVdhaXRFbmRlZBIKCgJpZBgBIAEoCRIhCgNlbmQYAiABKA4yFC5hZ2VudGh1Yi52MS5XYWl0RW5kEhUKDWlucHV0X251bWJlcnMYAyADKA0SDQoFYXRfbXMYBCABKAMSGgoSanNvbl9pbnB1dF9udW1iZXJzGAUgAygNIkkKCVN1c3BlbmRlZBIqCgZzY29wZXMYASADKAsyGi5hZ2VudGh1Yi52MS5TY29wZVBvc2l0aW9uEhAKCHF1aWV0X21zGAIgASgNIjAKDVNjb3BlUG9zaXRpb24SDQoFc2NvcGUYASABKAkSEAoIcG9zaXRpb24YAiABKA0iLgoNUmVwbGF5V2FybmluZxIMCgRraW5kGAEgASgJEg8KB21lc3NhZ2UYAiABKAkiYAoKUmVwbGF5UGxhbhIPCgdkaXNjYXJkGAEgAygJEhQKDGNvbmZpcm1hdGlvbhgCIAEoCRIrCgd3YXJuaW5nGAMgASgLMhouYWdlbnRodWIudjEuUmVwbGF5V2FybmluZyI4CghTdGVwUGFydBIMCgRzdGVwGAEgASgJEg4KBm9mZnNldBgCIAEoDRIOCgZyZXN1bHQYDyABKAwibgoEV2FpdBIMCgRzdGVwGAEgASgJEg0KBWF0X21zGAIgASgDEhAKCHVudGlsX21zGAMgASgDEhQKDGlucHV0X251bWJlchgEIAEoDRISCgppbnB1dF9uYW1lGAUgASgJEg0KBXdva2VuGAYgASgIInUKD1N1YnRhc2tRdWVzdGlvbhIPCgdtYWlsYm94GAEgASgJEg8KB3Rhc2tfaWQYAiABKAkSJwoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbhIXCg9xdWVzdGlvbl9udW1iZXIYBCABKA0iNgoVU3VidGFza1F1ZXN0aW9uQ2xvc2VkEg4KBm51bWJlchgBIAEoDRINCgVhdF9tcxgCIAEoAyJACgVFbmRlZBIjCgZyZXN1bHQYASABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQSEgoKaW5jb21wbGV0ZRgCIAEoCCLFAwoKVGFza1JlY29yZBIoCgZldmVudHMYASADKAsyGC5hZ2VudGh1Yi52MS5TdHJlYW1FdmVudBIfCgR0YXNrGAIgASgLMhEuYWdlbnRodWIudjEuVGFzaxIjCgZyZXN1bHQYAyABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQSFgoOYWNjZXB0ZWRfYXRfbXMYBCABKAMSFQoNc3RhcnRlZF9hdF9tcxgFIAEoAxIVCg1wYXlsb2FkX2J5dGVzGAYgASgNEhQKDHJlc3VsdF9ieXRlcxgHIAEoDRITCgtldmVudF9jb3VudBgIIAEoDRInCgZsZWRnZXIYCSABKAsyFy5hZ2VudGh1Yi52MS5UcmVlTGVkZ2VyEi0KCGZhaWx1cmVzGAogAygLMhsuYWdlbnRodWIudjEuQXR0ZW1wdEZhaWx1cmUSGAoQbWV0YWRhdGFfb21pdHRlZBgLIAEoCBIpCgZzZWFsZWQYDCABKAsyGS5hZ2VudGh1Yi52MS5TZWFsZWRFdmVudHMSMwoPcmVwbGF5X3dhcm5pbmdzGA0gAygLMhouYWdlbnRodWIudjEuUmVwbGF5V2FybmluZ0oECA8QECJgCg5BdHRlbXB0RmFpbHVyZRIPCgdhdHRlbXB0GAEgASgNEhAKCGV4ZWN1dG9yGAIgASgJEg0KBWF0X21zGAMgASgDEg0KBWVycm9yGAQgASgJEg0KBXN0YWNrGAUgASgJIpoDCgpUcmVlTGVkZ2VyEhoKDXJlcG9ydGVkX2Nvc3QYASABKARIAIgBARIkCgVub2RlcxgCIAMoCzIVLmFnZW50aHViLnYxLlRyZWVOb2RlEikKB2VhcmxpZXIYAyADKAsyGC5hZ2VudGh1Yi52MS5FYXJsaWVyTm9kZRIcChRmaXJzdF9hY2NlcHRlZF9hdF9tcxgEIAEoAxIPCgdyZXBsYXlzGAUgASgNEi8KDXJvdXRlZF9pbnB1dHMYBiADKAsyGC5hZ2VudGh1Yi52MS5Sb3V0ZWRJbnB1dBIpCgdhY2NvdW50GAcgASgLMhguYWdlbnRodWIudjEuQ29zdEFjY291bnQSHAoPYXdhaXRzX3N1YnRhc2tzGAggASgISAGIAQESFAoMZWFybGllcl9jb3N0GAkgASgEEg4KBmJ1ZGdldBgKIAEoBBIqCgplbmRlZF9yb290GAsgASgLMhYuYWdlbnRodWIudjEuRW5kZWRSb290QhAKDl9yZXBvcnRlZF9jb3N0QhIKEF9hd2FpdHNfc3VidGFza3MiPwoJRW5kZWRSb290EgwKBGNvc3QYASABKAQSDgoGYnVkZ2V0GAIgASgEEhQKDGtlZXBzX3Jlc3VsdBgDIAEoCCJNCgtDb3N0QWNjb3VudBIPCgd2ZXJzaW9uGAEgASgNEi0KCmRlbGl2ZXJpZXMYAiADKAsyGS5hZ2VudGh1Yi52MS5EZWxpdmVyeUNvc3QimwEKDERlbGl2ZXJ5Q29zdBILCgN0YWcYASABKA0SEAoIZGVsaXZlcnkYAiABKA0SDQoFZXBvY2gYAyABKA0SFQoIcmVwb3J0ZWQYBCABKA1IAIgBARIoCgVzdGVwcxgFIAMoCzIZLmFnZW50aHViLnYxLlN0ZXBFc3RpbWF0ZRIPCgdzZXR0bGVkGAYgASgIQgsKCV9yZXBvcnRlZCIoCgxTdGVwRXN0aW1hdGUSCgoCaWQYASABKAkSDAoEY29zdBgCIAEoDSJCCgtSdW5uaW5nQ29zdBIQCghyZXBvcnRlZBgBIAEoBBIQCghyZXNlcnZlZBgCIAEoBBIPCgd2ZXJzaW9uGAMgASgNIjsKC1JvdXRlZElucHV0Eg8KB2lkX2hhc2gYASABKAYSDAoEbm9kZRgCIAEoDRINCgVldmVudBgDIAEoDSKfBAoOSm91cm5hbFN1bW1hcnkSEQoJaGFzX3N0ZXBzGAEgASgIEhwKFGF0dGVtcHRzX2F0X3Byb2dyZXNzGAIgASgNEhIKCnN0ZXBfYnl0ZXMYAyABKAQSFgoOcmVwZWF0ZWRfYnl0ZXMYBCABKAQSLQoMZWFybHlfaW5wdXRzGAUgAygLMhcuYWdlbnRodWIudjEuRWFybHlJbnB1dBIqCgZoZWFkZXIYBiABKAsyGi5hZ2VudGh1Yi52MS5Kb3VybmFsSGVhZGVyEicKBXdhaXRzGAcgAygLMhguYWdlbnRodWIudjEuV2FpdFN1bW1hcnkSFAoMa2VlcHNfb3V0cHV0GAggASgIEiwKCHdhcm5pbmdzGAkgAygLMhouYWdlbnRodWIudjEuUmVwbGF5V2FybmluZxIsCgtyZXBsYXlfcGxhbhgKIAEoCzIXLmFnZW50aHViLnYxLlJlcGxheVBsYW4SKQoHc2VuZGVycxgLIAMoCzIYLmFnZW50aHViLnYxLklucHV0U2VuZGVyEhMKC2Vhcmx5X2NvdW50GAwgASgNEhMKC2Vhcmx5X2J5dGVzGA0gASgEEhUKDWhhc19hbnN3ZXJlcnMYDiABKAgSIwoEaG9sZBgPIAEoCzIVLmFnZW50aHViLnYxLlRhc2tIb2xkEhAKCHJlcnVuX2lkGBAgASgJEhcKD3dhc19pbnRlcnJ1cHRlZBgRIAEoCCIsCghUYXNrSG9sZBIOCgZyZWFzb24YASABKAkSEAoIc2luY2VfbXMYAiABKAMiqQIKC1dhaXRTdW1tYXJ5EgoKAmlkGAEgASgJEiMKBGtpbmQYAiABKA4yFS5hZ2VudGh1Yi52MS5XYWl0S2luZBISCgppbnB1dF9uYW1lGAMgASgJEg4KBm51bWJlchgEIAEoDRIQCgh1bnRpbF9tcxgFIAEoAxIYChBxdWVzdGlvbl9udW1iZXJzGAYgAygNEhAKCGlzX3Nob3duGAcgASgIEhIKCmVuZF9udW1iZXIYCCABKA0SIQoDZW5kGAkgASgOMhQuYWdlbnRodWIudjEuV2FpdEVuZBInCgZpbnB1dHMYCiADKAsyFy5hZ2VudGh1Yi52MS5FYXJseUlucHV0EhQKDHRpbWVyc19zaW5jZRgLIAEoDRIRCglhbnN3ZXJlcnMYDCADKAkiVwoKRWFybHlJbnB1dBIMCgRuYW1lGAEgASgJEg4KBm51bWJlchgCIAEoDRIKCgJpZBgDIAEoCRIOCgZzZW5kZXIYBCABKA0SDwoHaXNfanNvbhgFIAEoCCI2CgxTZWFsZWRFdmVudHMSJgoFcGFydHMYASADKAsyFy5hZ2VudGh1Yi52MS5TZWFsZWRQYXJ0IoQCCgpTZWFsZWRQYXJ0EhQKDGZpcnN0X251bWJlchgBIAEoDRITCgtsYXN0X251bWJlchgCIAEoDRINCgVieXRlcxgDIAEoDRIRCglsYXN0X2tpbmQYBCABKA0SJwoGZXZlbnRzGAUgASgLMhcuYWdlbnRodWIudjEuUGF5bG9hZFJlZhIoCgdyZXN1bHRzGAYgASgLMhcuYWdlbnRodWIudjEuUGF5bG9hZFJlZhInCgZpbnB1dHMYByABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEi0KCWlucHV0X2lkcxgIIAMoCzIaLmFnZW50aHViLnYxLlNlYWxlZElucHV0SWQiLQoNU2VhbGVkSW5wdXRJZBIOCgZudW1iZXIYASABKA0SDAoEaGFzaBgCIAEoBiJHCgtFYXJsaWVyTm9kZRIRCgluYW1lX2hhc2gYASABKAYSJQoHb3V0Y29tZRgCIAEoDjIULmFnZW50aHViLnYxLk91dGNvbWUikQQKCFRyZWVOb2RlEg4KBm51bWJlchgBIAEoDRIOCgZwYXJlbnQYAiABKA0SDwoHbWFpbGJveBgDIAEoCRIKCgJpZBgEIAEoCRIMCgR0eXBlGAUgASgJEhAKCGRldGFjaGVkGAYgASgIEg0KBXNoYXJkGAcgASgNEgwKBGNvc3QYCCABKAQSFQoNY29zdF9yZXBvcnRlZBgJIAEoCBIlCgdvdXRjb21lGAogASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZRIWCg5hY2NlcHRlZF9hdF9tcxgLIAEoAxIVCg1zdGFydGVkX2F0X21zGAwgASgDEhYKDmZpbmlzaGVkX2F0X21zGA0gASgDEg8KB3JlcGxheXMYDiABKA0SFwoPcXVlc3Rpb25fbnVtYmVyGA8gASgNEhYKDnF1ZXN0aW9uX2V2ZW50GBAgASgNEhQKDGtlZXBzX3Jlc3VsdBgRIAEoCBIpCgdydW5uaW5nGBIgASgLMhguYWdlbnRodWIudjEuUnVubmluZ0Nvc3QSEgoKaXNfYXdhaXRlZBgTIAEoCBIRCgloYXNfc3RlcHMYFCABKAgSHAoUZmlyc3RfYWNjZXB0ZWRfYXRfbXMYFSABKAMSEwoLbWF5X3Jlc3RhcnQYFiABKAgSFAoMaXNfcHVibGlzaGVkGBcgASgIEhMKC2lzX3N1cnZpdm9yGBggASgIIjcKC1Rhc2tSZWNvcmRzEigKB3JlY29yZHMYASADKAsyFy5hZ2VudGh1Yi52MS5UYXNrUmVjb3JkKnIKCVN0ZXBTdGF0ZRIaChZTVEVQX1NUQVRFX1VOU1BFQ0lGSUVEEAASGAoUU1RFUF9TVEFURV9TVUNDRUVERUQQARIVChFTVEVQX1NUQVRFX0ZBSUxFRBACEhgKFFNURVBfU1RBVEVfRElTQ0FSREVEEAMqjQEKCFdhaXRLaW5kEhkKFVdBSVRfS0lORF9VTlNQRUNJRklFRBAAEhEKDVdBSVRfS0lORF9BU0sQARIVChFXQUlUX0tJTkRfUkVDRUlWRRACEhMKD1dBSVRfS0lORF9TTEVFUBADEhIKDldBSVRfS0lORF9UQUtFEAQSEwoPV0FJVF9LSU5EX1JFVFJZEAUqeQoHV2FpdEVuZBIYChRXQUlUX0VORF9VTlNQRUNJRklFRBAAEhIKDldBSVRfRU5EX0lOUFVUEAESFAoQV0FJVF9FTkRfRUxBUFNFRBACEhIKDldBSVRfRU5EX1dPS0VOEAMSFgoSV0FJVF9FTkRfV0lUSERSQVdOEARiBnByb3RvMw", [file_agenthub_v1_task]);
 
 /**
  * One event of a task. The events of a task are numbered from 1, without gaps, and have the same numbers for every
@@ -396,6 +396,8 @@ export type Step = Message<"agenthub.v1.Step"> & {
 
   /**
    * The call is no step, but the request of a sub-task that has failed or timed out. Lists of steps omit it.
+   * If it has succeeded, it has the values that a schema has generated for the task's input (`generated/input`), or for the
+   * input with an event number (`generated/7`).
    *
    * @generated from field: bool subtask = 14;
    */
@@ -751,7 +753,7 @@ export const ScopePositionSchema: GenMessage<ScopePosition> = /*@__PURE__*/
  */
 export type ReplayWarning = Message<"agenthub.v1.ReplayWarning"> & {
   /**
-   * `changed`, `keys`, `discarded`, `unrecorded`, `receive`, `late`, `diverged`, `early_return` or `held`. At most
+   * `held`, `changed`, `late`, `input` or `unstored`. Earlier releases have further kinds, which a task keeps. At most
    * 32 bytes.
    *
    * @generated from field: string kind = 1;
@@ -1211,6 +1213,13 @@ export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
    * @generated from field: uint64 budget = 10;
    */
   budget: bigint;
+
+  /**
+   * Set once the root has ended before its survivors. The ledger then belongs to the root's kept result.
+   *
+   * @generated from field: agenthub.v1.EndedRoot ended_root = 11;
+   */
+  endedRoot?: EndedRoot | undefined;
 };
 
 /**
@@ -1219,6 +1228,39 @@ export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
  */
 export const TreeLedgerSchema: GenMessage<TreeLedger> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_stream, 21);
+
+/**
+ * What a tree needs of a root that has ended.
+ *
+ * @generated from message agenthub.v1.EndedRoot
+ */
+export type EndedRoot = Message<"agenthub.v1.EndedRoot"> & {
+  /**
+   * The root's estimate and its last budget.
+   *
+   * @generated from field: uint64 cost = 1;
+   */
+  cost: bigint;
+
+  /**
+   * @generated from field: uint64 budget = 2;
+   */
+  budget: bigint;
+
+  /**
+   * Unless this is set, the kept result exists only for the ledger. It has no payload, and no lookup returns it.
+   *
+   * @generated from field: bool keeps_result = 3;
+   */
+  keepsResult: boolean;
+};
+
+/**
+ * Describes the message agenthub.v1.EndedRoot.
+ * Use `create(EndedRootSchema)` to create a new message.
+ */
+export const EndedRootSchema: GenMessage<EndedRoot> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 22);
 
 /**
  * What the last deliveries of a task have reported and reserved while they ran.
@@ -1246,7 +1288,7 @@ export type CostAccount = Message<"agenthub.v1.CostAccount"> & {
  * Use `create(CostAccountSchema)` to create a new message.
  */
 export const CostAccountSchema: GenMessage<CostAccount> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 22);
+  messageDesc(file_agenthub_v1_stream, 23);
 
 /**
  * @generated from message agenthub.v1.DeliveryCost
@@ -1296,7 +1338,7 @@ export type DeliveryCost = Message<"agenthub.v1.DeliveryCost"> & {
  * Use `create(DeliveryCostSchema)` to create a new message.
  */
 export const DeliveryCostSchema: GenMessage<DeliveryCost> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 23);
+  messageDesc(file_agenthub_v1_stream, 24);
 
 /**
  * @generated from message agenthub.v1.StepEstimate
@@ -1318,7 +1360,7 @@ export type StepEstimate = Message<"agenthub.v1.StepEstimate"> & {
  * Use `create(StepEstimateSchema)` to create a new message.
  */
 export const StepEstimateSchema: GenMessage<StepEstimate> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 24);
+  messageDesc(file_agenthub_v1_stream, 25);
 
 /**
  * What an unfinished descendant has reported in all its deliveries, and what its running steps have reserved.
@@ -1349,7 +1391,7 @@ export type RunningCost = Message<"agenthub.v1.RunningCost"> & {
  * Use `create(RunningCostSchema)` to create a new message.
  */
 export const RunningCostSchema: GenMessage<RunningCost> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 25);
+  messageDesc(file_agenthub_v1_stream, 26);
 
 /**
  * The question that an input was sent for. If the input is sent again, it can't reach another question.
@@ -1380,7 +1422,7 @@ export type RoutedInput = Message<"agenthub.v1.RoutedInput"> & {
  * Use `create(RoutedInputSchema)` to create a new message.
  */
 export const RoutedInputSchema: GenMessage<RoutedInput> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 26);
+  messageDesc(file_agenthub_v1_stream, 27);
 
 /**
  * What the broker stores about a task's events, so that it need not read them again.
@@ -1502,7 +1544,7 @@ export type JournalSummary = Message<"agenthub.v1.JournalSummary"> & {
  * Use `create(JournalSummarySchema)` to create a new message.
  */
 export const JournalSummarySchema: GenMessage<JournalSummary> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 27);
+  messageDesc(file_agenthub_v1_stream, 28);
 
 /**
  * Says that a worker's code can't continue the journal of a task. See `Released.held`.
@@ -1530,7 +1572,7 @@ export type TaskHold = Message<"agenthub.v1.TaskHold"> & {
  * Use `create(TaskHoldSchema)` to create a new message.
  */
 export const TaskHoldSchema: GenMessage<TaskHold> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 28);
+  messageDesc(file_agenthub_v1_stream, 29);
 
 /**
  * @generated from message agenthub.v1.WaitSummary
@@ -1616,7 +1658,7 @@ export type WaitSummary = Message<"agenthub.v1.WaitSummary"> & {
  * Use `create(WaitSummarySchema)` to create a new message.
  */
 export const WaitSummarySchema: GenMessage<WaitSummary> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 29);
+  messageDesc(file_agenthub_v1_stream, 30);
 
 /**
  * @generated from message agenthub.v1.EarlyInput
@@ -1659,7 +1701,7 @@ export type EarlyInput = Message<"agenthub.v1.EarlyInput"> & {
  * Use `create(EarlyInputSchema)` to create a new message.
  */
 export const EarlyInputSchema: GenMessage<EarlyInput> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 30);
+  messageDesc(file_agenthub_v1_stream, 31);
 
 /**
  * The first events of a task, which are stored in blobs so that the rest fits into a log record.
@@ -1678,7 +1720,7 @@ export type SealedEvents = Message<"agenthub.v1.SealedEvents"> & {
  * Use `create(SealedEventsSchema)` to create a new message.
  */
 export const SealedEventsSchema: GenMessage<SealedEvents> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 31);
+  messageDesc(file_agenthub_v1_stream, 32);
 
 /**
  * Consecutive events. Each blob holds a list of events, encoded like `TaskRecord.events`. `ExportPayload` reads it.
@@ -1744,7 +1786,7 @@ export type SealedPart = Message<"agenthub.v1.SealedPart"> & {
  * Use `create(SealedPartSchema)` to create a new message.
  */
 export const SealedPartSchema: GenMessage<SealedPart> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 32);
+  messageDesc(file_agenthub_v1_stream, 33);
 
 /**
  * @generated from message agenthub.v1.SealedInputId
@@ -1770,7 +1812,7 @@ export type SealedInputId = Message<"agenthub.v1.SealedInputId"> & {
  * Use `create(SealedInputIdSchema)` to create a new message.
  */
 export const SealedInputIdSchema: GenMessage<SealedInputId> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 33);
+  messageDesc(file_agenthub_v1_stream, 34);
 
 /**
  * A descendant in an earlier run of a replayed root.
@@ -1798,7 +1840,7 @@ export type EarlierNode = Message<"agenthub.v1.EarlierNode"> & {
  * Use `create(EarlierNodeSchema)` to create a new message.
  */
 export const EarlierNodeSchema: GenMessage<EarlierNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 34);
+  messageDesc(file_agenthub_v1_stream, 35);
 
 /**
  * A descendant of the root of a tree.
@@ -1947,6 +1989,21 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
    * @generated from field: bool may_restart = 22;
    */
   mayRestart: boolean;
+
+  /**
+   * The task has `keep_result`, but its parent has published it. A task without `keep_result` is always published.
+   *
+   * @generated from field: bool is_published = 23;
+   */
+  isPublished: boolean;
+
+  /**
+   * The task was published by a parent that has succeeded, or descends from such a task. The end of the root does not
+   * cancel it. Needs feature level 7.
+   *
+   * @generated from field: bool is_survivor = 24;
+   */
+  isSurvivor: boolean;
 };
 
 /**
@@ -1954,7 +2011,7 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
  * Use `create(TreeNodeSchema)` to create a new message.
  */
 export const TreeNodeSchema: GenMessage<TreeNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 35);
+  messageDesc(file_agenthub_v1_stream, 36);
 
 /**
  * A batch of records for the search index.
@@ -1973,7 +2030,7 @@ export type TaskRecords = Message<"agenthub.v1.TaskRecords"> & {
  * Use `create(TaskRecordsSchema)` to create a new message.
  */
 export const TaskRecordsSchema: GenMessage<TaskRecords> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 36);
+  messageDesc(file_agenthub_v1_stream, 37);
 
 /**
  * @generated from enum agenthub.v1.StepState

@@ -56,13 +56,13 @@ test('the input of a withdrawn wait is checked for the next wait', () => {
   expect(last(run, 'waitEnded')).toMatchObject({ id: 'b', jsonInputNumbers: [1] });
 });
 
-test('a wrong schema is refused, and an unchecked keyword is a warning', () => {
+test("a schema is refused if it is wrong or can't be enforced", () => {
   const run = started();
   expect(run.write({ entries: [HEADER, open('a', { schema: '{"type":"bool"}' })] })).toMatch('#/type');
+  expect(run.write({ entries: [HEADER, open('a', { schema: '{"pattern":"a++"}' })] })).toMatch('#/pattern');
   run.write({ entries: [HEADER, open('a', { schema: '{"format":"iban"}' })] });
-  expect(streamOf(run).journal.warnings).toEqual([
-    { kind: 'schema', message: expect.stringContaining('#/format') },
-  ]);
+  expect(streamOf(run).journal).toMatchObject({ waits: [{ id: 'a' }] });
+  expect(streamOf(run).journal.warnings).toBeUndefined();
 });
 
 test.each(['{"ok":false,"ok":true}', '1e999'])('the input %s is refused without a schema too', (value) => {
