@@ -350,7 +350,7 @@ describe.each(WAYS)('%s', (_name, begin) => {
     );
     const tools = {
       nap: toolOf(() => toolStep().context.sleep(0)),
-      pick: toolOf((input) => toolStep().context.ask(input)),
+      pick: toolOf((input) => toolStep().context.ask(input, { answer: { type: 'string' } })),
     };
     const stream = await start((context) => answer(context, { model, tools }));
     expect(await follow(stream, ['red', 'blue'])).toMatchObject({ text: 'Wait. Done.', cost: 2 * TOKENS });

@@ -54,7 +54,7 @@ const statePatches = stateFeature(
       await generateText(
         durable(context, { model, prompt, tools: { add }, stopWhen: isStepCount(4) }, { state }),
       );
-      await context.ask('go on?');
+      await context.ask('go on?', { answer: z.boolean() });
       return state.file;
     },
   { text: `${LONG_TEXT}abc`, items: ['a before', 'b before', 'c before'], last: { c: true } },
@@ -77,7 +77,7 @@ const hookNotes = stateFeature(
           experimental_refineToolInput: { look: refine },
         }),
       );
-      await context.ask('go on?');
+      await context.ask('go on?', { answer: z.boolean() });
       return [runtimeContext.filled, steps[0]!.toolCalls[0]!.input];
     },
   ['after', { refined: 'before' }],
@@ -94,26 +94,30 @@ export const largeContexts = stateFeature(
         const model = scriptedModel([`${name} ${when}`]);
         answers[name] = (await generateText(durable(context, { model, prompt, runtimeContext }))).text;
       }
-      await context.ask('go on?');
+      await context.ask('go on?', { answer: z.boolean() });
       return answers;
     },
   { a: 'a before', b: 'b before' },
 );
 
 /** An agent whose model calls the tool `book` with each of the hours. Only the `free` ones are valid. */
-function booking(hours: readonly number[], free: Record<'before' | 'after', readonly number[]>) {
+function booking(
+  hours: readonly number[],
+  free: Record<'before' | 'after', readonly number[]>,
+  room?: string,
+) {
   return ({ durable }: typeof Adapter): Handler =>
     async (context, when) => {
       const inputSchema = z.object({
         hour: z.number().refine((hour) => free[when].includes(hour)),
-        room: z.string().default(when),
+        room: z.string().default(room ?? when),
       });
       const tools = { book: toolOf(({ hour }) => `${hour} ${when}`, { inputSchema }) };
       const model = scriptedModel(...hours.map((hour) => [call('book', { hour }, `at ${hour}`)]), ['Done.']);
       const { steps } = await generateText(
         durable(context, { model, prompt, tools, stopWhen: isStepCount(hours.length + 1) }),
       );
-      await context.ask('go on?');
+      await context.ask('go on?', { answer: z.boolean() });
       return steps.flatMap(({ toolResults }) => toolResults.map(({ input, output }) => [input, output]));
     };
 }
@@ -121,8 +125,8 @@ function booking(hours: readonly number[], free: Record<'before' | 'after', read
 /** From 0.7.0 on, a call that the schema has rejected stays rejected, so its tool does not run after the upgrade. */
 export const rejectedCalls = stateFeature(
   '"rejections"',
-  booking([9, 10], { before: [10], after: [9, 10] }),
-  [[{ hour: 10, room: 'after' }, '10 before']],
+  booking([9, 10], { before: [10], after: [9, 10] }, 'before'),
+  [[{ hour: 10, room: 'before' }, '10 before']],
 );
 
 /** From 0.7.0 on, a finished call keeps the input that the schema has made, even if the schema now rejects the call. */
@@ -143,7 +147,7 @@ export const agentTimeouts = stateFeature(
         ({ text }) => text,
         ({ name }) => context.step('fallback', () => `${name} ${when}`),
       );
-      await context.ask('go on?');
+      await context.ask('go on?', { answer: z.boolean() });
       return [outcome];
     },
   ['TimeoutError before'],

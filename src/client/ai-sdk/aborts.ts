@@ -7,7 +7,7 @@ import type { RecordedStep } from '../steps/journal.ts';
 import { relays } from './output/mode.ts';
 import { Interruption } from './placeholders.ts';
 import type { AgentRun } from './runs.ts';
-import { notesOf, recordOf, runStep, warn } from './steps.ts';
+import { notesOf, recordOf, runStep } from './steps.ts';
 import { isObject } from './stored-values.ts';
 
 const MARGIN_MS = 1_000;
@@ -28,11 +28,6 @@ export function hasTimedOut(job: Job, { reason }: AbortSignal): boolean {
 export async function repeatAbort(run: AgentRun, durationMs: number, signal: AbortSignal): Promise<never> {
   if (run.isStreamed) await sleep(systemClock, durationMs + MARGIN_MS, signal);
   signal.throwIfAborted();
-  warn(
-    run.agent.job,
-    'an earlier run has aborted an agent, but this run has not; end the agent with stopWhen, or run it inside a step',
-    'changed',
-  );
   throw new DOMException('an earlier run has aborted this agent', 'AbortError');
 }
 

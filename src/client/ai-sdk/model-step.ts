@@ -18,7 +18,8 @@ import type { ModelCall, ModelResponse, PackedPart } from './response.ts';
 import { hasText, pack, ResponseBuilder, unpack } from './response.ts';
 import type { AgentRun, RunHashes } from './runs.ts';
 import type { Agent, Outcome } from './steps.ts';
-import { notesOf, recordOf, refuse, runStep, warn } from './steps.ts';
+import { notesOf, recordOf, refuse, runStep } from './steps.ts';
+import { keptHeaders } from './stored-errors.ts';
 import { fromStored, toStored } from './stored-values.ts';
 import { Verdicts } from './verdicts.ts';
 
@@ -45,7 +46,6 @@ export interface Turn {
 /** What a model step records beside its response or its error. */
 export interface ModelNotes extends Partial<Pick<ModelRequest, 'phase' | 'hasOutput'>>, Partial<RunHashes> {
   readonly prepared: object | undefined;
-  readonly headerNames: string[] | undefined;
   readonly isAborted?: boolean;
   /** The agent has had no `output`, so any chunks of the step are the program's own. */
   readonly isSilent?: boolean;
@@ -80,7 +80,6 @@ export async function modelStep(
   const isWithdrawn = isSilent && withdrawOutput(job, name, key);
   let request: ModelRequest;
   let isPartial = false;
-  let headers: Record<string, string> | undefined;
 
   async function body(step: RunningStep, abortSignal: AbortSignal): Promise<unknown> {
     const parts: PackedPart[] = [];
@@ -93,7 +92,7 @@ export async function modelStep(
       needsBody: include.responseBody === true,
       signal: abortSignal,
       listener: listener && {
-        ...listener,
+        onOpen: (opened) => listener.onOpen({ ...opened, response: headersOf(opened.response) }),
         onPart(part) {
           pack(parts, part);
           listener.onPart(part);
@@ -110,7 +109,6 @@ export async function modelStep(
       if (!isPartial) throw error;
     });
     if (!response) return toStored(parts);
-    headers = response.response?.headers;
     reportCost(agent, call.model.modelId, response.usage);
     const failure = reportedError(response);
     if (failure) throw failure;
@@ -133,7 +131,6 @@ export async function modelStep(
       prepared,
       ...(isSilent && { isSilent }),
       ...(isPartial && { isAborted: true }),
-      headerNames: headers && Object.keys(headers),
       ...(thrown && { phase: request.phase, hasOutput: request.hasOutput, isAborted: signal.aborted }),
     }),
   }).finally(end);
@@ -145,9 +142,7 @@ export async function modelStep(
   }
 
   const response = responseOf(outcome.value);
-  headers ??= outcome.notes.headerNames && missingHeaders(agent, outcome.notes.headerNames);
-  if (headers) response.response = { ...response.response, headers };
-  if (output !== 'none') turn.output.emitted(response, output === 'parts');
+  if (output === 'parts') turn.output.emitted(response);
   const { modelCalls } = run;
   const verdicts = new Verdicts(run, step, response);
   turn.verdicts.push(verdicts);
@@ -193,8 +188,13 @@ function kept(
   return {
     ...(parts ? { parts } : result),
     ...(include.requestBody && { request: { body: request?.body } }),
-    response: { id, timestamp, modelId, ...(include.responseBody && { body }) },
+    response: { id, timestamp, modelId, ...headersOf(response), ...(include.responseBody && { body }) },
   };
+}
+
+/** The others may be cookies, which the journal must not have. The first run must not see more than a later one. */
+function headersOf({ headers }: { headers?: object | undefined } = {}): { headers?: Record<string, string> } {
+  return headers ? { headers: keptHeaders(headers) } : {};
 }
 
 function responseOf(stored: unknown): RecordedResponse {
@@ -227,26 +227,13 @@ function reportCost({ job, options }: Agent, model: string, raw: ModelResponse['
 }
 
 function checkUsage(
-  { job }: Agent,
+  { job, options }: Agent,
   model: string,
   { inputTokens, outputTokens }: ModelResponse['usage'],
 ): void {
-  if (job.mayHaveBudget && !job.scope.cost && !inputTokens.total && !outputTokens.total)
-    warn(
+  if (job.mayHaveBudget && !options.cost && !job.scope.cost && !inputTokens.total && !outputTokens.total)
+    refuse(
       job,
       `the model ${JSON.stringify(model)} has reported no usage, so its calls don't count against the budget; make the provider report usage, for example with includeUsage, or return an estimate from the option cost`,
     );
-}
-
-/** The values may be cookies, so the journal has only the names. */
-function missingHeaders({ job }: Agent, names: readonly string[]): Record<string, string> {
-  const get = (): void =>
-    warn(
-      job,
-      'the program reads the headers of a recorded response, which are not stored; read them in a middleware',
-    );
-  return Object.defineProperties(
-    {},
-    Object.fromEntries(names.map((name) => [name, { get, enumerable: true }])),
-  );
 }

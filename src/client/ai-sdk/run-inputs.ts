@@ -1,8 +1,10 @@
 /** Recognizes a run of an agent whose instructions, model or list of tools have changed. Pure. */
 import type { ModelMessage } from 'ai';
+import { actsAsClient } from './clients.ts';
 import { sampleOf } from './samples.ts';
 import type { Contexts } from './state.ts';
-import { fingerprintOf } from './state-values.ts';
+import { fingerprintOf, hasClass } from './state-values.ts';
+import { isObject } from './stored-values.ts';
 
 export const HASH_DIGITS = 16;
 
@@ -13,23 +15,39 @@ export interface RunInput {
 }
 
 /** Replaces each large context by its sample. The others stay as they are, because journals contain their hashes. */
-export function sampledContexts({ runtimeContext, toolsContext }: Contexts): {
-  contexts: Contexts;
-  skipped: unknown[];
-} {
+export function sampledContexts(given: Contexts): { contexts: Contexts; skipped: unknown[] } {
+  const skipped: unknown[] = [];
+  const contexts = replaced(given, (context) => {
+    const sample = sampleOf(context);
+    skipped.push(...sample.skipped);
+    return sample.skipped.length > 0 ? sample.parts : context;
+  });
+  return { contexts, skipped };
+}
+
+/** Replaces each context by its data, without its clients. Large data becomes a hash. */
+export function dataOfContexts(given: Contexts): Contexts {
+  return replaced(given, (context) => {
+    if (isObject(context) && hasClass(context) && actsAsClient(context)) return [];
+    const { parts, skipped } = sampleOf(context, { onlyData: true });
+    const whole = skipped.length > 0 && sampleOf(context, { onlyData: true, isWhole: true });
+    return whole && whole.skipped.length === 0 ? fingerprintOf(whole.parts) : parts;
+  });
+}
+
+/** Whether the hashes of the contexts may include a client. */
+export function hasClient(contexts: Contexts): boolean {
+  return sampleOf(contexts).parts.length !== sampleOf(contexts, { onlyData: true }).parts.length;
+}
+
+/** Tools often share a context, so each is replaced only once. */
+function replaced({ runtimeContext, toolsContext }: Contexts, by: (context: unknown) => unknown): Contexts {
   const ofTools: [string, unknown][] = Object.entries(toolsContext ?? {});
   const distinct = new Set([runtimeContext, ...ofTools.map(([, context]) => context)]);
-  const samples = new Map([...distinct].map((context) => [context, sampleOf(context)]));
-  const sampled = (context: unknown): unknown => {
-    const { parts, skipped } = samples.get(context)!;
-    return skipped.length > 0 ? parts : context;
-  };
+  const results = new Map([...distinct].map((context) => [context, by(context)]));
   return {
-    contexts: {
-      runtimeContext: sampled(runtimeContext),
-      toolsContext: toolsContext && Object.fromEntries(ofTools.map(([tool, one]) => [tool, sampled(one)])),
-    },
-    skipped: [...samples.values()].flatMap(({ skipped }) => skipped),
+    runtimeContext: results.get(runtimeContext),
+    toolsContext: toolsContext && Object.fromEntries(ofTools.map(([tool, one]) => [tool, results.get(one)])),
   };
 }
 
@@ -50,12 +68,13 @@ export function inputOf(
 }
 
 /** The runs that had this input, or else those whose input differs only in times. */
-export function runsWithInput<Run extends { readonly input: RunInput | undefined }>(
+export function runsWithInput<Run>(
   runs: readonly Run[],
   given: RunInput,
+  inputOfRun: (run: Run) => RunInput | undefined,
 ): Run[] {
   const matching = (kind: keyof RunInput): Run[] =>
-    runs.filter(({ input }) => input?.[kind].every((hash) => given[kind].includes(hash)));
+    runs.filter((run) => inputOfRun(run)?.[kind].every((hash) => given[kind].includes(hash)));
   const exact = matching('exact');
   return exact.length > 0 ? exact : matching('timeless');
 }

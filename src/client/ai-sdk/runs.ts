@@ -1,17 +1,26 @@
 /** Gives the calls of each run of an agent the same names and keys in every run of the handler. */
 import type { ModelMessage } from 'ai';
+import { withTimeout } from '../../std/timeout.ts';
 import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
 import { shared } from '../base/brand.ts';
 import type { Scope } from '../steps/scope.ts';
+import { STALL_DELAY_MS } from '../steps/time-limits.ts';
 import { idOf } from '../subtasks/subtask-ids.ts';
 import type { TappedTurn } from './output/tapped-turn.ts';
 import type { RunInput } from './run-inputs.ts';
-import { HASH_DIGITS, inputOf, runsWithInput, sampledContexts } from './run-inputs.ts';
+import {
+  dataOfContexts,
+  hasClient,
+  HASH_DIGITS,
+  inputOf,
+  runsWithInput,
+  sampledContexts,
+} from './run-inputs.ts';
 import { isHashable } from './samples.ts';
 import type { Contexts } from './state.ts';
 import { fingerprintOf } from './state-values.ts';
 import type { Agent } from './steps.ts';
-import { hold, holdOrRefuse, inheritedOptions, notesOf, recordOf, refuse, warn } from './steps.ts';
+import { hold, inheritedOptions, notesOf, recordOf, refuse } from './steps.ts';
 import { withoutTimes } from './times.ts';
 
 /** Runs that were cut off in their first call have no record, so the search for records passes this many gaps. */
@@ -24,12 +33,6 @@ interface Start {
   readonly prompt: unknown;
   readonly messages: readonly ModelMessage[];
   readonly contexts: Contexts;
-  /** Set if `contexts` has samples, unless the whole contexts are too large for a hash. */
-  readonly wholeContexts?: Contexts | undefined;
-  /** The values of which `contexts` has only excerpts. */
-  readonly skipped?: readonly unknown[];
-  /** Its tools' functions, which no hash covers. */
-  readonly unread: readonly unknown[];
 }
 
 /** What the first model step of a run stores, so that later executions find the run. */
@@ -40,14 +43,23 @@ export interface RunHashes {
    */
   readonly identity: readonly string[];
   readonly input: RunInput;
+  /** The first two of those hashes and the input, for the contexts without their clients. Absent without contexts. */
+  readonly data?: RunHashes | undefined;
 }
 
-interface RecordedRun {
+/** A record without `input` has hashes of whole contexts. That of a step's timeout has no hashes. */
+interface RecordedRun extends Partial<RunHashes> {
   readonly number: number;
   readonly identity: readonly string[];
-  /** A record without it has hashes of whole contexts. */
-  readonly input: RunInput | undefined;
   readonly isConcurrent: boolean;
+}
+
+/** A run that has begun in this execution. */
+interface Claim {
+  readonly hashes: RunHashes;
+  readonly contexts: Contexts;
+  /** The values of its contexts that no hash covers. */
+  readonly unread: readonly unknown[];
 }
 
 /** By scope, because a later run skips the calls inside a finished step. */
@@ -73,8 +85,10 @@ export class AgentRun {
   tapped: TappedTurn | undefined;
   /** The calls of its current turn that a person has refused, by their inputs, with the event numbers of the answers. */
   readonly refusals = new Map<unknown, number>();
+  /** Set if its steps are known only after a wait for other runs. */
+  readonly claiming: Promise<unknown> | undefined;
   private readonly runs: Runs;
-  private readonly prefix: string;
+  private prefix = '';
   /** The keys that approvals have named, by the input of the tool call, because a response may repeat a call id. */
   private readonly reservedKeys = new Map<unknown, string>();
 
@@ -83,9 +97,11 @@ export class AgentRun {
     this.agent = { ...agent, options: { ...inheritedOptions(agent.job.scope), ...agent.options } };
     this.runs = runsOf(agent);
     // Replay version 1 does not number runs, so their model steps differ only by their order.
-    const start = given && !agent.job.beganInVersion1 ? this.runs.bounded(given) : undefined;
-    this.hashes = start && this.runs.identify(start);
-    this.prefix = prefixOf(agent, start && this.hashes ? this.runs.claim(this.hashes, start) : 1);
+    const claim = given && !agent.job.beganInVersion1 ? this.runs.identify(given) : undefined;
+    const number = claim ? this.runs.claim(claim) : 1;
+    this.hashes = claim?.hashes;
+    if (typeof number === 'number') this.prefix = prefixOf(agent, number);
+    else this.claiming = number.then((found) => (this.prefix = prefixOf(agent, found)));
   }
 
   /** The name and the key of its next model step. */
@@ -176,103 +192,115 @@ class Runs {
   private readonly byNumber = new Map<number, RecordedRun>();
   private readonly claimed = new Set<number>();
   /** The latest run with each prompt and each sample of the contexts. */
-  private readonly twins = new Map<string, Start & { readonly number: number; readonly hash: string }>();
+  private readonly twins = new Map<string, Claim & { readonly number: number }>();
   private firstFree = 1;
   private searched = 0;
+  private hasSamples = true;
+  private nextClaim: PromiseWithResolvers<void> | undefined;
+  private hasWaitedInVain = false;
 
   constructor(agent: Agent) {
     this.agent = agent;
   }
 
-  /** Adds the samples of large contexts. A task whose records have no hashes of samples continues without them. */
-  bounded(start: Start): Start {
-    this.search();
-    if (this.byNumber.values().some(({ input }) => input === undefined)) return start;
-    const { contexts, skipped } = sampledContexts(start.contexts);
-    const wholeContexts = skipped.length > 0 && isHashable(start.contexts) ? start.contexts : undefined;
-    return { ...start, contexts, wholeContexts, skipped };
-  }
-
   /** Equal prompts are counted, so that a run without a record does not take the record of a later one. */
-  identify({ prompt, messages, contexts, wholeContexts }: Start): RunHashes {
+  identify({ prompt, messages, contexts: given }: Start): Claim {
+    this.search();
     const ofPrompt = fingerprintOf(prompt);
     const { host, deps } = this.agent.job.currentRun;
     const removeTimes = (text: string): string =>
       withoutTimes(text, host.origin.acceptedAtMs, deps.clock.now());
-    const withContexts = (wholeContexts ? [wholeContexts, contexts] : [contexts]).flatMap((each) => [
-      fingerprintOf([ofPrompt, each]),
-      fingerprintOf([prompt, each], removeTimes),
-    ]);
-    const identity = [...withContexts, ofPrompt].map((hash) => {
-      const occurrence = (this.occurrences.get(hash) ?? 0) + 1;
-      this.occurrences.set(hash, occurrence);
-      return `${hash.slice(0, HASH_DIGITS)}#${occurrence}`;
-    });
-    return { identity, input: inputOf(messages, contexts, removeTimes) };
+    const hashesWith = (each: object): string[] =>
+      [fingerprintOf([ofPrompt, each]), fingerprintOf([prompt, each], removeTimes)].map(this.counted);
+    const { contexts, skipped } = this.hasSamples ? sampledContexts(given) : { contexts: given, skipped: [] };
+    const isWhole = skipped.length > 0 && isHashable(given);
+    const hasContexts = Object.values(given).some((one) => Object.keys(one ?? {}).length > 0);
+    const data = hasContexts ? dataOfContexts(given) : undefined;
+    const hashes = {
+      identity: [...(isWhole ? hashesWith(given) : []), ...hashesWith(contexts), this.counted(ofPrompt)],
+      input: inputOf(messages, contexts, removeTimes),
+      data: data && { identity: hashesWith({ data }), input: inputOf(messages, data, removeTimes) },
+    };
+    return { hashes, contexts: given, unread: isWhole ? [] : skipped };
   }
 
-  /** Returns the recorded number of a run, or else the first free one. */
-  claim({ identity, input }: RunHashes, start: Start): number {
-    const { job } = this.agent;
+  /** Returns the number of the run's record, or else the first free one. */
+  claim(claim: Claim): number | Promise<number> {
+    const { job, id, options } = this.agent;
+    const { identity, data } = claim.hashes;
     while (this.claimed.has(this.firstFree)) this.firstFree++;
     this.search();
-    const known = identity.map((hash) => this.recorded.get(hash)).find(Boolean);
-    const edited = known === undefined && this.byNumber.has(this.firstFree) ? this.unclaimedWith(input) : [];
-    const number = known ?? edited[0]?.number ?? this.firstFree;
-    if (this.claimed.has(number)) {
-      holdOrRefuse(
+    const exact = this.recorded.get(identity[0]!);
+    const known = [...identity.slice(0, -1), ...(data?.identity ?? []), identity.at(-1)!]
+      .flatMap((hash) => this.byNumber.get(this.recorded.get(hash) ?? 0) ?? [])
+      .filter(({ number }) => !this.claimed.has(number));
+    const own = known.find((record) => this.isOwn(record, claim));
+    const edited = known.length === 0 && this.byNumber.has(this.firstFree) ? this.withInput(claim) : [];
+    const record = own ?? known[0] ?? edited[0] ?? this.byNumber.get(this.firstFree);
+    if (!own && exact !== undefined && this.claimed.has(exact)) {
+      const reason = `runs of an agent have started in another order, and one has got the responses of another; ${KEY_ADVICE}`;
+      if (!job.currentRun.changes.holds) refuse(job, reason);
+      hold(job, reason);
+    } else if (record?.identity.length && !own && !isUnambiguous(edited) && !options.key) {
+      if (!this.hasWaitedInVain) return this.claimLater(claim);
+      const agent = id === '' ? 'an agent' : `the agent ${JSON.stringify(id)}`;
+      hold(
         job,
-        `runs of an agent have started in another order, and one has got the responses of another; ${KEY_ADVICE}`,
+        `a run of ${agent} has another prompt or context than its record; read what they depend on in a step, or ${KEY_ADVICE}`,
       );
-      return this.firstFree;
     }
-    const isRecognized = this.isOwn(this.byNumber.get(number), identity) || isUnambiguous(edited);
-    if (!isRecognized && !this.agent.options.key && this.byNumber.has(number))
-      warn(
-        job,
-        `a run gets the recorded responses to another prompt or context; read what these depend on in a step, or ${KEY_ADVICE}`,
-        'changed',
-      );
-    this.checkTwin(start, identity, number);
+    const number = record?.number ?? this.firstFree;
+    this.checkTwin(claim, number);
     this.claimed.add(number);
+    this.nextClaim?.resolve();
+    this.nextClaim = undefined;
     return number;
   }
 
-  /** With `state: false`, a context may have a cache. So a prompt that only one run had is enough to recognize that run. */
-  private isOwn(record: RecordedRun | undefined, identity: readonly string[]): boolean {
-    const isPromptUnique = !this.recorded.has(`${hashOf(identity.slice(-1))}#2`);
-    const count = this.agent.options.state === false && isPromptUnique ? Infinity : 2;
-    return record?.identity.slice(0, count).some((one) => identity.includes(one)) === true;
+  /** The record may be that of a concurrent run, which this time starts after a run without a record. */
+  private async claimLater(claim: Claim): Promise<number> {
+    const { size } = this.claimed;
+    const { promise } = (this.nextClaim ??= Promise.withResolvers());
+    await withTimeout(this.agent.job.currentRun.deps.clock, STALL_DELAY_MS, promise);
+    this.hasWaitedInVain ||= this.claimed.size === size;
+    return this.claim(claim);
+  }
+
+  /** Where the hashes may include a cache or a client, a prompt that only one run had is enough to recognize that run. */
+  private isOwn(record: RecordedRun, { hashes: { identity, data }, contexts }: Claim): boolean {
+    const own = [...identity, ...(data?.identity ?? [])];
+    if ([...record.identity.slice(0, 2), ...(record.data?.identity ?? [])].some((one) => own.includes(one)))
+      return true;
+    if (record.identity.at(-1) !== identity.at(-1)) return false;
+    if (!record.data && hasClient(contexts)) return true;
+    return this.agent.options.state === false && !this.recorded.has(`${hashOf(identity.slice(-1))}#2`);
   }
 
   /** Only their order tells runs apart if their contexts differ in a part of which the journal has no hash. */
-  private checkTwin(start: Start, identity: readonly string[], number: number): void {
-    const { job } = this.agent;
-    const [hash, sample] = [hashOf(identity), hashOf(identity.slice(-USUAL_HASHES))];
+  private checkTwin(claim: Claim, number: number): void {
+    const { identity } = claim.hashes;
+    const sample = hashOf(identity.slice(-USUAL_HASHES));
     const twin = this.twins.get(sample);
-    this.twins.set(sample, { ...start, number, hash });
-    if (twin === undefined) return;
+    this.twins.set(sample, { ...claim, number });
+    const isUnread = twin?.unread.some((one, at) => one !== claim.unread[at]);
+    if (twin === undefined || (!isUnread && hashOf(twin.hashes.identity) === hashOf(identity))) return;
     const records = [number, twin.number].flatMap((one) => this.byNumber.get(one) ?? []);
     const reason = `runs differ only in large values of their contexts, so they may get each other's results; ${KEY_ADVICE}`;
-    const differs = start.wholeContexts
-      ? twin.hash !== hash
-      : twin.skipped?.some((one, at) => one !== start.skipped![at]);
-    if (differs && records.some((one) => one.identity.length <= USUAL_HASHES)) hold(job, reason);
-    else if (differs && !start.wholeContexts) refuse(job, reason);
-    else if (!differs && records.length > 0 && twin.unread.some((one, at) => one !== start.unread[at]))
-      warn(
-        job,
-        `runs differ only in their tools, so they may get each other's results; ${KEY_ADVICE}`,
-        'keys',
-      );
+    if (records.some((one) => one.identity.length <= USUAL_HASHES)) hold(this.agent.job, reason);
+    else if (isUnread) refuse(this.agent.job, reason);
   }
 
-  private unclaimedWith(input: RunInput): RecordedRun[] {
-    return runsWithInput(
-      [...this.byNumber.values()].filter(({ number }) => !this.claimed.has(number)),
-      input,
-    );
+  private withInput({ hashes: { input, data } }: Claim): RecordedRun[] {
+    const unclaimed = [...this.byNumber.values()].filter(({ number }) => !this.claimed.has(number));
+    const runs = runsWithInput(unclaimed, input, (one) => one.input);
+    return runs.length > 0 || !data ? runs : runsWithInput(unclaimed, data.input, (one) => one.data?.input);
   }
+
+  private readonly counted = (hash: string): string => {
+    const occurrence = (this.occurrences.get(hash) ?? 0) + 1;
+    this.occurrences.set(hash, occurrence);
+    return `${hash.slice(0, HASH_DIGITS)}#${occurrence}`;
+  };
 
   private search(): void {
     const { agent } = this;
@@ -281,9 +309,17 @@ class Runs {
       const record = recordOf(agent.job, ...modelStepOf(agent, prefixOf(agent, number), 1));
       if (record === undefined) continue;
       end = number + MAX_GAP;
-      const { identity = [], input }: Partial<RunHashes> = notesOf(record);
-      for (const hash of identity) if (!this.recorded.has(hash)) this.recorded.set(hash, number);
-      this.byNumber.set(number, { number, identity, input, isConcurrent: record.concurrent });
+      const { identity = [], input, data }: Partial<RunHashes> = notesOf(record);
+      this.hasSamples &&= identity.length === 0 || input !== undefined;
+      for (const hash of [...identity, ...(data?.identity ?? [])])
+        if (!this.recorded.has(hash)) this.recorded.set(hash, number);
+      this.byNumber.set(number, {
+        number,
+        identity,
+        ...(input && { input }),
+        data,
+        isConcurrent: record.concurrent,
+      });
     }
   }
 }

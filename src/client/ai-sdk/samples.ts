@@ -1,5 +1,6 @@
 /** Reads a bounded part of a value that may be very large, such as an index in a context. */
 import { types } from 'node:util';
+import { dataPartsOf } from './clients.ts';
 import { MAX_DEPTH, partsOf } from './state-values.ts';
 import { isObject } from './stored-values.ts';
 
@@ -23,22 +24,24 @@ export interface Sample {
 }
 
 /** Example: of `{ index, user }`, the sample has the whole user, and only the size of a large index. */
-export function sampleOf(root: unknown, maxValues = MAX_VALUES, maxItems = MAX_ITEMS): Sample {
+export function sampleOf(root: unknown, { isWhole = false, onlyData = false } = {}): Sample {
+  const [maxValues, maxItems] = isWhole ? [MAX_HASHED_VALUES, MAX_HASHED_VALUES] : [MAX_VALUES, MAX_ITEMS];
   const sample: Sample = { parts: [], skipped: [] };
   const seen = new Set<unknown>();
   let room = maxValues;
   const visit = (value: unknown): unknown[] => {
     const size = seen.has(value) ? 0 : sizeOf(value, maxItems);
     const fits = size <= Math.min(room, maxItems);
-    sample.parts.push(fits && !hasParts(value) ? value : size);
+    const opens = fits && hasParts(value) && !seen.has(value);
+    const inner = opens ? (onlyData ? dataPartsOf : partsOf)(value) : [];
+    sample.parts.push(fits && !hasParts(value) ? value : opens && onlyData ? inner.length : size);
     if (fits) room -= size;
     else {
       sample.skipped.push(value);
       sample.parts.push(excerptOf(value));
     }
-    if (!fits || !hasParts(value) || seen.has(value)) return [];
-    seen.add(value);
-    return partsOf(value);
+    if (opens) seen.add(value);
+    return inner;
   };
   for (let depth = 0, level = [root]; depth <= MAX_DEPTH; depth++) level = level.flatMap(visit);
   return sample;
@@ -46,7 +49,7 @@ export function sampleOf(root: unknown, maxValues = MAX_VALUES, maxItems = MAX_I
 
 /** Whether the value is small enough to be hashed completely at the start of each run of an agent. */
 export function isHashable(value: unknown): boolean {
-  return sampleOf(value, MAX_HASHED_VALUES, MAX_HASHED_VALUES).skipped.length === 0;
+  return sampleOf(value, { isWhole: true }).skipped.length === 0;
 }
 
 /** Whether no sample has the items of this value. */

@@ -76,7 +76,7 @@ export function durable<Given extends { readonly model: LanguageModel }>(
   const given = {
     ...settings,
     ...errorCallbacksOf(context, settings as Settings),
-    ...endingTurns(settings as Settings, output),
+    ...endingTurns(context, settings as Settings, output),
   };
   const { prepareCall, onError } = given;
   if (prepareCall === undefined) return adapted(agent, given, output) as Given;
@@ -123,7 +123,6 @@ function adapted(agent: Agent, settings: Settings, output: AgentOutput): Setting
         ? { ...call, onChunk: output.tapBefore(call), prepareStep: (step) => turns.prepare(step, true) }
         : call,
     onStart(event) {
-      checkTools(job, event.tools);
       output.tools = event.tools ?? {};
       turns.maxRetries.set(event.messages, event.maxRetries);
       return onStart?.(event);
@@ -131,10 +130,11 @@ function adapted(agent: Agent, settings: Settings, output: AgentOutput): Setting
   };
 }
 
-function endingTurns(settings: Settings, output: AgentOutput): Settings {
+function endingTurns(job: Job, settings: Settings, output: AgentOutput): Settings {
   // A new `onStepEnd` would disable an `onStepFinish` that the program adds later.
   const name = settings.onStepEnd ? 'onStepEnd' : 'onStepFinish';
   const callback: GenerateTextOnStepEndCallback = (step) => {
+    checkTools(job, output.tools, step);
     output.turnEnded(step);
     return settings[name]?.(step);
   };

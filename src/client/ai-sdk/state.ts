@@ -2,6 +2,7 @@
 import { messageOf } from '../../std/errors.ts';
 import { shared } from '../base/brand.ts';
 import type { Scope } from '../steps/scope.ts';
+import { actsAsClient, isData } from './clients.ts';
 import type { DurableOptions } from './options.ts';
 import { isLarge, sampleOf } from './samples.ts';
 import {
@@ -15,7 +16,7 @@ import {
   setField,
 } from './state-values.ts';
 import type { Agent, AgentCall, Outcome } from './steps.ts';
-import { refuse, runStep, warn } from './steps.ts';
+import { refuse, runStep } from './steps.ts';
 import type { Field, StoredField } from './stored-fields.ts';
 import { fromStoredField, noteFields, toStoredField } from './stored-fields.ts';
 import { fromStored, isObject, toStored } from './stored-values.ts';
@@ -51,7 +52,7 @@ const watchesByScope = shared('watchesByScope', () => new WeakMap<Scope, Set<Wat
  * Like `runStep`, for a body that may change state.
  *
  * @param onUndeclared is called in the step after a change to a context, unless the agent has the option `state` or
- * inherits state. If it returns true, there is no warning.
+ * inherits state. If it returns true, the task goes on.
  */
 export async function runStatefulStep<Notes extends object>(
   { agent, contexts }: { readonly agent: Agent; readonly contexts: Contexts },
@@ -66,7 +67,9 @@ export async function runStatefulStep<Notes extends object>(
       ...call,
       body(step, signal) {
         watch.begin();
-        return call.body(step, signal).finally(() => watch.checkUndeclared(onUndeclared));
+        return call
+          .body(step, signal)
+          .finally(() => step.signal.aborted || watch.checkUndeclared(onUndeclared));
       },
       notes: (thrown) => ({
         ...(call.notes?.(thrown) as Partial<Notes>),
@@ -95,7 +98,7 @@ class Watch {
   private readonly beside = new Set<Watch>();
   /** From before the first try, because a failed try may leave changes. */
   private before: Snapshot | undefined;
-  private undeclared = '';
+  private undeclared = new Map<string, string>();
   private hasReturned = false;
 
   constructor(agent: Agent, step: string, owners: ReadonlyMap<string, Owner>, scope: Scope) {
@@ -110,7 +113,7 @@ class Watch {
     this.id = this.agent.job.scope.id;
     this.hasReturned = false;
     this.before ??= this.snapshot();
-    this.undeclared = this.fingerprint();
+    this.undeclared = this.fingerprints();
     const objects = this.objects();
     for (const other of objects.size > 0 ? this.running : []) {
       if (other === this || other.hasReturned || objects.isDisjointFrom(other.objects())) continue;
@@ -124,13 +127,16 @@ class Watch {
     this.running.delete(this);
   }
 
+  /** The step gets no record, so that it runs again once the field is declared. */
   checkUndeclared(onChange?: () => boolean): void {
-    if (this.fingerprint() === this.undeclared) return;
+    const [before, after] = [this.undeclared, this.fingerprints()];
+    const changed = [...before.keys(), ...after.keys()].find((key) => before.get(key) !== after.get(key));
+    if (changed === undefined) return;
     const hasState = this.agent.options.state !== undefined || this.objects().size > 0;
     if (hasState || !onChange?.())
-      warn(
+      refuse(
         this.agent.job,
-        `${this.step} has changed its context, but a later run skips that step; declare fields with plain data in the option state of durable(), and keep other data, such as instances of classes, in a database or a file`,
+        `${this.step} has changed the field ${changed} of its context, which a later run would lack; pass state: [${changed}] to durable(), or state: false if the context has only caches`,
       );
   }
 
@@ -204,10 +210,15 @@ class Watch {
     return new Set([...owners, ...this.before!.paths.keys()]);
   }
 
-  private fingerprint(): string {
-    if (this.agent.options.state === false) return '';
-    const undeclared = this.fields(false).filter(([, , value]) => !this.before!.paths.has(value as object));
-    return fingerprintOf(sampleOf(undeclared).parts);
+  /** Of the data in the undeclared fields, by their quoted names. */
+  private fingerprints(): Map<string, string> {
+    const hashes = new Map<string, string>();
+    for (const [, name, value] of this.agent.options.state === false ? [] : this.fields(false)) {
+      if (!isData(value) || this.before!.paths.has(value as object)) continue;
+      const key = JSON.stringify(name);
+      hashes.set(key, fingerprintOf([hashes.get(key), sampleOf(value, { onlyData: true }).parts]));
+    }
+    return hashes;
   }
 
   private snapshot(): Snapshot {
@@ -245,9 +256,9 @@ function ownersOf(
 ): Map<string, Owner> {
   const owners = new Map<string, Owner>();
   const add = (name: string, object: unknown, declared: Owner['declared']): void => {
-    if (!declared && (state === false || isLarge(object))) return;
-    if (isObject(object) && !owners.values().some((owner) => owner.object === object))
-      owners.set(name, { object, declared });
+    if (!isObject(object) || owners.values().some((owner) => owner.object === object)) return;
+    const isIgnored = state === false || isLarge(object) || (hasClass(object) && actsAsClient(object));
+    if (declared || !isIgnored) owners.set(name, { object, declared });
   };
   const around =
     scope.outer &&

@@ -17,7 +17,7 @@ import type { DurableOptions } from './options.ts';
 import type { Rejection } from './rejections.ts';
 import { markStored, unstoredRejections } from './rejections.ts';
 import type { StoredError } from './stored-errors.ts';
-import { fromStoredError, isShortened, lostClassOf, toStoredError } from './stored-errors.ts';
+import { fromStoredError, isInexact, toStoredError } from './stored-errors.ts';
 import { resultNotesOf, splitNotes, withNotes } from './stored-values.ts';
 
 /** What one call of `durable` was given. */
@@ -58,6 +58,8 @@ export interface Outcome<Notes> {
 const MODEL_OPTIONS = { cost: 1, [ROLE]: 'model' } as const;
 const OTHER_OPTIONS = { [ROLE]: 'framework' } as const;
 const DETAILS = '$agenthub';
+/** The room in the fields of an error, without their names. */
+const MAX_DETAILS_BYTES = MAX_ERROR_BYTES - 100;
 
 const optionsByScope = shared('optionsByScope', () => new WeakMap<Scope, DurableOptions>());
 
@@ -95,7 +97,7 @@ export async function runStep<Notes extends object>(
       // A model may throw the same object again.
       if (call.callsModel) standsFor.delete(error as Error);
       original = { error };
-      const carrier = carrierOf(agent, name, error, call.notes?.(original) ?? {});
+      const carrier = carrierOf(agent, error, call.notes?.(original) ?? {});
       isFinal = call.isOfHook?.(error) === true && mayBeRefusal(job, error);
       if (isFinal) makeFinal(name, carrier);
       throw carrier;
@@ -116,8 +118,17 @@ export async function runStep<Notes extends object>(
   } catch (recorded) {
     if (!(recorded instanceof StepError)) throw recorded;
     if (isFinal) hiddenCauses.delete(recorded);
-    const { thrown, notes = {} } = detailsOf(recorded.fields);
-    const error = thrown === undefined ? recorded : (original?.error ?? restored(agent, recorded, thrown));
+    const { thrown, notes = {}, lacksState } = detailsOf(recorded.fields);
+    if (lacksState)
+      refuse(
+        job,
+        `the error of ${name} and its changes of state are too large to be stored together; return the error as a value`,
+      );
+    // The first run must take the same path as a later one.
+    const isExact = original?.error === signal?.reason || !isInexact(thrown, agent.options.errors ?? []);
+    const kept = original && (isExact || recorded.permanent) ? original.error : undefined;
+    const error =
+      thrown === undefined ? recorded : (kept ?? restored(agent, recorded, thrown, original?.error));
     return { failure: { error, recorded }, notes, isLive };
   }
 }
@@ -152,49 +163,24 @@ export function refuse(job: Job, reason: string | HubError): never {
   return job.currentRun.fail(error);
 }
 
-/** For a journal that other code may continue. Holds the task where a new call would, and otherwise fails the task. */
-export function holdOrRefuse(job: Job, reason: string): void {
-  const run = job.currentRun;
-  if (job.scope.catchUp?.isDone !== false || !run.changes.holds) refuse(job, reason);
-  run.hold({
-    kind: 'held',
-    message: `${reason}; to continue this task, roll back the handler or branch on context.version`,
-  });
-}
-
 /** For a record that this run may not use. With `onChange: 'continue'`, the task gets a warning, and the run goes on. */
-export function hold(job: Job, message: string): void {
-  const run = job.currentRun;
+export function hold({ currentRun: run }: Job, message: string): void {
   if (run.changes.holds) run.hold({ kind: 'held', message });
-  else warn(job, message, 'changed');
-}
-
-/** Records a replay warning. */
-export function warn(job: Job, message: string, kind = 'unrecorded'): void {
-  job.currentRun.recorder.warn({ kind, message }, job.isSettling);
+  else run.recorder.warn({ kind: 'changed', message });
 }
 
 /** The journal keeps the fields of this error. The SDK's own errors have a recorded form already. */
-function carrierOf(
-  { job, options: { errors = [] } }: Agent,
-  step: string,
-  error: unknown,
-  notes: object,
-): Error {
+function carrierOf({ options: { errors = [] } }: Agent, error: unknown, notes: object): Error {
   const inner = standsFor.get(error as Error) ?? error;
   const isOwn = error instanceof HubError || (error instanceof StepError && error.name === 'StepError');
   const statusCode: unknown = isError(error) ? Reflect.get(error, 'statusCode') : undefined;
+  const room = MAX_DETAILS_BYTES - Buffer.byteLength(JSON.stringify(JSON.stringify(notes)));
+  const thrown = isOwn ? undefined : toStoredError(error, errors, room < 0 ? Infinity : room);
+  const details = room < 0 ? { thrown, lacksState: Reflect.get(notes, 'state') && true } : { thrown, notes };
   // As text, because the journal omits deeply nested fields.
-  const details = JSON.stringify({ thrown: isOwn ? undefined : toStoredError(error, errors), notes });
-  const fields = { statusCode, [DETAILS]: details };
-  const message = messageOf(error);
-  if ([JSON.stringify(fields), message].some((text) => Buffer.byteLength(text) >= MAX_ERROR_BYTES))
-    warn(
-      job,
-      `the error of ${step} and its changes of state are too large to be stored whole; return the error as a value`,
-    );
+  const fields = { statusCode, [DETAILS]: JSON.stringify(details) };
   const name = inner instanceof StepError ? inner.type : typeOf(error);
-  const carrier = Object.assign(new Error(message, { cause: error }), { name }, fields);
+  const carrier = Object.assign(new Error(messageOf(error), { cause: error }), { name }, fields);
   standsFor.set(carrier, inner);
   return carrier;
 }
@@ -206,28 +192,23 @@ function makeFinal(step: string, carrier: Error): void {
   standsFor.set(carrier, new StepError(step, { type, message, permanent: false, final: true }));
 }
 
-function detailsOf({ [DETAILS]: json }: StepError['fields']): { thrown?: StoredError; notes?: object } {
+function detailsOf({ [DETAILS]: json }: StepError['fields']): {
+  thrown?: StoredError;
+  notes?: object;
+  lacksState?: true;
+} {
   return typeof json === 'string' ? (JSON.parse(json) as object) : {};
 }
 
 function restored(
-  { job, options: { errors = [] } }: Agent,
+  { options: { errors = [] } }: Agent,
   recorded: StepError,
   thrown: StoredError,
+  original: unknown,
 ): unknown {
-  const lost = lostClassOf(thrown, errors);
-  if (lost !== undefined && !recorded.permanent)
-    warn(
-      job,
-      `the recorded error of ${recorded.step} is no instance of ${lost}; add that class to the option errors of durable()`,
-    );
-  if (isShortened(thrown))
-    warn(
-      job,
-      `the recorded error of ${recorded.step} has only a part of its fields; return large details as a value`,
-    );
   const error = fromStoredError(thrown, errors);
   // The description may have only the beginning of the message.
   if (isError(error) && error.message !== '') Reflect.set(error, 'message', recorded.message);
+  if (isError(error) && isError(original)) error.stack = original.stack ?? '';
   return error;
 }

@@ -53,11 +53,13 @@ const EXPORTED = Object.entries(ai).flatMap(([key, type]) =>
 );
 
 /** Undefined if the value is too large, or if one of its getters throws. */
-export function toStoredError(thrown: unknown, own: readonly ErrorClass[]): StoredError {
+export function toStoredError(thrown: unknown, own: readonly ErrorClass[], room: number): StoredError {
   try {
     return LIMITS.values()
       .map((limits) => describe(thrown, limits, own))
-      .find((stored) => Buffer.byteLength(JSON.stringify(JSON.stringify([stored]))) <= MAX_BYTES);
+      .find(
+        (stored) => Buffer.byteLength(JSON.stringify(JSON.stringify([stored]))) <= Math.min(room, MAX_BYTES),
+      );
   } catch {
     return undefined;
   }
@@ -89,17 +91,19 @@ export function fromStoredError(stored: StoredError, own: readonly ErrorClass[])
   return restored;
 }
 
-/** The name of the error's class, if neither `instanceof` nor `isInstance` would recognize the restored error. */
-export function lostClassOf(stored: StoredError, own: readonly ErrorClass[]): string | undefined {
-  if (typeof stored !== 'object' || stored === null || Array.isArray(stored) || stored.markers)
-    return undefined;
-  const name = stored.classes?.[0];
-  return name === undefined || name === 'DOMException' || classNamed(name, own) ? undefined : name;
+/**
+ * Whether the program could tell the restored error from the original, by its class or by a missing field. The AI SDK's
+ * errors keep their class and their status, and lose only bodies and history.
+ */
+export function isInexact(stored: StoredError, own: readonly ErrorClass[]): boolean {
+  if (typeof stored !== 'object' || stored === null || Array.isArray(stored) || stored.markers) return false;
+  const name = stored.classes?.[0] ?? 'Error';
+  return stored.isShortened === true || (name !== 'DOMException' && !classNamed(name, own));
 }
 
-/** Whether an error of the program has lost data. The AI SDK's errors keep their status, and lose only bodies and history. */
-export function isShortened(stored: StoredError): boolean {
-  return isObject(stored) && 'isShortened' in stored;
+/** The headers that a journal may have. */
+export function keptHeaders(headers: object): Record<string, string> {
+  return Object.fromEntries(Object.entries(headers).filter(([header]) => KEPT_HEADER.test(header)));
 }
 
 function describe(value: unknown, limits: (typeof LIMITS)[number], own: readonly ErrorClass[]): StoredError {
@@ -128,8 +132,7 @@ function fieldOf(owner: object, name: string): unknown {
   const value: unknown = Reflect.get(owner, name);
   // The user and the query may be credentials.
   if (name === 'url' && typeof value === 'string') return value.replace(/(?<=\/\/)[^/]*@|\?.*/g, '');
-  if (!/headers$/i.test(name) || !isObject(value)) return value;
-  return Object.fromEntries(Object.entries(value).filter(([header]) => KEPT_HEADER.test(header)));
+  return /headers$/i.test(name) && isObject(value) ? keptHeaders(value) : value;
 }
 
 function classesOf(error: object, own: readonly ErrorClass[]): string[] {

@@ -47,18 +47,21 @@ export function toStored(value: unknown, onInstance?: () => void): unknown {
     if (known !== undefined || !isInstance(own)) return known ?? converted;
     onInstance?.();
     if (!isObject(converted) || Array.isArray(converted)) return converted;
-    return { [TAG]: 'instance', value: [Object.entries(converted), gettersOf(own)] };
+    return {
+      [TAG]: 'instance',
+      value: [Object.entries(converted), [...lostFieldsOf(own, converted), ...gettersOf(own)]],
+    };
   }) as string | undefined;
   return json === undefined ? undefined : JSON.parse(json);
 }
 
-/** The inverse of {@link toStored}. */
-export function fromStored(stored: unknown): unknown {
+/** The inverse of {@link toStored}. `onLoss` is called when the program reads a field that an instance has lost. */
+export function fromStored(stored: unknown, onLoss = throwLoss): unknown {
   if (!isObject(stored)) return stored;
-  if (Array.isArray(stored)) return stored.map(fromStored);
+  if (Array.isArray(stored)) return stored.map((item) => fromStored(item, onLoss));
   const copy = { ...stored };
-  for (const name of Object.keys(copy)) copy[name] = fromStored(copy[name]);
-  return hasTag(copy) ? DECODERS[copy[TAG]](copy.value as never) : copy;
+  for (const name of Object.keys(copy)) copy[name] = fromStored(copy[name], onLoss);
+  return hasTag(copy) ? DECODERS[copy[TAG]](copy.value as never, onLoss) : copy;
 }
 
 /** Adds what the adapter itself must remember to a stored value. No other stored value has this tag. */
@@ -101,6 +104,12 @@ function isInstance(value: unknown): value is object {
   return isObject(value) && !Array.isArray(value) && !isPlainObject(value);
 }
 
+/** Those that are not enumerable, such as the message of an error, and those that `toJSON` omits. */
+function lostFieldsOf(instance: object, converted: object): string[] {
+  const kept = new Set(Object.keys(converted));
+  return Object.getOwnPropertyNames(instance).filter((name) => !kept.has(name));
+}
+
 function gettersOf(instance: object): string[] {
   const prototype = Reflect.getPrototypeOf(instance);
   if (prototype === null || Reflect.getPrototypeOf(prototype) === null) return [];
@@ -108,15 +117,15 @@ function gettersOf(instance: object): string[] {
   return [...members.flatMap(([name, member]) => ('get' in member ? name : [])), ...gettersOf(prototype)];
 }
 
-/** A missing method throws by itself, but a missing getter would give `undefined`. */
-function instanceOf([entries, getters]: [Entries, string[]]): object {
+function throwLoss(field: string): never {
+  throw new TypeError(`the field ${JSON.stringify(field)} is not stored; return plain data`);
+}
+
+/** A missing method throws by itself, but a missing field would give `undefined`. */
+function instanceOf([entries, lost]: [Entries, string[]], onLoss: typeof throwLoss): object {
   const data = Object.fromEntries(entries);
-  for (const name of getters) {
-    const get = (): never => {
-      throw new TypeError(`the getter ${JSON.stringify(name)} is not stored; let the tool return plain data`);
-    };
-    if (!Object.hasOwn(data, name)) Object.defineProperty(data, name, { get });
-  }
+  for (const name of lost)
+    if (!Object.hasOwn(data, name)) Object.defineProperty(data, name, { get: () => onLoss(name) });
   formerInstances.add(data);
   return data;
 }

@@ -20,7 +20,7 @@ const MAX_WHOLE_CHARS = 4_096;
 /** An id or a time. Ordinary defaults, such as 10 or "celsius", get no step. */
 const GENERATED = /^(?=.*\d).{7}|[\w-]{16}/;
 
-/** The hashes of the inputs with added values. The tool's step stores that hash, so that a later run notices a difference. */
+/** The hashes of the inputs with added values. The tool's step stores that hash, so that a later run with other values takes the stored input. */
 export const inputHashes = shared('inputHashes', () => new WeakMap<object, string>());
 
 /** How the schema has changed each input. The tool's step stores that change, for a later run whose schema rejects the call. */
@@ -76,13 +76,15 @@ async function withVerdict(
   if (verdicts === undefined || pending === undefined) return result;
   const error = verdicts.rejectionOf(pending.part);
   if (error) return result.success ? { success: false, error } : result;
-  if (result.success) return result;
   const outcome = verdicts.outcomeOf(pending);
-  if (outcome === undefined) {
+  const notes: { inputPatch?: Patch; inputHash?: string } = outcome?.record ? notesOf(outcome.record) : {};
+  const { inputPatch, inputHash } = notes;
+  if (result.success && (!inputPatch || !inputHash || inputHash === fingerprintOf(result.value)))
+    return result;
+  if (!result.success && outcome === undefined) {
     verdicts.reject(pending.part, result.error);
     return result;
   }
-  const { inputPatch }: { inputPatch?: Patch } = outcome.record ? notesOf(outcome.record) : {};
   return { success: true, value: fromStored(patched(toStored(JSON.parse(json)), inputPatch)) };
 }
 

@@ -14,12 +14,12 @@ import { Interruption } from './placeholders.ts';
 import type { AgentRun } from './runs.ts';
 import { runStatefulStep } from './state.ts';
 import type { Outcome } from './steps.ts';
-import { recordOf, warn } from './steps.ts';
+import { recordOf, refuse } from './steps.ts';
 import { fromStored, isObject, toStored } from './stored-values.ts';
 import { inputHashes, inputPatches, recordingSchema } from './tool-inputs.ts';
 import { runAsTool } from './tool-step.ts';
 import type { Turns } from './turns.ts';
-import { recordedTools, watchingAgents } from './unrecorded.ts';
+import { noteToolCall, recordedTools } from './unrecorded.ts';
 
 type Options = ToolExecutionOptions<unknown>;
 type ModelOutput = Awaited<ReturnType<NonNullable<Tool['toModelOutput']>>>;
@@ -29,7 +29,7 @@ interface ToolNotes {
   inputHash?: string | undefined;
   /** How the schema has changed the input. */
   inputPatch?: Patch | undefined;
-  /** What a generator has yielded before its output; null if that was too much. */
+  /** What a generator has yielded before its output, unless that was too much. */
   earlier?: unknown[] | null | undefined;
   /** The result of `toModelOutput`, if that function may need the class of the output. */
   forModel?: unknown;
@@ -103,6 +103,7 @@ class ToolCall {
   /** Rejects with an error for the model. */
   async output(): Promise<unknown> {
     const key = this.run.takeKey(this.options.toolCallId, this.input);
+    noteToolCall(this.run.agent.job, this.options.toolCallId);
     return withTimeout(this.run, this.run.agent.job.scope.ids.peekStep(this.name, key), () => this.step(key));
   }
 
@@ -135,12 +136,6 @@ class ToolCall {
       return this.interrupt(error);
     }
     const { value, failure, notes, isLive } = outcome;
-    if (notes.inputHash !== undefined && notes.inputHash !== inputHash)
-      warn(
-        run.agent.job,
-        `${name} has run with another input than its schema gives now; create random values and times in execute`,
-        'changed',
-      );
     if (failure) {
       const { error, recorded } = failure;
       if (!isForModel(recorded, notes)) return this.interrupt(recorded);
@@ -150,13 +145,18 @@ class ToolCall {
         : error;
     }
     if (notes.forModel && isObject(input)) modelOutputs.set(input, fromStored(notes.forModel) as ModelOutput);
-    if (!isLive && notes.earlier === null)
-      warn(
-        run.agent.job,
-        `the preliminary results of ${name} were too large to be stored, so this run gets only the last one`,
-      );
-    if (!isLive) for (const stored of [...(notes.earlier ?? []), value]) this.onValue?.(fromStored(stored));
-    return fromStored(value);
+    if (!isLive) for (const stored of [...(notes.earlier ?? []), value]) this.onValue?.(this.read(stored));
+    return this.read(value);
+  }
+
+  /** The model gets only JSON, so a lost field matters only if the program reads it. */
+  private read(stored: unknown): unknown {
+    return fromStored(stored, (field) =>
+      refuse(
+        this.run.agent.job,
+        `the field ${JSON.stringify(field)} of the output of ${this.name} is not stored; let the tool return plain data`,
+      ),
+    );
   }
 
   /** The values of a generator. The AI SDK takes the last one as the output. */
@@ -188,7 +188,7 @@ class ToolCall {
     const notes: ToolNotes = (this.notes = {});
     const output = await runAsTool(job, step, () =>
       passingOnAnswerers(this.run.agent, () =>
-        watchingAgents(() => this.lastValue(tool.execute!(input, { ...options, abortSignal }), step, notes)),
+        this.lastValue(tool.execute!(input, { ...options, abortSignal }), step, notes),
       ),
     );
     const hidden = job.scope.failureBehind(output);
@@ -214,7 +214,7 @@ class ToolCall {
     for await (last of output as AsyncIterable<unknown>) {
       step.signal.throwIfAborted();
       const stored = toStored(last);
-      this.onValue?.(fromStored(stored));
+      this.onValue?.(this.read(stored));
       if (!isStreamed || room < 0) continue;
       room -= JSON.stringify(values.slice(-1)).length;
       values.push(stored ?? null);

@@ -65,6 +65,7 @@ export class Turns {
   async prepare(step: Step, isOfAgent: boolean): Promise<PrepareStepResult<ToolSet>> {
     const { settings } = this;
     const run = this.runs.get(step.steps) ?? this.start(step);
+    if (run.claiming) await run.claiming;
     if (run.timeout) throw run.timeout.error;
     const { activeTools, toolChoice, ...given } =
       (await guarded(run, 'prepareStep', step.stepNumber, () => settings.prepareStep?.(step))) ?? {};
@@ -111,13 +112,8 @@ export class Turns {
       initialMessages,
       Object.keys(this.settings.tools ?? {}),
     ];
-    const unread = Object.values(this.settings.tools ?? {}).map(({ execute }) => execute);
-    const run = new AgentRun(this.agent, {
-      prompt,
-      messages: initialMessages,
-      unread,
-      contexts: { runtimeContext, toolsContext },
-    });
+    const contexts = { runtimeContext, toolsContext };
+    const run = new AgentRun(this.agent, { prompt, messages: initialMessages, contexts });
     this.runs.set(steps, run);
     // The program may be falling back to this run.
     this.agent.job.scope.answersAgain();

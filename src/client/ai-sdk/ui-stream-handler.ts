@@ -45,12 +45,7 @@ export function uiStreamHandler(
       if (chunk.type !== 'error') relay.add(chunk);
       else failure ??= { error: failureOf(context, String(chunk['errorText'])) };
     };
-    try {
-      await chunks.pipeTo(new WritableStream({ write }), { signal: context.signal });
-    } catch (error) {
-      if (!context.signal.aborted && !context.continuesLater) relay.broke();
-      throw error;
-    }
+    await chunks.pipeTo(new WritableStream({ write }), { signal: context.signal });
     if (failure) throw failure.error;
     // The app has hidden any failure of an agent, as it does for a fallback.
     context.currentRun.root.hasAnswer = hasParts;

@@ -1,43 +1,27 @@
-/** Warns about the parts of a program that the adapter can't record. */
-import { channel } from 'node:diagnostics_channel';
-import type { ToolSet } from 'ai';
-import * as ai from 'ai';
+/** Fails a task whose agent has a tool that is no step. */
+import type { StepResult, ToolSet } from 'ai';
 import { shared } from '../base/brand.ts';
 import type { Job } from '../job/job.ts';
-import { isOwnJob } from '../job/job.ts';
-import { warn } from './steps.ts';
-import { runningTool } from './tool-step.ts';
+import { refuse } from './steps.ts';
 
 /** The `execute` functions that run as steps. */
 export const recordedTools = shared('recordedTools', () => new WeakSet<object>());
 
-const starts = channel(`tracing:${ai.AI_SDK_TELEMETRY_TRACING_CHANNEL}:start`);
-let watchers = 0;
+const callsByJob = shared('recordedToolCalls', () => new WeakMap<Job, Set<string>>());
 
-/** Call with the tools of a run. */
-export function checkTools(job: Job, tools: ToolSet = {}): void {
-  const [name] =
-    Object.entries(tools).find(([, { execute }]) => execute && !recordedTools.has(execute)) ?? [];
-  if (name !== undefined)
-    warn(
-      job,
-      `the tool ${JSON.stringify(name)} is no step, so it may run again, and can't ask for an approval; pass all settings of its agent through durable()`,
-    );
+/** Call when a tool call becomes a step. */
+export function noteToolCall(job: Job, toolCallId: string): void {
+  callsByJob.set(job, (callsByJob.get(job) ?? new Set<string>()).add(toolCallId));
 }
 
-/** Runs the body of a tool, and checks the tools of the agents that it starts. */
-export async function watchingAgents<T>(body: () => Promise<T>): Promise<T> {
-  if (watchers++ === 0) starts.subscribe(onStart);
-  try {
-    return await body();
-  } finally {
-    if (--watchers === 0) starts.unsubscribe(onStart);
+/** Call when a turn has ended. Only a call shows whether another `execute` wraps a recorded one, as a tracer does. */
+export function checkTools(job: Job, tools: ToolSet, { toolResults }: StepResult<ToolSet>): void {
+  for (const { toolName, toolCallId, providerExecuted } of toolResults) {
+    const execute = providerExecuted ? undefined : tools[toolName]?.execute;
+    if (execute && !recordedTools.has(execute) && !callsByJob.get(job)?.has(toolCallId))
+      refuse(
+        job,
+        `the tool ${JSON.stringify(toolName)} is no step, so each later run would repeat it; pass all settings of its agent through durable()`,
+      );
   }
-}
-
-function onStart(message: unknown): void {
-  const { type, event } = message as { type: string; event: { tools?: ToolSet } };
-  const step = runningTool.getStore();
-  if (step && isOwnJob(step.context) && (type === 'generateText' || type === 'streamText'))
-    checkTools(step.context, event.tools);
 }

@@ -28,6 +28,7 @@ import { IS_FULL_FORM } from '../../support/full-form.ts';
 import { until } from '../../support/inbox.ts';
 
 const TOOL_FAILED = 'The tool call has failed.';
+const YES_OR_NO = { answer: { type: 'boolean' } };
 const broker = new TestBroker({ delivery: { backoffInitialMs: 1 } });
 const connected = () => connect({ address: `127.0.0.1:${broker.embedded.grpcPort}`, env: {}, logger: false });
 let hub: Hub;
@@ -318,7 +319,7 @@ describe('a handler that returns its text', () => {
           TEXT,
         ),
       ).text;
-      await context.ask('Go on?');
+      await context.ask('Go on?', YES_OR_NO);
     });
     const stream = hub.stream({ to });
     for await (const { kind, number } of stream)
@@ -346,7 +347,10 @@ describe('a handler that returns its text', () => {
         experimental_transform: smoothStream({ delayInMs: 25 }),
       };
       return (
-        await Promise.all([streamText(durable(context, settings, TEXT)).text, context.ask('Go on?')])
+        await Promise.all([
+          streamText(durable(context, settings, TEXT)).text,
+          context.ask('Go on?', YES_OR_NO),
+        ])
       )[0];
     });
     const stream = hub.stream({ to });
@@ -601,25 +605,6 @@ describe('uiStreamHandler', () => {
     expect([page.error, calls]).toEqual([undefined, 1]);
     expect(saved).toMatchObject([{ state: 'stopped', message: { parts: [{}, { text: 'Half ' }] } }]);
   });
-
-  test('warns if the stream breaks while a step may write to it', async () => {
-    const route = await serve(
-      uiStreamHandler(
-        (_task, { step }) =>
-          new ReadableStream({
-            async start(out) {
-              await step('work', () => (out.error(new Error('broken')), pause(50)));
-              out.close();
-            },
-          }),
-      ),
-    );
-    const page = route.page();
-    await page.sendMessage({ text: 'Hi' });
-    expect((await stored(route.to, page.lastMessage!.id)).warnings).toEqual([
-      expect.stringContaining('stream has failed'),
-    ]);
-  });
 });
 
 describe('withOnFinish', () => {
@@ -682,7 +667,7 @@ describe('withOnFinish', () => {
       const { text } = await readTurn(task);
       order.push(text);
       await emit(`Re ${text}`);
-      if (text === 'A') await ask({ type: 'tool-approval', tool: 'refund', toolCallId: 'c' });
+      if (text === 'A') await ask({ type: 'tool-approval', tool: 'refund', toolCallId: 'c' }, YES_OR_NO);
     }
     const onFinish = ({ message }) => pause(100).then(() => order.push(message.parts[0].text));
     function withFastClock(task, context) {
@@ -764,7 +749,7 @@ describe.each(['streamText', 'an agent', 'uiStreamHandler'])('the long output of
         : doStream(options);
     const tools = {
       look: { inputSchema, execute: () => 'seen' },
-      confirm: { inputSchema, execute: async () => void (await toolStep().context.ask('Go on?')) },
+      confirm: { inputSchema, execute: async () => void (await toolStep().context.ask('Go on?', YES_OR_NO)) },
     };
     const settings = (context) =>
       durable(context, { model, tools, stopWhen: isStepCount(9), onError() {} }, PARTS);

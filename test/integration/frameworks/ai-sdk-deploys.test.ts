@@ -70,7 +70,7 @@ const together =
   (task, context) =>
     Promise.all(handlers.map((handler) => handler(task, context)));
 const look = (_task, { step }) => step('look', () => 1);
-const asks = (_task, { ask }) => ask('Go?');
+const asks = (_task, { ask }) => ask('Go?', { answer: z.boolean() });
 
 /** The chunks that a reader keeps, without the random ids of approvals. */
 function outputOf(events): string[] {
@@ -294,7 +294,7 @@ describe('runs with other instructions', () => {
   const edited = (edit) => says('New', { instructions: 'Be brief.', ...edit });
   const thenAsks = (handler) => async (task, context) =>
     [await handler(task, context), await asks(task, context)][0];
-  const change = (before, after) => deploy(thenAsks(before), thenAsks(after), true);
+  const change = (before, after) => deploy(thenAsks(before), thenAsks(after), true, CONTINUE);
 
   describe.each([
     ['prompt', (name) => ({ prompt: name })],
@@ -310,7 +310,7 @@ describe('runs with other instructions', () => {
       ).toMatchObject({ result: '["B","A"]', warnings: [] });
     });
 
-    longTest('warn about another input', async () => {
+    longTest('need an acceptance for another input', async () => {
       expect((await change(says('A', given('Ann')), edited(given('Bob')))).warnings).toEqual(['changed']);
     });
   });
@@ -388,11 +388,13 @@ describe('a hook that fills a context', () => {
     expect(find).toHaveBeenCalledTimes(1);
   });
 
-  longTest('warns instead of repeating an inner step', async () => {
-    const find = jest.fn(() => 'Ann');
-    expect((await refunded(refining, () => toolStep().context.step('find', find))).warnings).toEqual([
-      'unrecorded',
-    ]);
-    expect(find).toHaveBeenCalledTimes(1);
+  longTest('fails the task instead of repeating an inner step', async () => {
+    const to = `type:${randomUUID()}`;
+    await hub.work(to, (task, context) => {
+      const order = {};
+      const fill = async () => (order.customer = await context.step('find', () => 'Ann'));
+      return generating({ runtimeContext: order, ...refining(fill) }, { state: undefined })(task, context);
+    });
+    await expect(hub.request({ to })).rejects.toThrow('refine:refund has changed the field "customer"');
   });
 });

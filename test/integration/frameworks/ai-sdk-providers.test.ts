@@ -157,11 +157,11 @@ test.each([
 });
 
 test.each([
-  [{}, [expect.stringContaining('has reported no usage')]],
-  [{ cost: () => 5 }, []],
-])('a call without usage is not silently free under a budget, with %p', async (options, warnings) => {
+  [{}, expect.stringContaining('has reported no usage')],
+  [{ cost: () => 5 }, [{ text: WHOLE.text }]],
+])('a call without usage is not silently free under a budget, with %p', async (options, result) => {
   const agent = await agentOf(compatible, streamText);
-  expect(await runTask(agent, options, { budget: 100 })).toMatchObject({ text: WHOLE.text, warnings });
+  expect(await runTask(agent, options, { budget: 100 })).toMatchObject({ result, warnings: [] });
 });
 
 test('a request above the limit of tokens per minute is not repeated', async () => {

@@ -117,7 +117,7 @@ describe.each([
         onChange: 'continue',
       });
       expect(await settled()).toEqual({ ...HELD, state: 'succeeded' });
-      expect(await scene.warnings()).toEqual(['diverged']);
+      expect(await scene.warnings()).toEqual(['changed']);
     });
 
     test('that its schema has changed is reused', async () => {

@@ -128,7 +128,9 @@ describe.each([
         : turns(use('mail'), request.repeats < 3 ? { status: 503 } : 'Mailed'))(request);
     const inner = { model: provider.model('expert'), tools: { mail: toolOf(mail) } };
     expect(
-      await run(script, (adapt) => answer(adapt({ tools: { expert: toolOf(() => textOf(adapt(inner))) } }))),
+      await run(script, (adapt) =>
+        answer(adapt({ tools: { expert: toolOf(() => textOf(adapt(inner, { output: 'none' }))) } })),
+      ),
     ).toMatchObject({ text: 'Mailed', warnings: [] });
     expect(mail).toHaveBeenCalledTimes(1);
   });
@@ -190,17 +192,14 @@ test('runs that start in another order keep their responses', async () => {
   expect(seen).toMatchObject({ result: '["Dear Bob","Dear Ann"]', requests: 2, warnings: [] });
 });
 
-longTest(
-  "a run that has got another run's response fails the task, although the handler catches the error",
-  async () => {
-    const { result } = await replayed(turns('Hi'), (adapt, { attempt }) =>
-      Promise.allSettled(
-        (attempt === 1 ? ['Ann'] : ['Bob', 'Ann']).map((name) => textOf(adapt({ prompt: name }))),
-      ),
-    );
-    expect(result).toMatch(/^failed: .*its own key/);
-  },
-);
+longTest('a run without a record that starts first leaves the record to its owner', async () => {
+  const seen = await replayed(
+    ({ prompt: name }) => `Dear ${name}`,
+    (adapt, { attempt }) =>
+      Promise.all((attempt === 1 ? ['Ann'] : ['Bob', 'Ann']).map((name) => textOf(adapt({ prompt: name })))),
+  );
+  expect(seen).toMatchObject({ result: '["Dear Bob","Dear Ann"]', requests: 2, warnings: [] });
+});
 
 longTest('a prompt may contain the time', async () => {
   const seen = await replayed(turns('Hi'), (adapt, { attempt }) =>
@@ -318,7 +317,7 @@ longTest.each([generateText, streamText])(
     expect(seen).toMatchObject({
       result: 'AbortError',
       requests: 1,
-      warnings: [expect.stringContaining('stopWhen')],
+      warnings: [],
     });
   },
 );
@@ -385,7 +384,8 @@ longTest.each([undefined, { retry: { maxAttempts: 2, backoffMs: 1 } }])(
   async (steps) => {
     provider.reset(turns(use('look')));
     const to = `type:${randomUUID()}`;
-    const needsApproval = jest.fn(() => false).mockRejectedValueOnce(new TypeError('fetch failed'));
+    const error = new TypeError('fetch failed', { cause: { code: 'ECONNRESET' } });
+    const needsApproval = jest.fn(() => false).mockRejectedValueOnce(error);
     const tools = { look: toolOf(() => 'seen', { needsApproval }) };
     await hub.work(
       to,
@@ -534,8 +534,10 @@ describe('a large context', () => {
       tools: { find: toolOf(() => context.cache.push(1)) },
       toolsContext: { find: context },
     };
-    const { warnings } = await replayed(turns(use('find')), (adapt) => textOf(adapt(settings, options)));
-    return { reads, warnings };
+    const { result, warnings } = await replayed(turns(use('find')), (adapt) =>
+      textOf(adapt(settings, options)),
+    );
+    return { reads, result, warnings };
   }
 
   test('is read only up to a limit, and with state: false only at the start of a run', async () => {
@@ -545,9 +547,10 @@ describe('a large context', () => {
       await search(1_000, { state: false }),
     ];
     expect(large.reads).toBeLessThan(2 * small.reads);
-    expect(large.warnings).toContainEqual(expect.stringMatching(/has changed its context.*plain data/));
-    expect(ignored.reads).toBeLessThan(large.reads);
-    expect(ignored.warnings).toEqual([]);
+    expect(large.result).toMatch(/^failed: .*has changed the field "cache"/);
+    // Its task has two runs.
+    expect(ignored.reads / 2).toBeLessThan(large.reads);
+    expect(ignored).toMatchObject({ result: '1', warnings: [] });
   });
 
   longTest.each([
@@ -680,65 +683,36 @@ test('a model may be silent for longer before its text, and after each failure',
   ]);
 });
 
-describe('a replay warning', () => {
-  class Item extends Error {}
-  const acting = (execute) => ({ tools: { act: toolOf(execute) }, toolsContext: { act: { cart: [] } } });
-  const upperCase = () =>
-    new TransformStream({
-      transform: (part, out) => out.enqueue({ ...part, text: part.text?.toUpperCase() }),
-    });
+longTest.each([generateText, streamText])('every run of %p gets the same headers', async (begin) => {
+  const seen = [];
+  const { warnings } = await replayed(turns('Hi'), async (adapt) =>
+    seen.push((await (await begin(adapt({}))).finalStep).response.headers),
+  );
+  const headers = { 'retry-after-ms': '1' };
+  expect({ seen, warnings }).toEqual({ seen: [headers, headers], warnings: [] });
+});
 
-  longTest.each([
-    ['the option state', (adapt) => textOf(adapt(acting((_input, { context }) => context.cart.push(1))))],
-    ['another prompt', (adapt, { attempt }) => textOf(adapt({ prompt: `Refund order ${attempt}` }))],
-    [
-      'only in their tools',
-      (adapt) => Promise.all(['Ann', 'Bob'].map((name) => textOf(adapt(acting(() => name))))),
-    ],
-    ['or context', (adapt, { attempt }) => textOf(adapt({ runtimeContext: { customer: attempt } }))],
-    [
-      'responses to another',
-      (adapt, { attempt }) => textOf(adapt({ prompt: `Report for 2001-01-0${attempt}` })),
-    ],
-    [
-      'runs differ only',
-      async (adapt) => {
-        for (const name of ['Ann', 'Bob']) await textOf(adapt(acting(() => name)));
-      },
-    ],
-    [
-      'a part of its fields',
-      (adapt) =>
-        textOf(
-          adapt(
-            acting(() => Promise.reject(Object.assign(new Error('bad'), { rows: Array(9_000).fill(1) }))),
-          ),
-        ),
-    ],
-    [
-      'another input',
-      (adapt, { attempt }) =>
-        textOf(
-          adapt({
-            tools: { act: toolOf(() => 1, { inputSchema: z.object({ dice: z.number().default(attempt) }) }) },
-          }),
-        ),
-    ],
-    [
-      'has changed the text',
-      (adapt) => streamText({ ...adapt(acting(() => 'a')), experimental_transform: upperCase }).text,
-    ],
-    ['the option errors', (adapt) => textOf(adapt(acting(() => Promise.reject(new Item()))))],
-    ['is no step', (adapt) => textOf({ ...adapt({}), ...acting(() => 1) })],
-    [
-      'through durable()',
-      (adapt) => textOf(adapt(acting(() => textOf({ model: provider.model(), ...acting(() => 1) })))),
-    ],
-    ['headers', async (adapt) => (await generateText(adapt({}))).finalStep.response.headers.date],
-    ['its own key', (adapt) => Promise.all([1, 2].map(() => textOf(adapt({ prompt: randomUUID() }))))],
-  ])('says "%s"', async (advice, handler) => {
-    expect((await replayed(turns(use('act')), handler)).warnings).toEqual([expect.stringContaining(advice)]);
-  });
+longTest.each([
+  [
+    'concurrent runs differ only in their tools',
+    (adapt) =>
+      Promise.all(['Ann', 'Bob'].map((name) => textOf(adapt({ tools: { act: toolOf(() => name) } })))),
+    '["Ann","Bob"]',
+  ],
+  [
+    'a tool runs an agent without the adapter',
+    (adapt) => {
+      const inner = {
+        model: provider.model(),
+        stopWhen: isStepCount(2),
+        tools: { act: toolOf(() => 'Ann') },
+      };
+      return textOf(adapt({ tools: { act: toolOf(() => textOf(inner)) } }));
+    },
+    'Ann',
+  ],
+])('a replay succeeds if %s', async (_what, handler, result) => {
+  expect(await replayed(turns(use('act')), handler)).toMatchObject({ result, warnings: [] });
 });
 
 describe('options', () => {

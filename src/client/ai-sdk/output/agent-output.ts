@@ -4,9 +4,7 @@ import { TURN_ID } from '../../../core/chat-turn.ts';
 import { HubError } from '../../../std/errors.ts';
 import { piecesOf } from '../../chat/parts/output.ts';
 import type { ModelResponse } from '../response.ts';
-import { textOf } from '../response.ts';
 import type { Agent } from '../steps.ts';
-import { warn } from '../steps.ts';
 import type { AgentPart } from './chunks.ts';
 import { isForBrowser, remainingChunksOf } from './chunks.ts';
 import { outputOf, relays } from './mode.ts';
@@ -26,9 +24,8 @@ export class AgentOutput {
   private failedTurn: TappedTurn | undefined;
   /** By the token in `start-step`. */
   private readonly turns = new Map<string, TappedTurn>();
-  /** The responses that their steps have emitted: their texts, and by their ids whether they have all parts. */
-  private readonly texts = new Set<string>();
-  private readonly hasParts = new Map<unknown, boolean>();
+  /** The ids of the responses whose parts their steps have emitted. */
+  private readonly withParts = new Set<unknown>();
 
   constructor(agent: Agent) {
     this.agent = agent;
@@ -82,24 +79,16 @@ export class AgentOutput {
     this.failedTurn = turn;
   }
 
-  /** Call with a response that its step has emitted. */
-  emitted(response: ModelResponse, hasParts: boolean): void {
-    this.texts.add(textOf(response));
-    this.hasParts.set(response.response?.id, hasParts);
+  /** Call with a response whose parts its step has emitted. */
+  emitted(response: ModelResponse): void {
+    this.withParts.add(response.response?.id);
   }
 
   /** Call when the tools of a turn have ended. */
   turnEnded(step: StepResult<ToolSet>): void {
     const { job } = this.agent;
     this.checkBrowserCalls(step);
-    const hasParts = this.hasParts.get(step.response.id);
-    if (hasParts === undefined || step.finishReason === 'error') return;
-    if (!this.texts.has(step.content.map((part) => (part.type === 'text' ? part.text : '')).join('')))
-      warn(
-        job,
-        "experimental_transform has changed the text, but not the task's output; pass that setting through durable()",
-      );
-    if (hasParts)
+    if (this.withParts.has(step.response.id) && step.finishReason !== 'error')
       for (const value of remainingChunksOf(step, this.tools).flatMap(piecesOf))
         void job.relay(job.scope, value);
   }

@@ -5,7 +5,6 @@ import { piecesOf } from '../../chat/parts/output.ts';
 import type { Job } from '../../job/job.ts';
 import type { Scope } from '../../steps/scope.ts';
 import { idOf } from '../../subtasks/subtask-ids.ts';
-import { warn } from '../steps.ts';
 import { ChunkWriter } from './chunk-writer.ts';
 import { defaultTextOf, TOOL_FAILED } from './chunks.ts';
 import { EarlierIds } from './earlier-ids.ts';
@@ -70,16 +69,6 @@ export class StreamRelay implements Relay {
       if (source) void source.write(next);
       else this.addOwn(next);
     }
-  }
-
-  /** Call if the stream has failed. The running steps still finish, and no later run repeats them. */
-  broke(): void {
-    const { job } = this;
-    if (innermostSteps(job.currentRun.root).length > 0)
-      warn(
-        job,
-        "the handler's stream has failed while a step was running, so the answer lacks what that step has written since",
-      );
   }
 
   private addOwn(chunk: Chunk): void {

@@ -108,7 +108,7 @@ export class GeneratedProgram {
     const other = () => (second ? this.outcomesOf('second') : []);
     const outcomes = both ? await Promise.all([first(), other()]) : [await first(), await other()];
     if (wait === 'sleep') await context?.sleep(60_000);
-    if (wait === 'ask') await context?.ask('Go on?');
+    if (wait === 'ask') await context?.ask('Go on?', { answer: z.boolean() });
     if (wait) this.around.mayFail('handler');
     const save = () => effect(`saved ${JSON.stringify(outcomes)}`);
     await (context ? context.step('save', save) : save());
