@@ -1,125 +1,102 @@
 import { expect, test } from '@jest/globals';
 import { IDLE_PREFIX } from '../../../src/wire/native/streams/idle-position.ts';
 import { SeededRandom } from '../../support/random.ts';
+import { GENERATORS, planOf } from './cases.ts';
 import { Deployment } from './deployment.ts';
-import { editable, edited, EDITS } from './edits.ts';
+import { editable, edited, editsFor } from './edits.ts';
+import type { Dialect } from './generator.ts';
 import { randomProgram } from './generator.ts';
 import type { Mutation } from './interrupter.ts';
 import { combined } from './interrupter.ts';
-import { FORGETS_POSITIONS } from './planted-bugs.ts';
+import { HELD_CHANGES } from './known-cases.ts';
+import { CHANGE_BUGS } from './planted-bugs.ts';
 import type { Block, Program } from './program.ts';
 import { plainStep } from './program.ts';
 import type { Rig } from './rig.ts';
+import { testTogether, TIMEOUT_MS } from './together.ts';
 import type { Trial } from './trial.ts';
 import { checkRules } from './trial.ts';
 
-const TIMEOUT_MS = 600_000;
+const CHANGES_PER_SEED = 5;
+const ASK: Block = [{ do: 'ask', timeoutMs: 0 }];
+const DEADLINE: Block = [{ do: 'sleep', ms: 3_600_000 }];
+const AT_FIRST_WAIT = { chance: () => true };
 
-/** Defines the tests of one interpreter in which a handler is edited while its task waits. */
+/** Defines the tests of one interpreter in which the code of a task changes. */
 export function describeEdits(
   rig: () => Rig,
-  interpreter,
+  dialect: Dialect,
   seeds: readonly number[],
   plantsBugs: boolean,
 ): void {
-  /** Runs one task for each kind of edit and of deployment. */
-  function runEdited(seed: number, bug: Mutation = {}): Promise<Trial[]> {
+  /** Runs one task for each kind of edit. */
+  function runEdited(seed: number): Promise<Trial>[] {
     const random = new SeededRandom(seed);
-    const program = editable(randomProgram(seed, interpreter));
-    const trials = Object.values(EDITS).flatMap((edit) =>
-      (['rollback', 'mixed'] as const).map((mode) => {
-        const after = edited(program, edit, random);
-        const deployment = new Deployment(program, after, mode, new SeededRandom(random.below(1e9)));
-        const mutation = combined(deployment, bug);
-        return rig().run({ program, edited: after, points: [], mutation });
-      }),
-    );
-    return Promise.all(trials);
+    const program = editable(randomProgram(seed, dialect, 0));
+    return editsFor(program).map((edit, index) => {
+      const after = edited(program, edit, random);
+      const mode = (seed + index) % 2 === 0 ? 'rollback' : 'mixed';
+      const mutation = new Deployment(program, after, mode, new SeededRandom(random.below(1e9)));
+      return rig().run({ program, edited: after, points: [], mutation });
+    });
   }
 
-  test(
-    'no effect gets two keys, if handlers are edited while their tasks wait',
-    async () => {
-      const warnings: string[] = [];
-      for (const seed of seeds) {
-        const trials = await runEdited(seed);
-        checkRules(trials);
-        warnings.push(...trials.flatMap(({ evidence }) => evidence.warnings));
-      }
-      expect(warnings).toContainEqual(expect.stringMatching(/^held: /));
-    },
-    TIMEOUT_MS,
-  );
+  function runChanged(seed: number): Promise<Trial>[] {
+    return Array.from({ length: CHANGES_PER_SEED }, (_, index) =>
+      rig().run(planOf(GENERATORS.changes(seed * CHANGES_PER_SEED + index, dialect))),
+    );
+  }
 
-  test.each([0, 1])(
-    'a task is held if the new code drops question %i of two, and that one is answered',
-    async (dropped) => {
-      const questions: Block[] = [0, 1].map(() => [{ do: 'ask', timeoutMs: 0 }]);
-      const [program, after] = [questions, questions.with(dropped, [])].map((branches): Program => ({
-        hasKeys: true,
-        body: [{ do: 'all', cancels: false, branches }, plainStep('pay')],
-      }));
-      const mutation = new Deployment(program!, after!, 'rollback', { chance: () => true });
-      const trial = await rig().run({ program: program!, edited: after!, points: [], mutation });
-      checkRules([trial]);
-      const { notes, questions: answered } = trial.evidence;
-      expect(notes.find(({ kind }) => kind === 'begins')!.facts).toHaveLength(new Set(answered).size);
-    },
-  );
+  async function checkRandom(run: (seed: number) => Promise<Trial>[]): Promise<void> {
+    const trials: Trial[] = [];
+    for (let at = 0; at < seeds.length; at += 4)
+      trials.push(...(await Promise.all(seeds.slice(at, at + 4).flatMap(run))));
+    checkRules(trials);
+  }
 
-  test('an answer wins its race after a rollback, although the new code has seen only the sleep', async () => {
-    const sleep: Block = [{ do: 'sleep', ms: 3_600_000 }];
+  async function deployAtFirstWait(program: Program, after: Program, wakes = false): Promise<Trial> {
+    const mutation = new Deployment(program, after, 'rollback', AT_FIRST_WAIT);
+    const trial = await rig().run({ program, edited: after, points: [], mutation, wakes });
+    checkRules([trial]);
+    return trial;
+  }
+
+  async function dropQuestion(dropped: number): Promise<void> {
+    const [program, after] = [[ASK, ASK], [ASK, ASK].with(dropped, [])].map((branches): Program => ({
+      hasKeys: true,
+      body: [{ do: 'all', cancels: false, branches }, plainStep('pay')],
+    }));
+    const { notes, questions } = (await deployAtFirstWait(program!, after!)).evidence;
+    expect(notes.find(({ kind }) => kind === 'begins')!.facts).toHaveLength(new Set(questions).size);
+  }
+
+  async function dropRacingQuestion(): Promise<void> {
     const racing = (kind: 'race' | 'all', first: Block): Program => ({
       hasKeys: true,
-      body: [{ do: kind, cancels: false, branches: [first, sleep] }, plainStep('pay')],
+      body: [{ do: kind, cancels: false, branches: [first, DEADLINE] }, plainStep('pay')],
     });
-    const [program, after] = [racing('race', [{ do: 'ask', timeoutMs: 0 }]), racing('all', [])];
-    const mutation = new Deployment(program, after, 'rollback', { chance: () => true });
-    const trial = await rig().run({ program, edited: after, points: [], mutation, wakes: true });
-    checkRules([trial]);
-    expect(trial.evidence.notes.find(({ kind }) => kind === 'begins')!.facts).toEqual([
-      expect.stringMatching(/^\.0\?0/),
-    ]);
-  });
+    const { notes } = (await deployAtFirstWait(racing('race', ASK), racing('all', []), true)).evidence;
+    expect(notes.find(({ kind }) => kind === 'begins')!.facts).toEqual([expect.stringMatching(/^\.0\?0/)]);
+  }
 
-  test('a race with another winner warns, even if all steps have keys', async () => {
-    const paying = (vendor: string, branches: Block[]): Program => ({
-      hasKeys: true,
-      body: [{ do: 'all', cancels: false, branches }, plainStep(vendor), plainStep('end')],
-    });
-    // The first branch later makes its calls in the opposite order, as behind a semaphore.
-    const slow = [plainStep('c', { delaysMs: [200] })];
-    const program = paying('ann', [[plainStep('a'), plainStep('b')], slow]);
-    const after = paying('bob', [[plainStep('b'), plainStep('a')], slow]);
-    const failing = { ...program, body: program.body.toSpliced(-1, 0, { do: 'outage' }) };
-    const delivery: Mutation['delivery'] = ({ task }, run) =>
-      void (task!.payload = Buffer.from(JSON.stringify(run === 1 ? failing : after)));
-    const { evidence } = await rig().run({ program, edited: after, points: [], mutation: { delivery } });
-    expect(evidence.warnings.map((warning) => warning.split(':')[0]).sort()).toEqual([
-      'changed',
-      'unreached',
-    ]);
-  });
-
-  test('a parent is held if it was edited while its step awaited a clerk, beside a deadline', async () => {
+  async function editIdleParent(): Promise<void> {
     const delegate = plainStep('delegate', { body: [{ do: 'request', fails: false }] });
-    const branches: Block[] = [[delegate], [{ do: 'sleep', ms: 3_600_000 }]];
     const charging = (name: string): Program => ({
       hasKeys: true,
       body: [
         plainStep('charge', { name }),
-        { do: 'race', cancels: false, branches },
+        { do: 'race', cancels: false, branches: [[delegate], DEADLINE] },
         { do: 'outage' },
         plainStep('end'),
       ],
     });
     const [program, after] = [charging('charge'), charging('renamed')];
-    const deployment = new Deployment(program, after, 'rollback', { chance: () => true });
+    const deployment = new Deployment(program, after, 'rollback', AT_FIRST_WAIT);
     const idle = new AbortController();
     const watch: Mutation = {
       delivery: (_delivery, run) => void (run === 2 && deployment.chooseCode()),
       write({ entries }) {
-        if (entries.some(({ entry }) => entry.case === 'handOver' && entry.value.id === IDLE_PREFIX))
+        if (entries.some(({ entry }) => entry.case === 'handOver' && entry.value.id.startsWith(IDLE_PREFIX)))
           idle.abort();
       },
     };
@@ -134,30 +111,64 @@ export function describeEdits(
       answerNow: idle.signal,
     });
     checkRules([trial]);
-    expect(trial.evidence.warnings).toContainEqual(expect.stringMatching(/^held: /));
-  });
+    expectHold(trial);
+  }
 
-  if (interpreter.canCancel)
-    test('a renamed step beside a question is held, although an earlier race has cancelled a sleep', async () => {
-      const ask: Block = [{ do: 'ask', timeoutMs: 0 }];
-      const deadline: Block = [{ do: 'sleep', ms: 3_600_000 }];
-      const paying = (name: string): Program => ({
-        hasKeys: true,
-        body: [
-          { do: 'race', cancels: true, branches: [[plainStep('quote')], deadline] },
-          plainStep('reserve'),
-          { do: 'all', cancels: false, branches: [[plainStep('pay', { name, body: ask })], ask] },
-          plainStep('end'),
-        ],
-      });
-      const [program, after] = [paying('pay'), paying('renamed')];
-      const mutation = new Deployment(program, after, 'rollback', { chance: () => true });
-      checkRules([await rig().run({ program, edited: after, points: [], mutation })]);
+  async function renameAfterCancelledSleep(): Promise<void> {
+    const paying = (name: string): Program => ({
+      hasKeys: true,
+      body: [
+        { do: 'race', cancels: true, branches: [[plainStep('quote')], DEADLINE] },
+        plainStep('reserve'),
+        { do: 'all', cancels: false, branches: [[plainStep('pay', { name, body: ASK })], ASK] },
+        plainStep('end'),
+      ],
     });
+    await deployAtFirstWait(paying('pay'), paying('renamed'));
+  }
+
+  const heldChanges = Object.entries(HELD_CHANGES).map(
+    ([title, change]) =>
+      [
+        `a task is held until the rollback, if ${title}`,
+        async (): Promise<void> => {
+          const trial = await rig().run(planOf(change));
+          checkRules([trial]);
+          expectHold(trial);
+          expect(trial.evidence.lastRun).toBeGreaterThan(2);
+        },
+      ] as const,
+  );
+
+  testTogether({
+    'no effect gets two keys, if handlers are edited while their tasks wait': () => checkRandom(runEdited),
+    'a success has the effects of one code, whenever the code changes': () => checkRandom(runChanged),
+    ...Object.fromEntries(heldChanges),
+    'a task is held if the new code drops the first of two questions, and that one is answered': () =>
+      dropQuestion(0),
+    'a task is held if the new code drops the second of two questions, and that one is answered': () =>
+      dropQuestion(1),
+    'an answer wins its race after a rollback, although the new code has seen only the sleep':
+      dropRacingQuestion,
+    'a parent is held if it was edited while its step awaited a clerk, beside a deadline': editIdleParent,
+    ...(dialect.canCancel && {
+      'a renamed step beside a question is held, although an earlier race has cancelled a sleep':
+        renameAfterCancelledSleep,
+    }),
+  });
 
   if (!plantsBugs) return;
-  test('an effect gets two keys, if an edited handler need not catch up', async () => {
-    const violations = (await runEdited(2, FORGETS_POSITIONS)).flatMap((trial) => trial.violations);
-    expect(violations).toContainEqual(expect.stringMatching(/^an effect has one key/));
-  });
+  test.each(Object.entries(CHANGE_BUGS))(
+    'the oracle detects the planted bug: %s',
+    async (_, bug) => {
+      const plan = planOf(HELD_CHANGES[bug.shownIf]);
+      const { violations } = await rig().run({ ...plan, mutation: combined(plan.mutation, bug) });
+      expect(violations).toContainEqual(expect.stringContaining(bug.breaks));
+    },
+    TIMEOUT_MS,
+  );
+}
+
+function expectHold({ evidence }: Trial): void {
+  expect(evidence.warnings).toContainEqual(expect.stringMatching(/^held: /));
 }

@@ -14,10 +14,7 @@ const ofStep =
 export const EDITS = {
   rename: ofStep((step) => ({ ...step, name: 'renamed' })),
   'add a key': ofStep((step) => ({ ...step, hasNewKey: true })),
-  wrap: (first, rest) =>
-    ['step', 'request', 'publish', 'cleanup'].includes(first.do)
-      ? [plainStep('wrapper', { body: [first] }), ...rest]
-      : undefined,
+  wrap: (first, rest) => (isCall(first) ? [plainStep('wrapper', { body: [first] }), ...rest] : undefined),
   insert: (first, rest) => [plainStep('inserted'), first, ...rest],
   remove: (_first, rest) => rest,
   reorder: (first, [second, ...rest]) => second && [second, first, ...rest],
@@ -26,31 +23,52 @@ export const EDITS = {
     first.do === 'request' ? [{ ...first, fails: !first.fails }, ...rest] : undefined,
 } satisfies Record<string, Edit>;
 
+/** What an edit, or a decision outside steps, can do besides. */
+export const CHANGES = {
+  ...EDITS,
+  replace: (first, rest) => (isCall(first) ? [plainStep('other'), ...rest] : undefined),
+  'stop waiting': (first, rest) => (first.do === 'ask' || first.do === 'receive' ? rest : undefined),
+  'return early': () => [],
+} satisfies Record<string, Edit>;
+
+/** Another key of the same name counts as another item, so no SDK notices if a step's key changes. */
+export function editsFor({ hasKeys }: Program, edits: Record<string, Edit> = EDITS): Edit[] {
+  return Object.values(edits).filter((edit) => !(hasKeys && edit === EDITS['add a key']));
+}
+
+const isCall = (op: Instruction): boolean => ['step', 'request', 'publish', 'cleanup'].includes(op.do);
+
 /** The path that an instruction had before an edit. */
 export const originalPath = (path: string): string => path.replace('.wrapper/', '');
 
 /**
- * Gives each instruction a label that edits keep, and adds a question before the last step. Each step gets its own name,
- * because no SDK notices if two steps with one name and no key change places.
+ * Gives each instruction a label that edits keep. Each step gets its own name, because no SDK notices if two steps with
+ * one name and no key change places. With such names, the turns of a loop and the users of a semaphore are no items anymore.
  */
-export function editable(program: Program): Program {
-  let names = 0;
-  const asking = program.body.toSpliced(-1, 0, { do: 'ask', timeoutMs: 0 });
-  const body = mapBlocks(asking, (block) =>
-    block.map((op, index) => ({
-      ...op,
-      label: String(index),
-      ...(op.do === 'step' && { name: `step${++names}` }),
-    })),
-  );
-  return { ...program, body };
+export function labelled(program: Program): Program {
+  let count = 0;
+  const ordinary = (op: Instruction): Block => (op.do === 'locked' || op.do === 'remaining' ? op.body : [op]);
+  const label = (op: Instruction): Instruction => ({
+    ...op,
+    label: String(++count),
+    ...(op.do === 'step' && { name: `step${count}` }),
+  });
+  const body = mapBlocks(program.body, (block) => block.flatMap(ordinary));
+  return { ...program, body: mapBlocks(body, (block) => block.map(label)) };
 }
 
-/** Applies the edit at a random position, if there is one. The last step stays, because it marks the end of a trial. */
+/** Labels the program, and adds a question before its last step. A step that `RetryLater` cuts off would have no record. */
+export function editable(program: Program): Program {
+  const asking = program.body.toSpliced(-1, 0, { do: 'ask', timeoutMs: 0 });
+  const notBusy = (op: Instruction): Instruction => (op.do === 'step' ? { ...op, isBusy: false } : op);
+  return labelled({ ...program, body: mapBlocks(asking, (block) => block.map(notBusy)) });
+}
+
+/** Applies the edit at a random position, if there is one. */
 export function edited(program: Program, edit: Edit, random: SeededRandom): Program {
   const editAt = (target: number): { body: Block; positions: number } => {
     let positions = 0;
-    const body = mapBlocks(program.body.slice(0, -1), (block) => {
+    const body = mapBlocks(program.body, (block) => {
       const variants = block.flatMap((op, index) => {
         const rest = edit(op, block.slice(index + 1));
         return rest ? [[...block.slice(0, index), ...rest]] : [];
@@ -60,8 +78,14 @@ export function edited(program: Program, edit: Edit, random: SeededRandom): Prog
     });
     return { body, positions };
   };
-  const { body } = editAt(random.below(editAt(-1).positions || 1));
-  return { ...program, body: [...body, program.body.at(-1)!] };
+  return { ...program, body: editAt(random.below(editAt(-1).positions || 1)).body };
+}
+
+/** The instructions of the block, and of all blocks in it. */
+export function instructionsOf(body: Block): Instruction[] {
+  const all: Instruction[] = [];
+  mapBlocks(body, (block) => (all.push(...block), block));
+  return all;
 }
 
 /** Changes each block, the innermost first. */

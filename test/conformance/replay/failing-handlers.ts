@@ -17,13 +17,13 @@ const REACTIONS = {
 } satisfies Record<string, Instruction[]>;
 
 /**
- * When the call runs again, if the handler rethrows its error, throws its own error, or throws a permanent one. Only a step
- * without `retry` runs again after a compensation that nobody has confirmed, which the manual promises.
+ * When the call runs again, if the handler rethrows its error, throws its own error, or throws a permanent one. No call
+ * runs again after a compensation, unless someone confirms that.
  */
 const TABLE = [
   ['step', 'nothing', 'retry', 'retry', 'replay'],
-  ['step', 'step', 'retry with a warning', 'confirmed replay', 'confirmed replay'],
-  ['step', 'sub-task', 'retry with a warning', 'confirmed replay', 'confirmed replay'],
+  ['step', 'step', 'confirmed replay', 'confirmed replay', 'confirmed replay'],
+  ['step', 'sub-task', 'confirmed replay', 'confirmed replay', 'confirmed replay'],
   ['step', 'sleep', 'retry', 'never', 'never'],
   ['step with retry', 'nothing', 'replay', 'replay', 'replay'],
   ['step with retry', 'step', 'confirmed replay', 'confirmed replay', 'confirmed replay'],

@@ -1,10 +1,13 @@
-/** Draws handlers that follow the rules of the manual, so that none of them may get a replay warning. */
+/** Draws handlers that follow the rules of the manual, so that none of them may be held, or fail for a mistake. */
 import { SeededRandom } from '../../support/random.ts';
 import type { Block, Instruction, Join, Program, Step } from './program.ts';
+import { plainStep } from './program.ts';
 
 const HOUR_MS = 3_600_000;
 /** Long enough to free the worker, even after the jitter. */
 export const LONG_BACKOFF_MS = 11_000;
+/** Longer than the quiet period before a suspension. */
+export const COLD_CACHE_MS = 400;
 const MAX_DEPTH = 3;
 /** After so many calls, a program only completes its open blocks. */
 const CALLS = 9;
@@ -28,6 +31,8 @@ interface Place {
   /** Whether a `try` catches its error, and whether its error would end the attempt at once. */
   readonly mayThrow: boolean;
   readonly mayEndAttempt: boolean;
+  /** Whether `RetryLater` would end the run, and no `finally` would react to it. False in all inner steps too. */
+  readonly mayPostpone: boolean;
   /** Whether its scope throws an error of its own. That may be a wrapped error, so the next try repeats a call that has failed. */
   readonly isInFailingStep: boolean;
   /** Only one `receive` of a name may be pending. */
@@ -36,7 +41,14 @@ interface Place {
 
 const HANDLER: Place = {
   ...{ depth: 0, isInStep: false, isInFailingStep: false, isInBranch: false, isTimed: false },
-  ...{ mayWait: true, mayEmit: true, mayThrow: false, mayEndAttempt: true, ownsMail: true },
+  ...{
+    mayWait: true,
+    mayEmit: true,
+    mayThrow: false,
+    mayEndAttempt: true,
+    mayPostpone: true,
+    ownsMail: true,
+  },
 };
 
 type Choice<T> = readonly [weight: number | false, draw: () => T];
@@ -74,9 +86,13 @@ export function randomProgram(
       [6, () => call(place)],
       [mayEmit && !(hasKeys && isInBranch) && (isInStep ? 12 : 4), () => emit(place)],
       [hasKeys && !isTimed && 2, pause],
+      [hasKeys && !isTimed && isInBranch && 3, coldCache],
       [mayEndAttempt && (isInBranch ? 4 : 1), () => ({ do: 'outage' })],
       [nests && 6, () => join(place)],
       [nests && 2, () => attempt(place)],
+      [nests && !isTimed && 2, () => early(place)],
+      [nests && hasKeys && !isTimed && 1, () => pool(place)],
+      [nests && hasKeys && !isTimed && 1, () => remaining(place)],
       [nests && depth < 2 && 1, () => ({ do: 'loop', times: 2, body: nested() })],
       [nests && 1, () => ({ do: 'switch', branches: [nested(), nested()] })],
     );
@@ -85,6 +101,17 @@ export function randomProgram(
   function pause(): Instruction {
     pausesBesideLosers ||= mayHaveLosers;
     return { do: 'pause', delaysMs: delays(25) };
+  }
+
+  /** Is slow in one of the first three runs. */
+  function coldCache(): Instruction {
+    pausesBesideLosers ||= mayHaveLosers;
+    return {
+      do: 'pause',
+      delaysMs: Array<number>(12)
+        .fill(0)
+        .with(1 + random.below(3), COLD_CACHE_MS),
+    };
   }
 
   /** Beside the loser of a race, the handler is a branch too. A chunk that follows a branch's own I/O may be repeated. */
@@ -127,6 +154,7 @@ export function randomProgram(
       name: random.chance(0.7) ? 'charge' : 'lookup',
       delaysMs: delays(30),
       ...{ failures, maxAttempts, timeoutMs, backoffMs: isSlow ? LONG_BACKOFF_MS : 2 },
+      isBusy: place.mayPostpone && timeoutMs === 0 && random.chance(place.isInBranch ? 0.15 : 0.03),
       // Only a final error is safe to compensate.
       rethrows: place.mayThrow && maxAttempts > 0,
       body: block(
@@ -147,6 +175,7 @@ export function randomProgram(
         isInBranch: true,
         isTimed: place.isTimed || hasLosers,
         mayEndAttempt: place.mayEndAttempt && kind === 'all' && !hasKeys,
+        mayPostpone: place.mayPostpone && !hasLosers,
         ownsMail: place.ownsMail && index === 0 && !hasLosers,
       });
       // A cancelled `receive` must leave its input to the next one.
@@ -158,8 +187,39 @@ export function randomProgram(
     return { do: kind, cancels, branches };
   }
 
+  function early(place: Place): Instruction {
+    const beside = inner(place, { isInBranch: true, mayEndAttempt: place.mayEndAttempt && !hasKeys });
+    const started = call({ ...beside, ownsMail: false });
+    const meanwhile = { ...beside, mayThrow: false };
+    return { do: 'early', branches: [[started], [...block(meanwhile, random.below(2)), call(meanwhile)]] };
+  }
+
+  /** The calls for one item. They have a name of their own, and the item as their key. */
+  function item({ mayWait }: Place): Block {
+    const send = plainStep(`send${++calls}`, { delaysMs: delays(30) });
+    return choose<Block>(
+      [2, () => [send]],
+      [mayWait && 2, () => [send, { do: 'sleep', ms: 1 + random.below(40) }]],
+      [1, () => [{ do: 'request', fails: false, hasKey: true }]],
+    );
+  }
+
+  /** The items do their own I/O first, so each run admits them in another order. */
+  function pool(place: Place): Join {
+    const body = item(place);
+    const permits = 1 + random.below(2);
+    const branches = Array.from({ length: permits + 1 }, (): Block => [pause(), { do: 'locked', body }]);
+    calls++;
+    return { do: 'allSettled', cancels: false, permits, branches };
+  }
+
+  function remaining(place: Place): Instruction {
+    calls++;
+    return { do: 'remaining', times: 3, body: item(place) };
+  }
+
   function attempt(place: Place): Instruction {
-    const after = inner(place, { mayEndAttempt: false });
+    const after = inner(place, { mayEndAttempt: false, mayPostpone: false });
     const guarded = { ...after, mayThrow: true };
     return {
       do: 'try',

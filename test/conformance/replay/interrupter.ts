@@ -39,6 +39,8 @@ export function combined(first: Mutation, second: Mutation): Mutation {
 export interface Traffic {
   readonly isInterruptedAt: (point: number) => boolean;
   readonly mutation: Mutation;
+  /** The paths of the effects so far, which a handler can look up outside its steps. */
+  readonly done: Set<string>;
   /** Called when a run that was not interrupted fails its attempt. */
   readonly failed: (error: string) => void;
   readonly held: (reason: string) => void;
@@ -46,17 +48,21 @@ export interface Traffic {
   replays: number;
   runs: number;
   points: number;
-  interruptions: number;
+  readonly crashedRuns: Set<number>;
 }
 
 /**
  * Interrupts single runs, while their worker continues with other tasks. As after a crash, the broker gets no further write
- * or settlement of the run, and the attempt fails. Each delivery gets the number of its run as a header.
+ * or settlement of the run, and the attempt fails. Each delivery gets the number of its run, and
+ * the effects so far, as headers.
  */
 export class Interrupter implements Interceptor {
   /** By the id of the task. */
   readonly tasks = new Map<string, Traffic>();
-  private readonly leases = new Map<string, { readonly traffic: Traffic; isLost: boolean }>();
+  private readonly leases = new Map<
+    string,
+    { readonly traffic: Traffic; readonly number: number; isLost: boolean }
+  >();
   private readonly falselyAcknowledged = new Set<bigint>();
   private readonly clock: Clock;
 
@@ -69,9 +75,10 @@ export class Interrupter implements Interceptor {
       const traffic = this.tasks.get(delivery.task?.id ?? '');
       if (!traffic) continue;
       delivery.task!.headers['run'] = String(++traffic.runs);
+      delivery.task!.headers['done'] = ['-', ...traffic.done].join(' ');
       delivery.attempt += traffic.replays;
       (traffic.mutation.delivery ?? varyJournal)(delivery, traffic.runs);
-      this.leases.set(delivery.lease.join(), { traffic, isLost: false });
+      this.leases.set(delivery.lease.join(), { traffic, number: traffic.runs, isLost: false });
     }
     for (const ack of frame.writeAck) if (this.falselyAcknowledged.delete(ack.batch)) ack.refused = [];
     link.toWorker({ ...frame, settleAck: frame.settleAck.filter(({ batch }) => batch !== OWN_BATCH) });
@@ -102,7 +109,7 @@ export class Interrupter implements Interceptor {
     const run = this.leases.get(lease.join());
     if (run && !run.isLost && run.traffic.isInterruptedAt(++run.traffic.points)) {
       run.isLost = true;
-      run.traffic.interruptions++;
+      run.traffic.crashedRuns.add(run.number);
       this.clock.after(UNNOTICED_MS, () => endAttempt(lease, link));
     }
     if (run?.isLost) message.lease = ofNoTask(lease);

@@ -1,10 +1,14 @@
 /** Judges a task by what its handler, its services and its reader have seen. It knows nothing of the journal. */
-import { originalPath } from './edits.ts';
-import type { Note, Program } from './program.ts';
+import { instructionsOf, originalPath } from './edits.ts';
+import { hasUndisturbedEffects } from './effects.ts';
+import { COLD_CACHE_MS } from './generator.ts';
+import type { Instruction, Note, Program } from './program.ts';
 
 /** Everything that was seen of one task. */
 export interface Evidence {
   readonly program: Program;
+  /** The other code that may have run. */
+  readonly edited: Program | undefined;
   readonly notes: Note[];
   readonly questions: string[];
   /** The output that the reader has at the end. */
@@ -26,6 +30,7 @@ export const RULES = {
   'an effect has one key of its own': hasOneKey,
   'an effect has one set of arguments': hasSameArguments,
   'a finished step or try never runs again': runsOnce,
+  'a success has the effects of an undisturbed run': hasUndisturbedEffects,
   'an outcome goes to its own call': getsOwnOutcome,
   'an input is taken once': takesInputsOnce,
   'the reader ends with the right text': hasRightText,
@@ -34,7 +39,15 @@ export const RULES = {
 
 export type Rule = keyof typeof RULES;
 
-/** An edit changes facts and output, and causes warnings. */
+/** Other code has other facts and output. A task that is held or refused counts as no failure here. */
+export const RULES_FOR_CHANGES: readonly Rule[] = [
+  'the task succeeds',
+  'a success has the effects of an undisturbed run',
+  'an outcome goes to its own call',
+  'there is no replay warning',
+];
+
+/** No step is cut off while a task waits. */
 export const RULES_FOR_EDITS: readonly Rule[] = ['the task succeeds', 'an effect has one key of its own'];
 
 /** The first violation of each rule, as `rule: details`. */
@@ -77,13 +90,11 @@ function* hasSameArguments({ notes, questions }: Evidence): Iterable<string> {
   yield* conflicts(questions.map((question) => [upTo('@', question), question]));
 }
 
-/**
- * A program does not wait for what it publishes. A dead letter cancels its sub-tasks, and a finished step does not publish
- * them again.
- */
-function hasNoWarning({ warnings, replays }: Evidence): string[] {
-  const expected = replays.length === 0 ? /^orphaned:/ : /^(orphaned|subtask):/;
-  return warnings.filter((warning) => !expected.test(warning));
+/** The SDK can't see a branch's slow I/O, so it may suspend the task too early, and deliver it again. */
+function hasNoWarning({ program, edited, warnings }: Evidence): string[] {
+  const isSlow = (op: Instruction): boolean => op.do === 'pause' && Math.max(...op.delaysMs) >= COLD_CACHE_MS;
+  const expected = [edited && 'held', instructionsOf(program.body).some(isSlow) && 'late'];
+  return warnings.filter((warning) => !expected.includes(upTo(':', warning)));
 }
 
 function* runsOnce({ notes, replays, deadRuns }: Evidence): Iterable<string> {
@@ -98,9 +109,23 @@ function* runsOnce({ notes, replays, deadRuns }: Evidence): Iterable<string> {
     if (only(before, 'begins').some((other) => other.run > deadRun && tryOf(other) > tryOf(body)))
       yield `${body.scope} follows a later try`;
   }
+  yield* overlappingTries(notes);
   yield* duplicates(begun.filter(({ path }) => stepAround(path) === '').map(({ scope }) => scope));
   // A cancelled sub-task runs again after a replay, with the same id.
   if (replays.length === 0) yield* duplicates(only(notes, 'subtask').map(({ path }) => path));
+}
+
+/** A body may outlast its timeout. */
+function* overlappingTries(notes: readonly Note[]): Iterable<string> {
+  const running = new Map<string, Note>();
+  for (const note of notes) {
+    if (note.kind === 'stops') running.delete(note.scope);
+    if (note.kind !== 'begins') continue;
+    for (const other of running.values())
+      if (other.path === note.path && other.run === note.run && tryOf(other) < tryOf(note))
+        yield `${note.scope} begins while ${other.scope} runs`;
+    running.set(note.scope, note);
+  }
 }
 
 /** Results, answers and errors name their calls. The error of a step may be that of an inner step. */

@@ -2,8 +2,12 @@
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import type { StreamEvent } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState, StreamEventSchema } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
+import { IDLE_PREFIX } from '../../../src/wire/native/streams/idle-position.ts';
+import { instructionsOf } from './edits.ts';
 import type { Mutation } from './interrupter.ts';
+import type { HELD_CHANGES } from './known-cases.ts';
 import type { Rule } from './oracle.ts';
+import type { Instruction, Program } from './program.ts';
 
 type Event = StreamEvent['event'];
 
@@ -11,6 +15,11 @@ interface PlantedBug extends Mutation {
   readonly breaks: Rule;
   /** A seed that detects the bug in the simulation `handlers`, which is tried first. */
   readonly hint: number;
+}
+
+interface ChangeBug extends PlantedBug {
+  /** The known change that detects the bug in every SDK. */
+  readonly shownIf: keyof typeof HELD_CHANGES;
 }
 
 /** Changes the events that a run gets. Returning false replaces the event by one of an unknown kind. */
@@ -36,11 +45,6 @@ function invertKeepOutput(value: boolean): Mutation {
     },
   };
 }
-
-/** A run does not know how far its scopes had come at a suspension. */
-export const FORGETS_POSITIONS = misread((event) => {
-  if (event.case === 'suspended') event.value.scopes = [];
-});
 
 export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a later run gets outcomes in the order of its calls': {
@@ -106,7 +110,9 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
     hint: 3,
   },
   'the output before a wait is emitted again': {
-    ...FORGETS_POSITIONS,
+    ...misread((event) => {
+      if (event.case === 'suspended') event.value.scopes = [];
+    }),
     breaks: 'the reader ends with the right text',
     hint: 2,
   },
@@ -132,6 +138,13 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
     breaks: 'there is no replay warning',
     hint: 1,
   },
+  'a later run takes another item for a new step': {
+    ...misread((event) => {
+      if (event.case === 'step') event.value.key = '';
+    }),
+    breaks: 'the task succeeds',
+    hint: 12,
+  },
   'a suspension names no wait': {
     settlement({ verdict }) {
       if (verdict.case === 'released' && verdict.value.suspension?.idle)
@@ -139,5 +152,60 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
     },
     breaks: 'the task succeeds',
     hint: 1,
+  },
+};
+
+/** Hides all events of some recorded calls. `idOf` returns the id of such a call, and gets the code of the run. */
+function forget(idOf: (event: Event, code: readonly Instruction[]) => string | false): Mutation {
+  return {
+    delivery(delivery, run) {
+      const code = instructionsOf(
+        (JSON.parse(Buffer.from(delivery.task!.payload).toString()) as Program).body,
+      );
+      misread((event, all) => {
+        const id = typeof event.value === 'object' && 'id' in event.value ? event.value.id : '';
+        return !all.some((other) => {
+          const hidden = idOf(other, code);
+          return hidden && id.includes(hidden);
+        });
+      }).delivery!(delivery, run);
+    },
+  };
+}
+
+/** Bugs in the rule that a run repeats its recorded calls. The hints are seeds of the simulation `last-waits`. */
+export const CHANGE_BUGS: Readonly<Record<string, ChangeBug>> = {
+  'a run need not repeat a finished step': {
+    ...forget(
+      (event, code) =>
+        event.case === 'step' &&
+        // The path of an outage is its name.
+        !event.value.name.startsWith('.') &&
+        !code.some((op) => op.do === 'step' && op.name === event.value.name) &&
+        event.value.id,
+    ),
+    breaks: 'a success has the effects of an undisturbed run',
+    hint: 1,
+    shownIf: 'a step is renamed after an error',
+  },
+  'a run need not repeat a sub-task': {
+    ...forget((event) => {
+      const [id, method] =
+        event.case === 'handOver' ? event.value.id.slice(IDLE_PREFIX.length).split('\n') : [];
+      return ['request', 'publish', 'cleanup'].includes(method ?? '') && id!;
+    }),
+    breaks: 'a success has the effects of an undisturbed run',
+    hint: 1,
+    shownIf: 'a sub-task has another payload after an error',
+  },
+  'a run need not repeat a question': {
+    ...forget((event, code) => {
+      if (event.case !== 'waitOpened') return false;
+      const label = /(\w+)@/.exec(String(event.value.question?.value.value))?.[1];
+      return label !== undefined && !code.some((op) => op.label === label) && event.value.id;
+    }),
+    breaks: 'a success has the effects of an undisturbed run',
+    hint: 1,
+    shownIf: 'the handler returns before its answered question',
   },
 };

@@ -10,9 +10,9 @@ import { MAILBOX, Rig } from './rig.ts';
 import { startSessionProxy } from './session-proxy.ts';
 
 /** Connects a rig and the process of an interpreter to the broker at `127.0.0.1:port`, on real time. */
-export async function startRig(port: number, { program: file, args, env = {} }: Command) {
+export async function startRig(port: number, { program: file, args, env = {} }: Command, limitMs = 120_000) {
   const hub = await connect({ address: `127.0.0.1:${port}`, logger: silent });
-  const rig = new Rig({ hub, clock: systemClock, limitMs: 120_000 });
+  const rig = new Rig({ hub, clock: systemClock, limitMs });
   await rig.start();
   const proxy = await startSessionProxy(port, rig.interrupter);
   const worker = spawn(file, [...args, proxy.address, MAILBOX], { env });

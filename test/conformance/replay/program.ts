@@ -34,8 +34,17 @@ type Operation =
   | { readonly do: 'receive'; readonly name: string; readonly timeoutMs: number }
   | { readonly do: 'take'; readonly name: string }
   /** The failure of a sub-task is a fact. */
-  | { readonly do: 'request' | 'publish' | 'cleanup'; readonly fails: boolean }
+  | { readonly do: 'request' | 'publish' | 'cleanup'; readonly fails: boolean; readonly hasKey?: boolean }
   | { readonly do: 'loop'; readonly times: number; readonly body: Block }
+  /**
+   * A loop over the items that remain: it skips a turn in which an earlier run has had an effect, except the last turn.
+   * The facts of a turn stay in that turn.
+   */
+  | { readonly do: 'remaining'; readonly times: number; readonly body: Block }
+  /** Starts the calls of the first block, runs the second block, and only then awaits the calls. */
+  | { readonly do: 'early'; readonly branches: readonly Block[] }
+  /** Holds the semaphore of the innermost join. */
+  | { readonly do: 'locked'; readonly body: Block }
   /** The digest of the facts selects the branch. */
   | { readonly do: 'switch'; readonly branches: readonly Block[] }
   | { readonly do: 'try'; readonly body: Block; readonly catch: Block; readonly finally: Block }
@@ -56,8 +65,12 @@ export interface Step {
   readonly body: Block;
   /** So many tries fail at their end. */
   readonly failures: number;
+  /** The body ends with `RetryLater`, unless it has ended in an earlier run. */
+  readonly isBusy?: boolean;
   /** 0: no retry policy. */
   readonly maxAttempts: number;
+  /** The step has no option `retry`, so `maxAttempts` does not apply. */
+  readonly hasDefaultRetry?: boolean;
   readonly backoffMs: number;
   /** 0: no timeout. */
   readonly timeoutMs: number;
@@ -85,6 +98,8 @@ export interface Join {
   readonly branches: readonly Block[];
   /** Whether the remaining branches are cancelled. Otherwise they run until their scope ends. */
   readonly cancels: boolean;
+  /** The size of the semaphore that the branches share. */
+  readonly permits?: number;
 }
 
 /** One line of an interpreter's output, or the arrival of a sub-task. */
@@ -97,10 +112,13 @@ export interface Note {
   readonly path: string;
   /**
    * The `value` of a `fact` is the outcome, that of a `chunk` is its text, and that of `expects` is the name of an input.
+   * A handler or a body `stops` in any way, and a sub-task `finishes` unless it is cancelled.
    * The others are effects, whose value is their key: a body `begins` or `ends`, and a `subtask` arrives.
    */
-  readonly kind: 'fact' | 'chunk' | 'expects' | 'begins' | 'ends' | 'subtask';
+  readonly kind: 'fact' | 'chunk' | 'expects' | 'stops' | 'finishes' | 'begins' | 'ends' | 'subtask';
   readonly value: string;
   /** The facts of the branch, with the new one. For `begins`: those of the caller at the call. */
   readonly facts: readonly string[];
+  /** Set by the trial, if the broker no longer got the writes of the run. */
+  readonly followsCrash?: boolean;
 }

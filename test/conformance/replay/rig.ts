@@ -84,15 +84,20 @@ export class Rig {
     const wait = trial?.plan.subtasks;
     const answer = () =>
       unless(['precondition', 'not_found'], hub.answer({ mailbox: 'children', id: child.id }, 'yes'));
+    const note = (kind: Note['kind']): void =>
+      this.record({ ...call, kind, run: Number(run), scope, value: child.id });
     const arrive = (): void => {
-      this.record({ ...call, kind: 'subtask', run: Number(run), scope, value: child.id });
+      note('subtask');
       if (wait?.do === 'ask') void sleep(clock, wait.ms, trial!.plan.answerNow).then(answer);
     };
     if (wait) {
       await context.step('arrive', arrive);
-      await (wait.do === 'ask' ? context.ask('approve?') : context.sleep(wait.ms));
+      await (wait.do === 'ask'
+        ? context.ask('approve?', { answer: { type: 'string' } })
+        : context.sleep(wait.ms));
     } else arrive();
     await sleep(clock, (7 * (this.tasks + call.path.length)) % 30);
+    if (!context.signal.aborted) note('finishes');
     const hasRecovered = trial?.plan.deadLetters?.recovers && trial.traffic.replays > 0;
     if (fails && !hasRecovered) throw new PermanentError(`${call.path}@child`);
     return `${call.path}@child`;

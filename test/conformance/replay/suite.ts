@@ -1,20 +1,20 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { TestBroker } from '../../support/brokers/broker.ts';
+import { planOf } from './cases.ts';
 import { describeEdits } from './edit-suite.ts';
 import { FAILING_HANDLERS, whenCallRunsAgain } from './failing-handlers.ts';
 import { randomProgram } from './generator.ts';
 import { INTERPRETERS } from './interpreters.ts';
+import { RIGHT_HANDLERS } from './known-cases.ts';
 import { PLANTED_BUGS } from './planted-bugs.ts';
 import { startRig } from './process-rig.ts';
-import type { Block } from './program.ts';
 import { plainStep } from './program.ts';
 import type { Rig } from './rig.ts';
 import { ASKING_STEP, checkStepReplay, KEPT_CLEANUP } from './step-replay.ts';
+import { testTogether, TIMEOUT_MS } from './together.ts';
 import type { Trial } from './trial.ts';
 import { checkRules } from './trial.ts';
 
-/** The first run compiles the Go SDK, or installs the Python SDK. */
-const TIMEOUT_MS = 600_000;
 const SEEDS_PER_BUG = 40;
 
 const range = (first: number, last = first): number[] =>
@@ -53,7 +53,7 @@ export function describeRandomHandlers(seeds: string, form: 'short' | 'full'): v
       async (seed) => {
         const trials = await rig.runAtAllPoints(randomProgram(seed, interpreter));
         checkRules(trials);
-        expect(trials.filter(({ traffic }) => traffic.interruptions > 0).length).toBeGreaterThan(2);
+        expect(trials.filter(({ traffic }) => traffic.crashedRuns.size > 0).length).toBeGreaterThan(2);
       },
       TIMEOUT_MS,
     );
@@ -87,22 +87,30 @@ export function describeRandomHandlers(seeds: string, form: 'short' | 'full'): v
       TIMEOUT_MS,
     );
 
-    test.each(name === 'Python with threads' ? ['in a step', 'in a thread that is joined'] : ['in a step'])(
-      'an unchanged handler is not held, if the slow work beside its question is %s',
-      async (place) => {
-        // Only the first run is slow, so later runs reach the payment before they get the answer.
-        const slow: Block = [{ do: 'pause', delaysMs: [0, 500, 0, 0, 0] }];
-        const branches: Block[] = [
-          [...(place === 'in a step' ? [plainStep('work', { body: slow })] : slow), plainStep('pay')],
-          [
-            { do: 'pause', delaysMs: [100, 0, 100, 100, 100] },
-            { do: 'ask', timeoutMs: 0 },
-          ],
-        ];
-        const body: Block = [{ do: 'all', cancels: false, branches }, plainStep('end')];
-        checkRules([await rig.run({ program: { hasKeys: true, body }, points: [], mutation: {} })]);
-      },
+    const rightHandlers = Object.entries(RIGHT_HANDLERS).map(
+      ([title, right]) =>
+        [
+          `a handler with ${title} keeps all rules`,
+          async () => checkRules([await rig.run(planOf(right))]),
+        ] as const,
     );
+
+    testTogether({
+      ...Object.fromEntries(rightHandlers),
+      async 'a step without a retry option gets no more tries than its task has attempts'() {
+        const program = { hasKeys: true, body: [plainStep('mail', { failures: 9, hasDefaultRetry: true })] };
+        for (const maxAttempts of [1, 2]) {
+          const trial = await rig.run({
+            program,
+            points: [],
+            mutation: {},
+            deadLetters: { maxAttempts, maxReplays: 0 },
+          });
+          checkRules([trial]);
+          expect(trial.evidence.notes.filter(({ kind }) => kind === 'begins')).toHaveLength(maxAttempts);
+        }
+      },
+    });
 
     describeEdits(() => rig, interpreter, range(first!, last), form === 'full');
 

@@ -4,9 +4,10 @@ import type { Clock } from '../../../src/std/clock.ts';
 import { sleep } from '../../../src/std/clock.ts';
 import { unless } from '../../../src/std/errors.ts';
 import { replayFromStep } from '../../support/clients/step-replay.ts';
+import { describeBlock } from './describe.ts';
 import type { Mutation, Traffic } from './interrupter.ts';
 import type { Evidence } from './oracle.ts';
-import { judge, RULES_FOR_EDITS } from './oracle.ts';
+import { judge, RULES_FOR_CHANGES, RULES_FOR_EDITS } from './oracle.ts';
 import type { Note, Program } from './program.ts';
 
 const POLL_MS = 5;
@@ -29,6 +30,8 @@ export interface Plan {
   readonly mutation: Mutation;
   /** The new code, if the mutation deploys some. Otherwise the task must not be held. */
   readonly edited?: Program;
+  /** The code may change at any time, so the task need not succeed, and a step that is cut off may get another key. */
+  readonly changesAnyTime?: boolean;
   /** The caller ends a sleep that is all that the task waits for. */
   readonly wakes?: boolean;
   /** Each sub-task sleeps that long, or asks a clerk who answers that late. Default: sub-tasks end within 30 ms. */
@@ -65,7 +68,7 @@ export class Trial {
   private lastNumber = 0;
 
   constructor({ hub, clock, limitMs }: Caller, task: TaskRef, plan: Plan) {
-    const { program, points, mutation, edited, deadLetters } = plan;
+    const { program, points, mutation, edited, changesAnyTime, deadLetters } = plan;
     this.hub = hub;
     this.clock = clock;
     this.limitMs = limitMs;
@@ -73,6 +76,7 @@ export class Trial {
     this.plan = plan;
     this.evidence = {
       program,
+      edited,
       notes: [],
       questions: [],
       chunks: [],
@@ -83,12 +87,13 @@ export class Trial {
       lastRun: 0,
     };
     this.traffic = {
-      ...{ mutation, runs: 0, replays: 0, points: 0, interruptions: 0 },
+      ...{ mutation, done: new Set(), runs: 0, replays: 0, points: 0, crashedRuns: new Set() },
       isInterruptedAt: (point) => {
         if (point === MAX_POINTS) this.fail('it runs again and again');
         return points.includes(point);
       },
-      failed: (error) => void (error.includes('outage') || deadLetters?.recovers || this.fail(error)),
+      failed: (error) =>
+        void (error.includes('outage') || deadLetters?.recovers || changesAnyTime || this.fail(error)),
       held: (reason) => void (edited ?? this.fail(reason)),
     };
   }
@@ -97,7 +102,11 @@ export class Trial {
   async run(): Promise<void> {
     const { hub, task, evidence } = this;
     const { signal } = this.stop;
-    const timer = this.clock.after(this.limitMs, () => this.fail('it does not end'));
+    const timer = this.clock.after(this.limitMs, () =>
+      this.fail(
+        evidence.lastRun === 0 ? 'it does not end' : 'a cleanup or a published sub-task does not end',
+      ),
+    );
     try {
       const { maxAttempts = 50, fromStep } = this.plan.deadLetters ?? {};
       const input = { to: task.mailbox, id: task.id, payload: evidence.program, maxAttempts };
@@ -114,12 +123,15 @@ export class Trial {
     await Promise.all(this.inputs.values());
     const { replayWarnings } = (await hub.getTask({ ...task, includeHistory: true }))!;
     evidence.warnings.push(...replayWarnings.map(({ kind, message }) => `${kind}: ${message}`));
-    this.violations = judge(evidence, this.plan.edited && RULES_FOR_EDITS);
+    const { edited, changesAnyTime } = this.plan;
+    this.violations = judge(evidence, edited && (changesAnyTime ? RULES_FOR_CHANGES : RULES_FOR_EDITS));
   }
 
   note(note: Note): void {
-    if (note.run > this.discardedRuns) this.evidence.notes.push(note);
+    const followsCrash = this.traffic.crashedRuns.has(note.run);
+    if (note.run > this.discardedRuns) this.evidence.notes.push({ ...note, followsCrash });
     else if (note.kind === 'subtask') this.keptCleanups.push(note);
+    if (note.kind === 'ends' || note.kind === 'subtask') this.traffic.done.add(note.path);
     if (note.kind === 'expects') this.send(note.path, `input${note.path}`, { name: note.value });
   }
 
@@ -131,13 +143,14 @@ export class Trial {
 
   report(): string {
     const { program, points, edited } = this.plan;
-    const lines = this.evidence.notes.map(
-      ({ run, path, kind, value }) => `  run ${run}: ${path} ${kind} ${value}`,
-    );
+    const lines = this.evidence.notes
+      .filter(({ kind }) => kind !== 'stops')
+      .map(({ run, path, kind, value }) => `  run ${run}: ${path} ${kind} ${value}`);
     return [
       ...this.violations,
-      `interrupted at [${points.join()}]: ${JSON.stringify(program)}`,
-      edited ? `edited: ${JSON.stringify(edited)}` : `replays: ${this.traffic.replays}`,
+      `${program.hasKeys ? 'with' : 'without'} keys, interrupted at [${points.join()}]: ${describeBlock(program.body)}`,
+      edited ? `edited: ${describeBlock(edited.body)}` : `replays: ${this.traffic.replays}`,
+      ...this.evidence.warnings,
       ...lines,
     ].join('\n');
   }
@@ -162,6 +175,7 @@ export class Trial {
     await Promise.all(this.inputs.values());
     this.traffic.replays++;
     this.discardedRuns = this.traffic.runs;
+    this.traffic.done.clear();
     evidence.notes.length = evidence.questions.length = evidence.chunks.length = this.committedChunks = 0;
     await replayFromStep(hub, task, step);
     evidence.replays.push('confirmed replay');
@@ -169,18 +183,21 @@ export class Trial {
       this.read(event);
   }
 
-  /** Whether the last note and the cleanups have arrived, which may follow the task's end. */
+  /** Whether the last note and the cleanups have arrived, and the published sub-tasks have finished. */
   private isComplete(): boolean {
-    const { notes, lastRun, program } = this.evidence;
+    const { notes, lastRun, replays } = this.evidence;
     const hasArrived = (cleanup: Note): boolean =>
       notes.some(({ kind, path }) => kind === 'subtask' && path === cleanup.path) ||
       this.keptCleanups.some(
         ({ path, facts }) =>
           path === cleanup.path && facts.every((fact, index) => fact === cleanup.facts[index]),
       );
-    const last = `.${program.body.at(-1)!.label ?? program.body.length - 1}`;
+    // A dead letter cancels its sub-tasks, and a finished step does not publish them again.
+    const hasFinished = (published: Note): boolean =>
+      replays.length > 0 || notes.some(({ kind, path }) => kind === 'finishes' && path === published.path);
     return (
-      notes.some(({ kind, run, path }) => kind === 'fact' && run === lastRun && path === last) &&
+      notes.some(({ kind, run, scope }) => kind === 'stops' && run === lastRun && scope === '') &&
+      notes.filter(({ value }) => value === 'published').every(hasFinished) &&
       notes.filter(({ value }) => value === 'registered').every(hasArrived)
     );
   }
@@ -194,7 +211,9 @@ export class Trial {
       void unless(['precondition', 'not_found'], this.hub.wake(this.task));
     else if (event.kind === 'attempt') chunks.length = this.committedChunks;
     else if (event.kind === 'end' && event.result.outcome !== 'succeeded') {
-      if (this.traffic.replays >= (this.plan.deadLetters?.maxReplays ?? 0)) this.fail(event.result.error);
+      if (this.plan.changesAnyTime) this.stop.abort();
+      else if (this.traffic.replays >= (this.plan.deadLetters?.maxReplays ?? 0))
+        this.fail(event.result.error);
     } else if (event.kind === 'end') this.evidence.lastRun = Number(event.result.text());
     else if (event.kind === 'question') {
       this.committedChunks = chunks.length;

@@ -10,6 +10,8 @@ export type Operation =
   | { kind: 'parallel'; branches: StepKind[][] }
   | { kind: 'emit' | 'ask' | 'unanswered' | 'receive' | 'sleep' | 'request' | 'failAttempt' };
 
+const TEXT = { type: 'string' };
+
 const quietStep = fc.constantFrom<StepKind>('plain', 'nested', 'failing');
 
 export const operations: fc.Arbitrary<Operation[]> = fc.array(
@@ -76,9 +78,9 @@ export async function interpret(program: readonly Operation[], context: TaskCont
         await Promise.all(operation.branches.map((steps, index) => branch(steps, `${at}.${index}`))),
       );
     else if (kind === 'emit') await context.emit(`${at} `);
-    else if (kind === 'ask') values.push(await context.ask(`${at}?`));
+    else if (kind === 'ask') values.push(await context.ask(`${at}?`, { answer: TEXT }));
     else if (kind === 'unanswered')
-      values.push(await context.ask('silence', { timeoutMs: 20 }).catch(timeOut));
+      values.push(await context.ask('silence', { answer: TEXT, timeoutMs: 20 }).catch(timeOut));
     else if (kind === 'receive') values.push(await context.receive('mail'));
     else if (kind === 'sleep') await context.sleep(5);
     else if (kind === 'request')

@@ -35,7 +35,7 @@ export async function behave(
       await sleep(50);
       return {};
     case 'question':
-      return { answer: await ask('Ship?') };
+      return { answer: await ask('Ship?', { answer: { type: 'string' } }) };
     case 'steps': {
       const call = ({ attempt: tries }): number => {
         if (tries <= task.failures) throw new Error(`try ${tries}`);

@@ -323,8 +323,7 @@ export const SIMULATIONS = {
     load: async () => (await import('./handlers/run.ts')).runReplays,
   },
   'last-waits': {
-    title:
-      'random handlers in the TypeScript SDK that return early, or change between tries or as idle parents',
+    title: 'random handlers in the TypeScript SDK whose code changes after a crash, an error or a wait',
     seeds: { short: 100, nightly: 2000 },
     load: async () => (await import('./handlers/run.ts')).runLastWaits,
   },

@@ -20,16 +20,18 @@ import (
 	"agenthub"
 )
 
+const retryLaterDelay = 20 * time.Millisecond
+
 type instruction struct {
-	Do, Name, Label, Throws          string
-	Ms, TimeoutMs, BackoffMs         time.Duration
-	DelaysMs                         []time.Duration
-	Times, Failures, MaxAttempts     int
-	Varies, Fails, Rethrows, Cancels bool
-	Body, Catch, Finally             []instruction
-	HasNewKey                        bool
-	Call                             *instruction
-	Branches                         [][]instruction
+	Do, Name, Label, Throws                    string
+	Ms, TimeoutMs, BackoffMs                   time.Duration
+	DelaysMs                                   []time.Duration
+	Times, Failures, MaxAttempts, Permits      int
+	Varies, Fails, Rethrows, Cancels           bool
+	Body, Catch, Finally                       []instruction
+	HasKey, HasNewKey, HasDefaultRetry, IsBusy bool
+	Call                                       *instruction
+	Branches                                   [][]instruction
 }
 
 type declinedError struct {
@@ -44,11 +46,26 @@ type scope struct {
 }
 
 type branch struct {
-	task  *agenthub.Task
-	run   int
-	scope *scope
-	facts []string
+	task      *agenthub.Task
+	run       int
+	scope     *scope
+	facts     []string
+	semaphore chan struct{}
 }
+
+func (b *branch) fork() *branch {
+	fork := *b
+	fork.facts = slices.Clone(b.facts)
+	return &fork
+}
+
+func (b *branch) stop() {
+	b.note("stops", "", "")
+	b.scope.hasEnded.Store(true)
+}
+
+// done returns the paths of the effects of earlier runs.
+func (b *branch) done() []string { return strings.Fields(b.task.Headers["done"]) }
 
 func (b *branch) note(kind, path, value string) {
 	line, _ := json.Marshal(map[string]any{
@@ -107,6 +124,20 @@ func (b *branch) execute(ctx context.Context, op instruction, path string) (err 
 			err = b.runBlock(ctx, op.Body, fmt.Sprint(path, "l", turn))
 		}
 		return err
+	case "remaining":
+		for turn := 0; turn < op.Times && err == nil; turn++ {
+			at := fmt.Sprint(path, "r", turn)
+			if turn == op.Times-1 || !slices.ContainsFunc(b.done(), func(done string) bool { return strings.HasPrefix(done, at+".") }) {
+				err = b.fork().runBlock(ctx, op.Body, at)
+			}
+		}
+		return err
+	case "locked":
+		b.semaphore <- struct{}{}
+		defer func() { <-b.semaphore }()
+		return b.runBlock(ctx, op.Body, path+"k")
+	case "early":
+		return b.early(ctx, op, path)
 	case "switch":
 		index := b.digest() % len(op.Branches)
 		return b.runBlock(ctx, op.Branches[index], fmt.Sprint(path, "s", index))
@@ -124,6 +155,29 @@ func (b *branch) execute(ctx context.Context, op instruction, path string) (err 
 		return b.join(ctx, op, path)
 	}
 	outcome, err := b.call(ctx, op, path)
+	return b.finish(op, path, outcome, err)
+}
+
+func (b *branch) early(ctx context.Context, op instruction, path string) error {
+	var finishers []chan func() error
+	for index, call := range op.Branches[0] {
+		fork, at, finisher := b.fork(), path+"&0."+cmp.Or(call.Label, strconv.Itoa(index)), make(chan func() error, 1)
+		finishers = append(finishers, finisher)
+		go func() {
+			outcome, err := fork.call(ctx, call, at)
+			finisher <- func() error { return b.finish(call, at, outcome, err) }
+		}()
+	}
+	err := b.runBlock(ctx, op.Branches[1], path+"&1")
+	for index := 0; index < len(finishers) && err == nil; index++ {
+		err = (<-finishers[index])()
+	}
+	return err
+}
+
+// finish learns the outcome of a call.
+func (b *branch) finish(op instruction, path, outcome string, err error) error {
+	var stepError *agenthub.StepError
 	var failed *agenthub.TaskFailedError
 	switch {
 	case errors.As(err, &stepError) && op.Do == "step":
@@ -167,7 +221,11 @@ func (b *branch) call(ctx context.Context, op instruction, path string) (string,
 		inputs, err := agenthub.TakeInputs[string](ctx, task, op.Name)
 		return strings.Join(inputs, " "), err
 	case "request":
-		result, err := task.Request(ctx, subtask, nil)
+		options := &agenthub.SubtaskOptions{}
+		if op.HasKey {
+			options.Key = path
+		}
+		result, err := task.Request(ctx, subtask, options)
 		if err != nil {
 			return "", err
 		}
@@ -194,13 +252,15 @@ func (b *branch) step(ctx context.Context, op instruction, path string) (string,
 	if op.HasNewKey {
 		options.Key = "new" + path
 	}
-	options.Retry = &agenthub.RetryPolicy{MaxAttempts: cmp.Or(op.MaxAttempts, -1), Backoff: op.BackoffMs * time.Millisecond}
+	if !op.HasDefaultRetry {
+		options.Retry = &agenthub.RetryPolicy{MaxAttempts: cmp.Or(op.MaxAttempts, -1), Backoff: op.BackoffMs * time.Millisecond}
+	}
 	facts := b.facts
 	return agenthub.Step(ctx, b.task, op.Name, func(ctx context.Context) (string, error) {
 		attempt, _ := agenthub.StepAttempt(ctx)
 		origin := fmt.Sprintf("%s@%d:%d", path, b.run, attempt)
-		inner := &branch{b.task, b.run, &scope{name: origin}, facts}
-		defer inner.scope.hasEnded.Store(true)
+		inner := &branch{task: b.task, run: b.run, scope: &scope{name: origin}, facts: facts}
+		defer inner.stop()
 		inner.note("begins", path, agenthub.StepKey(ctx))
 		inner.facts = []string{}
 		inner.pause(op)
@@ -208,6 +268,9 @@ func (b *branch) step(ctx context.Context, op instruction, path string) (string,
 			return "", err
 		}
 		inner.note("ends", path, agenthub.StepKey(ctx))
+		if op.IsBusy && !slices.Contains(b.done(), path) {
+			return "", agenthub.RetryLater(retryLaterDelay, errors.New("busy"))
+		}
 		if attempt <= op.Failures {
 			return "", &declinedError{origin}
 		}
@@ -226,8 +289,10 @@ func (b *branch) join(ctx context.Context, op instruction, path string) error {
 	mark := map[bool]string{true: "&", false: "?"}[op.Do == "allSettled"]
 	count, known := len(op.Branches), len(b.facts)
 	learned, failures, ended := make([][]string, count), make([]error, count), make(chan int, count)
+	semaphore := make(chan struct{}, op.Permits)
 	for index, block := range op.Branches {
-		fork := &branch{b.task, b.run, b.scope, slices.Clone(b.facts)}
+		fork := b.fork()
+		fork.semaphore = semaphore
 		group.Go(func() {
 			failures[index] = fork.runBlock(ctx, block, fmt.Sprint(path, mark, index))
 			learned[index] = fork.facts[known:]
@@ -257,8 +322,8 @@ func handle(ctx context.Context, task *agenthub.Task) (any, error) {
 	if err := errors.Join(err, task.Decode(&program)); err != nil {
 		return nil, err
 	}
-	root := &branch{task, run, &scope{}, []string{}}
-	defer root.scope.hasEnded.Store(true)
+	root := &branch{task: task, run: run, scope: &scope{}, facts: []string{}}
+	defer root.stop()
 	return run, root.runBlock(ctx, program.Body, "")
 }
 

@@ -9,9 +9,20 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from agenthub import AnswerTimeout, PermanentError, Retry, StepError, TaskFailedError
+from agenthub import (
+    AnswerTimeout,
+    PermanentError,
+    Retry,
+    RetryLater,
+    StepError,
+    Task,
+    TaskFailedError,
+)
 
 Op = dict[str, Any]
+
+RETRY_LATER_S = 0.02
+FIXED_OUTCOMES = {"sleep": "slept", "publish": "published", "cleanup": "registered"}
 
 _output = threading.Lock()
 
@@ -27,12 +38,6 @@ class Scope:
     name: str = ""
     has_ended: bool = False
 
-    def __enter__(self) -> None:
-        pass
-
-    def __exit__(self, *_: object) -> None:
-        self.has_ended = True
-
 
 @dataclass
 class Branch:
@@ -40,6 +45,8 @@ class Branch:
     task: str
     run: int
     has_keys: bool
+    done: list[str]
+    semaphore: Any = None
     scope: Scope = field(default_factory=Scope)
     facts: list[str] = field(default_factory=list)
 
@@ -48,10 +55,28 @@ class Branch:
         return zlib.crc32(",".join(self.facts).encode())
 
     def note(self, kind: str, path: str, value: str) -> None:
-        place = {"task": self.task, "run": self.run, "scope": self.scope.name, "path": path}
+        place = {
+            "task": self.task,
+            "run": self.run,
+            "scope": self.scope.name,
+            "path": path,
+        }
         if not self.scope.has_ended:
             with _output:
-                sys.stdout.write(json.dumps(place | {"kind": kind, "value": value, "facts": self.facts}) + "\n")
+                sys.stdout.write(
+                    json.dumps(
+                        place | {"kind": kind, "value": value, "facts": self.facts}
+                    )
+                    + "\n"
+                )
+
+    @contextmanager
+    def running_scope(self) -> Iterator[None]:
+        try:
+            yield
+        finally:
+            self.note("stops", "", "")
+            self.scope.has_ended = True
 
     def learn(self, path: str, outcome: str) -> None:
         self.facts.append(f"{path}={outcome}")
@@ -70,17 +95,37 @@ class Branch:
         except StepError as error:
             if op["do"] != "step":
                 raise
-            self.learn(path, f"{'final' if error.final else 'error'} {error.fields.get('origin')} {error.type} {error}")
+            self.learn(
+                path,
+                f"{'final' if error.final else 'error'} {error.fields.get('origin')} {error.type} {error}",
+            )
             if op["rethrows"]:
                 raise
 
     def copy(self) -> "Branch":
         return replace(self, facts=list(self.facts))
 
-    def forks(self, op: Op, path: str) -> list[tuple["Branch", list[Op], str]]:
+    def remaining(self, op: Op, path: str) -> list[str]:
+        *turns, last = [f"{path}r{turn}" for turn in range(op["times"])]
+        return [
+            *(
+                turn
+                for turn in turns
+                if not any(done.startswith(f"{turn}.") for done in self.done)
+            ),
+            last,
+        ]
+
+    def forks(
+        self, op: Op, path: str, semaphore: object
+    ) -> list[tuple["Branch", list[Op], str]]:
         mark = "&" if op["do"] == "allSettled" else "?"
         return [
-            (self.copy() if self.has_keys else self, block, f"{path}{mark}{index}")
+            (
+                replace(self.copy(), semaphore=semaphore) if self.has_keys else self,
+                block,
+                f"{path}{mark}{index}",
+            )
             for index, block in enumerate(op["branches"])
         ]
 
@@ -104,14 +149,24 @@ class Branch:
 
     def subtask(self, op: Op, path: str) -> dict[str, Any]:
         return {
-            "payload": {"task": self.task, "path": path, "facts": list(self.facts), "fails": op["fails"]},
+            "payload": {
+                "task": self.task,
+                "path": path,
+                "facts": list(self.facts),
+                "fails": op["fails"],
+            },
             "headers": {"run": str(self.run), "scope": self.scope.name},
+            "key": path if op.get("hasKey") else "",
         }
 
     def step_options(self, op: Op, path: str) -> dict[str, Any]:
-        retry = op["maxAttempts"] > 0 and Retry(max_attempts=op["maxAttempts"], backoff_s=op["backoffMs"] / 1000)
+        retry = op["maxAttempts"] > 0 and Retry(
+            max_attempts=op["maxAttempts"], backoff_s=op["backoffMs"] / 1000
+        )
         key = f"new{path}" if op.get("hasNewKey") else self.key(path)
-        return {"key": key, "retry": retry, "timeout_s": timeout_s(op)}
+        return {"key": key, "timeout_s": timeout_s(op)} | (
+            {} if op.get("hasDefaultRetry") else {"retry": retry}
+        )
 
     def begin_body(self, path: str) -> "Branch":
         inner = replace(self, scope=Scope(f"{path}@{self.run}:{self.job.step_attempt}"))
@@ -120,6 +175,8 @@ class Branch:
 
     def end_body(self, op: Op, path: str) -> str:
         self.note("ends", path, self.job.step_key)
+        if op.get("isBusy") and path not in self.done:
+            raise RetryLater(RETRY_LATER_S)
         if self.job.step_attempt <= op["failures"]:
             raise DeclinedError(self.scope.name)
         return self.scope.name
@@ -130,9 +187,35 @@ class Branch:
         return "available"
 
 
+def root_branch(task: Task, job: object) -> Branch:
+    return Branch(
+        job,
+        task.id,
+        int(task.headers["run"]),
+        task.json()["hasKeys"],
+        task.headers["done"].split(),
+    )
+
+
+def placed(block: list[Op], path: str) -> list[tuple[Op, str]]:
+    return [(op, f"{path}.{op.get('label', index)}") for index, op in enumerate(block)]
+
+
+def outcome_of(op: Op, value: Any) -> str:
+    if op["do"] == "request":
+        return value.text()
+    return (
+        " ".join(value) if op["do"] == "take" else FIXED_OUTCOMES.get(op["do"], value)
+    )
+
+
 def timeout_s(op: Op) -> float | None:
     return op["timeoutMs"] / 1000 or None
 
 
 def error_after(op: Op, caught: Exception) -> Exception:
-    return {"same": caught, "own": RuntimeError("own"), "permanent": PermanentError("own")}[op["throws"]]
+    return {
+        "same": caught,
+        "own": RuntimeError("own"),
+        "permanent": PermanentError("own"),
+    }[op["throws"]]

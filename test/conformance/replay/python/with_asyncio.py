@@ -2,19 +2,20 @@
 
 import asyncio
 import sys
+from collections.abc import Awaitable
+from typing import Any
 
-from branch import Branch, Op, error_after, timeout_s
+from branch import Branch, Op, error_after, outcome_of, placed, root_branch, timeout_s
 
 from agenthub import Hub, Job, StepError, Task, TaskFailedError
 
 # The event loop has only weak references to abandoned branches.
-running: set[asyncio.Task[Branch]] = set()
+running: set[asyncio.Task[Any]] = set()
 
 
 async def run_block(branch: Branch, block: list[Op], path: str) -> Branch:
-    for index, op in enumerate(block):
+    for op, at in placed(block, path):
         if not branch.scope.has_ended:
-            at = f"{path}.{op.get('label', index)}"
             with branch.learning_errors(op, at):
                 await execute(branch, op, at)
     return branch
@@ -35,6 +36,21 @@ async def execute(branch: Branch, op: Op, path: str) -> None:
         case "loop":
             for turn in range(op["times"]):
                 await run_block(branch, op["body"], f"{path}l{turn}")
+        case "remaining":
+            for turn in branch.remaining(op, path):
+                await run_block(branch.copy(), op["body"], turn)
+        case "locked":
+            async with branch.semaphore:
+                await run_block(branch, op["body"], f"{path}k")
+        case "early":
+            started = [
+                (one, at, start(branch, one, at))
+                for one, at in placed(op["branches"][0], f"{path}&0")
+            ]
+            await run_block(branch, op["branches"][1], f"{path}&1")
+            for one, at, pending in started:
+                with branch.learning_errors(one, at):
+                    branch.learn(at, outcome_of(one, await pending))
         case "switch":
             index = branch.digest % len(op["branches"])
             await run_block(branch, op["branches"][index], f"{path}s{index}")
@@ -48,51 +64,55 @@ async def execute(branch: Branch, op: Op, path: str) -> None:
         case "allSettled" | "all" | "race":
             await join(branch, op, path)
         case _:
-            branch.learn(path, await call(branch, op, path))
+            branch.learn(path, outcome_of(op, await call(branch, op, path)))
 
 
-async def call(branch: Branch, op: Op, path: str) -> str:
+def start(branch: Branch, op: Op, path: str) -> Awaitable[Any]:
+    pending = call(branch, op, path)
+    return (
+        keep(asyncio.create_task(pending)) if asyncio.iscoroutine(pending) else pending
+    )
+
+
+def call(branch: Branch, op: Op, path: str) -> Awaitable[Any]:
     job = branch.job
     match op["do"]:
         case "sleep":
-            await job.sleep(op["ms"] / 1000, key=branch.key(path))
-            return "slept"
+            return job.sleep(op["ms"] / 1000, key=branch.key(path))
         case "ask":
-            return await job.ask(f"{path}@{branch.digest}", timeout_s=timeout_s(op))
+            return job.ask(
+                f"{path}@{branch.digest}", answer=str, timeout_s=timeout_s(op)
+            )
         case "receive":
-            return await job.receive(branch.expect(op, path), timeout_s=timeout_s(op))
+            return job.receive(branch.expect(op, path), timeout_s=timeout_s(op))
         case "take":
-            return " ".join(await job.take_inputs(branch.expect(op, path)))
+            return job.take_inputs(branch.expect(op, path))
         case "request":
-            return (await job.request("children", **branch.subtask(op, path))).text()
+            return job.request("children", **branch.subtask(op, path))
         case "publish":
-            await job.publish("children", **branch.subtask(op, path))
-            return "published"
+            return job.publish("children", **branch.subtask(op, path))
         case "cleanup":
-            await job.cleanup("children", on=["succeeded"], **branch.subtask(op, path))
-            return "registered"
+            return job.cleanup("children", on=["succeeded"], **branch.subtask(op, path))
         case "outage":
-            return await job.step(path, branch.outage, retry=False)
+            return job.step(path, branch.outage, retry=False)
         case _:
-            return await step(branch.copy(), op, path)
+            return step(branch.copy(), op, path)
 
 
-async def step(caller: Branch, op: Op, path: str) -> str:
+def step(caller: Branch, op: Op, path: str) -> Awaitable[str]:
     async def body() -> str:
         inner = caller.begin_body(path)
-        with inner.scope:
+        with inner.running_scope():
             await asyncio.sleep(inner.delay_s(op))
             await run_block(inner, op["body"], f"{path}/")
             return inner.end_body(op, path)
 
-    return await caller.job.step(op["name"], body, **caller.step_options(op, path))
+    return caller.job.step(op["name"], body, **caller.step_options(op, path))
 
 
 async def join(branch: Branch, op: Op, path: str) -> None:
-    tasks = [asyncio.create_task(run_block(*fork)) for fork in branch.forks(op, path)]
-    for task in tasks:
-        running.add(task)
-        task.add_done_callback(forget)
+    forks = branch.forks(op, path, asyncio.Semaphore(op.get("permits", 0)))
+    tasks = [keep(asyncio.create_task(run_block(*fork))) for fork in forks]
     try:
         if op["do"] == "all":
             branch.merge(await asyncio.gather(*tasks))
@@ -109,17 +129,22 @@ async def join(branch: Branch, op: Op, path: str) -> None:
             await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def forget(task: asyncio.Task[Branch]) -> None:
+def keep(task: asyncio.Task[Any]) -> asyncio.Task[Any]:
+    running.add(task)
+    task.add_done_callback(forget)
+    return task
+
+
+def forget(task: asyncio.Task[Any]) -> None:
     running.discard(task)
     if not task.cancelled():
         task.exception()
 
 
 async def handle(task: Task, job: Job) -> int:
-    program = task.json()
-    branch = Branch(job, task.id, int(task.headers["run"]), program["hasKeys"])
-    with branch.scope:
-        await run_block(branch, program["body"], "")
+    branch = root_branch(task, job)
+    with branch.running_scope():
+        await run_block(branch, task.json()["body"], "")
     return branch.run
 
 

@@ -3,10 +3,11 @@
 import sys
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor, as_completed
+from concurrent.futures import Future, ThreadPoolExecutor, as_completed
 from contextvars import ContextVar
+from typing import Any
 
-from branch import Branch, Op, error_after, timeout_s
+from branch import Branch, Op, error_after, outcome_of, placed, root_branch, timeout_s
 
 from agenthub import Hub, StepError, Suspended, SyncJob, Task, TaskFailedError
 
@@ -14,9 +15,8 @@ pools_of_run: ContextVar[list[ThreadPoolExecutor]] = ContextVar("pools_of_run")
 
 
 def run_block(branch: Branch, block: list[Op], path: str) -> Branch:
-    for index, op in enumerate(block):
+    for op, at in placed(block, path):
         if not branch.scope.has_ended:
-            at = f"{path}.{op.get('label', index)}"
             with branch.learning_errors(op, at):
                 execute(branch, op, at)
     return branch
@@ -37,6 +37,21 @@ def execute(branch: Branch, op: Op, path: str) -> None:
         case "loop":
             for turn in range(op["times"]):
                 run_block(branch, op["body"], f"{path}l{turn}")
+        case "remaining":
+            for turn in branch.remaining(op, path):
+                run_block(branch.copy(), op["body"], turn)
+        case "locked":
+            with branch.semaphore:
+                run_block(branch, op["body"], f"{path}k")
+        case "early":
+            started = [
+                (one, at, start(branch, one, at))
+                for one, at in placed(op["branches"][0], f"{path}&0")
+            ]
+            run_block(branch, op["branches"][1], f"{path}&1")
+            for one, at, pending in started:
+                with branch.learning_errors(one, at):
+                    branch.learn(at, outcome_of(one, pending.result()))
         case "switch":
             index = branch.digest % len(op["branches"])
             run_block(branch, op["branches"][index], f"{path}s{index}")
@@ -50,29 +65,40 @@ def execute(branch: Branch, op: Op, path: str) -> None:
         case "allSettled" | "all" | "race":
             join(branch, op, path)
         case _:
-            branch.learn(path, call(branch, op, path))
+            branch.learn(path, outcome_of(op, call(branch, op, path)))
 
 
-def call(branch: Branch, op: Op, path: str) -> str:
+def start(branch: Branch, op: Op, path: str) -> Future[Any]:
+    if op["do"] == "request":
+        return branch.job.request("children", **branch.subtask(op, path))
+    pool = ThreadPoolExecutor(1)
+    future = pool.submit(branch.job.bind(call), branch.copy(), op, path)
+    pool.shutdown(wait=False)
+    pools_of_run.get().append(pool)
+    return future
+
+
+def call(branch: Branch, op: Op, path: str) -> Any:
     job = branch.job
     match op["do"]:
         case "sleep":
-            job.sleep(op["ms"] / 1000, key=branch.key(path))
-            return "slept"
+            return job.sleep(op["ms"] / 1000, key=branch.key(path))
         case "ask":
-            return job.ask(f"{path}@{branch.digest}", timeout_s=timeout_s(op))
+            return job.ask(
+                f"{path}@{branch.digest}", answer=str, timeout_s=timeout_s(op)
+            )
         case "receive":
             return job.receive(branch.expect(op, path), timeout_s=timeout_s(op))
         case "take":
-            return " ".join(job.take_inputs(branch.expect(op, path)))
+            return job.take_inputs(branch.expect(op, path))
         case "request":
-            return job.request("children", **branch.subtask(op, path)).result().text()
+            return start(branch, op, path).result()
         case "publish":
-            job.publish("children", **branch.subtask(op, path)).result()
-            return "published"
+            return job.publish("children", **branch.subtask(op, path)).result()
         case "cleanup":
-            job.cleanup("children", on=["succeeded"], **branch.subtask(op, path)).result()
-            return "registered"
+            return job.cleanup(
+                "children", on=["succeeded"], **branch.subtask(op, path)
+            ).result()
         case "outage":
             return job.step(path, branch.outage, retry=False)
         case _:
@@ -82,7 +108,7 @@ def call(branch: Branch, op: Op, path: str) -> str:
 def step(caller: Branch, op: Op, path: str) -> str:
     def body() -> str:
         inner = caller.begin_body(path)
-        with inner.scope:
+        with inner.running_scope():
             time.sleep(inner.delay_s(op))
             run_block(inner, op["body"], f"{path}/")
             return inner.end_body(op, path)
@@ -92,7 +118,8 @@ def step(caller: Branch, op: Op, path: str) -> str:
 
 def join(branch: Branch, op: Op, path: str) -> None:
     pool = ThreadPoolExecutor(len(op["branches"]))
-    futures = [pool.submit(branch.job.bind(run_block), *fork) for fork in branch.forks(op, path)]
+    forks = branch.forks(op, path, threading.Semaphore(op.get("permits", 0)))
+    futures = [pool.submit(branch.job.bind(run_block), *fork) for fork in forks]
     pool.shutdown(wait=op["do"] == "allSettled")
     pools_of_run.get().append(pool)
     if op["do"] == "race":
@@ -104,12 +131,11 @@ def join(branch: Branch, op: Op, path: str) -> None:
 
 
 def handle(task: Task, job: SyncJob) -> int:
-    program = task.json()
-    branch = Branch(job, task.id, int(task.headers["run"]), program["hasKeys"])
+    branch = root_branch(task, job)
     pools_of_run.set([])
-    with branch.scope:
+    with branch.running_scope():
         try:
-            run_block(branch, program["body"], "")
+            run_block(branch, task.json()["body"], "")
         except Suspended:
             # All pools of a process share a lock in `submit`, so a branch may make its first call after the quiet period.
             # The SDK notices that call only while the handler is running.

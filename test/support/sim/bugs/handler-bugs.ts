@@ -1,17 +1,12 @@
-import { ChangeGuard } from '../../../../src/client/steps/change-guard.ts';
-import { IdleParent } from '../../../../src/client/steps/idle-parent.ts';
 import { WaitKind } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
-import { IDLE_PREFIX } from '../../../../src/wire/native/streams/idle-position.ts';
 import type { Mutation } from '../../../conformance/replay/interrupter.ts';
 import { combined } from '../../../conformance/replay/interrupter.ts';
-import { misread, PLANTED_BUGS } from '../../../conformance/replay/planted-bugs.ts';
+import { CHANGE_BUGS, misread, PLANTED_BUGS } from '../../../conformance/replay/planted-bugs.ts';
 import { Rig } from '../../../conformance/replay/rig.ts';
 import type { Plan } from '../../../conformance/replay/trial.ts';
 import type { PlantedBug } from './planted-bug.ts';
 import type { Remove } from './planted.ts';
 import { replace } from './planted.ts';
-
-const PAYS_TWICE = /^an effect has one key/m;
 
 /** Adds the mutation to every task. */
 function mutate(mutation: Mutation): Remove {
@@ -20,32 +15,23 @@ function mutate(mutation: Mutation): Remove {
   );
 }
 
+function planted(
+  bugs: typeof PLANTED_BUGS,
+  simulation: PlantedBug['simulation'],
+): Record<string, PlantedBug> {
+  return Object.fromEntries(
+    Object.entries(bugs).map(([description, bug]) => [
+      description,
+      { simulation, hint: bug.hint, symptom: new RegExp(`^${bug.breaks}`, 'm'), plant: () => mutate(bug) },
+    ]),
+  );
+}
+
 /** The bugs that all SDKs share, and bugs in the rules for changed handlers. */
 export const HANDLER_BUGS: Readonly<Record<string, PlantedBug>> = {
-  ...Object.fromEntries(
-    Object.entries(PLANTED_BUGS).map(([description, bug]): [string, PlantedBug] => [
-      description,
-      {
-        simulation: 'handlers',
-        hint: bug.hint,
-        symptom: new RegExp(`^${bug.breaks}`, 'm'),
-        plant: () => mutate(bug),
-      },
-    ]),
-  ),
-  'an edited handler need not catch up': {
-    simulation: 'handlers',
-    hint: 6,
-    symptom: PAYS_TWICE,
-    plant: () => replace(ChangeGuard, 'isUnexpected', () => false),
-  },
-  'an early return gets no warning': {
-    simulation: 'last-waits',
-    hint: 2,
-    symptom: /^exactly an early return/,
-    plant: () => replace(ChangeGuard, 'checkReturn', () => {}),
-  },
-  'a delay between tries counts as a wait': {
+  ...planted(PLANTED_BUGS, 'handlers'),
+  ...planted(CHANGE_BUGS, 'last-waits'),
+  'a delay between tries counts as a recorded call': {
     simulation: 'last-waits',
     hint: 1,
     symptom: /a fix is held/,
@@ -56,26 +42,5 @@ export const HANDLER_BUGS: Readonly<Record<string, PlantedBug>> = {
             event.value.kind = WaitKind.SLEEP;
         }),
       ),
-  },
-  'an idle parent records no position': {
-    simulation: 'last-waits',
-    hint: 11,
-    symptom: PAYS_TWICE,
-    plant: () => replace(IdleParent, 'start', () => {}),
-  },
-  'an idle parent records a position that it has not reached': {
-    simulation: 'handlers',
-    hint: 2,
-    symptom: /^there is no replay warning: held/m,
-    plant: () =>
-      mutate({
-        write({ entries }) {
-          for (const { entry } of entries)
-            if (entry.case === 'handOver' && entry.value.id === IDLE_PREFIX) {
-              entry.value.position++;
-              entry.value.calls++;
-            }
-        },
-      }),
   },
 };

@@ -1,13 +1,13 @@
 /** What happens to one task of a random handler whose code changes. No effect may get a second key. */
 import type { Timer } from '../../../../src/std/clock.ts';
+import { GENERATORS, planOf } from '../../../conformance/replay/cases.ts';
 import { Deployment } from '../../../conformance/replay/deployment.ts';
-import { editable, edited, EDITS, mapBlocks } from '../../../conformance/replay/edits.ts';
+import { editable, edited, EDITS, editsFor, mapBlocks } from '../../../conformance/replay/edits.ts';
 import { LONG_BACKOFF_MS } from '../../../conformance/replay/generator.ts';
 import type { Mutation } from '../../../conformance/replay/interrupter.ts';
 import { combined } from '../../../conformance/replay/interrupter.ts';
 import type { Block, Instruction, Program } from '../../../conformance/replay/program.ts';
 import { plainStep } from '../../../conformance/replay/program.ts';
-import { BrokenRule } from '../../../conformance/replay/trial.ts';
 import type { HandlerWorld } from './world.ts';
 
 /** A worker looks up the sub-tasks of an idle parent at least every 30 s. */
@@ -52,18 +52,9 @@ export async function idleParent(world: HandlerWorld): Promise<void> {
   await world.check({ program, edited: after, mutation: combined(watch, deployment), subtasks });
 }
 
-/** The new code returns after its first step. The task gets a warning exactly if that code has run. */
-export async function earlyReturn(world: HandlerWorld): Promise<void> {
-  const { hasKeys, body } = editable(world.program());
-  const returning = { hasKeys, body: [plainStep('first')] };
-  const whole = { hasKeys, body: [...returning.body, ...body] };
-  const mutation = new Deployment(whole, returning, 'rollback', world.random);
-  // A trial waits for the last step of its `program`, which both codes must reach.
-  const trial = await world.check({ program: returning, edited: whole, mutation });
-  const { notes, lastRun, warnings } = trial.evidence;
-  const isEarly = notes.every(({ run, path }) => run !== lastRun || path === '.first');
-  if (isEarly !== warnings.some((warning) => warning.startsWith('early_return:')))
-    throw new BrokenRule(`exactly an early return gets a warning: [${warnings.join()}]\n${trial.report()}`);
+/** A random edit or a decision outside steps changes the calls after a crash, an error or a wait. */
+export async function anyChange(world: HandlerWorld): Promise<void> {
+  await world.check(planOf(GENERATORS.changes(world.seed, { needsKeys: false, canCancel: true })));
 }
 
 /** A fix inserts a step while the task waits for the next try of its first step. That holds no task. */
@@ -82,7 +73,7 @@ export async function fixDuringDelay(world: HandlerWorld): Promise<void> {
 }
 
 function randomEdit(world: HandlerWorld, program: Program): { after: Program; deployment: Deployment } {
-  const change = world.pick(Object.values(EDITS));
+  const change = world.pick(editsFor(program));
   const after = edited(program, change, world.random);
   // Positions are counts. If code with fewer calls has passed concurrent waits, the other code reaches its position too early.
   const mayMix = change !== EDITS.insert && change !== EDITS.remove;

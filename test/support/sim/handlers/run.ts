@@ -1,13 +1,13 @@
 import { BrokenRule } from '../../../conformance/replay/trial.ts';
 import { InvariantViolation } from '../checkers/ledger.ts';
-import { earlyReturn, edit, fixDuringDelay, idleParent } from './edit-scenarios.ts';
+import { anyChange, edit, fixDuringDelay, idleParent } from './edit-scenarios.ts';
 import { allPoints, crashes, deadLetters, restarts, stepReplay } from './scenarios.ts';
 import { HandlerWorld } from './world.ts';
 
 // The last fault of `restarts` may outlast its task, so no scenario may follow it.
 export const runHandler = simulation(crashes, edit, restarts);
 export const runAllPoints = simulation(allPoints);
-export const runLastWaits = simulation(earlyReturn, fixDuringDelay, idleParent);
+export const runLastWaits = simulation(anyChange, fixDuringDelay, idleParent);
 export const runReplays = simulation(deadLetters, stepReplay);
 
 /** Each seed has one random handler and a new broker, and runs the scenarios in turn. */

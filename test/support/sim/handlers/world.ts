@@ -31,10 +31,10 @@ interface SdkProcess {
 export class HandlerWorld {
   readonly clock = new EventLoop();
   readonly random: SeededRandom;
+  readonly seed: number;
   rig!: Rig;
   /** When a handler last did something. */
   lastNoteAt = 0;
-  private readonly seed: number;
   private readonly trace: ((line: string) => void) | undefined;
   private readonly maxLatencyMs: number;
   private broker!: Client;

@@ -1,0 +1,97 @@
+/** The smallest programs that have shown a fault, so that every SDK runs them whatever the seeds are. */
+import type { Case } from './cases.ts';
+import { COLD_CACHE_MS } from './generator.ts';
+import type { Block, Instruction, Join } from './program.ts';
+import { plainStep } from './program.ts';
+
+const ASK: Instruction = { do: 'ask', timeoutMs: 0, label: 'ask' };
+const OUTAGE: Instruction = { do: 'outage', label: 'outage' };
+const PAY = plainStep('pay');
+const SLEEP: Instruction = { do: 'sleep', ms: 200, label: 'sleep' };
+
+const all = (...branches: Block[]): Join => ({ do: 'all', cancels: false, branches, label: 'all' });
+/** The delays of the first runs. */
+const pause = (...delaysMs: number[]): Instruction => ({
+  do: 'pause',
+  delaysMs: [0, ...delaysMs, 0, 0, 0, 0, 0],
+});
+const request = (fails: boolean): Instruction => ({ do: 'request', fails, label: 'request' });
+const locked: Instruction = { do: 'locked', body: [plainStep('send'), SLEEP] };
+
+const unchanged = (...body: Block): Case => ({
+  program: { hasKeys: true, body: [...body, plainStep('end')] },
+  points: [],
+});
+const deployed = (before: Block, after: Block): Case => ({
+  ...unchanged(...before),
+  edited: unchanged(...after).program,
+  codes: '01',
+});
+
+/** Each of these handlers must succeed without a hold. */
+export const RIGHT_HANDLERS: Record<string, Case> = {
+  'a cold cache beside a question': unchanged(
+    all([pause(COLD_CACHE_MS), PAY], [pause(0, 100, 100, 100), ASK]),
+  ),
+  'a slow step beside a question': unchanged(
+    all([plainStep('work', { body: [pause(COLD_CACHE_MS)] }), PAY], [pause(0, 100, 100, 100), ASK]),
+  ),
+  'RetryLater beside a question': unchanged({
+    do: 'early',
+    branches: [[plainStep('pay', { isBusy: true })], [ASK]],
+  }),
+  'a semaphore that admits another item first': unchanged({
+    ...all([pause(0, 30, 30), locked], [pause(30), locked]),
+    do: 'allSettled',
+    permits: 1,
+  }),
+  'a loop that sleeps between the remaining items': unchanged({
+    do: 'remaining',
+    times: 3,
+    body: [plainStep('send'), SLEEP],
+  }),
+  'a loop over the remaining items before an error': unchanged(
+    { do: 'remaining', times: 3, body: [plainStep('send')] },
+    OUTAGE,
+  ),
+  'a question that is awaited after a step': unchanged({ do: 'early', branches: [[ASK], [PAY]] }),
+  'a step that fails before it is awaited': unchanged({
+    do: 'early',
+    branches: [[plainStep('pay', { failures: 1 })], [ASK]],
+  }),
+  'a sub-task that is published last': {
+    program: { hasKeys: true, body: [{ do: 'publish', fails: false }] },
+    points: [],
+  },
+};
+
+/** The new code must hold each of these tasks, and the old code must then finish it. */
+export const HELD_CHANGES = {
+  'a step is renamed after an error': deployed(
+    [PAY, OUTAGE],
+    [plainStep('pay', { name: 'renamed' }), OUTAGE],
+  ),
+  'a step is renamed after a crash': {
+    ...deployed([PAY], [plainStep('pay', { name: 'renamed' })]),
+    points: [2],
+  },
+  'a step is added before a finished one': deployed([PAY, OUTAGE], [plainStep('check'), PAY, OUTAGE]),
+  'a sub-task has another payload after an error': deployed(
+    [PAY, request(false), OUTAGE],
+    [PAY, request(true), OUTAGE],
+  ),
+  'a sub-task has another payload, and the task has no journal': {
+    ...deployed([request(false)], [request(true)]),
+    points: [1],
+  },
+  'the handler returns before its answered question': {
+    ...deployed([plainStep('draft'), ASK, PAY], []),
+    edited: { hasKeys: true, body: [plainStep('draft')] },
+  },
+  'a step stops asking': deployed([plainStep('pay', { body: [ASK] })], [PAY]),
+  // The first branch later makes its calls in the opposite order, as behind a semaphore.
+  'a race has another winner, and all steps have keys': deployed(
+    [all([plainStep('a'), plainStep('b')], [plainStep('c', { delaysMs: [200] })]), plainStep('ann'), OUTAGE],
+    [all([plainStep('b'), plainStep('a')], [plainStep('c', { delaysMs: [200] })]), plainStep('bob'), OUTAGE],
+  ),
+} satisfies Record<string, Case>;
