@@ -38,6 +38,9 @@ class Codec:
     `encode` and `decode` raise TypeError or ValueError, with a message that says what is wrong with the value.
     """
 
+    model: Any = None
+    """The Pydantic model that validates, if any."""
+
     def __init__(self, schema: Mapping[str, Any] | None = None) -> None:
         self._schema = schema
 
@@ -69,6 +72,15 @@ class Codec:
     def decode_result(self, content: task_pb2.Content | None) -> Any:
         """Like `decode`, for what `encode` has made."""
         return self.decode(content)
+
+    def without_broker(self) -> "Codec":
+        """For an answer that the broker has not checked. Raises ValueError if only the broker knows the schema's rules."""
+        if not self._schema:
+            return self
+        for kind, name in JSON_TYPES.items():
+            if self._schema == {"type": name}:
+                return BuiltinCodec(kind)
+        raise ValueError("the question had no schema")
 
     def check_result(self, returned: object, content: task_pb2.Content, decoded: object) -> None:
         """Raises ValueError if storing changes a result in a way that its type does not show."""
@@ -136,7 +148,7 @@ class ModelCodec(TypedCodec):
     def __init__(self, kind: Schema) -> None:
         self._kind = kind
         try:
-            self._model = model_of(kind)
+            self.model = model_of(kind)
         except ImportError:
             raise TypeError(f"the type {kind!r} needs Pydantic 2: install it") from None
         except (RuntimeError, TypeError) as error:
@@ -153,8 +165,8 @@ class ModelCodec(TypedCodec):
         if value is None or isinstance(value, (str, bytes)):
             return super().encode(value)
         # For a row, `model_validate` would make a copy, and move the related rows to that copy.
-        if not (is_row(value) and isinstance(value, self._model)):
-            value = validated(self._model.model_validate, value)
+        if not (is_row(value) and isinstance(value, self.model)):
+            value = validated(self.model.model_validate, value)
         content = super().encode(load_rows(value))
         if content and (media_type := media_type_of(value)):
             content.content_type = media_type
@@ -188,19 +200,19 @@ class ModelCodec(TypedCodec):
         return unordered(json.loads(twice)) != unordered(json.loads(once))
 
     def _json_of(self, decoded: object) -> str:
-        return encode(decoded if self._model is self._kind else self._model.model_construct(decoded))[0].decode()
+        return encode(decoded if self.model is self._kind else self.model.model_construct(decoded))[0].decode()
 
     def _from_json(self, text: str) -> Any:
         if "\\ud" in text:
             # Pydantic refuses lone surrogates.
             text = well_formed(json.dumps(json.loads(text), ensure_ascii=False))
-        return self._unwrapped(validated(self._model.model_validate_json, text))
+        return self._unwrapped(validated(self.model.model_validate_json, text))
 
     def _from_bytes(self, data: bytes) -> Any:
-        return self._unwrapped(validated(self._model.model_validate, data))
+        return self._unwrapped(validated(self.model.model_validate, data))
 
     def _unwrapped(self, instance: Any) -> Any:
-        return instance if self._model is self._kind else instance.root
+        return instance if self.model is self._kind else instance.root
 
 
 UNTYPED = Codec()

@@ -9,6 +9,11 @@ from typing import Literal
 
 RunsAgain = Literal["never", "retry", "replay"]
 
+NOT_RETRIED = (
+    "the task is not retried, because steps or sub-tasks have followed the error, and may have undone earlier work; "
+    "set retry on the step that has failed"
+)
+
 
 @dataclass(slots=True)
 class FailureFacts:
@@ -42,10 +47,10 @@ class FailureDecision:
 
     runs_again: RunsAgain
     """`retry`: in the next attempt or try. `replay`: only when the dead letter is replayed."""
-    warns: bool
-    """The task gets the warning `discarded`."""
     needs_confirmation: bool
     """A replay of the dead letter needs a confirmation."""
+    ends_scope: bool
+    """The error of the scope is final, because another try or attempt would get this error again."""
 
 
 def decide_failures(failures: Sequence[FailureFacts], end: ScopeEnd) -> list[FailureDecision]:
@@ -55,9 +60,9 @@ def decide_failures(failures: Sequence[FailureFacts], end: ScopeEnd) -> list[Fai
         wanted: RunsAgain = "replay" if failure is suspect else when_to_run_again(failure, end)
         runs_again: RunsAgain = "never" if wanted == "replay" and not end.can_plan else wanted
         # Example: reserve; charge fails; release. A later run skips `reserve`, so it would charge for a released seat.
-        is_unsafe = failure.may_be_compensated and runs_again != "never"
-        needs_confirmation = is_unsafe and end.can_plan and not awaits_budget(failure, end)
-        decisions.append(FailureDecision(runs_again, is_unsafe and runs_again == "retry", needs_confirmation))
+        needs_confirmation = failure.may_be_compensated and runs_again != "never" and end.can_plan
+        ends_scope = failure.may_be_compensated and failure.kind != "final" and is_cause(failure, end)
+        decisions.append(FailureDecision(runs_again, needs_confirmation, ends_scope))
     return decisions
 
 
@@ -70,20 +75,7 @@ def when_to_run_again(failure: FailureFacts, end: ScopeEnd) -> RunsAgain:
     # Example: the first model fails, and a second one answers. Every run must take that fallback.
     if not is_cause(failure, end):
         return "never"
-    if failure.kind == "final":
-        return "replay"
-    if awaits_budget(failure, end):
-        return "retry"
-    # Example: charge fails; the handler releases the seat, and fails permanently. If the error were discarded now, a
-    # crash before the settlement would make the next delivery charge again, without anyone's confirmation.
-    if failure.may_be_compensated and end.is_permanent and end.can_plan:
-        return "replay"
-    return "retry"
-
-
-def awaits_budget(failure: FailureFacts, end: ScopeEnd) -> bool:
-    """Example: the tools of an agent fail because the budget is spent. A replay with a higher budget simply runs them."""
-    return failure.kind == "step" and end.is_over_budget
+    return "replay" if failure.kind == "final" or failure.may_be_compensated else "retry"
 
 
 def suspect_of(failures: Sequence[FailureFacts], end: ScopeEnd) -> FailureFacts | None:

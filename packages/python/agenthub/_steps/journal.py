@@ -12,8 +12,7 @@ from agenthub._steps.entries import Entries
 from agenthub._steps.ids import scope_of, with_outer_ids
 from agenthub._steps.muting import Chunks, Mark, VisibleChunks, after, count_of
 from agenthub._steps.parts import ResultParts
-from agenthub._steps.progress import IDLE_PREFIX, Progress
-from agenthub._steps.unreached import Unreached
+from agenthub._steps.progress import MARKER_PREFIX, Progress
 from agenthub._steps.version_1 import Version1Waits
 from agenthub._steps.wait_records import WaitRecords
 from agenthub.v1 import stream_pb2, task_pb2
@@ -70,12 +69,6 @@ def fold(events: Iterable[stream_pb2.StreamEvent], continues_attempt: bool) -> "
     journal = Journal()
     for event in events:
         journal.add(event)
-        if (step := event.step).state == stream_pb2.STEP_STATE_SUCCEEDED:
-            journal.unreached.add(journal.count, step)
-        elif journal.progress.suspension_number == journal.count:
-            journal.unreached.end_run(journal.count, has_waited=True)
-        elif event.HasField("attempt") or event.HasField("suspended"):
-            journal.unreached.end_run(journal.count, has_waited=False)
     journal.begin_run(continues_attempt)
     return journal
 
@@ -91,7 +84,6 @@ class Journal:
         """By scope."""
         self.wait_records = WaitRecords()
         self.progress = Progress()
-        self.unreached = Unreached()
         self.inputs: list[task_pb2.Input] = []
         """The answers to the questions of `suspend`."""
         self.chunks = VisibleChunks()
@@ -104,17 +96,13 @@ class Journal:
         self.progress_number = 0
         """The number of the last event that shows progress of the handler in an earlier run."""
         self._last_progress = 0
-        self.followed_errors: set[str] = set()
-        """The failed steps after which an earlier run has recorded a single call."""
-        # For each scope: its last record, if that is an error.
-        self._last_errors: dict[str, str] = {}
         self.rejections: dict[str, int] = {}
         """How many results of each step the handler has rejected."""
         self.has_cost = self.has_omitted_output = False
         self.step_replay_number = 0
         """The number of the last event of a replay from a step, or 0."""
-        # The broker's time of the latest step. A worker's clock may differ, so durations end at this time.
-        self._latest_at_ms = 0
+        self.latest_at_ms = 0
+        """The broker's time of the latest step. A worker's clock may differ, so durations end at this time."""
         self._parts = ResultParts()
         self._version_1 = Version1Waits()
         self._question_mark = self.mark
@@ -158,18 +146,18 @@ class Journal:
                 self.wait_records.add_input(number, event)
             case "wait_opened":
                 self._numbers[event.wait_opened.id] = number
-                self.progress.open_wait(event.wait_opened)
-                self._note_record(event.wait_opened)
+                self.progress.open_wait(number, event.wait_opened)
                 self.wait_records.open(event.wait_opened)
             case "wait_ended":
-                self.progress.end_wait(event.wait_ended)
+                if event.wait_ended.end == stream_pb2.WAIT_END_WITHDRAWN:
+                    self.progress.remove(event.wait_ended.id)
                 self.wait_records.end(number, event.wait_ended)
-            case "hand_over" if event.hand_over.id.startswith(IDLE_PREFIX):
-                self.progress.add_idle_position(number, event.hand_over)
+            case "hand_over" if event.hand_over.id.startswith(MARKER_PREFIX):
+                self.progress.add_marker(number, event.hand_over.id)
             case "hand_over":
                 self._add_hand_over(event.hand_over)
             case "suspended":
-                self.progress.add_suspension(number, event.suspended)
+                self.progress.add_suspension(event.suspended)
                 positions = {each.scope: each.position for each in event.suspended.scopes}
                 self.mark = Mark(number, positions, is_premature=event.suspended.quiet_ms > 0)
                 if quiet_ms := event.suspended.quiet_ms:
@@ -177,7 +165,7 @@ class Journal:
 
     def begin_run(self, continues_attempt: bool) -> None:
         """Follows the rule of readers: an attempt discards the output since the last question."""
-        self.progress_number = self._last_progress
+        self.progress_number, self.progress.is_folded = self._last_progress, True
         self.last_id = max(self._numbers, key=self._numbers.__getitem__, default="")
         self.last_number = self._numbers.get(self.last_id, 0)
         if not continues_attempt:
@@ -191,11 +179,7 @@ class Journal:
 
     def passed_ms(self, tries: Tries) -> int:
         """The time since the last failed try, as far as the journal shows."""
-        return max(self._latest_at_ms - tries.at_ms, 0) if tries.at_ms else 0
-
-    def has_seen(self, call_id: str) -> bool:
-        """Whether the call has ever had a record, even if that was discarded or withdrawn."""
-        return call_id in self._numbers
+        return max(self.latest_at_ms - tries.at_ms, 0) if tries.at_ms else 0
 
     def has_records_in(self, step_id: str) -> bool:
         """Whether another execution of the step would find outcomes of its own steps and waits."""
@@ -224,7 +208,7 @@ class Journal:
 
     def _add_step(self, step: stream_pb2.Step) -> None:
         step_id, state = step.id, step.state
-        self.progress.add_call(step_id)
+        self.progress.add_known(step_id)
         if state == stream_pb2.STEP_STATE_DISCARDED:
             self._discard(step_id, drops_result=bool(step.name) and not step.subtask)
             if step.restarts_output:
@@ -234,25 +218,20 @@ class Journal:
                     mark.positions.pop(step_id, None)
             return
         self._numbers[step_id] = self.count
-        self._latest_at_ms = max(self._latest_at_ms, step.at_ms)
+        self.latest_at_ms = max(self.latest_at_ms, step.at_ms)
         self.has_cost = self.has_cost or step.HasField("cost")
         if self.wait_records.by_id:
             self.wait_records.note_call(scope_of(step_id), step_id)
             self.wait_records.end_try(step_id)
-        if self._last_errors:
-            self._note_record(step)
+        self.progress.add_step(self.count, step)
         error = None
         if state == stream_pb2.STEP_STATE_FAILED:
             error, tries = step.error, self.tries.get(step_id, Tries())
             self.tries[step_id] = tries.after(step)
-            self.progress.end_try(step_id)
             if step_id in self.entries:
                 self.entries[step_id].loose_until = self.count
-            if step.HasField("retry_after_ms") or error.final:
-                self.unreached.forget_scope(step_id)
             if step.HasField("retry_after_ms"):
                 return
-            self._last_errors[scope_of(step_id)] = step_id
         elif state != stream_pb2.STEP_STATE_SUCCEEDED:
             raise data_loss(f"the journal has the unknown state {state} for step {step.name!r}")
         elif self.tries:
@@ -269,10 +248,6 @@ class Journal:
             if (tries := self.tries.get(outer)) and tries.postponed:
                 self.tries[outer] = replace(tries, postponed=0, outage_since_ms=0, outage_lasted_ms=0)
 
-    def _note_record(self, call: stream_pb2.Step | stream_pb2.WaitOpened) -> None:
-        if (failed := self._last_errors.pop(scope_of(call.id), "")) in self.steps and not call.concurrent:
-            self.followed_errors.add(failed)
-
     def _chunks_of(self, step: stream_pb2.Step, step_id: str) -> Sequence[Chunks]:
         chunks, count = self.chunks.of(step_id), step.chunk_count
         if count and count_of(chunks) < count:
@@ -284,14 +259,14 @@ class Journal:
         step, wait = self.steps.get(call_id), self.wait_records.by_id.get(call_id)
         recorded_at = step.number if step else wait.end_number if wait else 0
         outcome_number = recorded_at or entries.number_of(call_id) or self.count
-        self.progress.discard(outcome_number)
-        self.unreached.forget_from(outcome_number)
+        self.progress.remove_from(outcome_number)
+        if wait or (step and step.error and step.result):
+            self.progress.remove(call_id)
         entries.discard(self.count, call_id, self._numbers.get(call_id, self.count))
         self._numbers[call_id] = self.count
         # A step may have succeeded just before a cancellation, which alone is discarded then.
         if step and (step.error or drops_result):
             del self.steps[call_id]
-            self.followed_errors.discard(call_id)
             if not step.error:
                 self.rejections[call_id] = self.rejections.get(call_id, 0) + 1
         if tries := self.tries.get(call_id):
@@ -306,7 +281,7 @@ class Journal:
 
     def _add_hand_over(self, event: stream_pb2.HandOver) -> None:
         scope_id = scope_of(event.id)
-        self.progress.add_call(event.id)
+        self.progress.add_known(event.id)
         self.entries[scope_id].add(self.count, event)
         self.wait_records.note_call(scope_id, event.id)
         if not event.HasField("cancelled_after_ms"):

@@ -37,7 +37,9 @@ def lost_paths(returned: Any, stored: Any, path: str) -> Iterator[str]:
         for name, value in (getattr(returned, "__pydantic_private__", None) or {}).items():
             default = getattr(stored, name, None)
             # A default factory may make another lock or client for each instance.
-            is_comparable = type(value) is not type(default) or type(value).__eq__ is not object.__eq__
+            is_comparable = type(value) is not type(default) or any(
+                "__eq__" in vars(each) for each in type(value).__mro__[:-1]
+            )
             if value is not None and is_comparable and not is_equal(value, default):
                 yield f"{path}.{name}"
 

@@ -98,11 +98,6 @@ class Order(Generic[C]):
         """Whether a call that was not added yet has an entry."""
         return call_id in self._entries
 
-    @property
-    def has_uncalled(self) -> bool:
-        """Whether the scope has omitted a call that an unchanged handler makes."""
-        return any(not entry.is_loose for entry in self._entries.values())
-
     def set_outcome(self, call: C, rank: int) -> None:
         call.rank = rank
         self._push(self._ready, rank, call)

@@ -1,99 +1,118 @@
-"""Folds how far the earlier runs of a handler have come. Pure."""
+"""Folds the calls that the earlier runs of a handler have made. Pure."""
 
-import math
+from collections import defaultdict
 from dataclasses import dataclass
 
-from agenthub._steps.ids import scope_of, with_outer_ids
+from agenthub._steps.ids import DETAILS_STEP, scope_of
+from agenthub._steps.warnings import describe_call
 from agenthub.v1 import stream_pb2
 
-IDLE_PREFIX = "idle/"
-"""Begins the id of a `HandOver` that records the position of an idle parent. The id of the scope follows."""
+MARKER_PREFIX = "idle/"
+"""Begins the id of a `HandOver` that has no position, and records a call or an accepted change. Older SDKs ignore it."""
+MARKER_BYTES = 512
+CHANGED = "changed"
+WAIT_METHODS = {
+    stream_pb2.WAIT_KIND_ASK: "ask",
+    stream_pb2.WAIT_KIND_RECEIVE: "receive",
+    stream_pb2.WAIT_KIND_TAKE: "take_inputs",
+    stream_pb2.WAIT_KIND_SLEEP: "sleep",
+}
 
 
-@dataclass(frozen=True, slots=True)
-class SuspendedAt:
-    """Where a scope was at a suspension."""
+def marker(*fields: str) -> stream_pb2.HandOver:
+    """For the id, the method, the name and the key of a call, or for the id of a scope and `CHANGED`."""
+    text = MARKER_PREFIX + "\n".join(fields)
+    return stream_pb2.HandOver(id=text.encode(errors="replace")[:MARKER_BYTES].decode(errors="ignore"))
 
-    position: int
-    """How many outcomes the scope had got."""
-    number: int
-    """The event number of the suspension."""
-    calls: float = math.inf
-    """For an idle parent, which was not suspended: how many calls the scope had made."""
+
+@dataclass(slots=True)
+class RecordedCall:
+    id: str
+    method: str
+    name: str
+    """Empty for a step of which only inner calls have records."""
+    key: str
+    is_concurrent: bool | None
+    """None if no record tells."""
+
+    def describe(self) -> str:
+        is_unnamed = self.method == "step" and not self.name
+        return "an unfinished step" if is_unnamed else describe_call(self.method, self.name, self.key)
 
 
 class Progress:
-    """The calls that a task has, and the point up to which an unchanged handler makes no others."""
+    """The calls that a task has, and those of them that an unchanged handler makes again."""
 
     def __init__(self) -> None:
         self.calls: set[str] = set()
         """The ids of all calls with an event, including withdrawn and discarded calls, and steps that were cut off."""
-        self.later_calls: set[str] = set()
-        """Those of them that have begun after the last suspension."""
-        self._positions: dict[str, SuspendedAt] = {}
-        # The positions of an idle parent's steps, until that of its handler completes them.
-        self._idle_positions: dict[str, SuspendedAt] = {}
-        self._open_waits: dict[str, int] = {}
-        self.suspension_number = 0
-        # The waits with an answer that no later suspension accounts for.
-        self._answered: set[str] = set()
-        # Whether a call has begun, failed or was discarded since the last suspension.
-        self._has_moved = False
+        self.recorded: defaultdict[str, dict[str, RecordedCall]] = defaultdict(dict)
+        """By scope and id, oldest first: the calls that the scope must repeat."""
+        self.is_folded = False
+        """Set when the run begins. Its own calls need not be repeated by its later tries."""
+        self.has_steps_or_markers = False
+        self._order: list[tuple[int, RecordedCall]] = []
+        self._positions: dict[str, int] = {}
 
-    def suspension_of(self, scope_id: str) -> SuspendedAt | None:
-        """None if the scope was not running at the last suspension, or may take another path now."""
+    def suspension_of(self, scope_id: str) -> int | None:
+        """How many outcomes the scope had got at the last suspension, or None if it was not running."""
         return self._positions.get(scope_id)
 
-    def answered_in(self, scope_id: str) -> set[str]:
-        """The waits of the scope from before the last suspension, whose answers the handler may not have read."""
-        return {each for each in self._answered - self.later_calls if scope_of(each) == scope_id}
-
-    def add_call(self, call_id: str) -> None:
-        if call_id not in self.calls:
-            self._has_moved = True
-            self.later_calls.add(call_id)
+    def add_known(self, call_id: str) -> None:
+        while call_id and call_id not in self.calls:
             self.calls.add(call_id)
+            call_id = scope_of(call_id)
 
-    def open_wait(self, event: stream_pb2.WaitOpened) -> None:
-        self.add_call(event.id)
-        self._open_waits[event.id] = event.kind
+    def add_step(self, number: int, step: stream_pb2.Step) -> None:
+        """For a step that has succeeded or failed."""
+        step_id, is_retried = step.id, step.HasField("retry_after_ms")
+        has_failed = step.state == stream_pb2.STEP_STATE_FAILED
+        # The next try may make other calls. An attempt of the task is no such try.
+        if step_id in self.recorded and (not has_failed or is_retried or step.error.final):
+            self._remove_inside(step_id)
+        if is_retried:
+            self._positions.pop(step_id, None)
+        if not self.is_folded:
+            self.has_steps_or_markers |= has_failed or not step.subtask
+            if not (is_retried or step.subtask or step.name == DETAILS_STEP):
+                self._add(number, RecordedCall(step_id, "step", step.name, step.key, step.concurrent))
 
-    def end_wait(self, event: stream_pb2.WaitEnded) -> None:
-        self._open_waits.pop(event.id, None)
-        (self._answered.add if event.end == stream_pb2.WAIT_END_INPUT else self._answered.discard)(event.id)
+    def open_wait(self, number: int, opened: stream_pb2.WaitOpened) -> None:
+        self.add_known(opened.id)
+        if (method := WAIT_METHODS.get(opened.kind)) and not self.is_folded:
+            self._add(number, RecordedCall(opened.id, method, opened.input_name, "", opened.concurrent))
 
-    def add_suspension(self, number: int, event: stream_pb2.Suspended) -> None:
-        for scope in event.scopes:
-            self.add_call(scope.scope)
-        # A step fails after its delays, and the fix adds a step before it. The replay of the dead letter must run that.
-        is_retry_delay = set(self._open_waits.values()) == {stream_pb2.WAIT_KIND_RETRY}
-        # The handler was still working at a premature suspension.
-        if not event.quiet_ms and not is_retry_delay:
-            self._set_positions(number, {each.scope: SuspendedAt(each.position, number) for each in event.scopes})
+    def add_marker(self, number: int, marker_id: str) -> None:
+        call_id, *fields = marker_id.removeprefix(MARKER_PREFIX).split("\n", 3)
+        self.add_known(call_id)
+        if fields == [CHANGED]:
+            self.recorded.pop(call_id, None)
+        elif len(fields) > 1:
+            self.has_steps_or_markers = True
+            self._add(number, RecordedCall(call_id, fields[0], fields[1], "".join(fields[2:]), None))
 
-    def add_idle_position(self, number: int, event: stream_pb2.HandOver) -> None:
-        self.add_call(scope_id := event.id.removeprefix(IDLE_PREFIX))
-        self._idle_positions[scope_id] = SuspendedAt(event.position, number, event.calls)
-        if not scope_id:
-            self._set_positions(number, self._idle_positions)
-            self._idle_positions = {}
+    def add_suspension(self, event: stream_pb2.Suspended) -> None:
+        self._positions = {each.scope: each.position for each in event.scopes}
+        for scope_id in self._positions:
+            self.add_known(scope_id)
 
-    def end_try(self, step_id: str) -> None:
-        """The next try of a failed step may make other calls."""
-        self._has_moved = True
-        if step_id in self._positions:
-            self._positions = {each: at for each, at in self._positions.items() if step_id not in with_outer_ids(each)}
+    def remove(self, call_id: str) -> None:
+        self.recorded[scope_of(call_id)].pop(call_id, None)
 
-    def discard(self, recorded_at: int) -> None:
-        """A call that runs again may get another outcome. That changes nothing before the outcome's event."""
-        self._has_moved = True
-        if recorded_at < self.suspension_number:
-            self._positions.clear()
+    def remove_from(self, number: int) -> None:
+        """For a discarded outcome. The calls after it, such as a compensation, may have depended on it."""
+        while self._order and self._order[-1][0] >= number:
+            self.remove(self._order.pop()[1].id)
 
-    def _set_positions(self, number: int, positions: dict[str, SuspendedAt]) -> None:
-        self.suspension_number, self._positions = number, positions
-        # A run that has only waited again may have ignored the answers.
-        if self._has_moved:
-            self._answered.clear()
-        self._has_moved = False
-        self.later_calls.clear()
+    def _add(self, number: int, call: RecordedCall) -> None:
+        scope_id = scope_of(call.id)
+        if scope_id and scope_id not in self.recorded[scope_of(scope_id)]:
+            self._add(number, RecordedCall(scope_id, "step", "", "", None))
+        if (first := self.recorded[scope_id].setdefault(call.id, call)) is call:
+            self._order.append((number, call))
+        else:
+            first.name, first.key, first.is_concurrent = call.name, call.key, call.is_concurrent
+
+    def _remove_inside(self, step_id: str) -> None:
+        for inner_id in self.recorded.pop(step_id, ()):
+            self._remove_inside(inner_id)

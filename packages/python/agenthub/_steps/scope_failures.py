@@ -6,7 +6,7 @@ from typing import Literal
 
 from agenthub._steps.failure_table import FailureDecision, FailureFacts, ScopeEnd, decide_failures, is_cause
 from agenthub._steps.order import Kind
-from agenthub._steps.outages import EscapedOutage
+from agenthub._steps.outages import EscapedOutage, Role
 from agenthub._steps.warnings import describe_call
 from agenthub._tasks.failures import chain_of, classify, is_cancellation, lacks_budget
 from agenthub.v1 import stream_pb2
@@ -33,6 +33,7 @@ class Failure:
     has_inner_records: bool = False
     label: tuple[str, str] | None = None
     """See `Call.label`."""
+    is_concurrent: bool = False
     branch: object = None
     """The branch that has got the error, or None if no other branch had a call."""
     at: int = 0
@@ -63,8 +64,7 @@ class LaterCall:
     id: str
     branch: object = None
     """None for code that may have got the error of any branch."""
-    is_own: bool = True
-    """The handler has made it, and no adapter."""
+    role: Role = "handler"
     handles: BaseException | None = None
     """The error in whose `except` or `finally` it was made."""
 
@@ -178,14 +178,25 @@ class ScopeFailures:
             for each in facts
             if each.name and each.kind != "subtask" and not each.is_final and is_cause(facts[each], end)
         }
-        work, lasting = Work(self._later, set()), Work(self._later, repeated)
+        work = Work(self._later, set())
+        lasting = Work(self._later, repeated)
+        own = Work(self._later, repeated | {call.id for call in self._later if call.role != "handler"})
+        # The last call of a model that a tool has followed. The model may have chosen that tool because of an error.
+        last_model = deciding_model = 0
+        for number, call in enumerate(self._later, 1):
+            last_model = number if call.role == "model" else last_model
+            deciding_model = last_model if call.role == "framework" and call.id not in repeated else deciding_model
         for each, fact in facts.items():
             # Example: a step loses a race during its wait, and cleans up. No later run starts that step.
             if each.kind == "cancellation" and not each.name and is_cancellation(error):
                 continue
-            # Any branch can await a request. A final error counts the work of all branches in every SDK.
-            counts_all = fact.kind in ("final", "subtask")
-            fact.may_be_compensated = work.last > each.at if counts_all else lasting.follows(each)
+            if fact.kind == "final" or not fact.is_thrown:
+                counts_all = fact.kind in ("final", "subtask")
+                fact.may_be_compensated = work.last > each.at if counts_all else lasting.follows(each)
+                continue
+            has_tool = deciding_model > each.at and not (each.is_concurrent or end.is_over_budget)
+            # Any branch can await a request.
+            fact.may_be_compensated = has_tool or (own.last > each.at if fact.kind == "subtask" else own.follows(each))
 
     def _add_caused_cancellations(self, facts: Facts, end: ScopeEnd) -> None:
         """Example: a task group. The discard of an error includes later cancellations, but not the errors they hide."""
@@ -201,7 +212,7 @@ class ScopeFailures:
         if not (escaped := [each for each in outages if is_cause(facts[each], end)]):
             return None
         without_result = {each.id for each in outages if not each.has_inner_records}
-        own = Work(self._later, without_result | {call.id for call in self._later if not call.is_own})
+        own = Work(self._later, without_result | {call.id for call in self._later if call.role != "handler"})
         final = [each for each in escaped if each.is_final or (each.has_retry and own.follows(each))]
         for each in final if end.can_plan else ():
             facts[each].kind, facts[each].may_be_compensated = "final", True

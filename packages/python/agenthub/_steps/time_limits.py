@@ -56,21 +56,9 @@ WAKE_UP_TIMEOUT_S = 2.0
 
 # Changed handlers.
 
-# How long a new call waits for the other branches to catch up. Example: one branch gets its answer and calls a new
-# step, while another branch still reads a file before its recorded step. That handler has not changed. The delay is
-# repeated as long as the scope gets outcomes.
-CATCH_UP_DELAY_S = 0.25
-
-# Example: an answer has won a race with a sleep, and the replay reaches the sleep first. The sleep checks this often
-# whether the handler has repeated the question. After STALL_DELAY_S, the task is held. Go checks less often than the
-# other SDKs, for no known reason.
-ANSWER_CHECK_INTERVAL_S = 0.01
-
-# A sleep without a key gets a warning if it is longer than its recorded duration times the factor, plus the margin.
-# Such a sleep has probably got the record of another sleep. Smaller differences are normal if the handler computes the
-# duration.
-CHANGED_SLEEP_FACTOR = 2
-CHANGED_SLEEP_MARGIN_MS = 60_000
+# A new call or a return waits STALL_DELAY_S for the next recorded call. If that call was concurrent, its branch may
+# first repeat slow work, so the wait lasts twice as long as the task has run, up to this limit.
+MAX_PATIENCE_S = 60.0
 
 # A held task is delivered again after this time, plus up to as much jitter. The task then finds a worker with matching
 # code soon after a rollback, but does not keep the other workers busy.

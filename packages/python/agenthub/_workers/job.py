@@ -20,7 +20,7 @@ from agenthub._steps.answerers import Answerers, checked_answerers
 from agenthub._steps.warnings import describe_call
 from agenthub._tasks.answers import Input
 from agenthub._tasks.content import Content
-from agenthub._tasks.contracts import Contract, In, Out, Target, mailbox_of, validator_of
+from agenthub._tasks.contracts import Contract, In, Out, Target, validator_of
 from agenthub._tasks.cost import check_cost
 from agenthub._tasks.fields import CleanupOutcome, TaskFields, cleanup_task, subtask
 from agenthub._tasks.messages import Result, Task
@@ -152,9 +152,7 @@ class Job(StepMethods):
         With `inherit_fairness_key`, the sub-task gets this task's fairness key and weight. Its questions go to
         `on_question` or, without that, to the readers of the tree's root.
         """
-        child = subtask(
-            mailbox_of(mailbox), payload, key, detached, self._inherited(fields) if inherit_fairness_key else fields
-        )
+        child = subtask(mailbox, payload, key, detached, self._inherited(fields) if inherit_fairness_key else fields)
         if fields.get("keep_result") is False:
             raise ValueError("keep_result=False: the result of a requested sub-task is always kept, for retries")
         child.keep_result = True
@@ -204,9 +202,7 @@ class Job(StepMethods):
         deadline. Unless it is `detached`, it is cancelled if this task fails or is cancelled. To request its result
         later with the same key, set `keep_result`. Only then does `requester` default to the hub's agent.
         """
-        child = subtask(
-            mailbox_of(mailbox), payload, key, detached, self._inherited(fields) if inherit_fairness_key else fields
-        )
+        child = subtask(mailbox, payload, key, detached, self._inherited(fields) if inherit_fairness_key else fields)
         return self._open_subtasks("publish", child.to).publish(self._open_run(), child, payload, key)
 
     @overload
@@ -245,7 +241,7 @@ class Job(StepMethods):
         That also works if this task is cancelled or expires while no worker has it. The cleanup is registered when the
         future is done. It is identified like a sub-task, so a later run does not register it again.
         """
-        child = cleanup_task(mailbox_of(mailbox), payload, on, key, fields)
+        child = cleanup_task(mailbox, payload, on, key, fields)
         return self._open_subtasks("cleanup", child.to).publish(self._open_run(), child, payload, key)
 
     def emit(self, chunk: object) -> HubFuture[None]:
@@ -268,7 +264,7 @@ class Job(StepMethods):
                 # With a state, the next run would not be checked.
                 return wait_unless_on_loop(hold.suspension())
         content = self._encode(state, "state")
-        self._store_version()
+        self._begin_journal()
         return self._output.save(content)
 
     def suspend(self, question: object, state: object = None, *, answerers: Answerers = None) -> NoReturn:
@@ -286,7 +282,7 @@ class Job(StepMethods):
         if answerers is not None:
             suspension.answerers[:] = checked_answerers(answerers)
         check_suspension(self._session.link, suspension)
-        self._store_version()
+        self._begin_journal()
         if self._run:
             self._run.suspend(suspension)
         elif self._suspension is None:
@@ -348,11 +344,12 @@ class Job(StepMethods):
 
         return bound
 
-    def _store_version(self) -> None:
-        if self.version:
+    def _begin_journal(self) -> None:
+        """Writes the version and the buffered records, if there are any, because a state may depend on them."""
+        if self.version or self._run:
             recorder = self._open_run().recorder
             with self._session.lock:
-                recorder.begin_call(is_subtask=False)
+                recorder.begin_call(is_subtask=True)
 
     def _open_subtasks(self, method: str, mailbox: str) -> Subtasks:
         if not self._is_task:

@@ -89,6 +89,11 @@ class RunningJob(Job):
         return self._run.root.outage if self._run else None
 
     @property
+    def is_compensated(self) -> bool:
+        """See `Scope.is_compensated`."""
+        return self._run is not None and self._run.root.is_compensated
+
+    @property
     def reported_cost(self) -> int | None:
         return self._output.cost.total
 
@@ -122,6 +127,11 @@ class RunningJob(Job):
         self._owner = owner
         if self._run:
             self._run.root.owner = owner
+
+    async def admit_return(self) -> None:
+        """Precedes `note_end` if the handler has returned. See `Run.admit_return`."""
+        if self._run:
+            await self._run.admit_return()
 
     def note_end(self, *, has_returned: bool) -> None:
         """Called as soon as the handler has ended, so that its other branches get no more recorded outcomes."""

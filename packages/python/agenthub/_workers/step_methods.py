@@ -134,8 +134,10 @@ class StepMethods:
 
         It is the same in every run of the step. Raises PermanentError outside a step.
         """
-        run = self._open_run()
-        return idempotency_key(run.delivery, self._step_scope("step_key").id, run.recorder.key_namespace)
+        run, scope = self._open_run(), self._step_scope("step_key")
+        return idempotency_key(
+            run.delivery, scope.id + (scope.on_use() if scope.on_use else ""), run.recorder.key_namespace
+        )
 
     @property
     def step_attempt(self) -> int:

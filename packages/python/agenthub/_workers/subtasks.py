@@ -10,6 +10,7 @@ from typing import Any
 from agenthub._base.abort import Aborted, current_abort
 from agenthub._base.errors import Suspended, late_call
 from agenthub._base.futures import HubFuture, on_done
+from agenthub._payloads.unset import omit_nulls
 from agenthub._payloads.upload import Upload
 from agenthub._requests.publishing import PublishAck, PublishFuture
 from agenthub._requests.questions import OnQuestion
@@ -73,7 +74,7 @@ class Subtasks:
         has_callbacks = on_progress is not None or on_question is not None
         with (
             self._sending(run, "request", child, payload, key) as (ordered, delay),
-            ordered.capturing_callbacks() if has_callbacks else nullcontext(),
+            ordered.capturing_callbacks(share_ids=on_progress is not None) if has_callbacks else nullcontext(),
         ):
             callback = None if on_progress is None else ProgressCallback(on_progress, threads)
             existed_before = partial(self._existed_before, child) if self._is_retry else None
@@ -162,6 +163,8 @@ class Subtasks:
         The id of a child with an Upload derives from its checksum, so the upload that the block gets assigns it.
         """
         scope, sender = run.call_scope(), self._sender
+        if scope.on_use:
+            scope.on_use()
         child.parent.MergeFrom(self._parent)
         if key and not isinstance(payload, Upload):
             self._check_key(run, scope, kind, child, key)
@@ -178,17 +181,18 @@ class Subtasks:
             if not isinstance(payload, Upload):
                 self._assign_id(child, key, scope)
             name = child.id or (self._ids.next(child, key, scope.id) if key else child.to)
-            ordered = SubtaskCall(run, scope, kind, name, child)
+            ordered = SubtaskCall(run, scope, kind, name, child, key)
             self._unobserved[ordered], ordered.on_observed = None, self._observed
             stored = run.recorder.stored
             self._unanswered_publishes += 1
-        may_send = ordered.expect_existing(child, stored)
+        omit_nulls(child)
+        may_send = stored if isinstance(payload, Upload) else ordered.admit(stored)
 
         def uploaded() -> None:
             self._assign_id(child, key, scope)
-            if key and self._check_key(run, scope, kind, child, key):
-                raise CancelledError("the task is held")
-            may_send.result()
+            if key:
+                self._check_key(run, scope, kind, child, key)
+            ordered.admit(stored).result()
 
         delay: TaskUpload | DelayedTask | None = None
         if isinstance(payload, Upload):
@@ -213,13 +217,14 @@ class Subtasks:
         with self._lock:
             child.id = self._ids.next(child, key, scope.id, scope.subtask_counts)
 
-    def _check_key(self, run: Run, scope: Scope, kind: Kind, child: task_pb2.Task, key: str) -> bool:
-        """Call it without the lock. Raises, or returns whether the task is held, if another sub-task has the key."""
+    def _check_key(self, run: Run, scope: Scope, kind: Kind, child: task_pb2.Task, key: str) -> None:
+        """Call it without the lock. Raises, or holds the task, if another sub-task has the key."""
         with self._lock:
             scope.prepare()
             if not conflicts(scope.keyed_subtasks, self._ids.next(child, key, scope.id), child):
-                return False
-        return run.refuse(Mistake(SHARED_KEY.format(call=describe_call(kind, child.to), key=key), scope.is_replaying))
+                return
+            is_recorded = scope.is_replaying or scope.is_behind
+        run.refuse(Mistake(SHARED_KEY.format(mailbox=child.to, key=key), is_recorded))
 
     def _observed(self, ordered: SubtaskCall) -> None:
         self._unobserved.pop(ordered, None)

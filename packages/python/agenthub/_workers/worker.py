@@ -31,6 +31,7 @@ from agenthub._workers.running_job import RunningJob
 from agenthub._workers.settling import HandlerTask, NeedsThread, has_returned_upload, settlement_of
 from agenthub._workers.slot import LocalSlot, Slot
 from agenthub._workers.steps.run import RunOptions
+from agenthub._workers.steps.runners import run_in_thread
 from agenthub._workers.stranded_parents import requeue_stranded
 from agenthub._workers.subtasks import Subtasks
 from agenthub.v1 import session_pb2
@@ -230,6 +231,8 @@ class Worker:
                 return None
             with span.activate():
                 returned = handler(job.task, job)
+            if has_journal(attempt.delivery):
+                run_in_thread(job.admit_return())
             job.note_end(has_returned=True)
             return returned
 
@@ -250,6 +253,8 @@ class Worker:
             self._loop_watch.claim(attempt.aborted)
             with span.activate():
                 returned = await cast(Awaitable[object], on_loop(job.task, job))
+            if has_journal(attempt.delivery):
+                await job.admit_return()
             job.note_end(has_returned=True)
             return returned
 
@@ -305,6 +310,7 @@ class Worker:
             self._grace,
             self._limited_log,
             abandon=partial(self._threads.run, partial(self._finish, attempt, job, span, lambda: None)),
+            source=self._handler,
         )
 
     def _create_subtasks(self, attempt: Attempt, span: Span, output: Output) -> Subtasks:

@@ -55,7 +55,7 @@ class Trial:
     def check_warnings(self, where: str) -> None:
         # Under `on_change="continue"`, a handler may make new calls before it reaches its last wait.
         # With `unstored`, the task has failed, and its error names the cause.
-        allowed = "changed", "diverged", "unstored"
+        allowed = "changed", "unstored"
         if warnings := [text for text, kind in self.probe.timeline.warnings.items() if kind not in allowed]:
             raise AssertionError("\n  ".join([f"{where}, there is a replay warning:", *sorted(warnings)]))
 

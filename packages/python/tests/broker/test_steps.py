@@ -298,7 +298,7 @@ async def hides_an_invalid_result(task, job):
         (lambda task, job: job.step("a", int, cost=-1), "the step 'a': a cost must be"),
         (lambda task, job: job.step_key, "step_key exists only inside a step"),
         (lambda task, job: job.sleep("1h"), "the duration of a sleep must be a number of seconds"),
-        (lambda task, job: job.ask("?"), "ask() has no `answer`"),
+        (lambda task, job: job.ask("?"), "ask() needs the option answer"),
         (lambda task, job: job.ask("?", answer="bool"), "answer: expected a type"),
     ],
 )

@@ -51,12 +51,12 @@ def test_a_branch_on_the_version_a_changed_body_and_added_calls_pass(agenthub):
 
 
 EDITS = {
-    "a renamed step": ([step("a"), ask], [step("b"), ask], ["repeated", "repeated", "diverged"]),
-    "a renamed step beside a branch": ([step("charge"), step("a")], [branch, step("b")], ["repeated"]),
-    "a wrapped step": ([step("a")], [lambda job, _: job.step("b", lambda: step("a")(job, 0))], ["repeated"]),
-    "a new key": ([step("a")], [step("a", key="key")], ["repeated"]),
-    "a changed payload": ([mail("a")], [mail("b")], ["repeated"]),
-    "a dropped question": ([ask], [], ["dropped"]),
+    "a renamed step": ([step("a"), ask], [step("b"), ask], ["repeated", "changed", "repeated", "changed"]),
+    "a renamed step beside a branch": ([step("charge"), step("a")], [branch, step("b")], ["repeated", "changed"]),
+    "a wrapped step": ([step("a")], [lambda job, _: job.step("b", lambda: step("a")(job, 0))], ["repeated", "changed"]),
+    "a new key": ([step("a")], [step("a", key="key")], ["repeated", "changed"]),
+    "a changed payload": ([mail("a")], [mail("b")], ["repeated", "changed"]),
+    "a dropped question": ([ask], [], ["dropped", "changed"]),
     "swapped steps": ([step("a", 1), step("a", 2)], [step("a", 2), step("a", 1)], ["swapped"]),
     "a new unit": ([step("a", 1)], [step("a", 100), lambda _, cents: cents // 100], ["differs"]),
     "a new type": ([step("a", 1)], [step("a", "1"), lambda _, text: text.strip()], ["failed"]),
@@ -81,10 +81,7 @@ def test_findings_fail_an_async_test_with_one_message(agenthub):
 
     with pytest.raises(AssertionError) as raised:
         asyncio.run(agenthub.check_change_async(app_with("a"), app_with("b"), "type:a", answers=[True]))
-    assert (
-        "  repeated, with a switch after step 1 ('a'): the new code ignores the old step 'a', and runs step 'b'\n"
-        "  held, with a switch at wait 1 (question 'Sure?'): a task of type:a is held: "
-    ) in str(raised.value)
+    assert ("  held, with a switch after step 1 ('a'): a task of type:a is held: ") in str(raised.value)
 
 
 def test_the_check_does_not_pass_without_a_switch_or_with_unused_answers(agenthub):
@@ -94,15 +91,15 @@ def test_the_check_does_not_pass_without_a_switch_or_with_unused_answers(agenthu
         change(agenthub, [], [])
     with pytest.raises(AssertionError, match="two runs of the old code differ"):
         change(agenthub, once, once)
-    assert change(agenthub, once, once, reset=paid.clear) == []
+    assert [each.kind for each in change(agenthub, once, once, reset=paid.clear, return_findings=True)] == ["changed"]
     with pytest.raises(AssertionError, match="were not asked for"):
         change(agenthub, [], [], answers=[True])
 
 
-def test_a_new_call_before_a_wait_fails_a_run_only_if_it_is_held(agenthub):
+def test_a_new_call_fails_a_run_only_if_it_is_held(agenthub):
     looks = []
-    calls = [lambda job, _: job.step("look", lambda: looks.append(1), key="later" if looks else "first"), ask]
-    accepting = app_of(calls, on_change="continue")
-    assert len(agenthub.run(accepting, "type:a", answers=[True], check_replay=looks.clear).steps) == 2
-    with pytest.raises(AssertionError, match=r"a task of type:a is held: .*look.*later"):
+    calls = [lambda job, _: job.step("later" if looks else "first", lambda: looks.append(1)), ask]
+    assert len(agenthub.run(app_of(calls, on_change="continue"), "type:a", answers=[True]).steps) == 2
+    looks.clear()
+    with pytest.raises(AssertionError, match=r'a task of type:a is held: step\("later"\) is new'):
         agenthub.run(app_of(calls), "type:a", answers=[True], check_replay=looks.clear)

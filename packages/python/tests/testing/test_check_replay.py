@@ -85,10 +85,9 @@ def test_a_compensation_passes_with_retry_and_waits_for_no_delay(agenthub):
     assert [(step.name, step.runs) for step in run.steps] == [("charge", 3), ("release", 1)]
 
 
-def test_a_compensation_without_retry_fails_with_the_warning(agenthub):
+def test_a_compensation_without_retry_is_final(agenthub):
     (app := App(step_retry=False)).handler("type:a")(seat_booking)
-    with pytest.raises(AssertionError, match=r"without a crash, there is a replay warning:\n  type:a: discarded: "):
-        agenthub.run(app, "type:a", "flaky", check_replay=True)
+    assert agenthub.run(app, "type:a", "flaky", check=False).result.error.startswith("the task is not retried")
 
 
 def test_a_variable_that_a_step_sets_is_found(agenthub):
@@ -125,7 +124,7 @@ def test_a_sub_task_that_runs_twice_is_found(agenthub):
         job.request("type:mail", {"at": time.time()}).result()
         job.step("log", int)
 
-    with pytest.raises(AssertionError, match="sub-task: 'type:mail' instead of none"):
+    with pytest.raises(AssertionError, match="has another payload than in an earlier run"):
         agenthub.run(app, "type:a", check_replay=True)
 
 
@@ -139,7 +138,7 @@ def test_a_read_outside_a_step_is_found_once_the_fake_is_reset(agenthub):
 
     with pytest.raises(AssertionError, match=r"(?s)two runs without a crash differ.*resets them"):
         agenthub.run(handler, "type:a", check_replay=True)
-    with pytest.raises(AssertionError, match=r"(?s)after step 1 \('pay'\).*step 'ship': none instead of 'succeeded'"):
+    with pytest.raises(AssertionError, match=r"after step 1 \('pay'\).* has returned without repeating step"):
         agenthub.run(handler, "type:a", check_replay=paid.clear)
 
 

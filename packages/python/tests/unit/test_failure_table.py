@@ -20,5 +20,5 @@ FACTS = {
 def test_the_decisions_match_the_vectors(case):
     facts = [FailureFacts(each["kind"], **{FACTS[name]: True for name in each["facts"]}) for each in case["failures"]]
     decisions = decide_failures(facts, ScopeEnd(case["isPermanent"], case["canPlan"], case["isOverBudget"]))
-    texts = [each.runs_again + " warn" * each.warns + " confirm" * each.needs_confirmation for each in decisions]
+    texts = [each.runs_again + " confirm" * each.needs_confirmation for each in decisions]
     assert texts == [each["decision"] for each in case["failures"]]

@@ -170,14 +170,14 @@ def test_what_a_failed_handler_discards(kind, is_final, later, escapes, verdict)
 
 
 @pytest.mark.parametrize(
-    ("branch", "handles", "warns"),
+    ("branch", "handles", "is_final"),
     [("own", False, True), (None, False, True), ("other", False, False), ("other", True, True)],
 )
-def test_only_code_that_may_have_got_an_error_compensates_for_it(branch, handles, warns):
+def test_only_code_that_may_have_got_an_error_compensates_for_it(branch, handles, is_final):
     failures, failure = ScopeFailures(), Failure("step", "a", ValueError())
     failures.add(failure, "own")
     failures.called(LaterCall("publish", "b", branch, handles=failure.error if handles else None))
-    assert failures.decide(failure.error, can_plan=True)[0][failure].warns == warns
+    assert failures.decide(failure.error, can_plan=True)[0][failure].ends_scope == is_final
 
 
 @pytest.mark.parametrize(

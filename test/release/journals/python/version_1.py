@@ -56,15 +56,9 @@ async def branches(task, job):
             await job.step("new", is_charged.wait)
 
     async def charge(customer):
-        await job.step(
-            "find", has_found_bob.wait if customer == "ann" else bool, key=customer
-        )
+        await job.step("find", has_found_bob.wait if customer == "ann" else bool, key=customer)
         has_found_bob.set()
-        return (
-            None
-            if is_first_run
-            else await job.step("charge", lambda: f"{customer} {when}")
-        )
+        return None if is_first_run else await job.step("charge", lambda: f"{customer} {when}")
 
     async def both():
         charges = await asyncio.gather(charge("ann"), charge("bob"))
@@ -104,10 +98,7 @@ def suspends(task, job):
 
 async def parent(task, job):
     async def on_question(question):
-        return [
-            await job.step("a", lambda: when),
-            await job.ask("go on?", answer=object),
-        ]
+        return [await job.step("a", lambda: when), await job.ask("go on?", answer=object)]
 
     return (await job.request("child", on_question=on_question)).json()
 

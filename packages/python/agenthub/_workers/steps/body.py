@@ -54,6 +54,12 @@ async def call_in_scope(run: Run, runner: Runner, scope: Scope, function: Callab
     try:
         with scope.span.activate():
             returned = await runner.run_body(scope.name, function, run, adopt)
+        if scope.has_timed_out:
+            # Its effect has taken place.
+            for each in (scope, *scope.ancestors):
+                each.may_still_run |= each.has_timed_out
+        if run.is_early_return(scope):
+            await run.admit_early_return(runner, scope)
     except asyncio.CancelledError:
         with run.lock:
             scope.close()
@@ -66,11 +72,6 @@ async def call_in_scope(run: Run, runner: Runner, scope: Scope, function: Callab
     run.note_return(scope)
     await end_scope(run, runner, scope)
     run.check_loose_ends(scope)
-    if scope.has_held_call:
-        raise Suspended
-    if scope.has_calls:
-        with run.lock:
-            scope.turns.note_return()
     return returned
 
 

@@ -7,6 +7,7 @@ from contextvars import ContextVar
 from agenthub._base.futures import HubFuture
 from agenthub._steps.mistakes import Mistake
 from agenthub._steps.order import Kind, OrderedCall
+from agenthub._steps.outages import Role
 from agenthub._steps.scope_failures import Failure
 from agenthub._steps.warnings import describe_call
 from agenthub._workers.steps.branches import Branch, current_branch
@@ -45,10 +46,12 @@ class Call(OrderedCall):
     """Of an `ask`."""
     burst = 0
     """Calls have the same number if the handler has made them together. 0 if that is unknown."""
-    is_own = True
-    """The handler has made it, and no adapter."""
-    unexpected: HubFuture[bool] | None = None
-    """Set if the journal lacks the call, and its scope has not caught up. Gives False if the scope does so in time."""
+    is_gated = False
+    """It waits until its scope has repeated the recorded calls. A cancellation meanwhile is not recorded."""
+    must_exist = False
+    """For a sub-task of a finished step whose function an adapter calls again."""
+    flaw: Mistake | None = None
+    role: Role = "handler"
     is_known = False
     """An earlier run or try has made it."""
     follows_io = False
@@ -59,14 +62,9 @@ class Call(OrderedCall):
         self.label = label
         """For messages: the method, and the name of the step, the input or the mailbox."""
         self.key = key
-        """Of a step or a sleep."""
+        """Of a step, a sleep or a sub-task."""
         self.branch, self.work = current_branch(), current_work.get()
         self.called_at = time.monotonic()
-
-    @property
-    def depends_on_order(self) -> bool:
-        """Whether it is a recorded concurrent call that is identified only by its number."""
-        return self.entry is not None and not (self.key or self.is_subtask or self.label[0] == "ask")
 
     def mistake(self, text: str, **values: str) -> Mistake:
         return Mistake(text.format(call=describe_call(*self.label, self.key), **values), self.is_known)

@@ -1,97 +1,144 @@
-"""Notices a changed handler: its scope makes a new call before it has passed the point of the last suspension."""
+"""Delays the new calls and the return of a scope until it has repeated its recorded calls."""
 
 import time
-from functools import partial
+from collections import Counter
+from collections.abc import Callable
+from concurrent.futures import CancelledError
+from functools import cached_property
 
 from agenthub._base.futures import HubFuture, running_future
+from agenthub._base.timers import Timer
 from agenthub._steps import time_limits
-from agenthub._steps.progress import SuspendedAt
+from agenthub._steps.due_calls import SUBTASK_METHODS, DueCalls
+from agenthub._steps.ids import StepIds
+from agenthub._steps.progress import CHANGED, RecordedCall
+from agenthub._tasks.content import Content
 from agenthub._workers.steps.call import Call
-from agenthub._workers.steps.turns import Shared
+from agenthub._workers.steps.turns import Shared, Turns
+
+Blocker = Callable[[], RecordedCall | None]
 
 
 class CatchUp:
-    """One execution of a scope that was running at the last suspension. Call all methods with the lock held."""
+    """For one execution of a scope. Call all methods with the lock held."""
 
-    def __init__(self, shared: Shared, suspension: SuspendedAt, scope_id: str) -> None:
-        self._shared, self._suspension = shared, suspension
-        self.is_done = False
-        self.has_new_outcome = self._is_past = False
-        # Example: two people must approve. The new code asks only one, so it must not pay after the other has refused.
-        self._unasked = shared.recorder.journal.progress.answered_in(scope_id)
-        self._count = self._later_count = 0
-        self._undecided: list[HubFuture[bool]] = []
+    has_returned = False
+    stalled_by: RecordedCall | None = None
+    """The call that was due when the scope has given up its recorded order."""
 
-    def handed(self, call_id: str, count: int, record_number: int, *, is_subtask: bool = False) -> None:
-        """Called when the scope gets an outcome. `record_number` is 0 if the journal has lacked it."""
-        self._count = count
-        self.has_new_outcome |= not is_subtask and not 0 < record_number <= self._suspension.number
-        # Example: charge; ask; ship; crash. If the new code omits `charge`, `ship` must not count in its place.
-        self._later_count += not is_subtask and call_id in self._shared.recorder.journal.progress.later_calls
-        self._is_past |= count - self._later_count > self._suspension.position
-        self._finish_if_complete()
+    def __init__(self, shared: Shared, scope_id: str, turns: Turns, *, is_exempt: bool) -> None:
+        self._shared, self._scope_id, self._turns = shared, scope_id, turns
+        self._journal = shared.recorder.journal
+        self._recorded = [] if is_exempt else list(self._journal.progress.recorded.get(scope_id, {}).values())
+        self.due = DueCalls(self._recorded)
+        self.waiting: dict[HubFuture[RecordedCall | None], Blocker] = {}
+        self._progress_at = 0.0
+        self._timer: Timer | None = None
+        self._error: Callable[[], BaseException] | None = None
+        self._has_ended = self._has_callbacks = False
+        turns.patience_s, turns.on_stall = self.patience_s, self._stalled
 
-    def calling(self, earlier_calls: int) -> None:
-        """Called before each call of the scope.
+    @property
+    def is_done(self) -> bool:
+        return self.due.blocker() is None
 
-        Example: a parent requests A, downloads a file meanwhile, and then requests B. Its position may have been
-        recorded during the download. So an idle parent has caught up when it has repeated its calls, even without a new
-        outcome.
-        """
-        self._is_past |= earlier_calls >= self._suspension.calls
-        self._finish_if_complete()
+    def patience_s(self) -> float:
+        """How long the scope may take to make its next due call. Another branch may repeat slow work before that."""
+        if not (blocker := self.due.blocker()):
+            return time_limits.STALL_DELAY_S
+        learned_ms = max((max(each) for each in self._journal.quiet_ms.values()), default=0)
+        worked_ms = self._journal.latest_at_ms - self._shared.recorder.accepted_at_ms if blocker.is_concurrent else 0
+        return max(time_limits.STALL_DELAY_S, learned_ms / 1000, min(2 * worked_ms / 1000, time_limits.MAX_PATIENCE_S))
 
-    def called(self, call_id: str) -> None:
-        self._unasked.discard(call_id)
-        self._finish_if_complete()
+    def wait(self, blocker: Blocker) -> HubFuture[RecordedCall | None]:
+        """The future gives None once nothing blocks, or the call that still blocks when the patience has run out."""
+        self.waiting[decision := running_future()] = blocker
+        if self._has_ended:
+            self.end()
+        elif not blocker():
+            self.note_progress()
+        elif not self._timer:
+            self._progress_at = time.monotonic()
+            self._timer = self._shared.timers.at(self._progress_at + self.patience_s(), self._check)
+        return decision
 
-    def overtakes_answer(self, call: Call) -> bool:
-        """Whether the outcome of a wait would be recorded before an earlier answer, whose question was not asked yet.
+    def note_progress(self) -> None:
+        """Called when the scope has repeated a call, or has got the outcome of such a call."""
+        if self.waiting:
+            self._progress_at = time.monotonic()
+            while self.waiting and not (first := next(iter(self.waiting.items())))[1]():
+                del self.waiting[first[0]]
+                first[0].set_result(None)
+
+    def overtaken_answer(self, call: Call) -> RecordedCall | None:
+        """A due question whose answer has preceded the outcome of this wait.
 
         Example: a veto races with a sleep, and the new code only sleeps. After a rollback, the veto must still win.
         """
-        waits = self._shared.recorder.journal.wait_records.by_id
-        if call.entry or not call.is_concurrent or call.id not in waits:
-            return False
-        return any(0 < waits[each].end_number < waits[call.id].end_number for each in self._unasked if each in waits)
+        if call.entry or not call.is_concurrent or not call.record_number:
+            return None
+        waits = self._journal.wait_records.by_id
+        for due in self.due.by_id.values():
+            if (wait := waits.get(due.id)) and wait.input_numbers and wait.end_number < call.record_number:
+                return due
+        return None
 
-    def allow_unasked(self) -> None:
-        """For a request with callbacks. They may have asked questions, which later runs don't repeat."""
-        self._unasked.clear()
-        self._finish_if_complete()
+    def may_be_swapped(self, call: Call) -> bool:
+        """Whether a step has got its number in another order than the recorded one."""
+        return bool(self.stalled_by and call.entry and not call.key and self._numbered[call.name] > 1)
 
-    def is_behind(self) -> HubFuture[bool]:
-        """For a new call: whether the scope has not caught up."""
-        self._undecided.append(decision := running_future())
-        if not self.has_new_outcome:
-            self._decide()
-        elif len(self._undecided) == 1:
-            # The branch that has got an answer may have overtaken a branch that does its own I/O.
-            self._decide_later()
-        return decision
+    def allow_callbacks(self, *, share_ids: bool) -> None:
+        """Drops the calls that the callbacks of a request may have made, because later runs don't repeat those."""
+        if self._has_callbacks and not share_ids:
+            return
+        self._has_callbacks, ids, plain = True, StepIds(self._scope_id), set()
+        for call in () if share_ids else self._recorded:
+            if call.method == "ask" and (wait := self._journal.wait_records.by_id.get(call.id)):
+                plain.add(ids.ask(Content(wait.opened.question)))
+            elif not call.key:
+                plain.add(ids.next("take" if call.method == "take_inputs" else call.method, call.name))
+        for call in list(self.due.by_id.values()):
+            if call.method not in SUBTASK_METHODS and call.id not in plain:
+                self.due.remove(call.id)
+        self.note_progress()
 
-    def finish(self) -> None:
-        """Allows all further calls."""
-        self.is_done = True
+    def accept_change(self) -> None:
+        """Lets all calls start, also in later runs."""
+        self.due, self.stalled_by = DueCalls(()), None
+        self._shared.recorder.mark(self._scope_id, CHANGED)
+        self.note_progress()
+
+    def end(self, error: Callable[[], BaseException] | None = None) -> None:
+        """Called when the scope can make no more calls. Unless it has returned, that is no sign of a change."""
+        self._has_ended, self._error = True, self._error or error
         self._decide()
 
-    def _finish_if_complete(self) -> None:
-        if self._is_past and not self._unasked:
-            self.finish()
+    @cached_property
+    def _numbered(self) -> Counter[str]:
+        return Counter(call.name for call in self._recorded if call.method == "step" and not call.key)
 
-    def _decide_later(self) -> None:
-        self._shared.timers.at(
-            time.monotonic() + time_limits.CATCH_UP_DELAY_S, partial(self._decide_if_still_at, self._count)
-        )
+    def _stalled(self) -> None:
+        self.stalled_by = self.due.blocker()
 
-    def _decide_if_still_at(self, count: int) -> None:
+    def _check(self) -> None:
         with self._shared.lock:
-            if count == self._count:
+            self._timer, order = None, self._turns.order
+            # The order still waits for a recorded outcome, such as the timeout of a call, and due calls may follow that.
+            if order.is_replaying and (expected := order.expected()) and not expected.is_gated:
+                self._progress_at = time.monotonic()
+            if self.waiting and (due := self._progress_at + self.patience_s()) > time.monotonic():
+                self._timer = self._shared.timers.at(due, self._check)
+            else:
                 self._decide()
-            elif self._undecided:
-                self._decide_later()
 
     def _decide(self) -> None:
-        undecided, self._undecided = self._undecided, []
-        for decision in undecided:
-            decision.set_result(not self.is_done)
+        if self._timer:
+            self._timer.cancel()
+        waiting, self.waiting, self._timer = self.waiting, {}, None
+        for decision, blocker in waiting.items():
+            if self._error:
+                decision.set_exception(self._error())
+            elif self._has_ended and not self.has_returned and blocker():
+                decision.set_exception(CancelledError("nobody waits for the outcome anymore"))
+            else:
+                decision.set_result(blocker())

@@ -1,20 +1,19 @@
 """Applies the option `on_change` to the calls of one run."""
 
 import threading
-import time
 from collections.abc import Callable
-from functools import partial
 
 from agenthub._base.exits import may_be_ctrl_c
-from agenthub._base.futures import running_future
 from agenthub._base.logs import log
-from agenthub._steps import time_limits, warnings
+from agenthub._steps import warnings
 from agenthub._steps.changed_question import changed_question
 from agenthub._steps.handler_options import HandlerOptions, OnChange
+from agenthub._steps.progress import RecordedCall
 from agenthub._tasks.messages import Task
 from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.steps.call import Call
-from agenthub._workers.steps.runners import Runner, wait_despite_cancellation
+from agenthub._workers.steps.catch_up import Blocker
+from agenthub._workers.steps.runners import Runner
 from agenthub._workers.steps.scope import Scope
 from agenthub._workers.steps.turns import Shared
 
@@ -50,42 +49,52 @@ class ChangeGuard:
             self._shared.recorder.warn(warnings.changed(change))
         return False
 
-    async def start(self, runner: Runner, scope: Scope, call: Call) -> None:
-        """Precedes the work of a step or a wait."""
-        if not (unexpected := call.unexpected):
-            return
-        # A recorded cancellation would make the call one that the task has.
-        cancellation = await wait_despite_cancellation(runner, unexpected)
-        if unexpected.result() and not (call.kind == "wait" and scope.is_abandoned):
-            self.diverged(scope, call)
-        if cancellation:
-            raise cancellation
+    async def admit(self, runner: Runner, scope: Scope, call: Call) -> None:
+        """Precedes the work of a step or a wait that `is_gated`."""
+        if due := await self.blocker_of(runner, scope):
+            self.diverged(scope, call, due)
+        call.is_gated = False
+        self._shared.recorder.check_not_held()
 
     async def await_questions(self, runner: Runner, scope: Scope, call: Call) -> None:
-        """Delays a wait that would overtake an answer. Holds the task if the scope does not ask for that answer."""
-        for _ in range(round(time_limits.STALL_DELAY_S / time_limits.ANSWER_CHECK_INTERVAL_S)):
-            with scope.shared.lock:
-                if scope.turns.is_closed or not (scope.catch_up and scope.catch_up.overtakes_answer(call)):
-                    return
-            if not self.holds():
-                return
-            elapsed = running_future()
-            scope.shared.timers.at(
-                time.monotonic() + time_limits.ANSWER_CHECK_INTERVAL_S, partial(elapsed.set_result, None)
-            )
-            await runner.wait(elapsed)
-        self._hold(warnings.IGNORED_ANSWER, None)
+        """Delays a wait that would overtake an answer, until the scope has asked for that answer."""
+        with self._shared.lock:
+            call.is_gated = not scope.turns.is_closed and scope.catch_up.overtaken_answer(call) is not None
+        if call.is_gated:
+            if await self.blocker_of(runner, scope, lambda: scope.catch_up.overtaken_answer(call)):
+                self.diverge(scope, warnings.IGNORED_ANSWER)
+            call.is_gated = False
 
-    def diverged(self, scope: Scope, call: Call) -> None:
-        """Holds the task or warns, because the task does not have the call."""
-        description = warnings.describe_call(*call.label, call.key)
-        if self.holds():
-            self._hold(warnings.held(description), reason_of(scope, call))
-            return
-        with scope.shared.lock:
-            scope.shared.recorder.warn(warnings.diverged(description))
-            if scope.catch_up:
-                scope.catch_up.finish()
+    def diverged(self, scope: Scope, call: Call, due: RecordedCall) -> None:
+        """For a new call that `due` still blocks."""
+        described, cure = warnings.describe_call(*call.label, call.key), warnings.TO_CONTINUE
+        change = f"{described} is new to this task, but the handler has not repeated {due.describe()}"
+        if call.must_exist:
+            change = f"{described} is new to the finished {due.describe()}"
+        elif call.is_subtask and (due.name, due.key, call.key) == (call.label[1], "", ""):
+            change = f"{described} has another payload than in an earlier run"
+            cure = f"give it a key if its payload can vary; {cure}"
+        self.diverge(scope, change, cure, reason_of(scope, call))
+
+    def diverge(self, scope: Scope, change: str, cure: str = warnings.TO_CONTINUE, reason: str | None = None) -> bool:
+        """Like `report`. After an accepted change, the scope need not repeat its calls."""
+        if not (is_held := self.report(change, cure, reason)):
+            with self._shared.lock:
+                scope.catch_up.accept_change()
+        return is_held
+
+    async def blocker_of(self, runner: Runner, scope: Scope, blocker: Blocker | None = None) -> RecordedCall | None:
+        """Waits for the scope's due calls, and returns the one that does not come."""
+        blocker = blocker or (lambda: scope.catch_up.due.blocker())
+        with self._shared.lock:
+            if scope.lacks_other_branch(due := blocker()):
+                return due
+            decision = scope.catch_up.wait(blocker)
+        if await runner.wait(decision):
+            # Another call may have had the change accepted.
+            with self._shared.lock:
+                return blocker()
+        return None
 
 
 def reason_of(scope: Scope, call: Call) -> str | None:

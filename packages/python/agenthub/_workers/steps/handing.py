@@ -25,7 +25,7 @@ async def in_turn(scope: Scope, call: Call, runner: Runner, work: Coroutine[Any,
                 raise postponed
             value = await work
         except asyncio.CancelledError as cancellation:
-            if not is_cancelling(call.branch):
+            if not is_cancelling(call.branch) or call.is_gated:
                 raise
             cancel(scope, call, cancellation)
         with lock:

@@ -1,7 +1,6 @@
-"""Records the position of a parent whose sub-task waits for an answer or sleeps.
+"""Begins the journal of a parent whose sub-task waits for an answer or sleeps, which records the parent's calls.
 
-Such a parent is not suspended, but a deployment can change it just as well. A sub-task that is only slow does not count:
-its parent may request in any order.
+Such a parent is not suspended, but a deployment can change it just as well.
 """
 
 import contextlib
@@ -14,10 +13,9 @@ from agenthub._base.timers import Timer
 from agenthub._connection.link import Link
 from agenthub._steps import time_limits
 from agenthub._steps.handler_options import HandlerOptions
-from agenthub._steps.progress import IDLE_PREFIX
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.scope import Scope
-from agenthub.v1 import broker_pb2, stream_pb2
+from agenthub.v1 import broker_pb2
 
 
 class IdleParent:
@@ -29,7 +27,6 @@ class IdleParent:
         self._timer: Timer | None = None
         self._round_s = time_limits.FIRST_LOOKUP_ROUND_S
         self._lookups = 0
-        self._recorded: list[stream_pb2.HandOver] = []
 
     def start(self) -> None:
         """Called when the broker has accepted a request."""
@@ -44,14 +41,14 @@ class IdleParent:
     def _schedule(self, pending: int = 1) -> None:
         if self._timer:
             self._timer.cancel()
-        if not self._is_stopped:
+        if not self._is_stopped and not self._root.shared.recorder.has_begun:
             delay_s = max(time_limits.FIRST_LOOKUP_ROUND_S, self._round_s / pending)
             self._timer = self._threads.timers.at(time.monotonic() + delay_s, self._check)
 
     def _check(self) -> None:
         with self._root.shared.lock:
             self._round_s = min(2 * self._round_s, time_limits.MAX_LOOKUP_ROUND_S)
-            if requests := self._awaiting()[0]:
+            if requests := self._requests():
                 self._threads.run(partial(self._look_up, requests[self._lookups % len(requests)]))
                 self._lookups += 1
             else:
@@ -64,34 +61,9 @@ class IdleParent:
         with contextlib.suppress(HubError):
             waits = self._link.call(lambda: self._link.broker.GetTask, query, retry_s=0).wait.handler_waits
         with self._root.shared.lock:
-            requests, positions = self._awaiting()
-            if waits and request in requests:
-                self._recorded = positions
-                self._root.shared.recorder.idle_positions(positions)
-            self._schedule(len(requests) or 1)
+            if waits and not self._is_stopped:
+                self._root.shared.recorder.begin_call(is_subtask=False)
+            self._schedule(len(self._requests()) or 1)
 
-    def _awaiting(self) -> tuple[list[Call], list[stream_pb2.HandOver]]:
-        """The pending requests, and the position of each scope, with that of the handler last.
-
-        Both are empty if the handler does anything else, or has not passed the position that the journal has.
-        """
-        scopes, requests, positions = [self._root], [], []
-        for scope in scopes:
-            if not scope.pending() or scope.turns.is_closed or scope.turns.is_busy:
-                return [], []
-            for call in scope.pending():
-                if call.blocked:
-                    # An open wait counts as idle. Example: a sleep races with a step that awaits a sub-task. That step
-                    # keeps the task from being suspended, so no suspension records the position.
-                    continue
-                if call.kind == "request" and call.has_started:
-                    requests.append(call)
-                elif call.kind == "step" and call.id in scope.inner:
-                    scopes.append(scope.inner[call.id])
-                else:
-                    return [], []
-            order = scope.turns.order
-            positions.append(stream_pb2.HandOver(id=IDLE_PREFIX + scope.id, position=order.handed, calls=order.calls))
-        positions.reverse()
-        is_behind = all(scope.catch_up and not scope.catch_up.is_done for scope in scopes)
-        return ([], []) if is_behind or positions == self._recorded else (requests, positions)
+    def _requests(self) -> list[Call]:
+        return [call for call in self._root.pending() if call.kind == "request" and call.has_started]

@@ -42,9 +42,9 @@ class Idle:
 
     def collect(self, scope: Scope, *, restarts: bool) -> bool:
         """Returns whether the scope has a wait, and nothing in it runs."""
-        if not scope.has_calls or scope.has_ended or scope.turns.is_busy:
+        if not scope.has_calls or scope.has_ended or scope.turns.is_busy or scope.catch_up.waiting:
             return False
-        if not scope.ancestors or scope.id != scope.ancestors[0].id:
+        if not scope.is_callback:
             self.scopes.append(scope)
         waits = len(self.waits)
         for call in scope.turns.order.pending.values():

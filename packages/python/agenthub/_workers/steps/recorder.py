@@ -11,6 +11,7 @@ from agenthub._base.logs import log
 from agenthub._connection.send_queue import Item
 from agenthub._connection.session import Session
 from agenthub._steps.journal import Journal
+from agenthub._steps.progress import marker
 from agenthub._steps.version_1 import CONTINUED_VERSION
 from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.output import READY, Output
@@ -56,6 +57,7 @@ class Recorder:
         self.began_in_version_1 = header.replay_version == CONTINUED_VERSION
         """Whether the journal has begun in replay version 1. Adapters then keep the step names and keys of that version."""
         self.key_namespace = header.key_namespace
+        self.accepted_at_ms = delivery.task.continuation.first_accepted_at_ms or delivery.accepted_at_ms
         self.journal = Journal()
         self.stored = READY
         """Done when the entries so far are durable, so that calls may have effects."""
@@ -64,6 +66,7 @@ class Recorder:
         if not delivery.task.continuation.journal.HasField("header"):
             output.header = header
         self._buffered: list[Callable[[], HubFuture[None]]] = []
+        self._markers: list[tuple[str, ...]] = []
         self._warnings: set[ReplayWarning] = set()
 
     @property
@@ -82,6 +85,9 @@ class Recorder:
             return
         self.has_begun = True
         buffered, self._buffered = self._buffered, []
+        for fields in self._markers:
+            self.mark(*fields)
+        self._markers.clear()
         for write in buffered:
             self.stored = write()
         if (self.key_namespace or self._has_version) and not buffered:
@@ -113,9 +119,12 @@ class Recorder:
             self.journal.add(stream_pb2.StreamEvent(hand_over=entry))
         self._before_effects(lambda: self._add_entries(session_pb2.JournalEntry(hand_over=entry)))
 
-    def idle_positions(self, positions: list[stream_pb2.HandOver]) -> None:
-        self.begin_call(is_subtask=False)
-        self._add_entries(*(session_pb2.JournalEntry(hand_over=each) for each in positions))
+    def mark(self, *fields: str) -> None:
+        """Writes a marker. It begins no journal, and no effect waits for it."""
+        if self.has_begun:
+            self._add_entries(session_pb2.JournalEntry(hand_over=marker(*fields)))
+        else:
+            self._markers.append(fields)
 
     def open_wait(self, opened: stream_pb2.WaitOpened) -> HubFuture[None]:
         self.journal.add(stream_pb2.StreamEvent(wait_opened=opened))
@@ -125,15 +134,13 @@ class Recorder:
         """Withdraws a wait, or the waits inside a step whose outcomes the step has not got."""
         records = self.journal.wait_records
         for wait_id in [call_id] if call_id in records.by_id else records.undelivered_in(call_id):
+            self.journal.progress.remove(wait_id)
             records.end(0, stream_pb2.WaitEnded(id=wait_id, end=stream_pb2.WAIT_END_WITHDRAWN))
             self._add_entries(session_pb2.JournalEntry(withdraw_wait=wait_id))
 
     def plan_replay(self, plan: stream_pb2.ReplayPlan) -> None:
         if self.has_begun:
             self._add_entries(session_pb2.JournalEntry(replay_plan=plan))
-
-    def has_warned(self, kind: str) -> bool:
-        return any(each.kind == kind for each in self._warnings)
 
     def warn(self, warning: ReplayWarning) -> None:
         """Also works after the settlement."""

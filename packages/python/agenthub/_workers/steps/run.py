@@ -28,6 +28,7 @@ from agenthub._workers.output import READY, Output, wait_unless_on_loop
 from agenthub._workers.steps.branches import current_branch
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.change_guard import ChangeGuard
+from agenthub._workers.steps.earlier_children import EarlierChildren
 from agenthub._workers.steps.hold import Hold
 from agenthub._workers.steps.idle_parent import IdleParent
 from agenthub._workers.steps.idling import Idle, Idling
@@ -67,6 +68,8 @@ class RunOptions:
     limited_log: LimitedLog
     abandon: Callable[[], None]
     """Settles the suspended task without waiting for its handler."""
+    source: object
+    """The handler as the worker keeps it. What it refers to outlives the run."""
     scripted_answerers: frozenset[str] | None = None
     """What `agenthub.testing` records in place of a wait's own answerers."""
 
@@ -82,6 +85,7 @@ class Run:
         suspension: session_pb2.Suspension | None,
     ) -> None:
         self.delivery = options.delivery
+        self.handler = options.source
         self.traces = options.traces
         self.limited_log = options.limited_log
         self.aborted = options.aborted
@@ -103,13 +107,17 @@ class Run:
         self.policy = options.handler.own_steps(options.delivery.task.max_attempts)
         self.adapter_policy = options.handler.steps
         self.journal = self.recorder.journal
-        shared = Shared(self.lock, self.recorder, options.threads.timers, lambda: self.idling.note_activity())
+        shared = Shared(
+            self.lock, self.recorder, options.threads.timers, lambda: self.idling.note_activity(), self.refuse
+        )
         self.changes = ChangeGuard(options.handler, options.task, shared, self.hold)
         self.root = Scope(shared, options.span)
         self.gate = StepGate(shared, options.session, options.grace, self.delivery.lease, self.aborted)
         self.ends = WaitEnds(shared, self.calls, options.threads, self.delivery.task.continuation.journal.event_count)
         self.idling: Idling = Idling(self.root, output, self.ends, self._unwind)
         self.idle_parent = IdleParent(self.root, self.link, options.threads, options.handler)
+        self.children = EarlierChildren(self.link, options.threads, self.delivery)
+        self.children.are_due &= not self.delivery.task.continuation.HasField("state")
         self.unwinding: Unwinding | None = None
         """Set once the handler gets `Suspended`."""
         self.has_returned = False
@@ -133,6 +141,7 @@ class Run:
         self.root.is_replaying = journal.progress_number > 0
         if self.journal.inputs or self.delivery.task.continuation.HasField("state"):
             self.root.continue_from_state()
+        self.children.are_due &= not (self.root.omits_calls or journal.progress.has_steps_or_markers)
         if self.journal.has_cost:
             # Otherwise a run that only passes recorded steps would count the estimate of the task again.
             with self.lock:
@@ -252,21 +261,39 @@ class Run:
         """Called when the handler or the function of a step has returned normally."""
         if scope.id and scope.has_calls and self.suspension is None and not scope.is_abandoned:
             with self.lock:
-                scope.forgotten.note_return()
+                scope.note_return()
         if scope is self.root and (loop := running_loop()):
             self._has_just_returned = True
             loop.call_soon(setattr, self, "_has_just_returned", False)
         if self.unwinding:
             with self.lock:
                 self.unwinding.note_progress(scope.owner)
-        elif (
-            (scope.is_behind or self.journal.unreached.has_new_step(scope.id))
-            and self.suspension is None
-            and self.can_record
-        ):
-            # The thread that has given the scope its last outcome may still be counting that outcome, under the lock.
-            with self.lock:
-                scope.check_return()
+        if scope.has_calls:
+            scope.catch_up.has_returned = True
+
+    def is_early_return(self, scope: Scope) -> bool:
+        """Whether a function that has returned must pass `admit_early_return`."""
+        if not self.journal.progress_number:
+            return False
+        with self.lock:
+            has_outcome = self.suspension is None and self.can_record and not (self.unwinding or self.recorder.hold)
+            return has_outcome and not scope.is_abandoned and scope.is_behind
+
+    async def admit_return(self) -> None:
+        """Called on an event loop or, with `run_in_thread`, in a thread, when the handler has returned."""
+        if self.is_early_return(self.root):
+            await self.admit_early_return(self._loop_runner if running_loop() else self._thread_runner, self.root)
+
+    async def admit_early_return(self, runner: Runner, scope: Scope) -> None:
+        """Precedes the end of a function that has returned. Its other branches may still repeat their calls."""
+        if not (due := await self.changes.blocker_of(runner, scope)) or scope.is_abandoned:
+            return
+        function = describe_call("step", scope.name) if scope.id else "the handler"
+        change = f"{function} has returned without repeating {due.describe()}"
+        if scope.id and self.changes.holds():
+            # Each trial run of a held task would repeat the effects of the function.
+            raise self.fail(f"{change}; replay the task with a worker that makes the recorded calls")
+        self.changes.diverge(scope, change)
 
     def fail(self, message: str) -> StepMisuse:
         """Returns an error that fails the task even if the handler catches it, so that no paid call is repeated."""
@@ -287,7 +314,8 @@ class Run:
         with self.lock:
             found = [*(scope.forgotten.mistakes(scope.is_skipped) if scope.has_calls else ()), *of_subtasks]
         for mistake in found:
-            scope.is_held |= self.refuse(mistake)
+            # Each trial run of a held task would repeat the effects of a step's function.
+            self.refuse(mistake._replace(is_recorded=False) if scope.id and self.changes.holds() else mistake)
 
     def check_awaited(self, scope: Scope) -> None:
         for call in list(scope.unawaited.values()):
@@ -369,14 +397,14 @@ class Run:
         with self.lock:
             root = self.root
             if root.has_calls and not root.has_ended:
-                root.forgotten.note_return()
+                root.note_return()
             root.close()
             self.idling.stop()
             self.idle_parent.stop()
             self.ends.on_end = None
             if self.unwinding:
                 self.unwinding.end()
-            return not root.is_idle or (root.has_calls and (bool(root.failures.all) or root.turns.order.has_diverged))
+            return not root.is_idle or (root.has_calls and bool(root.failures.all))
 
     def finish(self, error: BaseException | None) -> None:
         """Waits for the running steps, so that no paid call is lost. `error` has ended the handler."""
@@ -395,10 +423,6 @@ class Run:
                 root.discard_failures(error)
         elif self.idling.restarts:
             self.suspension = RESTART
-        elif root.has_calls and self.suspension is None:
-            with self.lock:
-                root.checks.reaction(None)
-                root.turns.note_return()
         if isinstance(error, InvalidOutput) and self.suspension is None:
             # A forgotten `await` also makes a result invalid.
             self.check_awaited(root)
@@ -436,6 +460,7 @@ class Run:
         self.ends.waiting.clear()
         for scope in self.root.with_inner():
             if scope.has_calls:
+                scope.catch_up.end(error)
                 scope.turns.close()
             for call in scope.pending():
                 call.unblock(error())

@@ -2,18 +2,20 @@
 
 import itertools
 import sys
+import threading
 import time
 from collections import Counter
-from collections.abc import Container, Iterator
+from collections.abc import Callable, Container, Iterator
 from concurrent.futures import CancelledError
 from contextvars import ContextVar
 
 from agenthub._base.futures import HubFuture, running_future
-from agenthub._steps import warnings
+from agenthub._steps.due_calls import DueCalls
 from agenthub._steps.ids import StepIds
 from agenthub._steps.journal import RecordedStep
 from agenthub._steps.order import CANCELLED
 from agenthub._steps.outages import EscapedOutage
+from agenthub._steps.progress import RecordedCall
 from agenthub._steps.replay_plan import plan_of
 from agenthub._steps.scope_failures import LaterCall, ScopeFailures
 from agenthub._steps.wait_records import RecordedWait
@@ -21,7 +23,7 @@ from agenthub._tasks.cost import MAX_COST
 from agenthub._tasks.failures import chain_of
 from agenthub._tasks.tracing import Span
 from agenthub._workers.output import READY
-from agenthub._workers.steps.branches import Branch, is_cancelling, loop_of
+from agenthub._workers.steps.branches import Branch, current_branch, is_cancelling, loop_of
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.catch_up import CatchUp
 from agenthub._workers.steps.checks import Checks
@@ -46,13 +48,15 @@ class Scope:
     has_timed_out = False
     may_still_run = False
     """Whether the timeout has not stopped the function, or a step inside it."""
-    is_held = False
-    """Whether the return of the function has held the task."""
     omits_calls = False
     is_replaying = False
     """True until the handler makes a new call, or gets an outcome after which no earlier run has continued."""
-    catch_up: CatchUp | None = None
-    """Set by `prepare`, if the scope was running at the last suspension."""
+    on_use: Callable[[], str] | None = None
+    """An adapter's function that precedes each `step_key`, step and sub-task. It returns what tells branches apart."""
+    marker: tuple[str, ...] = ()
+    """Gives a step its name and its key in the journal, before the records of its inner calls."""
+    is_compensated = False
+    """Whether work has followed the error that has ended the function, so that it must not run again."""
     outage: EscapedOutage | None = None
     needs_confirmation = False
     """Of a failed step: whether a handler that had failed in the same way would need a confirmation for its replay."""
@@ -73,8 +77,9 @@ class Scope:
     # After a premature suspension: how many more chunks readers have.
     _muted_chunks: int | None = None
     _idle: HubFuture[None] | None = None
-    # The class of an error that is not recorded, and the only branch that knows of it, if any.
-    _unrecorded: tuple[str, Branch | None] | None = None
+    # The call whose error is not recorded, until the branch that has got that error makes another call.
+    _unrecorded: Call | None = None
+    _last_awaited_at = 0.0
 
     def __init__(
         self, shared: Shared, span: Span, outer: "Scope | None" = None, step_id: str = "", name: str = ""
@@ -98,35 +103,35 @@ class Scope:
             self.has_calls = True
             self.ids = StepIds(self.id)
             self.turns = Turns(self.shared, self.id, is_closed=self.has_ended)
-            self.checks = Checks(self.shared, self.turns.order)
+            self.forgotten = ForgottenTasks()
+            self.checks = Checks(self.shared, self.turns.order, self.forgotten)
             self.failures = ScopeFailures()
             self.subtask_counts: Counter[str] = Counter()
             self.keyed_subtasks: dict[str, str] = {}
             """A digest of the first call with each key, by the id of its sub-task."""
-            self.forgotten = ForgottenTasks()
             # When the function has got the error of each call.
             self._error_times: dict[str, float] = {}
             self.questions: set[str] = set()
             self.postponed_cancellations: dict[Branch, BaseException] = {}
-            if not self.omits_calls and (suspension := self.shared.recorder.journal.progress.suspension_of(self.id)):
-                self.catch_up = CatchUp(self.shared, suspension, self.id)
+            is_exempt = self.omits_calls or any(each.omits_calls for each in self.ancestors[-1:])
+            self.catch_up = CatchUp(self.shared, self.id, self.turns, is_exempt=is_exempt)
         return self.ids
 
     def continue_from_state(self) -> None:
         """Called before the first call of a function that has saved its position, and so may omit earlier calls."""
         journal = self.shared.recorder.journal
         journal.entries[self.id].loose_until = journal.count
-        self.omits_calls, self.catch_up, self.is_replaying = True, None, False
+        self.omits_calls, self.is_replaying = True, False
+        if self.has_calls:
+            self.catch_up.due = DueCalls(())
 
-    def for_callbacks(self, request: Call) -> "Scope":
+    def for_callbacks(self, request: Call, *, share_ids: bool) -> "Scope":
         """A scope with the same ids, but without an order, because later runs don't repeat the callbacks of a request."""
         scope = self.inner[request.id] = Scope(self.shared, self.span, self, self.id, self.name)
+        scope.omits_calls = True
         scope.prepare()
         scope.ids, scope.subtask_counts, scope.failures = self.ids, self.subtask_counts, self.failures
-        scope.catch_up = None
-        self.shared.recorder.journal.unreached.forget_scope(self.id)
-        if self.catch_up:
-            self.catch_up.allow_unasked()
+        self.catch_up.allow_callbacks(share_ids=share_ids or self.shared.recorder.began_in_version_1)
         scope.turns.close()
         return scope
 
@@ -141,13 +146,17 @@ class Scope:
         return self.has_ended or any(each.has_ended for each in self.ancestors)
 
     @property
+    def is_callback(self) -> bool:
+        return bool(self.ancestors) and self.id == self.ancestors[0].id
+
+    @property
     def is_idle(self) -> bool:
         return not self._running
 
     @property
     def has_held_call(self) -> bool:
         """Whether the function must not be recorded, because one of its calls gets no outcome in this run."""
-        return self.shared.recorder.hold is not None and (self.is_held or bool(self.pending()))
+        return self.shared.recorder.hold is not None and bool(self.pending())
 
     def drops_chunk(self) -> bool:
         """Called for each chunk that the function emits itself."""
@@ -169,48 +178,48 @@ class Scope:
         recorder = self.shared.recorder
         if not recorder.has_begun:
             recorder.begin_call(is_subtask=call.is_subtask)
+        if self.marker:
+            recorder.mark(*self.marker)
+            self.marker = ()
         call.is_known = call.id in recorder.journal.progress.calls
-        if self.catch_up:
-            self.catch_up.calling(self.turns.order.calls)
         if record:
             call.is_concurrent, call.was_alone = record.is_concurrent, not record.is_concurrent
             if recorder.began_in_version_1 and not call.is_subtask and not self.turns.order.has_entry(call.id):
                 call.is_immediate = recorder.journal.lacks_order(call.id)
-        elif self.catch_up and not self.catch_up.is_done and not self._expects(call):
-            call.unexpected = self.catch_up.is_behind()
-        if not record and not call.is_subtask:
+        elif not call.is_subtask:
             self.is_replaying = False
+        if (due := self.catch_up.due).by_id:
+            is_item = due.called(call.id, call.label, call.key, is_own=call.role == "handler")
+            call.is_gated = not (call.is_known or is_item or self._cleans_up()) and due.blocker() is not None
         self.turns.enter(call, self.owner)
-        if self.catch_up:
-            self.catch_up.called(call.id)
+        if not call.is_gated:
+            self.catch_up.note_progress()
         if call.is_concurrent or call.burst:
-            self.checks.overlap(call)
-        checks_sleeps = not (self.turns.is_closed or call.is_concurrent or call.is_immediate)
-        if record and record.sleeps_before != sleeps_before and checks_sleeps:
+            self.checks.last_concurrent = call.id
+        if record and not (self.turns.is_closed or call.is_concurrent or call.is_immediate):
             # The next sleep must not get the record of a removed one.
             self.ids.sleeps += max(record.sleeps_before - sleeps_before, 0)
-            recorder.warn(warnings.CHANGED_SLEEPS)
         if self.failures.all:
-            self.checks.reaction(call)
             # A pool reuses its threads for other branches.
             branch = call.branch if loop_of(call.branch) or sys.exception() else call
             later = LaterCall(
-                call.kind, call.id, None if call.branch is self.owner else branch, call.is_own, sys.exception()
+                call.kind, call.id, None if call.branch is self.owner else branch, call.role, sys.exception()
             )
             self.failures.called(later)
-        if self._unrecorded and (self._unrecorded[1] in (None, call.branch) or call.branch is self.owner):
-            recorder.warn(warnings.unrecorded_error(self._unrecorded[0]))
+        if (failed := self._unrecorded) and (not failed.is_concurrent or call.branch in (failed.branch, self.owner)):
             self._unrecorded = None
 
-    def passes_at_once(self, step_id: str, step: RecordedStep, sleeps_before: int) -> bool:
+    def passes_at_once(
+        self, step_id: str, step: RecordedStep, name: str, key: str, sleeps_before: int, *, is_own: bool
+    ) -> bool:
         """A shortcut from `enter` to `resume` for the plain results of which a long replay consists."""
         repeats = step.chunks and self.shared.recorder.journal.missing_chunks(step_id)
         is_plain = not (step.is_concurrent or step.error or repeats) and step.sleeps_before == sleeps_before
         if not is_plain or self.failures.all or self._unrecorded or not self.turns.passes_at_once(step_id):
             return False
         self.turns.skipped_ms += step.duration_ms
-        if self.catch_up:
-            self.catch_up.handed(step_id, self.turns.order.handed, step.number)
+        self.catch_up.due.called(step_id, ("step", name), key, is_own=is_own)
+        self.catch_up.note_progress()
         self.is_replaying = self.is_replaying and self._has_continued_after(step_id, step.number)
         if self.is_muted:
             self.is_muted = self.shared.recorder.journal.mark.covers(self.id, self.turns.order.handed, step.number)
@@ -225,11 +234,10 @@ class Scope:
     def resume(self, call: Call) -> None:
         """Called when the handler gets the outcome."""
         turns, recorder = self.turns, self.shared.recorder
-        if self.catch_up:
-            number = call.record_number or (call.entry.number if call.entry else 0)
-            self.catch_up.handed(call.id, turns.order.handed, number, is_subtask=call.is_subtask)
+        if call.is_known:
+            self.catch_up.note_progress()
         if self.is_replaying:
-            number = 0 if call.is_concurrent else call.record_number
+            number = 0 if call.is_concurrent and not self.catch_up.due.by_id else call.record_number
             self.is_replaying = self._has_continued_after(call.id, number, call.entry.number if call.entry else 0)
         if call.is_concurrent and call.rank != CANCELLED:
             self.resumed_at = time.monotonic()
@@ -242,30 +250,35 @@ class Scope:
             recorder.journal.wait_records.note_delivery(call.id)
             call.handed = turns.order.handed
         if (failure := call.failure) and (failure.kind != "cancellation" or failure.hides_error or not turns.is_closed):
-            failure.label = call.label
+            failure.label, failure.is_concurrent = call.label, call.is_concurrent
             if not call.is_subtask:
                 self.note_error(call)
             self.failures.add(failure, call.branch if call.is_concurrent and not self._is_last(call) else None)
-            if not self.omits_calls:
-                self.checks.error(call)
         turns.resume(call)
 
     def note_error(self, call: Call) -> None:
         if not self.has_ended:
             self._error_times[call.id] = time.monotonic()
 
+    def note_return(self) -> None:
+        """Called when the function has returned, before `close`."""
+        self.forgotten.note_return()
+        aside = (call for call in self.pending() if call.branch is not self.owner)
+        awaited = (call for call in aside if not loop_of(call.branch) or self.forgotten.is_known(call.branch))
+        self._last_awaited_at = max((call.called_at for call in awaited), default=0)
+
     def is_skipped(self, call: Call, unread: Container[str] = ()) -> bool:
-        """Whether the error of a call that is not `unread` may have kept the function from awaiting this one."""
+        """Whether a lost race, or an error that is not `unread`, may have kept the function from awaiting the call."""
         times = (at for call_id, at in reversed(self._error_times.items()) if call_id not in unread)
-        return next(times, 0) > call.called_at
+        return max(next(times, 0), self._last_awaited_at) > call.called_at
 
     def drop(self, call: Call, error: BaseException) -> None:
         """Ends a call with an error that is not recorded."""
         self.is_replaying = False
         if isinstance(error, Exception) and not isinstance(error, CancelledError):
-            self._unrecorded = type(error).__name__, call.branch if call.is_concurrent else None
-            if self.catch_up:
-                self.catch_up.handed(call.id, self.turns.order.handed + 1, 0, is_subtask=call.is_subtask)
+            self._unrecorded = call
+        # A later run need not make a call that has never started.
+        self.turns.order.calls -= call.is_gated
         self.turns.hand_over(call, is_recorded=False)
         self.turns.resume(call)
 
@@ -273,6 +286,7 @@ class Scope:
         """Called when the function has ended. Steps inside it may finish, but waits end."""
         self.has_ended, self.is_replaying = True, False
         if self.has_calls:
+            self.catch_up.end()
             self.turns.close()
             for scope in self.with_inner():
                 scope.has_ended |= scope.id == self.id
@@ -298,14 +312,13 @@ class Scope:
         recorder = self.shared.recorder
         can_plan = not self.ancestors
         decisions, self.outage = self.failures.decide(error, can_plan=can_plan)
+        self.is_compensated = any(each.ends_scope for each in decisions.values())
         if self.ancestors:
             as_handler, _ = self.failures.decide(error, can_plan=True)
             self.needs_confirmation = any(each.needs_confirmation for each in as_handler.values())
         if can_plan and (plan := plan_of(decisions, recorder.journal.steps)):
             recorder.plan_replay(plan)
         for failure, decision in decisions.items():
-            if decision.warns:
-                recorder.warn(warnings.discarded_error(failure.describe()))
             # A plan discards only errors, and not the result of a step that an adapter has rejected.
             step = recorder.journal.steps.get(failure.id)
             is_rejected = failure.kind == "step" and not (step and step.error) and failure.error in chain_of(error)
@@ -341,42 +354,32 @@ class Scope:
         for scope in (self, *self.ancestors):
             scope.cost = min((scope.cost or 0) + cost, MAX_COST)
 
-    def check_return(self) -> None:
-        """Warns of omitted calls. That holds no task, because a handler may leave a cancelled order."""
-        if self.omits_calls or self.is_abandoned or self._may_differ():
-            return
-        recorder = self.shared.recorder
-        if self.is_behind:
-            recorder.warn(warnings.early_return(self.name))
-        elif not recorder.has_warned("diverged") and (
-            steps := recorder.journal.unreached.find(self.id, has_caught_up=self.catch_up is not None)
-        ):
-            recorder.warn(warnings.unreached(*steps))
-
     @property
     def is_behind(self) -> bool:
-        """Whether the function has not caught up, or is a handler that has made none of its recorded calls."""
-        if not (suspension := self.shared.recorder.journal.progress.suspension_of(self.id)):
-            return self.is_replaying and not self.id and not self.has_calls
-        return not self.catch_up or not (self.catch_up.is_done or self.turns.order.calls >= suspension.calls)
+        """Whether the function has yet to repeat a recorded call before it makes a new one, or returns."""
+        if not self.has_calls and not self.shared.recorder.journal.progress.recorded.get(self.id):
+            return False
+        self.prepare()
+        return not self.catch_up.is_done and not self._cleans_up()
+
+    def lacks_other_branch(self, due: RecordedCall | None) -> bool:
+        """Whether only the caller could have made the due call. The calls of other threads are recorded as concurrent."""
+        is_own_thread = isinstance(self.owner, threading.Thread) and current_branch() is self.owner
+        is_alone = due is not None and due.is_concurrent is False and not self.shared.recorder.began_in_version_1
+        return is_own_thread and is_alone
 
     def _has_continued_after(self, call_id: str, record_number: int, entry_number: int = 0) -> bool:
         """Whether the journal shows that an earlier run has got this outcome, and has continued."""
         journal = self.shared.recorder.journal
-        if self.catch_up and not self.catch_up.is_done and not self.catch_up.has_new_outcome:
+        if self.catch_up.due.by_id and record_number < journal.progress_number:
             return True
         if entry_number:
             return entry_number < journal.progress_number
         return 0 < record_number < journal.progress_number and call_id != journal.last_id
 
-    def _expects(self, call: Call) -> bool:
-        return self._may_differ() or call.id in self.shared.recorder.journal.progress.calls
-
-    def _may_differ(self) -> bool:
+    def _cleans_up(self) -> bool:
         """A cancelled step, such as the loser of a race, may clean up before it has caught up."""
-        is_cancelled = bool(self.id and self.owner and is_cancelling(self.owner))
-        is_exempt = any(each.omits_calls for each in self.ancestors[-1:])
-        return is_cancelled or is_exempt
+        return bool(self.id and self.owner and is_cancelling(self.owner))
 
     def _is_last(self, call: Call) -> bool:
         """Whether no other branch is left. A thread between two of its calls can't be seen."""

@@ -68,6 +68,8 @@ class Step:
         self._result = StepResult(run, name, function, result, is_checked=role == "handler")
         self._run, self._name, self._function, self._key, self._estimate = run, name, function, key, cost
         self._outer = run.call_scope()
+        if self._outer.on_use:
+            self._outer.on_use()
         self._numbered_in = current_branch()
         with run.lock:
             ids = self._outer.prepare()
@@ -81,11 +83,14 @@ class Step:
         run, outer = self._run, self._outer
         with run.lock:
             recorded = run.journal.steps.get(self._id)
-            run.journal.unreached.called(
-                outer.id, self._id, (self._name, self._key), is_new=not recorded, is_own=self.role == "handler"
-            )
             is_admitted = run.admit(runner, outer, ("step", self._name), is_recorded=recorded is not None)
-            has_passed = is_admitted and recorded and outer.passes_at_once(self._id, recorded, self._sleeps_before)
+            has_passed = (
+                is_admitted
+                and recorded
+                and outer.passes_at_once(
+                    self._id, recorded, self._name, self._key, self._sleeps_before, is_own=self.role == "handler"
+                )
+            )
             if is_admitted and not has_passed:
                 self._enter(recorded)
         if not is_admitted:
@@ -112,10 +117,10 @@ class Step:
     def _enter(self, recorded: RecordedStep | None) -> None:
         outer = self._outer
         call = self._call = Call(self._id, "step", self._name, ("step", self._name), self._key)
-        call.is_own = self.role == "handler"
+        call.role = self.role
         call.record_number = recorded.number if recorded else 0
         outer.enter(call, recorded, self._sleeps_before)
-        if call.is_own and call.branch is not outer.owner:
+        if self.role == "handler" and call.branch is not outer.owner:
             outer.forgotten.note_call(call, call.branch)
         if not recorded:
             outer.count_running(1)
@@ -124,6 +129,9 @@ class Step:
 
     async def _pass(self, runner: Runner, recorded: RecordedStep) -> Any:
         run = self._run
+        if self._outer.catch_up.may_be_swapped(self._call) and (due := self._outer.catch_up.stalled_by):
+            change = "may get the result of another call with that name, because the handler has not repeated"
+            run.changes.diverge(self._outer, f"{describe_call('step', self._name)} {change} {due.describe()}")
         self._call.is_finished = True
         self._outer.turns.skipped_ms += recorded.duration_ms
         # The output of a failed call of a model is only the beginning of a response.
@@ -141,8 +149,10 @@ class Step:
 
     async def _execute(self, runner: Runner) -> Any:
         run, outer, attempt = self._run, self._outer, 1
-        if self._call.unexpected:
-            await run.changes.start(runner, outer, self._call)
+        if self._call.is_gated:
+            await run.changes.admit(runner, outer, self._call)
+        if self._call.flaw:
+            run.refuse(self._call.flaw)
         with run.lock:
             started = outer.turns.start(self._call)
         if started is not READY:
@@ -174,6 +184,8 @@ class Step:
             if outer.is_cancelled:
                 raise run.refusal(outer, ("step", self._name), runner.cancellation)
             outer.inner[self._id] = scope
+            if self._key and self.role == "handler" and not (self._call.is_known or attempt > 1 or outer.is_callback):
+                scope.marker = self._id, "step", self._name, self._key
         try:
             if self._estimate and run.may_limit_cost() and run.gate.admits(scope):
                 await runner.call_blocking(
@@ -297,7 +309,7 @@ class Step:
         found = diagnose_try(error, scope.outage, self.role, retry, time.time())
         is_compensated = scope.outage is not None and scope.outage.is_final
         # Another try could repeat the effect of the one that still runs. The call of a model has none.
-        is_final = is_compensated or (scope.may_still_run and self.role != "model")
+        is_final = is_compensated or scope.is_compensated or (scope.may_still_run and self.role != "model")
         failure.permanent |= found.kind == "hopeless" or is_final
         if is_compensated:
             failure.outage_ms = found.retry_after_ms

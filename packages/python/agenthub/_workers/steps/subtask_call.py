@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import CancelledError, Future
+from concurrent.futures import CancelledError
 from functools import partial
 from typing import Any
 
@@ -14,6 +14,7 @@ from agenthub._base.futures import HubFuture, on_done, running_future
 from agenthub._requests.open_questions import identity_of
 from agenthub._steps.ids import StepIds
 from agenthub._steps.order import CANCELLED, LIVE, Kind
+from agenthub._steps.progress import RecordedCall
 from agenthub._steps.scope_failures import Failure
 from agenthub._tasks.events import QuestionEvent
 from agenthub._tasks.messages import Result, TaskFailedError
@@ -36,15 +37,14 @@ class SubtaskCall:
     _turn: HubFuture[None] | None = None
     _is_handed = False
     _has_timeout = False
-    _must_exist = False
-    # Pending while the broker may still say that the sub-task is new.
-    _checked = READY
+    # The call that blocks this one, unless the broker has its sub-task.
+    _due: RecordedCall | None = None
 
-    def __init__(self, run: Run, scope: Scope, kind: Kind, name: str, child: task_pb2.Task) -> None:
-        self._run, self._scope = run, scope
+    def __init__(self, run: Run, scope: Scope, kind: Kind, name: str, child: task_pb2.Task, key: str) -> None:
+        self._run, self._scope, self._child = run, scope, child
         self.is_detached = child.parent.detached
         label = "cleanup" if child.parent.cleanup_on else kind, child.to
-        self.call = Call(scope.ids.next(kind, name), kind, name, label)
+        self.call = Call(scope.ids.next(kind, name), kind, name, label, key)
         self._recorded = recorded = run.journal.steps.get(self.call.id)
         self.call.record_number = recorded.number if recorded else 0
         self._sleeps_before = scope.ids.sleeps
@@ -81,28 +81,75 @@ class SubtaskCall:
             with self._run.lock:
                 self._scope.forgotten.note_call(self.call, branch)
 
-    def expect_existing(self, child: task_pb2.Task, stored: HubFuture[None]) -> HubFuture[None]:
-        """Before its scope has caught up, a sub-task must be one that the task already has. Only the broker knows that.
+    def admit(self, stored: HubFuture[None]) -> HubFuture[None]:
+        """Called when the child has its id. The future is done when the child may be sent, and not before `stored`.
 
-        Call it without the lock. The future is done when the child may be sent, and not before `stored`.
+        The journal of an earlier SDK has no markers, so only the broker can tell whether a sub-task is new.
         """
-        unexpected = self.call.unexpected
-        if not unexpected and not self.is_held:
-            return stored
-        holds, may_send = self.is_held or self._run.changes.holds(), running_future()
-        self._checked = running_future() if holds else READY
+        call, child, children = self.call, self._child, self._run.children
+        with self._run.lock:
+            children.called(child)
+            self._scope.catch_up.note_progress()
+            call.is_gated |= call.must_exist and not call.is_known
+            may_repeat = children.are_due and not (call.key or child.parent.cleanup_on or child.HasField("payload_ref"))
+            if call.is_gated or may_repeat:
+                children.look_up()
+            if not self.is_held and not (
+                call.is_gated or may_repeat or (children.lookup and not children.lookup.done())
+            ):
+                # After `stored`, so that a discard of an earlier error also removes the marker.
+                on_done(stored, lambda _: self._mark())
+                return stored
+            may_send, lookup = running_future(), children.lookup or READY
 
-        def decide(_: Future[None]) -> None:
-            if error := CancelledError("the task is held") if self.is_held else stored.exception():
-                may_send.set_exception(error)
-                return
-            self._must_exist = bool(unexpected and unexpected.result())
-            child.parent.only_if_exists = self._must_exist and holds
-            may_send.set_result(None)
+            def blocker() -> RecordedCall | None:
+                if child.id in children.ids:
+                    return None
+                if call.must_exist:
+                    return RecordedCall(self._scope.id, "step", self._scope.name, "", None) if was_gated else None
+                due = self._scope.catch_up.due.blocker() if was_gated else None
+                return due or (children.blocker(child) if may_repeat else None)
 
-        decided: HubFuture[Any] = unexpected or stored
-        on_done(decided, lambda _: on_done(stored, decide))
-        return may_send
+            def wait(_: object) -> None:
+                with self._run.lock:
+                    call.is_gated = blocker() is not None
+                    decision: HubFuture[Any] = self._scope.catch_up.wait(blocker) if call.is_gated else READY
+                    on_done(decision, lambda _: on_done(stored, lambda _: decide(decision)))
+
+            def decide(decision: HubFuture[Any]) -> None:
+                if (
+                    error := CancelledError("the task is held")
+                    if self.is_held
+                    else decision.exception() or stored.exception()
+                ):
+                    may_send.set_exception(error)
+                elif due := decision.result():
+                    # `on_change` must not run with the lock.
+                    self._run.threads.run(partial(self._send_if_exists, due, may_send))
+                else:
+                    call.is_gated = False
+                    self._mark()
+                    may_send.set_result(None)
+
+            was_gated = call.is_gated
+            on_done(lookup, wait)
+            return may_send
+
+    def _send_if_exists(self, due: RecordedCall, may_send: HubFuture[None]) -> None:
+        self._due, self._child.parent.only_if_exists = due, self._run.changes.holds()
+        may_send.set_result(None)
+
+    def _mark(self) -> None:
+        call = self.call
+        with self._run.lock:
+            is_marked = call.id in self._run.journal.progress.recorded.get(self._scope.id, ())
+            if not (
+                is_marked
+                or call.must_exist
+                or self._scope.is_callback
+                or (self._child.HasField("payload_ref") and not call.key)
+            ):
+                self._run.recorder.mark(call.id, *call.label, call.key)
 
     def note_answer(self, error: BaseException | None, duplicate: bool | None = None) -> None:
         """Takes the broker's answer to the publish before the handler does, and before the task is settled."""
@@ -110,10 +157,12 @@ class SubtaskCall:
         with self._run.lock:
             self.call.has_failed |= error is not None and not isinstance(error, CancelledError)
             self.call.is_known |= duplicate is True
-            if self._must_exist and (is_refused or (duplicate is False and not changes.holds())):
-                changes.diverged(self._scope, self.call)
-            if not self._checked.done():
-                self._checked.set_result(None)
+            if (due := self._due) and (error or duplicate is not None):
+                if is_refused or (duplicate is False and not changes.holds()):
+                    changes.diverged(self._scope, self.call, due)
+                self._due, self.call.is_gated = None, False
+                if not error:
+                    self._mark()
 
     def recorded_error(self) -> Exception | None:
         """The error that an earlier run has got for this request."""
@@ -127,11 +176,11 @@ class SubtaskCall:
         return error
 
     @contextlib.contextmanager
-    def capturing_callbacks(self) -> Iterator[None]:
+    def capturing_callbacks(self, *, share_ids: bool) -> Iterator[None]:
         """Surrounds the code that copies the context for `on_question` and `on_progress`."""
         with self._run.lock:
             self.call.needs_worker = True
-            token = callback_scope.set(self._scope.for_callbacks(self.call))
+            token = callback_scope.set(self._scope.for_callbacks(self.call, share_ids=share_ids))
         try:
             yield
         finally:
@@ -169,6 +218,9 @@ class SubtaskCall:
     def cancel(self, cancellation: BaseException | None = None) -> HubFuture[None]:
         """Makes a cancellation the outcome. The future is done when its turn has come."""
         with self._run.lock:
+            if self.call.is_gated and not self._is_handed and not self.is_held:
+                self.call.rank, self._is_handed = CANCELLED, True
+                self._scope.drop(self.call, CancelledError())
             if not self._is_handed and (cancellation or not self._turn):
                 handing.cancel(self._scope, self.call, cancellation or CancelledError())
             if not self._turn:
@@ -177,8 +229,7 @@ class SubtaskCall:
                 if self._is_handed:
                     done()
                 else:
-                    on_turn = partial(self._hand_over, self.call, None, done)
-                    on_done(self._checked, lambda _: self._scope.turns.offer(self.call, CANCELLED, on_turn))
+                    self._scope.turns.offer(self.call, CANCELLED, partial(self._hand_over, self.call, None, done))
             return self._turn
 
     def postpones(self, cancellation: asyncio.CancelledError) -> bool:
@@ -231,6 +282,7 @@ class SubtaskCall:
                 return True
             call, self._timeout_id = Call(self._timeout_id, "request", "", self.call.label), ""
             scope.enter(call)
+            call.is_gated = False
             handing.cancel(scope, call, error)
             scope.turns.offer(call, CANCELLED, partial(self._hand_over, call, None, partial(turn.set_result, None)))
         turn.result()

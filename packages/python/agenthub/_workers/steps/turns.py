@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from agenthub._base.arguments import MAX_UINT32
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._base.timers import Timer, Timers
-from agenthub._steps import time_limits, warnings
-from agenthub._steps.ids import scope_of
+from agenthub._steps import time_limits
+from agenthub._steps.mistakes import Mistake
 from agenthub._steps.order import CANCELLED, LIVE, Order
 from agenthub._workers.output import READY
 from agenthub._workers.steps.branches import Branch, loop_of
@@ -30,6 +30,7 @@ class Shared:
     recorder: Recorder
     timers: Timers
     on_activity: Callable[[], None]
+    refuse: Callable[[Mistake], bool]
 
 
 class Turns:
@@ -47,6 +48,9 @@ class Turns:
     awaited: Call | None = None
     """The sub-task for which the scope's own thread is blocked, so that it can't react to other outcomes."""
     skipped_ms = 0
+    patience_s: Callable[[], float]
+    on_stall: Callable[[], None]
+    """These two are set by `CatchUp`."""
     # The call that has been given its turn, and the branch that has had the last one.
     _current: Call | None = None
     _reacting: Branch | None = None
@@ -63,8 +67,6 @@ class Turns:
         entries = shared.recorder.journal.entries.get(scope_id)
         self.order: Order[Call] = Order(entries.remaining() if entries else ())
         self.is_closed = is_closed or shared.recorder.hold is not None
-        # Once the recorded order was given up: the later steps that the scope has not repeated.
-        self._unrepeated: set[str] = set()
         self._pause = Pause(shared.lock, self.advance)
         self._starting: dict[Call, HubFuture[None]] = {}
 
@@ -77,7 +79,6 @@ class Turns:
 
     def enter(self, call: Call, owner: Branch | None) -> None:
         """Counts a call. `owner` is the branch in which the scope has begun."""
-        self._unrepeated.discard(call.id)
         if call.is_immediate:
             return
         is_thread, is_aside = isinstance(call.branch, threading.Thread), call.branch is not owner
@@ -88,8 +89,6 @@ class Turns:
         if self.is_closed:
             return
         self._stalled_since, self._owner = 0.0, owner
-        if self.order.has_diverged and call.depends_on_order:
-            self._recorder.warn(warnings.CHANGED_ORDER)
         if not is_aside:
             self._pause.renew_extensions()
         is_new_in_replay = bool(self.order.remaining) and not call.was_alone
@@ -112,7 +111,6 @@ class Turns:
     def passes_at_once(self, call_id: str) -> bool:
         """Counts a recorded call that was alone, together with its outcome, if it is alone again."""
         order = self.order
-        self._unrepeated.discard(call_id)
         if order.pending or order.has_entry(call_id) or self._current or self._pause.is_on or self._recorder.hold:
             return False
         order.count_passed()
@@ -205,11 +203,6 @@ class Turns:
         finally:
             self._is_advancing = False
 
-    def note_return(self) -> None:
-        """Called when the function of the scope has returned normally."""
-        if self.order.has_diverged and (self.order.has_uncalled or self._unrepeated):
-            self._recorder.warn(warnings.CHANGED_ORDER)
-
     def close(self) -> None:
         self.is_closed = True
         if self._timer:
@@ -239,7 +232,7 @@ class Turns:
         return True
 
     def _give_up_if_stalled(self, expected: Call | None) -> bool:
-        stall_s, order = time_limits.STALL_DELAY_S, self.order
+        stall_s, order = self.patience_s(), self.order
         if expected and expected.entry and (cancelled_after_ms := expected.entry.cancelled_after_ms) is not None:
             # An earlier run has cancelled this call, perhaps by a timeout. The handler's timer must fire again.
             stall_s += cancelled_after_ms / 1000 + min(self.skipped_ms / 1000, time_limits.MAX_SKIPPED_TIME_S)
@@ -254,25 +247,9 @@ class Turns:
             return False
         self._stalled_since = 0.0
         if not order.skip_loose():
-            self._reordered()
+            self.on_stall()
             order.diverge()
         return True
-
-    def _reordered(self) -> None:
-        """A semaphore may admit steps in another order in each run. That is harmless if they have keys, and all come."""
-        calls, steps = self.order.pending.values(), self._recorder.journal.steps
-        if stalled := next(iter(self.order.remaining), None):
-            later = {
-                each for each in steps if steps[each].number > stalled.number and scope_of(each) == scope_of(stalled.id)
-            }
-            self._unrepeated = later - {call.id for call in calls}
-        if (
-            not any(call.kind == "step" and call.key for call in calls)
-            or any(call.depends_on_order for call in calls)
-            # Without the recorded order, a cancelled call runs.
-            or any(entry.cancelled_after_ms is not None for entry in self.order.remaining)
-        ):
-            self._recorder.warn(warnings.CHANGED_ORDER)
 
     def _start_all(self) -> None:
         starting, self._starting = self._starting, {}

@@ -1,20 +1,22 @@
 """Opens one wait, or passes it if the journal has its outcome."""
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Any
 
 from agenthub._base.errors import Suspended
 from agenthub._base.logs import log
 from agenthub._steps.answerers import have_changed
-from agenthub._steps.codecs import Codec
+from agenthub._steps.codecs import UNTYPED, Codec
 from agenthub._steps.ids import scope_of
 from agenthub._steps.mistakes import NO_ANSWER_TYPE, Mistake
+from agenthub._steps.progress import WAIT_METHODS
 from agenthub._steps.scope_failures import Failure
 from agenthub._steps.warnings import ACCEPT_STORED, describe_call, outdated_answer, refused_input
 from agenthub._tasks.answers import Answered
 from agenthub._tasks.step_errors import AnswerTimeout
 from agenthub._workers.contents import check_suspension
+from agenthub._workers.generated import repeatable
 from agenthub._workers.steps.arguments import checked_schema
 from agenthub._workers.steps.branches import current_branch, loop_of
 from agenthub._workers.steps.call import Call
@@ -27,12 +29,9 @@ from agenthub.v1 import stream_pb2, task_pb2
 
 INVALID_INPUT = RecursionError, TypeError, ValueError
 MAX_UNUSED_ANSWERS = 32
-METHODS = {
-    stream_pb2.WAIT_KIND_ASK: "ask",
-    stream_pb2.WAIT_KIND_RECEIVE: "receive",
-    stream_pb2.WAIT_KIND_TAKE: "take_inputs",
-    stream_pb2.WAIT_KIND_SLEEP: "sleep",
-}
+
+Inputs = dict[int, task_pb2.Input]
+"""By event number."""
 
 
 def is_text(given: task_pb2.Input) -> bool:
@@ -63,7 +62,7 @@ class Wait:
     async def reach(self, runner: Runner) -> Any:
         run, scope = self._run, self._scope
         name = self._opened.input_name
-        call = self._call = Call(self._id, "wait", name, (METHODS[self._opened.kind], name), self._key)
+        call = self._call = Call(self._id, "wait", name, (WAIT_METHODS[self._opened.kind], name), self._key)
         if self._opened.kind == stream_pb2.WAIT_KIND_ASK:
             call.question = self._opened.question
         with run.lock:
@@ -101,36 +100,43 @@ class Wait:
 
     async def _outcome(self, runner: Runner) -> Any:
         run, is_refused = self._run, False
-        await run.changes.start(runner, self._scope, self._call)
-        await run.changes.await_questions(runner, self._scope, self._call)
+        if self._call.is_gated:
+            await run.changes.admit(runner, self._scope, self._call)
+        elif self._call.record_number and self._call.is_concurrent:
+            await run.changes.await_questions(runner, self._scope, self._call)
+        if self._call.flaw:
+            run.refuse(self._call.flaw)
+        run.recorder.check_not_held()
         while True:
             inputs = await self._inputs(runner, is_refused)
-            if self._lacks_type and any(map(is_text, inputs)) and not self._was_accepted():
+            if self._lacks_type and any(map(is_text, inputs.values())) and not self._was_accepted():
                 run.refuse(Mistake(NO_ANSWER_TYPE, is_recorded=True))
                 run.recorder.check_not_held()
             try:
                 return self._value_of(inputs)
             except INVALID_INPUT as error:
                 if self._was_accepted():
-                    run.changes.report(outdated_answer(describe_call(*self._call.label)), ACCEPT_STORED)
+                    run.changes.diverge(self._scope, outdated_answer(describe_call(*self._call.label)), ACCEPT_STORED)
                     run.recorder.check_not_held()
                 log.warning("an answer is invalid, so task %s asks again: %s", run.aborted.task_id, error)
                 is_refused = True
 
-    async def _inputs(self, runner: Runner, is_refused: bool) -> Sequence[task_pb2.Input]:
+    async def _inputs(self, runner: Runner, is_refused: bool) -> Inputs:
         run, records = self._run, self._run.journal.wait_records
         if is_refused or self._id not in records.by_id:
             await self._open(runner)
         if not run.journal.has_ended(self._id):
             if self._opened.kind == stream_pb2.WAIT_KIND_RECEIVE:
                 with run.lock:
-                    self._scope.checks.receive(self._call)
+                    mistake = self._scope.checks.receive(self._call)
+                if mistake:
+                    run.refuse(mistake)
             await run.block(runner, self._scope, self._call, self._id)
         with run.lock:
             if not (recorded := records.by_id.get(self._id)):
                 raise self._scope.lose_wait(runner.cancellation)
             self._call.record_number = recorded.end_number
-            return [records.taken_input(recorded, number) for number in recorded.input_numbers]
+            return {number: records.taken_input(recorded, number) for number in recorded.input_numbers}
 
     async def _open(self, runner: Runner) -> None:
         run, scope, opened = self._run, self._scope, self._opened
@@ -170,12 +176,12 @@ class Wait:
                 "again after a wait: compute the question in an inner step"
             )
 
-    def _value_of(self, inputs: Sequence[task_pb2.Input]) -> Any:
+    def _value_of(self, inputs: Inputs) -> Any:
         kind, name = self._opened.kind, self._opened.input_name
         if kind == stream_pb2.WAIT_KIND_TAKE:
             return list(self._valid(inputs))
         if inputs:
-            return self._returned(inputs[0])
+            return self._returned(*next(iter(inputs.items())))
         if kind != stream_pb2.WAIT_KIND_SLEEP:
             journal = self._run.journal
             text = f"the input {name!r} has not arrived in time" if name else "no answer has arrived in time"
@@ -183,14 +189,28 @@ class Wait:
             self._call.failure = Failure("timeout", self._id, AnswerTimeout(text), was_handled=was_handled)
         return None
 
-    def _returned(self, given: task_pb2.Input) -> object:
+    def _returned(self, number: int, given: task_pb2.Input) -> object:
         try:
-            value = self._codec.decode(given.content)
+            codec, content = self._answer_codec(), given.content
+            payload = (content.json or content.text).encode()
+            value = repeatable(self._run, str(number), codec.model, lambda: codec.decode(content), payload)
         except INVALID_INPUT as error:
             with self._run.lock:
                 self._run.recorder.warn(refused_input(given, error))
             raise
         return Answered(value, given.answered_by, given.on_behalf_of, given.at_ms) if self._with_sender else value
+
+    def _answer_codec(self) -> Codec:
+        """The handler may have got its `answer` after the question was asked."""
+        recorded = self._run.journal.wait_records.by_id.get(self._id)
+        is_unchecked = self._call.question is not None and recorded and not recorded.opened.schema
+        if is_unchecked and type(self._codec) is Codec and self._codec is not UNTYPED:
+            return (
+                self._codec
+                if self._run.recorder.began_in_version_1 or self._was_accepted()
+                else self._codec.without_broker()
+            )
+        return self._codec
 
     def _was_accepted(self) -> bool:
         """Whether an earlier run has got the answer: it has recorded the hand-over, or a later call that was alone."""
@@ -207,9 +227,9 @@ class Wait:
             alone |= {each: wait.end_number or math.inf for each, wait in waits.items() if not wait.opened.concurrent}
         return any(number > own.end_number and scope_of(each) == self._scope.id for each, number in alone.items())
 
-    def _valid(self, inputs: Sequence[task_pb2.Input]) -> Iterator[Any]:
-        for each in inputs:
+    def _valid(self, inputs: Inputs) -> Iterator[Any]:
+        for number, each in inputs.items():
             try:
-                yield self._returned(each)
+                yield self._returned(number, each)
             except INVALID_INPUT as error:
                 log.warning("task %s skips an invalid input %s: %s", self._run.aborted.task_id, repr(each.name), error)

@@ -5,7 +5,6 @@ from datetime import timedelta
 from typing import Any
 
 from agenthub._payloads.schemas import Schema
-from agenthub._steps import time_limits, warnings
 from agenthub._steps.answerers import Answerers, checked_answerers
 from agenthub._steps.codecs import UNTYPED
 from agenthub._steps.mistakes import NO_ANSWER_TYPE
@@ -72,14 +71,7 @@ def sleep(run: Run, duration: float | timedelta, key: str) -> Any:
     with run.lock:
         ids = scope.prepare()
         opened.sleeps_before, opened.id = ids.sleeps, ids.sleep(key)
-        recorded = None if key else run.journal.wait_records.by_id.get(opened.id)
-        if recorded and is_much_longer(duration_ms, recorded.opened.duration_ms):
-            run.recorder.warn(warnings.CHANGED_SLEEPS)
     return run.dispatch(scope, "job.sleep(...)", Wait(run, scope, opened, UNTYPED, key=key).reach)
-
-
-def is_much_longer(duration_ms: int, recorded_ms: int) -> bool:
-    return duration_ms > time_limits.CHANGED_SLEEP_FACTOR * recorded_ms + time_limits.CHANGED_SLEEP_MARGIN_MS
 
 
 def question_of(run: Run, kind: stream_pb2.WaitKind, question: object, timeout_s: Timeout) -> stream_pb2.WaitOpened:

@@ -7,6 +7,13 @@ from agenthub import Hub
 
 
 @pytest.fixture
+def impatient(monkeypatch):
+    """For a handler that does not repeat its calls."""
+    monkeypatch.setattr("agenthub._steps.time_limits.STALL_DELAY_S", 0.2)
+    monkeypatch.setattr("agenthub._steps.time_limits.MAX_PATIENCE_S", 0.2)
+
+
+@pytest.fixture
 def effects():
     return Effects()
 

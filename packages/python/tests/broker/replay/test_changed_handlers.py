@@ -77,7 +77,7 @@ def deploy(hub, mailbox):
 
 
 @pytest.fixture(autouse=True)
-def short_delays(monkeypatch):
+def short_delays(monkeypatch, impatient):
     monkeypatch.setattr(time_limits, "HOLD_DELAY_MS", 1)
     monkeypatch.setattr(Step, "_retry_delay_ms", lambda *_: 0)
 
@@ -100,12 +100,17 @@ def test_a_changed_handler_holds_its_task_until_a_rollback(deploy, effects):
 
 def test_an_accepted_change_runs_with_a_warning(deploy, effects):
     deploy.begin(checkout(effects))
-    assert deploy.finish(checkout(effects, "pay"), on_change="continue") == ["diverged"]
+    assert deploy.finish(checkout(effects, "pay"), on_change="continue") == ["changed"]
     assert effects == {"charge": 2, "ship": 1}
 
 
-@pytest.mark.parametrize(("answer", "warnings"), [(False, []), ("false", ["held"])])
-def test_a_recorded_question_without_a_type_is_held_for_a_text_until_it_gets_one(deploy, effects, answer, warnings):
+@pytest.mark.parametrize(
+    ("answer", "kind", "warnings"),
+    [(False, None, []), ("false", bool, ["held"]), ("false", {"type": "boolean"}, ["held"])],
+)
+def test_a_recorded_question_without_a_type_is_held_for_a_text_until_it_gets_one(
+    deploy, effects, answer, kind, warnings
+):
     def handler(options, task, job):
         if job.ask("Refund?", **options):
             job.step("pay", effects.does("pay"))
@@ -113,8 +118,8 @@ def test_a_recorded_question_without_a_type_is_held_for_a_text_until_it_gets_one
     # `object` records what earlier SDKs have recorded without a type.
     deploy.begin(partial(handler, {"answer": object}), answer)
     if warnings:
-        assert deploy.held_by(partial(handler, {})).startswith("ask() has no `answer`")
-    assert deploy.finish(partial(handler, {"answer": bool} if warnings else {})) == warnings
+        assert deploy.held_by(partial(handler, {})).startswith("ask() needs the option answer")
+    assert deploy.finish(partial(handler, {"answer": kind})) == warnings
     assert effects == {}
 
 
@@ -124,7 +129,7 @@ def test_a_function_decides_for_each_task_and_its_failure_holds(deploy, effects,
     for on_change in lambda task: "hold", lambda task: True, lambda task: 1 / 0:
         assert deploy.held_by(changed, on_change=on_change)
     assert caplog.text.count("on_change has failed") == 2
-    assert deploy.finish(changed, on_change=lambda task: {"a": "continue"}[task.id]) == ["held", "diverged"]
+    assert deploy.finish(changed, on_change=lambda task: {"a": "continue"}[task.id]) == ["held", "changed"]
 
 
 def test_a_step_from_after_the_wait_does_not_count_in_place_of_an_omitted_one(deploy, effects):
@@ -182,12 +187,7 @@ async def retries_for_ever(job, pay):
 
 async def cancels_the_question(job, pay):
     await race(job.step("pay", pay), job.ask("Ship?", answer=object))
-
-
-async def returns_early(job, pay):
-    paying = asyncio.create_task(job.step("pay", pay))
-    await asyncio.sleep(0)
-    paying.cancel()
+    await job.step("pay", pay)
 
 
 @pytest.mark.parametrize("is_nested", [False, True])
@@ -204,37 +204,44 @@ def test_nothing_swallows_a_hold_and_it_writes_only_its_warning(deploy, effects,
     old = handler_of(lambda job, pay: checkout(effects)(None, job))
     deploy.begin(old)
     in_threads = catches_and_returns, raises_another_error, cleans_up, uses_a_pool, omits_the_first_step
-    for function in *in_threads, retries_for_ever, cancels_the_question, returns_early:
-        assert deploy.held_by(handler_of(function)).startswith('step("pay")'), function
-        assert deploy.writes == ["warning"], function
+    for function in *in_threads, retries_for_ever, cancels_the_question:
+        assert 'has not repeated step("charge")' in deploy.held_by(handler_of(function)), function
+        # The answer may arrive while the new step waits for the recorded one.
+        assert deploy.writes == ["hand_over"] * (function is cancels_the_question) + ["warning"], function
     assert deploy.finish(old) == ["held"]
     assert effects == {"charge": 1, "ship": 1}
 
 
 def test_a_running_step_is_recorded_before_a_task_group_gets_the_hold(deploy, effects):
     async def handler(is_changed, task, job):
-        is_shipping, is_held = asyncio.Event(), asyncio.Event()
+        is_shipping = asyncio.Event()
 
         async def ship():
-            await job.ask("Ship?", answer=object)
             effects["ship"] += 1
             is_shipping.set()
-            await is_held.wait()
-            await asyncio.to_thread(int)
+            await asyncio.to_thread(until, lambda: not is_changed or job.is_held)
 
-        async with asyncio.TaskGroup() as group:
-            group.create_task(job.step("ship", ship))
-            if is_changed:
+        async def book():
+            await job.step("pay" if is_changed else "charge", effects.does("charge"))
+
+        if is_changed:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(job.step("ship", lambda: ship_after_answer(job, ship)))
                 await is_shipping.wait()
-                is_held.set()
-                async with asyncio.timeout(0):
-                    await job.step("pay", effects.does("pay"))
+                await book()
+        else:
+            await book()
+            await job.step("ship", lambda: ship_after_answer(job, ship))
+
+    async def ship_after_answer(job, ship):
+        await job.ask("Ship?", answer=bool)
+        await ship()
 
     deploy.begin(partial(handler, False))
     assert deploy.held_by(partial(handler, True))
     assert deploy.writes == ["warning", "ship"]
     assert deploy.finish(partial(handler, False)) == ["held"]
-    assert effects == {"ship": 1}
+    assert effects == {"charge": 1, "ship": 1}
 
 
 @pytest.mark.parametrize("method", ["step", "request"])
@@ -247,7 +254,7 @@ def test_the_cancellation_of_a_new_call_does_not_replace_an_omitted_step(deploy,
         await job.step("pay", effects.does("pay"))
 
     deploy.begin(checkout(effects))
-    assert deploy.held_by(changed).startswith(method)
+    assert deploy.held_by(changed).startswith('step("pay")' if method == "step" else ("request", 'step("pay")'))
     assert "hand_over" not in deploy.writes
     assert effects == {"charge": 1}
 
@@ -274,12 +281,11 @@ def test_a_changed_subtask_is_held_even_if_nobody_waits_for_it(deploy, hub, mail
 
     deploy.begin(partial(handler, "old"))
     if is_accepted:
-        assert deploy.finish(partial(handler, "new"), on_change="continue") == ["diverged"]
+        assert set(deploy.finish(partial(handler, "new"), on_change="continue")) == {"changed"}
         return
     for changed in lambda task, job: send(job, "new").result(), lambda task, job: send(job, "new") and None:
-        assert deploy.held_by(changed).startswith(f'{method}("{mailbox}-child") is new')
-    # The second handler may return before the broker has refused its sub-task.
-    assert deploy.finish(partial(handler, "old")) in (["held"], ["held", "early_return"])
+        assert f'{method}("{mailbox}-child")' in deploy.held_by(changed)
+    assert set(deploy.finish(partial(handler, "old"))) == {"held"}
 
 
 @pytest.mark.parametrize("suspends", [False, True])
@@ -384,11 +390,9 @@ def test_a_semaphore_may_admit_steps_with_keys_in_another_order(deploy, monkeypa
     assert deploy.finish(partial(handler, "fedcba")) == []
 
 
-@pytest.mark.parametrize(("before", "after"), [("abcd", "dc"), (["a", "", "c", "d"], ["d", "c", "", "a"])])
-def test_another_order_warns_if_a_step_is_omitted_or_has_no_key(deploy, monkeypatch, before, after):
-    monkeypatch.setattr(time_limits, "STALL_DELAY_S", 0.05)
-    deploy.begin(partial(with_a_semaphore, before))
-    assert "changed" in deploy.finish(partial(with_a_semaphore, after), on_change="continue")
+def test_steps_without_keys_are_held_in_another_order(deploy):
+    deploy.begin(partial(with_a_semaphore, ["a", "", "c", ""]))
+    assert "may get the result of another call" in deploy.held_by(partial(with_a_semaphore, ["c", "", "", "a"]))
 
 
 @pytest.mark.parametrize(
@@ -461,32 +465,24 @@ def in_step(handler):
     return lambda task, job: job.step("tool", lambda: handler(task, job))
 
 
-@pytest.mark.parametrize("scope", [in_handler, in_step])
-def test_a_return_before_the_last_wait_gives_a_warning(deploy, effects, scope):
-    def guarded(task, job):
-        if not effects:
-            checkout(effects)(task, job)
-
-    deploy.begin(scope(guarded))
-    assert deploy.finish(scope(guarded)) == ["early_return"]
-
-
-def test_a_coroutine_that_returns_before_the_last_wait_gets_the_warning_too(deploy, effects):
+def test_a_return_before_a_recorded_call_holds_the_task(deploy, effects):
     async def guarded(task, job):
         await job.step("charge", effects.does("charge"))
 
     deploy.begin(checkout(effects))
-    assert deploy.finish(guarded) == ["early_return"]
+    assert deploy.held_by(lambda task, job: None).startswith(
+        'the handler has returned without repeating step("charge")'
+    )
+    for options in {}, {"output": int | None}:
+        assert deploy.held_by(guarded, **options).startswith("the handler has returned without repeating ask()")
+    assert deploy.finish(guarded, on_change="continue") == ["held", "held", "changed"]
 
 
-def test_a_return_without_any_call_gets_the_warning_also_without_a_wait(deploy, effects):
-    def guarded(task, job):
-        if not effects:
-            job.step("mark", effects.does("mark"))
-            raise RetryLater(0.001)
-
-    deploy.run(guarded)
-    assert deploy.finish(guarded) == ["early_return"]
+def test_a_step_that_returns_before_a_recorded_call_fails_the_task(deploy, effects):
+    deploy.begin(in_step(checkout(effects)))
+    failed = deploy.run(in_step(lambda task, job: None)).failed
+    assert failed.error.startswith('step("tool") has returned without repeating step("charge")')
+    assert not failed.retryable
 
 
 def test_a_delay_between_tries_is_no_wait(deploy, hub, mailbox, effects, monkeypatch):
@@ -514,7 +510,8 @@ def run_until_idle(hub, mailbox, effects):
 
     def is_idle():
         page = hub._link.call(lambda: hub._link.broker.ReadJournal, ReadJournalRequest(mailbox=mailbox, task_id="a"))
-        return any(event.hand_over.id == "idle/" for event in page.events)
+        asks = any(each.state == "suspended" for each in hub.task_tree(mailbox, "a").result(TIMEOUT_S).tasks)
+        return asks and any("-review" in event.hand_over.id for event in page.events)
 
     def run(handler):
         with Hub(hub._link.route.address, connect_timeout_s=TIMEOUT_S) as old:

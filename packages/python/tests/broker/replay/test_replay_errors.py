@@ -40,7 +40,7 @@ def replay(hub, mailbox, **options):
     [
         (FAST, 2, "succeeded", [1, 3], []),
         (FAST, 3, "failed", [1, 3, 1], []),
-        (False, 1, "succeeded", [1, 2, 1], ["discarded"]),
+        (False, 1, "failed", [1, 1, 1], []),
     ],
 )
 def test_a_compensation_follows_only_a_final_error(run, effects, retry, failures, outcome, counts, warnings):
@@ -262,10 +262,7 @@ def test_another_reaction_to_a_recorded_error_gets_a_warning(run, effects, later
             job.step(reaction, int)
             job.sleep(0)
 
-    value_of(
-        run(handler, options={"on_change": "continue"}),
-        *(["changed", "diverged"] if later else ["early_return", "changed"]),
-    )
+    value_of(run(handler, options={"on_change": "continue"}), "changed")
 
 
 def test_a_cancellation_of_something_else_is_an_error_of_the_step(run, effects):

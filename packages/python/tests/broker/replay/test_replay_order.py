@@ -7,13 +7,21 @@ import time
 from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 
 import pytest
-from replaying import forever, race, value_of
+from replaying import forever, mistake_of, race, value_of
 from waiting import TIMEOUT_S
 
 from agenthub import AnswerTimeout, RetryLater
+from agenthub._workers.step_methods import adapter_step
 from agenthub._workers.steps.recorder import Recorder
 
 CONTINUE = {"on_change": "continue"}
+
+
+def check_keys(stream, is_right):
+    if is_right:
+        value_of(stream)
+    else:
+        assert "in a later run" in mistake_of(stream)
 
 
 async def in_task_group(*coroutines):
@@ -161,20 +169,20 @@ def test_the_reaction_to_a_discarded_error_does_not_hold_back_the_next_attempt(r
         try:
             await job.step("call", effects.does("call", failures=1), retry=False)
         except Exception:
-            await asyncio.gather(job.step("mail", int), job.step("page", int))
+            await asyncio.gather(*(adapter_step(job, "framework", name, int) for name in ("mail", "page")))
             raise
         values = await asyncio.gather(job.step("a", lambda: 1), job.step("b", lambda: 2))
         await job.sleep(0)
         return values
 
-    assert value_of(run(handler), "discarded") == [1, 2]
+    assert value_of(run(handler)) == [1, 2]
 
 
 @pytest.mark.parametrize(
     ("later", "warnings"),
-    [("new ab", ["diverged"]), ("ba", []), ("abc", ["diverged"]), ("bc", ["diverged", "changed"])],
+    [("new ab", ["changed"]), ("ba", []), ("abc", ["changed"]), ("bc", ["changed"])],
 )
-def test_a_changed_handler_continues(run, effects, later, warnings):
+def test_a_changed_handler_continues(run, impatient, effects, later, warnings):
     versions = [later, "ab"]
 
     async def handler(task, job):
@@ -189,7 +197,7 @@ def test_a_changed_handler_continues(run, effects, later, warnings):
     assert set(effects.values()) == {1}
 
 
-def test_a_sleep_does_not_take_the_record_of_a_removed_one(run, hub, mailbox):
+def test_a_sleep_does_not_take_the_record_of_a_removed_one(run, impatient, hub, mailbox):
     async def handler(task, job):
         if job.attempt == 1:
             await job.sleep(0)
@@ -197,40 +205,31 @@ def test_a_sleep_does_not_take_the_record_of_a_removed_one(run, hub, mailbox):
         assert job.attempt > 1
         await job.sleep(0.01)
 
-    value_of(stream := run(handler, options=CONTINUE), "changed", "diverged")
+    value_of(stream := run(handler, options=CONTINUE), "changed")
     assert [each.kind for each in hub.steps(mailbox, stream.id).result(TIMEOUT_S)] == ["sleep", "step", "sleep"]
 
 
-@pytest.mark.parametrize(("keys", "warnings"), [(["", ""], ["keys"]), (["a", "b"], [])])
-def test_steps_that_overlap_after_other_work_or_in_threads_need_keys(run, keys, warnings):
+@pytest.mark.parametrize("keys", [["", ""], ["a", "b"]])
+def test_steps_that_overlap_after_other_work_or_in_threads_need_keys(run, keys):
     async def on_loop(task, job):
         both, has_started = asyncio.Barrier(2), threading.Event()
 
+        def meet():
+            return both.wait() if all(keys) else asyncio.sleep(0.5)
+
         async def second():
             await asyncio.to_thread(has_started.wait, TIMEOUT_S)
-            await job.step("pay", both.wait, key=keys[1])
+            await job.step("pay", meet, key=keys[1])
 
-        await asyncio.gather(job.step("pay", lambda: has_started.set() or both.wait(), key=keys[0]), second())
+        await asyncio.gather(job.step("pay", lambda: has_started.set() or meet(), key=keys[0]), second())
 
     def in_threads(task, job):
-        both = threading.Barrier(2, timeout=TIMEOUT_S)
+        meet = threading.Barrier(2, timeout=TIMEOUT_S).wait if all(keys) else lambda: time.sleep(0.5)
         with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda key: job.step("pay", both.wait, key=key), keys))
+            list(pool.map(lambda key: job.step("pay", meet, key=key), keys))
 
-    value_of(run(on_loop), *warnings)
-    value_of(run(in_threads), *warnings)
-
-
-def test_a_handler_that_continues_after_an_unrecorded_error_gets_a_warning(run):
-    def busy():
-        raise RetryLater(1)
-
-    def handler(task, job):
-        with contextlib.suppress(RetryLater):
-            job.step("first", busy)
-        job.step("fallback", int)
-
-    value_of(run(handler), "unrecorded")
+    check_keys(run(on_loop), all(keys))
+    check_keys(run(in_threads), all(keys))
 
 
 def test_a_thread_can_run_several_event_loops_one_after_the_other(run):
@@ -245,8 +244,8 @@ def test_a_thread_can_run_several_event_loops_one_after_the_other(run):
     assert value_of(run(handler)) == [[1, 2], 3, [1, 2]]
 
 
-@pytest.mark.parametrize(("has_keys", "warnings"), [(False, ["keys"]), (True, [])])
-def test_steps_in_the_order_of_a_set_need_keys(run, has_keys, warnings):
+@pytest.mark.parametrize("has_keys", [False, True])
+def test_steps_in_the_order_of_a_set_need_keys(run, has_keys):
     def put(job, name):
         return job.step("put", int, key=name if has_keys else "")
 
@@ -263,7 +262,7 @@ def test_steps_in_the_order_of_a_set_need_keys(run, has_keys, warnings):
             await put(job, each.result())
 
     for handler in starts_in_any_order, loops_over_done:
-        value_of(run(handler), *warnings)
+        check_keys(run(handler), has_keys)
 
 
 def test_a_handler_may_poll_a_step_with_the_timeout_of_wait(run):
@@ -306,9 +305,9 @@ def test_no_outcome_of_a_race_arrives_after_its_entry_was_lost(run, monkeypatch,
     assert runs == [[], ["a", "b"]]
 
 
-@pytest.mark.parametrize(("questions", "warnings"), [("aa", ["keys"]), ("ab", [])])
+@pytest.mark.parametrize("questions", ["aa", "ab"])
 @pytest.mark.parametrize("method", ["ask", "receive"])
-def test_equal_waits_in_threads_or_under_as_completed_warn(run, method, questions, warnings):
+def test_equal_waits_in_threads_or_under_as_completed_fail_the_task(run, method, questions):
     async def on_loop(task, job):
         async def branch(question):
             with contextlib.suppress(AnswerTimeout):
@@ -330,18 +329,4 @@ def test_equal_waits_in_threads_or_under_as_completed_warn(run, method, question
             return list(pool.map(branch, questions))
 
     for handler in on_loop, in_threads:
-        value_of(run(handler), *warnings)
-
-
-@pytest.mark.parametrize("timeout_s", [0, 0.05])
-def test_a_timeout_of_asyncio_wait_warns_if_it_precedes_recorded_results(run, timeout_s):
-    timeouts = [TIMEOUT_S, timeout_s]
-
-    async def handler(task, job):
-        asyncio.get_running_loop().call_later(0, time.sleep, 0.1)
-        quotes = [asyncio.ensure_future(job.step("quote", lambda: 1, key=key)) for key in "abcd"]
-        done, _ = await asyncio.wait(quotes, timeout=timeouts.pop(0))
-        await job.sleep(0.001)
-        return len(done)
-
-    value_of(run(handler), "unrecorded", "early_return")
+        check_keys(run(handler), questions == "ab")

@@ -116,7 +116,7 @@ def test_one_key_for_two_sub_tasks_fails_the_task(run):
             with contextlib.suppress(Exception):
                 job.request(f"{task.to}-echo", euros, key="order").result()
 
-    assert "have the key 'order'" in mistake_of(run(handler, workers={"echo": echo}))
+    assert 'key "order" is used by two' in mistake_of(run(handler, workers={"echo": echo}))
 
 
 def test_the_next_try_of_a_step_finds_its_sub_task_with_another_payload(run):

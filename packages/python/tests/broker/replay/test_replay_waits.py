@@ -5,9 +5,10 @@ import contextlib
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
-from replaying import HOUR_S, race, value_of
+from replaying import HOUR_S, mistake_of, race, value_of
 from waiting import TIMEOUT_S
 
 from agenthub import AnswerTimeout, PermanentError, Suspended
@@ -71,13 +72,13 @@ def test_a_cancelled_receive_takes_no_message(run, hub, is_in_step):
     assert value_of(run(handler)) == "hello"
 
 
-@pytest.mark.parametrize(("cancel", "warnings"), [(False, ["receive"]), (True, [])])
-def test_a_receive_beside_an_abandoned_one_gets_a_warning(run, cancel, warnings):
-    async def handler(task, job):
+def test_a_receive_beside_an_abandoned_one_fails_the_task(run):
+    async def handler(cancel, task, job):
         for _ in range(2):
             await race(job.receive("m"), job.sleep(0.05), cancel=cancel)
 
-    value_of(run(handler), *warnings)
+    value_of(run(partial(handler, True)))
+    assert mistake_of(run(partial(handler, False))).startswith('an earlier receive("m") has lost a race')
 
 
 async def with_timeout(awaitable, seconds):

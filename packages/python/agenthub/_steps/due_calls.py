@@ -1,0 +1,63 @@
+"""The recorded calls that one execution of a scope has yet to repeat. Pure."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+
+from agenthub._steps.progress import RecordedCall
+
+SUBTASK_METHODS = "request", "publish", "cleanup"
+
+Group = tuple[str, str]
+"""Calls that differ only in their keys are the items of one group."""
+
+
+def group_of(method: str, name: str) -> Group:
+    return "subtask" if method in SUBTASK_METHODS else method, name
+
+
+class DueCalls:
+    """Example: a loop over the unpaid orders calls other keys in each run. So it may leave out the calls of other keys."""
+
+    def __init__(self, recorded: Iterable[RecordedCall]) -> None:
+        self.by_id = {call.id: call for call in recorded}
+        # Those that are due even if items are skipped.
+        self._firm: dict[str, RecordedCall] = {}
+        self._by_key: defaultdict[str, list[RecordedCall]] = defaultdict(list)
+        self._keys: defaultdict[Group, set[str]] = defaultdict(set)
+        self._due_items: Counter[Group] = Counter()
+        self._skipped: set[Group] = set()
+        for call in self.by_id.values():
+            # The record of a sleep lacks its key.
+            if call.key or call.method == "sleep":
+                group = group_of(call.method, call.name)
+                self._by_key[call.key].append(call)
+                self._keys[group].add(call.key)
+                self._due_items[group] += 1
+            elif call.name or call.method != "step":
+                self._firm[call.id] = call
+
+    def called(self, call_id: str, label: tuple[str, str], key: str, *, is_own: bool) -> bool:
+        """Returns whether the call is an item: the scope has a record of its group with another key."""
+        self.remove(call_id)
+        if not key or not self.by_id:
+            return False
+        self._firm.update((each.id, each) for each in self._by_key.pop(key, ()) if each.id in self.by_id)
+        keys = self._keys.get(group := group_of(*label), ())
+        is_item = is_own and len(keys) > (key in keys)
+        if is_item and self._due_items[group]:
+            self._skipped.add(group)
+        return is_item
+
+    def remove(self, call_id: str) -> None:
+        if not (call := self.by_id.pop(call_id, None)):
+            return
+        self._firm.pop(call_id, None)
+        if call.key or call.method == "sleep":
+            self._due_items[group := group_of(call.method, call.name)] -= 1
+            if not self._due_items[group]:
+                self._skipped.discard(group)
+
+    def blocker(self) -> RecordedCall | None:
+        """A call that must precede a new call, and the return."""
+        calls = self._firm if self._skipped else self.by_id
+        return next(iter(calls.values())) if calls else None
