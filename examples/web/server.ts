@@ -31,7 +31,9 @@ async function findReport(id: string): Promise<TaskInfo> {
 }
 
 api.post('/reports', async (c) => {
-  const payload = Order.parse(await c.req.json());
+  const payload = await c.req.json<z.input<typeof Order>>();
+  // This only validates. The worker parses the payload, and a schema must not convert a value twice.
+  Order.parse(payload);
   const { id } = await hub.publish({ to: report, payload, requester: 'web', retain: true });
   return c.json({ id }, 202);
 });

@@ -45,7 +45,7 @@ from agenthub._steps.handler_options import NO_OPTIONS, OnChangeOption, refuses_
 from agenthub._steps.listing import StepInfo
 from agenthub._steps.retry_policy import RetryOption, Timeout
 from agenthub._tasks.content import encode_content
-from agenthub._tasks.contracts import Contract, In, Out, Target, check_readable, mailbox_of, validator_of
+from agenthub._tasks.contracts import Contract, In, Out, Target, check_readable, validator_of
 from agenthub._tasks.fields import TaskFields, build_task, single_task
 from agenthub._tasks.messages import Result, Task
 from agenthub._tasks.tracers import create_traces
@@ -272,6 +272,7 @@ class Hub:
 
         `step_retry`, `step_timeout_s`, `on_change` and `version` replace those of the hub for this handler.
         """
+        contract = mailbox if isinstance(mailbox, Contract) else None
         if isinstance(mailbox, Contract):
             if input is not None or output is not None:
                 raise TypeError(
@@ -289,7 +290,7 @@ class Hub:
             types=checked_texts(types, "types"),
         )
         options = self._handler_options.overridden(on_change, version, step_retry, step_timeout_s)
-        handle = replace(self._prepare(handler, input, output), options=options)
+        handle = replace(self._prepare(handler, input, output, contract), options=options)
         if card is None:
             return self._workers.attach(handle, attach)
         if running_loop():
@@ -332,7 +333,7 @@ class Hub:
 
         With an `Upload`, this call, `request` and `stream` wait until it has ended, except on an event loop.
         """
-        return self._sender.publish(build_task(mailbox_of(mailbox), payload, fields), payload)
+        return self._sender.publish(build_task(mailbox, payload, fields), payload)
 
     def publish_batch(self, tasks: Iterable[task_pb2.Task]) -> HubFuture[PublishAck]:
         """Publishes many tasks at once. If some are refused, the future raises, and the others are still accepted.
@@ -385,7 +386,7 @@ class Hub:
         `on_question(question)` is called in the same way when the task or a descendant is suspended, and returns the
         answer. If it raises, the request raises that exception, and the task is cancelled unless its result is kept.
         """
-        task = single_task(mailbox_of(mailbox), payload, fields)
+        task = single_task(mailbox, payload, fields)
         request = self._sender.request(task, payload, on_progress, on_question, validator_of(mailbox))
         if handler := current_abort.get():
             self._blocked_workers.watch(request, handler)
@@ -409,7 +410,7 @@ class Hub:
         If the id is in use, the events are those of the existing task. In a handler, the task is cancelled with the
         handler's task, unless it has `keep_result`. `progress` adds a `ProgressEvent` for the latest progress report.
         """
-        task = single_task(mailbox_of(mailbox), payload, fields)
+        task = single_task(mailbox, payload, fields)
         if fields.get("retain") is False:
             log.warning(
                 "a stream for %s ignores retain=False, because it reads a retained task: use `request`", task.to
@@ -726,7 +727,11 @@ class Hub:
         return future
 
     def _prepare(
-        self, handler: Callable[[Any, Job], object], input: Schema | None = None, output: Schema | None = None
+        self,
+        handler: Callable[[Any, Job], object],
+        input: Schema | None = None,
+        output: Schema | None = None,
+        contract: Contract[Any, Any] | None = None,
     ) -> PreparedHandler:
         """Checks a handler, and wraps it for a worker."""
         self._link.check_process()
@@ -734,7 +739,7 @@ class Hub:
             self._sender.loop = running_loop()
             if not self._sender.loop:
                 raise RuntimeError("an async handler runs on the event loop: call `work` in a coroutine")
-        return typed(handler, input, output)
+        return typed(handler, input, output, contract)
 
     def _read_results(self, requester: str, handler: Callable[[Result, Job], object], window: int) -> Worker:
         attach = session_pb2.Attach(mailbox=f"reply:{requester}", window=window, agent=requester)

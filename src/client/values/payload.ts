@@ -6,6 +6,10 @@ import { stringifyJson } from './json.ts';
 
 const EMPTY_PAYLOAD = { payload: new Uint8Array(0), contentType: '' };
 
+/** The header of a result that its worker's schema has converted, so that a caller's schema must not convert it again. */
+export const CONVERTED_HEADER = 'agenthub-converted';
+const CONVERTED_HEADERS = { [CONVERTED_HEADER]: '1' };
+
 /** Encodes the return value of a handler; undefined if there is none. */
 export function outputOf(value: unknown): TaskOutput | undefined {
   if (value === undefined) return undefined;
@@ -16,8 +20,12 @@ export function outputOf(value: unknown): TaskOutput | undefined {
   return {
     payload: typeof payload === 'string' ? Buffer.from(payload) : payload,
     contentType,
-    headers: undefined,
+    headers: isConverted(value) ? CONVERTED_HEADERS : undefined,
   };
+}
+
+function isConverted(value: unknown): boolean {
+  return (value instanceof JsonResult || value instanceof BytesResult) && value.isConverted;
 }
 
 /** Replaces half of a surrogate pair in text by U+FFFD. A cut emoji must not fail the work that a handler has done. */
@@ -29,6 +37,7 @@ export function wellFormed<T>(value: T): T | string {
 export class JsonResult {
   readonly contentType = 'application/json';
   readonly payload: string;
+  isConverted = false;
 
   /** @throws HubError `invalid`, with the path, if content would be lost. */
   constructor(value: unknown) {
@@ -40,8 +49,10 @@ export class JsonResult {
 export class BytesResult {
   readonly payload: Uint8Array;
   readonly contentType: string;
+  readonly isConverted: boolean;
 
-  constructor(payload: Uint8Array, contentType: string) {
+  constructor(payload: Uint8Array, contentType: string, isConverted = false) {
+    this.isConverted = isConverted;
     this.payload = payload;
     this.contentType = contentType;
   }

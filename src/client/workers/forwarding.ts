@@ -1,7 +1,7 @@
 import { Content } from '../values/content.ts';
 import { PermanentError } from '../tasks/failures.ts';
 import { Body, TaskResult } from '../tasks/messages.ts';
-import { BytesResult } from '../values/payload.ts';
+import { BytesResult, CONVERTED_HEADER } from '../values/payload.ts';
 import { upload } from '../values/upload.ts';
 
 /**
@@ -19,5 +19,9 @@ export function forwarded(value: unknown): unknown {
   const { contentType } = value;
   return value instanceof Body && value.uploaded
     ? upload(value.open(), { contentType })
-    : new BytesResult(value.payload, contentType);
+    : new BytesResult(
+        value.payload,
+        contentType,
+        value instanceof TaskResult && CONVERTED_HEADER in value.headers,
+      );
 }

@@ -3,10 +3,14 @@ import { messageOf } from '../../std/errors.ts';
 import { PermanentError } from '../tasks/failures.ts';
 import { runHandler } from '../async/generator-handler.ts';
 import { andThen } from '../async/guarded.ts';
+import { recording } from '../contracts/generated.ts';
+import { changes, patchOf } from '../contracts/patches.ts';
+import { validateJson } from '../contracts/results.ts';
 import type { Job } from '../job/job.ts';
 import type { TaskContext } from '../job/task-context.ts';
 import type { ReceivedTask } from '../tasks/messages.ts';
 import { ACCEPT_STORED } from '../steps/warnings.ts';
+import { parseJson } from '../values/json.ts';
 import { JsonResult } from '../values/payload.ts';
 import type { JsonSchema, Schema, StandardSchema, Validation } from '../values/schema.ts';
 import { isStandardSchema, jsonSchemaText } from '../values/schema.ts';
@@ -47,9 +51,10 @@ type Returned<Result> =
   | Generator<unknown, Result>
   | AsyncGenerator<unknown, Result>;
 
-function withInput(handler: Handler, schema: StandardSchema, isTextFirst: boolean): Handler {
-  const { type } = JSON.parse(jsonSchemaText(schema, 'input')) as JsonSchema;
-  const validate = (task: ReceivedTask): Validation | Promise<Validation> => {
+function withInput(handler: Handler, input: StandardSchema, isTextFirst: boolean): Handler {
+  const { type } = JSON.parse(jsonSchemaText(input, 'input')) as JsonSchema;
+  const validate = (task: ReceivedTask, job: Job): Validation | Promise<Validation> => {
+    const schema = recording(input, 'input', () => job.currentRun);
     const text = isTextFirst && /^text\//i.test(task.contentType) ? textOf(task) : undefined;
     if (text === undefined) return validatePayload(task, schema, type);
     return andThen(schema['~standard'].validate(text), (asText: Validation) =>
@@ -57,7 +62,7 @@ function withInput(handler: Handler, schema: StandardSchema, isTextFirst: boolea
     );
   };
   return (task, context) =>
-    andThen(validate(task), (validation: Validation) => {
+    andThen(validate(task, context as Job), (validation: Validation) => {
       if (validation.issues) {
         const advice = (context as Job).hasEarlierRun
           ? `; the task has had an earlier run, so ${ACCEPT_STORED}`
@@ -74,9 +79,30 @@ function withOutput(handler: Handler, schema: StandardSchema): Handler {
       andThen(schema['~standard'].validate(inMemory(result)), (validation: Validation) => {
         // Not permanent, because a model may do better in the next attempt.
         if (validation.issues) throw new Error(`invalid output: ${describeIssues(validation.issues)}`);
-        return validation.value === undefined ? undefined : new JsonResult(validation.value);
+        if (validation.value === undefined) return undefined;
+        const sent = new JsonResult(validation.value);
+        const isSame = !changes(result, validation.value) && !patchOf(validation.value, result, 'different');
+        return isSame ? sent : withMark(sent, schema);
       }),
     );
+}
+
+/** A normalization, such as `trim()`, needs no mark, because the schema leaves its own result unchanged. */
+function withMark(
+  sent: JsonResult,
+  { '~standard': standard }: StandardSchema,
+): JsonResult | Promise<JsonResult> {
+  const json = parseJson(sent.payload);
+  const mark = (isConverted: boolean): JsonResult => Object.assign(sent, { isConverted });
+  const compare = (again: Validation): JsonResult =>
+    mark(again.issues !== undefined || changes(json, again.value));
+  // A transform may throw for a value that it has converted already.
+  try {
+    const marked = andThen(standard.validate(json), compare);
+    return marked instanceof Promise ? marked.catch(() => mark(true)) : marked;
+  } catch {
+    return mark(true);
+  }
 }
 
 function inMemory(result: unknown): unknown {
@@ -94,9 +120,10 @@ function inMemory(result: unknown): unknown {
  */
 function validatePayload(
   task: ReceivedTask,
-  { '~standard': standard }: StandardSchema,
+  schema: StandardSchema,
   type: unknown,
 ): Validation | Promise<Validation> {
+  const standard = schema['~standard'];
   const orAsText = (asJson: Validation): Validation | Promise<Validation> => {
     const mayBeText = asJson.issues && (type === undefined || [type].flat().includes('string'));
     const text = mayBeText ? textOf(task) : undefined;
@@ -112,7 +139,7 @@ function validatePayload(
     return orAsText({ issues: [{ message: messageOf(error) }] });
   }
   // The quotes of a JSON string are no part of its text.
-  return typeof json === 'string' ? standard.validate(json) : andThen(standard.validate(json), orAsText);
+  return typeof json === 'string' ? standard.validate(json) : andThen(validateJson(schema, json), orAsText);
 }
 
 /** Undefined if the payload is missing, is declared as JSON, or is no text. */

@@ -1,5 +1,6 @@
 """A decorated function, with the arguments for `Hub.work`."""
 
+import copy
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -42,11 +43,17 @@ class AppHandler:
     """The decorated function."""
     signature: Signature
     options: WorkOptions
+    contract: Contract[Any, Any] | None = None
 
     def attach(self, hub: Hub, hub_options: Mapping[str, Any] | None = None) -> Worker:
         """Works on the mailbox with `hub.work`. An async handler needs a running event loop."""
         signature = self.signature
         options: dict[str, Any] = {**self.options, **shared_options(hub_options or {}), **shared_options(self.options)}
+        if self.contract:
+            # The annotations describe the sides that the contract leaves open.
+            contract = copy.copy(self.contract)
+            contract.input, contract.output = signature.input, signature.output
+            return hub.work(contract, self._adapted(), **options)
         return hub.work(self.mailbox, self._adapted(), input=signature.input, output=signature.output, **options)
 
     def _adapted(self) -> Callable[[Any, Job], object]:
@@ -86,7 +93,9 @@ def handler_of(
     build_card(
         options.get("description"), options.get("examples"), options.get("tags"), None, None, options.get("a2a_card")
     )
-    return AppHandler(mailbox_of(target), function, signature, options)
+    return AppHandler(
+        mailbox_of(target), function, signature, options, target if isinstance(target, Contract) else None
+    )
 
 
 def shared_options(options: Mapping[str, Any]) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from inspect import Parameter
 from typing import Any
 
-from agenthub._payloads.schemas import SchemaName, is_json, is_model, is_type, json_schema_of
+from agenthub._payloads.schemas import SchemaName, is_json, is_model, is_type, schema_text
 from agenthub._payloads.upload import Upload
 from agenthub._steps.inference import result_within
 from agenthub._tasks.messages import Payload, Task
@@ -110,7 +110,7 @@ def plain_reader(annotation: Any) -> Callable[[Task], object] | None:
     if annotation is str:
         return text_of
     if annotation == str | None:
-        return lambda task: text_of(task) or None
+        return optional_text_of
     if annotation is bytes:
         return lambda task: task.payload
     return unchanged if annotation in (*UNTYPED, *Task.__mro__) else None
@@ -127,6 +127,12 @@ def text_of(task: Task) -> str:
             if isinstance(value := task.json(), str):
                 return value
     return task.text()
+
+
+def optional_text_of(task: Task) -> str | None:
+    if is_json(task.content_type):
+        return None if task.payload.strip() in (b"", b"null") else text_of(task)
+    return task.text() if task.payload or task.content_type else None
 
 
 def is_sent_as_is(annotation: Any) -> bool:
@@ -153,5 +159,5 @@ def validated(annotation: Any, name: SchemaName) -> Any:
                 f"its {name} type {inspect.formatannotation(annotation)} needs Pydantic 2: "
                 "run `pip install pydantic`, or use `str`, `bytes` or no annotation"
             ) from None
-    json_schema_of(annotation, name)
+    schema_text(annotation, name)
     return annotation

@@ -1,14 +1,19 @@
 """Validation and JSON Schemas from types. Pydantic is imported only for a type that is no Pydantic model."""
 
 import codecs
+import contextlib
+import itertools
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Literal, NewType, get_origin
 
 from agenthub._base.errors import InvalidOutput, PermanentError
+from agenthub._payloads.kinds import has_validators, unions_of
 from agenthub._payloads.models import dump_by_alias
 from agenthub._payloads.paths import Unencodable, segment
+from agenthub._payloads.round_trip import ADD_TAG, CONVERTED_HEADER, second_conversion, wrong_class
 from agenthub._payloads.tables import load_rows, validate_rows
+from agenthub._payloads.unset import DEFAULT, MISMATCH, Unset, as_sent, mark_unset, unset_in, with_nulls
 from agenthub._payloads.values import EncodedJson, encode, to_json
 
 # A type, which Pydantic validates, or a JSON Schema, which only describes. Unions and `Annotated` are no classes.
@@ -18,6 +23,7 @@ SchemaName = Literal["input", "output", "answer"]
 # An error names this many problems, each in at most this many characters for its path and for its message.
 MAX_PROBLEMS = 10
 PROBLEM_CHARS = 160
+ANNOTATIONS = "title", "description", "default", "examples"
 
 
 def is_model(schema: object) -> bool:
@@ -49,7 +55,9 @@ def schema_text(schema: Schema | None, name: SchemaName) -> str:
     if schema is None:
         return ""
     if is_type(schema):
-        schema = json_schema_of(schema, name)
+        kind, schema = schema, json_schema_of(schema, name)
+        if name != "output":
+            check_unions(kind, name)
     if not isinstance(schema, Mapping):
         raise TypeError(
             f"{name} must be a type, such as a Pydantic model or list[str], or a dict with a JSON Schema, not {schema!r}"
@@ -71,10 +79,41 @@ def json_schema_of(kind: Any, name: SchemaName) -> object:
         raise TypeError(f"{name}={kind!r} has no JSON Schema: {error}") from None
 
 
-def is_text_type(kind: Any) -> bool:
-    """Whether the type's values are strings in JSON, as are those of `str`, `UUID` and `Literal["yes", "no"]`."""
-    schema = None if is_model(kind) else json_schema_of(kind, "input")
-    return isinstance(schema, Mapping) and schema.get("type") == "string"
+def check_unions(kind: Any, name: SchemaName) -> None:
+    """Raises TypeError if a union has two classes that accept the same JSON objects."""
+    for classes in unions_of(model_of(kind), with_functions=False):
+        shapes = [(each, shape) for each in classes if (shape := shape_of(each)) and not has_validators(each)]
+        for (first, shape), (second, other) in itertools.combinations(shapes, 2):
+            if shape == other:
+                raise TypeError(f"{name} can't tell {first.__name__} from {second.__name__}: {ADD_TAG}")
+
+
+def shape_of(kind: Any) -> object:
+    """What the JSON Schema of a class demands of an object, or None."""
+    schema: Any = json_schema_of(kind, "input")
+    if "properties" not in schema:
+        return None
+    rules = {
+        name: {keyword: value for keyword, value in field.items() if keyword not in ANNOTATIONS}
+        for name, field in schema["properties"].items()
+    }
+    return rules, schema.get("$defs"), set(schema.get("required", ())), schema.get("additionalProperties") is False
+
+
+def json_types_of(kind: Any) -> set[str]:
+    """The JSON types that a type accepts, such as {"string"} for `str`, `UUID` and `Literal["yes", "no"]`. '' is any."""
+    root: Any = json_schema_of(kind, "input")
+
+    def walk(schema: Any, seen: tuple[str, ...]) -> Iterator[str]:
+        if name := schema.get("$ref", "").rpartition("/")[2]:
+            yield from () if name in seen else walk(root.get("$defs", {}).get(name, {}), (*seen, name))
+        elif members := schema.get("anyOf") or schema.get("oneOf"):
+            for member in members:
+                yield from walk(member, seen)
+        else:
+            yield str(schema.get("type", ""))
+
+    return set(walk(root, ()))
 
 
 def is_json(content_type: str) -> bool:
@@ -82,26 +121,74 @@ def is_json(content_type: str) -> bool:
     return content_type.partition(";")[0].strip().lower() == "application/json"
 
 
-def parse_input(model: Any, payload: bytes) -> Any:
-    """Raises PermanentError, because a retry would get the same payload.
+def readings_of(payload: bytes, content_type: str, *, prefers_text: bool = True) -> list[bytes]:
+    """The payload as JSON and, unless it is declared as JSON, as text. A string is sent as text, but JSON may be too.
 
     As in `json()`, an empty payload is null, and a byte order mark is skipped.
     """
+    readings = [payload.removeprefix(codecs.BOM_UTF8) or b"null"]
+    is_text = content_type.lower().startswith("text/")
+    if is_text or (payload and not is_json(content_type)):
+        with contextlib.suppress(UnicodeDecodeError):
+            readings.insert(0 if is_text and prefers_text else 1, json.dumps(payload.decode()).encode())
+    return readings
+
+
+def parse(model: Any, readings: list[bytes], unset: Unset = 0, *, allows_incomplete: bool = False) -> Any:
+    """The first reading that is valid. Raises ValueError with the problems."""
+    if unset and unions_of(model):
+        # Only the nulls may tell its classes apart.
+        with contextlib.suppress(*MISMATCH):
+            readings = [with_nulls(readings[0], unset), *readings]
+    problems = []
+    for reading in readings:
+        try:
+            parsed = validate_rows(model.model_validate_json(reading), allows_incomplete=allows_incomplete)
+        except ValueError as error:
+            problems.append((reading.startswith(b'"') or not is_valid_json(reading), describe_problems(error)))
+        else:
+            mark_unset(parsed, unset)
+            return parsed
+    # Those of the JSON say more than those of its text.
+    raise ValueError(min(problems, key=lambda each: each[0])[1])
+
+
+def is_valid_json(payload: bytes) -> bool:
     try:
-        return validate_rows(model.model_validate_json(payload.removeprefix(codecs.BOM_UTF8) or b"null"))
+        json.loads(payload)
+    except (RecursionError, ValueError):
+        return False
+    return True
+
+
+def parse_input(model: Any, payload: bytes, readings: list[bytes] | None = None, unset: Unset = 0) -> Any:
+    """Raises PermanentError, because a retry would get the same payload. By default, the payload is JSON."""
+    try:
+        return parse(model, readings or readings_of(payload, "application/json"), unset)
     except ValueError as error:
-        raise PermanentError(f"invalid input: {describe_problems(error)}") from None
+        raise PermanentError(f"invalid input: {error}") from None
 
 
-def dump_output(model: Any, result: object) -> EncodedJson:
-    """The validated result, with the keys of the model's serialization schema. Raises InvalidOutput."""
+def dump_output(model: Any, result: object, *, is_shared: bool = False) -> EncodedJson:
+    """The validated result, with the keys of the model's serialization schema. Raises InvalidOutput.
+
+    With `is_shared`, callers read the result with the same type. Raises PermanentError if they would misread it.
+    """
     try:
-        dumped = dump_by_alias(model, load_rows(model.model_validate(result)))
-        return EncodedJson(json.dumps(to_json(dumped, set())).encode())
+        value = load_rows(model.model_validate(result))
+        data = to_json(dump_by_alias(model, value), set())
     except Unencodable as error:
         raise InvalidOutput(f"invalid output: {describe_problem(error.path, str(error))}") from None
     except ValueError as error:
         raise InvalidOutput(f"invalid output: {describe_problems(error)}") from None
+    payload = json.dumps(data).encode()
+    conversion = second_conversion(model, payload)
+    if is_shared and (problem := conversion or wrong_class(model, value, payload)):
+        raise PermanentError(f"invalid output: {problem}")
+    payload, headers = as_sent(payload, unset_in(value, data, DEFAULT))
+    encoded = EncodedJson(payload)
+    encoded.headers = headers | {CONVERTED_HEADER: "1"} if conversion else headers
+    return encoded
 
 
 def describe_problems(error: ValueError) -> str:

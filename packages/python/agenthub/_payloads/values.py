@@ -54,6 +54,8 @@ def well_formed(value: T) -> T | str:
 class EncodedJson(bytes):
     """JSON text, which `encode` passes on with its content type."""
 
+    headers: Mapping[str, str] = {}
+
 
 def to_json(value: Any, parents: set[int]) -> Any:
     """Converts a value to what `json.dumps` takes. `parents` has the ids of the containers around it."""

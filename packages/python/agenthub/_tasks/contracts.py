@@ -1,7 +1,5 @@
 """The types of a mailbox, which its worker and its callers share."""
 
-import codecs
-import contextlib
 import json
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
@@ -9,8 +7,16 @@ from typing import Any, Generic, TypeVar, overload
 
 from agenthub._base.arguments import checked_name
 from agenthub._base.errors import InvalidResultError
-from agenthub._payloads.schemas import Schema, describe_problems, is_json, json_schema_of, model_of, schema_text
-from agenthub._payloads.tables import validate_rows
+from agenthub._payloads.members import has_instances
+from agenthub._payloads.round_trip import (
+    CONVERTED_HEADER,
+    readable_unset,
+    second_conversion,
+    validated_paths,
+    wrong_class,
+)
+from agenthub._payloads.schemas import Schema, check_unions, json_schema_of, model_of, parse, readings_of, schema_text
+from agenthub._payloads.unset import Unset, encode_sent, listed_in
 from agenthub._tasks.messages import SUCCESSES, Result, TaskFailedError
 
 In = TypeVar("In")
@@ -46,7 +52,9 @@ class Contract(Generic[In, Out]):
         self.mailbox = mailbox
         self.input: Schema | None = input
         self.output: Schema | None = output
-        self._output_model = model_of(output)
+        self._input_model, self._output_model = model_of(input), model_of(output)
+        if self._output_model:
+            check_unions(output, "output")
 
     def __repr__(self) -> str:
         return f"Contract({self.mailbox!r}, input={self.input!r}, output={self.output!r})"
@@ -91,38 +99,29 @@ def typed_result(contract: Contract[Any, Out], model: Any, result: Result) -> Ty
         return typed
     with result.open() as reader:
         payload = reader.read()
-    problems = ""
-    for reading in readings_of(payload, result.content_type):
-        try:
-            parsed = validate_rows(model.model_validate_json(reading), allows_incomplete=True)
-        except ValueError as error:
-            # Those of the JSON say more than those of its text.
-            if not problems or (reading == payload and is_valid_json(payload)):
-                problems = describe_problems(error)
-        else:
-            typed._value = parsed if model is contract.output else parsed.root  # noqa: SLF001 - not public.
-            return typed
-    raise InvalidResultError(
-        f"the result of task {result.task_id} does not match the contract of {contract.mailbox}: {problems}"
-    )
-
-
-def readings_of(payload: bytes, content_type: str) -> list[bytes]:
-    """A worker without types sends a string as text, and may send JSON as text too. The media type gives the order."""
-    readings = [payload.removeprefix(codecs.BOM_UTF8) or b"null"]
-    is_text = content_type.lower().startswith("text/")
-    if is_text or (payload and not is_json(content_type)):
-        with contextlib.suppress(UnicodeDecodeError):
-            readings.insert(0 if is_text else 1, json.dumps(payload.decode()).encode())
-    return readings
-
-
-def is_valid_json(payload: bytes) -> bool:
+    readings, headers = readings_of(payload, result.content_type), result.fields.headers
     try:
-        json.loads(payload)
-    except ValueError:
-        return False
-    return True
+        parsed = parse(model, readings, listed_in(headers, payload), allows_incomplete=True)
+        if CONVERTED_HEADER in headers and (problem := second_conversion(model, payload)):
+            raise ValueError(problem)
+    except ValueError as error:
+        raise InvalidResultError(
+            f"the result of task {result.task_id} does not match the contract of {contract.mailbox}: {error}"
+        ) from None
+    typed._value = parsed if model is contract.output else parsed.root  # noqa: SLF001 - not public.
+    return typed
+
+
+def encode_payload(target: Target, value: object) -> tuple[bytes, str, Unset]:
+    """Like `encode_sent`. Raises TypeError if the worker of a contract would misread an instance in the value."""
+    payload, content_type, unset = encode_sent(value, "payload")
+    model = target._input_model if isinstance(target, Contract) else None  # noqa: SLF001 - not public.
+    if not model or content_type != "application/json" or not has_instances(value):
+        return payload, content_type, unset
+    validated = set(validated_paths(value, json.loads(payload)))
+    if problem := wrong_class(model, value, payload) or (validated and second_conversion(model, payload, validated)):
+        raise TypeError(f"invalid payload for {mailbox_of(target)}: {problem}")
+    return payload, content_type, readable_unset(model, value, payload, unset)
 
 
 def check_readable(contract: Contract[Any, Any]) -> None:

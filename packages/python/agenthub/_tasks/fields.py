@@ -17,8 +17,10 @@ from agenthub._base.arguments import (
     message_of,
 )
 from agenthub._base.enums import BusyPolicy, Priority
+from agenthub._payloads.unset import as_sent
 from agenthub._payloads.upload import Upload
-from agenthub._payloads.values import encode, well_formed
+from agenthub._payloads.values import well_formed
+from agenthub._tasks.contracts import Target, encode_payload, mailbox_of
 from agenthub._tasks.cost import check_budget, check_cost
 from agenthub._tasks.keys import busy_policy_name, check_fairness_weight, check_required_keys
 from agenthub.v1 import task_pb2
@@ -99,16 +101,22 @@ def task(mailbox: str, payload: object = None, **fields: Unpack[TaskFields]) -> 
     return build_task(mailbox, payload, fields)
 
 
-def build_task(mailbox: str, payload: object, fields: TaskFields) -> task_pb2.Task:
-    """Like `task`, but also for an Upload, whose reference the caller must add."""
-    data, content_type = (b"", payload.content_type) if isinstance(payload, Upload) else encode(payload)
+def build_task(target: Target, payload: object, fields: TaskFields, *, keeps_nulls: bool = False) -> task_pb2.Task:
+    """Like `task`, but also for an Upload, whose reference the caller must add. For `keeps_nulls`, see `omit_nulls`."""
+    mailbox = mailbox_of(target)
+    full, content_type, unset = (
+        (b"", payload.content_type, 0) if isinstance(payload, Upload) else encode_payload(target, payload)
+    )
+    data, headers = as_sent(full, unset)
     capability = mailbox.removeprefix("type:") if checked_name(mailbox, "mailbox").startswith("type:") else ""
-    built = task_pb2.Task(to=mailbox, payload=data, content_type=content_type, type=capability)
+    built = task_pb2.Task(to=mailbox, payload=full if keeps_nulls else data, content_type=content_type, type=capability)
     for name, value in fields.items():
         try:
             built.MergeFrom(task_with(name, value))
         except ValueError as error:
             raise InvalidArgument(f"{name}={value!r}: {error}") from None
+    if headers:
+        built.headers.update(headers)
     if built.keep_result and not built.id:
         raise ValueError("keep_result needs an explicit id, to request the result again")
     check_required_keys(built)
@@ -155,32 +163,32 @@ def task_with(name: str, value: Any) -> task_pb2.Task:
         raise ValueError(f"expected {expected}") from None
 
 
-def single_task(mailbox: str, payload: object, fields: TaskFields) -> task_pb2.Task:
+def single_task(mailbox: Target, payload: object, fields: TaskFields) -> task_pb2.Task:
     """Like `build_task`, but raises ValueError if the task would have more than one result."""
-    if mailbox == "*":
+    if mailbox_of(mailbox) == "*":
         raise ValueError("a broadcast has many results: publish it with a requester, and read its `results`")
     if "repeat" in fields:
         raise ValueError("a task that repeats has many results: publish it with a requester, and read its `results`")
     return build_task(mailbox, payload, fields)
 
 
-def subtask(mailbox: str, payload: object, key: str, detached: bool, fields: TaskFields) -> task_pb2.Task:
+def subtask(mailbox: Target, payload: object, key: str, detached: bool, fields: TaskFields) -> task_pb2.Task:
     """Like `build_task`, for a sub-task that still lacks its id and its parent's name."""
     if fields.get("id") is not None:
         raise ValueError("the id of a sub-task is derived from its parent: pass a key instead of an id")
     checked_text(key, "key")
-    if mailbox == "*" or fields.get("repeat"):
+    if mailbox_of(mailbox) == "*" or fields.get("repeat"):
         raise ValueError("a sub-task can't be a broadcast or repeat: use `hub.publish`")
     others = fields.copy()
     keep_result = others.pop("keep_result", None)
-    built = build_task(mailbox, well_formed(payload), others)
+    built = build_task(mailbox, well_formed(payload), others, keeps_nulls=True)
     built.keep_result = bool(keep_result)
     built.parent.detached = message_of(task_pb2.TaskParent, detached=detached).detached
     return built
 
 
 def cleanup_task(
-    mailbox: str, payload: object, on: Iterable[CleanupOutcome], key: str, fields: TaskFields
+    mailbox: Target, payload: object, on: Iterable[CleanupOutcome], key: str, fields: TaskFields
 ) -> task_pb2.Task:
     """Like `subtask`, for a cleanup."""
     if isinstance(payload, Upload):

@@ -1,10 +1,12 @@
 """Encodes what a handler returns. A received task, result or content passes its payload on."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from agenthub._base.errors import PermanentError
+from agenthub._payloads.round_trip import CONVERTED_HEADER
+from agenthub._payloads.unset import DEFAULT, HEADER, as_sent, encode_sent
 from agenthub._payloads.upload import CHUNK_BYTES, Upload
-from agenthub._payloads.values import encode, well_formed
+from agenthub._payloads.values import EncodedJson, well_formed
 from agenthub._tasks.messages import SUCCESSES, Message, Payload, payload_ref
 from agenthub.v1 import task_pb2
 
@@ -24,13 +26,25 @@ def upload_of(value: object) -> Upload | None:
 
 def encode_result(value: object) -> tuple[bytes, str]:
     """The payload and the content type of an inline result. Raises PermanentError if it can't be encoded."""
+    return result_of(value)[:2]
+
+
+def result_of(value: object) -> tuple[bytes, str, dict[str, str]]:
+    """Like `encode_result`, with the headers that say how to read the payload."""
     if isinstance(value, Payload) and hasattr(value, "content_type"):
         check_succeeded(value)
-        return value.payload, value.content_type
+        return value.payload, value.content_type, headers_of(value)
     try:
-        return encode(well_formed(value), "result")
+        payload, content_type, unset = encode_sent(well_formed(value), "result", DEFAULT)
     except TypeError as error:
         raise PermanentError(str(error)) from None
+    payload, headers = as_sent(payload, unset)
+    return payload, content_type, dict(value.headers) if isinstance(value, EncodedJson) else headers
+
+
+def headers_of(value: object) -> dict[str, str]:
+    received: Mapping[str, str] = value.fields.headers if isinstance(value, Message) else {}
+    return {name: received[name] for name in (HEADER, CONVERTED_HEADER) if name in received}
 
 
 def check_succeeded(value: Payload) -> None:

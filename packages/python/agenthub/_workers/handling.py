@@ -14,13 +14,25 @@ from agenthub._base.errors import PermanentError, RetryLater
 from agenthub._base.event_loops import call_on_loop, running_loop
 from agenthub._base.exits import contained, uncontained
 from agenthub._base.logs import log
-from agenthub._payloads.schemas import Schema, dump_output, is_json, is_text_type, model_of, parse_input
+from agenthub._payloads.schemas import (
+    Schema,
+    dump_output,
+    is_json,
+    is_model,
+    json_types_of,
+    model_of,
+    parse_input,
+    readings_of,
+)
+from agenthub._payloads.unset import listed_in
 from agenthub._steps.handler_options import NO_OPTIONS, HandlerOptions
 from agenthub._steps.warnings import ACCEPT_STORED
+from agenthub._tasks.contracts import Contract, validator_of
 from agenthub._tasks.messages import Task
 from agenthub._workers.annotations import warn_unless_task_expected
 from agenthub._workers.current import running_job
 from agenthub._workers.emitting import emitting, is_async
+from agenthub._workers.generated import repeatable
 from agenthub._workers.job import Job
 from agenthub._workers.running_job import RunningJob
 
@@ -40,7 +52,12 @@ class PreparedHandler:
     options: HandlerOptions = NO_OPTIONS
 
 
-def typed(handler: Callable[[Any, Job], object], input: Schema | None, output: Schema | None) -> PreparedHandler:
+def typed(
+    handler: Callable[[Any, Job], object],
+    input: Schema | None,
+    output: Schema | None,
+    contract: Contract[Any, Any] | None = None,
+) -> PreparedHandler:
     """Like `threaded`, but validates the payload and the result with those schemas that are types.
 
     Validation runs in the handler's thread, so a large payload does not block the event loop.
@@ -54,30 +71,47 @@ def typed(handler: Callable[[Any, Job], object], input: Schema | None, output: S
     if not input_model and not output_model:
         return PreparedHandler(run, emitting(handler) if is_async(handler) else None, running_loop())
 
-    parse = input_parser(input) if input_model else None
+    parse = input_parser(input, has_contract=contract is not None) if input_model else None
+    is_shared = bool(contract and validator_of(contract))
 
     def handle(task: Task, job: RunningJob) -> object:
         result = run(parse(task) if parse else task, job)
         # A handler that has caught its suspension has no result.
-        return dump_output(output_model, result) if output_model and job.suspension is None else result
+        return (
+            dump_output(output_model, result, is_shared=is_shared)
+            if output_model and job.suspension is None
+            else result
+        )
 
     return PreparedHandler(handle)
 
 
-def input_parser(input: Schema) -> Callable[[Task], object]:
-    """A function that validates the payload of a task with a type, and raises PermanentError."""
-    model, takes_text = model_of(input), is_text_type(input)
+def input_parser(input: Schema, *, has_contract: bool = False) -> Callable[[Task], object]:
+    """A function that validates the payload of a task with a type, and raises PermanentError.
+
+    The SDKs send a string as text. The CLI also sends JSON as text, so a type that accepts both prefers JSON, unless its
+    callers have a contract.
+    """
+    model, types = model_of(input), json_types_of(input)
+    is_string = types == {"string"} and not is_model(input)
+    prefers_text = has_contract or types == {"string", "null"}
 
     def parse(task: Task) -> object:
-        # The SDKs send a string as text, not as JSON.
-        is_text = takes_text and not is_json(task.content_type)
-        payload = json.dumps(task.text()).encode() if is_text else task.payload
-        try:
-            parsed = parse_input(model, payload)
-        except PermanentError as error:
-            if isinstance(job := running_job(), RunningJob) and job.has_earlier_run:
-                raise PermanentError(f"{error}; the task has had an earlier run, so {ACCEPT_STORED}") from None
-            raise
+        payload, readings, job = task.payload, None, running_job()
+        if is_string and not is_json(task.content_type):
+            readings = [json.dumps(task.text()).encode()]
+        elif types & {"string", ""}:
+            readings = readings_of(payload, task.content_type, prefers_text=prefers_text)
+        read = partial(parse_input, model, payload, readings, listed_in(task.fields.headers, payload))
+        if not isinstance(job, RunningJob):
+            parsed = read()
+        else:
+            try:
+                parsed = repeatable(job._open_run, "input", model, read, payload)  # noqa: SLF001 - not public.
+            except PermanentError as error:
+                if job.has_earlier_run:
+                    raise PermanentError(f"{error}; the task has had an earlier run, so {ACCEPT_STORED}") from None
+                raise
         return parsed if model is input else parsed.root
 
     return parse
@@ -146,9 +180,11 @@ def result_of(task: asyncio.Task[object], aborted: Aborted) -> object:
 def start_task(coroutine: Coroutine[Any, Any, object], job: RunningJob, finished: Future[asyncio.Task[object]]) -> None:
     """Runs on the event loop. Gives the asyncio task to `finished` when it has ended."""
 
-    def start() -> Coroutine[Any, Any, object]:
+    async def start() -> object:
         job.claim_start()
-        return coroutine
+        returned = await coroutine
+        await job.admit_return()
+        return returned
 
     task = asyncio.create_task(contained(start))
     # Otherwise a coroutine that has not started causes a warning.

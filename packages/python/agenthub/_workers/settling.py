@@ -19,6 +19,7 @@ from agenthub._connection.session import Session
 from agenthub._connection.transfers import Transfer
 from agenthub._payloads.upload import Upload
 from agenthub._requests.large_results import AUTO_UPLOAD_HEADER
+from agenthub._steps.failure_table import NOT_RETRIED
 from agenthub._steps.outages import COMPENSATED
 from agenthub._tasks.failures import (
     classify,
@@ -30,7 +31,7 @@ from agenthub._tasks.failures import (
     unreadable_of,
 )
 from agenthub._tasks.tracing import Span
-from agenthub._workers.forwarding import encode_result, needs_upload, upload_of
+from agenthub._workers.forwarding import headers_of, needs_upload, result_of, upload_of
 from agenthub._workers.running_job import RunningJob
 from agenthub._workers.steps.run import RESTART
 from agenthub.v1 import session_pb2
@@ -68,15 +69,17 @@ def settlement_of(
             else:
                 settlement.released.MergeFrom(job.release)
         elif upload := upload_of(value):
-            settlement.completed.CopyFrom(upload_result(session.link, mailbox, upload, job.signal, span.headers()))
+            headers = span.headers() | headers_of(value)
+            settlement.completed.CopyFrom(upload_result(session.link, mailbox, upload, job.signal, headers))
         else:
-            payload, content_type = encode_result(value)
+            payload, content_type, headers = result_of(value)
+            headers |= span.headers()
             if not is_too_large_for_parent(session.link, delivery, payload):
-                fill_result(settlement.completed, payload, content_type, span.headers(), session.link.limits.task_bytes)
+                fill_result(settlement.completed, payload, content_type, headers, session.link.limits.task_bytes)
             elif ended:
                 raise NeedsThread
             else:
-                upload, headers = Upload(payload, content_type), span.headers() | {AUTO_UPLOAD_HEADER: "1"}
+                upload, headers = Upload(payload, content_type), headers | {AUTO_UPLOAD_HEADER: "1"}
                 settlement.completed.CopyFrom(upload_result(session.link, mailbox, upload, job.signal, headers))
     except NeedsThread:
         raise
@@ -156,6 +159,9 @@ def failure_settlement(
                 settlement.failed.retryable, settlement.failed.error = False, f"{COMPENSATED}: {describe(error)}"
             elif not classified.permanent:
                 settlement.failed.outage, settlement.failed.retry_after_ms = True, outage.retry_after_ms
+        if job.is_compensated and settlement.failed.retryable:
+            settlement.failed.retryable = settlement.failed.outage = False
+            settlement.failed.error = f"{NOT_RETRIED}: {describe(error)}"
         if session.failure_counts(settlement):
             job.bind(log_failure)(job, settlement.failed, error)
     elif delivery.HasField("task"):
