@@ -37,7 +37,7 @@
 //   - scope: one execution of a handler or a step, the order in which its calls get their outcomes, and which failed calls
 //     run again
 //   - journal: the reading and the writing of a task's events
-//   - replay: what happens if a run differs from an earlier one, and the plan for the replay of a dead letter
+//   - replay: the recorded calls that a run must repeat, what happens otherwise, and the plan for the replay of a dead letter
 //
 // What all of them use:
 //

@@ -37,8 +37,7 @@ type journal struct {
 	premature []*pb.Suspended
 	// The number of the last event that shows progress of the handler in an earlier run.
 	lastAction int
-	progress   progress
-	unreached  unreached
+	calls      recordedCalls
 	// Whether a step has a cost.
 	hasCost bool
 	// The broker's time of the latest step. A worker's clock may differ, so durations end at this time.
@@ -56,8 +55,6 @@ type recordedStep struct {
 	// Serialized; see serializeResult.
 	result []byte
 	chunks []*pb.Content
-	// The ID of the step or wait whose record follows in the same scope, or empty.
-	next string
 }
 
 type failedTries struct {
@@ -89,8 +86,6 @@ type recordedScope struct {
 	asks, failed []string
 	// The number of the last event of a step or a wait inside the scope.
 	last int
-	// The ID of the last step or wait that has a record directly in the scope.
-	lastID string
 	// The ID of the last step that has ended directly in the scope.
 	lastStep string
 }
@@ -124,10 +119,7 @@ func (j *journal) apply(message *pb.StreamEvent) error {
 	case *pb.StreamEvent_Step, *pb.StreamEvent_WaitOpened, *pb.StreamEvent_HandOver, *pb.StreamEvent_Suspended:
 		j.lastAction = j.count
 	}
-	j.progress.add(message, j.count)
-	if hasWaited := j.progress.suspensionNumber == j.count; hasWaited || message.GetAttempt() != nil || message.GetSuspended() != nil {
-		j.unreached.endRun(j.count, hasWaited)
-	}
+	j.calls.read(message, j.count)
 	switch event := message.Event.(type) {
 	case *pb.StreamEvent_Output:
 		j.reader.add(event.Output.Step, event.Output)
@@ -152,7 +144,9 @@ func (j *journal) apply(message *pb.StreamEvent) error {
 	case *pb.StreamEvent_Step:
 		return j.readStep(event.Step)
 	case *pb.StreamEvent_HandOver:
-		j.addEntry(event.HandOver)
+		if !isMarker(event.HandOver) {
+			j.addEntry(event.HandOver)
+		}
 	case *pb.StreamEvent_WaitOpened:
 		j.openWait(event.WaitOpened)
 	case *pb.StreamEvent_WaitEnded:
@@ -193,9 +187,6 @@ func (j *journal) readStep(step *pb.Step) error {
 		return &Error{Code: codes.DataLoss, Message: fmt.Sprintf("the journal lacks a part of the result or the output of step %q", step.Name)}
 	}
 	j.addStep(&recordedStep{Step: step, result: result, chunks: chunks})
-	if step.Error == nil {
-		j.unreached.add(step, j.count)
-	}
 	return nil
 }
 
@@ -204,9 +195,8 @@ func (j *journal) addStep(step *recordedStep) {
 	j.latestAtMs = max(j.latestAtMs, step.AtMs)
 	if step.Error != nil {
 		j.makeOptional(step.Id)
-		j.progress.endTry(step.Id)
 		if step.RetryAfterMs != nil || step.Error.Final {
-			j.unreached.forgetScope(step.Id)
+			j.calls.forgetInside(step.Id)
 		}
 		tries := j.tries[step.Id]
 		tries.ever++
@@ -246,11 +236,13 @@ func (j *journal) discard(id string) {
 	} else if wait := j.opened[id]; wait != nil && wait.end != nil {
 		failedAt, isSequential = j.numbers[id], !wait.Concurrent
 	}
-	j.progress.discard(failedAt)
-	j.unreached.forgetFrom(failedAt)
+	j.calls.forgetFrom(failedAt)
+	// A failed sub-task may be replaced. One whose request has timed out is still running.
+	if step := j.steps[id]; j.opened[id] != nil || (step != nil && step.Subtask && len(step.result) > 0) {
+		j.calls.forget(id)
+	}
 	if at := slices.IndexFunc(scope.entries, func(each entry) bool { return each.Id == id }); at >= 0 {
-		j.progress.discard(scope.entries[at].number)
-		j.unreached.forgetFrom(scope.entries[at].number)
+		j.calls.forgetFrom(scope.entries[at].number)
 	}
 	scope.entries = withoutDiscarded(scope.entries, id, failedAt, isSequential)
 	delete(j.steps, id)
@@ -279,6 +271,7 @@ func (j *journal) endWait(end *pb.WaitEnded) {
 	case end.End == pb.WaitEnd_WAIT_END_WITHDRAWN:
 		j.received.giveBack(wait.InputName, wait.end.GetInputNumbers())
 		delete(j.opened, end.Id)
+		j.calls.forget(end.Id)
 	case wait.end == nil:
 		j.received.take(wait.InputName, end.InputNumbers)
 		wait.end, j.numbers[end.Id] = end, j.count
@@ -288,11 +281,6 @@ func (j *journal) endWait(end *pb.WaitEnded) {
 // number notes that the last event belongs to a step or a wait.
 func (j *journal) number(id string) {
 	put(&j.numbers, id, j.count)
-	scope := j.scopeAround(id)
-	if previous := j.steps[scope.lastID]; previous != nil && scope.lastID != id {
-		previous.next = id
-	}
-	scope.lastID = id
 	for ; id != ""; id = outerStepID(id) {
 		j.scopeAround(id).last = j.count
 	}

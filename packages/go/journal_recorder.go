@@ -21,11 +21,9 @@ type recorder struct {
 	barrier uint32
 	// The messages of the warnings so far.
 	warned map[string]bool
-	// Whether one of them has the kind diverged.
-	hasDiverged bool
 }
 
-// bufferedRecord is an entry, or the failure of a request.
+// bufferedRecord is an entry, a marker, or the failure of a request.
 type bufferedRecord struct {
 	entry   *pb.HandOver
 	failure *recordedStep
@@ -79,7 +77,9 @@ func (j *job) recordOutcome(record bufferedRecord, needsJournal bool) {
 	case !r.hasJournal:
 		r.buffer, r.needsJournal = append(r.buffer, record), r.needsJournal || needsJournal
 	case record.entry != nil:
-		r.barrier = j.output.addEntry(&pb.JournalEntry{Entry: &pb.JournalEntry_HandOver{HandOver: record.entry}})
+		if number := j.output.addEntry(&pb.JournalEntry{Entry: &pb.JournalEntry_HandOver{HandOver: record.entry}}); !isMarker(record.entry) {
+			r.barrier = number
+		}
 	default:
 		r.barrier, _ = j.output.addResult(record.failure.Step, record.failure.result, func() error { return nil })
 	}
@@ -105,12 +105,7 @@ func (j *job) warn(warning *pb.ReplayWarning) {
 		return
 	}
 	put(&j.recorder.warned, warning.Message, true)
-	j.recorder.hasDiverged = j.recorder.hasDiverged || warning.Kind == "diverged"
-	line := warning.Message
-	if !isLooseEnd(warning) {
-		line = "a run of the handler may differ from an earlier one: " + line
-	}
-	j.log().Warn(line, "kind", warning.Kind)
+	j.log().Warn("a run of the handler may differ from an earlier one: "+warning.Message, "kind", warning.Kind)
 	entry := &pb.JournalEntry{Entry: &pb.JournalEntry_Warning{Warning: warning}}
 	switch {
 	case !j.output.ended:

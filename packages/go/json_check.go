@@ -21,15 +21,12 @@ type loss struct {
 	reason error
 }
 
-// findLoss visits a value as [json.Marshal] does, and returns its first loss, or nil. marshalErr is the error of
-// json.Marshal for the value: it has no path, so the search is for its cause, too.
-func findLoss(value reflect.Value, marshalErr error, sanitizesText bool) *loss {
-	search := lossSearch{marshalErr: marshalErr, sanitizesText: sanitizesText}
-	return search.visit(value)
-}
-
+// lossSearch visits a value as [json.Marshal] does, and finds its first loss.
 type lossSearch struct {
+	// The error of json.Marshal for the value. It has no path, so the search is for its cause, too.
 	marshalErr error
+	// An unexported field is a loss even beside exported ones.
+	needsUnexported bool
 	// Invalid UTF-8 in a string is no loss.
 	sanitizesText bool
 	// The references on the path to the current value.
@@ -163,6 +160,11 @@ func (s *lossSearch) visitStruct(object reflect.Value) *loss {
 	if kind := object.Type(); (kind == resultType || kind == taskType) && !object.FieldByName("uploaded").IsNil() {
 		return lossOf("has an uploaded payload, which JSON would drop: send agenthub.Upload of its Open as the whole payload")
 	}
+	// Such a method may restore the unexported fields.
+	if s.needsUnexported && reflect.PointerTo(object.Type()).Implements(jsonUnmarshalerType) {
+		s.needsUnexported = false
+		defer func() { s.needsUnexported = true }()
+	}
 	for _, field := range jsonFieldsOf(object.Type()) {
 		value, err := object.FieldByIndexErr(field.index)
 		if err != nil || field.omits(value) {
@@ -172,6 +174,11 @@ func (s *lossSearch) visitStruct(object reflect.Value) *loss {
 		if field.dropped == nil {
 			if found := s.visit(value); found != nil {
 				return found.below(keyStep(field.name))
+			}
+		} else if field.dropped == errPrivate {
+			isEmpty := value.IsZero() || ((value.Kind() == reflect.Map || value.Kind() == reflect.Slice) && value.Len() == 0)
+			if s.needsUnexported && !isEmpty {
+				return &loss{keyStep(field.name), errPrivate}
 			}
 		} else if !value.IsZero() {
 			return droppedField(object.Type(), field)

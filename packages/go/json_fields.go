@@ -13,6 +13,7 @@ import (
 
 var (
 	errUnexported = errors.New("is an unexported field of a struct without exported ones, which JSON would write as {}: export it, or tag it `json:\"-\"`")
+	errPrivate    = errors.New("is an unexported field, which JSON would drop: export it, tag it `json:\"-\"`, or return only the data that the handler needs")
 	errAmbiguous  = errors.New("is the name of several fields, which JSON would drop: give them different json tags")
 
 	protoMessageType = reflect.TypeFor[proto.Message]()
@@ -71,9 +72,13 @@ func jsonFieldsOf(owner reflect.Type) []jsonField {
 			visible = append(visible, field)
 		}
 	}
-	// Beside exported fields, an unexported one is private on purpose. Without any, the whole value would become {}.
+	// Beside exported fields, an unexported one may be private on purpose. Without any, the whole value would become {}.
 	if slices.ContainsFunc(visible, func(field jsonField) bool { return field.dropped == nil }) {
-		visible = slices.DeleteFunc(visible, func(field jsonField) bool { return field.dropped == errUnexported })
+		for i := range visible {
+			if visible[i].dropped == errUnexported {
+				visible[i].dropped = errPrivate
+			}
+		}
 	}
 	jsonFields.Store(owner, visible)
 	return visible

@@ -29,7 +29,7 @@ func isResponse(kind reflect.Type) bool {
 
 // isInlineUnion reports whether each field of a struct is a variant of the whole value. Such a union may lack RawJSON.
 func isInlineUnion(kind reflect.Type) bool {
-	fields := jsonFieldsOf(kind)
+	fields := slices.DeleteFunc(slices.Clone(jsonFieldsOf(kind)), func(field jsonField) bool { return field.dropped == errPrivate })
 	return reflect.PointerTo(kind).Implements(jsonUnmarshalerType) && len(fields) > 1 &&
 		!slices.ContainsFunc(fields, func(field jsonField) bool { return !isInline(kind, field) })
 }

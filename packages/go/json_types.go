@@ -7,20 +7,21 @@ import (
 )
 
 // typeSearch returns a function that reports whether a type or one of its JSON parts matches. It does not look into types
-// that have the opaque methods.
+// that have the opaque methods, unless those are nil.
 func typeSearch(opaque reflect.Type, matches func(reflect.Type) bool) func(reflect.Type) bool {
 	var search func(reflect.Type, map[reflect.Type]bool) bool
 	search = func(kind reflect.Type, seen map[reflect.Type]bool) bool {
-		if seen[kind] || reflect.PointerTo(kind).Implements(opaque) {
+		if seen[kind] || (opaque != nil && reflect.PointerTo(kind).Implements(opaque)) {
 			return false
 		}
-		switch seen[kind] = true; kind.Kind() {
+		if seen[kind] = true; matches(kind) {
+			return true
+		}
+		switch kind.Kind() {
 		case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 			return search(kind.Elem(), seen)
-		case reflect.Interface:
-			return matches(kind)
 		case reflect.Struct:
-			return matches(kind) || slices.ContainsFunc(jsonFieldsOf(kind), func(field jsonField) bool {
+			return slices.ContainsFunc(jsonFieldsOf(kind), func(field jsonField) bool {
 				return field.dropped == nil && search(kind.FieldByIndex(field.index).Type, seen)
 			})
 		}
@@ -36,6 +37,11 @@ func typeSearch(opaque reflect.Type, matches func(reflect.Type) bool) func(refle
 		return found.(bool)
 	}
 }
+
+// hasJSONMethods reports whether the program's code encodes or decodes a part of a type.
+var hasJSONMethods = typeSearch(nil, func(kind reflect.Type) bool {
+	return slices.ContainsFunc([]reflect.Type{jsonMarshalerType, jsonUnmarshalerType, textMarshalerType, textUnmarshalerType}, reflect.PointerTo(kind).Implements)
+})
 
 // findTypeLoss returns why no result of a type, other than nil, can be stored and decoded. It returns nil if some can.
 func findTypeLoss(kind reflect.Type) *loss {

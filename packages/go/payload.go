@@ -29,7 +29,8 @@ func encode(root string, content any) ([]byte, string, error) {
 		content = inner.value
 	}
 	payload, err := json.Marshal(content)
-	if loss := findLoss(reflect.ValueOf(content), err, sanitizesText); loss != nil {
+	search := lossSearch{marshalErr: err, sanitizesText: sanitizesText, needsUnexported: inner.isStepResult}
+	if loss := search.visit(reflect.ValueOf(content)); loss != nil {
 		return nil, "", fmt.Errorf("agenthub: %s%s %w", root, loss.path, loss.reason)
 	}
 	if err != nil {
@@ -48,6 +49,8 @@ type sanitized struct {
 	value any
 	// Every [apiResponse] is encoded as its raw JSON, even if it would not be misread.
 	keepsRawJSON bool
+	// The handler gets the decoded value instead of this one, so an unexported field is content.
+	isStepResult bool
 }
 
 // sanitizedPayload wraps a value that is sent as JSON.
@@ -73,7 +76,18 @@ func decode(root string, payload []byte, contentType string, into any) error {
 		*text = string(payload)
 		return nil
 	}
+	if contentType == plainText && isStringTarget(reflect.TypeOf(into)) {
+		payload, _ = json.Marshal(string(payload))
+	}
 	return unmarshalExactly(root, payload, into)
+}
+
+// isStringTarget reports whether a type points to a string that does not decode JSON itself.
+func isStringTarget(kind reflect.Type) bool {
+	if kind == nil || kind.Kind() != reflect.Pointer || kind.Implements(jsonUnmarshalerType) {
+		return false
+	}
+	return (kind.Elem().Kind() == reflect.String && kind.Elem() != numberType) || isStringTarget(kind.Elem())
 }
 
 // checkText refuses invalid UTF-8 in a protobuf string, because a frame that has it can't be sent on any connection.

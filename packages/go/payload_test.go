@@ -177,6 +177,18 @@ func TestDecodeRefusesStringsThatAreNotUnicode(t *testing.T) {
 	}
 }
 
+func TestTextIsDecodedIntoAnyStringAsItIs(t *testing.T) {
+	type city string
+	for _, text := range []string{"42", "null", `"quoted"`, "Book Rome"} {
+		var named city
+		var optional *string
+		err := errors.Join(decode("payload", []byte(text), plainText, &named), decode("payload", []byte(text), plainText, &optional))
+		if err != nil || string(named) != text || optional == nil || *optional != text {
+			t.Errorf("%s became %q and %v: %v", text, named, optional, err)
+		}
+	}
+}
+
 func TestDecodeKeepsLongIntegersInInterfaceValues(t *testing.T) {
 	type record struct {
 		ID     int64

@@ -1,26 +1,44 @@
 package agenthub
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"maps"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"time"
+
+	pb "agenthub/agenthubv1"
 )
 
-// The field in the refusal of a sub-task that the task does not have.
-const onlyIfExistsField = "task.parent.only_if_exists"
-
-// changeGuard applies the option OnChange to the calls of one run. The caller of a function in this file holds the lock of the
-// session.
+// changeGuard lets a scope make a new call, or return, only after it has repeated its recorded calls. Otherwise the option
+// OnChange applies. The caller of a function in this file holds the lock of the session.
 type changeGuard struct {
 	task     *Task
 	once     sync.Once
 	onChange OnChange
-	// The number of calls that may be about to hold the task.
-	undecided int
+	// The number of calls and returns that wait for recorded calls.
+	waiting  int
+	children earlierChildren
 }
 
-// holdsOnChange reports whether an unexpected call holds the task. It releases the lock meanwhile.
+// scopeReplay is how far one execution of a scope has repeated the earlier ones.
+type scopeReplay struct {
+	due dueCalls
+	// The IDs of the recorded waits that have an answer, in the order of the answers.
+	answered []string
+	// See changeGuard.waiting.
+	waiting int
+	// When the scope last came closer to repeating its calls while something waited for that.
+	advancedAt time.Time
+	// The call that was due when the recorded order was given up, or nil.
+	skipped *recordedCall
+}
+
+// holdsOnChange reports whether a change holds the task. It releases the lock meanwhile.
 func (j *job) holdsOnChange() bool {
 	g := &j.changes
 	decide := func() {
@@ -35,149 +53,201 @@ func (j *job) holdsOnChange() bool {
 	return g.onChange != Continue
 }
 
-// isUnexpected reports whether the journal lacks the call, although its scope has not caught up. Only the broker knows all
-// sub-tasks.
-func (c *scopeCall) isUnexpected() bool {
-	s := c.scope
-	if s.catchUp.isDone() || c.callback != nil || s.job.journal.progress.hasCall(c.id) {
-		return false
-	}
-	// A body whose waits were cancelled or abandoned takes another path, which has no record.
-	return !s.isCancelled() && s.fault == nil
-}
-
-// checkChange returns an error if a call must not start, because the task is held.
-func (c *scopeCall) checkChange() error {
-	if c.isUnexpected() {
-		c.decideChange()
-	}
-	return c.scope.job.awaitHold()
-}
-
-func (c *scopeCall) decideChange() {
-	s, j := c.scope, c.scope.job
-	j.changes.undecided++
-	defer j.endDecision()
-	// The goroutine that has got an answer may have overtaken one that does its own I/O.
-	mayBeEarly := s.catchUp.hasNewOutcome
-	if mayBeEarly && c.awaitReplay(func() bool { return s.catchUp.isDone() || c.hasLostRace() }) {
+func (s *scope) loadDueCalls() {
+	journal := s.job.journal
+	recorded := journal.calls.byScope[s.id]
+	if journal.hasOwnState || len(recorded) == 0 {
 		return
 	}
-	defer s.pauseOutcomes()()
-	switch {
-	case c.isSubtask():
-		c.expectsExisting, c.onlyIfExists = true, j.holdsOnChange()
-	case mayBeEarly || c.branch == mainBranch || !c.awaitReplay(c.hasLostRace):
-		c.diverged(j.holdsOnChange())
+	s.replay.due = newDueCalls(recorded)
+	for id := range recorded {
+		if wait := journal.opened[id]; wait != nil && wait.Question != nil && wait.end.GetEnd() == pb.WaitEnd_WAIT_END_INPUT {
+			s.replay.answered = append(s.replay.answered, id)
+		}
+	}
+	slices.SortFunc(s.replay.answered, func(a, b string) int { return journal.numbers[a] - journal.numbers[b] })
+}
+
+// noteReplayed restarts the patience of what waits in the scope.
+func (s *scope) noteReplayed() {
+	if r := &s.replay; r.waiting > 0 {
+		if r.advancedAt = time.Now(); len(r.due.all) == 0 {
+			s.job.output.notify()
+		}
 	}
 }
 
-// overtakesAnswer reports whether the outcome of a wait would be recorded before an earlier answer, whose question the scope has
-// not asked yet. Example: a veto races with a sleep, and the new code only sleeps. After a rollback, the veto must still win.
-func (c *scopeCall) overtakesAnswer() bool {
-	if c.entry != nil || !c.isConcurrent || !c.isRecorded {
-		return false
+// patience is how long the goroutines of the scope may work outside steps before they make a recorded call.
+func (s *scope) patience() time.Duration {
+	j, patience := s.job, stallDelay
+	for _, each := range j.journal.premature {
+		patience = max(patience, time.Duration(each.QuietMs)*time.Millisecond)
 	}
-	for id := range c.scope.catchUp.unasked {
-		if c.scope.job.journal.numbers[id] < c.number {
+	if s.replay.due.concurrent > 0 {
+		lasted := j.journal.latestAtMs - cmp.Or(j.delivery.Task.GetContinuation().GetFirstAcceptedAtMs(), j.delivery.AcceptedAtMs)
+		patience = max(patience, min(maxPatience, 2*time.Duration(max(lasted, 0))*time.Millisecond))
+	}
+	return patience
+}
+
+// hasWorkingStep reports whether the body of a step runs, which may keep a recorded call waiting for a semaphore.
+func (s *scope) hasWorkingStep() bool {
+	for _, c := range s.running {
+		if c.body != nil && !c.body.hasPendingCalls() && !c.body.isCancelled() {
 			return true
 		}
 	}
 	return false
 }
 
-// awaitQuestions waits until the scope asks those questions. If it does not, the task is held, and the result is an error.
-func (c *scopeCall) awaitQuestions() error {
-	j := c.scope.job
-	for start := time.Now(); c.overtakesAnswer() && !c.hasEnded && !j.isHeld() && j.holdsOnChange(); {
-		if time.Since(start) > stallDelay {
-			j.hold(warningOfIgnoredAnswer())
+// awaitDue waits until no call blocks, or the run ends. It returns the oldest call that still blocks when the patience has ended.
+func (s *scope) awaitDue(blocking func() callSet) *recordedCall {
+	j, r := s.job, &s.replay
+	isOver := func() bool {
+		return len(blocking()) == 0 || j.isHeld() || j.suspended || j.mistake != nil || j.output.ctx.Err() != nil
+	}
+	if isOver() {
+		return nil
+	}
+	r.waiting++
+	j.changes.waiting++
+	defer func() {
+		r.waiting--
+		j.changes.waiting--
+		j.touch()
+		j.output.notify()
+	}()
+	for start, patience := time.Now(), s.patience(); !isOver(); {
+		if min(time.Since(start), time.Since(r.advancedAt)) > patience && (s.stall != nil || s.hasWorkingStep()) {
+			s.noteReplayed()
 		}
-		j.unlocked(func() { time.Sleep(answerCheckInterval) })
+		// The timeout of a step must not replace the hold.
+		if min(time.Since(start), time.Since(r.advancedAt)) > patience || (s.isCancelled() && s.ctx.Err() == context.DeadlineExceeded) {
+			if j.holdsOnChange(); !isOver() {
+				return blocking().oldest()
+			}
+		}
+		pause, cancel := context.WithTimeout(context.Background(), dueCheckInterval)
+		_ = j.output.await(pause, isOver)
+		cancel()
+	}
+	return nil
+}
+
+// isExempt is true for a body whose waits were cancelled or abandoned. It takes another path, which has no record.
+func (s *scope) isExempt() bool { return s.isCancelled() || s.fault != nil }
+
+// blocking returns the calls that the scope must repeat before this one may start.
+func (c *scopeCall) blocking() callSet {
+	s := c.scope
+	if c.callback != nil || s.job.journal.calls.known[c.id] {
+		return nil
+	}
+	if due := s.replay.due.blocking(c.name.label()); len(due) > 0 {
+		return due
+	}
+	return c.blockingChildren()
+}
+
+// checkChange returns an error if a call must not start. The caller must also check the context of the call.
+func (c *scopeCall) checkChange() error {
+	s, j := c.scope, c.scope.job
+	if !s.isExempt() {
+		due := s.awaitDue(func() callSet {
+			// The loser of a race has no record if its body or its goroutine was still running at the suspension.
+			if s.closed || (c.ctx.Err() == context.Canceled && s.order.head() == nil) {
+				return nil
+			}
+			return c.blocking()
+		})
+		switch {
+		case due != nil:
+			c.diverge(due)
+		case j.mistake != nil:
+			return c.interrupt(j.mistake)
+		case s.closed && c.ctx.Err() == nil && len(c.blocking()) > 0:
+			return c.abandon()
+		}
 	}
 	return j.awaitHold()
 }
 
-// hasLostRace reports whether the handler has repeated its recorded calls, and has cancelled this one. Such a call has no
-// record if its body or its goroutine was still running at the suspension.
-func (c *scopeCall) hasLostRace() bool {
-	return c.branch != mainBranch && c.ctx.Err() == context.Canceled && c.scope.order.head() == nil
-}
-
-// awaitReplay waits for a condition as long as the scope keeps getting outcomes, and returns it.
-func (c *scopeCall) awaitReplay(ready func() bool) bool {
-	s, j := c.scope, c.scope.job
-	for handed := -1; handed < s.order.handed && !ready(); {
-		handed = s.order.handed
-		limit, cancel := context.WithTimeout(context.Background(), catchUpDelay)
-		stop := context.AfterFunc(c.ctx, func() { j.update(j.output.notify) })
-		_ = j.output.await(limit, ready)
-		stop()
-		cancel()
-	}
-	return ready()
-}
-
-// pauseOutcomes lets the scope get only the outcomes whose order is recorded, until resume is called.
-func (s *scope) pauseOutcomes() (resume func()) {
-	s.pauses++
-	return func() {
-		s.pauses--
-		s.advance()
+// diverge applies OnChange to a new call that a due one blocks.
+func (c *scopeCall) diverge(due *recordedCall) {
+	call := c.name.label()
+	if call.isSubtask() && call.key == "" && due.group() == call.group() {
+		c.scope.diverge(fmt.Sprint(call, " has another payload than in an earlier run"), "; give it a key if its payload can vary", "")
+	} else {
+		c.scope.diverge(fmt.Sprintf("%s is new to this task, but the handler has not repeated %s", call, due), "", c.reasonOfHold())
 	}
 }
 
-func (j *job) endDecision() {
-	j.changes.undecided--
-	j.output.notify()
-}
-
-// expectExisting precedes the publish of a sub-task. It returns the function that takes the broker's answer.
-func (c *scopeCall) expectExisting() func(Receipt) {
-	if !c.onlyIfExists {
-		return func(answer Receipt) {
-			if c.expectsExisting && answer.Duplicate == DuplicateNo {
-				c.diverged(false)
-			}
-		}
-	}
-	j, resume := c.scope.job, c.scope.pauseOutcomes()
-	j.changes.undecided++
-	return func(answer Receipt) {
-		if refusal, ok := answer.Err.(*Error); ok && refusal.Field == onlyIfExistsField {
-			c.diverged(true)
-		}
-		resume()
-		j.endDecision()
-	}
-}
-
-// diverged holds the task or warns, because the task does not have the call.
-func (c *scopeCall) diverged(holds bool) {
-	switch s, j := c.scope, c.scope.job; {
-	case j.suspended || j.output.ctx.Err() != nil:
-	case holds:
-		j.holdWithReason(warningOfHold(describeKeyedCall(c.name)), c.reasonOfHold())
-	case !s.catchUp.hasDiverged:
-		s.catchUp.hasDiverged = true
-		j.warn(warningOfDivergence(describeKeyedCall(c.name)))
-	}
-}
-
-// checkReturn warns if the scope has returned before it has caught up, if the handler has omitted all recorded calls, or if
-// the scope has run a new step and left out a finished one. That holds no task, because a handler may leave a cancelled order.
-func (s *scope) checkReturn(wasReplaying bool) {
+// diverge holds the task, or records that OnChange has accepted the change.
+func (s *scope) diverge(change, advice, reason string) {
 	j := s.job
-	if s.isCancelled() || s.fault != nil || j.isHeld() || j.badResult != nil {
+	if j.holdsOnChange() {
+		j.holdWithReason(newWarning("held", "%s%s; %s", change, advice, toContinue), reason)
 		return
 	}
-	omitsAllCalls := wasReplaying && s.outer == nil && s.order.calls == 0
-	if omitsAllCalls || s.catchUp.isBehind(s.order.calls) {
-		j.warn(warningOfEarlyReturn(s.name()))
-	} else if j.journal != nil && !j.journal.hasOwnState && !j.recorder.hasDiverged {
-		_, hasCaughtUp := j.journal.progress.positions[s.id]
-		if added, omitted, ok := j.journal.unreached.find(s.id, hasCaughtUp); ok {
-			j.warn(warningOfUnreached(added, omitted))
+	j.warn(newWarning("changed", "%s; OnChange has accepted that", change))
+	j.writeMarker(s.id, changedMethod)
+	delete(j.journal.calls.byScope, s.id)
+	s.replay.due, s.replay.skipped, j.changes.children.left = dueCalls{}, nil, nil
+}
+
+// checkReturn precedes the end of a scope that has succeeded. If that omits a recorded call, the scope gets a fault.
+func (s *scope) checkReturn() {
+	j := s.job
+	if len(s.replay.due.all) == 0 || s.isExempt() || j.idle.isRestarting {
+		return
+	}
+	blocking := func() callSet { return s.replay.due.blocking(callLabel{}) }
+	if due := s.awaitDue(blocking); due != nil {
+		change := fmt.Sprintf("%s has returned without repeating %s", s.name(), due)
+		// Each trial run of a held task would repeat the effects of a body.
+		if s.outer != nil && j.holdsOnChange() {
+			j.fail(misuse(errors.New(change + "; replay the task with a worker that makes the recorded calls")))
+		} else {
+			s.diverge(change, "", "")
 		}
 	}
+	if len(blocking()) > 0 {
+		s.fault = cmp.Or(j.mistake, errSuspended)
+	}
+}
+
+// awaitEarlierAnswers keeps the outcome of a wait from being recorded before an earlier answer, whose question the scope has not
+// asked yet. Example: a veto races with a sleep, and the new code only sleeps. After a rollback, the veto must still win.
+func (c *scopeCall) awaitEarlierAnswers() error {
+	s, r := c.scope, &c.scope.replay
+	if c.entry != nil || !c.isConcurrent || !c.isRecorded || c.callback != nil {
+		return nil
+	}
+	due := s.awaitDue(func() callSet {
+		for len(r.answered) > 0 && r.due.all[r.answered[0]] == nil {
+			r.answered = r.answered[1:]
+		}
+		if len(r.answered) == 0 || c.hasEnded || s.job.journal.numbers[r.answered[0]] > c.number {
+			return nil
+		}
+		return callSet{"": r.due.all[r.answered[0]]}
+	})
+	if due != nil {
+		s.diverge("the task has an answer to a question that the handler does not ask", "", "")
+	}
+	return s.job.awaitHold()
+}
+
+// checkNumbering applies to a scope whose recorded order was given up, so that steps with one name and no keys may be numbered
+// in another order.
+func (c *scopeCall) checkNumbering() error {
+	s, call := c.scope, c.name.label()
+	if s.replay.skipped == nil || c.entry == nil || call.key != "" {
+		return nil
+	}
+	isNamesake := func(other *recordedCall) bool { return other.callLabel == call && other.id != c.id }
+	if slices.ContainsFunc(slices.Collect(maps.Values(s.job.journal.calls.byScope[s.id])), isNamesake) {
+		s.diverge(fmt.Sprintf("%s may get the result of another call with that name, because the handler has not repeated %s", call, s.replay.skipped), "", "")
+	}
+	return s.job.awaitHold()
 }

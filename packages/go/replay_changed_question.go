@@ -21,10 +21,8 @@ func (c *scopeCall) reasonOfHold() string {
 		return ""
 	}
 	for _, id := range recorded.asks {
-		if wait := journal.opened[id]; wait != nil && wait.Question != nil {
-			if name := nameOfAsk(wait.Question); !s.stepIDs.hasReturned(id, s.id, name) {
-				return changedQuestion(name, c.name)
-			}
+		if wait := journal.opened[id]; wait != nil && wait.Question != nil && s.replay.due.all[id] != nil {
+			return changedQuestion(nameOfAsk(wait.Question), c.name)
 		}
 	}
 	return ""

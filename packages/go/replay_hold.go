@@ -23,6 +23,16 @@ func (j *job) holdWithReason(warning *pb.ReplayWarning, reason string) {
 	}
 }
 
+// holdOrAccept applies OnChange. It returns errSuspended if the task is held.
+func (j *job) holdOrAccept(message string) error {
+	if j.holdsOnChange() {
+		j.hold(newWarning("held", "%s", message))
+		return errSuspended
+	}
+	j.warn(newWarning("changed", "%s; OnChange has accepted that", message))
+	return nil
+}
+
 // unwindHeld ends all pending calls. Running bodies finish first, because an error may make the handler cancel them. It takes
 // the lock.
 func (j *job) unwindHeld() {
@@ -56,11 +66,14 @@ func (j *job) awaitHold() error {
 	return cmp.Or(j.output.await(j.output.ctx, func() bool { return j.suspended }), errSuspended)
 }
 
-// awaitHoldBeforeClose keeps a scope that has returned beside a held call from ending as if that call had run.
+// awaitHoldBeforeClose keeps a scope from ending as if a held call had run or timed out.
 func (s *scope) awaitHoldBeforeClose() {
 	j := s.job
-	if s.outer == nil || s.hasPendingCalls() {
-		_ = j.output.await(j.output.ctx, func() bool { return j.changes.undecided == 0 || j.isHeld() })
+	if s.hasTimedOut() && j.changes.waiting > 0 {
+		_ = j.output.await(j.output.ctx, func() bool { return j.changes.waiting == 0 })
+	}
+	if s.hasTimedOut() && j.isHeld() {
+		s.fault = errSuspended
 	}
 	if s.hasPendingCalls() {
 		_ = j.awaitHold()

@@ -134,6 +134,7 @@ func TestNoReactionSwallowsAHoldAndARollbackContinues(t *testing.T) {
 		"return early": func(ctx context.Context, task *Task, pay call) error {
 			go pay(ctx)
 			awaitJob(task, func(j *job) bool { return j.handler.order.calls == 3 })
+			time.Sleep(time.Second)
 			return nil
 		},
 	} {
@@ -159,7 +160,7 @@ func TestNoReactionSwallowsAHoldAndARollbackContinues(t *testing.T) {
 	}
 }
 
-func TestEachKindOfNewCallIsHeldOrWarns(t *testing.T) {
+func TestEachKindOfNewCallIsHeldOrAccepted(t *testing.T) {
 	// Each function makes another call for another text.
 	for want, call := range map[string]func(ctx context.Context, task *Task, text string) error{
 		`step("a") with the key "new"`: func(ctx context.Context, task *Task, text string) error {
@@ -201,7 +202,7 @@ func TestEachKindOfNewCallIsHeldOrWarns(t *testing.T) {
 					d.expect("no", "held")
 				} else {
 					d.deploy(continuing, handler("new"))
-					d.expect("no", "held", "diverged")
+					d.expect("no", "held", "changed")
 				}
 			})
 		}
@@ -218,7 +219,7 @@ func TestPublishThatWaitsForOtherGoroutinesOutlastsTheHandler(t *testing.T) {
 		awaitJob(task, func(j *job) bool { return j.handler.order.calls == 2 })
 		return answer, err
 	})
-	d.expect("no", "diverged")
+	d.expect("no", "changed")
 	d.expectEvents("removed <nil>")
 }
 
@@ -233,7 +234,8 @@ func TestHoldLetsARunningBodyFinishAndWithdrawsNoWait(t *testing.T) {
 					}
 					if d.record("body"); isChanged {
 						d.proceed()
-						awaitJob(task, (*job).isHeld)
+						awaitJob(task, func(j *job) bool { return j.changes.waiting > 0 })
+						time.Sleep(stallDelay + time.Second)
 					}
 					return ctx.Err()
 				})
@@ -243,7 +245,7 @@ func TestHoldLetsARunningBodyFinishAndWithdrawsNoWait(t *testing.T) {
 				return task.Sleep(ctx, time.Hour, nil)
 			}, func(ctx context.Context) error {
 				if !isChanged {
-					return nil
+					return d.effect(ctx, task, "old")
 				}
 				<-d.done
 				return d.effect(ctx, task, "new")
@@ -252,12 +254,11 @@ func TestHoldLetsARunningBodyFinishAndWithdrawsNoWait(t *testing.T) {
 	}
 	d.change(handler(false), WorkOptions{}, handler(true))
 	d.expectHold(`step("new")`)
-	d.deploy(WorkOptions{}, func(ctx context.Context, task *Task) (any, error) {
-		journal := task.job.journal
-		return fmt.Sprintf("%d step, %d waits, %d entries", len(journal.steps), len(journal.opened), len(journal.scopes[""].entries)), nil
+	d.deploy(continuing, func(ctx context.Context, task *Task) (any, error) {
+		return fmt.Sprintf("%d steps, %d waits", len(task.job.journal.steps), len(task.job.journal.opened)), nil
 	})
-	d.expect("1 step, 2 waits, 0 entries", "held", "early_return")
-	d.expectEvents("body")
+	d.expect("2 steps, 2 waits", "held", "changed")
+	d.expectEvents("old body")
 }
 
 func TestLoserThatOutlastsTheSuspensionNeitherHoldsNorHidesAChange(t *testing.T) {
@@ -336,17 +337,6 @@ func TestKeyedStepsInAnotherOrderNeitherHoldNorWarn(t *testing.T) {
 	}
 }
 
-func TestRemovedBranchWithAKeyWarns(t *testing.T) {
-	r := newTrial(t)
-	r.start(func(ctx context.Context, task *Task) (any, error) {
-		for _, key := range []string{"old", "kept"}[r.runs.Load()-1:] {
-			concurrently(ctx, func(ctx context.Context) error { return do(ctx, task, "a", &StepOptions{Key: key}, context.Cause) })
-		}
-		return nil, rerun(ctx, task, 1)
-	})
-	r.expect("", "changed")
-}
-
 func TestFunctionDecidesOnceInARunAndItsFailureHolds(t *testing.T) {
 	d := newDeployment(t)
 	deciding := func(decide OnChangeFunc) WorkOptions { return WorkOptions{OnChange: decide} }
@@ -356,7 +346,7 @@ func TestFunctionDecidesOnceInARunAndItsFailureHolds(t *testing.T) {
 	d.deploy(deciding(func(*Task) OnChange { return "yes" }), changed)
 	d.expectHold(`step("b")`)
 	d.deploy(deciding(func(task *Task) OnChange { d.record(task.ID); return Continue }), changed)
-	d.expect("no", "held", "diverged")
+	d.expect("no", "held", "changed")
 	d.expectEvents("a task b c")
 }
 
@@ -364,7 +354,7 @@ func TestOptionOfTheClientAppliesToAWorkerWithoutIt(t *testing.T) {
 	d := newDeployment(t)
 	d.options.OnChange = Continue
 	d.change(d.stepsAndQuestion("a"), WorkOptions{}, d.stepsAndQuestion("b"))
-	d.expect("no", "diverged")
+	d.expect("no", "changed")
 }
 
 func TestRetryAppliesOnlyToTheLaterStepsOfAJournalThatBeganWithoutIt(t *testing.T) {
@@ -373,7 +363,7 @@ func TestRetryAppliesOnlyToTheLaterStepsOfAJournalThatBeganWithoutIt(t *testing.
 		step   *StepOptions
 		tries  int
 	}{
-		"on":               {tries: 5},
+		"on":               {worker: StepDefaults{Retry: &RetryPolicy{}}, tries: 5},
 		"off for a step":   {step: noRetry, tries: 1},
 		"off for a worker": {worker: StepDefaults{Retry: noRetry.Retry}, tries: 1},
 	} {
@@ -418,7 +408,12 @@ func TestTaskKeepsItsVersionAndALowerWorkerHoldsIt(t *testing.T) {
 				d.send("", "no")
 			}
 			d.expectHold("the task has begun with version 2 of its handler, but the worker has version 1; run a worker with version 2")
-			d.deploy(WorkOptions{Version: 3}, versionOf)
+			d.deploy(WorkOptions{Version: 3}, func(ctx context.Context, task *Task) (any, error) {
+				if name == "sub-task" {
+					begin(ctx, task)
+				}
+				return versionOf(ctx, task)
+			})
 			d.expect("2", "held")
 		})
 	}

@@ -1,9 +1,9 @@
 package agenthub
 
 import (
-	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,25 +19,20 @@ var scopesOfCalls = map[string]func(Handler) Handler{
 	},
 }
 
-func TestAReturnBeforeTheLastWaitGivesAWarning(t *testing.T) {
+func TestEarlyReturnHoldsAHandlerAndFailsAStep(t *testing.T) {
 	for name, in := range scopesOfCalls {
 		t.Run(name, func(t *testing.T) {
 			d := newDeployment(t)
 			d.change(in(d.stepsAndQuestion("mark")), WorkOptions{}, in(func(context.Context, *Task) (any, error) { return "handled", nil }))
-			d.expect("handled", "early_return")
+			if name == "handler" {
+				d.expectHold(`the handler has returned without repeating step("mark")`)
+				d.deploy(WorkOptions{}, in(d.stepsAndQuestion("mark")))
+				d.expect("no", "held")
+			} else {
+				d.expectMistake(`step("tool") has returned without repeating step("mark"); replay the task`)
+			}
 		})
 	}
-}
-
-func TestAReturnWithoutAnyCallAfterAFailedAttemptGivesAWarning(t *testing.T) {
-	r := newTrial(t)
-	r.start(func(ctx context.Context, task *Task) (any, error) {
-		if isMarked := r.runs.Load() > 1; isMarked {
-			return "handled", nil
-		}
-		return nil, cmp.Or(r.effect(ctx, task, "mark"), errOutage)
-	})
-	r.expect("handled", "early_return")
 }
 
 func TestADelayBetweenTriesIsNoWait(t *testing.T) {
@@ -57,14 +52,14 @@ func TestADelayBetweenTriesIsNoWait(t *testing.T) {
 	r.expect("saved")
 }
 
-// runUntilIdle returns when a parent has recorded its position, because its child asks.
+// runUntilIdle returns when a parent has stored its markers, because its child asks.
 func (d *deployment) runUntilIdle(handler Handler) {
 	startWorker(d.t, d.client, d.name+"-review", askClerk, nil)
 	startWorker(d.t, d.client, d.name+"-billing", func(context.Context, *Task) (any, error) { d.record("charge"); return nil, nil }, nil)
 	d.deploy(WorkOptions{Grace: time.Millisecond}, handler)
-	until(d.t, "the parent records its position", func() bool {
+	until(d.t, "the parent stores its markers", func() bool {
 		page, _ := pb.NewBrokerClient(d.client).ReadJournal(d.t.Context(), &pb.ReadJournalRequest{Mailbox: d.name, TaskId: "task"})
-		return slices.ContainsFunc(page.GetEvents(), func(event *pb.StreamEvent) bool { return event.GetHandOver().GetId() == "idle/" })
+		return slices.ContainsFunc(page.GetEvents(), func(event *pb.StreamEvent) bool { return strings.Contains(event.GetHandOver().GetId(), "-review") })
 	})
 }
 
@@ -98,6 +93,8 @@ func TestAParentContinuesAfterItsOwnWorkBesideAWaitingChild(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := newDeployment(t)
 			parent := func(ctx context.Context, task *Task) (any, error) {
+				ctx, cancel := context.WithCancel(ctx)
+				defer cancel()
 				go task.Request(ctx, TaskInput{To: task.To + "-review"}, nil)
 				awaitJob(task, func(j *job) bool { return d.runs.Load() > 1 && j.handler.order.calls == 1 })
 				for _, step := range steps {
@@ -107,7 +104,7 @@ func TestAParentContinuesAfterItsOwnWorkBesideAWaitingChild(t *testing.T) {
 			}
 			d.runUntilIdle(parent)
 			d.deploy(WorkOptions{}, parent)
-			d.expect("done", "unawaited")
+			d.expect("done")
 		})
 	}
 }

@@ -43,7 +43,7 @@ func TestReplayWithAHigherBudgetContinuesSubtasksWhoseFailuresWereHandled(t *tes
 		return nil, do(ctx, task, "model", &StepOptions{Cost: 40}, func(context.Context) error { r.record(text); return nil })
 	}, nil)
 	r.until(EventEnd)
-	request := &pb.ReplayDeadLettersRequest{Mailbox: r.name, Budget: 120}
+	request := &pb.ReplayDeadLettersRequest{Mailbox: r.name, Budget: 120, Confirm: true}
 	if err := errorOf(pb.NewAdminClient(r.client).ReplayDeadLetters(t.Context(), request)); err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -200,20 +199,18 @@ func TestRetryOfBranchesChargesEachCustomerOnce(t *testing.T) {
 	r.expectEvents("bob ann")
 }
 
-func TestOverlappingStepsWithoutKeysWarn(t *testing.T) {
+func TestOverlappingStepsWithoutKeysFailTheTask(t *testing.T) {
 	r := newTrial(t)
-	var both sync.WaitGroup
-	both.Add(2)
 	r.start(func(ctx context.Context, task *Task) (any, error) {
 		load := func(ctx context.Context) error {
-			return do(ctx, task, "load", nil, func(context.Context) error { both.Done(); both.Wait(); return nil })
+			return do(ctx, task, "load", nil, func(ctx context.Context) error { <-ctx.Done(); return nil })
 		}
 		return nil, concurrently(ctx, load, load)
 	})
-	r.expect("", "keys")
+	r.expectMistake(`several goroutines run step("load") without a key`)
 }
 
-func TestOverlappingEqualWaitsWarn(t *testing.T) {
+func TestOverlappingEqualWaitsFailTheTask(t *testing.T) {
 	for name, wait := range map[string]func(context.Context, *Task, *AskOptions) (bool, error){
 		"Ask": func(ctx context.Context, task *Task, o *AskOptions) (bool, error) {
 			return Ask[bool](ctx, task, "a", o)
@@ -233,7 +230,7 @@ func TestOverlappingEqualWaitsWarn(t *testing.T) {
 				}
 				return nil, concurrently(ctx, branch, branch)
 			})
-			r.expect("", "keys")
+			r.expectMistake("several goroutines make equal calls")
 		})
 	}
 }
@@ -253,8 +250,9 @@ func TestStepThatAnotherBranchHasCancelledByItsOwnErrorRunsInTheNextAttempt(t *t
 	r.expectEvents("log work")
 }
 
-func TestRemovedBranchWarnsAndTheTaskContinues(t *testing.T) {
+func TestTaskContinuesWithoutARemovedBranchIfOnChangeAcceptsThat(t *testing.T) {
 	r := newTrial(t)
+	r.client.handlerOptions.onChange = Continue
 	r.start(func(ctx context.Context, task *Task) (any, error) {
 		for _, name := range []string{"old", "kept"}[r.runs.Load()-1:] {
 			concurrently(ctx, func(ctx context.Context) error { return r.say(ctx, task, name) })
@@ -265,22 +263,24 @@ func TestRemovedBranchWarnsAndTheTaskContinues(t *testing.T) {
 	r.expectEvents("old kept")
 }
 
-func TestAnotherReactionToARecordedErrorWarns(t *testing.T) {
+func TestAnotherReactionToARecordedErrorIsHeld(t *testing.T) {
 	r := newTrial(t)
 	r.start(func(ctx context.Context, task *Task) (any, error) {
 		failed := do(ctx, task, "charge", retrying(1), func(context.Context) error { return errOutage }).(*StepError)
 		return nil, errors.Join(r.say(ctx, task, fmt.Sprint(failed.Cause == errOutage)), rerun(ctx, task, 1))
 	})
-	r.expect("", "changed", "unreached")
+	r.expectHeld(`step("false") is new`)
 }
 
-func TestContinuingAfterAnUnrecordedErrorWarns(t *testing.T) {
+func TestFallbackAfterAnUnrecordedErrorIsNotLeftOut(t *testing.T) {
 	r := newTrial(t)
 	r.start(func(ctx context.Context, task *Task) (any, error) {
-		do(ctx, task, "limited", nil, func(context.Context) error { return RetryLater(0, nil) })
-		return nil, r.say(ctx, task, "fallback")
+		if do(ctx, task, "limited", nil, func(context.Context) error { return map[int32]error{1: RetryLater(0, nil)}[r.runs.Load()] }) != nil {
+			r.say(ctx, task, "fallback")
+		}
+		return nil, rerun(ctx, task, 1)
 	})
-	r.expect("", "unrecorded")
+	r.expectHeld(`step("limited") is new`)
 }
 
 func TestFailureAndTimeoutOfARequestAreTheSameInEveryRun(t *testing.T) {
@@ -338,14 +338,14 @@ func TestCancelledCallsWrapTheCauseInEveryRun(t *testing.T) {
 	r.expect("context canceled: 503")
 }
 
-func TestTimeoutWithAnUnrecordedCauseWarns(t *testing.T) {
+func TestTimeoutOfAStepHasItsCauseInNoRun(t *testing.T) {
 	r := newTrial(t)
 	r.start(func(ctx context.Context, task *Task) (any, error) {
 		limited, stop := context.WithTimeoutCause(ctx, 0, errOutage)
 		defer stop()
 		return errors.Is(r.say(limited, task, "late"), errOutage), nil
 	})
-	r.expect("true", "unrecorded")
+	r.expect("false")
 }
 
 func TestSequentialParentHasNoJournal(t *testing.T) {

@@ -10,11 +10,9 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// ReplayWarning says that a run of a handler may differ from an earlier one, or has left work behind, so the result of its
-// task may be wrong.
+// ReplayWarning says that something unusual has happened to a run of a handler.
 type ReplayWarning struct {
-	// Kind is changed, keys, discarded, unrecorded, unstored, receive, late, diverged, early_return, unreached, converted, held,
-	// unawaited, orphaned or context. Expect further kinds.
+	// Kind is held, changed, late, input or unstored. A task that an older release has run may have other kinds.
 	Kind string
 	// Message says what has happened, and what to change.
 	Message string
@@ -53,65 +51,52 @@ func newWarning(kind, format string, args ...any) *pb.ReplayWarning {
 	return &pb.ReplayWarning{Kind: kind, Message: fmt.Sprintf(format, args...)}
 }
 
-// describeCall names a call as all SDKs do, such as step("charge").
-func describeCall(call stepName) string {
-	method := call.parts[0]
-	switch {
-	case method == "ask" || method == "sleep":
-		return method + "()"
+// callLabel names a call as all SDKs do, in markers and in messages. The name of a sub-task is its mailbox.
+type callLabel struct{ method, name, key string }
+
+func (n stepName) label() callLabel {
+	switch method := n.parts[0]; {
+	case method == "ask":
+		return callLabel{method: method}
 	case method == "take":
-		method = "takeInputs"
-	case call.isCleanup:
-		method = "cleanup"
+		return callLabel{"takeInputs", n.parts[1], ""}
+	case n.isCleanup:
+		return callLabel{"cleanup", n.mailbox, n.subtaskKey}
+	default:
+		return callLabel{method, cmp.Or(n.mailbox, n.parts[1]), cmp.Or(n.key, n.subtaskKey)}
 	}
-	return fmt.Sprintf("%s(%q)", method, cmp.Or(call.mailbox, call.parts[1]))
 }
 
-func describeKeyedCall(call stepName) string {
-	if call.key == "" {
-		return describeCall(call)
-	}
-	return fmt.Sprintf("%s with the key %q", describeCall(call), call.key)
+func (l callLabel) isSubtask() bool {
+	return l.method == "request" || l.method == "publish" || l.method == "cleanup"
 }
 
-const isBehind = "the handler has not repeated all calls up to its last wait"
+func (l callLabel) isUnfinishedStep() bool { return l.method == "step" && l.name == "" }
+
+func (l callLabel) String() string {
+	if l.isUnfinishedStep() {
+		return "an unfinished step"
+	}
+	call := l.method + "()"
+	if l.name != "" {
+		call = fmt.Sprintf("%s(%q)", l.method, l.name)
+	}
+	if l.key != "" {
+		call += fmt.Sprintf(" with the key %q", l.key)
+	}
+	return call
+}
+
+// describeCall omits the key.
+func describeCall(call stepName) string {
+	label := call.label()
+	return callLabel{label.method, label.name, ""}.String()
+}
 
 const toContinue = `to continue, start a worker that makes the recorded calls (see "Held tasks")`
 
-func warningOfHold(call string) *pb.ReplayWarning {
-	return newWarning("held", "%s is new to this task, and has not started: %s; %s", call, isBehind, toContinue)
-}
-
-func warningOfIgnoredAnswer() *pb.ReplayWarning {
-	return newWarning("held", "the task has an answer to a question that the handler does not ask; %s", toContinue)
-}
-
-func warningOfDivergence(call string) *pb.ReplayWarning {
-	return newWarning("diverged", "%s is new to this task, and may repeat an effect: %s; "+
-		`OnChange: agenthub.Hold stops such calls (see "Held tasks")`, call, isBehind)
-}
-
 // The next step if a value that an earlier run has accepted is invalid.
 const acceptStored = `declare a type that accepts the stored value (see "Validators")`
-
-func warningOfOutdatedAnswer(kind, call string) *pb.ReplayWarning {
-	return newWarning(kind, "the answer to %s is no longer valid, although an earlier run has continued after it; %s", call, acceptStored)
-}
-
-func warningOfConversion(step string) *pb.ReplayWarning {
-	return newWarning("converted", "the result of step %q changes by being stored, because its type decodes the stored JSON into "+
-		"another value: convert values in the body instead of UnmarshalJSON", step)
-}
-
-func warningOfEarlyReturn(scope string) *pb.ReplayWarning {
-	return newWarning("early_return", "%s has returned without repeating the calls of an earlier run, so the rest of its work "+
-		"may be missing; put each decision into a step, because a check outside a step sees the task's own earlier effects", scope)
-}
-
-func warningOfUnreached(added, omitted stepName) *pb.ReplayWarning {
-	return newWarning("unreached", "%s has run, but %s, which had succeeded in an earlier run, was not called; check whether an "+
-		`effect was repeated (see "Steps that a replay leaves out")`, describeKeyedCall(added), describeKeyedCall(omitted))
-}
 
 func warningOfVersion1() *pb.ReplayWarning {
 	return newWarning("held", "the task's journal has replay version 1, which this SDK continues only at feature level %d; "+
@@ -123,53 +108,6 @@ func warningOfVersion(task, worker int) *pb.ReplayWarning {
 		"run a worker with version %[1]d or higher", task, worker)
 }
 
-func warningOfStall(scope string) *pb.ReplayWarning {
-	return newWarning("changed", "%s has not repeated the calls of an earlier run, so concurrent outcomes may arrive in another order: "+
-		"put slow work and decisions into steps, and keep the old calls for old tasks with task.Version", scope)
-}
-
-func warningOfSleeps(scope string) *pb.ReplayWarning {
-	return newWarning("changed", "the sleeps without a key in %s differ from those of an earlier run: give each sleep a key", scope)
-}
-
-func warningOfReaction(step string) *pb.ReplayWarning {
-	return newWarning("changed", "the handler reacts to the error of step %q in another way than an earlier run: "+
-		"branch on the Type and the Fields of a StepError, not on its Cause", step)
-}
-
-func warningOfDeadline() *pb.ReplayWarning {
-	return newWarning("unrecorded", "the deadline of a ctx does not end a wait while its task is suspended: "+
-		"use the timeout in AskOptions, or a race with Sleep")
-}
-
-func warningOfCause() *pb.ReplayWarning {
-	return newWarning("unrecorded", "later runs get the timeout of a ctx without its cause: "+
-		"use context.WithTimeout, and test for context.DeadlineExceeded")
-}
-
-func warningOfKeys(step string) *pb.ReplayWarning {
-	return newWarning("keys", "several goroutines run step %q without a key, so they may get each other's results: set StepOptions.Key", step)
-}
-
-func warningOfEqualWaits() *pb.ReplayWarning {
-	return newWarning("keys", "several goroutines make equal calls of Ask or Receive, so they may get each other's answers: "+
-		"put the item into the question, or into the name of the input")
-}
-
-func warningOfReceives(name string) *pb.ReplayWarning {
-	return newWarning("receive", "an earlier Receive of %q is still pending, and takes the next input: "+
-		"cancel its ctx, or use the timeout in AskOptions instead of a race", name)
-}
-
-func warningOfDiscard(call string) *pb.ReplayWarning {
-	return newWarning("discarded", "%s runs again, although later steps have reacted to its error: "+
-		"turn its retry on (StepOptions.Retry), so that the handler gets only final errors", call)
-}
-
-func warningOfUnrecorded(call string) *pb.ReplayWarning {
-	return newWarning("unrecorded", "the handler has continued after an error of %s that later runs don't get: return that error", call)
-}
-
 func warningOfUnstored(name string) *pb.ReplayWarning {
 	return newWarning("unstored", "step %q has no stored outcome, so a replay from an earlier step may repeat its effect with another key", name)
 }
@@ -177,29 +115,6 @@ func warningOfUnstored(name string) *pb.ReplayWarning {
 func warningOfLateCall() *pb.ReplayWarning {
 	return newWarning("late", "the handler was still working when its task was suspended: "+
 		"put slow work into a step, cancel a wait that has lost a race, and return the error of a wait")
-}
-
-func isLooseEnd(warning *pb.ReplayWarning) bool {
-	return warning.Kind == "unawaited" || warning.Kind == "orphaned" || warning.Kind == "context"
-}
-
-func warningOfUnawaited(call string) *pb.ReplayWarning {
-	return newWarning("unawaited", "the handler has returned while %s was pending in a goroutine, so nothing gets its outcome; "+
-		"wait for that goroutine, or cancel the ctx of the call", call)
-}
-
-func warningOfUnobserved(call string) *pb.ReplayWarning {
-	return newWarning("unawaited", "%s has failed in a goroutine after the handler had returned; wait for that goroutine, and return its error", call)
-}
-
-func warningOfOrphan(mailbox string) *pb.ReplayWarning {
-	return newWarning("orphaned", "the handler has returned before its sub-task in %q has ended, so that sub-task is cancelled; "+
-		"publish it with Detached: true, or use Request", mailbox)
-}
-
-func warningOfContext(step, call string) *pb.ReplayWarning {
-	return newWarning("context", "the body of %s has called %s with a ctx from outside the step, so the call is no part of the step; "+
-		"name the body's parameter ctx, and pass that on", step, call)
 }
 
 // warningOfInput omits the text of the error, which may quote the value.

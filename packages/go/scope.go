@@ -45,23 +45,22 @@ type scope struct {
 	namesakes map[namesake]*scopeCall
 	// The pending waits for inputs, by name.
 	namedWaits map[string][]*scopeCall
-	// The goroutines that run a callback of a request.
-	callbacks map[branch]*callback
+	// The goroutines that run a callback of a request, and whether any request has had callbacks.
+	callbacks    map[branch]*callback
+	hasCallbacks bool
 
 	order       order
 	turn        *turn
 	silentTurns int
 	isGathering bool
 	stall       *time.Timer
-	catchUp     catchUp
-	// The recorded order was given up.
-	isReordered bool
-	// From then on: the later steps that the scope has not repeated.
-	unrepeated map[string]bool
+	replay      scopeReplay
 	// Of a failed body: whether a handler that had failed in the same way would need a confirmation for its replay.
 	needsConfirmation bool
-	// See pauseOutcomes.
-	pauses int
+	// Of a failed scope: later steps may have undone earlier work, so no try or attempt may follow.
+	mayBeCompensated bool
+	// Of a body that has timed out: an inner step may have had an effect that has no record.
+	hasLateEffect bool
 	// The number of calls at the last outcome that was no cancellation.
 	callsAtOutcome int
 	// The number of the scope's last event from an earlier execution.
@@ -69,12 +68,10 @@ type scope struct {
 	// The answered questions of a step that was cut off, which its body has not asked again yet.
 	unasked map[string]bool
 
-	// The recorded error that the scope has just got, if an earlier run has continued after it.
-	replayedError *recordedStep
-
 	mute      mute
 	failures  scopeFailures
 	unwinding unwinding
+	looseEnds looseEnds
 	// Replaces whatever the body returns.
 	fault error
 	// closed: the body has returned, so no step may begin. ended: the running steps have returned, too.
@@ -110,14 +107,14 @@ func (s *scope) loadJournal() {
 		s.order, s.lastRecorded = newOrder(recorded.entries), recorded.last
 	}
 	s.mute = journal.muting.of(s.id, &journal.reader)
-	s.catchUp = newCatchUp(s.id, journal)
+	s.loadDueCalls()
 }
 
 func (s *scope) name() string {
 	if s.step == nil {
 		return "the handler"
 	}
-	return s.step.name.String()
+	return describeCall(s.step.name)
 }
 
 // isOrdered is false if calls start and get their outcomes at once.
@@ -224,10 +221,13 @@ func (s *scope) close(err error) {
 		return
 	}
 	j := s.job
+	if err == nil {
+		s.checkReturn()
+	}
 	s.awaitHoldBeforeClose()
 	s.closed = true
 	unawaited := s.unawaitedCalls(err)
-	wasReplaying := j.isReplaying.Swap(false)
+	j.isReplaying.Store(false)
 	if j.suspended {
 		s.noteReturn(err)
 	} else {
@@ -241,35 +241,12 @@ func (s *scope) close(err error) {
 	}
 	s.ended = true
 	// A sub-task may have begun while the steps were ending.
-	j.warnOfUnawaited(append(unawaited, s.unawaitedCalls(err)...))
+	s.refuseUnawaited(append(unawaited, s.unawaitedCalls(err)...))
 	if j.isHeld() && s.outer == nil {
 		return
 	}
 	if !j.suspended && s.fault != errWaitAbandoned && j.output.ctx.Err() == nil && !j.output.ended && !s.outer.within((*scope).hasTimedOut) {
-		if err == nil {
-			s.checkReaction(nil)
-			s.checkReturn(wasReplaying)
-			if s.isReordered && (s.order.hasUncalled() || len(s.unrepeated) > 0) {
-				s.warnOfOrder()
-			}
-		}
 		s.settleFailures(err)
-	}
-}
-
-// checkReaction warns if a scope continues after a recorded error in another way than an earlier run. next is its next call, or
-// nil if it has succeeded without one.
-func (s *scope) checkReaction(next *scopeCall) {
-	failed, journal := s.replayedError, s.job.journal
-	s.replayedError = nil
-	if failed == nil || !journal.has(failed.next) {
-		return
-	}
-	// The records of concurrent calls are not in the order of the calls.
-	step, wait := journal.steps[failed.next], journal.opened[failed.next]
-	wasSequential := (step != nil && !step.Concurrent) || (wait != nil && !wait.Concurrent)
-	if next == nil || (wasSequential && !next.isConcurrent && !next.isSubtask() && journal.numbers[next.id] == 0) {
-		s.job.warn(warningOfReaction(failed.Name))
 	}
 }
 
@@ -294,9 +271,7 @@ func (s *scope) settleFailures(err error) {
 		j.output.addEntry(&pb.JournalEntry{Entry: &pb.JournalEntry_ReplayPlan{ReplayPlan: plan}})
 	}
 	for _, call := range calls {
-		if call.warns {
-			j.warn(warningOfDiscard(call.label()))
-		}
+		s.mayBeCompensated = s.mayBeCompensated || call.endsRetries
 		if call.runsAgain == runsInRetry && call.needsDiscard {
 			j.discard(call.scopeCall)
 		}

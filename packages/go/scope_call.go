@@ -1,6 +1,7 @@
 package agenthub
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -49,8 +50,6 @@ type scopeCall struct {
 	waitID string
 	// For a sub-task: its ctx has a deadline; it has callbacks; the broker has accepted it; its result has arrived.
 	hasDeadline, hasCallbacks, isPublished, hasResult bool
-	// For a sub-task: the task should already have it; the broker refuses it otherwise.
-	expectsExisting, onlyIfExists bool
 	// The callback that has made the call, or nil; and for a request, the pending calls of its callbacks.
 	callback      *callback
 	callbackCalls int
@@ -75,6 +74,9 @@ func (j *job) call(ctx context.Context, kind callKind, name stepName, run func(*
 		return err
 	}
 	defer c.leave()
+	if err := c.checkNamesake(); err != nil {
+		return err
+	}
 	if c.entry.isCancellation() {
 		return c.cancel()
 	}
@@ -100,9 +102,6 @@ func (c *scopeCall) admit() (err error) {
 	if err := c.checkAllowed(); err != nil {
 		return err
 	}
-	if len(s.running) > 0 {
-		s.checkContext(describeCall(c.name))
-	}
 	c.callback = s.callbacks[c.branch]
 	// The IDs of replay version 1 lack the question.
 	if c.callback != nil && c.callback.question != "" && c.name.key == "" && !j.beganInVersion1() {
@@ -115,6 +114,12 @@ func (c *scopeCall) admit() (err error) {
 	if j.journal == nil {
 		j.journal = &journal{}
 	}
+	// An older SDK may have recorded such a call, whose outcome is still valid.
+	if len(s.running) > 0 && !j.journal.calls.known[c.id] {
+		if err := s.checkContext(describeCall(c.name)); err != nil {
+			return err
+		}
+	}
 	c.isRecorded = j.journal.has(c.id)
 	if c.isRecorded {
 		c.number = j.journal.numbers[c.id]
@@ -122,21 +127,24 @@ func (c *scopeCall) admit() (err error) {
 		j.isReplaying.Store(false)
 	}
 	put(&s.calls, c.id, c)
-	s.catchUp.called(c.id, s.order.calls)
-	delete(s.unrepeated, c.id)
+	if len(s.replay.due.all) > 0 && s.replay.due.called(c.id, c.name.label()) {
+		s.noteReplayed()
+	}
 	if c.kind == callStep {
 		put(&s.running, c.id, c)
-		j.journal.unreached.called(c)
 	}
 	if !c.isSubtask() || j.recorder.needsJournal {
 		j.beginJournal()
+	}
+	// A step has no record until it ends, so the journal would lack its name and its key.
+	if s.step != nil && s.step.name.key != "" && s.order.calls == 0 {
+		s.step.mark()
 	}
 	if c.callback != nil {
 		c.isConcurrent = true
 		c.callback.request.callbackCalls++
 		return nil
 	}
-	c.checkNamesake()
 	s.noteCall(c)
 	if s.isOrdered() {
 		c.enterOrder()
@@ -151,14 +159,14 @@ func (c *scopeCall) checkAllowed() error {
 		return j.stepEndedError(describeCall(c.name))
 	case j.output.ended, s.closed && s.outer == nil && !c.isSubtask():
 		return c.refuseLate()
+	case j.mistake != nil:
+		return j.mistake
 	case c.isSubtask():
 		return j.checkRunning()
 	case c.kind == callStep && s.depth == maxStepDepth:
 		return misuse(fmt.Errorf("agenthub: %s is inside %d other steps, which is the limit", c.name, maxStepDepth))
 	case j.output.ctx.Err() != nil:
 		return context.Cause(j.output.ctx)
-	case j.badResult != nil:
-		return j.badResult
 	case s.fault != nil:
 		return s.fault
 	case s.closed:
@@ -188,37 +196,48 @@ func (c *scopeCall) enterOrder() {
 	}
 	delete(s.unasked, c.id)
 	s.order.add(&c.orderedCall)
-	if s.isReordered && c.dependsOnOrder() {
-		s.warnOfOrder()
-	}
 	// The records of replay version 1 don't count sleeps.
 	if isSequential && !c.isConcurrent && int(record.GetSleepsBefore()) != c.sleepsBefore && !j.beganInVersion1() {
 		// After the removal of a sleep, the next one must not take its record.
 		s.stepIDs.sleeps = max(s.stepIDs.sleeps, int(record.GetSleepsBefore()))
-		j.warn(warningOfSleeps(s.name()))
 	}
-	s.checkReaction(c)
 	s.endTurn(c.branch)
 	s.advance()
 }
 
-// checkNamesake warns about a pending call that only its number tells from this one.
-func (c *scopeCall) checkNamesake() {
-	parts := c.name.parts
-	if c.name.key != "" || (c.kind != callStep && parts[0] != "receive" && parts[0] != "ask") || c.ctx.Err() != nil {
-		return
+// checkNamesake refuses a call that only its number tells from a pending one, if the two may swap their outcomes. An outcome
+// between the two calls has a recorded position, which may keep them in order.
+func (c *scopeCall) checkNamesake() error {
+	s, call := c.scope, c.name.label()
+	if call.key != "" || (c.kind != callStep && call.method != "receive" && call.method != "ask") || c.ctx.Err() != nil || c.callback != nil {
+		return nil
 	}
-	s, key := c.scope, namesake{parts[0], parts[len(parts)-1]}
-	switch other := s.namesakes[key]; {
-	case other == nil || other.hasEnded || other.ctx.Err() != nil || other.entry.isCancellation():
-		put(&s.namesakes, key, c)
-	case c.kind == callStep:
-		s.job.warn(warningOfKeys(key.name))
-	case key.call == "receive" && other.index <= s.callsAtOutcome:
-		s.job.warn(warningOfReceives(key.name))
-	default:
-		s.job.warn(warningOfEqualWaits())
+	key := namesake{call.method, c.name.parts[len(c.name.parts)-1]}
+	other, mistake := s.namesakes[key], ""
+	switch {
+	case other == nil || other.hasEnded || other.ctx.Err() != nil || other.entry.isCancellation() || c.entry.isCancellation():
+	case other.index > s.callsAtOutcome && c.kind == callStep:
+		mistake = "several goroutines run %s without a key, so they may get each other's results; set StepOptions.Key"
+	case other.index > s.callsAtOutcome:
+		mistake = "several goroutines make equal calls of %s, so they may get each other's answers; " +
+			"put the item into the question, or into the name of the input"
+	case call.method == "receive" && other.index <= s.looseEnds.callsAtRace:
+		mistake = "an earlier %s has lost a race, but is still pending, and would take the next input; " +
+			"cancel its ctx, or use AskOptions.Timeout instead of a race"
 	}
+	if put(&s.namesakes, key, c); mistake == "" {
+		return nil
+	}
+	return c.refuse(s.job.journal.calls.known[c.id], fmt.Sprintf(mistake, call))
+}
+
+// refuse is [job.refuse] for a pending call, which ends unless OnChange accepts the mistake.
+func (c *scopeCall) refuse(wasMade bool, mistake string) error {
+	j := c.scope.job
+	if err := j.refuse(wasMade, mistake); err != nil {
+		return c.interrupt(cmp.Or(j.awaitHold(), err))
+	}
+	return nil
 }
 
 func (c *scopeCall) signal() {
@@ -277,6 +296,9 @@ func (c *scopeCall) deliver(failure error) error {
 	// A body has effects of its own, so what it learns must be durable first.
 	case !c.hasEnded || (s.outer != nil && j.awaitBarrier() != nil):
 		return context.Cause(j.output.ctx)
+	// A later run does not wait for the deadline, so it would lack the cause.
+	case c.cancellation == context.DeadlineExceeded:
+		return c.cancellation
 	case c.cancellation != nil:
 		return withCause(c.ctx, c.cancellation)
 	}
@@ -332,8 +354,7 @@ func (c *scopeCall) interrupt(err error) error {
 // pass ends the call with an error that later runs don't get.
 func (c *scopeCall) pass(err error) error {
 	if !c.hasEnded && !isMisuse(err) {
-		c.scope.failures.noteUnrecorded(c)
-		c.scope.catchUp.passed()
+		c.scope.failures.hasUnrecorded = true
 	}
 	return c.interrupt(err)
 }
@@ -353,7 +374,7 @@ func (c *scopeCall) leave() {
 	if c.body != nil {
 		c.body.closed, c.body.ended = true, true
 	}
-	j.looseEnds.noteReturn(c)
+	c.noteReturn()
 	delete(s.calls, c.id)
 	delete(s.running, c.id)
 	c.releaseWait()
@@ -366,7 +387,7 @@ func (c *scopeCall) leave() {
 	if c.interruption != nil {
 		s.advance()
 	}
-	if j.touch(); !s.isOrdered() || c.kind == callWait || j.changes.undecided > 0 {
+	if j.touch(); !s.isOrdered() || c.kind == callWait {
 		j.output.notify()
 	}
 }

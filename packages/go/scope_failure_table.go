@@ -50,8 +50,6 @@ const (
 // failureDecision is what happens to a failed call.
 type failureDecision struct {
 	runsAgain runsAgain
-	// The task gets the warning discarded.
-	warns bool
 	// A replay of the dead letter needs a confirmation.
 	needsConfirmation bool
 }
@@ -67,10 +65,7 @@ func decideFailures(failures []failureFacts, end scopeEnd) []failureDecision {
 		if when == runsInReplay && !end.canPlan {
 			when = runsNever
 		}
-		// Example: reserve; charge fails; release. A later run skips reserve, so it would charge for a released seat.
-		isUnsafe := failure.mayBeCompensated && when != runsNever
-		needsConfirmation := isUnsafe && end.canPlan && !awaitsBudget(failure, end)
-		decisions[i] = failureDecision{runsAgain: when, warns: isUnsafe && when == runsInRetry, needsConfirmation: needsConfirmation}
+		decisions[i] = failureDecision{when, failure.mayBeCompensated && when != runsNever && end.canPlan}
 	}
 	return decisions
 }
@@ -85,21 +80,11 @@ func whenToRunAgain(failure failureFacts, end scopeEnd) runsAgain {
 	// Example: the first model fails, and a second one answers. Every run must take that fallback.
 	case !isCause(failure, end):
 		return runsNever
-	case failure.kind == failureFinal:
-		return runsInReplay
-	case awaitsBudget(failure, end):
-		return runsInRetry
-	// Example: charge fails; the handler releases the seat, and fails permanently. If the error were discarded now, a
-	// crash before the settlement would make the next delivery charge again, without anyone's confirmation.
-	case failure.mayBeCompensated && end.isPermanent && end.canPlan:
+	// Example: reserve; charge fails; release. A retry would skip reserve, and charge for a released seat.
+	case failure.kind == failureFinal, failure.mayBeCompensated:
 		return runsInReplay
 	}
 	return runsInRetry
-}
-
-// Example: the tools of an agent fail because the budget is spent. A replay with a higher budget simply runs them.
-func awaitsBudget(failure failureFacts, end scopeEnd) bool {
-	return failure.kind == failureStep && end.isOverBudget
 }
 
 // suspectOf returns the index of the handled failure that a replay repeats, or -1.

@@ -34,7 +34,7 @@ func TestFailureTableMatchesTheSharedVectors(t *testing.T) {
 			words := append(strings.Fields(failure.Decision), failure.Facts...)
 			has := func(word string) bool { return slices.Contains(words, word) }
 			facts = append(facts, failureFacts{failure.Kind, has("isThrown"), has("isHandled"), has("hasLaterWait"), has("mayBeCompensated")})
-			want = append(want, failureDecision{runsAgain(words[0]), has("warn"), has("confirm")})
+			want = append(want, failureDecision{runsAgain(words[0]), has("confirm")})
 		}
 		if got := decideFailures(facts, scopeEnd{each.IsPermanent, each.CanPlan, each.IsOverBudget}); !slices.Equal(got, want) {
 			t.Errorf("%s: got %+v, want %+v", each.Name, got, want)

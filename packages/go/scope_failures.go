@@ -18,8 +18,8 @@ type scopeFailures struct {
 	firstCalls         map[branch]int
 	// The last step or sub-task of each goroutine, since the first failure.
 	lastSteps map[branch]laterStep
-	// The last error that later runs don't get, or nil.
-	unrecorded *callFailure
+	// The scope has got an error that later runs don't get.
+	hasUnrecorded bool
 }
 
 type laterStep struct {
@@ -54,9 +54,6 @@ func (s *scope) noteCall(c *scopeCall) {
 	if c.kind != callWait && len(e.recorded) > 0 {
 		put(&e.lastSteps, c.branch, laterStep{c.label(), e.calls})
 	}
-	if last := e.unrecorded; last != nil && (c.branch == last.branch || c.branch == mainBranch) {
-		s.job.warn(warningOfUnrecorded(last.label()))
-	}
 }
 
 func (s *scope) noteOutcome(c *scopeCall) {
@@ -67,8 +64,6 @@ func (s *scope) noteOutcome(c *scopeCall) {
 		e.recorded = append(e.recorded, callFailure{c, e.calls, c.isRecorded && c.number < s.lastRecorded})
 	}
 }
-
-func (e *scopeFailures) noteUnrecorded(c *scopeCall) { e.unrecorded = &callFailure{scopeCall: c} }
 
 func (c *scopeCall) label() string {
 	switch {
@@ -144,6 +139,8 @@ type decidedCall struct {
 	failureDecision
 	// False for a cancellation that the discard of an earlier error drops.
 	needsDiscard bool
+	// It has ended the scope and is not final, but must not run in a retry.
+	endsRetries bool
 }
 
 // decide applies the failure table to a scope that has ended with err.
@@ -151,9 +148,10 @@ func (e *scopeFailures) decide(err error, canPlan bool) (calls []decidedCall) {
 	end := scopeEnd{isPermanent: classify(err).kind == kindPermanent, canPlan: canPlan}
 	end.isOverBudget = end.isPermanent && lacksBudget(err)
 	hasDiscard := map[runsAgain]bool{}
-	for i, decision := range decideFailures(e.factsOf(err, end), end) {
-		f := e.recorded[i]
-		calls = append(calls, decidedCall{f.scopeCall, decision, f.cancellation == nil || !hasDiscard[decision.runsAgain]})
+	facts := e.factsOf(err, end)
+	for i, decision := range decideFailures(facts, end) {
+		f, endsRetries := e.recorded[i], isCause(facts[i], end) && facts[i].mayBeCompensated && facts[i].kind != failureFinal
+		calls = append(calls, decidedCall{f.scopeCall, decision, f.cancellation == nil || !hasDiscard[decision.runsAgain], endsRetries})
 		hasDiscard[decision.runsAgain] = true
 	}
 	return calls

@@ -2,9 +2,7 @@ package agenthub
 
 import (
 	"context"
-	"maps"
 	"runtime"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -42,7 +40,7 @@ func (s *scope) advance() {
 	for s.isOrdered() && !s.job.suspended && !s.job.isHeld() && s.job.output.ctx.Err() == nil {
 		move, ordered := s.order.next()
 		switch {
-		case move == moveNone, s.pauses > 0 && s.order.head() == nil:
+		case move == moveNone:
 		case move == moveSkip || move == moveStall:
 			s.awaitProgress(move)
 		case s.turn != nil:
@@ -96,6 +94,8 @@ func (s *scope) awaitProgress(move move) {
 	delay := stallDelay
 	if move == moveSkip {
 		delay = optionalCallDelay
+	} else if len(s.replay.due.blocking(callLabel{})) > 0 {
+		delay = s.patience()
 	}
 	var timer *time.Timer
 	timer = time.AfterFunc(delay, func() {
@@ -109,36 +109,12 @@ func (s *scope) awaitProgress(move move) {
 		case move == moveSkip:
 			s.order.skipOptional()
 		default:
-			s.reordered()
+			s.replay.skipped = s.replay.due.blocking(callLabel{}).oldest()
 			s.order.giveUp()
 		}
 		s.advance()
 	})
 	s.stall = timer
-}
-
-// reordered precedes the end of the recorded order. A semaphore may admit steps in another order in each run. That is harmless
-// if they have keys, and all of them come.
-func (s *scope) reordered() {
-	s.isReordered = true
-	stalled, journal := s.order.head(), s.job.journal
-	for id := range journal.steps {
-		if stalled != nil && journal.numbers[id] > stalled.number && outerStepID(id) == s.id && s.calls[id] == nil {
-			put(&s.unrepeated, id, true)
-		}
-	}
-	calls := slices.Collect(maps.Values(s.calls))
-	hasKeyedStep := slices.ContainsFunc(calls, func(c *scopeCall) bool { return c.kind == callStep && c.name.key != "" })
-	if !hasKeyedStep || slices.ContainsFunc(calls, (*scopeCall).dependsOnOrder) {
-		s.warnOfOrder()
-	}
-}
-
-func (s *scope) warnOfOrder() { s.job.warn(warningOfStall(s.name())) }
-
-// dependsOnOrder reports whether a recorded concurrent call is identified only by its number.
-func (c *scopeCall) dependsOnOrder() bool {
-	return c.entry != nil && c.name.key == "" && !c.isSubtask() && c.name.parts[0] != "ask"
 }
 
 // handOver gives a call its outcome, and records the order if necessary.
@@ -158,9 +134,6 @@ func (s *scope) handOver(c *scopeCall) {
 		if c.cancellation != nil {
 			record.CancelledAfterMs, record.TimedOut = proto.Uint32(milliseconds(time.Since(c.calledAt))), c.cancellation == context.DeadlineExceeded
 		}
-		if record.TimedOut && hasCause(c.ctx, context.DeadlineExceeded) {
-			j.warn(warningOfCause())
-		}
 		s.recordEntry(record, true)
 	} else if c.hasDeadline && c.entry == nil && s.order.head() == nil {
 		// Example: a request ends before its deadline, and the deadline has passed when the task is replayed. The journal
@@ -173,9 +146,14 @@ func (s *scope) handOver(c *scopeCall) {
 	} else {
 		s.mute.pass(s.order.handed, j.journal.numbers[c.id])
 		s.callsAtOutcome = s.order.calls
+		if c.branch != mainBranch && c.name.parts[0] != "receive" {
+			s.looseEnds.callsAtRace = s.order.calls
+		}
 	}
 	c.handed = s.order.handed
-	s.catchUp.handed(c, j.journal)
+	if s.replay.waiting > 0 && (c.kind == callStep || j.journal.calls.known[c.id]) {
+		s.noteReplayed()
+	}
 	if c.isConcurrent {
 		s.beginTurn(c)
 	}
@@ -203,7 +181,7 @@ func (s *scope) endTurn(caller branch) {
 }
 
 // recordsCancellations is false if a cancellation may have a cause that the next run lacks.
-func (s *scope) recordsCancellations() bool { return s.failures.unrecorded == nil && !s.isCancelled() }
+func (s *scope) recordsCancellations() bool { return !s.failures.hasUnrecorded && !s.isCancelled() }
 
 func (s *scope) recordEntry(record *pb.HandOver, needsJournal bool) {
 	if s.mayRepeat {

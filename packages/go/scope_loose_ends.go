@@ -5,55 +5,44 @@ import (
 	"context"
 	"fmt"
 	"slices"
-
-	pb "agenthub/agenthubv1"
 )
 
 // errLateCall ends with the text of context.Canceled, by which the stand-in for a recorded error matches it.
 var errLateCall = fmt.Errorf("its handler has returned; wait for the goroutine before the handler returns: %w", context.Canceled)
 
-// looseEnds has what a run needs to report the work that its handler leaves behind. It is guarded by the lock of the session,
-// which the caller of a function in this file holds unless the function takes it.
+// looseEnds has what a scope needs to find the calls that it leaves behind. It is guarded by the lock of the session, which the
+// caller of a function in this file holds.
 type looseEnds struct {
-	// Whether any call has returned to the handler, and whether one has returned to another goroutine of it.
+	// Whether any call has returned to the scope, and whether one has returned to another goroutine of it.
 	hasOutcome, mayHaveRaced bool
-	// The handler has returned its result.
+	// The number of calls when a goroutine last got the outcome of a call other than a receive.
+	callsAtRace int
+	// The scope has returned its result.
 	hasSucceeded bool
-	// By ID: the mailboxes of the published sub-tasks that end with this task, and that the handler has not requested since.
-	published map[string]string
 }
 
-func (l *looseEnds) noteReturn(c *scopeCall) {
-	if s := c.scope; s.outer == nil && !s.closed && c.callback == nil {
+func (c *scopeCall) noteReturn() {
+	if l := &c.scope.looseEnds; !c.scope.closed && c.callback == nil {
 		l.hasOutcome, l.mayHaveRaced = true, l.mayHaveRaced || c.branch != mainBranch
 	}
 }
 
-func (l *looseEnds) noteSubtask(c *scopeCall, child *pb.Task) {
-	if c.kind == callRequest {
-		delete(l.published, child.Id)
-	} else if !child.Parent.Detached {
-		put(&l.published, child.Id, child.To)
-	}
-}
-
-// mayBeLeft reports whether a right handler may return without the outcome of a call. Go does not show who reads an outcome, so
-// this holds for any call that may have lost a race, and for a timer or a listener beside the handler's other calls.
+// mayBeLeft reports whether a right scope may return without the outcome of a call. Go does not show who reads an outcome, so
+// this holds for any call that may have lost a race, and for a timer or a listener beside the scope's other calls.
 func (l *looseEnds) mayBeLeft(c *scopeCall) bool {
 	kind := c.name.parts[0]
 	return l.mayHaveRaced || c.callback != nil || (l.hasOutcome && (kind == "sleep" || kind == "receive"))
 }
 
-// unawaitedCalls returns the pending calls of a handler that has returned with err, in the order of the calls.
+// unawaitedCalls returns the pending calls of a scope that has returned with err, in the order of the calls.
 func (s *scope) unawaitedCalls(err error) (calls []*scopeCall) {
 	j := s.job
-	if s.outer != nil || err != nil || j.suspended || j.isHeld() || j.idle.isRestarting || j.output.ctx.Err() != nil {
+	if err != nil || j.suspended || j.isHeld() || j.idle.isRestarting || j.output.ctx.Err() != nil || s.isCancelled() || s.fault != nil {
 		return nil
 	}
-	j.looseEnds.hasSucceeded = true
+	s.looseEnds.hasSucceeded = true
 	for _, c := range s.calls {
-		outlivesTask := c.kind == callPublish && c.name.isDetached
-		if c.ctx.Err() == nil && !outlivesTask && !j.looseEnds.mayBeLeft(c) {
+		if c.ctx.Err() == nil && !s.looseEnds.mayBeLeft(c) {
 			calls = append(calls, c)
 		}
 	}
@@ -61,54 +50,41 @@ func (s *scope) unawaitedCalls(err error) (calls []*scopeCall) {
 	return calls
 }
 
-// warnOfUnawaited follows the end of the running steps, because a step that succeeds has lost nothing.
-func (j *job) warnOfUnawaited(calls []*scopeCall) {
+// refuseUnawaited lets steps and publishes end first, because one that succeeds has lost nothing. A body holds no task, because
+// each trial run would repeat its effects.
+func (s *scope) refuseUnawaited(calls []*scopeCall) {
+	j := s.job
 	for _, c := range calls {
-		switch {
-		case j.output.ctx.Err() != nil || j.isHeld():
-		case c.kind == callStep && c.failure != nil:
-			j.warn(warningOfUnobserved(describeCall(c.name)))
-		case c.kind != callStep || c.interruption != nil:
-			j.warn(warningOfUnawaited(describeCall(c.name)))
+		if c.kind == callPublish {
+			_ = j.output.await(j.output.ctx, func() bool { return c.hasEnded })
+		}
+		isCutOff := c.kind == callWait || c.kind == callRequest || c.interruption == errWaitAbandoned
+		switch call := describeCall(c.name); {
+		case j.output.ctx.Err() != nil || j.isHeld() || s.fault != nil:
+		case !isCutOff && c.failure == nil && c.interruption == nil:
+		case s.outer != nil && j.journal.calls.known[c.id] && !j.holdsOnChange():
+			j.warn(newWarning("changed", "%s has returned without the outcome of %s; OnChange has accepted that", s.name(), call))
+		case isCutOff:
+			s.fault = j.refuse(s.outer == nil && j.journal.calls.known[c.id], fmt.Sprintf("%s has returned while %s was pending in a goroutine, "+
+				"so nothing gets its outcome; wait for that goroutine, or cancel the ctx of the call", s.name(), call))
+		default:
+			s.fault = j.refuse(s.outer == nil && c.isRecorded, fmt.Sprintf("%s has failed in a goroutine after %s had returned; "+
+				"wait for that goroutine, and return its error", call, s.name()))
 		}
 	}
 }
 
-// warnOfOrphans asks the broker which published sub-tasks the result of the handler cancels. It takes the lock.
-func (j *job) warnOfOrphans() {
-	j.session.mu.Lock()
-	defer j.session.mu.Unlock()
-	if len(j.looseEnds.published) == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(j.output.ctx, orphanLookupTimeout)
-	defer cancel()
-	query := &pb.GetTaskTreeRequest{Mailbox: j.delivery.Task.To, TaskId: j.lease.taskID}
-	var tree *pb.GetTaskTreeResponse
-	j.unlocked(func() { tree, _ = pb.NewBrokerClient(j.client).GetTaskTree(ctx, query) })
-	for _, each := range tree.GetTasks() {
-		if to, ok := j.looseEnds.published[each.Id]; ok && isUnfinished(each) && j.output.ctx.Err() == nil {
-			j.warn(warningOfOrphan(to))
-		}
-	}
-}
-
-func isUnfinished(task *pb.TreeTask) bool {
-	switch task.State {
-	case pb.TaskState_TASK_STATE_QUEUED, pb.TaskState_TASK_STATE_DELAYED, pb.TaskState_TASK_STATE_RUNNING, pb.TaskState_TASK_STATE_SUSPENDED:
-		return task.WaitsFor != pb.WaitCause_WAIT_CAUSE_ENDING
-	}
-	return false
-}
-
-// refuseLate returns the error of a call after the handler's return. It also logs it, because a goroutine that nobody waits for
-// has no place for its error.
+// refuseLate returns the error of a call after the handler's return, which fails the task unless that has been settled. It also
+// logs the error, because a goroutine that nobody waits for has no place for it.
 func (c *scopeCall) refuseLate() error {
 	j := c.scope.job
 	err := j.lateError(describeCall(c.name))
-	if l := &j.looseEnds; l.hasSucceeded && !l.mayBeLeft(c) && !j.recorder.warned[errLateCall.Error()] {
+	if l := &j.handler.looseEnds; l.hasSucceeded && !l.mayBeLeft(c) && !j.recorder.warned[errLateCall.Error()] {
 		put(&j.recorder.warned, errLateCall.Error(), true)
 		j.log().Warn("a call has not started", "kind", "unawaited", "error", err)
+		if c.ctx.Err() == nil {
+			j.fail(misuse(err))
+		}
 	}
 	return err
 }

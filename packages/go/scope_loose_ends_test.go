@@ -3,73 +3,60 @@ package agenthub
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"log/slog"
 	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc/codes"
+
+	pb "agenthub/agenthubv1"
 )
 
-func TestPublishedSubtaskIsOrphanedOnlyIfItIsCancelled(t *testing.T) {
-	for name, test := range map[string]struct {
-		run     func(ctx context.Context, task *Task, own, unserved TaskInput) error
-		warning string
-	}{
-		"unfinished": {warning: "orphaned", run: func(ctx context.Context, task *Task, _, unserved TaskInput) error {
-			return errorOf(task.Publish(ctx, unserved, nil))
-		}},
-		"before a suspension and a retry": {warning: "orphaned", run: func(ctx context.Context, task *Task, _, unserved TaskInput) error {
-			if err := errors.Join(errorOf(task.Publish(ctx, unserved, nil)), task.Sleep(ctx, brief, nil)); err != nil || task.Attempt > 1 {
-				return err
-			}
-			return errOutage
-		}},
-		"in a step": {warning: "orphaned", run: func(ctx context.Context, task *Task, _, unserved TaskInput) error {
-			return do(ctx, task, "send", nil, func(ctx context.Context) error { return errorOf(task.Publish(ctx, unserved, nil)) })
-		}},
-		"detached": {run: func(ctx context.Context, task *Task, _, unserved TaskInput) error {
-			return errorOf(task.Publish(ctx, unserved, &SubtaskOptions{Detached: true}))
-		}},
-		"ended": {run: func(ctx context.Context, task *Task, own, _ TaskInput) error {
-			own.Retain = true
-			receipt, err := task.Publish(ctx, own, nil)
-			if err != nil {
-				return err
-			}
-			return task.job.client.Events(own.To, receipt.ID, 0).readAll(ctx, func(Event) bool { return true })
-		}},
-		"requested, and given up": {run: func(ctx context.Context, task *Task, _, unserved TaskInput) error {
-			unserved.KeepResult = true
-			if _, err := task.Publish(ctx, unserved, &SubtaskOptions{Key: "a"}); err != nil {
-				return err
-			}
-			ctx, cancel := context.WithCancel(ctx)
-			defer cancel()
-			go task.Request(ctx, unserved, &SubtaskOptions{Key: "a"})
-			pollJob(task, func(j *job) bool { return len(j.awaitedSubtasks()) == 1 })
-			return nil
-		}},
-	} {
+func TestPublishThatOutlastsItsHandlerIsALooseEndOnlyIfItFails(t *testing.T) {
+	for name, refused := range map[string][]*pb.Refusal{"accepted": nil, "refused": {{Code: uint32(codes.PermissionDenied)}}} {
 		t.Run(name, func(t *testing.T) {
-			r := newTrial(t)
-			r.start(func(ctx context.Context, task *Task) (any, error) {
-				return "done", test.run(ctx, task, TaskInput{To: r.name, Type: "echo"}, TaskInput{To: unservedMailbox})
-			})
-			r.until(EventEnd)
-			expectLooseEnd(t, r.client, r.name, "task", test.warning, `its sub-task in "type:misuse-unserved"`)
+			b, client := startScripted(t)
+			handler := b.deliver(client, 1)[0]
+			go handler.Publish(t.Context(), TaskInput{To: "child"}, nil)
+			publish := b.nextPublish()
+			handler.end <- nil
+			untilSession(t, client, "the handler has returned", func(*session) bool { return handler.job.handler.closed })
+			b.acknowledge(&pb.PublishAck{Batch: publish.Batch, Refused: refused})
+			if got := b.nextSettlement(); strings.Contains(got.GetFailed().GetError(), `publish("child") has failed`) != (refused != nil) {
+				t.Error(got)
+			}
 		})
 	}
 }
 
+func TestCallBetweenTheReturnAndTheSettlementFailsTheTask(t *testing.T) {
+	b, client := startScripted(t)
+	handler := b.deliver(client, 1)[0]
+	handler.mustEmit(t, "last")
+	write := b.nextWrite()
+	handler.end <- nil
+	untilSession(t, client, "the handler has returned", func(*session) bool { return handler.job.output.ended })
+	do(t.Context(), handler.Task, "pay", nil, context.Cause)
+	b.answerWrite(write)
+	if got := b.nextSettlement().GetFailed(); !strings.Contains(got.GetError(), `step("pay") is too late`) || got.Retryable {
+		t.Error(got)
+	}
+}
+
 func TestListenerBesideStepsIsNoLooseEndButAQuestionIs(t *testing.T) {
-	for call, warnings := range map[string][]string{"Receive": nil, "Sleep": nil, "Ask": {"unawaited"}} {
+	for _, call := range []string{"Receive", "Sleep", "Ask"} {
 		t.Run(call, func(t *testing.T) {
 			r := newTrial(t)
 			r.start(func(ctx context.Context, task *Task) (any, error) {
 				startPending(ctx, task, handlerCalls[call], "")
 				return "paid", r.say(ctx, task, "pay")
 			})
-			r.expect("paid", warnings...)
+			if call == "Ask" {
+				r.expectMistake("the handler has returned while ask() was pending")
+			} else {
+				r.expect("paid")
+			}
 		})
 	}
 }
@@ -98,7 +85,7 @@ func TestStepInItsRetryDelayIsALooseEnd(t *testing.T) {
 		<-tried
 		return "done", nil
 	})
-	r.expect("done", "unawaited")
+	r.expectMistake(`step("pay") was pending`)
 }
 
 func expectLines(t *testing.T, logged <-chan string, parts ...string) {

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"crypto/rand"
 	"encoding/json"
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -113,15 +114,15 @@ func TestMisuses(t *testing.T) {
 					})
 					return line
 				}
-				mustRequest(t, client, TaskInput{To: misuseMailbox, ID: id, Payload: name, Retain: true, MaxAttempts: 1})
-				kind := ""
-				if usage.warning != nil {
-					kind = usage.warning(call)
+				_, err := client.Request(t.Context(), TaskInput{To: misuseMailbox, ID: id, Payload: name, Retain: true, MaxAttempts: 1}, nil)
+				if text := fmt.Sprint(err); usage.cure != "" && call.hasScope {
+					if !strings.Contains(text, call.label) || !strings.Contains(text, usage.cure) {
+						t.Errorf("got %s, want a failure with %s and %q", text, call.label, usage.cure)
+					}
+				} else if err != nil {
+					t.Error(err)
 				}
-				expectLooseEnd(t, client, misuseMailbox, id, kind, call.label)
-				if kind != "" {
-					awaitLine("the warning", func(line workerLine) bool { return line.Kind == kind && strings.Contains(line.Msg, call.label) })
-				}
+				expectNoWarning(t, client, misuseMailbox, id)
 				if !usage.isLate {
 					return
 				}
@@ -139,8 +140,7 @@ func TestMisuses(t *testing.T) {
 	}
 }
 
-// expectLooseEnd checks that an ended task has only warnings of this kind that contain text, or none if kind is empty.
-func expectLooseEnd(t *testing.T, client *Client, mailbox, id, kind, text string) {
+func expectNoWarning(t *testing.T, client *Client, mailbox, id string) {
 	t.Helper()
 	var warnings []ReplayWarning
 	until(t, "the history has the task", func() bool {
@@ -151,8 +151,7 @@ func expectLooseEnd(t *testing.T, client *Client, mailbox, id, kind, text string
 		warnings = info.ReplayWarnings()
 		return true
 	})
-	isOther := func(each ReplayWarning) bool { return each.Kind != kind || !strings.Contains(each.Message, text) }
-	if slices.ContainsFunc(warnings, isOther) || (kind != "" && len(warnings) == 0) {
-		t.Errorf("got the warnings %v, want the kind %q with %q", warnings, kind, text)
+	if len(warnings) > 0 {
+		t.Errorf("got the warnings %v", warnings)
 	}
 }

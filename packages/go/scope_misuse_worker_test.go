@@ -152,27 +152,18 @@ type usage struct {
 	run func(ctx context.Context, task *Task, call handlerCall) error
 	// Whether it is only for calls that can be pending.
 	needsWait bool
-	// The kind of the warning about the call, or empty.
-	warning func(handlerCall) string
+	// A part of the error with which the task fails if the call belongs to a scope, or empty.
+	cure string
 	// The call comes after the handler's return.
 	isLate bool
 }
 
-func warnsOf(kind string) func(handlerCall) string {
-	return func(call handlerCall) string {
-		if call.hasScope {
-			return kind
-		}
-		return ""
-	}
-}
-
 var usages = map[string]usage{
-	"not awaited": {needsWait: true, warning: warnsOf("unawaited"), run: func(ctx context.Context, task *Task, call handlerCall) error {
+	"not awaited": {needsWait: true, cure: "wait for that goroutine", run: func(ctx context.Context, task *Task, call handlerCall) error {
 		startPending(ctx, task, call, "")
 		return nil
 	}},
-	"not awaited in a loop": {needsWait: true, warning: warnsOf("unawaited"), run: func(ctx context.Context, task *Task, call handlerCall) error {
+	"not awaited in a loop": {needsWait: true, cure: "wait for that goroutine", run: func(ctx context.Context, task *Task, call handlerCall) error {
 		startPending(ctx, task, call, "a", "b")
 		return nil
 	}},
@@ -183,13 +174,13 @@ var usages = map[string]usage{
 		})
 		return nil
 	}},
-	"with the handler's ctx in a body": {warning: warnsOf("context"), run: func(ctx context.Context, task *Task, call handlerCall) error {
+	"with the handler's ctx in a body": {cure: "name the body's parameter ctx", run: func(ctx context.Context, task *Task, call handlerCall) error {
 		return do(ctx, task, "outer", nil, func(context.Context) error { return call.run(ctx, task, brief) })
 	}},
-	"with the handler's ctx in a limited body": {warning: warnsOf("context"), run: func(ctx context.Context, task *Task, call handlerCall) error {
+	"with the handler's ctx in a limited body": {cure: "name the body's parameter ctx", run: func(ctx context.Context, task *Task, call handlerCall) error {
 		return do(ctx, task, "outer", &StepOptions{Timeout: endless}, func(context.Context) error { return call.run(ctx, task, brief) })
 	}},
-	"with the ctx of the enclosing body": {warning: warnsOf("context"), run: func(ctx context.Context, task *Task, call handlerCall) error {
+	"with the ctx of the enclosing body": {cure: "name the body's parameter ctx", run: func(ctx context.Context, task *Task, call handlerCall) error {
 		return do(ctx, task, "outer", nil, func(ctx context.Context) error {
 			return do(ctx, task, "middle", nil, func(context.Context) error { return call.run(ctx, task, brief) })
 		})

@@ -230,16 +230,6 @@ func (o *order) skipOptional() {
 // giveUp stops waiting for any call. Pending calls with entries still get their outcomes first, in the recorded order.
 func (o *order) giveUp() { o.entries = nil }
 
-// hasUncalled reports whether the scope has omitted a call that an unchanged handler makes.
-func (o *order) hasUncalled() bool {
-	for id, each := range o.entryOf {
-		if !each.isOptional && o.pending[id] == nil {
-			return true
-		}
-	}
-	return false
-}
-
 func (o *order) enqueue(c *orderedCall) {
 	at, _ := slices.BinarySearchFunc(o.queue, c, compareOutcomes)
 	o.queue, c.isQueued = slices.Insert(o.queue, at, c), true

@@ -25,11 +25,12 @@ type StepOptions struct {
 	// Cost estimates what the step costs. It is reserved before the body runs: the step waits for throttles that count cost,
 	// and fails if the budget of its tree has no room. [Task.ReportCostContext] in the body replaces the estimate.
 	Cost int64
-	// Retry tries the body again after an error, with the same [StepKey]. Default: that of [StepDefaults], or 5 tries.
-	// &RetryPolicy{MaxAttempts: -1} turns retry off.
+	// Retry tries the body again after an error, with the same [StepKey]. Default: that of [StepDefaults], or 5 tries, but no
+	// more than the MaxAttempts of the task. &RetryPolicy{MaxAttempts: -1} turns retry off.
 	Retry *RetryPolicy
-	// Timeout limits each try, which then fails with the type StepTimeout. Step does not wait for the body beyond it. The time
-	// starts again after a suspension. Default: that of [StepDefaults]. Negative: no limit.
+	// Timeout limits each try, which then fails with the type StepTimeout. That error is final unless the body stops: it
+	// must return an error within a second. The time starts again after a suspension.
+	// Default: that of [StepDefaults]. Negative: no limit.
 	Timeout time.Duration
 }
 
@@ -38,16 +39,19 @@ type StepOptions struct {
 //
 // The result is text, bytes, a [Content], an [Upload] or a JSON-serializable value, of at most the broker's
 // limits.payloadBytes or limits.taskBytes, whichever is larger. Every run gets it decoded from the stored form, the first run
-// too. A result that can't be stored, or decoded into T, fails the task permanently, whatever the handler returns. If T alone
-// shows that, as a channel or an interface with methods does, body is not called.
+// too. A result that can't be stored, or decoded into T, fails the task permanently, whatever the handler returns. So does one
+// that would lose an unexported field, or that its own JSON methods change. If T alone shows that no result can be stored, as a
+// channel or an interface with methods does, body is not called.
 //
 // After an error or a panic, body is tried again; see [RetryPolicy]. The last error is stored as well, and returned as a final
 // [*StepError]. If retry is off, the step runs again if its error ends the attempt. [RetryLater] is not stored, and is returned
 // unchanged. If body fails after ctx was cancelled, the error is that of ctx, in later runs too. It also wraps the cause of
 // ctx, if any.
 //
-// Inside body, pass on the ctx of body: that makes output, cost, sub-tasks and other steps part of this step. The ctx ends
-// with the step. Step is safe for concurrent use, and the task is not settled while a step runs, unless its ctx is done.
+// Inside body, pass on the ctx of body: that makes output, cost, sub-tasks and other steps part of this step, and a ctx
+// from outside fails the task. The ctx ends with the step.
+//
+// Step is safe for concurrent use, and the task is not settled while a step runs, unless its ctx is done.
 //
 // For a Task that no handler has received, as in a unit test, Step runs body and stores nothing.
 func Step[T any](ctx context.Context, task *Task, name string, body func(context.Context) (T, error), options *StepOptions) (T, error) {
@@ -72,7 +76,8 @@ func Step[T any](ctx context.Context, task *Task, name string, body func(context
 }
 
 // StepKey returns the idempotency key of the innermost step of ctx, for the services that its body calls. The key has 32
-// hex digits, and is the same in every run of the step. Outside a step, it is empty, so pass the ctx of the body.
+// hex digits, and is the same in every run of the step. Outside a step, it is empty. If a body passes a ctx from outside its
+// step, the body ends and the task fails.
 func StepKey(ctx context.Context) string {
 	return tryOf(ctx, "StepKey").idempotencyKey
 }
@@ -89,11 +94,12 @@ type stepCall struct {
 }
 
 func (c *stepCall) run(ctx context.Context, task *Task) error {
-	j, defaults := task.job, defaultOptions.steps
+	j, tries := task.job, defaultStepAttempts
 	if j != nil {
-		defaults = j.options.steps
+		c.Retry, c.Timeout = cmp.Or(c.Retry, j.options.steps.Retry), cmp.Or(c.Timeout, j.options.steps.Timeout)
+		tries = min(tries, cmp.Or(int(j.delivery.Task.GetMaxAttempts()), tries))
 	}
-	c.Retry, c.Timeout = cmp.Or(c.Retry, defaults.Retry), cmp.Or(c.Timeout, defaults.Timeout)
+	c.Retry = cmp.Or(c.Retry, &RetryPolicy{MaxAttempts: tries})
 	if err := cmp.Or(checkName("the name of a step", c.name), checkKey(c.Key), checkCost("Cost", c.Cost), c.Retry.check()); err != nil {
 		return misuse(err)
 	}
@@ -111,6 +117,9 @@ func (c *stepCall) run(ctx context.Context, task *Task) error {
 // replay passes a step that has finished earlier. The caller holds the lock of the session.
 func (c *stepCall) replay(call *scopeCall, recorded *recordedStep) (err error) {
 	j := call.scope.job
+	if call.checkNumbering() != nil {
+		return call.cancel()
+	}
 	// Readers must get all repeated chunks of a step or none, whatever happens to the caller's ctx.
 	for _, chunk := range j.journal.reader.missing(recorded) {
 		repeated := &pb.Content{Value: chunk.Value, ContentType: chunk.ContentType, Step: chunk.Step, Repeated: true}
@@ -122,9 +131,6 @@ func (c *stepCall) replay(call *scopeCall, recorded *recordedStep) (err error) {
 	if recorded.Error != nil {
 		failure := stepErrorOf(c.name, recorded.Error)
 		failure.Cause = &recordedError{recorded.Error}
-		if call.isOrdered() && !call.isConcurrent && !j.journal.hasOwnState {
-			call.scope.replayedError = recorded
-		}
 		return call.deliver(failure)
 	}
 	if j.unlocked(func() {
@@ -163,7 +169,7 @@ func (c *stepCall) failureOf(err error, try int) (*StepError, error) {
 		return nil, misuse(errors.New("agenthub: Suspend is not possible inside a step: use Ask, or return from the step first"))
 	}
 	failure := newStepError(c.name, err)
-	failure.Final = failure.Final || c.Retry.isLast(try) || (c.Retry.isOn() && kind == kindPermanent) || c.Retry.diagnose(err).isHopeless
+	failure.Final = failure.Final || mayComplete(err) || c.Retry.isLast(try) || (c.Retry.isOn() && kind == kindPermanent) || c.Retry.diagnose(err).isHopeless
 	failure.Permanent = failure.Final || kind == kindPermanent
 	return failure, nil
 }
@@ -178,7 +184,14 @@ func (c *stepCall) roundTrip(value any, limit int) ([]byte, error) {
 		return nil, misuse(fmt.Errorf("the result of step %q has %d bytes: limits.taskBytes and limits.payloadBytes allow %d; "+
 			"store the data elsewhere, and return a reference", c.name, len(result), limit))
 	}
-	return result, c.accept(result, "")
+	if err := c.accept(result, ""); err != nil {
+		return nil, err
+	}
+	if found := findConversion(result, c.result()); found != nil {
+		return nil, misuse(fmt.Errorf("the type of step %q decodes its stored JSON into another value: result%s %w; "+
+			"convert values in the body instead of MarshalJSON or UnmarshalJSON", c.name, found.path, found.reason))
+	}
+	return result, nil
 }
 
 // accept decodes a serialized result for the caller. An error ends with the advice.
@@ -201,7 +214,7 @@ func (c *stepCall) runWithoutJournal(ctx context.Context, task *Task) error {
 	key := hashParts([]string{task.To, task.ID, outer.idempotencyKey, c.name, c.Key})
 	for try := 1; ; try++ {
 		limited, stop := c.limit(context.WithValue(ctx, tryKey{}, stepTry{key, try, c.Retry.isLast(try)}), key)
-		value, err := c.withinTimeout(limited, key, func() (any, error) { return c.callBody(limited, limit) })
+		value, err := c.withinTimeout(limited, key, try, func() (any, error) { return c.callBody(limited, limit) })
 		if stop(); err == nil {
 			_, err = c.roundTrip(value, limit)
 			return err

@@ -17,9 +17,9 @@ type stepName struct {
 	// The kind of the call, and then its name or its question.
 	parts []string
 	key   string
-	// For the messages about a sub-task.
-	mailbox               string
-	isCleanup, isDetached bool
+	// Of a sub-task, whose ID already depends on its key.
+	mailbox, subtaskKey string
+	isCleanup, isUpload bool
 }
 
 func nameOfStep(name, key string) stepName { return stepName{parts: []string{"step", name}, key: key} }
@@ -29,8 +29,9 @@ func nameOfTake(name string) stepName      { return stepName{parts: []string{"ta
 func nameOfRequest(child string) stepName  { return stepName{parts: []string{"request", child}} }
 func nameOfPublish(child string) stepName  { return stepName{parts: []string{"publish", child}} }
 
-func (n stepName) of(child *pb.Task) stepName {
-	n.mailbox, n.isCleanup, n.isDetached = child.To, len(child.Parent.CleanupOn) > 0, child.Parent.Detached
+func (n stepName) of(child *pb.Task, key string) stepName {
+	n.mailbox, n.subtaskKey = child.To, key
+	n.isCleanup, n.isUpload = len(child.Parent.CleanupOn) > 0, child.PayloadRef != nil
 	return n
 }
 
@@ -70,16 +71,6 @@ func (ids *stepIDs) next(outer string, name stepName) (string, error) {
 		return "", fmt.Errorf("agenthub: %s is called twice with the key %q: give each call its own key", name, name.key)
 	}
 	return joinTexts("/", outer, hash[:stepIDDigits]), nil
-}
-
-// hasReturned reports whether next has returned an ID for this name, which has no key.
-func (ids *stepIDs) hasReturned(id, outer string, name stepName) bool {
-	for earlier := range ids.calls[hashParts(append(name.parts, "key", ""))] {
-		if id == joinTexts("/", outer, hashParts(append(name.parts, "occurrence", strconv.Itoa(earlier)))[:stepIDDigits]) {
-			return true
-		}
-	}
-	return false
 }
 
 func (n stepName) String() string {

@@ -49,11 +49,25 @@ func TestSagaWithRetryDoesNotSeeAPassingError(t *testing.T) {
 	r.expectEvents("reserve 1:false 2:false")
 }
 
-func TestSagaWithoutRetryWarns(t *testing.T) {
+func TestSagaWithoutRetryIsNotRetriedAfterItsCompensation(t *testing.T) {
 	r := newTrial(t)
 	r.client.handlerOptions.steps.Retry, r.defaults.Retry = retrying(3).Retry, noRetry.Retry
 	r.start(r.saga(1))
-	r.expect("booked", "discarded")
+	r.expectMistake("the task is not retried, because steps or sub-tasks have followed the error")
+	r.expectEvents("reserve 1:false release")
+}
+
+func TestStepHasNoTryAfterACompensationInItsBody(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		return nil, do(ctx, task, "book", retrying(3), func(ctx context.Context) error {
+			defer r.effect(ctx, task, "release")
+			return do(ctx, task, "charge", noRetry, func(context.Context) error { r.record("charge"); return errOutage })
+		})
+	})
+	r.expectMistake(`step "book" has failed: 503`)
+	r.confirmReplay(`step("book")`)
+	r.expectEvents("charge release charge")
 }
 
 func TestFinalErrorFailsTheTaskAndItsReplayNeedsConfirmation(t *testing.T) {
@@ -195,7 +209,7 @@ func TestTimeoutEndsATryThatIgnoresItsContext(t *testing.T) {
 			late <- errors.Join(task.Emit(ctx, "late"), r.say(ctx, task, "late"))
 			return nil
 		})
-		if r.proceed(); r.runs.Load() == 1 && !(errors.Is(<-late, errStepEnded) && errors.Is(<-late, errStepEnded)) {
+		if r.proceed(); r.runs.Load() == 1 && !errors.Is(<-late, errStepEnded) {
 			t.Error("a step has begun after the timeout")
 		}
 		r.record(err.(*StepError).Type)

@@ -190,9 +190,11 @@ func TestTaskIsSettledAfterTheStepsOfOtherGoroutines(t *testing.T) {
 	m, late := newKeyedMailbox(t), make(chan error, 1)
 	text, _ := m.runTask(func(ctx context.Context, task *Task) (any, error) {
 		started := make(chan struct{})
+		concurrently(ctx, func(ctx context.Context) error { return errorOf(TakeInputs[any](ctx, task, "winner")) })
 		go Step(ctx, task, "outer", func(stepCtx context.Context) (any, error) {
 			close(started)
 			untilSession(t, m.client, "the handler has returned", func(*session) bool { return task.job.handler.closed })
+			// The late call comes from a goroutine that has lost a race, so it is no mistake.
 			late <- m.say(ctx, task, "top")
 			return nil, m.say(stepCtx, task, "inner")
 		}, nil)

@@ -47,27 +47,21 @@ const (
 
 // Changed handlers.
 const (
-	// How long a new call waits for the other branches to catch up. Example: one branch gets its answer and calls a new
-	// step, while another branch still reads a file before its recorded step. That handler has not changed. The delay is
-	// repeated as long as the scope gets outcomes.
-	catchUpDelay = 250 * time.Millisecond
+	// A new call waits for stallDelay until other goroutines have made their recorded calls. If those were concurrent, it waits
+	// up to twice as long as the earlier runs have lasted, within this limit.
+	maxPatience = time.Minute
 
-	// Example: an answer has won a race with a sleep, and the replay reaches the sleep first. The sleep checks this often
-	// whether the handler has repeated the question. After stallDelay, the task is held. Go checks less often than the
-	// other SDKs, for no known reason.
-	answerCheckInterval = 50 * time.Millisecond
+	// Replaces that time for a sub-task with an upload, which waits before it is known to be new.
+	uploadPatience = 250 * time.Millisecond
+
+	// How often such a call checks whether it may start, besides when the last recorded call comes.
+	dueCheckInterval = 50 * time.Millisecond
 
 	// A step fails if it asks a new question instead of an answered one. Another branch of the step may be about to repeat
 	// the answered question, and gets this long for that. Python does not wait: in threads, it tolerates a number of unused
 	// answers instead.
 	repeatedQuestionDelay         = 3 * time.Second
 	repeatedQuestionCheckInterval = 10 * time.Millisecond
-
-	// A sleep without a key gets a warning if it is longer than its recorded duration times the factor, plus the margin.
-	// Such a sleep has probably got the record of another sleep. Smaller differences are normal if the handler computes the
-	// duration.
-	changedSleepFactor = 2
-	changedSleepMargin = time.Minute
 
 	// A held task is delivered again after this time, plus up to as much jitter. The task then finds a worker with matching
 	// code soon after a rollback, but does not keep the other workers busy.
@@ -81,10 +75,6 @@ const (
 
 	// Ends a lookup that gets no response, so that the rounds continue. The other SDKs use the timeout of their connection.
 	lookupTimeout = 30 * time.Second
-
-	// How long a result waits for the lookup of published sub-tasks. If it is too short, the warning orphaned is missing. If it
-	// is too long, a broker that does not answer delays the result.
-	orphanLookupTimeout = time.Second
 
 	// How often a stopping worker looks up the sub-tasks of a waiting parent, and how many of them each time. More lookups load
 	// the broker, and fewer delay the shutdown.
@@ -150,6 +140,9 @@ const (
 	// The longest delay between two tries that passes in the worker, which saves a replay. A longer delay is a wait, which
 	// frees the worker.
 	maxLocalDelay = 5 * time.Second
+
+	// How long a body may take to return after its timeout. A longer limit delays the error of a body that ignores its ctx.
+	stopDelay = time.Second
 
 	// Limits the delay that a service requests, so that a wrong Retry-After header can't postpone a task for days.
 	maxRetryAfter = time.Hour

@@ -12,6 +12,8 @@ type stepTimeoutError struct {
 	// The ID of the step.
 	step    string
 	timeout time.Duration
+	// The body has not returned an error, so another try could repeat its effect.
+	mayComplete bool
 }
 
 func (e *stepTimeoutError) Error() string {
@@ -20,16 +22,21 @@ func (e *stepTimeoutError) Error() string {
 
 func (*stepTimeoutError) Is(target error) bool { return target == context.DeadlineExceeded }
 
+func mayComplete(err error) bool {
+	timeout, _ := err.(*stepTimeoutError)
+	return timeout != nil && timeout.mayComplete
+}
+
 // limit returns the context of one try of the step with this ID.
 func (c *stepCall) limit(ctx context.Context, id string) (context.Context, context.CancelFunc) {
 	if c.Timeout <= 0 {
 		return ctx, func() {}
 	}
-	return context.WithTimeoutCause(ctx, c.Timeout, &stepTimeoutError{id, c.Timeout})
+	return context.WithTimeoutCause(ctx, c.Timeout, &stepTimeoutError{step: id, timeout: c.Timeout})
 }
 
-// withinTimeout calls a body with the context from limit, and does not wait for it beyond the timeout.
-func (c *stepCall) withinTimeout(ctx context.Context, id string, body func() (any, error)) (any, error) {
+// withinTimeout calls a body with the context from limit, and waits beyond the timeout only if another try may follow.
+func (c *stepCall) withinTimeout(ctx context.Context, id string, try int, body func() (any, error)) (any, error) {
 	if c.Timeout <= 0 {
 		return body()
 	}
@@ -47,5 +54,13 @@ func (c *stepCall) withinTimeout(ctx context.Context, id string, body func() (an
 	case <-time.After(c.Timeout):
 		<-ctx.Done()
 	}
-	return nil, &stepTimeoutError{id, c.Timeout}
+	timeout := &stepTimeoutError{id, c.Timeout, true}
+	if !c.Retry.isLast(try) || c.Retry.Outage > 0 {
+		select {
+		case <-returned:
+			timeout.mayComplete = err == nil
+		case <-time.After(stopDelay):
+		}
+	}
+	return nil, timeout
 }

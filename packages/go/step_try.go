@@ -56,6 +56,7 @@ func (r *stepRun) execute() error {
 		record, err := r.runTry()
 		switch {
 		case err == errTryCancelled:
+			_ = j.awaitHold()
 			return r.cancel()
 		case record == nil:
 			return r.pass(err)
@@ -99,7 +100,8 @@ func (r *stepRun) awaitDelay(failed *pb.Step) bool {
 	j := r.job
 	delay := time.Duration(failed.GetRetryAfterMs()) * time.Millisecond
 	remaining := j.journal.remainingDelay(failed)
-	if delay <= maxLocalDelay {
+	id := retryWaitID(r.id, j.journal.tries[r.id].ever)
+	if delay <= maxLocalDelay || (j.journal.opened[id] == nil && r.outlastsDeadline(remaining)) {
 		timer, cancel := context.WithTimeout(r.ctx, remaining)
 		defer cancel()
 		r.await(timer, func() bool { return false })
@@ -107,7 +109,6 @@ func (r *stepRun) awaitDelay(failed *pb.Step) bool {
 	}
 	r.isDelayed = true
 	defer func() { r.isDelayed = false }()
-	id := retryWaitID(r.id, j.journal.tries[r.id].ever)
 	if !r.awaitEnd(&pb.WaitOpened{Id: id, Kind: pb.WaitKind_WAIT_KIND_RETRY, DurationMs: proto.Uint64(waitMilliseconds(remaining))}) {
 		return false
 	}
@@ -118,6 +119,9 @@ func (r *stepRun) awaitDelay(failed *pb.Step) bool {
 // runTry runs the body once, and records its outcome. Without a record, the error is not the step's own.
 func (r *stepRun) runTry() (record *pb.Step, err error) {
 	j, spec := r.job, r.spec
+	if j.mistake != nil {
+		return nil, j.mistake
+	}
 	ctx, cancel := j.callContext(r.ctx, j.output.ctx)
 	defer cancel()
 	if err := r.reserveCost(ctx); err != nil {
@@ -145,11 +149,8 @@ func (r *stepRun) runTry() (record *pb.Step, err error) {
 			} else if _, isUpload := value.(uploadedResult); j.client.hooks.OnStepResult != nil && !isUpload {
 				j.client.hooks.OnStepResult(j.lease.taskID, spec.name, value, spec.result())
 			}
-			if _, isChecked := j.checkedResults.LoadOrStore(spec.name, true); !isChecked && record != nil && isConverted(result, spec.result()) {
-				j.update(func() { j.warn(warningOfConversion(spec.name)) })
-			}
 		}
-		if fault, ok := bodyErr.(*panicError); ok && record == nil {
+		if fault, ok := bodyErr.(*panicError); ok && record == nil && !isMisuse(err) {
 			j.log().Error("a step has panicked", "step", spec.name, "panic", fault.value, "stack", fault.stack)
 		}
 		if record != nil {
@@ -167,7 +168,7 @@ func (r *stepRun) runTry() (record *pb.Step, err error) {
 			fail(span, err)
 		}
 	})
-	if record == nil && spec.Key != "" && j.badResult != nil {
+	if record == nil && spec.Key != "" && j.mistake != nil {
 		j.warn(warningOfUnstored(spec.name))
 	}
 	return record, err
@@ -195,7 +196,7 @@ func (r *stepRun) reserveCost(ctx context.Context) (err error) {
 
 // callBody runs the body within its timeout. The caller holds no lock.
 func (r *stepRun) callBody(ctx context.Context, limit int) (any, error) {
-	return r.spec.withinTimeout(ctx, r.id, func() (value any, err error) {
+	return r.spec.withinTimeout(ctx, r.id, r.try, func() (value any, err error) {
 		inStepBody(func() { value, err = r.spec.callBody(ctx, limit) })
 		return value, err
 	})
@@ -222,8 +223,16 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 	case j.output.ctx.Err() != nil:
 		return nil, cmp.Or(err, context.Cause(j.output.ctx))
 	case r.scope.within((*scope).hasTimedOut):
+		for s := r.scope; s != nil; s = s.outer {
+			s.hasLateEffect = s.hasLateEffect || (s.hasTimedOut() && (err == nil || mayComplete(err)))
+		}
 		return nil, misuse(errStepEnded)
 	case err == nil:
+	case body.fault == errSuspended:
+		return nil, errTryCancelled
+	// The error may be a reaction to the mistake.
+	case j.mistake != nil:
+		return nil, j.mistake
 	// After a cancellation, the error may be anything, such as the cause with which a sibling has failed.
 	case r.ctx.Err() == context.Canceled, r.ctx.Err() != nil && (spec.Retry.isOn() || r.scope.isCancelled()):
 		return nil, errTryCancelled
@@ -239,6 +248,11 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 	if failure == nil {
 		return nil, passed
 	}
+	isWorking := body.hasTimedOut() && (body.hasLateEffect || len(body.running) > 0)
+	mustNotRepeat := body.mayBeCompensated || isWorking || mayComplete(err)
+	if mustNotRepeat {
+		failure.Final, failure.Permanent = true, true
+	}
 	if spec.Retry.isOn() && !failure.Final {
 		record.RetryAfterMs = proto.Uint32(milliseconds(spec.Retry.delayAfter(r.try, rand.Float64())))
 		if j.client.hooks.SkipsRetryDelays {
@@ -247,7 +261,9 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 	}
 	record.State, record.Error = pb.StepState_STEP_STATE_FAILED, failure.message()
 	record.Error.NeedsConfirmation = body.needsConfirmation
-	r.postpone(record, failure)
+	if !mustNotRepeat {
+		r.postpone(record, failure)
+	}
 	return record, failure
 }
 

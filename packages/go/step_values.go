@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"reflect"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -40,8 +42,8 @@ func serializeResult(value any) ([]byte, error) {
 		}
 	}
 	result := sanitizedContent(value)
-	if hasResponse(reflect.TypeOf(value)) {
-		result = sanitized{value: value, keepsRawJSON: true}
+	if _, isJSON := result.(sanitized); isJSON {
+		result = sanitized{value: value, keepsRawJSON: hasResponse(reflect.TypeOf(value)), isStepResult: true}
 	}
 	content, err := encodeContent("result", result)
 	if err != nil {
@@ -59,20 +61,58 @@ func parseResult(result []byte) (*pb.Content, error) {
 	return content, proto.Unmarshal(result, content)
 }
 
-// isConverted reports whether the decoded result of a step has other JSON than the stored result.
-func isConverted(result []byte, decoded any) bool {
-	stored, _ := parseResult(result)
-	if stored.GetJson() == "" {
-		return false
+// findConversion returns where the decoded result of a step has other JSON than the stored result, or nil.
+func findConversion(result []byte, decoded any) *loss {
+	if decoded == nil || !hasJSONMethods(reflect.TypeOf(decoded)) {
+		return nil
 	}
 	again, _ := serializeResult(decoded)
 	if bytes.Equal(again, result) {
-		return false
+		return nil
 	}
-	content, _ := parseResult(again)
-	var before, after any
-	_ = json.Unmarshal([]byte(stored.GetJson()), &before)
-	return json.Unmarshal([]byte(content.GetJson()), &after) == nil && !reflect.DeepEqual(before, after)
+	var values [2]any
+	for i, each := range [][]byte{result, again} {
+		if content, _ := parseResult(each); json.Unmarshal([]byte(content.GetJson()), &values[i]) != nil {
+			return nil
+		}
+	}
+	return findDifference(values[0], values[1])
+}
+
+// findDifference compares parsed JSON. An absent value equals null, an empty list and an empty object.
+func findDifference(before, after any) *loss {
+	a, b := partsOf(before), partsOf(after)
+	switch {
+	case reflect.DeepEqual(before, after):
+		return nil
+	case a == nil || b == nil:
+		return lossOf("changes from %.40s to %.40s", fmt.Sprint(before), fmt.Sprint(after))
+	}
+	for _, step := range append(slices.Sorted(maps.Keys(a)), slices.Sorted(maps.Keys(b))...) {
+		if found := findDifference(a[step], b[step]); found != nil {
+			return found.below(step)
+		}
+	}
+	return nil
+}
+
+// partsOf returns the members or items of parsed JSON by their paths, or nil for a string, a number or a boolean.
+func partsOf(value any) map[string]any {
+	parts := map[string]any{}
+	switch value := value.(type) {
+	case nil:
+	case []any:
+		for i, item := range value {
+			parts[indexStep(i)] = item
+		}
+	case map[string]any:
+		for key, member := range value {
+			parts[keyStep(key)] = member
+		}
+	default:
+		return nil
+	}
+	return parts
 }
 
 // decodeValue stores a result or an answer in the zero value that into points to. Paths in errors begin with root.

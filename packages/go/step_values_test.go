@@ -29,7 +29,12 @@ func TestStepReturnsItsResultAsALaterRunDecodesIt(t *testing.T) {
 	}
 	type colour string
 	image := Content{[]byte{0xff}, "image/png"}
-	expectRoundTrip(t, plan{40, "lost"}, plan{Euros: 40})
+	expectRoundTrip(t, plan{Euros: 40}, plan{Euros: 40})
+	type dated struct {
+		At   time.Time
+		Tags *[]string `json:",omitempty"`
+	}
+	expectRoundTrip(t, dated{Tags: new([]string)}, dated{})
 	expectRoundTrip[*plan](t, nil, nil)
 	expectRoundTrip(t, `"quoted"`, `"quoted"`)
 	expectRoundTrip[colour](t, "red", "red")

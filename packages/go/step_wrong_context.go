@@ -31,18 +31,14 @@ func enclosingBodies() (bodies int) {
 	return bodies
 }
 
-// isUsedByInnerBody reports whether the caller is the body of a step inside this scope, so that it has passed on the wrong ctx.
-// A running step alone proves nothing, because another goroutine of the scope may work beside it. The caller holds the lock of
-// the session.
-func (s *scope) isUsedByInnerBody() bool {
-	return len(s.running) > 0 && !s.job.output.ended && enclosingBodies() > s.depth
-}
-
-// checkContext warns if the body of an inner step makes a call with the ctx of this scope. The caller holds the lock of the session.
-func (s *scope) checkContext(call string) {
-	if s.isUsedByInnerBody() {
-		s.job.warn(warningOfContext(s.runningStepName(), call))
+// checkContext fails the task if the body of an inner step makes a call with the ctx of this scope. A running step alone proves
+// nothing, because another goroutine of the scope may work beside it. The caller holds the lock of the session.
+func (s *scope) checkContext(call string) error {
+	if len(s.running) == 0 || s.job.output.ended || enclosingBodies() <= s.depth {
+		return nil
 	}
+	return s.job.refuse(false, fmt.Sprintf("the body of %s has called %s with a ctx from outside the step; "+
+		"name the body's parameter ctx, and pass that on", s.runningStepName(), call))
 }
 
 // runningStepName names no step if several names are possible.
@@ -57,12 +53,16 @@ func (s *scope) runningStepName() (name string) {
 }
 
 // tryOf returns the try of the innermost step of ctx, for a call that has no task. It takes the lock.
+//
+// Such a call returns no error, so only a panic keeps a body from using an empty key. The step recovers from it.
 func tryOf(ctx context.Context, call string) stepTry {
 	if j, ok := ctx.Value(jobKey{}).(*job); ok {
 		s := j.scopeOf(ctx)
 		j.session.mu.Lock()
 		defer j.session.mu.Unlock()
-		s.checkContext(call)
+		if err := s.checkContext(call); err != nil {
+			panic(err)
+		}
 	}
 	try, _ := ctx.Value(tryKey{}).(stepTry)
 	return try

@@ -15,8 +15,10 @@ import (
 type SubtaskOptions struct {
 	// Key identifies the sub-task among those of its parent, or of its [Step], for the same mailbox. Set it if the encoded
 	// payload may differ between attempts. Default: the type, the encoded payload, and the number of equal calls before this one.
+	// The task fails if one run gives the same key to different sub-tasks.
 	Key string
-	// Detached lets the sub-task outlive its parent. It does not get the parent's deadline, and is the root of its own tree.
+	// Detached lets the sub-task outlive a failed or cancelled parent. It does not get the parent's deadline, and is the root of
+	// its own tree.
 	Detached bool
 	// InheritFairnessKey gives the sub-task the FairnessKey and the FairnessWeight of its parent, unless it has its own key.
 	InheritFairnessKey bool
@@ -47,11 +49,7 @@ func (t *Task) Request(ctx context.Context, input TaskInput, options *SubtaskOpt
 	child.Requester, child.KeepResult = j.client.agent, true
 	child.Parent.AnswersQuestions = options.OnQuestion != nil
 	child.Parent.PrivateId = true
-	if options.OnQuestion != nil || options.OnProgress != nil {
-		// The callbacks may have asked questions, which later runs don't repeat.
-		j.update(func() { j.scopeOf(ctx).catchUp.unasked = nil })
-	}
-	err = j.call(ctx, callRequest, nameOfRequest(child.Id).of(child), func(c *scopeCall) error {
+	err = j.call(ctx, callRequest, nameOfRequest(child.Id).of(child, options.Key), func(c *scopeCall) error {
 		callbacks := c.wrapCallbacks(options)
 		return c.runSubtask(child, func(ctx context.Context) (err error) {
 			result, err = c.request(ctx, child, callbacks)
@@ -104,7 +102,8 @@ func (c *scopeCall) request(ctx context.Context, child *pb.Task, options Request
 }
 
 // Publish creates a sub-task like [Task.Request], but returns when the broker has stored it. The handler gives up its
-// slot only while a temporary refusal is retried. Unless the sub-task is detached, it is cancelled when this task ends.
+// slot only while a temporary refusal is retried. The sub-task continues after this task has succeeded, within its budget and
+// deadline. Unless it is detached, it is cancelled if this task fails or is cancelled.
 // To request its result later with the same key, set KeepResult. Only then does Requester default to the client's agent.
 //
 // Publish is safe for concurrent use. The task is not settled while a call is in progress, except during its upload.
@@ -142,7 +141,7 @@ func (j *job) publishSubtask(ctx context.Context, input TaskInput, options *Subt
 		}
 		return receipt.Err
 	}
-	receipt.Err = j.call(ctx, callPublish, nameOfPublish(child.Id).of(child), func(c *scopeCall) error {
+	receipt.Err = j.call(ctx, callPublish, nameOfPublish(child.Id).of(child, options.Key), func(c *scopeCall) error {
 		return c.runSubtask(child, func(ctx context.Context) error { return send(ctx, c) })
 	})
 	return receipt, receipt.Err
@@ -217,10 +216,6 @@ func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOpt
 	} else {
 		child.Id = scope.cleanupIDs.nextCleanup(j.delivery, identity, options.Key)
 	}
-	if options.Key != "" && scope.childIDs.conflicts(child) {
-		j.log().Warn("two different sub-tasks have the same key, so the second gets the result of the first: give each its own key",
-			"to", child.To, "key", options.Key)
-	}
 	return child, nil
 }
 
@@ -258,25 +253,20 @@ func (j *job) callContext(ctx, limit context.Context) (context.Context, func()) 
 // a finished task. onRetry is that of [Client.publishWithRetry].
 func (c *scopeCall) publishChild(ctx, ackCtx context.Context, child *pb.Task, onRetry func()) (receipt Receipt) {
 	j := c.scope.job
-	s := j.session
-	s.mu.Lock()
+	j.session.mu.Lock()
+	defer j.session.mu.Unlock()
 	if err := j.checkRunning(); err != nil {
-		s.mu.Unlock()
 		return Receipt{ID: child.Id, Err: err}
 	}
 	j.publishes++
-	j.looseEnds.noteSubtask(c, child)
-	onAnswer := c.expectExisting()
-	s.mu.Unlock()
 	defer func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
 		j.noteOrigin(receipt)
-		onAnswer(receipt)
 		j.publishes--
 		j.output.notify()
 	}()
-	return j.client.publishWithRetry(ctx, ackCtx, []*pb.Task{child}, []bool{true}, onRetry)[0]
+	return c.publishGuarded(child, func() Receipt {
+		return j.client.publishWithRetry(ctx, ackCtx, []*pb.Task{child}, []bool{true}, onRetry)[0]
+	})
 }
 
 // noteOrigin records whether an earlier attempt has created a sub-task. The first receipt for the sub-task decides. The

@@ -34,8 +34,14 @@ func (c *scopeCall) wrapCallbacks(options *SubtaskOptions) (wrapped RequestOptio
 		}
 	}
 	c.hasCallbacks = options.OnProgress != nil || options.OnQuestion != nil
-	if c.hasCallbacks {
-		s.unasked = nil
+	if c.hasCallbacks && !s.hasCallbacks {
+		s.hasCallbacks, s.unasked = true, nil
+		for id, due := range s.replay.due.all {
+			// The calls of a callback are concurrent, but a journal of replay version 1 does not say so.
+			if !due.isSubtask() && (due.isConcurrent || due.isUnfinishedStep() || s.job.beganInVersion1()) {
+				s.replay.due.remove(id)
+			}
+		}
 	}
 	return wrapped
 }

@@ -2,6 +2,7 @@ package agenthub
 
 import (
 	"context"
+	"fmt"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
@@ -16,6 +17,12 @@ const taskFailedType = "TaskFailedError"
 // which send does not get.
 func (c *scopeCall) runSubtask(child *pb.Task, send func(context.Context) error) (err error) {
 	j := c.scope.job
+	if c.name.subtaskKey != "" && c.scope.childIDs.conflicts(child) {
+		mistake := fmt.Sprintf("key %q is used by two different sub-tasks in %q; give each its own key", c.name.subtaskKey, child.To)
+		if err := c.refuse(j.journal.calls.known[c.id] || len(c.scope.replay.due.blocking(callLabel{})) > 0, mistake); err != nil {
+			return err
+		}
+	}
 	if recorded := j.journal.steps[c.id]; recorded != nil {
 		return c.deliver(j.session.requestErrorOf(recorded))
 	}
@@ -25,19 +32,10 @@ func (c *scopeCall) runSubtask(child *pb.Task, send func(context.Context) error)
 		// An earlier run has got the outcome.
 		ctx = context.WithoutCancel(ctx)
 	}
-	sent := func() {}
-	if c.kind == callPublish && c.isUnexpected() {
-		// The handler may return while checkChange delays the publish.
-		j.changes.undecided++
-		sent = j.endDecision
-	}
-	if c.checkChange() != nil || j.awaitBarrier() != nil || j.awaitHold() != nil || ctx.Err() != nil {
-		sent()
+	if j.awaitBarrier() != nil || j.awaitHold() != nil || ctx.Err() != nil {
 		return c.cancel()
 	}
-	child.Parent.OnlyIfExists = c.onlyIfExists
 	j.unlocked(func() { err = send(ctx) })
-	sent()
 	failed, hasFailed := err.(*TaskFailedError)
 	switch {
 	case j.awaitHold() != nil || c.hasEnded || !c.isOrdered() || j.output.ctx.Err() != nil:

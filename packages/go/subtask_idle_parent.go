@@ -2,26 +2,24 @@ package agenthub
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"time"
 
 	pb "agenthub/agenthubv1"
 )
 
-// idleParent records the position of a parent whose sub-task waits for an answer or sleeps. Such a parent is not suspended, but a
-// deployment can change it just as well. A sub-task that is only slow does not count: its parent may request in any order. The
-// caller of a function in this file holds the lock of the session.
+// idleParent begins the journal of a parent whose sub-task waits for an answer or sleeps, which stores the markers of its sub-tasks.
+// Such a parent is not suspended, but a deployment can change it just as well. The caller of a function in this file holds the
+// lock of the session.
 type idleParent struct {
-	timer    *time.Timer
-	round    time.Duration
-	lookups  int
-	recorded map[string]scopePosition
+	timer   *time.Timer
+	round   time.Duration
+	lookups int
 }
 
 // watchSubtasks follows each request that the broker has accepted. The lookups end with ctx.
 func (j *job) watchSubtasks(ctx context.Context) {
-	if j.options.onChange == Continue {
+	if j.options.onChange == Continue || j.recorder.hasJournal {
 		return
 	}
 	p := &j.idle.parent
@@ -37,17 +35,16 @@ func (j *job) watchSubtasks(ctx context.Context) {
 func (j *job) checkSubtask(ctx context.Context) {
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
-	p, requests := &j.idle.parent, j.awaiting().requests
+	p, requests := &j.idle.parent, j.awaitedSubtasks()
 	p.round = min(2*p.round, maxLookupRound)
-	if len(requests) > 0 {
+	if len(requests) > 0 && !j.recorder.hasJournal {
 		request := requests[p.lookups%len(requests)]
 		p.lookups++
-		waits := j.explainSubtask(ctx, request).GetHandlerWaits()
-		if found := j.awaiting(); waits && slices.Contains(found.requests, request) {
-			j.recordIdlePositions(found.positions)
+		if j.explainSubtask(ctx, request).GetHandlerWaits() && ctx.Err() == nil {
+			j.beginJournal()
 		}
 	}
-	if ctx.Err() == nil {
+	if ctx.Err() == nil && !j.recorder.hasJournal {
 		p.timer.Reset(max(firstLookupRound, p.round/time.Duration(max(len(requests), 1))))
 	}
 }
@@ -62,55 +59,28 @@ func (j *job) explainSubtask(ctx context.Context, request *scopeCall) *pb.TaskWa
 	return found.GetWait()
 }
 
-func (j *job) recordIdlePositions(positions map[string]scopePosition) {
-	j.idle.parent.recorded = positions
-	j.beginJournal()
-	// The position of the handler, whose ID is empty, must be last.
-	for _, id := range slices.Backward(slices.Sorted(maps.Keys(positions))) {
-		entry := &pb.HandOver{Id: idlePrefix + id, Position: uint32(positions[id].handed), Calls: uint32(positions[id].calls)}
-		j.recordOutcome(bufferedRecord{entry: entry}, true)
-	}
-}
-
-// awaiting describes a handler that only awaits sub-tasks and open waits.
-type awaiting struct {
-	requests  []*scopeCall
-	positions map[string]scopePosition
-	// A scope has passed the position that the journal has.
-	isNew bool
-}
-
-// awaiting returns the zero value if the handler does anything else, or if its position is not new.
-func (j *job) awaiting() (found awaiting) {
-	if j.suspended || j.isHeld() || j.output.ctx.Err() != nil || !found.survey(&j.handler) {
-		return awaiting{}
-	}
-	if !found.isNew || maps.Equal(found.positions, j.idle.parent.recorded) {
-		return awaiting{}
-	}
-	slices.SortFunc(found.requests, func(a, b *scopeCall) int { return a.calledAt.Compare(b.calledAt) })
-	return found
-}
-
-func (a *awaiting) survey(s *scope) bool {
-	if move, _ := s.order.next(); move != moveNone || s.closed || len(s.calls) == 0 {
-		return false
-	}
-	for _, c := range s.calls {
-		wait := s.job.journal.opened[c.waitID]
-		switch {
-		case c.hasEnded || c.isQueued || c.ctx.Err() != nil:
-			return false
-		case c.kind == callRequest && c.isPublished && !c.hasResult:
-			a.requests = append(a.requests, c)
-		case wait != nil && wait.end == nil:
-			// An open wait counts as idle. Example: a sleep races with a step that awaits a sub-task. That step keeps the task
-			// from being suspended, so no suspension records the position.
-		case c.body == nil || !a.survey(c.body):
+// awaitedSubtasks returns nil unless the handler only awaits sub-tasks.
+func (j *job) awaitedSubtasks() (requests []*scopeCall) {
+	var awaits func(*scope) bool
+	awaits = func(s *scope) bool {
+		if move, _ := s.order.next(); move != moveNone || s.closed || len(s.calls) == 0 {
 			return false
 		}
+		for _, c := range s.calls {
+			switch {
+			case c.hasEnded || c.isQueued || c.ctx.Err() != nil:
+				return false
+			case c.kind == callRequest && c.isPublished && !c.hasResult:
+				requests = append(requests, c)
+			case c.body == nil || !awaits(c.body):
+				return false
+			}
+		}
+		return true
 	}
-	put(&a.positions, s.id, scopePosition{handed: s.order.handed, calls: s.order.calls})
-	a.isNew = a.isNew || s.catchUp.isDone()
-	return true
+	if j.suspended || j.isHeld() || j.uploads > 0 || len(j.output.writes) > 0 || !awaits(&j.handler) {
+		return nil
+	}
+	slices.SortFunc(requests, func(a, b *scopeCall) int { return a.calledAt.Compare(b.calledAt) })
+	return requests
 }

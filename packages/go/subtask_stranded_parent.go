@@ -35,16 +35,6 @@ func (j *job) requeueWhenStranded(ctx context.Context) {
 	}
 }
 
-// awaitedSubtasks returns nil unless the handler only awaits sub-tasks. The caller holds the lock of the session.
-func (j *job) awaitedSubtasks() []*scopeCall {
-	var found awaiting
-	if j.suspended || j.isHeld() || len(j.open.calls) > 0 || j.uploads > 0 || len(j.output.writes) > 0 || !found.survey(&j.handler) {
-		return nil
-	}
-	slices.SortFunc(found.requests, func(a, b *scopeCall) int { return a.calledAt.Compare(b.calledAt) })
-	return found.requests
-}
-
 // isStranded releases the lock of the session while it asks the broker.
 func (j *job) isStranded(ctx context.Context, request *scopeCall) bool {
 	wait := j.explainSubtask(ctx, request)

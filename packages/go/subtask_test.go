@@ -57,7 +57,7 @@ func TestRequestGetsTheKeptResultOfAPublishedSubtask(t *testing.T) {
 		if _, err := task.Publish(ctx, TaskInput{To: m.name, Payload: "published", KeepResult: true}, options); err != nil {
 			return nil, err
 		}
-		result, err := task.Request(ctx, TaskInput{To: m.name, Payload: "requested"}, options)
+		result, err := task.Request(ctx, TaskInput{To: m.name}, options)
 		if err != nil {
 			return nil, Permanent(err)
 		}

@@ -144,12 +144,7 @@ func TestHandlerThatReturnsEndsItsRequestsWithoutAcquiring(t *testing.T) {
 	_, ended := handler.startRequest()
 	b.expectRelease()
 	handler.end <- nil
-	warning := b.nextWrite()
-	if entries := warning.Writes[0].Entries; entries[len(entries)-1].GetWarning().GetKind() != "unawaited" || warning.Writes[0].Slot != 0 {
-		t.Error(warning)
-	}
-	b.answerWrite(warning)
-	if got := b.nextSettlement(); got.GetCompleted() == nil {
+	if got := b.nextSettlement().GetFailed(); !strings.Contains(got.GetError(), `request("child") was pending`) || got.Retryable {
 		t.Error(got)
 	}
 	_, late := handler.Publish(t.Context(), TaskInput{To: "child"}, nil)
@@ -189,7 +184,7 @@ func TestParentIsSettledAfterItsSubtasksAreAcknowledged(t *testing.T) {
 		t.Error(child)
 	}
 	handlers[0].end <- nil
-	untilSession(t, client, "the handler has returned", func(*session) bool { return handlers[0].job.output.ended })
+	untilSession(t, client, "the handler has returned", func(*session) bool { return handlers[0].job.handler.closed })
 	handlers[1].end <- nil
 	if got := b.nextSettlement(); !slices.Equal(got.Lease, leaseOf(2)) {
 		t.Fatal("the parent was settled before its sub-task was acknowledged")

@@ -58,8 +58,8 @@ type SleepOptions struct {
 // [Client.Answer], the handler runs again from its beginning, and Ask returns the answer. A different question is asked anew.
 // The body of an enclosing [Step] runs again as well, except for its inner steps.
 //
-// The end of ctx withdraws the question, and Ask returns the error of ctx, in later runs too. A deadline of ctx does not apply
-// while the task is suspended: use the Timeout option.
+// The end of ctx withdraws the question, and Ask returns the error of ctx, in later runs too. A suspension would lose a deadline
+// of ctx, so the task fails if the wait may outlast one: use the Timeout option.
 //
 // An answer that can't be decoded into T is a warning, and the question is asked again. With T any, the answer is a string,
 // decoded JSON or bytes.
@@ -221,6 +221,15 @@ func (j *job) await(ctx context.Context, name stepName, wait *pb.WaitOpened, acc
 		// A journal of replay version 1 may have the answer to such a schema.
 		if err := checkKeywords(wait.Schema); err != nil && !c.isRecorded {
 			return misuse(err)
+		}
+		duration := maxWait
+		if wait.DurationMs != nil || wait.Kind == pb.WaitKind_WAIT_KIND_TAKE {
+			duration = time.Duration(wait.GetDurationMs()) * time.Millisecond
+		}
+		// In a later run, less time remains until a fixed deadline, so only a new wait is checked.
+		if ctx.Err() == nil && !j.journal.calls.known[c.id] && c.outlastsDeadline(duration) {
+			return c.refuse(false, describeCall(name)+" may outlast the deadline of its ctx, which does not apply while the "+
+				"task is suspended; pass a ctx without a deadline, and limit the wait with AskOptions.Timeout or a race with Sleep")
 		}
 		defer c.traceWait()
 		return c.wait(wait, accept)

@@ -97,7 +97,7 @@ type idleness struct {
 // survey reports whether a scope only waits.
 func (d *idleness) survey(s *scope) bool {
 	j := s.job
-	if move, _ := s.order.next(); move != moveNone || s.closed {
+	if move, _ := s.order.next(); move != moveNone || s.closed || s.replay.waiting > 0 {
 		return false
 	}
 	d.scopes = append(d.scopes, s)

@@ -48,11 +48,6 @@ func (c *scopeCall) wait(wait *pb.WaitOpened, accept acceptInputs) error {
 	if name := wait.InputName; name != "" {
 		put(&s.namedWaits, name, append(slices.DeleteFunc(s.namedWaits[name], func(other *scopeCall) bool { return other.hasEnded }), c))
 	}
-	if recorded := j.journal.opened[c.id]; recorded != nil && wait.Kind == pb.WaitKind_WAIT_KIND_SLEEP && c.name.key == "" {
-		if wait.GetDurationMs() > changedSleepFactor*recorded.GetDurationMs()+waitMilliseconds(changedSleepMargin) {
-			j.warn(warningOfSleeps(s.name()))
-		}
-	}
 	if !c.isRecorded {
 		if c.checkChange() != nil || !c.awaitStart() {
 			return c.cancel()
@@ -63,7 +58,7 @@ func (c *scopeCall) wait(wait *pb.WaitOpened, accept acceptInputs) error {
 			return c.interrupt(s.fault)
 		}
 	}
-	if c.overtakesAnswer() && c.awaitQuestions() != nil {
+	if c.awaitEarlierAnswers() != nil {
 		return c.cancel()
 	}
 	for c.awaitEnd(wait) {
@@ -79,12 +74,10 @@ func (c *scopeCall) wait(wait *pb.WaitOpened, accept acceptInputs) error {
 			return c.deliver(nil)
 		}
 		if c.wasAccepted() {
-			if j.holdsOnChange() {
-				j.hold(warningOfOutdatedAnswer("held", describeCall(c.name)))
-				_ = j.awaitHold()
-				break
+			outdated := fmt.Sprintf("the answer to %s is no longer valid, although an earlier run has continued after it; %s", describeCall(c.name), acceptStored)
+			if err := c.refuse(true, outdated); err != nil {
+				return err
 			}
-			j.warn(warningOfOutdatedAnswer("diverged", describeCall(c.name)))
 		}
 		delete(j.journal.opened, c.id)
 		c.isFixed = false

@@ -70,8 +70,12 @@ func TestOnQuestionAnswersEachQuestionOnceWhileAStepRuns(t *testing.T) {
 	startWorker(t, r.client, r.name, func(ctx context.Context, task *Task) (any, error) {
 		go do(ctx, task, "slow", nil, func(context.Context) error { <-r.done; return nil })
 		defer r.proceed()
-		ask := func(ctx context.Context) error { return errorOf(Ask[bool](ctx, task, "OK?", nil)) }
-		return nil, concurrently(ctx, ask, ask)
+		ask := func(key string) func(context.Context) error {
+			return func(ctx context.Context) error {
+				return do(ctx, task, "tool", &StepOptions{Key: key}, func(ctx context.Context) error { return errorOf(Ask[bool](ctx, task, "OK?", nil)) })
+			}
+		}
+		return nil, concurrently(ctx, ask("a"), ask("b"))
 	}, nil)
 	_, err := r.client.RequestWithOptions(t.Context(), TaskInput{To: r.name}, RequestOptions{
 		OnQuestion: func(_ context.Context, question Question) (any, error) { r.record(question.Text()); return true, nil },
@@ -167,7 +171,7 @@ func TestCancelledReceivesLoseNoMessage(t *testing.T) {
 	r.expect("true")
 }
 
-func TestAbandonedReceiveWarns(t *testing.T) {
+func TestAbandonedReceiveFailsTheTask(t *testing.T) {
 	r := newTrial(t)
 	r.start(func(ctx context.Context, task *Task) (any, error) {
 		for range 2 {
@@ -178,7 +182,7 @@ func TestAbandonedReceiveWarns(t *testing.T) {
 		}
 		return nil, nil
 	})
-	r.expect("", "receive")
+	r.expectMistake(`an earlier receive("m") has lost a race`)
 }
 
 func TestHandlerThatWorksBesideTheLoserOfARaceFinishes(t *testing.T) {
@@ -250,7 +254,7 @@ func TestSleepDoesNotTakeTheRecordOfARemovedOne(t *testing.T) {
 		steps, _ := r.client.Steps(t.Context(), r.name, "task")
 		return len(steps) == 3 && steps[2].State == StepWaiting
 	})
-	r.expectWarnings("changed", "diverged")
+	r.expectWarnings("changed")
 }
 
 func TestRecordedAnswerWinsOverAPassedDeadline(t *testing.T) {
@@ -310,20 +314,4 @@ func TestAgentTakesMoreThanAHundredMessages(t *testing.T) {
 		}
 	}
 	r.expect("")
-}
-
-func TestDeadlineThatASuspensionLosesWarnsButNotTheTimeoutOfAStep(t *testing.T) {
-	r := newTrial(t)
-	r.start(func(ctx context.Context, task *Task) (any, error) {
-		return Step(ctx, task, "tool", func(ctx context.Context) (any, error) {
-			limited, cancel := context.WithTimeout(ctx, time.Hour)
-			defer cancel()
-			return nil, errors.Join(errorOf(Ask[any](ctx, task, "OK?", nil)), task.Sleep(limited, 2*time.Hour, nil))
-		}, &StepOptions{Timeout: 3 * time.Hour})
-	})
-	r.until(EventQuestion)
-	r.expectWarnings()
-	r.send("", true)
-	r.until(EventWait)
-	r.expectWarnings("unrecorded")
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"runtime"
-	"slices"
 	"time"
 
 	pb "agenthub/agenthubv1"
@@ -47,9 +46,6 @@ func (j *job) suspend(found *idleness) {
 	if !j.idle.isRestarting {
 		j.suspension = &suspension{found.message(j), time.Now(), found.quiet, found.earlierMistakes(j)}
 	}
-	if j.suspension != nil && slices.ContainsFunc(found.waits, (*scopeCall).losesDeadline) {
-		j.warn(warningOfDeadline())
-	}
 	for _, s := range found.scopes {
 		for _, c := range s.calls {
 			if c.body == nil || c.ctx.Err() == nil {
@@ -66,16 +62,13 @@ func (j *job) suspend(found *idleness) {
 	}
 }
 
-// losesDeadline reports whether a wait may outlast a deadline that the program has set, for it or for a step around it.
-func (c *scopeCall) losesDeadline() bool {
-	duration := maxWait
-	if ms := c.scope.job.journal.opened[c.waitID].DurationMs; ms != nil {
-		duration = time.Duration(*ms) * time.Millisecond
-	}
+// outlastsDeadline reports whether a wait would end after a deadline that the program has set, for it or for a step around it.
+// A suspension would lose that deadline.
+func (c *scopeCall) outlastsDeadline(duration time.Duration) bool {
 	for each := c; each != nil; each = each.scope.step {
 		// The timeout of an enclosing step is meant to start again.
 		inherited, _ := cmp.Or(each.scope.ctx, context.Background()).Deadline()
-		if deadline, ok := each.ctx.Deadline(); ok && !deadline.Equal(inherited) && deadline.Sub(c.calledAt) < duration {
+		if deadline, ok := each.ctx.Deadline(); ok && !deadline.Equal(inherited) && time.Until(deadline) < duration {
 			return true
 		}
 	}

@@ -113,9 +113,6 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 			}
 		} else if done == nil {
 			done, err = c.completed(ctx, mailbox, delivery.Task, answer)
-			if err == nil {
-				j.warnOfOrphans()
-			}
 		}
 		if refusal := j.finish(); refusal != nil {
 			err = Permanent(refusal)
@@ -311,9 +308,13 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease, he
 		if refusal := j.finish(); refusal != nil {
 			settlement, err = failure(refusal.Message, false), refusal
 		} else {
-			// A handler that ignores the error of a held call may panic.
 			s.mu.Lock()
 			defer s.mu.Unlock()
+			// A mistake also counts after a panic, and if it is a call that has followed the handler's return.
+			if j.mistake != nil {
+				settlement, err = failure(describe(j.mistake), false), j.mistake
+			}
+			// A handler that ignores the error of a held call may panic.
 			settlement = cmp.Or(j.heldSettlement(), settlement)
 		}
 	}()

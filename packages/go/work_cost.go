@@ -20,28 +20,28 @@ func (t *Task) ReportCost(cost int64) error {
 		j.client.warnOnce("ReportCost was called while a step runs, and does not replace the estimate of that step: "+
 			"inside a step, use ReportCostContext", "mailbox", t.To)
 	}
-	return t.reportCost(cost, func(j *job) *scope { return &j.handler })
+	return t.reportCost(cost, func(j *job) (*scope, error) { return &j.handler, nil })
 }
 
 // ReportCostContext is like [Task.ReportCost], but the cost also counts for the [Step] of ctx and the steps around it, and
 // replaces their estimates. It works even if ctx is done.
 func (t *Task) ReportCostContext(ctx context.Context, cost int64) error {
-	return t.reportCost(cost, func(j *job) *scope {
+	return t.reportCost(cost, func(j *job) (*scope, error) {
 		s := j.scopeOf(ctx)
-		s.checkContext("ReportCostContext")
-		return s
+		return s, s.checkContext("ReportCostContext")
 	})
 }
 
 // reportCost calls scopeOf with the lock of the session.
-func (t *Task) reportCost(cost int64, scopeOf func(*job) *scope) error {
+func (t *Task) reportCost(cost int64, scopeOf func(*job) (*scope, error)) error {
 	if err := checkCost("a reported cost", cost); err != nil || t.job == nil {
 		return err
 	}
 	t.job.session.mu.Lock()
 	defer t.job.session.mu.Unlock()
-	scopeOf(t.job).addCost(cost)
-	return nil
+	s, err := scopeOf(t.job)
+	s.addCost(cost)
+	return err
 }
 
 // mayLimitCost reports whether a budget or a throttle may apply, so that a step must reserve its estimate.

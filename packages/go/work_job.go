@@ -3,9 +3,10 @@ package agenthub
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"go.opentelemetry.io/otel/trace"
@@ -28,21 +29,18 @@ type job struct {
 	stopping context.Context
 	// True until the handler makes a new call, or gets an outcome after which no earlier run has continued.
 	isReplaying atomic.Bool
-	// The names of the steps whose result was compared with its stored form.
-	checkedResults sync.Map
 
 	// The rest is guarded by the lock of the session.
 	output  output
 	waits   subtaskWaits
 	handler scope
 	// Nil until the task has events, or the handler makes a call.
-	journal   *journal
-	recorder  recorder
-	open      openWaits
-	idle      idleWatch
-	gate      stepGate
-	changes   changeGuard
-	looseEnds looseEnds
+	journal  *journal
+	recorder recorder
+	open     openWaits
+	idle     idleWatch
+	gate     stepGate
+	changes  changeGuard
 	// Why the task is held, or empty.
 	heldReason string
 	// The settlement of a run that restarts because of an outage.
@@ -51,8 +49,8 @@ type job struct {
 	suspended bool
 	// Nil unless the run has ended because it was only waiting. It becomes the settlement.
 	suspension *suspension
-	// Why the result of a step could not be stored or read. It fails the task, even if the handler ignores the error.
-	badResult error
+	// See fail.
+	mistake error
 	// The number of sub-tasks that are being published, and uploaded.
 	publishes, uploads int
 	// In a retry: whether each sub-task existed before this attempt, by ID.
@@ -69,26 +67,43 @@ func (j *job) endSteps(err error) (*pb.Settlement, error) {
 	switch {
 	case j.isHeld():
 		return j.heldSettlement(), nil
-	case j.badResult != nil:
-		return nil, j.badResult
+	case j.mistake != nil:
+		return nil, j.mistake
 	case j.suspension != nil:
 		return j.session.suspensionSettlement(&pb.Suspension{Idle: j.suspension.idle})
 	case j.idle.isRestarting && (j.suspended || err == nil || classify(err).kind == kindSuspend):
 		return &pb.Settlement{Verdict: &pb.Settlement_Released{Released: cmp.Or(j.outage, &pb.Released{})}}, nil
 	case err != nil && classify(err).kind == kindSuspend:
 		j.storeVersion()
+	case j.handler.mayBeCompensated && classify(err).kind != kindPermanent && classify(err).kind != kindRetryLater:
+		return nil, misuse(fmt.Errorf("the task is not retried, because steps or sub-tasks have followed the error, and may have "+
+			"undone earlier work; set retry on the step that has failed: %w", err))
 	}
 	return nil, err
 }
 
-// failForResult makes the task fail with an error about the result of a step, unless that is nil. It returns the error.
+// fail makes the task fail permanently with its first mistake, whatever the handler returns, and lets no further call start. It
+// returns err, which may be nil. The caller holds the lock of the session.
+func (j *job) fail(err error) error {
+	j.mistake = cmp.Or(j.mistake, err)
+	return err
+}
+
+// failForResult is fail for a caller without the lock.
 func (j *job) failForResult(err error) error {
 	if err != nil {
-		j.session.mu.Lock()
-		defer j.session.mu.Unlock()
-		j.badResult = cmp.Or(j.badResult, err)
+		j.update(func() { j.fail(err) })
 	}
 	return err
+}
+
+// refuse fails the task for a mistake in a call. If an earlier run has made the call, an older SDK may have allowed it, so the
+// task is held for corrected code instead. The caller holds the lock of the session.
+func (j *job) refuse(wasMade bool, mistake string) error {
+	if !wasMade {
+		return j.fail(misuse(errors.New(mistake)))
+	}
+	return j.holdOrAccept(mistake)
 }
 
 func (j *job) hasRunningSteps() bool {

@@ -69,7 +69,7 @@ func (h logHandler) WithGroup(name string) slog.Handler {
 // hasContinuedAfter reports whether the journal shows that an earlier run has got this outcome, and has continued.
 func (s *scope) hasContinuedAfter(c *scopeCall) bool {
 	switch last := s.job.journal.lastAction; {
-	case !s.catchUp.isDone() && !s.catchUp.hasNewOutcome:
+	case c.isSubtask() && len(s.replay.due.all) > 0:
 		return true
 	case c.entry != nil:
 		return c.entry.number < last

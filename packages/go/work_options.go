@@ -7,7 +7,7 @@ import (
 	"math"
 )
 
-// ChangePolicy decides what happens if a handler makes a new call before it has reached the point where its task has waited.
+// ChangePolicy decides what happens if a handler makes a new call, or returns, before it has repeated the calls of earlier runs.
 // It is [Hold], [Continue] or an [OnChangeFunc].
 type ChangePolicy interface {
 	onChangeFor(*Task) OnChange
@@ -17,7 +17,7 @@ type ChangePolicy interface {
 type OnChange string
 
 const (
-	// Continue starts the call, and gives the task the replay warning diverged.
+	// Continue starts the call, and gives the task the replay warning changed.
 	Continue OnChange = "continue"
 	// Hold does not start the call, which returns an error. Whatever the handler returns, the task then waits for a worker
 	// whose code fits its journal. That uses no attempt.
@@ -41,7 +41,7 @@ type handlerOptions struct {
 }
 
 // defaultOptions has the values for the options that neither a worker nor its client sets.
-var defaultOptions = handlerOptions{onChange: Hold, steps: StepDefaults{Retry: &RetryPolicy{}}}
+var defaultOptions = handlerOptions{onChange: Hold}
 
 func (o handlerOptions) or(outer handlerOptions) handlerOptions {
 	if o.onChange == nil {

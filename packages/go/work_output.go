@@ -38,7 +38,9 @@ func (t *Task) Emit(ctx context.Context, chunk any) error {
 	scope := t.job.scopeOf(ctx)
 	t.job.session.mu.Lock()
 	defer t.job.session.mu.Unlock()
-	scope.checkContext("Emit")
+	if err := scope.checkContext("Emit"); err != nil {
+		return err
+	}
 	return t.job.explainLate("Emit", scope.emit(ctx, content))
 }
 

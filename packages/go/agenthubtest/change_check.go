@@ -13,7 +13,7 @@ import (
 type Finding struct {
 	// Point says where the code was switched, such as "after step 1 ('charge')".
 	Point string
-	// Kind is held, failed, repeated, dropped, swapped, differs, or the kind of a replay warning, such as diverged.
+	// Kind is held, failed, repeated, dropped, swapped, differs, or the kind of a replay warning, such as changed.
 	Kind    string
 	Message string
 }

@@ -128,7 +128,7 @@ func TestTheHarness(t *testing.T) {
 		"follows its script": testScript, "skips delays": testDelays, "reports mistakes": testMistakes,
 		"finds a loop over a map": testMapLoop, "reports holds": testHolds, "checks changes": testChanges,
 		"reports changed results": testChangedResults, "compares state": testState,
-		"lists loose ends": testLooseEnds, "warns of a stub beside its handler": testSharedMailbox,
+		"reports a wrong ctx": testWrongContext, "warns of a stub beside its handler": testSharedMailbox,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -247,12 +247,12 @@ func testChanges(t *testing.T, h *Harness) {
 		kinds    string
 	}{
 		"safe edits":                     {[]line{charge, randomKey, mail, sleep}, []line{branch, randomKey, mail, sleep, b, mail}, ""},
-		"a renamed step":                 {[]line{a, ask}, []line{b, ask}, "repeated held"},
-		"a renamed step beside a branch": {[]line{charge, a}, []line{branch, b}, "repeated"},
-		"a wrapped step":                 {[]line{a}, []line{wrapped}, "repeated"},
-		"a new key":                      {[]line{a}, []line{keyed("a", "key", "1")}, "repeated"},
-		"a changed payload":              {[]line{mail}, []line{request("type:mail", "b")}, "repeated"},
-		"a dropped question":             {[]line{ask}, nil, "dropped"},
+		"a renamed step":                 {[]line{a, ask}, []line{b, ask}, "held held"},
+		"a renamed step beside a branch": {[]line{charge, a}, []line{branch, b}, "held"},
+		"a wrapped step":                 {[]line{a}, []line{wrapped}, "held"},
+		"a new key":                      {[]line{a}, []line{keyed("a", "key", "1")}, "held"},
+		"a changed payload":              {[]line{mail}, []line{request("type:mail", "b")}, "held"},
+		"a dropped question":             {[]line{ask}, nil, "held"},
 		"swapped steps":                  {[]line{a, step("a", "2")}, []line{step("a", "2"), a}, "swapped"},
 		"a new format":                   {[]line{a}, []line{step("a", "$1"), from(1)}, "differs"},
 		"a panic":                        {[]line{a}, []line{step("a", "USD1"), from(3)}, "failed"},
@@ -263,9 +263,8 @@ func testChanges(t *testing.T, h *Harness) {
 		}
 	}
 	continuing := &Options{Answer: approve, ReturnFindings: true, OnChange: agenthub.Continue}
-	expect(t, "repeated repeated diverged", kindsOf(h.CheckChange(t, program(1, a, ask), program(2, b, ask), input, continuing)))
-	expectFailure(t, "  repeated, with a switch after step 1 ('a'): the new code ignores the old step 'a', and runs step 'b'\n"+
-		"  held, with a switch at wait 1 (question 'Sure?'): a task of type:a is held: ", func(t testing.TB) {
+	expect(t, "repeated changed repeated changed", kindsOf(h.CheckChange(t, program(1, a, ask), program(2, b, ask), input, continuing)))
+	expectFailure(t, "  held, with a switch after step 1 ('a'): a task of type:a is held: step(\"b\") is new", func(t testing.TB) {
 		h.CheckChange(t, program(0, a, ask), program(0, b, ask), input, &Options{Answer: approve})
 	})
 	expectFailure(t, "the old code has no step", func(t testing.TB) { h.CheckChange(t, program(0), program(0), input, nil) })
@@ -290,7 +289,7 @@ func testChangedResults(t *testing.T, h *Harness) {
 	}
 	options := &Options{CheckReplay: true}
 	expect(t, "[step 'price': result[0].Extra changes from int to float64]", h.Run(t, returning(0), input, options).ChangedResults)
-	expectFailure(t, "stored:\n  step 'price': result[0].cents changes from 4000 to 0\n", func(t testing.TB) { h.Run(t, returning(4000), input, options) })
+	expectFailure(t, "result[0].cents is an unexported field", func(t testing.TB) { h.Run(t, returning(4000), input, options) })
 }
 
 func testState(t *testing.T, h *Harness) {

@@ -171,14 +171,8 @@ func (p *probe) writing(task taskKey, write *pb.Write) {
 		case *pb.JournalEntry_Warning:
 			kind := entry.Warning.Kind
 			warning := Finding{Kind: kind, Message: fmt.Sprintf("%s: %s: %s", task.mailbox, kind, entry.Warning.Message)}
-			// A handler may leave a call or a sub-task behind on purpose.
-			mayBeRight := kind == "unawaited" || kind == "orphaned"
-			if mayBeRight || kind == "context" {
-				p.list(warning.Message)
-			}
-			// A refused answer is no fault of the handler, the settlement reports a hold, and results are compared.
-			isIgnored := mayBeRight || slices.Contains([]string{"input", "held", "early_return", "unreached", "converted"}, kind)
-			if !isIgnored && !slices.Contains(p.warnings, warning) {
+			// A refused answer is no fault of the handler, and the settlement reports a hold.
+			if kind != "input" && kind != "held" && !slices.Contains(p.warnings, warning) {
 				p.warnings = append(p.warnings, warning)
 			}
 		}

@@ -108,9 +108,9 @@ func crashesForMap(entries int) int {
 func (t *trial) checkWarnings(where string) error {
 	lines := ""
 	for _, warning := range t.warnings {
-		// Unless it is held, a handler may make new calls before it reaches its last wait.
+		// With changed, the options of the test have accepted the difference.
 		// With unstored, the task has failed, and its error names the cause.
-		if warning.Kind != "diverged" && warning.Kind != "unstored" {
+		if warning.Kind != "changed" && warning.Kind != "unstored" {
 			lines += "\n  " + warning.Message
 		}
 	}

@@ -33,10 +33,9 @@ type TaskRun struct {
 	// Events are all events of the task, including those of failed attempts.
 	Events []agenthub.Event
 	// ChangedResults says how storing has changed the results of the task's own steps, such as
-	// "step 'price': result.cents changes from 4000 to 0".
+	// "step 'price': result.Extra changes from int to float64".
 	ChangedResults []string
-	// Warnings name the workers that share a mailbox, and have the warnings unawaited, orphaned and context of all tasks. Run
-	// also writes them to the log of the test.
+	// Warnings name the workers that share a mailbox. Run also writes them to the log of the test.
 	Warnings []string
 }
 

@@ -15,20 +15,11 @@ func expectWarning(t *testing.T, run TaskRun, part string) {
 	}
 }
 
-func testLooseEnds(t *testing.T, h *Harness) {
-	orphan := func(ctx context.Context, task *agenthub.Task, _ any) (any, error) {
-		_, err := task.Publish(ctx, agenthub.TaskInput{To: "type:mail", Delay: day}, nil)
-		return nil, err
-	}
-	run := h.Run(t, program(0, step("plan", "a"), orphan), input, &Options{CheckReplay: true})
-	expectWarning(t, run, `type:a: orphaned: the handler has returned before its sub-task in "type:mail"`)
-
+func testWrongContext(t *testing.T, h *Harness) {
 	pay := program(0, func(ctx context.Context, task *agenthub.Task, _ any) (any, error) {
 		return agenthub.Step(ctx, task, "pay", func(context.Context) (string, error) { return agenthub.StepKey(ctx), nil }, nil)
 	})
-	const message = `the body of step "pay" has called StepKey`
-	expectWarning(t, h.Run(t, pay, input, nil), message)
-	expectFailure(t, message, func(t testing.TB) { h.Run(t, pay, input, &Options{CheckReplay: true}) })
+	expectFailure(t, `the body of step "pay" has called StepKey`, func(t testing.TB) { h.Run(t, pay, input, nil) })
 }
 
 func testSharedMailbox(t *testing.T, h *Harness) {
