@@ -98,12 +98,13 @@ async function search(runner: Runner, generator: keyof typeof GENERATORS): Promi
     `seeds ${first}-${next - 1}, ${perMinute} a minute: ${successes} tasks succeeded, ${holds} were held, ${failures.length} broke a rule`,
   );
   const end = Date.now() + 1000 * Number(options['shrink-seconds']);
-  const shrinkAll = async (): Promise<void> => {
-    for (let failure; Date.now() < end && (failure = queue.shift());) await report(runner, ...failure, end);
-  };
-  // One case of each symptom comes first.
+  // One case of each symptom comes first, and is printed even if there is no time to shrink it.
   const groups = [...Map.groupBy(failures, ([, trial]) => symptomOf(trial)).values()];
-  const queue = [...groups.map((group) => group[0]!), ...groups.flatMap((group) => group.slice(1))];
+  const [firsts, others] = [groups.map((group) => group[0]!), groups.flatMap((group) => group.slice(1))];
+  const nextFailure = () => firsts.shift() ?? (Date.now() < end ? others.shift() : undefined);
+  async function shrinkAll(): Promise<void> {
+    for (let failure; (failure = nextFailure());) await report(runner, ...failure, end);
+  }
   await Promise.all(Array.from({ length: runner.concurrency }, shrinkAll));
   return failures.length;
 }

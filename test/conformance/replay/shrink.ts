@@ -52,10 +52,6 @@ const REPLACEMENTS: readonly ((op: Instruction) => Block)[] = [
   (op) => ('body' in op ? op.body : [op]),
   ...[0, 1].map((at) => (op: Instruction) => ('branches' in op ? (op.branches[at] ?? []) : [op])),
   (op) =>
-    'branches' in op && op.branches.length > 2
-      ? [{ ...op, branches: op.branches.filter(({ length }) => length > 0) }]
-      : [op],
-  (op) =>
     op.do === 'step'
       ? [{ ...plainStep(op.name, { body: op.body, hasNewKey: op.hasNewKey }), label: op.label }]
       : [op],

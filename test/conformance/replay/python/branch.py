@@ -9,15 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from agenthub import (
-    AnswerTimeout,
-    PermanentError,
-    Retry,
-    RetryLater,
-    StepError,
-    Task,
-    TaskFailedError,
-)
+from agenthub import AnswerTimeout, PermanentError, Retry, RetryLater, StepError, Task, TaskFailedError
 
 Op = dict[str, Any]
 
@@ -55,20 +47,10 @@ class Branch:
         return zlib.crc32(",".join(self.facts).encode())
 
     def note(self, kind: str, path: str, value: str) -> None:
-        place = {
-            "task": self.task,
-            "run": self.run,
-            "scope": self.scope.name,
-            "path": path,
-        }
+        place = {"task": self.task, "run": self.run, "scope": self.scope.name, "path": path}
         if not self.scope.has_ended:
             with _output:
-                sys.stdout.write(
-                    json.dumps(
-                        place | {"kind": kind, "value": value, "facts": self.facts}
-                    )
-                    + "\n"
-                )
+                sys.stdout.write(json.dumps(place | {"kind": kind, "value": value, "facts": self.facts}) + "\n")
 
     @contextmanager
     def running_scope(self) -> Iterator[None]:
@@ -95,10 +77,7 @@ class Branch:
         except StepError as error:
             if op["do"] != "step":
                 raise
-            self.learn(
-                path,
-                f"{'final' if error.final else 'error'} {error.fields.get('origin')} {error.type} {error}",
-            )
+            self.learn(path, f"{'final' if error.final else 'error'} {error.fields.get('origin')} {error.type} {error}")
             if op["rethrows"]:
                 raise
 
@@ -107,25 +86,12 @@ class Branch:
 
     def remaining(self, op: Op, path: str) -> list[str]:
         *turns, last = [f"{path}r{turn}" for turn in range(op["times"])]
-        return [
-            *(
-                turn
-                for turn in turns
-                if not any(done.startswith(f"{turn}.") for done in self.done)
-            ),
-            last,
-        ]
+        return [*(turn for turn in turns if not any(done.startswith(f"{turn}.") for done in self.done)), last]
 
-    def forks(
-        self, op: Op, path: str, semaphore: object
-    ) -> list[tuple["Branch", list[Op], str]]:
+    def forks(self, op: Op, path: str, semaphore: object) -> list[tuple["Branch", list[Op], str]]:
         mark = "&" if op["do"] == "allSettled" else "?"
         return [
-            (
-                replace(self.copy(), semaphore=semaphore) if self.has_keys else self,
-                block,
-                f"{path}{mark}{index}",
-            )
+            (replace(self.copy(), semaphore=semaphore) if self.has_keys else self, block, f"{path}{mark}{index}")
             for index, block in enumerate(op["branches"])
         ]
 
@@ -149,24 +115,15 @@ class Branch:
 
     def subtask(self, op: Op, path: str) -> dict[str, Any]:
         return {
-            "payload": {
-                "task": self.task,
-                "path": path,
-                "facts": list(self.facts),
-                "fails": op["fails"],
-            },
+            "payload": {"task": self.task, "path": path, "facts": list(self.facts), "fails": op["fails"]},
             "headers": {"run": str(self.run), "scope": self.scope.name},
             "key": path if op.get("hasKey") else "",
         }
 
     def step_options(self, op: Op, path: str) -> dict[str, Any]:
-        retry = op["maxAttempts"] > 0 and Retry(
-            max_attempts=op["maxAttempts"], backoff_s=op["backoffMs"] / 1000
-        )
+        retry = op["maxAttempts"] > 0 and Retry(max_attempts=op["maxAttempts"], backoff_s=op["backoffMs"] / 1000)
         key = f"new{path}" if op.get("hasNewKey") else self.key(path)
-        return {"key": key, "timeout_s": timeout_s(op)} | (
-            {} if op.get("hasDefaultRetry") else {"retry": retry}
-        )
+        return {"key": key, "timeout_s": timeout_s(op)} | ({} if op.get("hasDefaultRetry") else {"retry": retry})
 
     def begin_body(self, path: str) -> "Branch":
         inner = replace(self, scope=Scope(f"{path}@{self.run}:{self.job.step_attempt}"))
@@ -188,13 +145,7 @@ class Branch:
 
 
 def root_branch(task: Task, job: object) -> Branch:
-    return Branch(
-        job,
-        task.id,
-        int(task.headers["run"]),
-        task.json()["hasKeys"],
-        task.headers["done"].split(),
-    )
+    return Branch(job, task.id, int(task.headers["run"]), task.json()["hasKeys"], task.headers["done"].split())
 
 
 def placed(block: list[Op], path: str) -> list[tuple[Op, str]]:
@@ -204,9 +155,7 @@ def placed(block: list[Op], path: str) -> list[tuple[Op, str]]:
 def outcome_of(op: Op, value: Any) -> str:
     if op["do"] == "request":
         return value.text()
-    return (
-        " ".join(value) if op["do"] == "take" else FIXED_OUTCOMES.get(op["do"], value)
-    )
+    return " ".join(value) if op["do"] == "take" else FIXED_OUTCOMES.get(op["do"], value)
 
 
 def timeout_s(op: Op) -> float | None:
@@ -214,8 +163,4 @@ def timeout_s(op: Op) -> float | None:
 
 
 def error_after(op: Op, caught: Exception) -> Exception:
-    return {
-        "same": caught,
-        "own": RuntimeError("own"),
-        "permanent": PermanentError("own"),
-    }[op["throws"]]
+    return {"same": caught, "own": RuntimeError("own"), "permanent": PermanentError("own")}[op["throws"]]

@@ -43,10 +43,7 @@ async def execute(branch: Branch, op: Op, path: str) -> None:
             async with branch.semaphore:
                 await run_block(branch, op["body"], f"{path}k")
         case "early":
-            started = [
-                (one, at, start(branch, one, at))
-                for one, at in placed(op["branches"][0], f"{path}&0")
-            ]
+            started = [(one, at, start(branch, one, at)) for one, at in placed(op["branches"][0], f"{path}&0")]
             await run_block(branch, op["branches"][1], f"{path}&1")
             for one, at, pending in started:
                 with branch.learning_errors(one, at):
@@ -69,9 +66,7 @@ async def execute(branch: Branch, op: Op, path: str) -> None:
 
 def start(branch: Branch, op: Op, path: str) -> Awaitable[Any]:
     pending = call(branch, op, path)
-    return (
-        keep(asyncio.create_task(pending)) if asyncio.iscoroutine(pending) else pending
-    )
+    return keep(asyncio.create_task(pending)) if asyncio.iscoroutine(pending) else pending
 
 
 def call(branch: Branch, op: Op, path: str) -> Awaitable[Any]:
@@ -80,9 +75,7 @@ def call(branch: Branch, op: Op, path: str) -> Awaitable[Any]:
         case "sleep":
             return job.sleep(op["ms"] / 1000, key=branch.key(path))
         case "ask":
-            return job.ask(
-                f"{path}@{branch.digest}", answer=str, timeout_s=timeout_s(op)
-            )
+            return job.ask(f"{path}@{branch.digest}", answer=str, timeout_s=timeout_s(op))
         case "receive":
             return job.receive(branch.expect(op, path), timeout_s=timeout_s(op))
         case "take":

@@ -44,10 +44,7 @@ def execute(branch: Branch, op: Op, path: str) -> None:
             with branch.semaphore:
                 run_block(branch, op["body"], f"{path}k")
         case "early":
-            started = [
-                (one, at, start(branch, one, at))
-                for one, at in placed(op["branches"][0], f"{path}&0")
-            ]
+            started = [(one, at, start(branch, one, at)) for one, at in placed(op["branches"][0], f"{path}&0")]
             run_block(branch, op["branches"][1], f"{path}&1")
             for one, at, pending in started:
                 with branch.learning_errors(one, at):
@@ -84,9 +81,7 @@ def call(branch: Branch, op: Op, path: str) -> Any:
         case "sleep":
             return job.sleep(op["ms"] / 1000, key=branch.key(path))
         case "ask":
-            return job.ask(
-                f"{path}@{branch.digest}", answer=str, timeout_s=timeout_s(op)
-            )
+            return job.ask(f"{path}@{branch.digest}", answer=str, timeout_s=timeout_s(op))
         case "receive":
             return job.receive(branch.expect(op, path), timeout_s=timeout_s(op))
         case "take":
@@ -96,9 +91,7 @@ def call(branch: Branch, op: Op, path: str) -> Any:
         case "publish":
             return job.publish("children", **branch.subtask(op, path)).result()
         case "cleanup":
-            return job.cleanup(
-                "children", on=["succeeded"], **branch.subtask(op, path)
-            ).result()
+            return job.cleanup("children", on=["succeeded"], **branch.subtask(op, path)).result()
         case "outage":
             return job.step(path, branch.outage, retry=False)
         case _:
