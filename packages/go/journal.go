@@ -82,8 +82,8 @@ type recordedWait struct {
 
 type recordedScope struct {
 	entries []entry
-	// The IDs of its questions, and of its steps that have ever failed.
-	asks, failed []string
+	// The IDs of its steps that have ever failed.
+	failed []string
 	// The number of the last event of a step or a wait inside the scope.
 	last int
 	// The ID of the last step that has ended directly in the scope.
@@ -259,10 +259,6 @@ func (j *journal) addEntry(message *pb.HandOver) {
 func (j *journal) openWait(wait *pb.WaitOpened) {
 	j.number(wait.Id)
 	put(&j.opened, wait.Id, &recordedWait{WaitOpened: wait})
-	if wait.Kind == pb.WaitKind_WAIT_KIND_ASK {
-		scope := j.scopeAround(wait.Id)
-		scope.asks = append(scope.asks, wait.Id)
-	}
 }
 
 func (j *journal) endWait(end *pb.WaitEnded) {
@@ -306,18 +302,6 @@ func (j *journal) makeOptional(id string) {
 			scope.entries[i].isOptional = true
 		}
 	}
-}
-
-// answeredAsks returns the IDs of the answered questions of a step that was cut off. A try after a failure has none.
-func (j *journal) answeredAsks(step string) (ids map[string]bool) {
-	if scope := j.scopes[step]; scope != nil {
-		for _, id := range scope.asks {
-			if wait := j.opened[id]; wait != nil && wait.end.GetEnd() == pb.WaitEnd_WAIT_END_INPUT && j.numbers[id] > j.numbers[step] {
-				put(&ids, id, true)
-			}
-		}
-	}
-	return ids
 }
 
 // causesOf returns the IDs of the failed steps, at any depth, that a failed step has ended with or has quoted in its error.

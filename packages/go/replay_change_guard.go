@@ -162,7 +162,7 @@ func (c *scopeCall) checkChange() error {
 		})
 		switch {
 		case due != nil:
-			c.diverge(due)
+			return c.diverge(due)
 		case j.mistake != nil:
 			return c.interrupt(j.mistake)
 		case s.closed && c.ctx.Err() == nil && len(c.blocking()) > 0:
@@ -172,14 +172,24 @@ func (c *scopeCall) checkChange() error {
 	return j.awaitHold()
 }
 
-// diverge applies OnChange to a new call that a due one blocks.
-func (c *scopeCall) diverge(due *recordedCall) {
-	call := c.name.label()
-	if call.isSubtask() && call.key == "" && due.group() == call.group() {
-		c.scope.diverge(fmt.Sprint(call, " has another payload than in an earlier run"), "; give it a key if its payload can vary", "")
-	} else {
-		c.scope.diverge(fmt.Sprintf("%s is new to this task, but the handler has not repeated %s", call, due), "", c.reasonOfHold())
+// diverge applies OnChange to a new call that a due one blocks. It returns an error if the call has ended.
+func (c *scopeCall) diverge(due *recordedCall) error {
+	s, j, call, replaced := c.scope, c.scope.job, c.name.label(), c.replacedQuestion()
+	change := fmt.Sprintf("%s is new to this task, but the handler has not repeated %s", call, due)
+	switch {
+	case call.isSubtask() && call.key == "" && due.group() == call.group():
+		s.diverge(fmt.Sprint(call, " has another payload than in an earlier run"), "; give it a key if its payload can vary", "")
+	case replaced == nil || replaced.Question == nil:
+		s.diverge(change, "", "")
+	// A body that makes up another question in each of its runs would ask for ever.
+	case s.outer != nil && replaced.end.GetEnd() == pb.WaitEnd_WAIT_END_INPUT && replaced.endNumber > j.journal.numbers[s.id] && !j.holdsOnChange():
+		s.fault = Permanent(errors.New("the step asks a different question than the one that was answered, because its body runs " +
+			"again after a wait: compute the question in an inner step"))
+		return c.interrupt(s.fault)
+	default:
+		s.diverge(change, "", changedQuestion(nameOfAsk(replaced.Question), c.name))
 	}
+	return j.awaitHold()
 }
 
 // diverge holds the task, or records that OnChange has accepted the change.
@@ -189,7 +199,7 @@ func (s *scope) diverge(change, advice, reason string) {
 		j.holdWithReason(newWarning("held", "%s%s; %s", change, advice, toContinue), reason)
 		return
 	}
-	j.warn(newWarning("changed", "%s; OnChange has accepted that", change))
+	j.warn(warningOfAcceptance(change))
 	j.writeMarker(s.id, changedMethod)
 	delete(j.journal.calls.byScope, s.id)
 	s.replay.due, s.replay.skipped, j.changes.children.left = dueCalls{}, nil, nil

@@ -2,6 +2,7 @@ package agenthub
 
 import (
 	"fmt"
+	"maps"
 	"strconv"
 )
 
@@ -12,20 +13,15 @@ const (
 	leadBytes = 60
 )
 
-// reasonOfHold is empty unless the call is a question, and its scope has left out a recorded one. It needs the lock of the
+// replacedQuestion returns nil unless the call is a question, and its scope has left out a recorded one. It needs the lock of the
 // session.
-func (c *scopeCall) reasonOfHold() string {
-	s, journal := c.scope, c.scope.job.journal
-	recorded := journal.scopes[s.id]
-	if c.name.parts[0] != "ask" || recorded == nil {
-		return ""
+func (c *scopeCall) replacedQuestion() *recordedWait {
+	asks := maps.Clone(c.scope.replay.due.plain)
+	maps.DeleteFunc(asks, func(_ string, due *recordedCall) bool { return due.method != "ask" })
+	if c.name.parts[0] != "ask" || len(asks) == 0 {
+		return nil
 	}
-	for _, id := range recorded.asks {
-		if wait := journal.opened[id]; wait != nil && wait.Question != nil && s.replay.due.all[id] != nil {
-			return changedQuestion(nameOfAsk(wait.Question), c.name)
-		}
-	}
-	return ""
+	return c.scope.job.journal.opened[asks.oldest().id]
 }
 
 // changedQuestion quotes both questions. It is empty unless each is text or JSON. No warning may have it, because logs and

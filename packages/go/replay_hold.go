@@ -23,16 +23,6 @@ func (j *job) holdWithReason(warning *pb.ReplayWarning, reason string) {
 	}
 }
 
-// holdOrAccept applies OnChange. It returns errSuspended if the task is held.
-func (j *job) holdOrAccept(message string) error {
-	if j.holdsOnChange() {
-		j.hold(newWarning("held", "%s", message))
-		return errSuspended
-	}
-	j.warn(newWarning("changed", "%s; OnChange has accepted that", message))
-	return nil
-}
-
 // unwindHeld ends all pending calls. Running bodies finish first, because an error may make the handler cancel them. It takes
 // the lock.
 func (j *job) unwindHeld() {

@@ -98,6 +98,10 @@ const toContinue = `to continue, start a worker that makes the recorded calls (s
 // The next step if a value that an earlier run has accepted is invalid.
 const acceptStored = `declare a type that accepts the stored value (see "Validators")`
 
+func warningOfAcceptance(change string) *pb.ReplayWarning {
+	return newWarning("changed", "%s; OnChange has accepted that", change)
+}
+
 func warningOfVersion1() *pb.ReplayWarning {
 	return newWarning("held", "the task's journal has replay version 1, which this SDK continues only at feature level %d; "+
 		"upgrade all brokers, and raise cluster.featureLevel if it is set", continuedReplayLevel)

@@ -65,8 +65,6 @@ type scope struct {
 	callsAtOutcome int
 	// The number of the scope's last event from an earlier execution.
 	lastRecorded int
-	// The answered questions of a step that was cut off, which its body has not asked again yet.
-	unasked map[string]bool
 
 	mute      mute
 	failures  scopeFailures
@@ -95,7 +93,7 @@ func (c *scopeCall) newBody(ctx context.Context, hasRetry bool) *scope {
 	outer := c.scope
 	c.body = &scope{
 		job: outer.job, outer: outer, step: c, id: c.id, depth: outer.depth + 1, ctx: ctx, mayRepeat: hasRetry || outer.mayRepeat,
-		childIDs: childIDs{step: c.id}, cleanupIDs: childIDs{step: c.id}, unasked: outer.job.journal.answeredAsks(c.id),
+		childIDs: childIDs{step: c.id}, cleanupIDs: childIDs{step: c.id},
 	}
 	c.body.loadJournal()
 	return c.body

@@ -194,7 +194,6 @@ func (c *scopeCall) enterOrder() {
 	if !c.isRecorded && !c.isSubtask() && !s.order.entryOf[c.id].isCancellation() {
 		s.order.reset(&c.orderedCall)
 	}
-	delete(s.unasked, c.id)
 	s.order.add(&c.orderedCall)
 	// The records of replay version 1 don't count sleeps.
 	if isSequential && !c.isConcurrent && int(record.GetSleepsBefore()) != c.sleepsBefore && !j.beganInVersion1() {

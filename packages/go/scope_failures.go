@@ -52,7 +52,7 @@ func (s *scope) noteCall(c *scopeCall) {
 		e.lastWait = e.calls
 	}
 	if c.kind != callWait && len(e.recorded) > 0 {
-		put(&e.lastSteps, c.branch, laterStep{c.label(), e.calls})
+		put(&e.lastSteps, c.branch, laterStep{describeCall(c.name), e.calls})
 	}
 }
 
@@ -63,16 +63,6 @@ func (s *scope) noteOutcome(c *scopeCall) {
 	case c.cancellation == nil && c.failure != nil:
 		e.recorded = append(e.recorded, callFailure{c, e.calls, c.isRecorded && c.number < s.lastRecorded})
 	}
-}
-
-func (c *scopeCall) label() string {
-	switch {
-	case c.isSubtask():
-		return "a sub-task"
-	case c.kind == callWait:
-		return "a wait"
-	}
-	return c.name.String()
 }
 
 // failureKind counts the deadline of a step or a sub-task as its error.
@@ -96,7 +86,7 @@ func (e *scopeFailures) hasLaterSteps(f callFailure) bool {
 		return false
 	}
 	for each, step := range e.lastSteps {
-		isNew := e.firstCalls[each] > f.calls && (step.name != f.label() || f.isSubtask())
+		isNew := e.firstCalls[each] > f.calls && (step.name != describeCall(f.name) || f.isSubtask())
 		if step.calls > f.calls && (each == f.branch || each == mainBranch || isNew) {
 			return true
 		}

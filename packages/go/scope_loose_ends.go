@@ -63,7 +63,7 @@ func (s *scope) refuseUnawaited(calls []*scopeCall) {
 		case j.output.ctx.Err() != nil || j.isHeld() || s.fault != nil:
 		case !isCutOff && c.failure == nil && c.interruption == nil:
 		case s.outer != nil && j.journal.calls.known[c.id] && !j.holdsOnChange():
-			j.warn(newWarning("changed", "%s has returned without the outcome of %s; OnChange has accepted that", s.name(), call))
+			j.warn(warningOfAcceptance(s.name() + " has returned without the outcome of " + call))
 		case isCutOff:
 			s.fault = j.refuse(s.outer == nil && j.journal.calls.known[c.id], fmt.Sprintf("%s has returned while %s was pending in a goroutine, "+
 				"so nothing gets its outcome; wait for that goroutine, or cancel the ctx of the call", s.name(), call))

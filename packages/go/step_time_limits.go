@@ -57,12 +57,6 @@ const (
 	// How often such a call checks whether it may start, besides when the last recorded call comes.
 	dueCheckInterval = 50 * time.Millisecond
 
-	// A step fails if it asks a new question instead of an answered one. Another branch of the step may be about to repeat
-	// the answered question, and gets this long for that. Python does not wait: in threads, it tolerates a number of unused
-	// answers instead.
-	repeatedQuestionDelay         = 3 * time.Second
-	repeatedQuestionCheckInterval = 10 * time.Millisecond
-
 	// A held task is delivered again after this time, plus up to as much jitter. The task then finds a worker with matching
 	// code soon after a rollback, but does not keep the other workers busy.
 	holdDelay = 2 * time.Second

@@ -35,7 +35,7 @@ func (c *scopeCall) wrapCallbacks(options *SubtaskOptions) (wrapped RequestOptio
 	}
 	c.hasCallbacks = options.OnProgress != nil || options.OnQuestion != nil
 	if c.hasCallbacks && !s.hasCallbacks {
-		s.hasCallbacks, s.unasked = true, nil
+		s.hasCallbacks = true
 		for id, due := range s.replay.due.all {
 			// The calls of a callback are concurrent, but a journal of replay version 1 does not say so.
 			if !due.isSubtask() && (due.isConcurrent || due.isUnfinishedStep() || s.job.beganInVersion1()) {

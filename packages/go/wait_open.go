@@ -2,10 +2,8 @@ package agenthub
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
@@ -48,15 +46,8 @@ func (c *scopeCall) wait(wait *pb.WaitOpened, accept acceptInputs) error {
 	if name := wait.InputName; name != "" {
 		put(&s.namedWaits, name, append(slices.DeleteFunc(s.namedWaits[name], func(other *scopeCall) bool { return other.hasEnded }), c))
 	}
-	if !c.isRecorded {
-		if c.checkChange() != nil || !c.awaitStart() {
-			return c.cancel()
-		}
-		if wait.Kind == pb.WaitKind_WAIT_KIND_ASK && c.replacesQuestion() {
-			s.fault = Permanent(errors.New("the step asks a different question than the one that was answered, because its body runs " +
-				"again after a wait: compute the question in an inner step"))
-			return c.interrupt(s.fault)
-		}
+	if !c.isRecorded && (c.checkChange() != nil || !c.awaitStart()) {
+		return c.cancel()
 	}
 	if c.awaitEarlierAnswers() != nil {
 		return c.cancel()
@@ -102,19 +93,6 @@ func (c *scopeCall) wasAccepted() bool {
 		}
 	}
 	return false
-}
-
-// replacesQuestion reports whether a step that was cut off asks a new question instead of an answered one.
-func (c *scopeCall) replacesQuestion() bool {
-	s := c.scope
-	if s.job.journal.opened[c.id] != nil {
-		return false
-	}
-	// Another goroutine may be about to ask the answered question.
-	for start := time.Now(); len(s.unasked) > 0 && c.isConcurrent && time.Since(start) < repeatedQuestionDelay && !c.hasEnded; {
-		s.job.unlocked(func() { time.Sleep(repeatedQuestionCheckInterval) })
-	}
-	return len(s.unasked) > 0 && !c.hasEnded
 }
 
 // awaitEnd opens a wait unless the journal has it, and blocks until it has ended. It returns false if the call has ended or

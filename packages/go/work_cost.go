@@ -20,28 +20,26 @@ func (t *Task) ReportCost(cost int64) error {
 		j.client.warnOnce("ReportCost was called while a step runs, and does not replace the estimate of that step: "+
 			"inside a step, use ReportCostContext", "mailbox", t.To)
 	}
-	return t.reportCost(cost, func(j *job) (*scope, error) { return &j.handler, nil })
+	return t.reportCost(context.Background(), cost, false)
 }
 
 // ReportCostContext is like [Task.ReportCost], but the cost also counts for the [Step] of ctx and the steps around it, and
 // replaces their estimates. It works even if ctx is done.
 func (t *Task) ReportCostContext(ctx context.Context, cost int64) error {
-	return t.reportCost(cost, func(j *job) (*scope, error) {
-		s := j.scopeOf(ctx)
-		return s, s.checkContext("ReportCostContext")
-	})
+	return t.reportCost(ctx, cost, true)
 }
 
-// reportCost calls scopeOf with the lock of the session.
-func (t *Task) reportCost(cost int64, scopeOf func(*job) (*scope, error)) error {
+func (t *Task) reportCost(ctx context.Context, cost int64, checksContext bool) error {
 	if err := checkCost("a reported cost", cost); err != nil || t.job == nil {
 		return err
 	}
 	t.job.session.mu.Lock()
 	defer t.job.session.mu.Unlock()
-	s, err := scopeOf(t.job)
-	s.addCost(cost)
-	return err
+	s := t.job.scopeOf(ctx)
+	if s.addCost(cost); checksContext {
+		return s.checkContext("ReportCostContext")
+	}
+	return nil
 }
 
 // mayLimitCost reports whether a budget or a throttle may apply, so that a step must reserve its estimate.

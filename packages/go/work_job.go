@@ -100,10 +100,15 @@ func (j *job) failForResult(err error) error {
 // refuse fails the task for a mistake in a call. If an earlier run has made the call, an older SDK may have allowed it, so the
 // task is held for corrected code instead. The caller holds the lock of the session.
 func (j *job) refuse(wasMade bool, mistake string) error {
-	if !wasMade {
+	switch {
+	case !wasMade:
 		return j.fail(misuse(errors.New(mistake)))
+	case j.holdsOnChange():
+		j.hold(newWarning("held", "%s", mistake))
+		return errSuspended
 	}
-	return j.holdOrAccept(mistake)
+	j.warn(warningOfAcceptance(mistake))
+	return nil
 }
 
 func (j *job) hasRunningSteps() bool {
