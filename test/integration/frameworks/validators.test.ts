@@ -74,6 +74,6 @@ describe.each(ADAPTERS)('$adapter', ({ adapter, retries: choices, holds }) => {
       expect(outcome).toEqual({ state: 'succeeded', effects, text: effects.at(-1), warnings: [] });
     else if (onChange === 'hold')
       expect(outcome).toMatchObject({ state: 'held', effects, text: expect.stringContaining(SECTION) });
-    else expect(outcome.warnings).toContainEqual(expect.stringMatching(`^diverged: .*${SECTION}`));
+    else expect(outcome.warnings).toContainEqual(expect.stringMatching(/^changed: .*no longer valid/));
   });
 });

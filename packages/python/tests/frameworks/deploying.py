@@ -201,9 +201,12 @@ class Deployments:
         assert site.effects == []
         assert outcome == "held" if self.asks_one_by_one else outcome.count("Too much") == 2
 
-    def test_another_input_warns(self, site):
+    @pytest.mark.short
+    def test_another_input_is_held(self, site):
         site.begin(OLD, answer=True)
-        assert (site.deploy(Code(prompt="Refund Bob.")), site.warnings()) == ("refund done", ["changed"])
+        assert (site.deploy(Code(prompt="Refund Bob.")), site.effects) == ("held", ["charge"])
+        assert site.deploy(Code(prompt="Refund Bob."), on_change="continue") == "refund done"
+        assert site.warnings() == ["held", "changed"]
 
     def test_a_tool_that_raises_runs_once(self, site):
         site.error = ValueError("Too much")

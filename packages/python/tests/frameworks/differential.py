@@ -7,12 +7,14 @@ import difflib
 import functools
 import inspect
 import json
+import re
 from collections import Counter
 from concurrent.futures import CancelledError, ThreadPoolExecutor
 
+import pytest
 from mock_provider import MockProvider
 
-from agenthub import App
+from agenthub import App, TaskFailedError
 from agenthub._tasks.failures import is_suspension
 from agenthub._workers.steps.scope import current_scope
 from agenthub.frameworks import run_output
@@ -96,14 +98,15 @@ def compare(
     model,
     *,
     answer=lambda *_: True,
-    warns="",
+    stops="",
+    is_disturbed=True,
     normalize=lambda body: body,
     world_of=World,
     **options,
 ):
     """Returns the world of the undisturbed trial with the adapter. `options` are those of the handler.
 
-    With `warns`, that trial must have a replay warning with this text, and nothing else is compared.
+    With `stops`, that trial must fail or be held with this text, and nothing is compared.
     """
 
     def trial(*, durable=True, disturbance=None):
@@ -119,12 +122,13 @@ def compare(
                 raise mistake
         return world
 
+    if stops:
+        with pytest.raises((TaskFailedError, AssertionError), match=re.escape(stops)):
+            trial()
+        return None
     plain, undisturbed = trial(durable=False), trial()
-    if warns:
-        assert any(warns in each for each in undisturbed.warnings), f"no such warning in {undisturbed.warnings}"
-        return undisturbed
     check("with the adapter", plain, undisturbed, normalize)
-    for number, where in enumerate(undisturbed.disturbances(), 1):
+    for number, where in enumerate(undisturbed.disturbances() if is_disturbed else (), 1):
         disturbed = trial(disturbance=number)
         check(where, plain, disturbed, normalize)
         # The chunks of concurrent runs may alternate.

@@ -162,7 +162,7 @@ class ProviderSuite:
     @pytest.mark.parametrize("has_usage", [False, True])
     def test_a_call_is_not_silently_free(self, task, stream, has_usage):
         seen = task("chat", turns(Reply(ANSWER, usage=has_usage)), fields={"budget": 100}, stream=stream)
-        assert ["no usage" in each for each in seen.warnings] == ([] if has_usage else [True])
+        assert seen.ended.outcome == "succeeded" if has_usage else "no usage" in seen.ended.error
 
     @pytest.mark.parametrize("api", ["chat", "responses", "anthropic"])
     def test_a_model_may_think_for_longer_than_the_stall_timeout(self, task, monkeypatch, api):

@@ -43,7 +43,7 @@ async def delegates(task, job):
 
     agent = create_deep_agent(Model(), [work])
     first = await run()
-    await job.ask("go on?")
+    await job.ask("go on?", answer=object)
     second = await run()
     await job.sleep(0.001)
     return [first, second]

@@ -9,13 +9,13 @@ from agenthub._steps.notes import Note
 from agenthub._steps.scope_failures import Continuation, Failure
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared.calling import Function, dispatch
-from agenthub.frameworks._shared.changes import invalid_response
-from agenthub.frameworks._shared.fingerprints import Bindings, input_of, subject_hash
+from agenthub.frameworks._shared.changes import note_invalid_response
+from agenthub.frameworks._shared.fingerprints import Bindings, hashes_by_field, input_of, prompt_hash, subject_hash
 from agenthub.frameworks._shared.identity import Identity, deps_budget
 from agenthub.frameworks._shared.numbering import DepsHashes
 from agenthub.frameworks._shared.options import Options
 from agenthub.frameworks._shared.output import current_block
-from agenthub.frameworks._shared.refusals import run_of, warn
+from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks._shared.snapshots import ThoroughSnapshot
 from agenthub.frameworks._shared.stalls import watched
 from agenthub.frameworks._shared.state import fingerprint_of, state_for
@@ -69,9 +69,11 @@ class AgentRun(Identity):
             any(map(ThoroughSnapshot.completes, budgets)),
             [text for each in budgets for text in each.unread],
         )
-        given = input_of(
-            [prompt if input is None else input, state.subject if state else deps], functions, deps_budget(job)
-        )
+        asked = prompt if input is None else input
+        given = input_of([asked, state.subject if state else deps], functions, deps_budget(job))
+        if state:
+            names = prompt_hash([asked, state.names])[:8] if state.amounts else given.given
+            given = given._replace(names=names, amounts=hashes_by_field(state.amounts), is_shared=state.is_shared)
         prompt = [prompt, None if state else deps]
         super().__init__(job, agent, prompt, hashes, given, key, is_always_numbered=is_always_numbered)
         self._scope = run_of(job).call_scope()
@@ -115,7 +117,7 @@ class AgentRun(Identity):
         """
         is_new = is_retry and next_step_id(self.job, name, key) not in run_of(self.job).journal.progress.calls
         if is_new and self._calls_after_response():
-            self._report_change(self._turn[0][1].name)
+            note_invalid_response(self.job, self._turn[0][1].name, self._scope)
         self._schema, note = schema, (note or {}) | ({"schema": schema} if schema else {})
         if self._is_silent:
             withdraw_output(self.job, name, key)
@@ -154,13 +156,17 @@ class AgentRun(Identity):
         """A step that does not depend on the last response."""
         return dispatch(self._record("other", name, function, key, is_permanent, retry))
 
+    def has_changed_state(self) -> bool:
+        """Whether the running step has changed a declared field."""
+        return self._shared_state is not None and self._shared_state.has_changes(run_of(self.job).scope().id)
+
     def check_rejection(self, *, is_new: bool = False) -> None:
-        """Holds the task or warns if an earlier run has gone past the last response, which this run rejects.
+        """Applies `on_change` if an earlier run has gone past the last response, which this run rejects.
 
         That run may have rejected the response too. `is_new` says that it has not, and so does a changed schema.
         """
         if (is_new or self._has_other_schema()) and self._calls_after_response(was_accepted=is_new):
-            self._report_change(self._turn[0][1].name)
+            note_invalid_response(self.job, self._turn[0][1].name, self._scope)
 
     def reject_response(self, error: BaseException, *, with_tools: bool = False) -> bool:
         """If the error ends the attempt, the next one requests the last response again, and decides about it again.
@@ -179,7 +185,7 @@ class AgentRun(Identity):
         if later := self._calls_after_response():
             # The function of `on_change` must not run with the lock.
             run.changes.holds()
-            on_change = partial(self._report_change, self._turn[0][1].name)
+            on_change = partial(note_invalid_response, self.job, self._turn[0][1].name, self._scope)
             self._scope.failures.continuation = Continuation(later, run.journal.progress.calls, on_change)
         turn, self._turn = self._turn, []
         if self._shared_state:
@@ -217,18 +223,6 @@ class AgentRun(Identity):
         # A concurrent call may belong to another branch.
         counts_all = was_accepted or self._has_other_schema()
         return {each for each, is_concurrent in later[max(reached, 0) :] if counts_all or not is_concurrent}
-
-    def _report_change(self, step: str) -> bool:
-        run = run_of(self.job)
-        warning = invalid_response(step, holds=run.changes.holds())
-        if warning.kind != "held":
-            warn(self.job, warning.kind, warning.message)
-            return False
-        with run.lock:
-            # A step around the agent must not record what it makes of the error.
-            self._scope.has_lost_wait = True
-            run.hold(warning)
-        return True
 
     async def _record(
         self,

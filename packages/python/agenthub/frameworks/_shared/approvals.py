@@ -55,7 +55,9 @@ async def ask_about(
     # With other answerers, a refused call would be asked about again.
     recorded = answerers_of_refusal(job, question) if call.tool else None
     allowed = answerers_for(job, answerers, call) if recorded is None else recorded or None
-    answer = await resolved(job.ask(question, answer=schema, answerers=allowed, with_sender=True))
+    answer = await resolved(
+        job.ask(question, answer=object if schema is None else schema, answerers=allowed, with_sender=True)
+    )
     approval, sender = approval_of(answer.value), (answer.answered_by, answer.on_behalf_of, answer.at_ms)
     note_decision(
         job, ToolDecision(call.tool, call.tool_call_id, call.arguments, approval.approved, approval.reason, *sender)

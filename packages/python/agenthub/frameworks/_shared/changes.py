@@ -1,39 +1,59 @@
-"""Applies `on_change` to a changed agent that makes no new call, so that the worker would not notice the change."""
+"""Applies `on_change` to a replay that differs from its record without a new call, so that the worker would not notice."""
 
+from agenthub._base.errors import Suspended
 from agenthub._steps.warnings import ACCEPT_STORED, TO_CONTINUE, describe_call
-from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.job import Job
 from agenthub._workers.step_methods import adapter_step
+from agenthub._workers.steps.scope import Scope
 from agenthub.frameworks._shared.calling import resolved
-from agenthub.frameworks._shared.refusals import run_of, warn
+from agenthub.frameworks._shared.refusals import refuse, run_of
 
 # Example: a tool has charged, and is then renamed. A new response would call the tool again, with another key.
 REJECTED_RESPONSE = "the agent rejects a response that it has accepted before"
+LOAD_CLASS = "define or import the class at the top of a module"
+
+
+def note_change(job: Job, change: str, cure: str = TO_CONTINUE, scope: Scope | None = None) -> bool:
+    """Holds the task and returns True, unless `on_change` accepts the change. The next call then raises `Suspended`."""
+    run = run_of(job)
+    with run.lock:
+        (scope := scope or run.call_scope()).prepare()
+    if is_held := run.changes.diverge(scope, change, cure):
+        # A step around the caller must not record what it makes of the change.
+        scope.has_lost_wait = True
+    return is_held
 
 
 async def report_change(job: Job, change: str, cure: str = TO_CONTINUE) -> None:
-    """Holds the task and raises `Suspended`, or warns and returns. `cure` continues a held task."""
-    run = run_of(job)
-    if not run.changes.holds():
-        warn(job, "diverged", f'{change}; on_change="hold" stops such a task (see "Held tasks")')
-        return
-    run.hold(ReplayWarning("held", f"{change}; {cure}"))
-    # This step does not start. Like any call of a held task, it raises when the running steps have finished.
-    await resolved(adapter_step(job, "framework", "held", lambda: None))
+    """Like `note_change`, but raises `Suspended` when the running steps have finished."""
+    if note_change(job, change, cure):
+        # This step does not start.
+        await resolved(adapter_step(job, "framework", "held", lambda: None))
 
 
-def invalid_response(step: str, *, holds: bool) -> ReplayWarning:
-    advice = ACCEPT_STORED if holds else 'on_change="hold" stops such a task (see "Validators")'
-    return ReplayWarning(
-        "held" if holds else "diverged",
-        f"the recorded response of {describe_call('step', step)} is no longer valid, although an earlier run has "
-        f"continued after it; {advice}",
-    )
+def stop_at_change(job: Job, change: str, cure: str = TO_CONTINUE) -> None:
+    """Like `report_change`, for a caller that can't wait."""
+    if note_change(job, change, cure):
+        raise Suspended
+
+
+def hold_or_refuse(job: Job, change: str, cure: str) -> BaseException:
+    """The error for a change that `on_change` can't accept."""
+    if run_of(job).changes.holds():
+        note_change(job, change, cure)
+        return Suspended()
+    return refuse(job, f"{change}; {cure}")
+
+
+def note_invalid_response(job: Job, step: str, scope: Scope | None = None) -> bool:
+    call = describe_call("step", step)
+    change = f"the recorded response of {call} is no longer valid, although an earlier run has continued after it"
+    return note_change(job, change, ACCEPT_STORED, scope)
 
 
 def is_catching_up(job: Job) -> bool:
-    """Whether the caller has yet to pass the point of the task's last suspension."""
+    """Whether the caller's scope has yet to repeat a recorded call."""
     run = run_of(job)
     with run.lock:
         (scope := run.call_scope()).prepare()
-        return scope.catch_up is not None and not scope.catch_up.is_done
+        return scope.is_behind

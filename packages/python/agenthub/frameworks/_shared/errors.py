@@ -14,8 +14,9 @@ from agenthub._workers.job import Job
 from agenthub._workers.step_methods import adapter_step
 from agenthub._workers.steps.outcomes import FIELDS_BYTES
 from agenthub.frameworks._shared.calling import resolved
+from agenthub.frameworks._shared.changes import note_change
 from agenthub.frameworks._shared.error_forms import also_step_error, described, original_of, rebuilt
-from agenthub.frameworks._shared.refusals import began_in_version_1, run_of, warn
+from agenthub.frameworks._shared.refusals import began_in_version_1, run_of
 from agenthub.v1 import stream_pb2
 
 # The body of an HTTP error may be a web page.
@@ -68,12 +69,10 @@ def own_error(
     """What the program gets. Only the run that has called the function has `raised`."""
     error = None if raised is None else original_of(raised)
     if error is None and "error" in note:
-        try:
-            error = rebuilt(note["error"], partial(warn_of_attribute, job))
+        # If this worker has not loaded the class, the program gets the StepError, and must still repeat its calls.
+        with contextlib.suppress(AttributeError, LookupError, TypeError, ValueError):
+            error = rebuilt(note["error"], partial(note_missing_attribute, job))
             error.__cause__ = error.__cause__ or failure
-        except (AttributeError, LookupError, TypeError, ValueError):
-            advice = "define or import the class at the top of a module"
-            warn(job, "unrecorded", f"a later run gets a StepError instead of a {failure.type}: {advice}")
     elif error is None and step_errors and began_in_version_1(job):
         error = failure.__cause__
     if error is None or type(error) is StepError:
@@ -87,6 +86,6 @@ def own_error(
     return error
 
 
-def warn_of_attribute(job: Job, kind: str, name: str) -> None:
-    advice = "decide by attributes that are data"
-    warn(job, "unrecorded", f"the attribute {name!r} of a {kind} can't be stored, so a later run reads None: {advice}")
+def note_missing_attribute(job: Job, kind: str, name: str) -> None:
+    change = f"the program reads the attribute {name!r} of a recorded {kind}, which could not be stored"
+    note_change(job, change, "decide by attributes that are data")

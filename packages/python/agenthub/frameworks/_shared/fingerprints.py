@@ -90,6 +90,15 @@ def amounts_of(value: Any, budget: Budget, path: str = "", depth: int = 3) -> li
     )
 
 
+def hashes_by_field(amounts: list[str]) -> dict[str, str]:
+    """For the result of `amounts_of`."""
+    hashes: dict[str, str] = {}
+    for each in amounts:
+        name = re.split(r"[.\[=]", each, maxsplit=2)[1]
+        hashes[name] = digest(hashes.get(name, ""), TIME.sub("", each))[:8]
+    return hashes
+
+
 def subject_hash(of_deps: list[str], functions: Iterable[object], budget: Budget) -> str:
     enclosed = {name.partition(" in ")[0]: value for each in functions for name, value in variables_of(each, 1)}
     return prompt_hash([of_deps, subject_of(enclosed, budget, 0)]).partition(".")[0]

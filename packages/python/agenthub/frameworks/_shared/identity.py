@@ -15,9 +15,10 @@ from agenthub._workers.steps.scope import current_scope
 from agenthub.frameworks._keys import UniqueKeys, bounded_key, state_of
 from agenthub.frameworks._shared.budgets import Budget
 from agenthub.frameworks._shared.calling import setting
+from agenthub.frameworks._shared.changes import hold_or_refuse, note_change
 from agenthub.frameworks._shared.fingerprints import prompt_hash
 from agenthub.frameworks._shared.numbering import DepsHashes, Input, Numbering, Start, Swapped
-from agenthub.frameworks._shared.refusals import began_in_version_1, refuse, run_of, warn
+from agenthub.frameworks._shared.refusals import began_in_version_1, refuse, run_of
 from agenthub.frameworks._shared.snapshots import Snapshot, ThoroughSnapshot, UnboundedSnapshot
 
 ADVICE = "start each run inside `with agenthub.frameworks.run_key(...)`"
@@ -34,7 +35,7 @@ current_key: ContextVar[tuple[object, str]] = ContextVar("agenthub.run_key", def
 def run_key(key: str) -> Iterator[None]:
     """Identifies the agent runs that start in the block by this key, instead of their prompts and their order.
 
-    Concurrent runs need that if their prompts differ between the runs of the handler, as with the current time.
+    A run needs that if its prompt or its deps may differ between the runs of the handler, as with the current date.
     """
     if not isinstance(key, str) or not key:
         raise invalid("the key of a run", "a text that is not empty", key)
@@ -53,7 +54,7 @@ class Series:
 
     def __init__(self, name: str, notes: list[Note]) -> None:
         starts = (Start(*each) for note in notes for each in note["runs"][name])
-        inputs = (note["input"] for note in notes if "input" in note)
+        inputs = ([*note["input"], *note.get("amounts", ())] for note in notes if "input" in note)
         self.numbering = Numbering(starts, {number: Input(*hashes) for number, *hashes in inputs})
         self.running: set[int] = set()
         self.has_overlapped = False
@@ -132,7 +133,7 @@ class Identity:
             try:
                 self._start = series.numbering.start(hashed, series.numbering.hash_for(hashed, deps), input)
             except Swapped:
-                raise refuse(job, f"{subject} have started in another order than before: {ADVICE}") from None
+                raise hold_or_refuse(job, f"{subject} have started in another order than before", ADVICE) from None
             unread = series.unread.setdefault(self._start[1:], deps.unread)
             if unread != deps.unread and self._start.number in series.numbering.unstored:
                 raise refuse(job, f"two {subject} differ only in deps that are too large to compare: {ADVICE}")
@@ -142,12 +143,10 @@ class Identity:
         if series.has_overlapped and is_shared:
             raise refuse(job, f"two {subject} run at the same time in a journal of replay version 1: {ADVICE}")
         if series.has_overlapped and series.numbering.has_guessed:
-            warn(
-                job, "keys", f"concurrent {subject} have new prompts or deps, and may get each other's steps: {ADVICE}"
-            )
+            note_change(job, f"concurrent {subject} have other prompts or deps than their records", ADVICE)
         elif not key and series.numbering.has_other_subject(self._start, input):
-            advice = f"read what decides about the runs and their prompts in a step, or {ADVICE}"
-            warn(job, "changed", f"one of the {subject} gets the steps of a run with another prompt or deps: {advice}")
+            cure = f"{ADVICE}, which also allows a prompt that changes, such as one with the date"
+            note_change(job, f"one of the {subject} has another prompt or other deps than its record", cure)
         self.suffix = (key and f"@{key}") + ("" if is_shared or number == 1 else f"#{number}")
         self._keys = series.shared_keys if is_shared else defaultdict[str, UniqueKeys](UniqueKeys)
         self._counts: Counter[str] = Counter()
@@ -180,7 +179,10 @@ class Identity:
         with self._lock:
             others = list(self._series.numbering.unstored.values())[:MAX_OTHER_STARTS]
         own = [self._start.number, self._input.given, self._input.bound[:MAX_BOUND_VALUES]]
-        return {"runs": {self._name: sorted({self._start, *others})}, "input": own}
+        note: Note = {"runs": {self._name: sorted({self._start, *others})}, "input": own}
+        if 0 < len(self._input.amounts) <= MAX_BOUND_VALUES:
+            note["amounts"] = [self._input.names, self._input.amounts]
+        return note
 
     def _note_stored(self, note: Note) -> None:
         with self._lock:

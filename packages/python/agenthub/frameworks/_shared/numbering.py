@@ -24,12 +24,21 @@ class Input(NamedTuple):
     given: str
     bound: list[str]
     """Of the names and ids to which the tools are bound."""
+    names: str = ""
+    """Like `given`, but without the `amounts`."""
+    amounts: Mapping[str, str] = {}
+    """By field of the deps: its numbers and lists."""
+    is_shared: Callable[[str], bool] = lambda _: False
 
     def matches(self, other: "Input | None") -> bool:
         """Tools may have been added or removed."""
-        if not other or self.given != other.given:
+        if not other or (self.given != other.given and not self._differs_in_caches(other)):
             return False
         return set(self.bound) <= set(other.bound) or set(other.bound) <= set(self.bound)
+
+    def _differs_in_caches(self, other: "Input") -> bool:
+        changed = dict(self.amounts.items() ^ other.amounts.items())
+        return self.names == (other.names or other.given) and all(map(self.is_shared, changed))
 
 
 class DepsHashes(NamedTuple):
@@ -62,7 +71,7 @@ class Numbering:
         self.unstored: dict[int, Start] = {}
         """The starts that the journal lacks."""
         self.has_guessed = False
-        """Whether a run has taken a number that was recorded for another prompt, or for other deps."""
+        """Whether a run has taken a number that was recorded for other deps, or for a prompt that differs in more than times."""
 
     def hash_for(self, prompt: str, deps: DepsHashes) -> str:
         """The hash that an earlier run has recorded, or else the preferred one."""
@@ -103,5 +112,6 @@ class Numbering:
             edited = [number for number, each in self._inputs.items() if each.matches(input)]
             if len(edited) == 1 and edited[0] not in self._taken:
                 return edited[0]
-            self.has_guessed = True
+            recorded = self._recorded[self._lowest_free]
+            self.has_guessed |= (recorded.subject[0], recorded.deps) != (prompt.partition(".")[0], deps)
         return self._lowest_free

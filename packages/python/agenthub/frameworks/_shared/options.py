@@ -12,7 +12,7 @@ from agenthub._tasks.cost import MAX_COST
 from agenthub._workers.current import current_job
 from agenthub.frameworks._shared.approvers import AnswerersOption
 from agenthub.frameworks._shared.output import OutputMode, StreamOption, check_output
-from agenthub.frameworks._shared.refusals import refuse, run_of, warn
+from agenthub.frameworks._shared.refusals import refuse, run_of
 
 DEFAULT_STALL_TIMEOUT_S = 120.0
 
@@ -86,10 +86,10 @@ class Options:
             if usage != ModelUsage(0, 0):
                 raise refuse(job, f"the function `cost` has failed for the model {model!r}: {error!r}") from error
             cost = 0
-        if not (cost or usage.input_tokens or usage.output_tokens) and run_of(job).has_budget:
-            problem = f"the model {model!r} has reported no usage, so its calls don't count against the budget"
+        if not (cost or self.cost) and run_of(job).has_budget:
+            problem = f"the model {model!r} has reported no usage, so the task's budget can't limit its calls"
             advice = "make the provider report usage, or return an estimate from the option `cost`"
-            warn(job, "unrecorded", f"{problem}: {advice}")
+            raise refuse(job, f"{problem}: {advice}")
         job.report_cost(cost)
 
 

@@ -9,19 +9,16 @@ from typing import Literal, get_args
 from agenthub._base.arguments import invalid
 from agenthub._base.digests import digest
 from agenthub._base.futures import HubFuture
-from agenthub._base.logs import log
 from agenthub._workers.job import Job
 from agenthub._workers.output import READY
 from agenthub.chat._output import emit_part
 from agenthub.chat._request import TURN_ID
 from agenthub.frameworks._shared.calling import setting
 from agenthub.frameworks._shared.parts import Blocks, Chunk
-from agenthub.frameworks._shared.refusals import began_in_version_1, run_of, warn
+from agenthub.frameworks._shared.refusals import began_in_version_1, run_of
 
 OutputMode = Literal["text", "parts", "none"]
 StreamOption = Literal["always", "auto"] | None
-
-ADVICE = 'use `output="none"`, and emit in the handler what your user may see'
 
 
 @dataclass(frozen=True, eq=False)
@@ -91,13 +88,3 @@ class Output:
     def blocks(self, name: str = "") -> Blocks:
         """Their ids differ from those of other steps. Concurrent blocks outside steps need a `name`."""
         return Blocks(digest(run_of(self.job).scope().id, name)[:8] if self.has_parts else "")
-
-    def warn_of_change(self, cause: str) -> None:
-        """For output that the program may not want to show. The replay checks of programs with only text still pass."""
-        message = f"{cause}, but the task's output has the original: {ADVICE}"
-        given: set[str] = vars(run_of(self.job)).setdefault("output_warnings", set())
-        if self.has_parts:
-            warn(self.job, "output", message)
-        elif self.has_text and message not in given:
-            given.add(message)
-            log.warning("%s", message)

@@ -1,9 +1,9 @@
-"""How an adapter says that a later run may behave differently."""
+"""How an adapter fails a task, and which errors it must let pass."""
 
 from agenthub._base.errors import HubError, StepMisuse
 from agenthub._tasks.failures import chain_of, classify, is_suspension, lacks_budget
 from agenthub._tasks.messages import TaskFailedError
-from agenthub._tasks.step_errors import ReplayWarning, StepError
+from agenthub._tasks.step_errors import StepError
 from agenthub._workers.current import running_job
 from agenthub._workers.job import Job
 from agenthub._workers.steps.run import Run
@@ -21,13 +21,6 @@ def began_in_version_1(job: Job) -> bool:
 def refuse(job: Job, message: str) -> StepMisuse:
     """Returns an error that fails the task even if the program or the framework catches it."""
     return run_of(job).fail(message)
-
-
-def warn(job: Job, kind: str, message: str) -> None:
-    """Records a replay warning. The message must be the same in every run."""
-    run = run_of(job)
-    with run.lock:
-        run.recorder.warn(ReplayWarning(kind, message))
 
 
 def needs_higher_budget(error: BaseException) -> bool:

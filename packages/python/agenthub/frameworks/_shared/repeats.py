@@ -6,7 +6,6 @@ hook runs again, and its step returns the recorded account.
 
 from typing import Any
 
-from agenthub._base.futures import running_future
 from agenthub._steps.journal import RecordedStep
 from agenthub._steps.wait_records import RecordedWait
 from agenthub._workers.job import Job
@@ -15,7 +14,7 @@ from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.scope import Scope, current_scope
 from agenthub.frameworks._shared.calling import Function, resolved
 from agenthub.frameworks._shared.changes import report_change
-from agenthub.frameworks._shared.refusals import run_of, warn
+from agenthub.frameworks._shared.refusals import run_of
 
 
 class NewCall(Exception):
@@ -35,10 +34,7 @@ class FinishedScope(Scope):
             # The record of the hook's step has these chunks too, and has already repeated them.
             record.chunks = ()
         super().enter(call, record, sleeps_before)
-        if call.is_subtask and not record:
-            # Only the broker knows whether the task has this sub-task.
-            call.unexpected = running_future()
-            call.unexpected.set_result(True)
+        call.must_exist = call.is_subtask
 
     def drops_chunk(self) -> bool:
         return True
@@ -62,10 +58,9 @@ async def call_again(job: Job, step_id: str, name: str, hook: Function) -> Any:
             scope.is_complete = True
     if scope.has_new_call:
         await report_change(job, f"the function of the finished step {name!r} makes a new call")
-        warn_of_lost_change(job, name)
     return value
 
 
-def warn_of_lost_change(job: Job, name: str, place: str = "memory") -> None:
-    advice = "keep it in a database, or as plain data in the agent's deps or context, and declare it with `state`"
-    warn(job, "unrecorded", f"this run lacks what {name!r} has changed in {place}: {advice}")
+async def report_lost_change(job: Job, name: str, place: str = "memory") -> None:
+    cure = "keep it in a database, or as plain data in the agent's deps or context, and declare it with `state`"
+    await report_change(job, f"this run lacks what {name!r} has changed in {place}", cure)

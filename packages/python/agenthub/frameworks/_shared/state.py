@@ -2,7 +2,7 @@
 
 import itertools
 import threading
-from collections.abc import Iterable, MutableMapping
+from collections.abc import Container, Iterable, MutableMapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -13,8 +13,8 @@ from agenthub.frameworks._shared.budgets import Budget
 from agenthub.frameworks._shared.fingerprints import amounts_of, subject_of
 from agenthub.frameworks._shared.identity import deps_budget, has_unbounded_hashes
 from agenthub.frameworks._shared.options import StateOption
-from agenthub.frameworks._shared.plain_objects import is_readable, parts_in
-from agenthub.frameworks._shared.refusals import refuse, run_of, warn
+from agenthub.frameworks._shared.plain_objects import is_readable, is_scalar, parts_in
+from agenthub.frameworks._shared.refusals import refuse, run_of
 from agenthub.frameworks._shared.snapshots import (
     UNDECLARED_PARTS,
     WHOLE,
@@ -26,9 +26,17 @@ from agenthub.frameworks._shared.snapshots import (
 )
 from agenthub.frameworks._shared.state_snapshots import Declaration, StateSnapshot
 from agenthub.frameworks._shared.stored_fields import StoredFields
+from agenthub.frameworks._shared.undeclared import (
+    Watch,
+    holds_resource,
+    is_client,
+    is_foreign_client,
+    is_resource,
+    outlives_run,
+)
 
-# How many parts of a field are compared if only a warning depends on them.
-WARNING_PARTS = 250
+# Bounds the time for deps that are a large dictionary.
+WATCHED_FIELDS = 250
 SEQUENTIALLY = "run the tools that share this state sequentially, for example by turning parallel tool calls off"
 NO_DATA = "a part of it can't be stored, so keep what changes in a database or a file, or as plain data in `state`"
 
@@ -40,6 +48,9 @@ class Writer:
     id: str
     name: str
     before: Snapshot
+    watch: Watch | None
+    """For the undeclared fields."""
+    repeats: bool
     beside: list["Writer"] = field(default_factory=list)
     may_have_changed: bool = True
     delegations: int = 0
@@ -56,7 +67,8 @@ class State:
         self._job, self._root = job, root
         self._lock = threading.RLock()
         self._declared, self._stored = Declaration(), StoredFields()
-        self._warns = True
+        self.is_watched = True
+        """False if an agent has `state=False`."""
         self._writers: dict[str, Writer] = {}
         # Concurrent steps may reach the program in another order than they have ended. So changes have a version.
         self._epoch, self._count = run_of(job).delivery.task.continuation.journal.event_count, itertools.count()
@@ -67,7 +79,8 @@ class State:
         """Tells runs with equal prompts apart."""
         self.budgets = self._base.budgets
         fields = self._base.fields_of(root)
-        self.subject = subject_of(fields, deps_budget(job)) + amounts_of(fields, deps_budget(job))
+        self.names, self.amounts = subject_of(fields, deps_budget(job)), amounts_of(fields, deps_budget(job))
+        self.subject = self.names + self.amounts
         self._thorough = self.fingerprint if has_unbounded_hashes(job) else ""
 
     def thorough_fingerprint(self) -> str:
@@ -79,13 +92,13 @@ class State:
     def declare(self, option: StateOption) -> None:
         if option is None or isinstance(option, bool):
             self._declared.is_whole |= option is True
-            self._warns &= option is not False
+            self.is_watched &= option is not False
             return
         with self._lock:
             if not (names := set(option) - self._declared.names):
                 return
             self._declared.names |= names
-            now = self._snapshot(WARNING_PARTS)
+            now = self._snapshot(WATCHED_FIELDS)
             for name in names:
                 self._declared.unchanged |= now.storable.get(name, {})
         fields = now.fields_of(self._root)
@@ -101,6 +114,18 @@ class State:
     def has_declared_fields(self) -> bool:
         return self._declared.is_whole or bool(self._declared.names)
 
+    def is_shared(self, name: str) -> bool:
+        """Whether the numbers and lists in a field may be those of a cache, and so say nothing about a run."""
+        value = fields_of(self._root, UNDECLARED_PARTS, [name]).get(name)
+        is_unwatched = not (self.is_watched or is_scalar(type(value)))
+        return is_unwatched or outlives_run(self._job, [self._root, value])
+
+    def has_changes(self, step_id: str) -> bool:
+        """Whether the running step has changed a declared field."""
+        with self._lock:
+            writer = self._writers.get(step_id)
+            return writer is not None and self.has_declared_fields and self._changed_by(writer)
+
     def hashes_of(self, names: Iterable[str]) -> dict[str, str]:
         now = self._snapshot()
         return {name: now.hash_of(name) for name in names}
@@ -112,38 +137,34 @@ class State:
                 writer.may_have_changed = True
                 return
             # With `state=False`, the step is still a writer, because an agent inside it may declare fields.
-            before = self._base
-            if repeats or self.has_declared_fields:
-                before = self._snapshot()
-            elif self._warns:
-                before = self._snapshot(WARNING_PARTS)
-            writer = Writer(step_id, name, before, self._others(step_id))
+            before = self._snapshot() if repeats or self.has_declared_fields else self._base
+            writer = Writer(step_id, name, before, self._watch(), repeats, self._others(step_id))
             if all(each.delegations for each in writer.beside):
                 self._base = writer.before
             for other in writer.beside:
                 other.beside.append(writer)
             self._writers[step_id] = writer
 
-    def changes(self, step_id: str, *, repeats: bool = False) -> Note:
-        """Called after each try. Returns what the step must store. If a later run `repeats` it, that is only hashes."""
+    def changes(self, step_id: str) -> Note:
+        """Called after each try. Returns what the step must store. If a later run repeats it, that is only hashes."""
         with self._lock:
             if not (writer := self._writers.get(step_id)):
                 return {}
-            if not (repeats or self.has_declared_fields or self._warns):
+            if not (writer.repeats or self.has_declared_fields):
+                self._check_undeclared(writer, ())
                 writer.may_have_changed = False
                 return {}
-            now = self._snapshot(writer.before.max_parts)
+            now = self._snapshot()
             if isinstance(writer.before, StateSnapshot):
-                for name, kind in writer.before.skipped_changes(now):
-                    self._warn_of_skipped(name, kind)
+                for name, value in writer.before.skipped_changes(now):
+                    self._check_skipped(writer, name, value)
             changed = now.changed_since(writer.before)
             filled = {}
-            for name in itertools.filterfalse(self._declared.covers, changed):
+            for name in itertools.filterfalse(self._declared.covers, changed if writer.repeats else ()):
                 # A change inside a queue or a client is an effect, and no reason to run again.
-                if repeats and not writer.before.is_opaque(name) and now.hash_of(name) != writer.before.hash_of(name):
+                if not writer.before.is_opaque(name) and now.hash_of(name) != writer.before.hash_of(name):
                     filled[name] = now.hash_of(name)
-                else:
-                    self._warn(name)
+            self._check_undeclared(writer, filled)
             names = list(filter(self._declared.covers, changed))
             writer.may_have_changed = bool(names)
             if not names:
@@ -227,28 +248,40 @@ class State:
     def _snapshot(self, max_parts: int = UNDECLARED_PARTS) -> StateSnapshot:
         return StateSnapshot(self._root, self._declared, max_parts)
 
-    def _warn_of_skipped(self, name: str, kind: type) -> None:
-        if not self._declared.covers(name):
-            self._warn(name)
+    def _watch(self) -> Watch | None:
+        def undeclared() -> dict[str, Any]:
+            fields = fields_of(self._root, WATCHED_FIELDS)
+            return {name: each for name, each in fields.items() if not self._declared.covers(name)}
+
+        is_needed = self.is_watched and not self._declared.is_whole and not is_resource(type(self._root))
+        return Watch(self._job, self._root, undeclared) if is_needed else None
+
+    def _check_undeclared(self, writer: Writer, filled: Container[str]) -> None:
+        """The step gets no record, so that it runs again when its field has been declared."""
+        # A change may be that of a concurrent hook, which a later run repeats.
+        if not (writer.watch and self.is_watched) or any(each.repeats for each in writer.beside):
             return
+        for name in writer.watch.lost(lambda name: name in filled or self._declared.covers(name)):
+            if not is_foreign_client(self._root, None):
+                what, option = ("content", True) if name == WHOLE else (f"field {name!r:.80}", f"[{name!r:.80}]")
+                cure = f"pass `state={option}` to the adapter" if self._has_only_data(name) else NO_DATA
+                raise refuse(
+                    self._job,
+                    f"the step {writer.name!r} has changed the {what} of the agent's deps or context, which a later run "
+                    f"would lack: {cure}; if it is only a cache, pass `state=False`",
+                )
+
+    def _check_skipped(self, writer: Writer, name: str, value: object) -> None:
         is_named = name == WHOLE or name in self._declared.names
-        advice = (
+        if (holds_resource if is_named else is_client)(value, self._root) or outlives_run(self._job, [value]):
+            return
+        cure = (
             "make it a data class, or move it out of the state" if is_named else "list the fields to store in `state`"
         )
-        advice = advice if self._has_only_data(name) else NO_DATA
-        change = f"a {kind.__name__} in the field {name!r:.80} has changed during a step"
-        warn(self._job, "unrecorded", f"{change}, but is not stored, because it may be a client: {advice}")
-
-    def _warn(self, name: str) -> None:
-        if not self._warns:
-            return
-        what, option = ("the content", True) if name == WHOLE else (f"the field {name!r:.80}", f"[{name!r:.80}]")
-        advice = f"if it belongs to this task alone, pass `state={option}` to the adapter"
-        warn(
+        raise refuse(
             self._job,
-            "unrecorded",
-            f"{what} of the agent's deps or context has changed during a step, and a later run will lack that change: "
-            f"{advice if self._has_only_data(name) else NO_DATA}; for a cache, pass `state=False`",
+            f"the step {writer.name!r} has changed a {type(value).__name__} in the field {name!r:.80}, which is not "
+            f"stored, because it may be a client: {cure if self._has_only_data(name) else NO_DATA}",
         )
 
     def _has_only_data(self, name: str) -> bool:

@@ -1,20 +1,18 @@
 """Applies the option `state` to the plain objects that `shapes.is_data` does not accept.
 
 Example: `state=["cart"]`, and all classes are from installed packages. The cart is stored, and so are its new and changed
-items. Its client is skipped. With `state=True`, the cart is skipped too, so its change gives a warning.
+items. Its client is skipped. With `state=True`, the cart is skipped too, so its change fails the task.
 """
 
-import itertools
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
 from agenthub.frameworks._shared import shapes
 from agenthub.frameworks._shared.budgets import Budget
-from agenthub.frameworks._shared.plain_objects import is_readable, is_storable, marks_of, parts_in
+from agenthub.frameworks._shared.plain_objects import is_storable, marks_of, parts_in
 from agenthub.frameworks._shared.snapshots import Snapshot, fields_of
 
-MAX_UNDECLARED_OBJECTS = 16
 VALUES_PER_OBJECT = 250
 
 # By id: an object's marks, and the object itself, so that no other one gets its id.
@@ -50,16 +48,16 @@ class StateSnapshot(Snapshot):
         if shapes.is_data(kind) or (shapes.is_plain(kind) and self._accepts_plain(value, path)):
             self.entered.add(id(value))
             return True
-        if shapes.is_plain(kind):
+        if shapes.is_plain(kind) and self._declaration.covers(self._field):
             self.skipped[id(value)] = self._field, value
         return False
 
-    def skipped_changes(self, now: "StateSnapshot") -> Iterator[tuple[str, type]]:
-        """The field and the class of each object that has changed since this snapshot, and that is not stored."""
+    def skipped_changes(self, now: "StateSnapshot") -> Iterator[tuple[str, object]]:
+        """Each declared object, with its field, that has changed since this snapshot, and that is not stored."""
         marks = self._read_skipped()
         for key, (name, value) in now.skipped.items():
             if key not in now.entered and (key in self.entered or marks.get(key) != self._skipped_marks.get(key)):
-                yield name, type(value)
+                yield name, value
 
     def _accepts_plain(self, value: object, path: str) -> bool:
         if self._field not in self._declaration.names:
@@ -81,11 +79,8 @@ class StateSnapshot(Snapshot):
         return self.opaque(value, path) if is_unchanged else stored
 
     def _read_skipped(self) -> dict[int, list[object]]:
-        """Clients change by themselves. So in an undeclared field, only objects that consist of data count."""
-        marks, undeclared = {}, itertools.count()
-        for key, (name, value) in self.skipped.items():
-            if (is_declared := self._declaration.covers(name)) or next(undeclared) < MAX_UNDECLARED_OBJECTS:
-                parts = list(parts_in(value, self.entered, budget := Budget(VALUES_PER_OBJECT)))
-                if is_declared or all(map(is_readable, parts)):
-                    marks[key] = marks_of(parts, budget)
+        marks = {}
+        for key, (_, value) in self.skipped.items():
+            parts = list(parts_in(value, self.entered, budget := Budget(VALUES_PER_OBJECT)))
+            marks[key] = marks_of(parts, budget)
         return marks

@@ -14,7 +14,7 @@ from agenthub.frameworks._shared.calling import Function, dispatch, resolved, se
 from agenthub.frameworks._shared.errors import carrier_of, own_error, take_note
 from agenthub.frameworks._shared.output import block_around_step, current_block
 from agenthub.frameworks._shared.refusals import is_signal, run_of
-from agenthub.frameworks._shared.repeats import call_again, warn_of_lost_change
+from agenthub.frameworks._shared.repeats import call_again, report_lost_change
 from agenthub.frameworks._shared.state import State
 from agenthub.v1 import task_pb2
 
@@ -143,7 +143,7 @@ class FrameworkStep:
             if is_signal(error) or (lacks_changes() and not has_failed):
                 raise
         if before == hashes() != filled:
-            warn_of_lost_change(self.job, self.name)
+            await report_lost_change(self.job, self.name)
 
     def _step(self) -> object:
         return adapter_step(
@@ -184,5 +184,5 @@ class FrameworkStep:
         return (
             self.new_note()
             | ({"closures": changed} if changed else {})
-            | (self.state.changes(self.id, repeats=bool(self.hook)) if self.state else {})
+            | (self.state.changes(self.id) if self.state else {})
         )

@@ -13,11 +13,12 @@ from langchain.agents.middleware import (
     ToolCallRequest,
 )
 
-from agenthub._workers.current import running_job
+from agenthub._workers.current import current_job, running_job
 from agenthub.frameworks._shared.calling import dispatch, resolved
-from agenthub.frameworks._shared.refusals import warn
+from agenthub.frameworks._shared.refusals import refuse
+from agenthub.frameworks._shared.undeclared import Watch
 from agenthub.frameworks.langchain._calls import Hook, Settings, is_in_turn, open_call
-from agenthub.frameworks.langchain._decisions import is_built_in, watch_attributes
+from agenthub.frameworks.langchain._decisions import attributes_in, is_built_in
 from agenthub.frameworks.langchain._hooks import NODE_HOOKS, judge_error, overrides, recorded_hooks
 from agenthub.frameworks.langchain._invocations import current_invocation
 from agenthub.frameworks.langchain._middleware import Middleware, ModelSteps
@@ -47,14 +48,15 @@ def has_own_model_hook(middleware: Middleware) -> bool:
 
 
 @contextlib.contextmanager
-def warning_of_changes(middleware: Middleware) -> Iterator[None]:
+def refusing_changes(middleware: Middleware) -> Iterator[None]:
     """A later run skips the hooks inside a finished step, so a counter in the middleware would start again."""
     call = open_call()
-    has_changed = call and watch_attributes(middleware)
+    watch = call and call.options.state is not False and Watch(call.job, middleware, lambda: attributes_in(middleware))
     yield
-    if call and has_changed and has_changed():
-        advice = "keep it as plain data in the agent's state, or in a context that `state` declares"
-        warn(call.job, "unrecorded", f"a later run lacks the changes of the attributes of {middleware.name}: {advice}")
+    for name in watch.lost() if watch else ():
+        change = f"{middleware.name} has changed its attribute {name!r}, which a later run would lack"
+        cure = "keep it as plain data in the agent's state, or in a context that `state` declares"
+        raise refuse(current_job(), f"{change}: {cure}")
 
 
 @contextlib.contextmanager
@@ -82,11 +84,11 @@ def judging_errors(middleware: Middleware, handler: Hook) -> Iterator[Hook]:
 
 def watching_tool_hooks(middleware: Middleware) -> dict[str, Hook]:
     def wrap_tool_call(request: ToolCallRequest, handler: Hook) -> Any:
-        with warning_of_changes(middleware), judging_errors(middleware, handler) as inner:
+        with refusing_changes(middleware), judging_errors(middleware, handler) as inner:
             return middleware.wrap_tool_call(request, inner)
 
     async def awrap_tool_call(request: ToolCallRequest, handler: Hook) -> Any:
-        with warning_of_changes(middleware), judging_errors(middleware, handler) as inner:
+        with refusing_changes(middleware), judging_errors(middleware, handler) as inner:
             return await middleware.awrap_tool_call(request, inner)
 
     return {"wrap_tool_call": wrap_tool_call, "awrap_tool_call": awrap_tool_call}
@@ -116,14 +118,14 @@ def keeping_commands(middleware: Middleware, settings: Settings) -> dict[str, Ho
 
     def wrap_model_call(request: ModelRequest[Any], handler: Hook) -> Any:
         def inside_step(own: ModelRequest[Any]) -> Any:
-            with warning_of_changes(middleware), judging_errors(middleware, handler) as inner:
+            with refusing_changes(middleware), judging_errors(middleware, handler) as inner:
                 return kept(middleware.wrap_model_call(own, restarting(inner)))
 
         return steps.wrap_model_call(request, inside_step)
 
     async def awrap_model_call(request: ModelRequest[Any], handler: Hook) -> Any:
         async def inside_step(own: ModelRequest[Any]) -> Any:
-            with warning_of_changes(middleware), judging_errors(middleware, handler) as inner:
+            with refusing_changes(middleware), judging_errors(middleware, handler) as inner:
                 return kept(await middleware.awrap_model_call(own, restarting(inner)))
 
         return await steps.awrap_model_call(request, inside_step)

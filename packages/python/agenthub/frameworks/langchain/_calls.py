@@ -21,7 +21,7 @@ from agenthub.frameworks._shared.options import Options
 from agenthub.frameworks._shared.refusals import began_in_version_1, refuse
 from agenthub.frameworks.langchain._effects import Effects
 from agenthub.frameworks.langchain._errors import NO_INTERRUPTS, Signal, recording_subtasks, wrapping_signals
-from agenthub.frameworks.langchain._invocations import current_invocation, warn_of_bare_calls, warn_of_missing_events
+from agenthub.frameworks.langchain._invocations import current_invocation, report_missing_events
 from agenthub.frameworks.langchain._listener import Listener, current_listener
 from agenthub.frameworks.langchain._results import Results
 from agenthub.frameworks.langchain._transforms import Transformers
@@ -79,7 +79,6 @@ class Call(Listener):
     @property
     def run(self) -> AgentRun:
         if not self.invocation.run:
-            warn_of_bare_calls(self.job)
             subject, values = identity_in(get_config())
             prompt, deps = [subject, self._fingerprint, prompt_of(self._values)], get_runtime().context
             messages = [each for each in self._values["messages"] if each.type != "system"]
@@ -105,7 +104,7 @@ class Call(Listener):
                 raise refuse(self.job, NO_INTERRUPTS) from None
             raise error from error.__cause__
         if not self.has_run:
-            warn_of_missing_events(self.job)
+            await report_missing_events(self.job)
         try:
             return self.results.load(self.effects.take(stored, is_replay=not self.has_run))
         except LookupError as error:

@@ -35,7 +35,7 @@ async def decided(call: Call, step: str, middleware: Middleware, function: Hook,
         nonlocal live
         fields, enclosed = copy.deepcopy(list(map(editable_fields, messages))), closures.hashes_of(call.functions, kind)
         watches = (
-            watch_attributes(middleware, kind),
+            watch(kind, lambda: attributes_in(middleware)),
             watch(kind, lambda: state | {"messages": list(map(id, state["messages"]))}),
         )
         changes_context = watch(kind, lambda: {"context": context})
@@ -82,14 +82,10 @@ def is_built_in(middleware: Middleware) -> bool:
     return module.startswith(("langchain", "deepagents.")) and module != AgentMiddleware.__module__
 
 
-def watch_attributes(middleware: Middleware, kind: type[Snapshot] = Snapshot) -> Callable[[], bool]:
-    """Returns a function that says whether the program's middleware has changed itself since. Models have caches."""
-
-    def attributes() -> dict[str, Any]:
-        own = {} if is_built_in(middleware) else vars(middleware).copy()
-        return {name: each for name, each in own.items() if name != "tools" and not isinstance(each, Runnable)}
-
-    return watch(kind, attributes)
+def attributes_in(middleware: Middleware) -> dict[str, Any]:
+    """What the program's middleware may change in itself. Models have caches."""
+    own = {} if is_built_in(middleware) else vars(middleware).copy()
+    return {name: each for name, each in own.items() if name != "tools" and not isinstance(each, Runnable)}
 
 
 def watch(kind: type[Snapshot], read: Callable[[], dict[str, Any]]) -> Callable[[], bool]:

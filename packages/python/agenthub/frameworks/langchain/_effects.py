@@ -9,7 +9,8 @@ from langgraph.config import get_config
 from langgraph.runtime import Runtime, get_runtime
 
 from agenthub._workers.job import Job
-from agenthub.frameworks._shared.refusals import warn
+from agenthub.frameworks._shared.changes import stop_at_change
+from agenthub.frameworks._shared.refusals import refuse
 from agenthub.frameworks.langchain._files import changed_files, restore_files
 from agenthub.frameworks.langchain._results import TAG, Results
 from agenthub.frameworks.langchain._stores import observed
@@ -46,8 +47,8 @@ class Effects:
     def note(self, kind: str, value: object) -> None:
         try:
             self._stored.setdefault(kind, []).append(self._results.dump(value))
-        except (RecursionError, TypeError, ValueError):
-            warn(self._job, "unrecorded", f"later runs lack {kind} of a step that can't be stored: use plain data")
+        except (RecursionError, TypeError, ValueError) as error:
+            raise refuse(self._job, f"the {kind} of a step can't be stored ({error}): use plain data") from None
 
     def added_to(self, result: Any) -> Any:
         effects = self._stored | ({"files": files} if (files := changed_files(self._values)) else {})
@@ -63,7 +64,7 @@ class Effects:
                 self._runtime.stream_writer(event)
                 if isinstance(event, dict) and event.get("type") in ("ui", "remove-ui"):
                     advice = "return them in a `Command`, or use `run_turn`"
-                    warn(self._job, "unrecorded", f"the state of a later run lacks pushed UI messages: {advice}")
+                    stop_at_change(self._job, "the state of this run lacks pushed UI messages", advice)
             if store := self.overrides.get("store"):
                 store.restore(self._results.load(effects.get("items", [])))
         return stored

@@ -5,7 +5,6 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, cast
 from uuid import UUID
-from weakref import WeakSet
 
 from langchain.agents.middleware import InterruptOnConfig
 from langchain_core.callbacks import BaseCallbackHandler
@@ -20,10 +19,10 @@ from agenthub._workers.current import current_job, running_job
 from agenthub._workers.job import Job
 from agenthub._workers.steps.scope import Scope, current_scope
 from agenthub.frameworks._shared.agent_run import AgentRun
-from agenthub.frameworks._shared.refusals import refuse, warn
+from agenthub.frameworks._shared.changes import report_change
+from agenthub.frameworks._shared.refusals import refuse
 from agenthub.frameworks._shared.repeats import FinishedScope
 from agenthub.frameworks.langchain._errors import NO_INTERRUPTS, is_final
-from agenthub.frameworks.langchain._listener import current_listener
 from agenthub.frameworks.langchain._parts import messages_in
 from agenthub.frameworks.langchain._showing import Showing
 
@@ -84,8 +83,6 @@ class Observer(BaseCallbackHandler):
         # By the id of the graph's run, and by the ids of the runs inside the graph.
         self._graphs: dict[UUID | None, Invocation] = {}
         self.members: dict[UUID | None, Invocation] = {}
-        self.with_bare_calls: WeakSet[Job] = WeakSet()
-        """The runs of handlers that have called a model outside all steps."""
 
     def on_chain_start(
         self, *_: Any, run_id: UUID, parent_run_id: UUID | None = None, tags: list[str] | None = None, **__: Any
@@ -116,19 +113,10 @@ class Observer(BaseCallbackHandler):
         if invocation and is_final(error) and (invocation.run or not isinstance(error, GraphRecursionError)):
             mark_permanent(error)
 
-    def on_chat_model_start(self, *_: Any, parent_run_id: UUID | None = None, **__: Any) -> None:
-        if (invocation := self._outside_step(parent_run_id)) and invocation.run:
-            warn(invocation.run.job, "unrecorded", f"middleware calls a model again in each run: {ADVICE}")
-        elif (job := running_job()) and not current_scope.get():
-            self.with_bare_calls.add(job)
-
     def on_tool_start(self, serialized: dict[str, Any], *_: Any, parent_run_id: UUID | None = None, **__: Any) -> None:
-        if not (invocation := self._outside_step(parent_run_id)):
-            return
-        if any(serialized["name"] in rules for rules in invocation.rules.values()):
+        invocation = self._outside_step(parent_run_id)
+        if invocation and any(serialized["name"] in rules for rules in invocation.rules.values()):
             raise refuse(current_job(), f"the tool {serialized['name']!r} would run without its approval: {ADVICE}")
-        if (listener := current_listener.get()) and not listener.is_in_turn:
-            warn(listener.job, "unrecorded", f"an agent inside a tool repeats its tools after a failure: {ADVICE}")
 
     def _outside_step(self, run_id: UUID | None) -> Invocation | None:
         invocation = self.members.get(run_id)
@@ -144,23 +132,12 @@ def is_node(tags: list[str] | None) -> bool:
     return any(each.startswith("graph:step:") for each in tags or ())
 
 
-def warn_of_bare_calls(job: Job) -> None:
-    """Called when an agent starts, because the response to such a call may have chosen the agent or its input."""
-    if job in OBSERVER.with_bare_calls:
-        advice = f"put that call into `job.step`, or {ADVICE}"
-        warn(
-            job,
-            "unrecorded",
-            f"a model is called outside all steps, so it may decide differently in each run: {advice}",
-        )
-
-
-def warn_of_missing_events(job: Job) -> None:
+async def report_missing_events(job: Job) -> None:
     """Called in a hook whose step was skipped."""
     for handler in cast(Any, get_config()["callbacks"]).handlers:
         if type(handler).__module__ in EVENT_STREAMS:
             advice = "use `astream` with the modes 'messages', 'updates' and 'custom'"
-            warn(job, "unrecorded", f"`astream_events` lacks the events of the calls that a later run skips: {advice}")
+            await report_change(job, "`astream_events` lacks the events of the calls that this run skips", advice)
 
 
 def current_invocation() -> Invocation:

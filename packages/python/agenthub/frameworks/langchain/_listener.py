@@ -74,11 +74,13 @@ class Listener(BaseCallbackHandler):
         """In a turn: the tools and arguments that an answer has just refused, each with the reason."""
         self.graph_run = ""
         """In a turn: the key of the step with the input or the last answer, at which LangGraph begins a new run."""
+        self.unasked = ""
+        """In a turn: a node that has ended without reading an answer."""
         self.used_steps = 0
         """In a turn: how much of its `recursion_limit` the graph has used before the checkpoint at which it continues."""
         self.is_streaming = False
-        self.streamed: list[str] = []
-        """The text of the current response that it has emitted."""
+        self.has_streamed_text = False
+        """Whether it has emitted text of the current response."""
         self.has_emitted = False
         self.has_stale_text = False
         """Whether a response was dropped after its first text."""
@@ -86,7 +88,7 @@ class Listener(BaseCallbackHandler):
         self._errors: list[BaseException] = outer._errors if outer else []  # noqa: SLF001
 
     def begin_response(self) -> None:
-        self.streamed, self.has_emitted, self._blocks = [], False, self.output.blocks()
+        self.has_streamed_text, self.has_emitted, self._blocks = False, False, self.output.blocks()
 
     def emit_content(self, reasoning: str, text: str) -> None:
         if chunks := content_chunks(self._blocks, reasoning, text):
@@ -147,7 +149,7 @@ class Listener(BaseCallbackHandler):
         call.text.parts += filter(None, [text])
         call.text.reasoning += filter(None, [reasoning])
         if self.is_streaming:
-            self.streamed += filter(None, [text])
+            self.has_streamed_text |= bool(text)
             self.emit_content(reasoning, text)
 
     def on_llm_error(self, error: BaseException, *, run_id: UUID, **_: Any) -> None:

@@ -31,13 +31,10 @@ from agenthub.frameworks.langchain._new_fields import add_defaults
 from agenthub.frameworks.langchain._parts import HIDDEN_CALLS, reasoning_of
 from agenthub.frameworks.langchain._restarts import can_discard_output, discard_output
 from agenthub.frameworks.langchain._showing import Showing
-from agenthub.frameworks.langchain._transforms import CHANGED
 
 FRAMEWORKS = "agenthub", "langchain", "langchain_core", "deepagents"
 # Keeps a response while the run restarts.
 KEPT_STEP = "kept-response"
-# Marks the only kind of stream to which a graph applies its transformers.
-EVENT_STREAM = "__pregel_stream_messages_v2"
 
 
 class SameNameAgents:
@@ -109,8 +106,6 @@ def showing_of(call: Call) -> Showing | None:
     invocation = call.invocation
     if not invocation.showing and call.output.has_text and not invocation.is_hidden:
         invocation.showing = Showing(call.output, call.settings.transformers)
-        if get_config()["configurable"].get(EVENT_STREAM):
-            call.output.warn_of_change('a transformer of `stream_events(version="v3")` may change the messages')
     return invocation.showing
 
 
@@ -161,10 +156,7 @@ async def respond(call: Call, fingerprint: str, request: ModelRequest[Any], hand
 
 def emit_rest(call: Call, response: ModelResponse[Any], *, has_reasoning: bool) -> None:
     messages, has_reasoning = ai_messages(response), has_reasoning and not call.has_emitted
-    if call.streamed:
-        if "".join(call.streamed).strip() not in "".join(each.text for each in messages):
-            call.output.warn_of_change(CHANGED)
-    elif response.structured_response is None:
+    if not call.has_streamed_text and response.structured_response is None:
         for message in messages:
             reasoning = call.settings.transformers.redacted(reasoning_of(message)) if has_reasoning else ""
             call.emit_content(reasoning, str(message.text))

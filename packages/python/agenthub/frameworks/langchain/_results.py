@@ -21,7 +21,7 @@ from agenthub._payloads.tables import restore_rows
 from agenthub._payloads.values import encode
 from agenthub._steps.classes import class_id
 from agenthub._workers.current import current_job
-from agenthub.frameworks._shared.refusals import warn
+from agenthub.frameworks._shared.refusals import refuse
 from agenthub.frameworks._shared.values import Dumper, Loader, dump_value
 
 TAG = "$"
@@ -82,7 +82,7 @@ class Results:
         stored = self._serialized(value)
         if stored[TAG] == "object" and repr(validated(type(value), stored["value"])) != repr(value):
             problem = f"a {type(value).__name__} can be stored only as JSON, which changes it"
-            warn(current_job(), "unrecorded", f"{problem}: return data without clients and excluded fields")
+            raise refuse(current_job(), f"{problem}: return data without clients and excluded fields")
         return stored
 
     def _serialized(self, value: Any) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from langchain_core.messages import AIMessage, BaseMessage
 from agenthub.frameworks._shared import parts
 from agenthub.frameworks._shared.output import Output
 from agenthub.frameworks.langchain._parts import closing_parts, result_part
-from agenthub.frameworks.langchain._transforms import CHANGED, Shown, Transformers
+from agenthub.frameworks.langchain._transforms import Transformers
 
 
 class Showing:
@@ -19,11 +19,8 @@ class Showing:
         self.open: list[str] = []
         """The ids of the emitted calls without a result."""
         self.denied: set[str | None] = set()
-        self._shown = Shown(output)
         self._held: list[AIMessage] = []
         self._hidden: Collection[str | None] = ()
-        self._answer: AIMessage | None = None
-        transformers.warn_of_foreign(output)
 
     def add_response(
         self, messages: Sequence[AIMessage], hidden: Collection[str | None], *, has_text: bool, is_held: bool
@@ -34,19 +31,11 @@ class Showing:
             self._held = list(messages) if has_text else []
             return
         for message in messages:
-            if has_text and message.text:
-                self._shown.note_text(message.id, str(message.text))
-                self._answer = None if message.tool_calls else message
             self._close(message)
 
     def catch_up(self, messages: Sequence[BaseMessage]) -> None:
         """`messages` are those of the state."""
-        self._shown.check(messages)
-        # A guardrail may also remove the answer, or append its own.
-        latest = next((each for each in reversed(messages) if isinstance(each, AIMessage)), None)
-        if self._answer and (not latest or str(self._answer.text).strip() not in latest.text):
-            self.output.warn_of_change(CHANGED)
-        held, self._held, self._answer = {each.id for each in self._held}, [], None
+        held, self._held = {each.id for each in self._held}, []
         for message in messages if held else ():
             if isinstance(message, AIMessage) and message.id in held:
                 blocks = self.output.blocks(message.id or "")
@@ -56,11 +45,9 @@ class Showing:
             if part := parts.tool_denial(call_id) if call_id in self.denied else result_part(call_id, messages):
                 self.open.remove(call_id)
                 self.output.emit(part)
-        self._shown.clear()
         self.denied.clear()
 
     def _close(self, message: AIMessage) -> None:
         if self.output.has_parts:
-            self._shown.note_calls(message)
             self.open += [each["id"] for each in message.tool_calls if each["id"] and each["id"] not in self._hidden]
             self.output.emit(*map(self._transformers.redacted_part, closing_parts(message, self._hidden)))

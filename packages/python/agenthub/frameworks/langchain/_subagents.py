@@ -46,7 +46,7 @@ def parent_settings() -> Settings | None:
 
 
 def register_for_subagents() -> None:
-    """A harness profile adds middleware to all agents of a provider. A sub-agent that it misses gets a warning."""
+    """A harness profile adds middleware to all agents of a provider. A sub-agent that it misses is one step."""
     if "deepagents" in sys.modules:
         for provider in set(default_providers(BaseChatModel)):
             register_profile(provider)

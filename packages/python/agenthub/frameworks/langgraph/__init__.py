@@ -35,9 +35,7 @@ from agenthub.frameworks._shared.output import OutputMode, StreamOption
 from agenthub.frameworks._shared.refusals import refuse
 from agenthub.frameworks.langchain._answerers import HAS_ANSWERERS, note_answerers
 from agenthub.frameworks.langchain._calls import identity_in
-from agenthub.frameworks.langchain._invocations import warn_of_bare_calls
 from agenthub.frameworks.langchain._output_mark import marked_output
-from agenthub.frameworks.langchain._parts import messages_in
 from agenthub.frameworks.langchain._results import fields_of
 from agenthub.frameworks.langchain._texts import NodeTexts
 from agenthub.frameworks.langgraph._checkpoints import Graph, with_whole_writes
@@ -90,9 +88,8 @@ async def run_turn(
     async def begin() -> dict[str, Any]:
         own: RunnableConfig = {"configurable": {"thread_id": thread or thread_of(job)}}
         checkpoint = checkpoint_of((await graph.aget_state(own)).config)
-        return {"config": own | {"metadata": {TURN: job.step_key}}, "checkpoint": checkpoint}
+        return {"config": own | {"metadata": {TURN: job.step_key}}, "checkpoint": checkpoint, "has_places": True}
 
-    warn_of_bare_calls(job)
     subject, values = identity_in(config)
     prompt, given = [list(graph.nodes), thread, subject, input], [thread, subject, content_of(input)]
     with AgentRun(
@@ -108,20 +105,19 @@ async def run_turn(
         if limit:
             config["recursion_limit"] = limit
         position, answer = Position(checkpoint=begun["checkpoint"], nodes=[START]), None
+        position["has_places"] = "has_places" in begun
         # With keys, the steps of several graphs in one handler can't be confused.
         keys = (f"{begun['config']['metadata'][TURN][:8]}:{number}" for number in itertools.count(1))
         texts: NodeTexts = {}
         async with (
-            with_whole_writes(graph, texts) as copy,
+            with_whole_writes(graph, texts, lambda: turn.has_changes()) as copy,
             contextlib.aclosing(Turn(run, copy, input, config, context, texts)) as turn,
         ):
             while position["nodes"]:
                 if interrupt := position.get("interrupt"):
                     answer = await answer_to(job, graph, interrupt, answerers, turn.output)
                 position = await turn.step(position, answer, next(keys))
-    values = await turn.final_values(position["checkpoint"])
-    turn.output.shown.check(messages_in(values))
-    return output_of(graph, values)
+    return output_of(graph, await turn.final_values(position["checkpoint"]))
 
 
 def content_of(input: object) -> object:

@@ -18,14 +18,18 @@ Write = Callable[..., Coroutine[Any, Any, Any]]
 
 # LangGraph ignores the value in this channel. For a channel of our own, each reader of the thread would log a warning.
 TEXT_CHANNEL = "__no_writes__"
+CHANGES = TEXT_CHANNEL, False
 
 
 @contextlib.asynccontextmanager
-async def with_whole_writes(graph: Graph, node_texts: NodeTexts) -> AsyncIterator[Graph]:
+async def with_whole_writes(
+    graph: Graph, node_texts: NodeTexts, has_changes: Callable[[], bool]
+) -> AsyncIterator[Graph]:
     """A copy of the graph whose writes end before the block does, also after a cancellation.
 
     A cancelled graph may cut a write off, or write in the background while its caller closes the connection. With
-    SQLite, the open transaction then locks the database for all other tasks.
+    SQLite, the open transaction then locks the database for all other tasks. `has_changes` says whether the running step
+    has changed something in memory that only its record can restore.
     """
     pending: set[asyncio.Task[Any]] = set()
     has_ended = False
@@ -55,8 +59,8 @@ async def with_whole_writes(graph: Graph, node_texts: NodeTexts) -> AsyncIterato
         # LangGraph would take a failed or cancelled node for finished if that node has already written a file.
         if any(channel.startswith("__") and isinstance(value, BaseException) for channel, value in writes):
             writes = [(channel, value) for channel, value in writes if channel.startswith("__")]
-        elif texts and all(channel != "__interrupt__" for channel, _ in writes):
-            writes = [*writes, (TEXT_CHANNEL, texts)]
+        elif all(channel != "__interrupt__" for channel, _ in writes):
+            writes = [*writes, *[(TEXT_CHANNEL, texts)] * bool(texts), *[CHANGES] * has_changes()]
         await original.aput_writes(config, writes, task_id, *args, **kwargs)
 
     checkpointer = copy.copy(original)
@@ -74,6 +78,12 @@ def responses_in(saved: CheckpointTuple) -> list[AIMessage]:
     """The text that the finished nodes after a checkpoint have streamed, in the order of their model calls."""
     stored = [value for _, channel, value in saved.pending_writes or () if channel == TEXT_CHANNEL and value]
     return [response_of(*each[1:]) for each in sorted(each for texts in stored for each in texts)]
+
+
+def has_changes_in(saved: CheckpointTuple | None) -> bool:
+    """Whether a node after the checkpoint has finished while its step had changes in memory."""
+    writes = (saved and saved.pending_writes) or ()
+    return any(channel == TEXT_CHANNEL and value is False for _, channel, value in writes)
 
 
 def response_of(message_id: str, text: str, reasoning: str = "") -> AIMessage:

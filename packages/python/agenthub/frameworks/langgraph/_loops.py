@@ -1,13 +1,14 @@
-"""Adapts each graph that runs in a turn. No hook reaches subgraphs, so this wraps two methods of LangGraph's loop."""
+"""Adapts each graph that runs in a turn. No hook reaches subgraphs, so this wraps three methods of LangGraph's loop."""
 
 import functools
 from typing import Any
 
+from langchain_core.runnables import RunnableConfig
 from langgraph.channels import LastValue, UntrackedValue
 from langgraph.pregel._loop import PregelLoop
 
 from agenthub._workers.output import READY
-from agenthub.frameworks._shared.refusals import warn
+from agenthub.frameworks._shared.changes import stop_at_change
 from agenthub.frameworks.langchain._answerers import HAS_ANSWERERS, note_answerers
 from agenthub.frameworks.langchain._calls import NO_CHECKPOINTS
 from agenthub.frameworks.langchain._listener import current_listener
@@ -15,14 +16,14 @@ from agenthub.frameworks.langchain._listener import current_listener
 # The key in the metadata of a checkpoint for its untracked fields. Only the `RUN_COUNTS` are stored with their values.
 UNTRACKED = "agenthub_untracked"
 RUN_COUNTS = "run_model_call_count", "run_tool_call_count"
-# Deep Agents fills this cache again.
-BLOB_CACHE = "_blob_payloads"
+# Built-in middleware fills these fields again.
+REFILLED = "_blob_payloads", "shell_session_resources"
 
 
 @functools.cache
 def control_loops() -> None:
     base: Any = PregelLoop
-    first, put_checkpoint = base._first, base._put_checkpoint  # noqa: SLF001
+    first, put_checkpoint, put_writes = base._first, base._put_checkpoint, base.put_writes  # noqa: SLF001
 
     def begin(loop: Any, **arguments: object) -> object:
         updated = first(loop, **arguments)
@@ -43,15 +44,31 @@ def control_loops() -> None:
                 channel.update([count])
             elif isinstance(channel, UntrackedValue):
                 advice = "keep it in the context, or in a field that checkpoints store"
-                warn(listener.job, "unrecorded", f"the graph continues without its UntrackedValue {name!r}: {advice}")
+                stop_at_change(listener.job, f"the graph would continue without its UntrackedValue {name!r}", advice)
         return updated
 
     def put(loop: Any, metadata: dict[str, Any]) -> None:
         if (listener := current_listener.get()) and listener.turn:
             channels = {name: each for name, each in loop.channels.items() if isinstance(each, UntrackedValue)}
             names = [name for name, each in channels.items() if each.is_available() and each.get() is not None]
-            if fields := {name: name not in RUN_COUNTS or channels[name].get() for name in names if name != BLOB_CACHE}:
+            if fields := {
+                name: name not in RUN_COUNTS or channels[name].get() for name in names if name not in REFILLED
+            }:
                 metadata[UNTRACKED] = {listener.turn.graph_run: fields}
         put_checkpoint(loop, metadata)
 
-    base._first, base._put_checkpoint = begin, put  # noqa: SLF001
+    def write(loop: Any, task_id: str, writes: Any, **options: object) -> None:
+        listener, task = current_listener.get(), getattr(loop, "tasks", {}).get(task_id)
+        has_returned = all(channel not in ("__interrupt__", "__error__") for channel, _ in writes)
+        if listener and listener.turn and task and has_returned and has_unread_answer(task.config):
+            listener.turn.unasked = task.name
+        put_writes(loop, task_id, writes, **options)
+
+    base._first, base._put_checkpoint, base.put_writes = begin, put, write  # noqa: SLF001
+
+
+def has_unread_answer(config: RunnableConfig) -> bool:
+    """Whether the node has more answers than calls of `interrupt` so far. Such a call writes the answers that it has read."""
+    given = config["configurable"]
+    read = (len(value) for channel, value in list(given["__pregel_send"].__self__) if channel == "__resume__")
+    return len(given["__pregel_scratchpad"].resume) > max(read, default=0)

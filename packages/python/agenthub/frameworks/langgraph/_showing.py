@@ -23,7 +23,7 @@ from agenthub.frameworks.langchain._parts import (
     reasoning_of,
     result_part,
 )
-from agenthub.frameworks.langchain._transforms import Shown, Transformers
+from agenthub.frameworks.langchain._transforms import Transformers
 
 # By id, the emitted calls without a result: the tool, and a hash of the arguments.
 OpenCalls = dict[str, list[str]]
@@ -31,10 +31,9 @@ OpenCalls = dict[str, list[str]]
 
 class TurnOutput:
     def __init__(self, output: Output, transformers: Transformers) -> None:
-        self.output, self.transformers, self.shown = output, transformers, Shown(output)
+        self.output, self.transformers = output, transformers
         self.open: OpenCalls = {}
         self._asked: set[str] = set()
-        transformers.warn_of_foreign(output)
 
     def advance(self, calls: OpenCalls) -> None:
         """Takes the open calls after a step."""
@@ -67,7 +66,6 @@ class StepOutput:
         self._turn, self._known, self._blocks = turn, list(before), turn.output.blocks()
         self._current: str | None = None
         self._begun: set[str | None] = set()
-        self._noted: set[str | None] = set()
         self._whole: list[AIMessage] = []
         self._closed: set[str | None] = set()
 
@@ -84,9 +82,7 @@ class StepOutput:
             return self._note_result(message)
         if not isinstance(message, AIMessage) or own == "none":
             return []
-        if text := str(message.text):
-            turn.shown.note_text(message.id, text, is_first=message.id not in self._noted)
-            self._noted.add(message.id)
+        text = str(message.text)
         if not turn.output.has_parts:
             return [text] if text else []
         reasoning, is_piece = "" if own else reasoning_of(message), isinstance(message, AIMessageChunk)
@@ -132,7 +128,6 @@ class StepOutput:
         if OWN_OUTPUT in message.response_metadata:
             return []
         hidden = message.response_metadata.get(HIDDEN_CALLS, ())
-        self._turn.shown.note_calls(message)
         self.open |= {each["toolCallId"]: subject_of(each) for each in call_parts(message, hidden)}
         return [*self._begin(message), *map(self._turn.transformers.redacted_part, closing_parts(message, hidden))]
 

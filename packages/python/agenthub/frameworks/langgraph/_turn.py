@@ -9,16 +9,19 @@ from langchain_core.runnables import RunnableConfig
 from langchain_core.runnables.config import merge_configs
 from langgraph.channels import AnyValue, EphemeralValue, Topic
 from langgraph.checkpoint.base import CheckpointTuple
+from langgraph.config import get_config
 from langgraph.constants import START
 from langgraph.errors import is_invalid_resume
 from langgraph.types import Command, StateSnapshot
 
 from agenthub.frameworks._shared.agent_run import AgentRun
-from agenthub.frameworks._shared.changes import report_change
+from agenthub.frameworks._shared.approvals import is_refusal
+from agenthub.frameworks._shared.changes import report_change, stop_at_change
 from agenthub.frameworks._shared.parts import Chunk
-from agenthub.frameworks._shared.refusals import refuse, warn
+from agenthub.frameworks._shared.refusals import refuse, run_of
 from agenthub.frameworks._shared.stalls import watched
 from agenthub.frameworks._shared.steps import recorded_step
+from agenthub.frameworks._shared.undeclared import outlives_run
 from agenthub.frameworks._shared.values import dump_value, load_value
 from agenthub.frameworks._steps import continue_from_checkpoint, is_muted, note_checkpoint
 from agenthub.frameworks.langchain._answerers import has_answerers, note_answerers
@@ -29,8 +32,9 @@ from agenthub.frameworks.langchain._restarts import can_discard_output, discard_
 from agenthub.frameworks.langchain._stores import observed
 from agenthub.frameworks.langchain._texts import NodeTexts
 from agenthub.frameworks.langchain._transforms import Transformers
-from agenthub.frameworks.langgraph._checkpoints import Graph, responses_in
-from agenthub.frameworks.langgraph._loops import control_loops
+from agenthub.frameworks.langgraph._checkpoints import Graph, has_changes_in, responses_in
+from agenthub.frameworks.langgraph._loops import control_loops, has_unread_answer
+from agenthub.frameworks.langgraph._places import Places
 from agenthub.frameworks.langgraph._refusals import Refusals, with_answer
 from agenthub.frameworks.langgraph._requests import NO_SUBGRAPHS, control_streams
 from agenthub.frameworks.langgraph._running_nodes import RunningNodes
@@ -41,6 +45,7 @@ Emit = Callable[[list[Chunk]], Any]
 # The key in the metadata of a checkpoint that names the turn that has written it.
 TURN = "agenthub_turn"
 NO_BREAKPOINTS = "`interrupt_before` and `interrupt_after` have no question to ask: call `interrupt` in a node"
+KEEP_INTERRUPT = "keep the `interrupt` for old tasks with `job.version`"
 UNFINISHED = "The turn was stopped before this call had a result. The call may or may not have taken effect."
 
 
@@ -59,6 +64,10 @@ class Position(TypedDict, total=False):
     """The step's writes to a store in memory."""
     has_answerers: bool
     """Whether an agent with `answerers` has run. A later run skips the node that has created the agent."""
+    has_places: bool
+    """Whether the next step gives each place its own key. Otherwise that step may have begun with one key for all."""
+    unasked: str
+    """A node that has ended without reading its answer."""
 
 
 class Turn:
@@ -71,7 +80,7 @@ class Turn:
         self._texts = texts
         transformers = Transformers(getattr(graph, "stream_transformers", ()))
         self.output = TurnOutput(Listener(self._job, self._options, node_texts=texts).output, transformers)
-        self._nodes = RunningNodes(self._job)
+        self._nodes, self._places = RunningNodes(self._job), Places(self._check_tool)
         self._rounds, self._graph_run = 0, ""
         self._has_answer = False
         self._refusals: Refusals = []
@@ -93,6 +102,12 @@ class Turn:
         reached: Position = await self._run.model(
             name, lambda: self._try(position, answer), key, is_permanent=is_final, watch=False, has_state=True
         )
+        # The node does not run again, because it may have had an effect.
+        if node := reached.get("unasked"):
+            cure = f'check its effects, and cancel the task or pass on_change="continue"; next time, {KEEP_INTERRUPT}'
+            await report_change(
+                self._job, f"the node {node!r} has ended without reading the answer to its interrupt", cure
+            )
         # The tools of a response run in the first step after these hooks.
         if "interrupt" not in reached and not any(each.endswith(".after_model") for each in position["nodes"]):
             self._refusals = []
@@ -111,8 +126,16 @@ class Turn:
         has_parts = self.output.output.has_parts
         before = messages_in((await self.state_at(position["checkpoint"])).values) if has_parts else []
         self._step = StepOutput(self.output, before)
+        used = self._watch_places(position, answer)
         with listener.listening(), listener.marking_errors(), self._nodes.in_step():
             reached: Position = await watched(lambda: self._advance(position, answer), self._options.stall_timeout_s)
+        reached["has_places"] = True
+        if listener.unasked and must_be_read(position, answer):
+            reached["unasked"] = listener.unasked
+        if (interrupt := reached.get("interrupt")) and (
+            place := self._places.interrupted.get(interrupt["id"])
+        ) not in used:
+            interrupt["place"] = place
         # The next run takes the text from the checkpointer. An interrupted node would run again instead.
         if listener.has_stale_text and "interrupt" not in reached and can_discard_output(self._job):
             await discard_output(self._job)
@@ -124,8 +147,39 @@ class Turn:
             try:
                 reached["stored"] = dump_value(self._writes)
             except TypeError as error:
-                warn(self._job, "unrecorded", f"later runs may lack an item of the store: {error}; use plain data")
+                raise refuse(self._job, f"an item of the store can't be recorded ({error}): use plain data") from None
         return reached
+
+    def _watch_places(self, position: Position, answer: object) -> set[str | None]:
+        """Returns the set of the places that read their key or make a call.
+
+        An interrupt has its `place` if that place did neither before it. If the place now does, the interrupt is gone.
+        """
+        used: set[str | None] = {None}
+        guarded = position["interrupt"].get("place") if must_be_read(position, answer) else None
+
+        def on_use() -> str:
+            used.add(place := self._places.current())
+            if place is not None and place == guarded and has_unread_answer(get_config()):
+                node = get_config()["metadata"]["langgraph_node"]
+                stop_at_change(
+                    self._job, f"the node {node!r} acts before it reads the answer to its interrupt", KEEP_INTERRUPT
+                )
+            return f"/{place}" if place and position.get("has_places") else ""
+
+        self._places.nodes = position["nodes"]
+        run_of(self._job).scope().on_use = on_use
+        return used
+
+    def _check_tool(self, name: str, arguments: object) -> None:
+        if any(each[:2] == (name, arguments) for each in self._refusals):
+            cure = "add `*durable()` to the agent's middleware, which gives the model the refusal"
+            stop_at_change(self._job, f"the tool {name!r} would run, although a person has refused that call", cure)
+
+    def has_changes(self) -> bool:
+        """A store that tasks share keeps its items for a later run."""
+        has_items = self._store and self._writes and not outlives_run(self._job, [self._store.original])
+        return bool(has_items) or self._run.has_changed_state()
 
     async def _end_parts(self, position: Position, reached: Position) -> None:
         # Only the latest state has the writes of the nodes that have finished beside an interrupt.
@@ -163,10 +217,12 @@ class Turn:
         for message in await self._added(state, position):
             if message.id not in position.get("shown", ()):
                 await self._emit(self._step.chunks_of(message, {}))
-        has_memory = self._options.state or self._store
-        if has_memory and self._job.step_attempt == 1 and (has_moved or has_finished_nodes(state, position)):
-            advice = "keep such data in the graph's state"
-            warn(self._job, "unrecorded", f"the context or the store may lack the changes of finished nodes: {advice}")
+        # The nodes that have finished beside an interrupt belong to an earlier step.
+        if self._job.step_attempt == 1 and (has_moved or "interrupt" not in position):
+            at: RunnableConfig = {"configurable": {"checkpoint_id": position["checkpoint"]}}
+            if has_changes_in(await self._own_checkpoint(merge_configs(self._config, at))):
+                change = "the context or the store lacks the changes of finished nodes"
+                await report_change(self._job, change, "keep such data in the graph's state")
         # No step ends at the checkpoint of the input.
         if has_moved and cast(Any, state.metadata)["source"] != "input":
             return await self._position_of(state)
@@ -220,7 +276,7 @@ class Turn:
         control_loops()
         # LangGraph counts from the input, which takes one step itself, or from the last answer.
         self._listener.used_steps = self._rounds + (not self._has_answer) if input is None else 0
-        callbacks = merge_configs(self._config, {"callbacks": [self._nodes]})["callbacks"]
+        callbacks = merge_configs(self._config, {"callbacks": [self._nodes, self._places]})["callbacks"]
         events = self._graph.astream(
             input,
             self._config | {"callbacks": callbacks},
@@ -299,9 +355,14 @@ class Turn:
         return self._input | {"messages": [*owed, *(given if isinstance(given, list) else [given])]}
 
 
-def has_finished_nodes(state: StateSnapshot, position: Position) -> bool:
-    """The nodes that have finished beside an interrupt belong to an earlier step."""
-    return "interrupt" not in position and any(task.result is not None for task in state.tasks)
+def must_be_read(position: Position, answer: object) -> bool:
+    """A node may skip an approval that was given. The refusals of a HumanInTheLoopMiddleware apply to its tools."""
+    match position:
+        case {"interrupt": {"value": {"action_requests": _, "review_configs": _}}}:
+            return False
+        case {"interrupt": {"value": {"type": "tool-approval"}}}:
+            return is_refusal(answer)
+    return "interrupt" in position
 
 
 def checkpoint_of(config: RunnableConfig) -> str | None:

@@ -10,7 +10,7 @@ from agenthub.frameworks._shared.snapshots import Snapshot
 
 
 def hashes_of(callback: object, agent: object, context: object, kind: type[Snapshot]) -> dict[str, str]:
-    """By a name for a warning."""
+    """By a name for a message."""
     hashes = closures.hashes_of([callback], kind)
     for _, each in ("", agent), *closures.variables_of(callback, closures.MAX_DEPTH):
         if isinstance(each, Agent):

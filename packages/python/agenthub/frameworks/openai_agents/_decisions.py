@@ -1,7 +1,6 @@
 """Records guardrails and other callbacks that decide what the agent does."""
 
 import copy
-import dataclasses
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -11,9 +10,10 @@ from agents import RunContextWrapper
 
 from agenthub._workers.job import Job
 from agenthub.frameworks._keys import bounded_key
+from agenthub.frameworks._shared.changes import LOAD_CLASS, hold_or_refuse, report_change
 from agenthub.frameworks._shared.identity import snapshot_types
-from agenthub.frameworks._shared.refusals import is_signal, refuse, run_of, warn
-from agenthub.frameworks._shared.repeats import call_again, warn_of_lost_change
+from agenthub.frameworks._shared.refusals import is_signal, refuse, run_of
+from agenthub.frameworks._shared.repeats import call_again, report_lost_change
 from agenthub.frameworks._shared.steps import next_step_id
 from agenthub.frameworks._shared.values import dump_value, load_value
 from agenthub.frameworks.openai_agents._changes import hashes_of
@@ -84,9 +84,9 @@ async def decide(
             await call_again(recording.job, step_id, name, repeat)
         is_lost = recording.has_state or (stored["has_calls"] and lost.items() <= any_hashes())
         if is_lost and recording.options.state is not False:
-            warn_of_lost_change(recording.job, name, min(lost))
+            await report_lost_change(recording.job, name, min(lost))
     if "lacks_info" in stored:
-        warn(recording.job, "unrecorded", f"the `output_info` of {name!r} could not be stored: return plain data in it")
+        await report_change(recording.job, f"the record of {name!r} lacks its `output_info`", "return plain data in it")
     return loaded(recording.job, name, stored["value"])
 
 
@@ -94,16 +94,13 @@ def loaded(job: Job, name: str, stored: object) -> Any:
     try:
         return load_value(stored)
     except LookupError as error:
-        advice = "define or import its class at the top of a module"
-        raise refuse(job, f"the result of {name!r} can't be restored ({error}): {advice}") from None
+        raise hold_or_refuse(job, f"the result of {name!r} can't be restored, as {error}", LOAD_CLASS) from None
 
 
 def dumped(recording: Recording, name: str, value: Any) -> dict[str, Any]:
     try:
         return {"value": dump_value(value)}
     except TypeError as error:
-        if hasattr(value, "output_info"):
-            return {"value": dump_value(dataclasses.replace(value, output_info=None)), "lacks_info": True}
         raise refuse(recording.job, f"the result of {name!r} can't be stored ({error}): return plain data") from None
 
 

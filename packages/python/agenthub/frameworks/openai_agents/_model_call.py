@@ -63,7 +63,7 @@ class ModelCall:
         is_text = not schema or schema.is_plain_text()
         self._is_emitted = is_text and not recording.has_output_guardrails
         self._deadline: asyncio.Timeout | None = None
-        self._replay = StreamReplay(recording.job, recording.output)
+        self._replay = StreamReplay(recording.job)
         self._events: list[Json] = []
         self._held: list[Chunk] = []
         self._reasons: list[str] = []

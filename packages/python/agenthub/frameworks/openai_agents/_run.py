@@ -3,14 +3,13 @@
 import contextlib
 import contextvars
 import dataclasses
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any
 
 import agents
 from agents import RunConfig, RunResult, RunResultStreaming
 
-from agenthub._base.logs import log
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared.approvals import ask_approval
 from agenthub.frameworks._shared.calling import setting
@@ -97,8 +96,6 @@ class RunnerCall:
             await recording.output.show_results_in(each.raw_item for each in result.new_items)
             if recording.has_output_guardrails and isinstance(result.final_output, str):
                 await recording.output.show_final_text(result.final_output, recording.key("final"))
-            if isinstance(self._arguments["input"], agents.RunState) and self._runner is agents.Runner:
-                result.interruptions = AnsweredInterruptions()
             return False
         state = result.to_state()
         for call in result.interruptions:
@@ -118,28 +115,6 @@ class RunnerCall:
                 await recording.output.show_denial(call.call_id)
         self._arguments |= {"input": state, "context": None, "previous_response_id": None, "conversation_id": None}
         return True
-
-
-class AnsweredInterruptions(list[agents.ToolApprovalItem]):
-    """An empty list. A program that reads it has its own code for approvals, which does not run."""
-
-    _has_warned = False
-
-    def __len__(self) -> int:
-        self._warn()
-        return super().__len__()
-
-    def __iter__(self) -> Iterator[agents.ToolApprovalItem]:
-        self._warn()
-        return super().__iter__()
-
-    def _warn(self) -> None:
-        if not self._has_warned:
-            self._has_warned = True
-            log.warning(
-                "the runner has asked for the approvals itself, so your code for `interruptions` does not run: "
-                "reject calls in a tool guardrail, and set a rejection's text with `tool_error_formatter`"
-            )
 
 
 def showing_results(recording: Recording, hooks: Any) -> Any:

@@ -6,7 +6,7 @@ from collections import deque
 from typing import Any
 
 from agenthub._base.digests import digest
-from agenthub.frameworks._shared.refusals import warn
+from agenthub.frameworks._shared.refusals import refuse
 from agenthub.frameworks.openai_agents._proxies import Proxy, call_program
 from agenthub.frameworks.openai_agents._recording import Recording
 
@@ -30,7 +30,7 @@ class SessionSteps:
         self._recording, self._session, self._is_in_agent_tool = recording, session, is_in_agent_tool
         # The end of the history, as far as this run knows it.
         self._known: list[Any] = []
-        self._is_restoring = self._is_checked = False
+        self._is_restoring = False
 
     async def get_items(self, *args: Any, **options: Any) -> Any:
         items, _ = await self._step("get_items", self._session.get_items, *args, **options)
@@ -41,8 +41,9 @@ class SessionSteps:
         if items:
             memory, is_replayed = await self._step("add_items", self._add_once, items, options)
             self._known += items
-            if is_replayed:
-                await (self._restore(items, memory, options) if memory else self._check(options))
+            # A database is not refilled, because somebody may have deleted the history on purpose.
+            if is_replayed and memory:
+                await self._restore(items, memory, options)
 
     async def pop_item(self, **options: Any) -> Any:
         del self._known[-1:]
@@ -82,7 +83,8 @@ class SessionSteps:
         if not is_in_memory(self._session, items[-1]):
             return None
         if self._is_in_agent_tool:
-            self._warn("a later run can't restore the session of `as_tool`, which is in memory")
+            problem = "a later run can't restore the session of `as_tool`, which is in memory"
+            raise refuse(self._recording.job, f"{problem}: use a database that all workers share")
         history = await self._read(ALL_ITEMS, options)
         follows = None if before[-count:] == items else hash_of(before[-count:])
         return {"size": len(history), "follows": follows}
@@ -96,23 +98,9 @@ class SessionSteps:
         )
         if self._is_restoring:
             await call_program(self._session.add_items, items, **options)
-        if len(history) + len(items) < memory["size"]:
-            self._warn("the session has lost items that this task has not added")
-
-    async def _check(self, options: dict[str, Any]) -> None:
-        """A database is not refilled, because somebody may have deleted the history on purpose."""
-        if not self._is_checked and not await self._read(1, options):
-            self._warn("the session is empty, although an earlier run has added items to it")
-        self._is_checked = True
 
     async def _read(self, limit: int, options: dict[str, Any]) -> list[Any]:
         return list(await call_program(self._session.get_items, limit=limit, **options))
-
-    def _warn(self, problem: str) -> None:
-        advice = (
-            "use a database that all workers share, and choose the session's id and clear the session only in steps"
-        )
-        warn(self._recording.job, "unrecorded", f"{problem}: {advice}")
 
 
 def is_in_memory(holder: Any, item: object, depth: int = SEARCH_DEPTH) -> bool:

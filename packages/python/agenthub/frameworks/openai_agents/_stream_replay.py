@@ -7,20 +7,15 @@ from typing import Any
 
 from agenthub._steps.notes import without_note
 from agenthub._workers.job import Job
-from agenthub.frameworks._shared.refusals import run_of, warn
+from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks._shared.steps import next_step_id
 from agenthub.frameworks.openai_agents._events import EXTRAS, Json, stored_events
-from agenthub.frameworks.openai_agents._output import RunOutput
 from agenthub.v1 import task_pb2
 
 # An entry of this type says how many outcomes the program has got since the beginning of the stream.
 OUTCOMES = "agenthub.outcomes"
 # The pause after an outcome. No pause is long enough for every reaction.
 REACTION_S = 0.02
-TIMING = (
-    "other calls have ended during a model's stream, and a replay does not repeat their timing: if such a call decides "
-    "how much of the stream you use, as a guardrail does, read and check the stream inside one step"
-)
 
 
 class StreamReplay:
@@ -30,8 +25,7 @@ class StreamReplay:
     the model's step does, so a replay can't wait for that step's result before it gives the events.
     """
 
-    def __init__(self, job: Job, output: RunOutput) -> None:
-        self._output, self._guardrails = output, output.pending_guardrails
+    def __init__(self, job: Job) -> None:
         run = run_of(job)
         with run.lock:
             (scope := run.call_scope()).prepare()
@@ -59,10 +53,6 @@ class StreamReplay:
                 while self._order.handed - self._first < entry["count"] and not result.done():
                     await asyncio.wait([result], timeout=REACTION_S)
                 await asyncio.sleep(REACTION_S)
-                # The runner itself awaits its input guardrails, so their timing is harmless.
-                if entry["count"] > self._guardrails - self._output.pending_guardrails:
-                    # The other calls may be independent of the stream, and this kind does not fail a replay check.
-                    warn(self._job, "diverged", TIMING)
             return await result
         finally:
             result.cancel()

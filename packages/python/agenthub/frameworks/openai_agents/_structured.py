@@ -7,8 +7,8 @@ from typing import Any
 from agents import AgentOutputSchema, AgentOutputSchemaBase, ModelBehaviorError
 
 from agenthub._base.digests import digest
-from agenthub.frameworks._shared.changes import invalid_response
-from agenthub.frameworks._shared.refusals import run_of, warn
+from agenthub.frameworks._shared.changes import note_invalid_response
+from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks._shared.values import TAG, dump_value, load_value
 from agenthub.frameworks.openai_agents._decisions import loaded
 from agenthub.frameworks.openai_agents._events import Json
@@ -75,7 +75,7 @@ class RecordedSchema(Proxy):
         except ModelBehaviorError:
             if stored and not run_of(job).changes.holds():
                 # Another response might contradict what the task has done with the recorded value.
-                warn(job, "diverged", invalid_response("model", holds=False).message)
+                note_invalid_response(job, "model")
                 return loaded(job, "model", stored["value"])
             self._recording.run.check_rejection(is_new=True)
             raise

@@ -10,7 +10,7 @@ from pydantic import PydanticUserError, TypeAdapter
 
 from agenthub._payloads.tables import restore_rows
 from agenthub._workers.job import Job
-from agenthub.frameworks._shared.refusals import warn
+from agenthub.frameworks._shared.changes import LOAD_CLASS, stop_at_change
 from agenthub.frameworks._shared.values import dump_value, load_value
 from agenthub.frameworks.openai_agents._decisions import loaded
 
@@ -49,12 +49,10 @@ def output_of(job: Job, tool: FunctionTool, stored: dict[str, Any]) -> Any:
     if "value" in stored:
         if "output" not in stored:
             return loaded(job, tool.name, stored["value"])
-        # If the class was renamed, or only the tool's function defines it, the model still gets the same text.
-        with contextlib.suppress(LookupError):
+        try:
             return load_value(stored["value"])
-    if "value" in stored or "is_inexact" in stored:
-        advice = "return plain data, or a dataclass or a model that is defined at the top of a module"
-        warn(job, "unrecorded", f"a later run gets the output of the tool {tool.name!r} without its type: {advice}")
+        except LookupError as error:
+            stop_at_change(job, f"the output of the tool {tool.name!r} is restored as text, as {error}", LOAD_CLASS)
     return restore_rows(adapter_of(tool).validate_json(stored["typed"])) if "typed" in stored else stored["output"]
 
 

@@ -21,7 +21,7 @@ from agenthub._steps.warnings import ACCEPT_STORED
 from agenthub._tasks.step_errors import StepError
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared.changes import report_change
-from agenthub.frameworks._shared.refusals import run_of, warn
+from agenthub.frameworks._shared.refusals import refuse, run_of
 from agenthub.frameworks.openai_agents._approvals import recorded_policy
 from agenthub.frameworks.openai_agents._decisions import recorded_guardrails
 from agenthub.frameworks.openai_agents._errors import ends_attempt, invalid_call, is_outage
@@ -77,24 +77,22 @@ class Invoker(Proxy):
         # A tool may pass these to the SDK's own runner, whose model calls must not count as this run's.
         context.run_config, context.agent = recording.config, original(context.agent)
         key = recording.next_key(name, context.tool_call_id)
-        inexact: list[object] = []
         recording.tool_calls += 1
         async with keeping_threads(recording, tool, name, key):
-            stored = await recording.run.tool(name, partial(self._call, context, arguments, inexact), key)
+            stored = await recording.run.tool(name, partial(self._call, context, arguments), key)
             if "invalid" in stored:
                 raise invalid_call(recording, name, stored["invalid"])
         add_usage(context, stored)
         if "is_error" in stored:
             recording.output.failed.add(context.tool_call_id)
-        output = inexact[-1] if inexact else output_of(recording.job, tool, stored)
+        output = output_of(recording.job, tool, stored)
         if tool.output_json_schema and isinstance(output, str) and not output.lstrip().startswith("{"):
             # The SDK exempts an error text from the schema only after a call of its default error function.
             default = sdk.set_function_tool_failure_error_function(copy.copy(tool))
             await error_text(function_tool=default, context=context, error=asyncio.CancelledError())
         return output
 
-    async def _call(self, context: ToolContext[Any], arguments: str, inexact: list[object]) -> dict[str, Any]:
-        """`inexact` gets an output that can't be stored with its type."""
+    async def _call(self, context: ToolContext[Any], arguments: str) -> dict[str, Any]:
         try:
             with counting_usage(context) as stored:
                 output = await self._invoke(context, arguments, stored)
@@ -103,10 +101,7 @@ class Invoker(Proxy):
                 raise
             return {"invalid": error.message}
         load_tool_rows(output)
-        if exact := exact_form(context.tool_call, output):
-            return stored | exact
-        inexact.append(output)
-        return stored | {"is_inexact": True} | model_form(self._tool, context.tool_call, output)
+        return stored | (exact_form(context.tool_call, output) or model_form(self._tool, context.tool_call, output))
 
     async def _invoke(self, context: ToolContext[Any], arguments: str, stored: dict[str, Any]) -> object:
         recording, tool = self._recording, self._tool
@@ -138,7 +133,7 @@ class Invoker(Proxy):
             current_agent_tool.reset(token)
             if call and not call.is_recorded and context.usage.requests > requests:
                 advice = "run it with this `Runner` in a function tool"
-                warn(call.job, "unrecorded", f"the agent of the tool {tool.name!r} has run without steps: {advice}")
+                refuse(call.job, f"the agent of the tool {tool.name!r} has run without steps: {advice}")
 
 
 def has_invalid_arguments(error: BaseException) -> bool:

@@ -73,7 +73,6 @@ from agenthub.frameworks.pydantic_ai._run import Run, consulting_run, stable_id
 from agenthub.frameworks.pydantic_ai._side_requests import RequestPhase, current_phase, note_phase
 from agenthub.frameworks.pydantic_ai._streaming import WatchedModel
 from agenthub.frameworks.pydantic_ai._toolsets import DISPATCHER, RecordedToolset, Toolset
-from agenthub.frameworks.pydantic_ai._usage import warn_of_shared_usage
 
 
 def unstorable(error: Exception) -> Exception:
@@ -227,8 +226,6 @@ class AgentHubDurability(BaseDurabilityCapability[AgentDepsT]):
     async def wrap_run(self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
         if not (run := self._run):
             return await handler()
-        if run.outer and run.outer.usage is run.usage and run.outer.calls.keys() - {None} and self.in_durable_unit:
-            warn_of_shared_usage(run)
         run.showing.note_processors(capabilities_in(ctx.root_capability), self._decisions)
         with run.running(), replay_scope():
             try:

@@ -71,7 +71,6 @@ class HookDecisions(AbstractCapability[Any]):
             result = await handler()
         except Exception as error:
             if is_from_hook(error):
-                self._run.showing.note_rejection()
                 await keep(self._run, self._run.next_step(STOPPED), Outcome(error=error))
             raise
         await repeat_stop(self._run)
@@ -94,15 +93,10 @@ class HookDecisions(AbstractCapability[Any]):
             return recorded_response(self._run) if self._run.has_record("model") else None
 
         place = str(ctx.run_step)
-        self._run.showing.begin_request()
-        try:
-            response: ModelResponse = await self._guard(
-                "model", place, MODEL_CALL, lambda: handler(request_context), recorded
-            )
-        except ModelRetry:
-            self._run.showing.note_rejection()
-            raise
-        self._run.showing.check_response(response)
+        self._run.showing.held = None
+        response: ModelResponse = await self._guard(
+            "model", place, MODEL_CALL, lambda: handler(request_context), recorded
+        )
         self._run.last_calls, self._run.asked = response.tool_calls, set()
         return response
 

@@ -4,14 +4,14 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
-from pydantic_ai import ModelResponse, RetryFeedbackPart, SystemPromptPart, ToolReturnPart
+from pydantic_ai import ModelResponse, RetryFeedbackPart, SystemPromptPart
 from pydantic_ai.durable_exec import JSON_CODEC, DurableOperation, ModelRequestParams
 from pydantic_ai.exceptions import SkipModelRequest
 
 from agenthub._base.digests import digest
 from agenthub.frameworks._shared.calling import setting
+from agenthub.frameworks._shared.changes import hold_or_refuse
 from agenthub.frameworks._shared.options import ModelUsage
-from agenthub.frameworks._shared.refusals import refuse, warn
 from agenthub.frameworks._shared.steps import was_kept_by_step_replay
 from agenthub.frameworks.pydantic_ai._decisions import STOPPED, repeat_stop
 from agenthub.frameworks.pydantic_ai._events import Events, dump_events, expanded, streamed_events
@@ -22,15 +22,6 @@ from agenthub.frameworks.pydantic_ai._run import EXTRAS, MODEL_CALL, Run
 from agenthub.frameworks.pydantic_ai._side_requests import in_side_request, is_side_request, note_phase
 from agenthub.frameworks.pydantic_ai._timeouts import step_with_recorded_timeout
 from agenthub.frameworks.pydantic_ai._validation import take_rejections
-
-CHANGED_RESULTS = (
-    "the agent's tool results differ from those that its model got in an earlier run: put what hooks, validators of "
-    "arguments and tools with `durable=False` depend on into steps"
-)
-KEPT_SYSTEM_PROMPT = (
-    "the agent's `system_prompt` has changed, but this replay uses the one that was recorded with the first model "
-    "call: put a corrected prompt into `instructions`, and remove the `system_prompt`"
-)
 
 
 async def model_step(
@@ -47,13 +38,9 @@ async def model_step(
         call.has_step = True
     if not run.has_record("model"):
         await repeat_stop(run)
-    if run.lost_usage:
-        warn(
-            run.job, "unrecorded", "the usage of an agent in a failed tool is not counted: catch the error in the tool"
-        )
     run.has_acted = False
     opening = digest_of_opening(run, params)
-    results, prompts = digest_of_results(params), new_system_prompts(params)
+    prompts = new_system_prompts(params)
     is_side = is_side_request(params, run.id)
 
     async def body() -> object:
@@ -64,11 +51,7 @@ async def model_step(
         allows_text = params.model_request_parameters.allow_text_output
         check_finish_reason(getattr(result, "response", result), allows_text=allows_text)
         payload: Any = operation.result_codec.dump(result)
-        extras: dict[str, object] = {
-            "results": results,
-            "opening": opening,
-            "system": [part.content for part in prompts],
-        }
+        extras: dict[str, object] = {"opening": opening, "system": [part.content for part in prompts]}
         if schemas_of(params):
             extras["demands"] = digest_of_demands(params, payload)
         if params.model_request_parameters.output_tools:
@@ -80,7 +63,7 @@ async def model_step(
         return payload | {EXTRAS: extras}
 
     name, key = run.next_step("model")
-    # In other runs, a changed system prompt is usual: it may contain the time.
+    # A replay from a later step may be meant to correct the system prompt.
     may_be_corrected = bool(prompts) and was_kept_by_step_replay(run.job, name, key)
     # If a hook has ended an earlier run before this request, the later calls of that run have handled the error.
     was_stopped = bool(call and call.has_failed_before) or run.has_failed(*run.upcoming_step(STOPPED))
@@ -102,11 +85,9 @@ async def model_step(
     extras = payload.pop(EXTRAS, {})
     if "demands" in extras and extras["demands"] == digest_of_demands(params, payload):
         run.steps.accept_schema()
-    if extras.get("results", results) != results:
-        warn(run.job, "changed", CHANGED_RESULTS)
     check_opening(run, opening, extras.get("opening", opening))
-    if restore_system_prompts(prompts, extras.get("system", [])) and may_be_corrected:
-        warn(run.job, "changed", KEPT_SYSTEM_PROMPT)
+    if not may_be_corrected:
+        restore_system_prompts(prompts, extras.get("system", []))
     if not is_side:
         run.showing.held = extras.get("held")
     if is_streamed and extras.get("events"):
@@ -163,13 +144,6 @@ def digest_of_demands(params: ModelRequestParams, payload: Any) -> str:
     return digest(ascii(demands(schemas_of(params))))[:8]
 
 
-def digest_of_results(params: ModelRequestParams) -> str:
-    """Identifies what the request says about the previous response. Prompts may contain the time, so they don't count."""
-    parts = (part for part in params.messages[-1].parts if isinstance(part, ToolReturnPart))
-    results = sorted(ascii((part.tool_name, part.model_response_str())) for part in parts)
-    return digest(str(params.run_context.run_step), *results)[:12]
-
-
 def digest_of_opening(run: Run, params: ModelRequestParams) -> str:
     """Identifies the first request of a run, including what is still unknown when the run gets its number."""
     if params.run_context.run_step != 1:
@@ -191,7 +165,7 @@ def check_opening(run: Run, own: str, recorded: str) -> None:
         run.peers.foreign_openings.add(recorded)
     if run.peers.openings & run.peers.foreign_openings:
         advice = "give each agent a `name`, or start each run inside `with agenthub.frameworks.run_key(...)`"
-        raise refuse(run.job, f"runs with equal prompts have started in another order than before: {advice}")
+        raise hold_or_refuse(run.job, "runs with equal prompts have started in another order than before", advice)
 
 
 def new_system_prompts(params: ModelRequestParams) -> list[SystemPromptPart]:
@@ -199,13 +173,8 @@ def new_system_prompts(params: ModelRequestParams) -> list[SystemPromptPart]:
     return [part for part in messages[0].parts if isinstance(part, SystemPromptPart)] if len(messages) == 1 else []
 
 
-def restore_system_prompts(parts: list[SystemPromptPart], recorded: list[str]) -> bool:
-    """Unlike instructions, a system prompt is computed once, and is then sent with every request.
-
-    Returns whether a text was replaced.
-    """
-    if len(parts) != len(recorded) or [part.content for part in parts] == recorded:
-        return False
-    for part, content in zip(parts, recorded, strict=True):
-        part.content = content
-    return True
+def restore_system_prompts(parts: list[SystemPromptPart], recorded: list[str]) -> None:
+    """Unlike instructions, a system prompt is computed once, and is then sent with every request."""
+    if len(parts) == len(recorded):
+        for part, content in zip(parts, recorded, strict=True):
+            part.content = content

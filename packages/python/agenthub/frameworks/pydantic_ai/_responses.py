@@ -5,7 +5,6 @@ from typing import Any
 from pydantic_ai import (
     AgentStreamEvent,
     ModelResponse,
-    NativeToolCallPart,
     PartDeltaEvent,
     PartEndEvent,
     PartStartEvent,
@@ -49,8 +48,6 @@ async def converted(converter: Converter, event: AgentStreamEvent) -> list[Part]
 
 class ResponseWriter:
     def __init__(self, output: Output, shown: list[str], name: str = "") -> None:
-        self.last_texts: list[str] = []
-        """The text that it has emitted since the provider's last tool. Only that text is in a run's output."""
         self._output, self._shown, self._blocks = output, shown, output.blocks(name)
         self._converter = new_converter() if output.has_parts else None
         self._calls: set[int] = set()
@@ -60,8 +57,6 @@ class ResponseWriter:
         match event:
             case PartStartEvent(part=ToolCallPart()):
                 self._calls.add(event.index)
-            case PartStartEvent(part=NativeToolCallPart()):
-                self.last_texts.clear()
             case PartStartEvent(part=TextPart(content=text)) | PartDeltaEvent(delta=TextPartDelta(content_delta=text)):
                 await self._write_text(text)
         if self._converter and isinstance(event, PartEvent) and event.index not in self._calls:
@@ -83,7 +78,6 @@ class ResponseWriter:
 
     async def _write_text(self, text: str) -> None:
         if text and "text" in self._shown:
-            self.last_texts.append(text)
             await self._output.emit(*self._blocks.text(text))
 
     def _chunks_for(self, part: Part) -> list[Chunk]:

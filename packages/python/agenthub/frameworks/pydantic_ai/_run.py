@@ -66,8 +66,6 @@ class Run:
         """The known functions that run in the steps of decisions."""
         self.tool_names: set[str] = set()
         """As steps have them, without the prefixes of wrapper toolsets."""
-        self.lost_usage: set[str] = set()
-        """The ids of the tool calls that have failed after adding usage."""
         self.last_calls: list[ToolCallPart] = []
         """Those of the last response."""
         self.rejected: dict[str, Exception] = {}
@@ -96,7 +94,6 @@ class Run:
     def running(self) -> Iterator[None]:
         with self.steps, setting(current_run, self):
             self.peers.running.add(self)
-            self.peers.has_runs = True
             try:
                 yield
             finally:
@@ -157,7 +154,6 @@ class Peers:
     def __init__(self) -> None:
         self.running: set[Run] = set()
         self.numbers = itertools.count()
-        self.has_runs = False
         self.openings: set[str] = set()
         """The digests of the runs' first requests."""
         self.foreign_openings: set[str] = set()

@@ -10,23 +10,18 @@ from pydantic_ai import (
     DeferredToolRequests,
     FunctionToolCallEvent,
     FunctionToolResultEvent,
-    ModelResponse,
     RunContext,
-    TextPart,
     ToolCallPart,
 )
 from pydantic_ai.capabilities import AbstractCapability, CombinedCapability, ProcessEventStream, WrapperCapability
 from pydantic_ai.durable_exec import BaseDurabilityCapability
-from pydantic_ai.messages import DeferredToolRequestsEvent, ModelResponseRejectedEvent
+from pydantic_ai.messages import DeferredToolRequestsEvent
 from pydantic_ai.models import ModelRequestParameters
 
 from agenthub.frameworks._shared import parts
 from agenthub.frameworks._shared.output import Output
 from agenthub.frameworks._shared.parts import Part
 from agenthub.frameworks.pydantic_ai._responses import PartEvent, ResponseWriter, converted, new_converter, shown_blocks
-
-CHANGED = "a hook or an output validator has changed or rejected the text of a response"
-UNSEEN_PROCESSOR = "a capability may change the event stream after `AgentHubDurability` has read it"
 
 
 class Showing:
@@ -35,7 +30,6 @@ class Showing:
         self.held: dict[str, Any] | None = None
         """Describes the last response, if its step has left the emitting to `showing`."""
         self._holds = False
-        self._writers: list[ResponseWriter] = []
         self._converter = new_converter()
         self._open: dict[str, Part] = {}
         """By call id: the inputs of the calls without a result."""
@@ -47,16 +41,13 @@ class Showing:
         places = [index for index, each in enumerate(capabilities) if may_change_events(each)]
         own = next((index for index, each in enumerate(capabilities) if each is reader), len(capabilities))
         self._holds = any(each > own for each in places)
-        if any(each < own for each in places):
-            self.output.warn_of_change(UNSEEN_PROCESSOR)
 
     def writer(self, parameters: ModelRequestParameters) -> ResponseWriter | None:
         """For a request inside a model's step."""
         if self._holds:
             self.held = {"shown": shown_blocks(parameters), "name": self.output.job.step_key[:8]}
             return None
-        self._writers.append(ResponseWriter(self.output, shown_blocks(parameters)))
-        return self._writers[-1]
+        return ResponseWriter(self.output, shown_blocks(parameters))
 
     async def showing(
         self, ctx: RunContext[Any], stream: AsyncIterable[AgentStreamEvent]
@@ -67,8 +58,6 @@ class Showing:
             if isinstance(event, PartEvent) and self.held:
                 writer = writer or ResponseWriter(self.output, self.held["shown"], self.held["name"])
                 await writer.write(event)
-            elif isinstance(event, ModelResponseRejectedEvent):
-                self.note_rejection()
             elif self.output.has_parts:
                 await self._show_tool_event(ctx, event)
             yield event
@@ -86,24 +75,7 @@ class Showing:
         if isinstance(result.output, DeferredToolRequests):
             inputs = (self._open.get(call.tool_call_id) for call in result.output.calls)
             await self.output.emit(*(each | {"inBrowser": True} for each in inputs if each))
-        elif isinstance(result.output, str) and self._writers and not result.response.tool_calls:
-            self._check(result.output, self._writers[-1:])
         return result
-
-    def begin_request(self) -> None:
-        self.held, self._writers = None, []
-
-    def check_response(self, response: ModelResponse) -> None:
-        self._check("".join(each.content for each in response.parts if isinstance(each, TextPart)), self._writers)
-
-    def note_rejection(self) -> None:
-        self._check("", self._writers)
-
-    def _check(self, final: str, writers: Sequence[ResponseWriter]) -> None:
-        # Pydantic AI may put line breaks between the parts of a text.
-        kept = "".join(final.split())
-        if any("".join("".join(each.last_texts).split()) not in kept for each in writers):
-            self.output.warn_of_change(CHANGED)
 
     async def _show_tool_event(self, ctx: RunContext[Any], event: AgentStreamEvent) -> None:
         if isinstance(event, FunctionToolCallEvent) and is_external(ctx, event.part):

@@ -1,5 +1,6 @@
 """The step of a tool call."""
 
+import contextlib
 import copy
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
@@ -13,7 +14,8 @@ from pydantic_ai.toolsets.function import FunctionToolsetTool
 
 from agenthub._payloads.expired_rows import load_tool_rows
 from agenthub.frameworks._shared.calling import finishing_thread
-from agenthub.frameworks._shared.refusals import is_signal, refuse, warn
+from agenthub.frameworks._shared.changes import LOAD_CLASS, report_change
+from agenthub.frameworks._shared.refusals import is_signal, refuse
 from agenthub.frameworks._shared.values import dump_value, load_value
 from agenthub.frameworks.pydantic_ai._failures import is_hopeless
 from agenthub.frameworks.pydantic_ai._run import EXTRAS, Run
@@ -35,7 +37,6 @@ async def tool_step(
             raise SkipToolExecution(None)
         call.has_step = True
     was_skipped = call is not None and run.has_record("model")
-    live: list[object] = []
 
     async def body() -> object:
         if was_skipped:
@@ -43,15 +44,8 @@ async def tool_step(
             raise refuse(run.job, f"an earlier run has continued without calling the tool {params.name!r}: {advice}")
         # A copy, because the tools beside this one change the usage too.
         before, usage = copy.copy(ctx.usage), copy.copy(ctx.usage)
-        run.lost_usage.discard(call_id)
         start = partial(execute, replace(params, ctx=replace(ctx, usage=usage)))
-        try:
-            result = await (finishing_thread(start) if waits_for_thread(params) else start())
-        except Exception:
-            if usage.total_tokens != before.total_tokens:
-                run.lost_usage.add(call_id)
-            raise
-        live.append(result)
+        result = await (finishing_thread(start) if waits_for_thread(params) else start())
         load_tool_rows(result)
         payload: Any = operation.result_codec.dump(result)
         # A cancellation may keep the result from the agent.
@@ -70,18 +64,13 @@ async def tool_step(
     extras = payload.pop(EXTRAS, {})
     add_usage(ctx.usage, extras)
     run.has_acted |= payload["kind"] not in RETRY_KINDS
-    if "inexact" in extras:
-        if live:
-            return live[-1]
-        advice = "return only data, without excluded fields and secrets"
-        warn(run.job, "unrecorded", f"hooks and the history get the result of {params.name!r} as JSON: {advice}")
     result = operation.result_codec.load(payload)
     owner, fields = values_of(result)
     for field in extras.keys() & fields:
         try:
             setattr(owner, field, load_value(extras[field]))
         except LookupError as error:
-            warn(run.job, "unrecorded", f"the result of {params.name!r} is restored as JSON, because {error}")
+            await report_change(run.job, f"the result of {params.name!r} is restored as JSON, as {error}", LOAD_CLASS)
     return result
 
 
@@ -99,15 +88,16 @@ def values_of(result: Any) -> tuple[Any, list[str]]:
 
 
 def exact_values(result: Any) -> dict[str, object]:
-    """Pydantic AI stores a value as JSON, so hooks and the history would get a dictionary in place of an instance."""
+    """Pydantic AI stores a value as JSON, so hooks and the history would get a dictionary in place of an instance.
+
+    They do get that JSON, in every run, for a value with a client, a secret or an excluded field.
+    """
     owner, fields = values_of(result)
     exact: dict[str, object] = {}
     for field in fields:
-        try:
+        with contextlib.suppress(TypeError):
             if not is_plain(value := getattr(owner, field)):
                 exact[field] = dump_value(value)
-        except TypeError:
-            exact["inexact"] = True
     return exact
 
 

@@ -12,25 +12,31 @@ from typing import Any, TypeVar
 from pydantic_ai import AbstractToolset, FunctionToolset, RunContext, ToolsetTool, WrapperToolset
 
 from agenthub.frameworks._shared.calling import setting
-from agenthub.frameworks._shared.refusals import warn
-from agenthub.frameworks._shared.snapshots import Snapshot
+from agenthub.frameworks._shared.refusals import refuse
+from agenthub.frameworks._shared.undeclared import Watch
 from agenthub.frameworks.pydantic_ai._run import Run
 
 T = TypeVar("T")
 Toolset = AbstractToolset[Any]
 Tools = dict[str, ToolsetTool[Any]]
 
-target: ContextVar[Toolset] = ContextVar("agenthub.pydantic_ai.target")
+target: ContextVar["RecordedToolset"] = ContextVar("agenthub.pydantic_ai.target")
 
 
 class Dispatcher(FunctionToolset[Any]):
     async def get_tools(self, ctx: RunContext[Any]) -> Tools:
-        return await target.get().get_tools(ctx)
+        return await target.get().wrapped.get_tools(ctx)
 
     async def call_tool(
         self, name: str, tool_args: dict[str, Any], ctx: RunContext[Any], tool: ToolsetTool[Any]
     ) -> Any:
-        return await target.get().call_tool(name, tool_args, ctx, tool)
+        run, toolset = target.get().run, target.get().wrapped
+        watch = None if run.options.state is False else Watch(run.job, toolset, lambda: fields_in(toolset))
+        result = await toolset.call_tool(name, tool_args, ctx, tool)
+        for field in watch.lost() if watch else ():
+            change = f"the tool {name!r} has changed {field!r} in its toolset, which a later run would lack"
+            raise refuse(run.job, f"{change}: keep it as plain data in `deps`, and declare it with `state`")
+        return result
 
 
 DISPATCHER = Dispatcher(id="agenthub")
@@ -55,20 +61,15 @@ class RecordedToolset(WrapperToolset[Any]):
     ) -> Any:
         if tool.tool_def.durable is False:
             return await self.wrapped.call_tool(name, tool_args, ctx, tool)
-        before = None if self.run.options.state is False else snapshot_of(self.wrapped)
-        result = await self._dispatch(self.dispatcher.call_tool(name, tool_args, ctx, tool))
-        if before and snapshot_of(self.wrapped).changed_since(before):
-            advice = "keep it in a database, or as plain data in `deps`, and declare it with `state`"
-            warn(self.run.job, "unrecorded", f"a later run lacks what {name!r} has changed in its toolset: {advice}")
-        return result
+        return await self._dispatch(self.dispatcher.call_tool(name, tool_args, ctx, tool))
 
     async def _dispatch(self, call: Awaitable[T]) -> T:
-        with setting(target, self.wrapped):
+        with setting(target, self):
             return await call
 
 
-def snapshot_of(toolset: Toolset) -> Snapshot:
+def fields_in(toolset: Toolset) -> dict[str, Any]:
     """What a tool may change in its toolset: the set of tools, and the attributes of the program's own class."""
     is_own = not type(toolset).__module__.startswith(("pydantic_ai.", "agenthub."))
     names = {"tools": list(toolset.tools)} if isinstance(toolset, FunctionToolset) else {}
-    return Snapshot((vars(toolset) if is_own else {}) | names, lambda _: False)
+    return (vars(toolset) if is_own else {}) | names

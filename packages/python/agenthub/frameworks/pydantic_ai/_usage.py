@@ -5,10 +5,8 @@ from typing import Any, Self
 
 from pydantic_ai import RunUsage
 
-from agenthub.frameworks._keys import state_of
-from agenthub.frameworks._shared.refusals import warn
 from agenthub.frameworks._shared.values import dump_value, load_value
-from agenthub.frameworks.pydantic_ai._run import Peers, Run
+from agenthub.frameworks.pydantic_ai._run import Run
 
 
 def stored_usage(before: RunUsage, after: RunUsage) -> dict[str, object]:
@@ -18,11 +16,6 @@ def stored_usage(before: RunUsage, after: RunUsage) -> dict[str, object]:
 def add_usage(usage: RunUsage, stored: dict[str, Any]) -> None:
     if "usage" in stored:
         usage.incr(load_value(stored["usage"]))
-
-
-def warn_of_shared_usage(run: Run) -> None:
-    advice = "pass `usage=ctx.usage`, and give concurrent runs their own usage"
-    warn(run.job, "unrecorded", f"a later run does not count the usage of an inner agent: {advice}")
 
 
 class SharedUsage:
@@ -38,12 +31,9 @@ class SharedUsage:
 
     def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
         run = self._run
-        if run.usage.requests == self._before.requests:
+        if run.usage.requests == self._before.requests or self._was_shared or self._is_shared():
             return
-        if self._was_shared or self._is_shared():
-            if state_of(run.job, "", Peers).has_runs:
-                warn_of_shared_usage(run)
-        elif error:
+        if error:
             # The next try counts the same responses again.
             run.usage.incr(self._before - run.usage)
         else:

@@ -12,7 +12,7 @@ from pydantic_ai import ApprovalRequired, ModelRetry, RunContext, ToolCallPart
 from agenthub._steps.notes import Note
 from agenthub.frameworks._shared.calling import resolved
 from agenthub.frameworks._shared.error_forms import described, rebuilt
-from agenthub.frameworks._shared.errors import warn_of_attribute
+from agenthub.frameworks._shared.errors import note_missing_attribute
 from agenthub.frameworks._shared.steps import recorded_note
 from agenthub.frameworks.pydantic_ai._approvals import has_earlier_question
 from agenthub.frameworks.pydantic_ai._run import Run
@@ -28,7 +28,7 @@ async def rejected_as_before(run: Run, place: str, validate: Callable[[], object
     run.rejected.pop(place, None)
     if earlier := earlier_rejection(run, place):
         try:
-            run.rejected[place] = rebuilt(earlier, partial(warn_of_attribute, run.job))
+            run.rejected[place] = rebuilt(earlier, partial(note_missing_attribute, run.job))
         except LookupError:
             run.rejected[place] = ModelRetry(earlier["text"])
     try:

@@ -102,7 +102,9 @@ def program_of(builder):
         else:
             outputs = [await main(), case.second_agent == "after" and await second()]
         if world.durable and case.wait:
-            await (current_job().ask("Continue?") if case.wait == "question" else current_job().sleep(3600))
+            await (
+                current_job().ask("Continue?", answer=object) if case.wait == "question" else current_job().sleep(3600)
+            )
         await act(world, "reported")
         world.reach_service()
         return outputs

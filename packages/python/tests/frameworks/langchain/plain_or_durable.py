@@ -83,4 +83,4 @@ async def resuming(world, graph, input, **options):
 
 async def suspend(world):
     if world.durable:
-        await current_job().ask("Continue?")
+        await current_job().ask("Continue?", answer=object)

@@ -164,7 +164,7 @@ def test_a_task_of_a_release_that_ends_the_agent_at_a_refusal(harness, provider,
     async def handler(task, job):
         with run_key(key) if key else contextlib.nullcontext():
             text = last_text(await till(world).ainvoke(asking()))
-        await job.ask("Continue?")
+        await job.ask("Continue?", answer=object)
         return text
 
     def refuse(question):
@@ -235,8 +235,8 @@ def test_a_context_that_tools_and_prompts_change(compare, is_declared):
         agent = agent_of(world, [add, order], middleware, context_schema=Cart, state=is_declared or None)
         return last_text(await talk(world, agent, context=(cart := Cart()))), cart
 
-    seen = compare(program, turns(Call("add"), Call("order"), echo), warns="" if is_declared else "state=")
-    assert (seen.result == ("added | ['tea']", Cart(["tea"], 3))) is is_declared
+    seen = compare(program, turns(Call("add"), Call("order"), echo), stops="" if is_declared else "state=")
+    assert not is_declared or seen.result == ("added | ['tea']", Cart(["tea"], 3))
 
 
 class Price(BaseModel):
@@ -292,7 +292,7 @@ def test_a_command_an_artifact_and_a_direct_return(compare):
     assert compare(program, turns(Call("log_in"), Call("export"))).result == ("{<Tier.GOLD: 1>: Decimal('1.10')}", 100)
 
 
-def test_an_artifact_with_an_excluded_field_gets_a_warning(compare):
+def test_an_artifact_with_an_excluded_field_fails_the_task(compare):
     @tool(response_format="content_and_artifact")
     def export():
         """Exports."""
@@ -301,7 +301,7 @@ def test_an_artifact_with_an_excluded_field_gets_a_warning(compare):
     def program(world):
         create_agent(chat(world), [export], middleware=durable(types=[Refund])).invoke(asking())
 
-    assert "secret" not in repr(compare(program, turns(Call("export"), echo), warns="only as JSON").run.steps)
+    compare(program, turns(Call("export"), echo), stops="only as JSON")
 
 
 def test_a_large_photo(compare):
@@ -358,7 +358,7 @@ def test_middleware_that_trims_the_history_and_counts(compare):
     assert compare(program, MAILING).result == (["ai", "tool", "ai"], 2)
 
 
-def test_middleware_that_changes_itself_inside_a_step_gets_a_warning(compare):
+def test_middleware_that_changes_itself_inside_a_step_fails_the_task(compare):
     class Cap(mw.AgentMiddleware):
         def __init__(self):
             self.spent = {"mail": 0}
@@ -370,23 +370,16 @@ def test_middleware_that_changes_itself_inside_a_step_gets_a_warning(compare):
     def program(world):
         return last_text(agent_of(world, [effect_tool(world, "mail")], [Cap()]).invoke(asking()))
 
-    assert compare(program, MAILING, warns="attributes of Cap").result == "mail Hello"
+    compare(program, MAILING, stops="Cap has changed its attribute 'spent'")
 
 
-def test_a_model_call_outside_all_steps_gets_a_warning(compare):
-    def program(world):
-        return last_text(agent_of(world).invoke(asking(chat(world).invoke("sales").content)))
-
-    assert compare(program, echo, warns="outside all steps").result == "sales"
-
-
-def test_an_event_stream_that_lacks_skipped_calls_gets_a_warning(compare):
+def test_an_event_stream_that_lacks_skipped_calls_is_held(compare):
     async def program(world):
         kinds = [each["event"] async for each in agent_of(world).astream_events(asking())]
         await suspend(world)
         return kinds[-1]
 
-    assert compare(program, echo, warns="astream_events").result == "on_chain_end"
+    compare(program, echo, stops="is held: `astream_events`")
 
 
 def test_agents_that_differ_only_in_the_closures_of_their_tools(compare):

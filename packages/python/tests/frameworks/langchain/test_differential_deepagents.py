@@ -127,7 +127,7 @@ def test_a_compiled_subagent(compare, is_durable):
         runnable = agent_of(world, tools) if is_durable else create_agent(chat(world), tools)
         return last_text(deep(world, subagents=[CLERK | {"runnable": runnable}]).invoke(asking()))
 
-    seen = compare(program, delegating("clerk", Call("mail"), echo), warns="" if is_durable else "repeats its tools")
+    seen = compare(program, delegating("clerk", Call("mail"), echo), is_disturbed=is_durable)
     assert seen.result == "mail"
 
 
@@ -198,7 +198,7 @@ def test_a_summary_of_a_long_history(compare, as_middleware):
         )
         return last_text(state), len(state["files"])
 
-    seen = compare(program, model, normalize=without_random_names, warns="create_deep_agent" * as_middleware)
+    seen = compare(program, model, normalize=without_random_names, is_disturbed=not as_middleware)
     assert (seen.error, seen.result) == (None, ("Done.", 1))
 
 

@@ -491,7 +491,7 @@ def test_invocations_that_take_turns_keep_their_responses(hub):
         fast = await agent.ainvoke(asking("fast"))
         may_continue.set()
         lengths = [len(state["messages"]) for state in (await slow, fast)]
-        await job.ask("Done?")
+        await job.ask("Done?", answer=object)
         return lengths
 
     assert run(hub, handler).value == [4, 2]
@@ -504,7 +504,7 @@ def test_swapped_agents_that_differ_only_after_their_first_hook_are_refused(hub)
         for role in roles:
             middleware = durable([before_agent(lambda state, runtime: None)])
             create_agent(model_of(reply(role)), system_prompt=role, middleware=middleware).invoke(asking())
-        job.ask("Done?")
+        job.ask("Done?", answer=object)
 
     roles = ["pro", "con"]
     assert "its own `name`" in failure_of(hub, handler)
@@ -590,7 +590,7 @@ def test_middleware_that_cannot_be_adapted_is_refused():
 def test_a_tool_can_wait_and_has_the_default_retry(hub, method):
     def confirm() -> str:
         """Confirms."""
-        answer = current_job().ask("Sure?")
+        answer = current_job().ask("Sure?", answer=object)
         assert current_job().step_attempt > 1
         return answer
 

@@ -43,11 +43,11 @@ def handler_of(graph, config=None):
 
 
 async def ask(state):
-    return {"log": [await current_job().ask("ship")]}
+    return {"log": [await current_job().ask("ship", answer=object)]}
 
 
 def ask_in_thread(state):
-    return {"log": [current_job().ask("ship")]}
+    return {"log": [current_job().ask("ship", answer=object)]}
 
 
 async def ask_in_step(state):
@@ -55,7 +55,7 @@ async def ask_in_step(state):
 
 
 async def ask_two_at_once(state):
-    answers = await asyncio.gather(current_job().ask("sh"), current_job().ask("ip"))
+    answers = await asyncio.gather(current_job().ask("sh", answer=object), current_job().ask("ip", answer=object))
     return {"log": ["".join(answers)]}
 
 
@@ -135,7 +135,7 @@ def test_a_node_that_has_its_answer_ends_before_the_next_question(hub, config):
 
     def asking(question):
         async def node(state):
-            answer = await current_job().ask(question)
+            answer = await current_job().ask(question, answer=object)
             await mailer.send(state)
             return {"log": [answer]}
 
@@ -247,7 +247,8 @@ def test_an_error_repeats_only_the_unfinished_neighbours_and_keeps_their_key(hub
     outcome = run(hub, handler_of(parallel(fail, finished.send, unfinished, checkpointer=InMemorySaver())))
     assert outcome.value == ["SHIP", "paid", "sent"]
     assert len(finished.keys) == 1
-    assert keys == finished.keys * 2
+    assert keys[0] == keys[1] != finished.keys[0]
+    assert len(keys) == 2
 
 
 def test_a_step_in_a_thread_keeps_its_result_if_a_parallel_node_raises(hub):
@@ -281,13 +282,13 @@ def test_the_state_is_validated_again_only_for_a_node_that_runs_again(hub, place
     async def book(state):
         await current_job().step("book", lambda: taken.append(state.seat))
         if place == "node":
-            await current_job().ask("Pay?")
+            await current_job().ask("Pay?", answer=object)
 
     graph = StateGraph(Booking).add_node(book).add_edge(START, "book").compile(InMemorySaver())
 
     async def handler(task, job):
         state = await run_turn(graph, {"seat": "1A"})
-        await job.ask("Pay?")
+        await job.ask("Pay?", answer=object)
         return state
 
     outcome = run(hub, handler, max_attempts=1)

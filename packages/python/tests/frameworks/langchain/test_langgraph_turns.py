@@ -402,7 +402,7 @@ def test_the_remaining_steps_count_down_across_a_retry(hub, failing, asks, expec
 def test_the_recursion_limit_applies(hub, waits):
     async def node(state):
         if waits:
-            await current_job().ask("More?")
+            await current_job().ask("More?", answer=object)
 
     graph = StateGraph(MessagesState).add_node("n", node).add_edge(START, "n").add_edge("n", "n")
     outcome = run(hub, handler_of(graph.compile(InMemorySaver()), config={"recursion_limit": 3}))
@@ -432,7 +432,7 @@ def test_a_graph_that_cannot_run_safely_is_refused(hub, options, config, advice)
 def test_a_node_can_wait_and_has_the_default_retry(hub, timeout_s):
     async def confirm(state):
         assert current_job().step_attempt > 1
-        return {"messages": [HumanMessage(await current_job().ask("Sure?"))]}
+        return {"messages": [HumanMessage(await current_job().ask("Sure?", answer=object))]}
 
     graph = graph_of(saying("One. "), confirm, saying("Two."), checkpointer=InMemorySaver())
     defaults = {"step_retry": Retry(backoff_s=0), "step_timeout_s": timeout_s}
@@ -492,7 +492,9 @@ class Session(MessagesState):
         ("secret", "wait after the turn", ""),
     ],
 )
-def test_a_warning_names_an_untracked_value_that_an_undisturbed_run_keeps(hub, token, event, warns, is_subgraph):
+def test_the_loss_of_an_untracked_value_that_an_undisturbed_run_keeps_is_a_change(
+    hub, token, event, warns, is_subgraph
+):
     errors, saver = [ConnectionError()] * ("error" in event), InMemorySaver()
 
     def use(state):
@@ -509,10 +511,10 @@ def test_a_warning_names_an_untracked_value_that_an_undisturbed_run_keeps(hub, t
     async def handler(task, job):
         state = await run_turn(graph.compile(saver), asking())
         if "wait" in event:
-            await job.ask("Sure?")
+            await job.ask("Sure?", answer=object)
         return texts_of(state)
 
-    assert run(hub, handler, warns=warns).value == ["Hello"]
+    assert run(hub, handler, defaults={"on_change": "continue"}, warns=warns).value == ["Hello"]
     assert "secret" not in repr(list(saver.list(None)))
 
 

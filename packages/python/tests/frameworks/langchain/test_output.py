@@ -5,12 +5,9 @@ import pytest
 from conversation import said
 from langchain.agents import create_agent
 from langchain.agents.middleware import (
-    AgentMiddleware,
     HumanInTheLoopMiddleware,
     PIIMiddleware,
     SummarizationMiddleware,
-    after_agent,
-    after_model,
     before_model,
 )
 from langchain.agents.structured_output import ToolStrategy
@@ -19,7 +16,6 @@ from langchain_core.language_models import GenericFakeChatModel
 from langchain_core.messages import AIMessage, ToolMessage
 from langchain_core.tools import StructuredTool, ToolException
 from langgraph.graph import START, MessagesState, StateGraph
-from langgraph.stream import StreamTransformer
 from langgraph.types import Command
 from mock_provider import Call, Reply, turns
 from plain_or_durable import agent_of, chat, last_text, talk, turn
@@ -218,39 +214,6 @@ def test_the_tools_sources_and_files_of_the_provider_are_parts(reader, start):
         ("source-url", "https://example.com"),
         ("finish", "stop"),
     ]
-
-
-def censored(state, runtime):
-    return {"messages": [state["messages"][-1].model_copy(update={"content": "***"})]}
-
-
-class Censoring(StreamTransformer):
-    pass
-
-
-class Transforming(AgentMiddleware):
-    transformers = (Censoring,)
-
-
-@both_ways
-@pytest.mark.filterwarnings("ignore:.*transformers")
-@pytest.mark.parametrize("middleware", [after_model(censored), after_agent(censored), Transforming()])
-def test_a_change_that_comes_too_late_gives_a_warning(reader, start, middleware, caplog):
-    program = program_of(start, [], [middleware])
-    assert reader.run(program, turns("secret"), output="text").warnings == []
-    assert 'output="none"' in caplog.text
-    (warning,) = reader.run(program, turns("secret")).warnings
-    assert 'output="none"' in warning
-
-
-@pytest.mark.filterwarnings("ignore:.*is deprecated")
-def test_the_transformers_of_an_event_stream_give_a_warning(reader):
-    async def program(world):
-        async for _ in await agent_of(world).astream_events(asking("Hello"), version="v3"):
-            pass
-
-    (warning,) = reader.run(program, turns("Hi")).warnings
-    assert 'output="none"' in warning
 
 
 @both_ways

@@ -108,7 +108,7 @@ def slot_of(form, **fields):
     [
         *((each, "model", (int,), "hold", ["held"]) for each in STRATEGIES),
         ("tool", "data class", (int,), "hold", ["held"]),
-        ("tool", "model", (int,), "continue", ["diverged"]),
+        ("tool", "model", (int,), "continue", ["changed"]),
         ("tool", "model", (int, 1), "hold", []),
         ("provider", "data class", (int, 1), "hold", []),
     ],
@@ -146,7 +146,7 @@ def test_a_response_that_was_never_valid_is_not_held_after_an_edit(harness, prov
         try:
             return await start("ainvoke", provider, [], response_format=STRATEGIES[strategy](slot))()
         except StructuredOutputValidationError:
-            return await job.ask("Which hour?")
+            return await job.ask("Which hour?", answer=object)
 
     provider.reset(lambda _: answer(strategy, hour="about nine"))
     assert harness.run(app_of(handler), MAILBOX, answers=lambda _: "9").result.text() == "9"
@@ -175,7 +175,7 @@ def test_a_synchronous_tool_finishes_once_beside_another_tool(harness, provider,
         if errors:
             raise errors.pop()
         if neighbour in ("asks", "sleeps"):
-            current_job().ask("Continue?") if neighbour == "asks" else current_job().sleep(60)
+            current_job().ask("Continue?", answer=object) if neighbour == "asks" else current_job().sleep(60)
         return "in stock"
 
     async def handler(task, job):

@@ -117,7 +117,7 @@ def test_the_context_survives_an_approval_if_it_is_declared(compare, state):
         await run(world, agent_of(world, tools=cart_tools(world)), context=(cart := Cart()), state=state)
         return cart
 
-    seen = compare(program, SHOPPING, warns="" if state else "state")
+    seen = compare(program, SHOPPING, stops="" if state else "state=")
     assert not state or seen.effects == [("order", ["teapot"])]
 
 

@@ -1,5 +1,6 @@
-"""What becomes of a task whose handler does not catch an error, and the warnings about later runs."""
+"""What becomes of a task whose handler does not catch an error, and what later runs would lack."""
 
+import asyncio
 import json
 import threading
 
@@ -123,9 +124,8 @@ def test_the_transient_error_of_a_callback_is_retried(run, provider, place, erro
     assert (stream.output, failures, amounts(refunds)) == ("Paid.", [place], [500])
 
 
-@pytest.mark.parametrize("has_loop", [False, True])
 @pytest.mark.parametrize("is_streamed", [False, True])
-def test_a_skipped_loop_over_the_interruptions_is_logged(run, provider, caplog, has_loop, is_streamed):
+def test_a_result_has_no_answered_interruptions(run, provider, is_streamed):
     async def handler():
         agent = agent_of(provider, tools=[refund_tool(needs_approval=True)[0]])
         if is_streamed:
@@ -133,11 +133,10 @@ def test_a_skipped_loop_over_the_interruptions_is_logged(run, provider, caplog, 
                 pass
         else:
             result = await Runner.run(agent, "Hello")
-        return "Interrupted." if has_loop and result.interruptions else result.final_output
+        return "Interrupted." if result.interruptions else result.final_output
 
     provider.reset(turns(Call("refund"), "Not paid."))
     assert run(handler, False).output == "Not paid."
-    assert ("`interruptions` does not run" in caplog.text) == has_loop
 
 
 @pytest.mark.parametrize("place", ["tool", "guardrail"])
@@ -237,7 +236,7 @@ def test_the_model_gets_the_text_of_an_output_that_cannot_be_stored(compare):
         tools = [function_tool(lambda: range(3), name_override="count"), tool_of(world, "pay", needs_approval=True)]
         return await output_of(world, agent_of(world, tools=tools))
 
-    seen = compare(program, turns(Call("count"), Call("pay"), report), warns="without its type")
+    seen = compare(program, turns(Call("count"), Call("pay"), report))
     assert seen.result == "range(0, 3) | pay is done"
 
 
@@ -250,23 +249,50 @@ def test_a_handoff_that_chooses_another_agent_in_a_later_run_fails_the_task(run,
     assert "make the choice in a step" in run(task_of(provider, lambda _: agent_of(provider, handoffs=[way]))).output
 
 
-@pytest.mark.parametrize("problem", ["output_info", "without its type", "session is empty", "session of `as_tool`"])
-def test_what_a_later_run_lacks_is_a_warning(compare, tmp_path, problem):
+@pytest.mark.parametrize("problem", ["can't be stored", "session of `as_tool`"])
+def test_what_a_later_run_would_lack_fails_the_task(compare, problem):
     async def program(world):
-        output = range(3) if problem == "without its type" else "Fine."
-        tool = function_tool(lambda input: output, name_override="b")
         guardrail = agents.InputGuardrail(lambda *_: GuardrailFunctionOutput(threading.Lock(), False))
-        options = {
-            "output_info": {"input_guardrails": [guardrail]},
-            "without its type": {"tool_use_behavior": "stop_on_first_tool"},
-            "session of `as_tool`": {"tools": [agent_of(world, "b").as_tool("b", "", session=SQLiteSession("2"))]},
-        }.get(problem, {})
-        session = SQLiteSession("1", tmp_path / "history") if problem == "session is empty" else SQLiteSession("1")
-        await session.clear_session()
-        answer = await output_of(world, agent_of(world, **{"tools": [tool]} | options), session=session)
-        if world.durable:
-            await current_job().sleep(60)
-        return answer
+        tool = agent_of(world, "b").as_tool("b", "", session=SQLiteSession("2"))
+        options = {"tools": [tool]} if "session" in problem else {"input_guardrails": [guardrail]}
+        return await output_of(world, agent_of(world, **options))
 
-    seen = compare(program, by_agent(a=turns(Call("b", {"input": "Go."}), "Done."), b=turns("Fine.")), warns=problem)
-    assert (seen.result, len(seen.warnings)) == ("range(0, 3)" if problem == "without its type" else "Done.", 1)
+    compare(program, by_agent(a=turns(Call("b", {"input": "Go."}), "Done."), b=turns("Fine.")), stops=problem)
+
+
+def test_an_output_that_cannot_be_stored_is_text_in_every_run(run, provider):
+    async def handler():
+        tools = [function_tool(lambda: range(3), name_override="count")]
+        result = await Runner.run(agent_of(provider, tools=tools, tool_use_behavior="stop_on_first_tool"), "Hello")
+        outputs.append(result.new_items[-1].output)
+        await current_job().sleep(0.001)
+
+    outputs = []
+    provider.reset(turns(Call("count")))
+    run(handler)
+    assert outputs == ["range(0, 3)"] * 2
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("undoes", [False, True])
+def test_a_tool_runs_again_unless_its_error_was_compensated(run, provider, undoes):
+    log, errors = [], [RuntimeError("a passing error")]
+
+    @function_tool(failure_error_function=None)
+    async def charge(seat: int):
+        if seat == 2 and errors:
+            await asyncio.sleep(0.1)
+            raise errors.pop()
+        log.append(seat)
+
+    async def handler():
+        try:
+            await Runner.run(agent_of(provider, tools=[charge]), "Book it.")
+        except Exception:
+            if undoes:
+                await current_job().step("release", lambda: log.append(0))
+            raise
+
+    provider.reset(turns([Call("charge", {"seat": each}) for each in (1, 2, 3)], "Booked."))
+    outcome = run(handler).result.outcome
+    assert (outcome, sorted(log)) == (("failed", [0, 1, 3]) if undoes else ("succeeded", [1, 2, 3]))

@@ -163,7 +163,7 @@ def test_a_consumer_of_the_stream_gets_the_same_text_items_and_usage_in_a_later_
 
 @pytest.mark.short
 @pytest.mark.parametrize("has_step", [False, True])
-def test_a_check_beside_a_replayed_stream_warns_unless_both_are_in_one_step(run, has_step):
+def test_a_check_beside_a_replayed_stream_stops_it_at_the_same_place(run, has_step):
     class Writer(agents.Model):
         get_response = None
 
@@ -188,12 +188,12 @@ def test_a_check_beside_a_replayed_stream_warns_unless_both_are_in_one_step(run,
 
     async def handler():
         texts.append(await (current_job().step("read", read) if has_step else read()))
-        await current_job().ask({})
+        await current_job().ask({}, answer=object)
         if len(texts) == 1:
             raise ConnectionError
 
     texts, is_checked, checker = [], asyncio.Event(), Agent("b", model=model_of("Stop."))
-    run(handler, "", warns=None if has_step else "inside one step")
+    run(handler, "")
     assert texts == ["abcd", "abcd"]
 
 
@@ -233,7 +233,7 @@ def test_structured_output_is_parsed_and_not_emitted(run):
 
     async def handler():
         verdict = (await Runner.run(agent, "Hello")).final_output
-        await current_job().ask({})
+        await current_job().ask({}, answer=object)
         return repr(verdict)
 
     stream = run(handler, "")
@@ -272,7 +272,7 @@ def test_a_handler_takes_the_same_fallback_in_a_later_run(run):
             await Runner.run(agent, "Hello")
         except StepError as error:
             result = await Runner.run(agent, "Hello")
-            await current_job().ask({})
+            await current_job().ask({}, answer=object)
             return f"{error.type}, {result.final_output}"
 
     agent = Agent("a", model=model_of(ConnectionError("lost"), "Hi."))

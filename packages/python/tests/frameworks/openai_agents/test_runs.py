@@ -97,7 +97,7 @@ def test_gathered_runs_of_one_agent_keep_their_answers(run):
 
     async def handler():
         results = await asyncio.gather(Runner.run(agent, "first"), Runner.run(agent, "second"))
-        await current_job().ask({})
+        await current_job().ask({}, answer=object)
         return [result.final_output for result in results]
 
     assert run(handler, "").result.json() == ["first", "second"]

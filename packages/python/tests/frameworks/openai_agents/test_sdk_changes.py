@@ -42,9 +42,9 @@ def test_a_changed_name_fails_the_task_at_once(run, provider, monkeypatch, name,
     assert stream.result.attempts == 1
 
 
-def test_an_agent_tool_that_bypasses_the_default_runner_is_a_warning(compare, monkeypatch):
+def test_an_agent_tool_that_bypasses_the_default_runner_fails_the_task(compare, monkeypatch):
     async def program(world):
         return await output_of(world, agent_of(world, tools=[agent_of(world, "b").as_tool("b", "")]))
 
     monkeypatch.setattr(agents.run, "Runner", agents.run.AgentRunner())
-    assert compare(program, MODEL, warns="has run without steps").result == "Done."
+    compare(program, MODEL, stops="has run without steps")

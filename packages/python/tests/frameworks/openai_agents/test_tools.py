@@ -206,7 +206,7 @@ def test_an_error_that_is_not_for_the_model_reaches_the_handler_as_a_step_error(
 def test_a_tool_can_ask(run, handler_of):
     @function_tool
     async def look() -> str:
-        return await current_job().ask({"why": "?"})
+        return await current_job().ask({"why": "?"}, answer=object)
 
     model = model_of(["One. ", call("look")], "Two.")
     stream = run(handler_of(Agent("a", model=model, tools=[look])), "because")

@@ -116,7 +116,7 @@ def test_a_tool_whose_arguments_become_invalid_during_its_wait_is_held(hub, mail
 
     async def book(seat: free_in(taken)) -> str:
         await current_job().step("reserve", lambda: taken.append(seat))
-        await current_job().ask("Pay?")
+        await current_job().ask("Pay?", answer=object)
         return f"booked {seat}"
 
     model = model_of(call("book", "first", seat="1A"), "Done.")
@@ -167,7 +167,7 @@ def quoting(hub, mailbox, provider):
             model = agents.OpenAIResponsesModel("a", client_of(site.url))
             quote = (await Runner.run(Agent("a", model=model, output_type=schema), "Hello", **options)).final_output
             await current_job().step("pay", lambda: site.effects.append(quote))
-            await current_job().ask("Ship?")
+            await current_job().ask("Ship?", answer=object)
             return repr(quote)
 
         site = Site(hub, mailbox, provider, agent)
@@ -199,7 +199,7 @@ def test_a_new_required_field_holds_the_task(quoting, provider, new_type, option
 def test_without_a_hold_a_new_required_field_gives_the_recorded_output_and_a_warning(quoting):
     site = quoting(WithRequired)
     assert [site.deploy(NEW, on_change="continue")] == list(map(repr, site.effects))
-    assert site.warnings() == ["diverged"]
+    assert site.warnings() == ["changed"]
 
 
 def test_a_new_field_gets_its_default_beside_the_recorded_values(quoting):

@@ -163,7 +163,7 @@ def test_an_approval_after_the_deadline_starts_no_tool(shop):
 @pytest.mark.parametrize("asks", [False, True])
 def test_a_wait_of_a_tool_that_ends_after_the_deadline_replays_as_a_timeout(shop, asks, tools, then):
     async def wait_and_pay():
-        await (current_job().ask("Pay?") if asks else current_job().sleep(900))
+        await (current_job().ask("Pay?", answer=object) if asks else current_job().sleep(900))
         await shop.pay()
 
     agent = shop.agent([call("wait_and_pay", str(each)) for each in range(tools)], ["Done."], tools=[wait_and_pay])

@@ -83,8 +83,8 @@ def test_declared_deps_survive_an_approval(compare, state):
     assert compare(*shopping(state)).effects == [("ordered", ["tea"])]
 
 
-def test_a_change_of_undeclared_deps_warns(compare):
-    compare(*shopping(None), warns="state")
+def test_a_change_of_undeclared_deps_fails(compare):
+    compare(*shopping(None), stops="state=['items']")
 
 
 def test_a_rule_asks_once_for_each_call_and_a_refusal_has_a_reason(compare):
@@ -194,13 +194,13 @@ def test_a_run_brings_its_model_and_its_toolset(compare, kind):
     assert compare(program, turns(Call("bank_pay"), report)).effects == [("paid", 1)]
 
 
-def test_a_tool_that_adds_a_tool_warns(compare):
+def test_a_tool_that_adds_a_tool_fails(compare):
     async def program(world):
         tools = FunctionToolset()
         tools.add_function(lambda: bool(tools.add_function(pay_tool(world))), name="unlock")
         await agent_of(world, toolsets=[tools]).run("Pay.")
 
-    compare(program, turns(Call("unlock"), "Done."), warns="has changed in its toolset")
+    compare(program, turns(Call("unlock"), "Done."), stops="has changed 'tools' in its toolset")
 
 
 def test_a_capability_that_is_loaded_on_demand(compare):

@@ -84,7 +84,7 @@ def test_a_callback_fills_the_deps_from_its_own_steps(compare, place):
         agent.output_validator(fill)
         result = await agent.run("Write.", deps=deps)
         if world.durable:
-            await current_job().ask("Send?")
+            await current_job().ask("Send?", answer=object)
         return deps, result.usage.requests
 
     assert compare(program, turns("A-17")).result == ({"account": "A-17"}, 2)

@@ -103,9 +103,9 @@ def test_an_empty_stream_is_requested_again(run, provider, api):
 
 
 @each_api
-def test_a_call_without_usage_warns_under_a_budget(run, provider, api):
+def test_a_call_without_usage_fails_under_a_budget(run, provider, api):
     provider.reset(turns(Reply("Done.", usage=False)))
-    assert run(answering(durable(MODELS[api](provider))), budget=100, warns="no usage").output == "Done."
+    assert "no usage" in run(answering(durable(MODELS[api](provider))), budget=100).result.error
 
 
 @pytest.mark.parametrize(("estimate", "budget"), [(7, 100), (0, 0)])

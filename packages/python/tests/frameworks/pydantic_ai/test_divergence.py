@@ -1,4 +1,4 @@
-"""Where a later run can't behave like the first one, the task fails or gets a warning."""
+"""Where a later run can't behave like the first one, the task fails or is held."""
 
 import asyncio
 import contextlib
@@ -50,7 +50,7 @@ def test_runs_that_differ_only_in_their_instructions_do_not_swap(run):
         if job.attempt == 1:
             raise ConnectionError("the worker crashes")
 
-    assert "run_key" in run(handler).result.error
+    assert "run_key" in run(handler, defaults={"on_change": "continue"}).result.error
 
 
 def test_a_feature_that_pydantic_ai_refuses_fails_the_task_even_if_the_error_is_caught(run):
@@ -75,26 +75,22 @@ def test_the_error_of_a_hook_that_ends_the_attempt_does_not_hold(run):
     assert run(answering(agent)).output == "Done."
 
 
-def test_a_hook_that_changes_a_result_differently_warns(run):
+def test_a_hook_may_change_a_result_differently(run):
     numbers = itertools.count()
     agent = calling(lambda: None, Hooks(after_tool_execute=lambda ctx, **_: next(numbers)))
-    assert run(answering(agent, crash=True), warns="tool results differ").output == "Done."
+    assert run(answering(agent, crash=True)).output == "Done."
 
 
-def test_an_output_that_is_no_data_is_computed_again_with_a_warning(run):
+def test_an_output_that_is_no_data_fails_the_task(run):
     def lock_for(text: str):
         return threading.Lock()
 
-    answer = answering(durable(Script(["Done."]), output_type=TextOutput(lock_for)), crash=True)
-
-    async def handler(task, job):
-        return (await answer(task, job)).locked()
-
-    assert run(handler, warns="its function runs again").output == "false"
+    result = run(answering(durable(Script(["Done."]), output_type=TextOutput(lock_for)))).result
+    assert (result.attempts, "can't be stored" in result.error) == (1, True)
 
 
 @pytest.mark.parametrize("fails", [False, True])
-def test_usage_that_no_step_has_warns(run, fails):
+def test_usage_that_no_step_has_stops_no_task(run, fails):
     usage = RunUsage()
 
     async def delegate(ctx: RunContext):
@@ -102,7 +98,7 @@ def test_usage_that_no_step_has_warns(run, fails):
         if fails:
             raise ValueError
 
-    assert run(answering(calling(delegate, ignoring_errors()), usage=usage), warns="usage of an").output == "Done."
+    assert run(answering(calling(delegate, ignoring_errors()), usage=usage)).output == "Done."
 
 
 @pytest.mark.parametrize("place", ["before_run", "before_model_request", "before_tool_execute", "output"])
@@ -170,8 +166,8 @@ class Account(BaseModel):
     password: str = Field(exclude=True)
 
 
-def test_a_result_with_an_excluded_field_keeps_its_class_only_in_the_first_run(run):
+def test_a_result_with_an_excluded_field_is_json_in_every_run(run):
     classes = []
     hooks = Hooks(after_tool_execute=lambda ctx, *, result, **_: classes.append(type(result)))
-    ended = run(answering(calling(lambda: Account(password="hunter2"), hooks), crash=True), warns="as JSON")
-    assert (classes, "hunter2" in ended.steps[1].result.text()) == ([Account, dict], False)
+    ended = run(answering(calling(lambda: Account(password="hunter2"), hooks), crash=True))
+    assert (classes, "hunter2" in ended.steps[1].result.text()) == ([dict, dict], False)

@@ -162,3 +162,28 @@ def test_the_timeout_of_a_run_counts_from_its_first_start(run):
     deadlines, hooks = [], Hooks(before_run=lambda ctx: deadlines.append(ctx.deadline))
     assert run(answering(durable(Script(["Done."]), hooks), crash=True, timeout=600)).output == "Done."
     assert deadlines == [deadlines[0]] * 2
+
+
+@pytest.mark.short
+@pytest.mark.parametrize("undoes", [False, True])
+def test_a_tool_runs_again_unless_its_error_was_compensated(run, undoes):
+    log, fail_once = [], failing(RuntimeError("a passing error"))
+
+    async def charge(seat: int):
+        if seat == 2:
+            await asyncio.sleep(0.1)
+            await fail_once()
+        log.append(seat)
+
+    agent = durable(Script([call("charge", str(each), seat=each) for each in (1, 2, 3)], ["Booked."]), tools=[charge])
+
+    async def handler(task, job):
+        try:
+            await agent.run("Book it.")
+        except Exception:
+            if undoes:
+                await job.step("release", lambda: log.append(0))
+            raise
+
+    outcome = run(handler).result.outcome
+    assert (outcome, sorted(log)) == (("failed", [0, 1, 3]) if undoes else ("succeeded", [1, 2, 3]))

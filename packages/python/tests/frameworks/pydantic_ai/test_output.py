@@ -253,20 +253,6 @@ def test_the_requests_in_the_asyncio_tasks_of_a_hook_are_hidden(reader, place, s
     assert (world.parts, len(world.requests)) == (said("Hello"), 3)
 
 
-def rewriting(ctx, *, request_context, response):
-    return replace(response, parts=[TextPart("***")])
-
-
-@pytest.mark.parametrize(
-    "hooks", [Hooks(after_model_request=rewriting), Hooks(after_output_process=lambda ctx, **_: "***")]
-)
-def test_a_change_after_the_stream_gives_a_warning(reader, hooks, caplog):
-    assert reader.run(asking(hooks), turns("secret"), output="text").warnings == []
-    assert 'output="none"' in caplog.text
-    (warning,) = reader.run(asking(hooks), turns("secret")).warnings
-    assert 'output="none"' in warning
-
-
 def test_invalid_options_are_refused():
     for make in (
         lambda: AgentHubDurability(output="all"),

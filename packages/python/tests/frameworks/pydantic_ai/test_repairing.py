@@ -45,14 +45,14 @@ def paying_agent(pay, **options):
 
 
 @pytest.mark.parametrize(
-    ("correction", "answer", "warns"),
+    ("correction", "answer"),
     [
-        ({"instructions": "new"}, "new", False),
-        ({"system_prompt": "new"}, "old", True),
-        ({"system_prompt": "old"}, "old", False),
+        ({"instructions": "new"}, "new"),
+        ({"system_prompt": "new"}, "new"),
+        ({"system_prompt": "old"}, "old"),
     ],
 )
-def test_a_replay_from_a_later_call_warns_if_it_ignores_a_correction(hub, mailbox, correction, answer, warns):
+def test_a_replay_from_a_later_call_uses_a_correction(hub, mailbox, correction, answer):
     options, payments = {"system_prompt": "old"}, []
 
     def pay() -> None:
@@ -74,7 +74,7 @@ def test_a_replay_from_a_later_call_warns_if_it_ignores_a_correction(hub, mailbo
     warnings = hub.get_task(mailbox, "a", include_history=True).result().replay_warnings
     assert end.result.text() == answer
     assert payments == [40]
-    assert ["`system_prompt` has changed" in each.message for each in warnings] == [True] * warns
+    assert not warnings
 
 
 @pytest.mark.parametrize("asks", [False, True])
@@ -82,7 +82,7 @@ def test_a_replay_from_the_model_names_the_risk_of_a_cancelled_tool(hub, mailbox
     async def handler(task, job):
         async def pay() -> None:
             if asks:
-                await job.ask("Pay?")
+                await job.ask("Pay?", answer=object)
             timeout.reschedule(0)
             await asyncio.sleep(60)
 

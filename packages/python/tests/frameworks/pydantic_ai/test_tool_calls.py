@@ -243,7 +243,7 @@ def test_a_wait_for_a_resume_token_times_out(run, refund, refunds):
 
 def test_parallel_tools_can_wait_on_the_loop_and_in_a_thread(run):
     async def confirm():
-        return await current_job().ask({"sure": True})
+        return await current_job().ask({"sure": True}, answer=object)
 
     def remind():
         return current_job().sleep(0.2) or "reminded"

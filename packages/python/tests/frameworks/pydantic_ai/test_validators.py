@@ -416,7 +416,7 @@ def escalating(model, kinds):
             outcome = str((await agent.run("Plan.")).output.hour)
         except UnexpectedModelBehavior:
             outcome = "invalid"
-        await job.ask("Continue?")
+        await job.ask("Continue?", answer=object)
         return outcome
 
     return handler

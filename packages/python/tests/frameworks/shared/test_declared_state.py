@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from agenthub import App, Hub, TaskFailedError
+from agenthub import App, TaskFailedError
 from agenthub.frameworks._shared.agent_run import AgentRun
 from agenthub.frameworks._shared.options import Options
 
@@ -27,7 +27,7 @@ def test_the_changes_of_tools_failed_tools_and_inner_agents_survive(harness, sta
             cart.append("outer")
             with AgentRun(job, "", "", Options(), deps=deps) as inner:
                 inner.tool("add", partial(cart.append, "inner"), "1")
-                job.ask("More?")
+                job.ask("More?", answer=object)
 
         run, deps = start(job, state)
         cart = deps.cart
@@ -43,16 +43,14 @@ def test_the_changes_of_tools_failed_tools_and_inner_agents_survive(harness, sta
 
 
 @pytest.mark.short
-def test_an_undeclared_change_warns_and_is_not_stored(harness):
+def test_an_undeclared_change_fails_without_its_value(harness):
     def handler(task, job):
         run, deps = start(job, ["cart"])
         run.tool("log in", lambda: setattr(deps, "token", "new secret"), "1")
 
-    with Hub(harness.address, namespace=harness.namespace) as hub:
-        (step,) = hub.steps("type:a", harness.run(handler, "type:a").result.task_id).result()
-    assert b"secret" not in step.result.payload
-    with pytest.raises(AssertionError, match=r"state=\['token'\]"):
-        harness.run(handler, "type:a", check_replay=True)
+    with pytest.raises(TaskFailedError, match=r"state=\['token'\]") as failure:
+        harness.run(handler, "type:a")
+    assert "secret" not in str(failure.value)
 
 
 @pytest.mark.parametrize(("name", "message"), [("card", "SimpleNamespace lacks"), ("client", "can't be stored")])
@@ -83,7 +81,7 @@ def test_an_inner_agent_may_wait_beside_a_tool_with_changes(harness):
     async def handler(task, job):
         async def delegate():
             with AgentRun(job, "", "", Options(), deps=deps) as inner:
-                await job.ask("More?")
+                await job.ask("More?", answer=object)
                 await inner.tool("add", partial(deps.cart.append, "cake"), "1")
 
         run, deps = start(job)

@@ -7,8 +7,9 @@ import pytest
 from mock_provider import turns
 
 from agenthub import current_job
+from agenthub._tasks.step_errors import ReplayWarning
 from agenthub.frameworks._shared.approvals import ask_approval
-from agenthub.frameworks._shared.refusals import warn
+from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks._shared.steps import recorded_step
 
 
@@ -37,7 +38,8 @@ def program_with(fault):
         if has("exception"):
             raise ValueError("planted")
         if has("warning"):
-            warn(current_job(), "keys", "planted")
+            with (run := run_of(current_job())).lock:
+                run.recorder.warn(ReplayWarning("late", "planted"))
         return cart if has("lost state") else [item]
 
     return program

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from agenthub import Hub
+from agenthub import App, Hub
 from agenthub.frameworks._shared import stored_fields
 from agenthub.frameworks._shared.agent_run import AgentRun
 from agenthub.frameworks._shared.options import Options
@@ -115,7 +115,8 @@ def test_patches_survive_the_removal_of_their_base_from_the_handler(harness):
         return list(map(str.strip, notes))
 
     versions = iter(["abc", "c"])
-    run = harness.run(handler, "type:a", crash_after=3)
+    (app := App()).handler("type:a", on_change="continue")(handler)
+    run = harness.run(app, "type:a", crash_after=3)
     assert run.result.json() == ["a", "b", "c"]
     assert b"state-patch" in records_of(harness, run)[-1]
 

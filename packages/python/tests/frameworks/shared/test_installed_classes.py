@@ -1,6 +1,8 @@
 """State whose classes come from `site-packages`."""
 
 import array
+import contextlib
+import re
 import sys
 import threading
 from types import SimpleNamespace
@@ -8,7 +10,8 @@ from types import SimpleNamespace
 import pydantic
 import pytest
 
-from agenthub import Hub
+from agenthub import Hub, TaskFailedError
+from agenthub.frameworks._shared import shapes
 from agenthub.frameworks._shared.agent_run import AgentRun
 from agenthub.frameworks._shared.options import Options
 
@@ -30,6 +33,9 @@ class Session(Thing):
 @pytest.fixture(autouse=True)
 def installed(monkeypatch):
     monkeypatch.setitem(sys.modules, "installed_shop", SimpleNamespace(__file__="site-packages/installed_shop.py"))
+    # Another test may have reached these classes without their module.
+    shapes.is_of_program.cache_clear()
+    shapes.is_data.cache_clear()
 
 
 @pytest.fixture
@@ -75,8 +81,8 @@ def test_a_named_field_is_stored_without_its_clients(outcome_of):
     ("state", "attributes", "advice"),
     [
         (True, {}, "list the fields"),
-        (True, {"lock": threading.Lock()}, "as plain data"),
-        (["cart"], {"lock": threading.Lock()}, "as plain data"),
+        (True, {"lock": threading.Lock()}, ""),
+        (["cart"], {"lock": threading.Lock()}, ""),
         (["cart"], {"api_key": "hunter2"}, "make it a data class"),
         (None, {}, "state=['cart']"),
         (None, {"lock": threading.Lock()}, ""),
@@ -85,25 +91,25 @@ def test_a_named_field_is_stored_without_its_clients(outcome_of):
 )
 def test_a_change_of_a_skipped_object_is_not_stored(outcome_of, state, attributes, advice):
     tools = [lambda cart: cart[0].items.append("hunter2")]
-    _, warnings, journal = outcome_of(state, lambda: [Thing(items=[], **attributes)], tools)
-    assert advice in warnings
-    assert bool(warnings) == bool(advice)
-    assert "hunter2" not in journal
+    with pytest.raises(TaskFailedError, match=re.escape(advice)) if advice else contextlib.nullcontext():
+        _, warnings, journal = outcome_of(state, lambda: [Thing(items=[], **attributes)], tools)
+        assert (warnings, "hunter2" in journal) == ("", False)
 
 
-def test_an_object_that_can_no_longer_be_stored_warns(outcome_of):
-    tools = [lambda cart: setattr(cart[0], "lock", threading.Lock())]
-    assert "a Thing in the field 'cart'" in outcome_of(["cart"], lambda: [Thing()], tools)[1]
+def test_an_object_that_can_no_longer_be_stored_fails_the_task(outcome_of):
+    tools = [lambda cart: setattr(cart[0], "numbers", array.array("f"))]
+    with pytest.raises(TaskFailedError, match="a Thing in the field 'cart'"):
+        outcome_of(["cart"], lambda: [Thing()], tools)
 
 
-@pytest.mark.parametrize("state", [None, True])
-def test_a_warning_does_not_advise_to_declare_what_cannot_be_stored(outcome_of, state):
+@pytest.mark.parametrize("state", [None, ["cart"]])
+def test_the_error_does_not_advise_to_declare_what_cannot_be_stored(outcome_of, state):
     def new_frame():
         return Thing(columns=[array.array("f")])
 
     def change(cart):
         (cart[0].columns if state else cart).append(new_frame())
 
-    warnings = outcome_of(state, lambda: [new_frame()], [change])[1]
-    assert "can't be stored" in warnings
-    assert "state=[" not in warnings and "list the fields" not in warnings
+    with pytest.raises(TaskFailedError, match="a part of it can't be stored") as failure:
+        outcome_of(state, lambda: [new_frame()], [change])
+    assert "state=[" not in str(failure.value)

@@ -71,7 +71,7 @@ def test_ten_times_the_size_is_not_read(harness, reads, kind):
 
 
 @pytest.mark.short
-def test_with_state_false_a_tool_reads_nothing_and_does_not_warn(harness, reads):
+def test_with_state_false_a_tool_reads_nothing_and_does_not_fail(harness, reads):
     def handler(task, job):
         run = AgentRun(job, "", "", Options(False), deps=Deps(cache := {}))
         reads.clear()
@@ -95,12 +95,12 @@ def test_with_state_false_hooks_and_the_state_of_an_inner_agent_still_work(harne
     assert harness.run(handler, "type:a", check_replay=True).result.json() == {"cart": ["tea"], "user": "Ann"}
 
 
-def test_a_change_beside_a_large_field_warns(harness):
+def test_a_change_beside_a_large_field_fails(harness):
     def handler(task, job):
         deps = {"index": ["x" * 1000] * 200, "cart": []}
         AgentRun(job, "", "", Options(), deps=deps).tool("add", partial(deps["cart"].append, "tea"), "1")
 
-    with pytest.raises(AssertionError, match=r"state=\['cart'\]"):
+    with pytest.raises(TaskFailedError, match=r"state=\['cart'\]"):
         harness.run(handler, "type:a", check_replay=True)
 
 

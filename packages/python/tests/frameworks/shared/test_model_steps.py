@@ -261,7 +261,7 @@ def test_without_a_hold_such_a_response_is_requested_again_with_a_warning(harnes
         harness, booking(log, accepts="1"), booking(log, accepts="2", retries=retries), 3, on_change="continue"
     )
     assert run.result.text() == "2"
-    assert warnings_in(caplog) == ["diverged"]
+    assert warnings_in(caplog) == ["changed"]
 
 
 @pytest.mark.parametrize("inside_step", [False, True])

@@ -106,7 +106,7 @@ def test_the_type_equals_that_of_both_classes(harness, own):
     ]
 
 
-def test_reading_an_attribute_that_is_no_data_warns(harness):
+def test_reading_an_attribute_that_is_no_data_holds_a_replay(harness):
     def fail():
         error = ValueError()
         error.client = object()
@@ -118,7 +118,7 @@ def test_reading_an_attribute_that_is_no_data_warns(harness):
         except ValueError as error:
             return error.client is None
 
-    with pytest.raises(AssertionError, match="the attribute 'client' of a ValueError can't be stored"):
+    with pytest.raises(AssertionError, match="is held: .* the attribute 'client' of a recorded ValueError"):
         harness.run(handler, "type:a", check_replay=True)
 
 

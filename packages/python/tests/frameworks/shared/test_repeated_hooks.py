@@ -33,7 +33,7 @@ def test_its_steps_questions_subtasks_and_output_are_not_repeated(harness):
     async def hook(job, deps):
         await job.step("greet", lambda: job.emit("Hello. "))
         deps["account"] = (await job.request("type:lookup", "Ann")).text()
-        deps["is_sure"] = await job.ask("Sure?")
+        deps["is_sure"] = await job.ask("Sure?", answer=object)
         await job.step("thank", lambda: job.emit("Thanks. "))
         await job.emit("Bye.")
 
@@ -68,7 +68,7 @@ def test_an_error_before_its_change_fails_the_attempt(harness):
     ("kind", "on_change", "report"),
     [("step", "hold", "is held"), ("request", "hold", "is held"), ("step", "continue", "lacks what 'guard'")],
 )
-def test_a_new_call_does_not_start(harness, on_change, report, kind):
+def test_a_new_call_does_not_start(harness, caplog, on_change, report, kind):
     async def hook(job, deps):
         names.append(name := f"find-{len(names)}")
         await (job.step(name, partial(started.add, name)) if kind == "step" else job.request("type:find", name))
@@ -76,6 +76,7 @@ def test_a_new_call_does_not_start(harness, on_change, report, kind):
 
     names, started, app = [], set(), app_of(hook, on_change=on_change)
     app.handler("type:find")(lambda task, job: started.add(task.text()))
-    with pytest.raises(AssertionError, match=report):
-        harness.run(app, "type:a", check_replay=names.clear)
+    with pytest.raises(AssertionError, match=report) if on_change == "hold" else contextlib.nullcontext():
+        harness.run(app, "type:a")
+    assert on_change == "hold" or report in caplog.text
     assert started == {"find-0"}

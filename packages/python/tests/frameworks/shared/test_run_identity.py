@@ -8,7 +8,6 @@ from functools import partial
 
 import pytest
 
-from agenthub import TaskFailedError
 from agenthub.frameworks import run_key
 from agenthub.frameworks._shared.agent_run import AgentRun
 from agenthub.frameworks._shared.numbering import Numbering, Swapped
@@ -75,13 +74,13 @@ def test_runs_that_start_in_another_order_keep_their_responses(harness, start, h
     assert {step.key: step.runs for step in run.steps} == dict.fromkeys(keys, 1)
 
 
-def test_a_run_whose_steps_another_has_taken_is_refused(harness):
-    with pytest.raises(TaskFailedError, match="another order.*run_key"):
+def test_a_run_whose_steps_another_has_taken_is_held(harness):
+    with pytest.raises(AssertionError, match="is held: .*run_key"):
         harness.run(letters(lambda name: (name if name == "Ann" else next(CLOCK), None)), "type:a")
 
 
-def test_concurrent_runs_with_changing_prompts_warn(harness):
-    with pytest.raises(AssertionError, match="keys: concurrent runs of the agent 'writer'"):
+def test_concurrent_runs_with_changing_prompts_are_held(harness):
+    with pytest.raises(AssertionError, match="is held: .*runs of the agent 'writer'.*run_key"):
         harness.run(letters(lambda name: (next(CLOCK), None)), "type:a", check_replay=True)
 
 
@@ -102,7 +101,7 @@ def test_concurrent_runs_with_changing_prompts_warn(harness):
         lambda order_id: ("", None, lambda: order_id),
     ],
 )
-def test_a_run_that_gets_the_steps_of_a_vanished_one_warns(harness, start):
+def test_a_run_that_would_get_the_steps_of_a_vanished_one_is_held(harness, start):
     def handler(task, job):
         for order in sorted(orders):
             prompt, deps, *functions = start(order)
@@ -110,7 +109,7 @@ def test_a_run_that_gets_the_steps_of_a_vanished_one_warns(harness, start):
                 run.tool("tool:refund", partial(orders.remove, order), run.call_key("call"))
 
     orders = set()
-    with pytest.raises(AssertionError, match="changed: .* with another prompt"):
+    with pytest.raises(AssertionError, match="is held: .* has another prompt or other deps.*run_key"):
         harness.run(handler, "type:a", check_replay=lambda: orders.update([1, 2]))
 
 
@@ -124,8 +123,38 @@ def test_consecutive_runs_may_have_the_time_in_their_prompts(harness):
     assert harness.run(handler, "type:a", check_replay=True).output == "ANNBOB"
 
 
-@pytest.mark.parametrize("has_own_input", [True, False])
-def test_after_new_instructions_concurrent_runs_are_told_apart_only_by_their_input(harness, caplog, has_own_input):
-    run = harness.run(letters(lambda name: (next(CLOCK), None), input=lambda name: name * has_own_input), "type:a")
-    assert (run.result.json()["Ann"] == "Dear Ann") == has_own_input
-    assert ("replay warning" in caplog.text) != has_own_input
+def test_concurrent_runs_may_have_the_time_in_equal_prompts(harness):
+    async def handler(task, job):
+        async def sample():
+            with AgentRun(job, "", f"It is {datetime.now(UTC)}.", Options()) as run:
+                return await run.model("model", lambda: "Hi", run.counted_key("model"))
+
+        return await asyncio.gather(sample(), sample())
+
+    assert harness.run(handler, "type:a", check_replay=True).result.json() == ["Hi", "Hi"]
+
+
+def test_after_new_instructions_concurrent_runs_are_told_apart_by_their_input(harness, caplog):
+    run = harness.run(letters(lambda name: (next(CLOCK), None), input=lambda name: name), "type:a")
+    assert run.result.json()["Ann"] == "Dear Ann"
+    assert "replay warning" not in caplog.text
+
+
+@pytest.mark.parametrize("has_keys", [False, True])
+def test_a_reply_never_goes_to_the_next_customer(harness, has_keys):
+    sent, errors = {}, [RuntimeError("a passing error")]
+
+    def reply_to(name):
+        if name == "Bob" and errors:
+            raise errors.pop()
+        return f"Dear {name}"
+
+    def handler(task, job):
+        for name in [each for each in ("Ann", "Bob") if each not in sent]:
+            with run_key(name) if has_keys else contextlib.nullcontext(), AgentRun(job, "", name, Options()) as run:
+                reply = run.model("model", partial(reply_to, name), run.counted_key("model"))
+            job.step("send", partial(sent.update, {name: reply}), key=name)
+
+    with contextlib.nullcontext() if has_keys else pytest.raises(AssertionError, match="is held: .*run_key"):
+        harness.run(handler, "type:a")
+    assert sent == {"Ann": "Dear Ann"} | ({"Bob": "Dear Bob"} if has_keys else {})
