@@ -26,6 +26,7 @@ class DueCalls:
         self._keys: defaultdict[Group, set[str]] = defaultdict(set)
         self._due_items: Counter[Group] = Counter()
         self._skipped: set[Group] = set()
+        self._questions = {call.id for call in self.by_id.values() if call.method in ("ask", "receive")}
         for call in self.by_id.values():
             # The record of a sleep lacks its key.
             if call.key or call.method == "sleep":
@@ -37,7 +38,10 @@ class DueCalls:
                 self._firm[call.id] = call
 
     def called(self, call_id: str, label: tuple[str, str], key: str, *, is_own: bool) -> bool:
-        """Returns whether the call is an item: the scope has a record of its group with another key."""
+        """Returns whether the call is an item that may start at once: its group has a record with another key.
+
+        While a question is due, another key may be a random one, whose effect the answer has not approved.
+        """
         self.remove(call_id)
         if not key or not self.by_id:
             return False
@@ -46,12 +50,13 @@ class DueCalls:
         is_item = is_own and len(keys) > (key in keys)
         if is_item and self._due_items[group]:
             self._skipped.add(group)
-        return is_item
+        return is_item and not self._questions
 
     def remove(self, call_id: str) -> None:
         if not (call := self.by_id.pop(call_id, None)):
             return
         self._firm.pop(call_id, None)
+        self._questions.discard(call_id)
         if call.key or call.method == "sleep":
             self._due_items[group := group_of(call.method, call.name)] -= 1
             if not self._due_items[group]:

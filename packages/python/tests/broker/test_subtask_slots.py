@@ -136,7 +136,7 @@ def test_a_handler_that_returns_ends_its_pending_requests_and_leaks_no_slot(hub,
     requests = []
     hub.work(mailbox, lambda task, job: requests.append(job.request(f"{mailbox}-child")), concurrency=1)
     for _ in range(3):
-        hub.request(mailbox).result(TIMEOUT_S)
+        assert "was never awaited" in str(hub.request(mailbox).exception(TIMEOUT_S))
     assert [request.cancelled() for request in requests] == [True] * 3
     until(lambda: not list(hub.list_tasks(f"{mailbox}-child")))
 

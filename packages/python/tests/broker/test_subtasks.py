@@ -75,7 +75,7 @@ def test_a_request_gets_the_kept_result_of_a_published_child(hub, mailbox):
         job.publish(child, "unread")
         job.publish(child, "published", key="early", keep_result=True).result()
         until(lambda: len(requesters) == 2)
-        return job.request(child, "requested", key="early").result().text()
+        return job.request(child, key="early").result().text()
 
     hub.work(child, echo)
     hub.work(mailbox, handler)
@@ -107,7 +107,7 @@ def test_cancelling_the_root_aborts_a_running_grandchild(hub, mailbox):
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_only_a_detached_child_outlives_its_parent(hub, mailbox, is_async):
+def test_a_published_child_outlives_the_success_of_its_parent(hub, mailbox, is_async):
     acks = []
 
     def handler(task, job):
@@ -123,9 +123,9 @@ def test_only_a_detached_child_outlives_its_parent(hub, mailbox, is_async):
 
     asyncio.run(asyncio.wait_for(main(), TIMEOUT_S))
     assert [ack.result(0).duplicate for ack in acks] == [False, False]
-    until(lambda: not list(hub.list_tasks(f"{mailbox}-attached")))
-    [survivor] = hub.list_tasks(f"{mailbox}-detached")
-    assert (survivor.state, survivor.requester) == ("queued", "")
+    for name in "attached", "detached":
+        [survivor] = hub.list_tasks(f"{mailbox}-{name}")
+        assert (survivor.state, survivor.requester) == ("queued", "")
 
 
 def test_a_child_above_the_remaining_budget_is_refused(hub, mailbox):

@@ -259,6 +259,16 @@ def test_the_cancellation_of_a_new_call_does_not_replace_an_omitted_step(deploy,
     assert effects == {"charge": 1}
 
 
+def test_another_key_before_a_question_is_held(deploy, effects):
+    def handler(key, task, job):
+        job.step("charge", effects.does("charge"), key=key)
+        job.ask("Ship?", answer=bool)
+
+    deploy.begin(partial(handler, "a"))
+    assert deploy.held_by(partial(handler, "b")).startswith('step("charge") with the key "b" is new')
+    assert effects == {"charge": 1}
+
+
 def test_a_new_wait_is_held(deploy, effects):
     deploy.begin(checkout(effects))
     assert deploy.held_by(lambda task, job: job.ask(b"Send?", answer=object)).startswith("ask() is new")

@@ -42,7 +42,7 @@ def test_subtasks_continue_although_their_failures_were_caught(hub, mailbox, ret
     app.handler(f"{mailbox}-child")(lambda task, job: job.step("model", lambda: "found", cost=40))
     app.attach(hub)
     assert "with a higher budget" in str(hub.request(mailbox, id="a", budget=10).exception(TIMEOUT_S))
-    request = ReplayDeadLettersRequest(mailbox=mailbox, budget=120, confirm=bool(retry))
+    request = ReplayDeadLettersRequest(mailbox=mailbox, budget=120, confirm=True)
     hub._link.call(lambda: hub._link.admin.ReplayDeadLetters, request)
     until(lambda: state_of(hub, mailbox, "a") == "succeeded")
     assert reports == [["found", "found"]]
