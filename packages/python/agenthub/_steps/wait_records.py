@@ -80,17 +80,6 @@ class WaitRecords:
             if wait.opened.kind == stream_pb2.WAIT_KIND_ASK and (step_id := scope_of(ended.id)):
                 self.answered[step_id].add(ended.id)
 
-    def first_question_except(self, scope_id: str, call_ids: set[str]) -> task_pb2.Content | None:
-        """The scope's oldest question that is not among these calls."""
-        for wait_id, wait in self.by_id.items():
-            if (
-                wait.opened.kind == stream_pb2.WAIT_KIND_ASK
-                and scope_of(wait_id) == scope_id
-                and wait_id not in call_ids
-            ):
-                return wait.opened.question
-        return None
-
     def taken_input(self, wait: RecordedWait, number: int) -> task_pb2.Input:
         """The input with this event number, as the schema of the wait reads it."""
         if number not in wait.json_input_numbers:

@@ -124,7 +124,8 @@ class CatchUp:
         with self._shared.lock:
             self._timer, order = None, self._turns.order
             # The order still waits for a recorded outcome, such as the timeout of a call, and due calls may follow that.
-            if order.is_replaying and (expected := order.expected()) and not expected.is_gated:
+            expected = order.expected() if order.is_replaying and not self._turns.is_closed else None
+            if expected and not expected.is_gated:
                 self._progress_at = time.monotonic()
             if self.waiting and (due := self._progress_at + self.patience_s()) > time.monotonic():
                 self._timer = self._shared.timers.at(due, self._check)

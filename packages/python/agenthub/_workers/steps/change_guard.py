@@ -102,5 +102,8 @@ def reason_of(scope: Scope, call: Call) -> str | None:
     if call.question is None:
         return None
     with scope.shared.lock:
-        recorded = scope.shared.recorder.journal.wait_records.first_question_except(scope.id, scope.questions)
-    return None if recorded is None else changed_question(recorded, call.question)
+        waits = scope.shared.recorder.journal.wait_records.by_id
+        due = (
+            waits[each.id] for each in scope.catch_up.due.by_id.values() if each.method == "ask" and each.id in waits
+        )
+        return next((changed_question(wait.opened.question, call.question) for wait in due), None)

@@ -23,7 +23,8 @@ class EarlierChildren:
     def __init__(self, link: Link, threads: Threads, delivery: session_pb2.Delivery) -> None:
         self._link, self._threads, self._delivery = link, threads, delivery
         continuation = delivery.task.continuation
-        self.are_due = delivery.attempt > 1 or continuation.HasField("journal") or continuation.redelivered
+        has_run = delivery.attempt > 1 or continuation.HasField("journal") or continuation.redelivered
+        self.are_due = has_run and not (continuation.HasField("state") or continuation.inputs)
         """Whether they take the place of the recorded calls, because the task has had a run, but has recorded none."""
         self.lookup: HubFuture[None] | None = None
         self.ids: set[str] = set()

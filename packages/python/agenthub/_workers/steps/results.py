@@ -18,9 +18,6 @@ from agenthub.v1 import task_pb2
 class StepResult:
     """A result that can't be converted fails the task."""
 
-    on_encoded: Callable[[object, object], None] | None = None
-    """For `agenthub.testing`. It gets what the function has returned, and what the step returns."""
-
     def __init__(
         self, run: Run, name: str, function: Callable[[], object], kind: Schema | None, *, is_checked: bool
     ) -> None:
@@ -54,8 +51,6 @@ class StepResult:
         self._check_size(len(result))
         if self._is_untyped:
             warn_if_type_is_lost(self._name, returned, value)
-        if self.on_encoded:
-            self.on_encoded(returned, value)
         return result, value
 
     def decode(self, result: bytes) -> Any:

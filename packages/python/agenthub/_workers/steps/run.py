@@ -117,7 +117,6 @@ class Run:
         self.idling: Idling = Idling(self.root, output, self.ends, self._unwind)
         self.idle_parent = IdleParent(self.root, self.link, options.threads, options.handler)
         self.children = EarlierChildren(self.link, options.threads, self.delivery)
-        self.children.are_due &= not self.delivery.task.continuation.HasField("state")
         self.unwinding: Unwinding | None = None
         """Set once the handler gets `Suspended`."""
         self.has_returned = False

@@ -94,13 +94,12 @@ class SubtaskCall:
             may_repeat = children.are_due and not (call.key or child.parent.cleanup_on or child.HasField("payload_ref"))
             if call.is_gated or may_repeat:
                 children.look_up()
-            if not self.is_held and not (
-                call.is_gated or may_repeat or (children.lookup and not children.lookup.done())
-            ):
+            lookup, was_gated = children.lookup or READY, call.is_gated
+            if lookup.done() and not (self.is_held or was_gated or may_repeat):
                 # After `stored`, so that a discard of an earlier error also removes the marker.
                 on_done(stored, lambda _: self._mark())
                 return stored
-            may_send, lookup = running_future(), children.lookup or READY
+            may_send = running_future()
 
             def blocker() -> RecordedCall | None:
                 if child.id in children.ids:
@@ -117,12 +116,9 @@ class SubtaskCall:
                     on_done(decision, lambda _: on_done(stored, lambda _: decide(decision)))
 
             def decide(decision: HubFuture[Any]) -> None:
-                if (
-                    error := CancelledError("the task is held")
-                    if self.is_held
-                    else decision.exception() or stored.exception()
-                ):
-                    may_send.set_exception(error)
+                error = decision.exception() or stored.exception()
+                if self.is_held or error:
+                    may_send.set_exception(error if error and not self.is_held else CancelledError("the task is held"))
                 elif due := decision.result():
                     # `on_change` must not run with the lock.
                     self._run.threads.run(partial(self._send_if_exists, due, may_send))
@@ -131,7 +127,6 @@ class SubtaskCall:
                     self._mark()
                     may_send.set_result(None)
 
-            was_gated = call.is_gated
             on_done(lookup, wait)
             return may_send
 
@@ -143,12 +138,8 @@ class SubtaskCall:
         call = self.call
         with self._run.lock:
             is_marked = call.id in self._run.journal.progress.recorded.get(self._scope.id, ())
-            if not (
-                is_marked
-                or call.must_exist
-                or self._scope.is_callback
-                or (self._child.HasField("payload_ref") and not call.key)
-            ):
+            lacks_id = self._child.HasField("payload_ref") and not call.key
+            if not (is_marked or lacks_id or call.must_exist or self._scope.is_callback):
                 self._run.recorder.mark(call.id, *call.label, call.key)
 
     def note_answer(self, error: BaseException | None, duplicate: bool | None = None) -> None:
