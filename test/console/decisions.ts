@@ -121,7 +121,9 @@ export function testDecisions(fixture: ConsoleFixture): void {
 
   test('a task shows who may answer, and who has answered for whom', async () => {
     const { own } = fixture;
-    await own.work('refund', (_task, { ask }) => ask('Why?', { answerers: ['token:*', '!token:clerk'] }));
+    await own.work('refund', (_task, { ask }) =>
+      ask('Why?', { answer: {}, answerers: ['token:*', '!token:clerk'] }),
+    );
     const page = await fixture.open('task', await asking('order'));
     await expectText(page.locator('[data-kind=question]'), 'May answer: token:*, except token:clerk');
     await own.http.post('/v1/mailboxes/refund/tasks/order/input?onBehalfOf=ann', 'Broken');

@@ -82,7 +82,7 @@ export function testOverview(fixture: ConsoleFixture): void {
   test('the overview leads to a held task, which shows its reason and the advice once', async () => {
     const { own } = fixture;
     const hub = await own.agent('worker');
-    const old = await hub.work('changed', (_, context) => context.ask('Pay?'));
+    const old = await hub.work('changed', (_, context) => context.ask('Pay?', { answer: {} }));
     const task = await own.publish('changed', 'old');
     await own.publish('changed', 'later', { delay: 3_600_000 });
     await own.expectTask(task, { state: 'suspended' });

@@ -27,7 +27,7 @@ export function testQuestions(fixture: ConsoleFixture): void {
   test('a clerk sees and answers the questions of the managed mailboxes, without naming one', async () => {
     const { own } = fixture;
     for (const mailbox of ['orders', 'type:refund-eu', 'salaries'])
-      await own.work(mailbox, (_task, { ask }) => ask(`Approve in ${mailbox}?`));
+      await own.work(mailbox, (_task, { ask }) => ask(`Approve in ${mailbox}?`, { answer: {} }));
     const tasks = [await own.publish('orders', 'order'), await own.publish('type:refund-eu', 'refund')];
     await own.publish('salaries', 'salary');
     await own.expectIds('/v1/unfinished-tasks?state=suspended', ['order', 'refund', 'salary']);
@@ -78,7 +78,7 @@ export function testQuestions(fixture: ConsoleFixture): void {
       }
       const answered = Promise.withResolvers<void>();
       const [answer] = await Promise.all([
-        ask('Milk?').finally(answered.resolve),
+        ask('Milk?', { answer: {} }).finally(answered.resolve),
         step('brew', () => answered.promise),
       ]);
       return answer;

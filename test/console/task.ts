@@ -114,7 +114,7 @@ export function testTask(fixture: ConsoleFixture): void {
       );
       await publish({ to: 'mail', payload: 'Two pages are ready.' });
       await step('merge', () => 'merged');
-      await ask('Publish?');
+      await ask('Publish?', { answer: {} });
     });
     const task = await own.publish('crawler', 'site');
     await own.expectTask(task, { state: 'suspended' });

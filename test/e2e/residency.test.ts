@@ -126,7 +126,7 @@ async function storeBlobs(hub: Hub, pool: string, { bulk, mark }: Markers) {
     const pages: string[] = [];
     for (let page = 0; page < 15; page++)
       pages.push(await step('page', () => bulk('sealed steps', 100 * KIB).toString()));
-    await ask('go on?');
+    await ask('go on?', { answer: {} });
     return pages.every((page) => page === bulk('sealed steps', 100 * KIB).toString());
   });
   const run = hub.request({ to: journal.mailbox, id: journal.id });
@@ -167,7 +167,7 @@ async function runTasks(hub: Hub, pool: string, { mark, bulk }: Markers): Promis
     throw attempt === 1 ? new Error(mark('error of an attempt')) : new PermanentError(mark('error'));
   });
   await hub.work(child, async (_, { ask }) => {
-    await ask(mark('question'));
+    await ask(mark('question'), { answer: {} });
     return mark('result of a sub-task');
   });
   await hub.work(root, async ({ id }, { step, emit, request }) => {

@@ -15,7 +15,7 @@ export async function runAgents(hub: Hub, isStopped: () => boolean): Promise<voi
     });
     await step('model', () => setTimeout(300), { cost: 900 });
     await sleep(5000);
-    await ask('Publish the report?');
+    await ask('Publish the report?', { answer: {} });
   });
   await hub.work('type:chat', (_, { step }) =>
     step('model', () => Promise.reject(OVERLOADED), { retry: OUTAGE_RETRY }),
@@ -24,7 +24,7 @@ export async function runAgents(hub: Hub, isStopped: () => boolean): Promise<voi
   await hub.work('type:render', () => {});
   await hub.work('type:render', () => Promise.reject(new Error('no GPU')));
   await hub.work('type:mail', () => Promise.reject(new RetryLater(10_000, { holdMailbox: true })));
-  const newer = await hub.work('type:billing', (_, { ask }) => ask('Pay?'), { version: 1 });
+  const newer = await hub.work('type:billing', (_, { ask }) => ask('Pay?', { answer: {} }), { version: 1 });
   const held = await hub.publish({ to: 'type:billing' });
   await until(async () => (await hub.getTask(held))?.state === 'suspended');
   await newer.close();

@@ -74,7 +74,7 @@ async function runAgent({ grpc }: ServeProcess): Promise<void> {
   await hub.work('type:agent', async (_task, { step, ask }) => {
     await step('fail', () => Promise.reject(new Error('no')), { cost: 50, retry: false }).catch(() => {});
     failed.resolve();
-    await ask('ok?');
+    await ask('ok?', { answer: {} });
   });
   await hub.publish({ to: 'type:agent' });
   await failed.promise;

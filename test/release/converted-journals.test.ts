@@ -26,7 +26,7 @@ class Order implements TaskRef {
   readonly handler = async (_: ReceivedTask, { step, sleep, ask }: TaskContext): Promise<unknown> => {
     await step('charge', () => this.effects.push('charge'));
     await sleep(1);
-    const answers = [await ask('wrap?'), await ask('insure?')];
+    const answers = [await ask('wrap?', { answer: {} }), await ask('insure?', { answer: {} })];
     await step('ship', () => this.effects.push('ship'));
     if (this.isBroken) throw new Error('broken');
     return answers;
@@ -172,7 +172,7 @@ test('an answer that no run has got does not count for a question that has other
   await hub.work(order.mailbox, async (_, { step, sleep, ask }) => {
     await step('charge', () => order.effects.push('charge'));
     await sleep(1);
-    return ask('wrap?', { answerers: ['group:clerks'] });
+    return ask('wrap?', { answer: {}, answerers: ['group:clerks'] });
   });
   await order.question(hub, 'wrap?');
   expect((await hub.getTask(order))!.question).toMatchObject({ answerers: ['group:clerks'] });
@@ -180,10 +180,13 @@ test('an answer that no run has got does not count for a question that has other
 
 test("a parent keeps the answer to a question that it has passed on from its sub-task's callback", async () => {
   const order = new Order('callback');
-  await hub.work('helper', (_, { ask }) => ask('wrap?'));
+  await hub.work('helper', (_, { ask }) => ask('wrap?', { answer: {} }));
   const parent = async (_: ReceivedTask, { request, ask }: TaskContext) =>
     (
-      await request({ to: 'helper' }, { onQuestion: ({ content }) => ask(`Parent: ${content.text()}`) })
+      await request(
+        { to: 'helper' },
+        { onQuestion: ({ content }) => ask(`Parent: ${content.text()}`, { answer: {} }) },
+      )
     ).text();
   {
     await using old = await REPLAY_1_RELEASE.connect(broker.grpc, 'worker');

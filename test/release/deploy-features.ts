@@ -14,7 +14,7 @@ const holds: Feature = ({ to }) => {
   const task = { mailbox: to, id: 'order' };
   const withStep =
     (name: string): Handler =>
-    async ({ step, ask }, when) => [await step(name, () => when), await ask('ship?')];
+    async ({ step, ask }, when) => [await step(name, () => when), await ask('ship?', { answer: {} })];
   const held = async (hub: Hub) =>
     (await Array.fromAsync(hub.listTasks({ mailbox: to, held: true }))).map(({ id, hold }) => ({ id, hold }));
   return {
@@ -37,7 +37,7 @@ const holds: Feature = ({ to }) => {
 
 const handlerVersions: Feature = ({ to }) => {
   const task = { mailbox: to, id: 'order' };
-  const handler: Handler = async (context) => [await context.ask('ship?'), context.version];
+  const handler: Handler = async (context) => [await context.ask('ship?', { answer: {} }), context.version];
   return {
     async store({ hub }) {
       await hub.publish({ to, id: task.id, retain: true });
@@ -117,7 +117,10 @@ const stepReplays: Feature = ({ to }) => {
   const task = { mailbox: to, id: 'letter' };
   const handler: Handler = async ({ step, emit, ask }, when) => {
     const scan = await step('scan', () => when);
-    const answer = await step('draft', async () => (await emit(`draft ${when}`), ask('send?')));
+    const answer = await step(
+      'draft',
+      async () => (await emit(`draft ${when}`), ask('send?', { answer: {} })),
+    );
     if (when === 'before') throw new Error('a bug');
     return [scan, answer];
   };

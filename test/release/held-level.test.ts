@@ -30,7 +30,7 @@ async function agent(version: Version, { grpc }: BrokerProcess, paid: string[]) 
         return `draft ${mailbox}`;
       });
       await request({ to: 'tool', payload: mailbox });
-      await ask('OK?');
+      await ask('OK?', { answer: {} });
       return draft;
     });
   }

@@ -10,7 +10,7 @@ test(
     await using sandbox = new Sandbox();
     const { grpc } = await sandbox.serve(CURRENT.cli, '--data-log', 'memory');
     await using hub = await CURRENT.connect(grpc, 'admin');
-    await hub.work('review', (_task, { ask }) => ask('Ship?'));
+    await hub.work('review', (_task, { ask }) => ask('Ship?', { answer: {} }));
     const task = { mailbox: 'order', id: 't' };
     let charges = 0;
     const parent = (_task, { step, request }) =>

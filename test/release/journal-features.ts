@@ -24,7 +24,7 @@ const steps: Feature<number> = ({ to }) => {
       ({ type }: StepError) => type,
     );
     await step('flaky', () => (attempt === 1 ? Promise.reject(new Error('try again')) : undefined));
-    const late = await ask('quick?', { timeoutMs: 1 }).catch(({ name }: Error) => name);
+    const late = await ask('quick?', { answer: {}, timeoutMs: 1 }).catch(({ name }: Error) => name);
     const answer =
       id === open.id && (await ask('go on?', { answer: { type: 'boolean' }, timeoutMs: DAY_MS }));
     return [text, json, Buffer.from(bytes).toString(), error, late, answer, await step('model', () => when)];
@@ -144,7 +144,7 @@ const budgetsAndQuestionsOfDescendants: Feature<number> = ({ to }) => {
   ];
   const child: Handler = async ({ step, ask, reportCost }, when) => [
     await step('draft', () => (reportCost(50), when), { cost: 5 }),
-    await ask('send it?'),
+    await ask('send it?', { answer: {} }),
     await step('large', () => when, { cost: 31 }).catch(({ limit }: HubError) => limit),
     await step('small', () => when, { cost: 25 }),
   ];

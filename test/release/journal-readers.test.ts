@@ -64,7 +64,7 @@ describe(`a requester of ${release.name} answers once, and its reader gets the r
     const handler = async ({ step, ask, receive, emit }: TaskContext): Promise<unknown> => {
       await emit('Hello ');
       const [answer] = await Promise.all([
-        ask('a?'),
+        ask('a?', { answer: {} }),
         receive('go').then(() => step('next', () => emit('next '))),
       ]);
       await emit('bye');
@@ -83,10 +83,10 @@ describe(`a requester of ${release.name} answers once, and its reader gets the r
       const handler = async ({ step, ask, receive, emit }: TaskContext): Promise<unknown> => {
         const asking = new AbortController();
         await emit('Hello ');
-        const first = await Promise.race([ask('a?', { signal: asking.signal }), receive('go')]);
+        const first = await Promise.race([ask('a?', { answer: {}, signal: asking.signal }), receive('go')]);
         if (how === 'withdrawn') asking.abort();
         await step('next', () => emit('next'));
-        return [first, await ask('b?')];
+        return [first, await ask('b?', { answer: {} })];
       };
       expect(await converse(handler, moveOn)).toEqual({
         questions: ['a?', 'b?'],

@@ -15,7 +15,7 @@ import { lookUp, record, untilState } from './task-views.ts';
 const idleParents: Feature = ({ to }) => {
   const task = { mailbox: to, id: 'order' };
   const child = `${to}-child`;
-  const review: Handler = ({ ask }) => ask('ship?');
+  const review: Handler = ({ ask }) => ask('ship?', { answer: {} });
   const withStep =
     (name: string): Handler =>
     ({ step, request }, when) =>

@@ -60,7 +60,10 @@ const concurrentCalls: Feature<number> = ({ to }) => {
 const awaitedSubtasks: Feature = ({ to }) => {
   const [root, helper] = [{ mailbox: to, id: 'root' }, `${to}-helper`];
   const parent: Handler = ({ ask, request }) =>
-    Promise.race([ask('give up?'), request({ to: helper }).then((result) => [result.text()])]);
+    Promise.race([
+      ask('give up?', { answer: {} }),
+      request({ to: helper }).then((result) => [result.text()]),
+    ]);
   return {
     async store({ hub }) {
       await hub.publish({ to, id: root.id, retain: true });
@@ -129,7 +132,7 @@ const replayWarnings: Feature = ({ to }) => {
     } finally {
       await step('release', () => {});
     }
-    return id === open.id && ask('go on?');
+    return id === open.id && ask('go on?', { answer: {} });
   };
   return {
     async store({ hub }) {
@@ -160,7 +163,7 @@ const cleanups: Feature = ({ to, sdk }) => {
   const handler: Handler = async ({ cleanup, step, ask }, when, { id }) => {
     await cleanup({ to: undo, payload: `${id} ${when}` }, { key: 'seat' });
     const seat = await step('reserve', () => when);
-    if (id === held.id) await ask('go on?');
+    if (id === held.id) await ask('go on?', { answer: {} });
     if (when === 'before') throw new sdk.PermanentError('a bug');
     return [seat];
   };
@@ -270,7 +273,7 @@ const answerers: Feature = ({ to, sdk }) => {
       return `${answeredBy} for ${onBehalfOf}`;
     };
     const first = await signature();
-    await Promise.race([ask('approve?', { answerers: ['*', '!loopback'] }), receive('skip')]);
+    await Promise.race([ask('approve?', { answer: {}, answerers: ['*', '!loopback'] }), receive('skip')]);
     return [first, await signature()];
   };
   return {

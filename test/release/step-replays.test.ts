@@ -18,7 +18,7 @@ test(
       const results = [
         await context.step('scan', () => euros),
         await context.step('model', () => euros),
-        await context.ask('Pay?'),
+        await context.ask('Pay?', { answer: {} }),
       ];
       if (euros === 40) throw new Error('the amount is wrong');
       return results;

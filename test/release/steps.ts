@@ -71,7 +71,7 @@ export async function expectOldWorkersToContinueSteps(
 ): Promise<void> {
   const handler: Handler = async ({ step, ask }, when) => [
     await step('draft', () => when),
-    await ask('OK?'),
+    await ask('OK?', { answer: {} }),
     when,
   ];
   const check = async (mailbox: string): Promise<void> => {

@@ -57,11 +57,10 @@ function ignoringRefusals(turns: Turns, condition: Condition): Condition {
   return ({ steps }) => {
     const run = turns.runWithSteps(steps);
     if (!run?.refusals.size) return condition({ steps });
-    const { changes, journal } = job.currentRun;
+    const { changes } = job.currentRun;
     // The journal may show that an earlier run has stopped here, and has continued with the handler.
     const hasStopped =
-      !journal.progress.hasCall(job.scope.ids.peekStep(...run.nextModelStep)) &&
-      changes.unrepeatedAfter(job.scope, Math.max(...run.refusals.values())).size > 0;
+      !changes.isKnown(job.scope.ids.peekStep(...run.nextModelStep)) && changes.isBehind(job.scope);
     const last = steps.at(-1)!;
     const toolCalls = last.toolCalls.filter(({ input }) => hasStopped || !run.refusals.has(input));
     return condition({ steps: steps.with(-1, { ...last, toolCalls }) });

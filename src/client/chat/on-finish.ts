@@ -90,7 +90,7 @@ export function withOnFinish<Ui = UiMessage>(
     if (hidden) throw hidden.error;
     await context.step(FINISH_STEP, async (step) => {
       const key = systemRandom.token(16);
-      context.currentRun.journal.progress.allow(context.scope.ids.peekStep(READ_STEP, key));
+      context.currentRun.changes.ignore(context.scope, READ_STEP);
       await context.step(READ_STEP, () => {}, { key });
       const reply = await read(hub, task.mailbox, task.id, step.signal, READ_STEP, key);
       reply.conclude('succeeded', textOf(result));

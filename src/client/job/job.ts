@@ -14,7 +14,7 @@ import type {
   SubtaskPublishOptions,
   SubtaskRequestOptions,
 } from '../subtasks/subtasks.ts';
-import type { StepBody, StepOptions } from '../steps/context.ts';
+import type { AskOptions, StepBody, StepOptions } from '../steps/context.ts';
 import type { ContextCall } from '../steps/loose-ends.ts';
 import type { ResponseLabel, Run } from '../steps/run.ts';
 import type { Scope } from '../steps/scope.ts';
@@ -76,6 +76,7 @@ export class Job extends RunningTask implements TaskContext {
       if (this.run?.scope.live.dropReason !== undefined) return Promise.resolve();
       const writer = this.writerFor('save');
       this.storeVersion();
+      this.run?.recorder.beginIfNeeded();
       return writer.save(content);
     });
   }
@@ -107,7 +108,8 @@ export class Job extends RunningTask implements TaskContext {
   }
 
   get ask(): TaskContext['ask'] {
-    return (question, options = {}) => this.watch('ask', '', ask(this.openRun(), question, options), options);
+    return (question: unknown, options: AskOptions = {}) =>
+      this.watch('ask', '', ask(this.openRun(), question, options), options);
   }
 
   get receive(): TaskContext['receive'] {

@@ -22,7 +22,7 @@ import { loadJournal } from '../steps/journal-load.ts';
 import type { RunDependencies, RunHost, Thrown } from '../steps/host.ts';
 import { Run } from '../steps/run.ts';
 import type { OutageDelay } from '../steps/outages.ts';
-import { COMPENSATED } from '../steps/outages.ts';
+import { COMPENSATED, NOT_RETRIED } from '../steps/outages.ts';
 import { ignoreIfUnhandled } from '../steps/waits/unhandled.ts';
 import { HELD_FOR_CONVERSION, heldForVersion } from '../steps/warnings.ts';
 import type { Processing } from '../tasks/traces.ts';
@@ -81,6 +81,8 @@ export class RunningTask {
   protected run: Run | undefined;
   /** Set if a replay has changed {@link acceptedAtMs}. */
   private firstAcceptedAtMs: number | undefined;
+  /** See `Continuation.redelivered`. */
+  private isRedelivered = false;
   protected hasEnded = false;
 
   constructor(deps: JobDependencies, delivery: Delivery, requestCount: number) {
@@ -166,15 +168,25 @@ export class RunningTask {
   /** How to settle the task after an error. */
   failureOf(error: unknown): Failure {
     const [failure, outage] = [failureOf(error), this.run?.outage];
-    if (failure.kind === 'later' || outage === undefined) return failure;
-    if (outage.isFinal) return { ...failure, kind: 'permanent', text: `${COMPENSATED}: ${failure.text}` };
-    return failure.kind === 'permanent' || this.deps.skipsRetryDelays
+    if (failure.kind === 'later') return failure;
+    if (outage?.isFinal) return { ...failure, kind: 'permanent', text: `${COMPENSATED}: ${failure.text}` };
+    if (failure.kind === 'permanent') return failure;
+    if (this.run?.root.isFinal)
+      return { ...failure, kind: 'permanent', text: `${NOT_RETRIED}: ${failure.text}` };
+    return outage === undefined || this.deps.skipsRetryDelays
       ? failure
       : { ...failure, outageMs: outage.retryAfterMs };
   }
 
   /** Takes over what earlier deliveries of the task left. Returns a promise if the handler must wait for a journal. */
-  resume({ state, inputs, journal, firstAcceptedAtMs }: Continuation): Promise<void> | undefined {
+  resume({
+    state,
+    inputs,
+    journal,
+    firstAcceptedAtMs,
+    redelivered,
+  }: Continuation): Promise<void> | undefined {
+    this.isRedelivered = redelivered;
     this.state = state && new Content(state);
     this.inputs = inputs.map((input) => new Input(input));
     this.firstAcceptedAtMs = Number(firstAcceptedAtMs) || undefined;
@@ -237,7 +249,7 @@ export class RunningTask {
   }
 
   /** Opens no writer: a handler that only publishes may complete its task after an abort. */
-  protected runForSubtasks(): Run {
+  runForSubtasks(): Run {
     return this.run ?? this.createRun(foldJournal([], false));
   }
 
@@ -254,6 +266,7 @@ export class RunningTask {
       delivery: this.delivery,
       origin: { mailbox, id, acceptedAtMs: this.firstAcceptedAtMs ?? this.acceptedAtMs, namespace },
       hasJournal: start !== undefined,
+      mayHaveRun: this.attempt > 1 || this.isRedelivered || start !== undefined,
       resumesByItself: this.state !== undefined || this.inputs.length > 0,
       span: this.processing,
       signal: () => this.signal,
@@ -285,7 +298,7 @@ export class RunningTask {
         task: this.task!,
         delivery: this.delivery,
         trace: this.processing?.context,
-        logger: this.deps.logger,
+        mistake: (message: string) => this.run!.mistake(message, this.run!.changes.isBehind(this.run!.scope)),
         isUnthrottled: this.deps.isUnthrottled,
         checkRunning: (method: string): void => this.checkRunning(method),
         writer: (): LeaseWriter => this.openWriter(),
@@ -306,7 +319,10 @@ export class RunningTask {
   /** For the caller. The settlement waits for running steps. */
   protected get hasHandlerEnded(): boolean {
     const { run } = this;
-    return (this.hasEnded && run?.isInStep !== true) || run?.refusesOutput === true;
+    return (
+      (this.hasEnded && run?.isInStep !== true && !(run?.root.ending && !run.root.isClosed)) ||
+      run?.refusesOutput === true
+    );
   }
 
   protected openWriter(): LeaseWriter {

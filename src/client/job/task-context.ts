@@ -85,8 +85,9 @@ export interface TaskContext extends StepContext {
   };
   /**
    * Starts a sub-task like {@link request}, but does not wait for a result, and gives up the slot only while a refusal
-   * is retried. Unless it is `detached`, the sub-task is cancelled when this task ends. To request its result later with the
-   * same key, set `keepResult`. Only then does the requester default to that of {@link request}.
+   * is retried. The sub-task continues after this task has succeeded, within its budget and deadline. Unless it is
+   * `detached`, it is cancelled if this task fails or is cancelled. To request its result later with the same
+   * key, set `keepResult`. Only then does the requester default to that of {@link request}.
    */
   readonly publish: SendSubtask<SubtaskPublishOptions>;
   /**

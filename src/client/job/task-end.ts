@@ -1,14 +1,10 @@
 import type { LeaseWriter } from '../session/lease-writer.ts';
-import type { ReceivedTask } from '../tasks/messages.ts';
 import type { Subtasks } from '../subtasks/subtasks.ts';
 import type { RunDependencies, Thrown } from '../steps/host.ts';
 import type { Run } from '../steps/run.ts';
-import { LOOSE_ENDS } from '../steps/warnings.ts';
-import { unfinishedMailboxes } from '../subtasks/orphans.ts';
 
 /** A task whose handler has ended. Its running steps may still create a writer or sub-tasks. */
 interface EndingTask {
-  readonly task: ReceivedTask | undefined;
   readonly writer: LeaseWriter | undefined;
   readonly subtasks: Subtasks | undefined;
   readonly deps: RunDependencies;
@@ -25,21 +21,14 @@ export async function endRun(job: EndingTask, run: Run, thrown: Thrown | undefin
     run.checkNotFailed();
     if (looseEnds.needsTurn && run.canSucceed)
       await new Promise<void>((resolve) => job.deps.clock.soon(resolve));
-    if (thrown === undefined && run.canSucceed) await warnOfLooseEnds(job, run);
+    if (thrown !== undefined || !run.canSucceed) return;
+    looseEnds.check();
+    run.checkNotFailed();
+    // A warning that can't be stored must not fail the task.
+    await job.writer?.whenAcknowledged().catch(() => {});
   } finally {
     looseEnds.close();
   }
-}
-
-async function warnOfLooseEnds(job: EndingTask, { looseEnds, recorder }: Run): Promise<void> {
-  looseEnds.warn();
-  looseEnds.close();
-  const children = job.subtasks?.unrequested;
-  if (children?.size)
-    for (const mailbox of await unfinishedMailboxes(job.deps.session, job.task!, children))
-      recorder.warn(LOOSE_ENDS.orphaned(mailbox));
-  // A warning that can't be stored must not fail the task.
-  await job.writer?.whenAcknowledged().catch(() => {});
 }
 
 /** Resolves when the broker has answered all writes and publishes of the task; undefined if it has made none. */

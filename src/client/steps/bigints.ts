@@ -25,13 +25,6 @@ export async function withBigints(
   return second.issues ? first : second;
 }
 
-/** Whether a bigint in what a body has returned is a number in the stored value. */
-export function hasLostBigint(returned: unknown, stored: unknown): boolean {
-  if (typeof returned === 'bigint') return typeof stored === 'number';
-  if (typeof stored !== 'object' || stored === null || ArrayBuffer.isView(stored)) return false;
-  return Object.keys(stored).some((key) => hasLostBigint(propertyOf(returned, key), propertyOf(stored, key)));
-}
-
 function propertyOf(owner: unknown, key: PropertyKey): unknown {
   return typeof owner === 'object' && owner !== null ? Reflect.get(owner, key) : undefined;
 }

@@ -1,26 +1,37 @@
-import { sleep } from '../../std/clock.ts';
+import { unlessAborted, withTimeout } from '../../std/timeout.ts';
+import { never } from '../async/never.ts';
 import type { CallName } from './call-name.ts';
-import { CatchUp } from './catch-up.ts';
 import { changedQuestion } from './changed-question.ts';
+import { DueCalls } from './due-calls.ts';
 import type { OnChange } from './handler-options.ts';
 import { onChangeFor } from './handler-options.ts';
+import type { Thrown } from './host.ts';
+import type { RecordedCall } from './journal/recorded-calls.ts';
+import { markerOf } from './journal/recorded-calls.ts';
 import type { Call, Outcome } from './order/call.ts';
 import type { RunParts } from './run-parts.ts';
 import type { Scope } from './scope.ts';
-import { ANSWER_CHECK_INTERVAL_MS, CATCH_UP_DELAY_MS, STALL_DELAY_MS } from './time-limits.ts';
-import { describeKeyedCall, unreachedStep, WARNINGS } from './warnings.ts';
-import { never } from '../async/never.ts';
+import { MAX_BRANCH_DELAY_MS, STALL_DELAY_MS } from './time-limits.ts';
+import { CHANGES, TO_CONTINUE, TO_REPLAY } from './warnings.ts';
 
-/** Applies the option `onChange` to the calls of one run. */
+/** A call that the scope has not repeated. */
+export type Blocker = CallName & Partial<Pick<RecordedCall, 'isConcurrent'>>;
+
+/**
+ * Enforces the replay rule: a scope makes a new call, or returns, only after it has repeated its recorded calls. No
+ * recorded call can depend on one without a record, so an unchanged handler gets there.
+ */
 export class ChangeGuard {
   private readonly run: RunParts;
   private onChange: OnChange | undefined;
+  /** Set while something waits for a repeated call. */
+  private movement: PromiseWithResolvers<void> | undefined;
 
   constructor(run: RunParts) {
     this.run = run;
   }
 
-  /** Whether an unexpected call holds the task. The user's function is called at most once in a run. */
+  /** Whether a change holds the task. The user's function is called at most once in a run. */
   get holds(): boolean {
     const { deps, host } = this.run;
     try {
@@ -32,117 +43,188 @@ export class ChangeGuard {
     return this.onChange === 'hold';
   }
 
-  /** Undefined if the scope may make any call. */
-  newCatchUp({ id }: Scope): CatchUp | undefined {
-    const { progress } = this.run.journal;
-    const suspension = this.run.host.resumesByItself ? undefined : progress.suspensionOf(id);
-    return suspension && new CatchUp(suspension, progress, id);
+  /** Call before the code of the scope runs. */
+  begin(scope: Scope): void {
+    const recorded = this.run.host.resumesByItself ? undefined : this.run.journal.calls.of(scope.id);
+    if (recorded) scope.due = new DueCalls(recorded);
   }
 
-  /**
-   * Warns if the scope returns before it has caught up, if the handler omits all recorded calls, or if the scope has run
-   * a new step and left out a finished one. That holds no task, because a handler may leave a cancelled order.
-   */
-  checkReturn(scope: Scope, isReplaying: boolean): void {
-    if (scope.isClosed) return;
-    const { host, journal, recorder, root } = this.run;
-    const omitsAllCalls = isReplaying && scope === root && scope.scheduler === undefined;
-    const catchUp = scope.catchUp ?? this.newCatchUp(scope);
-    if (omitsAllCalls || catchUp?.isBehind) return recorder.warn(WARNINGS.earlyReturn(scope.name));
-    const found =
-      !host.resumesByItself &&
-      !recorder.hasDiverged &&
-      journal.unreached.find(scope.id, catchUp !== undefined);
-    if (found) recorder.warn(unreachedStep(found.added, found.omitted));
+  /** Whether an earlier delivery has made the call. */
+  isKnown(id: string): boolean {
+    return this.run.journal.calls.known.has(id);
   }
 
-  /** The ids of the calls with which an earlier run has continued after an event, and which the scope has not made yet. */
-  unrepeatedAfter(scope: Scope, event: number): Set<string> {
-    const { journal, host } = this.run;
-    return new Set(host.resumesByItself ? [] : journal.callsAfter(scope.id, event)).difference(
-      scope.failures.ids,
-    );
+  /** Whether a new call of the scope would have to wait. */
+  isBehind(scope: Scope): boolean {
+    return scope.due?.blockerOf() !== undefined;
+  }
+
+  /** For a step of the SDK whose key differs in each run: steps with this name are neither due nor new. */
+  ignore(scope: Scope, name: string): void {
+    scope.ignoredName = name;
+    scope.due?.dropAll((call) => call.name === name);
   }
 
   /**
    * Call when the scope rejects the result of a step. The journal does not say whether an earlier run has accepted the
-   * result, so the scope must repeat the later calls before it makes a new call or ends.
+   * result, so the scope must repeat the later calls even before it throws.
    */
-  rejected(scope: Scope, step: string, message: string): void {
-    const { failures } = scope;
-    const unrepeated = this.unrepeatedAfter(scope, this.run.journal.steps.get(step)?.number ?? Infinity);
-    const diverge = (): void => {
-      if (this.holds) return this.run.hold({ kind: 'held', message });
-      this.run.recorder.warn({ kind: 'diverged', message });
-      failures.rejection = undefined;
-      scope.catchUp?.finish();
+  rejected(scope: Scope, _step: string, message: string): void {
+    if (this.isBehind(scope)) scope.failures.rejection ??= message;
+  }
+
+  /** Holds the task, or returns true if `onChange` accepts the change. */
+  diverge(_scope: Scope, message: string, cure = '', reason?: string): boolean {
+    if (this.holds) this.run.hold({ kind: 'held', message: message + cure }, reason);
+    else this.run.recorder.warn({ kind: 'changed', message: `${message}; onChange has accepted that` });
+    return !this.holds;
+  }
+
+  /** Call at each call of a scope. Returns whether the call must pass {@link admits}. */
+  called(scope: Scope, call: Call): boolean {
+    const { due } = scope;
+    if (due === undefined) return false;
+    const isItem = due.called(call);
+    if (call.isKnown || isItem) this.moved();
+    if (scope.failures.rejection && !this.isBehind(scope)) scope.failures.rejection = undefined;
+    const skipped = scope.scheduler!.skipped;
+    if (skipped && call.entry && call.method === 'step' && call.key === '' && due.hasNamesake(call))
+      this.accepts(scope, CHANGES.swapped(call, skipped));
+    if (call.isKnown || isItem || call.isAside || call.name === scope.ignoredName) return false;
+    // A call must not overtake those that wait, because equal waits take their inputs in the order of their starts.
+    return due.blockerOf(call.key) !== undefined || scope.gated > 0;
+  }
+
+  /** Runs the work of a new step or wait once its scope has caught up. */
+  async start(
+    scope: Scope,
+    call: Call,
+    work: () => Promise<Outcome>,
+    signal?: AbortSignal,
+  ): Promise<Outcome> {
+    scope.scheduler!.setActive(call, true);
+    return this.admits(scope, call, await this.catchUp(scope, call.key, signal)) ? work() : never();
+  }
+
+  /** Resolves when nothing blocks a new call with this key or the call is cancelled, or with a blocker that has not come. */
+  async catchUp(scope: Scope, key: string, signal?: AbortSignal): Promise<Blocker | undefined> {
+    scope.gated++;
+    scope.catchingUp ??= this.until(scope, () => scope.due?.commonBlocker).finally(
+      () => (scope.catchingUp = undefined),
+    );
+    const left = scope.catchingUp.then(
+      (common) => common ?? this.until(scope, () => scope.due?.blockerOf(key)),
+    );
+    try {
+      return await (signal ? unlessAborted(left, signal).catch(() => undefined) : left);
+    } finally {
+      scope.gated--;
+    }
+  }
+
+  /** Whether a new call may start after it has waited, in vain if there is a blocker. */
+  admits(scope: Scope, call: Call, blocker: Blocker | undefined): boolean {
+    const scheduler = scope.scheduler!;
+    if (blocker === undefined || scope.isChanged) return scheduler.isOpen(call);
+    if (this.isRunning(scope) && scheduler.isOpen(call)) {
+      const { content } = call;
+      const asked = content && scope.due?.calls.find(({ method }) => method === 'ask')?.content;
+      return this.accepts(scope, CHANGES.newCall(call, blocker), asked && changedQuestion(asked, content));
+    }
+    scheduler.setActive(call, false);
+    return false;
+  }
+
+  /** Keeps the scope from ending until the returned function is called. Otherwise a publish without `await` would be lost. */
+  delayEnd(scope: Scope, call: Call): () => void {
+    (scope.undecided ??= new Set()).add(call);
+    return () => {
+      if (scope.undecided!.delete(call) && scope.undecided!.size === 0) this.moved();
     };
-    if (unrepeated.size > 0) failures.rejection ??= { unrepeated, diverge };
   }
 
-  /** Whether the journal lacks the call, although its scope has not caught up. Only the broker knows all sub-tasks. */
-  isUnexpected({ catchUp, failures }: Scope, call: Call): boolean {
-    const { progress, steps } = this.run.journal;
-    const isBehind = catchUp?.isDone === false || (failures.rejection !== undefined && !steps.has(call.id));
-    return isBehind && !call.isAside && !progress.hasCall(call.id);
-  }
-
-  /** Runs the work of an unexpected call, unless the call holds the task. The work of a sub-task asks the broker. */
-  async start(scope: Scope, call: Call, work: () => Promise<Outcome>): Promise<Outcome> {
-    const [{ catchUp, failures }, scheduler] = [scope, scope.scheduler!];
-    // The unrepeated calls may be those of another branch.
-    for (let count = Infinity; failures.rejection && failures.rejection.unrepeated.size < count;) {
-      count = failures.rejection.unrepeated.size;
-      scheduler.setActive(call, true);
-      await sleep(this.run.deps.clock, CATCH_UP_DELAY_MS, this.run.host.signal());
-      if (!scheduler.isOpen(call)) return never();
-    }
-    if (catchUp?.hasNewOutcome) {
-      // The branch that has got an answer may have overtaken a branch that does its own I/O.
-      scheduler.setActive(call, true);
-      await (catchUp.delay = catchUp.waitForBranches(this.run.deps.clock));
-      if (!scheduler.isOpen(call)) return never();
-    }
-    if (this.isUnexpected(scope, call) && call.kind !== 'subtask') this.diverged(scope, call);
-    return scheduler.isOpen(call) ? work() : never();
+  /** Call when the code of a scope has ended. Returns a promise if its other branches may still repeat calls. */
+  end(scope: Scope, thrown: Thrown | undefined): Promise<void> | undefined {
+    const mayWait = this.isBehind(scope) || scope.gated > 0 || scope.undecided?.size;
+    return mayWait && this.isRunning(scope) ? this.awaitEnd(scope, thrown) : undefined;
   }
 
   /**
-   * Whether the outcome of a wait would be recorded before an earlier answer, whose question the scope has not asked yet.
-   * Example: a veto races with a sleep, and the new code only sleeps. After a rollback, the veto must still win.
+   * Returns a promise if the outcome of a wait would be recorded before an earlier answer, whose question the scope has not
+   * asked yet. Example: a veto races with a sleep, and the new code only sleeps. After a rollback, the veto must still win.
    */
-  overtakesAnswer({ catchUp }: Scope, { entry, isConcurrent, recordedAt = 0 }: Call): boolean {
-    if (catchUp === undefined || entry !== undefined || !isConcurrent) return false;
+  awaitAnswers(scope: Scope, call: Call): Promise<boolean> | undefined {
+    const { entry, isConcurrent, recordedAt } = call;
+    if (entry !== undefined || !isConcurrent || recordedAt === undefined) return undefined;
     const { waits } = this.run.journal;
-    return (
-      catchUp.unasked.values().some((id) => (waits.get(id)?.number ?? Infinity) < recordedAt) && this.holds
-    );
+    const isEarlierAnswer = ({ id }: CallName): boolean =>
+      Boolean(waits.get(id)?.ended?.inputNumbers.length) && waits.get(id)!.number! < recordedAt;
+    // Most questions come in the same turn, so the search starts after that turn.
+    const blockerOf = (): Blocker | undefined => scope.due?.calls.find(isEarlierAnswer);
+    if (!scope.due?.calls.next().value) return undefined;
+    return Promise.resolve()
+      .then(() => this.until(scope, blockerOf))
+      .then((left) => !left || (this.isRunning(scope) && this.accepts(scope, CHANGES.ignoredAnswer())));
   }
 
-  /** Waits until the scope asks those questions, and holds the task if it does not. */
-  async awaitQuestions(scope: Scope, call: Call): Promise<void> {
-    const { deps, host } = this.run;
-    for (
-      let ms = 0;
-      this.overtakesAnswer(scope, call) && scope.scheduler!.isOpen(call);
-      ms += ANSWER_CHECK_INTERVAL_MS
-    ) {
-      if (ms >= STALL_DELAY_MS) return this.run.hold(WARNINGS.ignoredAnswer());
-      await sleep(deps.clock, ANSWER_CHECK_INTERVAL_MS, host.signal());
+  /** Waits until nothing blocks, for as long as the run keeps repeating calls. Resolves with what still blocks. */
+  async until(scope: Scope, blockerOf: () => Blocker | undefined, ms?: number): Promise<Blocker | undefined> {
+    for (let blocker = blockerOf(); blocker !== undefined; blocker = blockerOf()) {
+      if (!this.isRunning(scope)) return blocker;
+      const movement = (this.movement ??= Promise.withResolvers());
+      await withTimeout(this.run.deps.clock, ms ?? this.patienceFor(blocker), movement.promise);
+      // The result of a sub-task with a hand-over exists, and due calls may follow it.
+      const awaitsResult = scope.scheduler?.pending
+        .values()
+        .some(({ kind, entry, outcome }) => kind === 'subtask' && entry && !outcome);
+      if (this.movement === movement && !awaitsResult) return blockerOf();
     }
+    return undefined;
   }
 
-  /** Holds the task or warns, because the task does not have the call. */
-  diverged(scope: Scope, call: CallName): void {
-    if (scope.failures.rejection) return scope.failures.rejection.diverge();
-    if (this.holds) return this.run.hold(WARNINGS.held(describeKeyedCall(call)), this.reasonOf(scope, call));
-    this.run.recorder.warn(WARNINGS.diverged(describeKeyedCall(call)));
-    scope.catchUp?.finish();
+  /** How long the run waits for the call. Another branch may need as long for its own I/O as the earlier runs have taken. */
+  patienceFor({ isConcurrent }: Blocker): number {
+    const { journal, host } = this.run;
+    const earlierMs = isConcurrent ? journal.latestAtMs - host.origin.acceptedAtMs : 0;
+    return Math.max(STALL_DELAY_MS, journal.quietMs, Math.min(MAX_BRANCH_DELAY_MS, 2 * earlierMs));
   }
 
-  /** Undefined unless the call is a question, and the scope has left out a recorded one. */
-  private reasonOf({ id, failures }: Scope, { content }: CallName): string | undefined {
-    const recorded = this.run.journal.waits.firstQuestionExcept(id, failures.ids)?.question;
-    return content && recorded && changedQuestion(recorded.value, content);
+  /** Call when a call was repeated or has got its outcome, or when the run ends. */
+  moved(): void {
+    this.movement?.resolve();
+    this.movement = undefined;
+  }
+
+  private isRunning({ isClosed, ending }: Scope): boolean {
+    return this.run.canSucceed && !isClosed && ending !== 'thrown';
+  }
+
+  private async awaitEnd(scope: Scope, thrown: Thrown | undefined): Promise<void> {
+    const { run } = this;
+    const isChecked = thrown === undefined || scope.failures.rejection !== undefined;
+    scope.ending = isChecked ? 'checked' : 'thrown';
+    this.moved();
+    const blocker = await this.catchUp(scope, '');
+    if (blocker && !scope.isChanged && this.isRunning(scope)) {
+      const message = CHANGES.earlyReturn(scope.name, blocker);
+      // Each trial run of a held task would repeat the effects of the body.
+      if (scope.depth > 0 && scope.failures.rejection === undefined && this.holds)
+        run.mistake(message + TO_REPLAY, false, scope);
+      else this.accepts(scope, message);
+    }
+    while (scope.undecided?.size && run.canSucceed && !scope.isClosed)
+      await (this.movement ??= Promise.withResolvers()).promise;
+  }
+
+  /** Holds the task, or lets the scope make any calls, also in later runs. */
+  private accepts(scope: Scope, message: string, reason?: string): boolean {
+    const { rejection } = scope.failures;
+    if (!(rejection ? this.diverge(scope, rejection) : this.diverge(scope, message, TO_CONTINUE, reason)))
+      return false;
+    scope.due = scope.failures.rejection = undefined;
+    scope.isChanged = true;
+    this.run.recorder.mark(markerOf(scope.id));
+    this.moved();
+    return true;
   }
 }

@@ -25,7 +25,8 @@ export interface StepContext {
    * belong to the step. A body that returns a generator or an async iterable emits its items, like a handler.
    *
    * @throws StepError if the body has thrown. With `retry`, the error comes after the last try, and every later run gets
-   * it again. Without `retry`, an error that ends the attempt makes the step run again in the next one.
+   * it again. With `retry: false`, an error that ends the attempt makes the step run again in the next one, unless
+   * other steps have followed the error.
    * @throws HubError `exhausted` if the budget has no room for `cost`; `invalid` if
    * the result can't be stored or does not match its schema, in which case the task fails even if the error is caught.
    */
@@ -47,7 +48,7 @@ export interface StepContext {
    */
   readonly ask: <Answer extends Schema = JsonSchema>(
     question: unknown,
-    options?: AskOptions<Answer>,
+    options: AskOptions<Answer> & { readonly answer: Answer },
   ) => Promise<ValueOf<Answer>>;
   /** Like {@link ask}, but returns the next input with this name, which may have arrived before the call. */
   readonly receive: <Answer extends Schema = JsonSchema>(
@@ -116,7 +117,7 @@ export interface SenderOptions {
 
 /** Options of `context.ask` and `context.receive`. */
 export interface AskOptions<Answer extends Schema = Schema> extends SenderOptions {
-  /** The schema of the answer. The broker refuses other answers. Default: any text, JSON or bytes. */
+  /** The schema of the answer. The broker refuses other answers. `ask` requires it; `{}` accepts any text, JSON or bytes. */
   readonly answer?: Answer | undefined;
   /** Milliseconds until the call throws `AnswerTimeout`, at most ten years. May be negative. Default: no limit. */
   readonly timeoutMs?: number | undefined;
@@ -140,7 +141,7 @@ export interface SleepOptions {
 
 /**
  * The type of a step's result after it was stored. For example, a `Date` becomes a string. A small bigint stays one only
- * with the option `result: z.bigint()`; otherwise the task gets a warning.
+ * with the option `result: z.bigint()`; otherwise the task fails, as it does for the getter of a class.
  */
 export type Stored<Result> = Result extends Buffer ? Buffer : StoredPart<Result>;
 

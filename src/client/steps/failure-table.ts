@@ -30,8 +30,6 @@ export interface ScopeEnd {
 export interface FailureDecision {
   /** `retry`: in the next attempt or try. `replay`: only when the dead letter is replayed. */
   readonly runsAgain: 'never' | 'retry' | 'replay';
-  /** The task gets the warning `discarded`. */
-  readonly warns: boolean;
   /** A replay of the dead letter needs a confirmation. */
   readonly needsConfirmation: boolean;
 }
@@ -42,13 +40,8 @@ export function decideFailures(failures: readonly FailureFacts[], end: ScopeEnd)
   return failures.map((failure) => {
     const wanted = failure === suspect ? 'replay' : whenToRunAgain(failure, end);
     const runsAgain = wanted === 'replay' && !end.canPlan ? 'never' : wanted;
-    // Example: reserve; charge fails; release. A later run skips `reserve`, so it would charge for a released seat.
-    const isUnsafe = failure.mayBeCompensated && runsAgain !== 'never';
-    return {
-      runsAgain,
-      warns: isUnsafe && runsAgain === 'retry',
-      needsConfirmation: isUnsafe && end.canPlan && !awaitsBudget(failure, end),
-    };
+    const needsConfirmation = failure.mayBeCompensated && runsAgain !== 'never';
+    return { runsAgain, needsConfirmation };
   });
 }
 
@@ -60,17 +53,8 @@ export function isCause({ kind, isThrown, isHandled }: FailureFacts, { isPermane
 function whenToRunAgain(failure: FailureFacts, end: ScopeEnd): FailureDecision['runsAgain'] {
   // Example: the first model fails, and a second one answers. Every run must take that fallback.
   if (!isCause(failure, end)) return 'never';
-  if (failure.kind === 'final') return 'replay';
-  if (awaitsBudget(failure, end)) return 'retry';
-  // Example: charge fails; the handler releases the seat, and fails permanently. If the error were discarded now, a
-  // crash before the settlement would make the next delivery charge again, without anyone's confirmation.
-  if (failure.mayBeCompensated && end.isPermanent && end.canPlan) return 'replay';
-  return 'retry';
-}
-
-/** Example: the tools of an agent fail because the budget is spent. A replay with a higher budget simply runs them. */
-function awaitsBudget({ kind }: FailureFacts, { isOverBudget }: ScopeEnd): boolean {
-  return kind === 'step' && isOverBudget;
+  // Example: reserve; charge fails; release. A later run skips `reserve`, so it would charge for a released seat.
+  return failure.kind === 'final' || failure.mayBeCompensated ? 'replay' : 'retry';
 }
 
 /** Example: charge fails; a step reports that; the handler throws an error of its own. A replay must charge again. */

@@ -12,8 +12,8 @@ export interface HandlerOptions {
   /** Defaults for the options of all steps. */
   readonly steps?: StepDefaults | undefined;
   /**
-   * What happens if a handler makes a new call before it has reached the point where its task has waited. A function decides
-   * for each task. `'continue'` starts the call, with a replay warning. Default: `'hold'`.
+   * What happens if a handler makes a new call, or returns, before it has repeated the recorded calls of its task. A function
+   * decides for each task. `'continue'` accepts that, with the replay warning `changed`. Default: `'hold'`.
    */
   readonly onChange?: OnChange | ((task: ReceivedTask) => OnChange) | undefined;
   /**

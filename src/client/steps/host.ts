@@ -7,7 +7,6 @@ import type { HandlerOptions } from './handler-options.ts';
 import type { LeasedTask } from './lease-calls.ts';
 import type { TaskOrigin } from './step-ids.ts';
 import type { StreamDependencies } from '../session/stream-dependencies.ts';
-import type { ReplayWarning } from '../tasks/replay-warning.ts';
 
 /** What the runs of one worker share. */
 export interface RunDependencies extends StreamDependencies, HandlerOptions {
@@ -21,14 +20,7 @@ export interface RunObserver {
   /** What the test records in place of a wait's own answerers, so that it can answer. */
   readonly scriptedAnswerers: readonly string[];
   /** Gets what the body of a step has returned, and what the step returns. */
-  stepReturned(
-    taskId: string,
-    step: { readonly name: string; readonly schema: unknown },
-    returned: unknown,
-    stored: unknown,
-  ): void;
-  /** Gets the warning about a question that a handler of the mailbox has never awaited. */
-  questionIgnored(mailbox: string, warning: ReplayWarning): void;
+  stepReturned(taskId: string, step: { readonly name: string }, returned: unknown, stored: unknown): void;
   /** Whether the waits of an idle task end without a suspension. */
   keepsWorker(taskId: string, waitIds: readonly string[]): boolean;
 }
@@ -41,6 +33,8 @@ export interface RunHost extends Omit<LeasedTask, 'signal'> {
   readonly version: number;
   /** Whether the task had a journal when it was delivered. */
   readonly hasJournal: boolean;
+  /** Whether an earlier delivery may have started sub-tasks. */
+  readonly mayHaveRun: boolean;
   /** Whether the handler has a saved state or inputs of `suspend`, so that it may skip what it has done. */
   readonly resumesByItself: boolean;
   readonly span: Processing | undefined;

@@ -3,13 +3,13 @@ import { HubError } from '../../std/errors.ts';
 import type { Step, StepError, StreamEvent, Suspended } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState, WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Input } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { IDLE_PREFIX } from '../../wire/native/streams/idle-position.ts';
 import type { FoldedChunks, StepChunks } from './journal/chunks.ts';
 import { countOf, foldChunks } from './journal/chunks.ts';
 import { HandOvers } from './journal/hand-overs.ts';
 import type { Muting } from './journal/muting.ts';
 import { foldMuting } from './journal/muting.ts';
-import { Progress } from './journal/progress.ts';
-import { Unreached } from './journal/unreached.ts';
+import { RecordedCalls } from './journal/recorded-calls.ts';
 import { Version1Reader } from './journal/version-1.ts';
 import { RecordedWaits } from './journal/waits.ts';
 import { outerOf } from './step-ids.ts';
@@ -59,8 +59,7 @@ export class Journal {
   readonly rejections = new Map<string, number>();
   /** The answers to the questions of `suspend`. */
   readonly inputs: Input[] = [];
-  readonly progress = new Progress();
-  readonly unreached = new Unreached();
+  readonly calls = new RecordedCalls();
   readonly waits = new RecordedWaits();
   /** See `JournalStart.continues_attempt`. */
   readonly continuesAttempt: boolean;
@@ -72,7 +71,7 @@ export class Journal {
   /** Whether a step has had a cost. */
   hasCost = false;
   /** The broker's time of the latest step. A worker's clock may differ, so durations end at this time. */
-  private latestAtMs = 0;
+  latestAtMs = 0;
   /** The id in the last event of a call. An earlier run has continued after all others. */
   private lastId = '';
   private lastNumber = 0;
@@ -84,13 +83,6 @@ export class Journal {
   private readonly tries = new Map<string, Tries>();
   /** The ids of the steps directly inside each step, in the order of their records. */
   private readonly innerSteps = new Map<string, string[]>();
-  /** The records of steps and the beginnings of waits, oldest first, including the discarded ones. */
-  private readonly history: { readonly id: string; readonly number: number }[] = [];
-
-  /** For each failed step that was alone: the id of the next record in its scope, if that was alone too. */
-  private readonly successors = new Map<RecordedStep | undefined, string>();
-  /** By scope: such a step, if it is the last record so far. */
-  private readonly lastFailures = new Map<string, RecordedStep>();
 
   /** See {@link foldJournal}. */
   constructor(events: readonly StreamEvent[], continuesAttempt: boolean, beganInVersion1: boolean) {
@@ -127,11 +119,6 @@ export class Journal {
     );
   }
 
-  /** The id of the step or the wait with which an earlier run has continued after a failed step. */
-  successorOf(step: string): string | undefined {
-    return this.successors.get(this.steps.get(step));
-  }
-
   handOversOf(scope: string): HandOvers {
     if (!this.handOvers.has(scope)) this.handOvers.set(scope, new HandOvers());
     return this.handOvers.get(scope)!;
@@ -144,28 +131,6 @@ export class Journal {
   /** What remains of the delay after a failed try, as far as the journal shows. */
   remainingDelayMs({ atMs, retryAfterMs = 0 }: Step): number {
     return Math.max(0, retryAfterMs - (atMs ? this.latestAtMs - Number(atMs) : 0));
-  }
-
-  /** The ids of the scope's steps that have ended after an event. */
-  stepsAfter(scope: string, number: number): string[] {
-    return [...this.steps]
-      .filter(([id, step]) => step.number > number && outerOf(id) === scope)
-      .map(([id]) => id);
-  }
-
-  /**
-   * The ids of the scope's steps and waits that have records after an event, also inside them. The list ends with the
-   * first record that no longer stands, because the scope may take another path from there.
-   */
-  callsAfter(scope: string, event: number): string[] {
-    const prefix = scope && `${scope}/`;
-    const calls: string[] = [];
-    for (const { id, number } of this.history) {
-      if (number <= event || !id.startsWith(prefix)) continue;
-      calls.push(prefix + id.slice(prefix.length).split('/')[0]!);
-      if (this.steps.get(id)?.number !== number && !this.waits.get(id)) break;
-    }
-    return calls;
   }
 
   /** Whether another execution of the step would find outcomes of its own steps and waits. */
@@ -199,13 +164,11 @@ export class Journal {
         'corrupt',
         `the step ${JSON.stringify(step.name)} has an unknown state in the journal`,
       );
-    this.history.push({ id, number });
     this.hasCost ||= step.cost !== undefined;
     this.latestAtMs = Math.max(this.latestAtMs, Number(step.atMs));
     if (error !== undefined) this.addFailure(step);
     else if (this.tries.size > 0) this.endOutagesAround(id);
     if (step.retryAfterMs !== undefined) return;
-    if (error === undefined && number <= this.eventCount) this.unreached.add(step, number);
     this.steps.set(id, {
       number,
       error,
@@ -226,9 +189,6 @@ export class Journal {
       const { event } = stored;
       const number = (this.lastNumber += countOf(stored));
       this.addProgress(stored, number);
-      const hasWaited = this.progress.suspensionNumber === number;
-      if (hasWaited || event.case === 'attempt' || event.case === 'suspended')
-        this.unreached.endRun(number, hasWaited);
       if (event.case === 'stepPart') {
         const { step, offset, result } = event.value;
         if (offset === 0) parts.set(step, []);
@@ -239,7 +199,6 @@ export class Journal {
         const all = result.length === resultBytes ? [result] : [...(parts.get(id) ?? []), result];
         this.addStep(event.value, number, all, chunks.get(event.value));
         this.lastId = id;
-        if (event.value.state !== StepState.DISCARDED) this.link(event.value);
       } else this.addOther(stored, number);
       for (const converted of this.beganInVersion1 ? this.version1.read(stored, number) : []) {
         this.addProgress(converted, number);
@@ -250,18 +209,17 @@ export class Journal {
 
   private addProgress(stored: StreamEvent, number: number): void {
     if (PROGRESS.has(stored.event.case)) this.progressNumber = number;
-    this.progress.add(stored, number);
+    this.calls.add(stored, number);
   }
 
   private addOther(stored: StreamEvent, number: number): void {
     const { event } = stored;
     if (event.case === 'handOver') {
-      this.handOversOf(outerOf(event.value.id)).add(event.value, number);
-      this.lastId = event.value.id;
+      const { id } = event.value;
+      if (!id.startsWith(IDLE_PREFIX)) this.handOversOf(outerOf(id)).add(event.value, number);
+      this.lastId = id;
     } else if (event.case === 'waitOpened') {
       this.waits.open(event.value);
-      this.history.push({ id: event.value.id, number });
-      this.link(event.value);
       if (event.value.kind !== WaitKind.RETRY) this.lastId = event.value.id;
     } else if (event.case === 'waitEnded') this.waits.end(event.value, number);
     else if (event.case === 'suspended' && event.value.quietMs > 0)
@@ -269,14 +227,6 @@ export class Journal {
     else if (event.case === 'question') this.isAskedBySuspend = event.value.step === '';
     else if (event.case === 'input' && this.isAskedBySuspend) this.inputs.push(event.value);
     this.waits.addInput(stored, number);
-  }
-
-  private link({ id, concurrent }: Pick<Step, 'id' | 'concurrent'>): void {
-    const [scope, step] = [outerOf(id), this.steps.get(id)];
-    const failure = this.lastFailures.get(scope);
-    if (failure !== undefined && !concurrent) this.successors.set(failure, id);
-    if (step?.error && !concurrent) this.lastFailures.set(scope, step);
-    else this.lastFailures.delete(scope);
   }
 
   private endOutagesAround(step: string): void {
@@ -295,8 +245,7 @@ export class Journal {
       this.tries.set(step.id, { ...tries, failures: tries.failures + 1, count: tries.count + 1, last: step });
     this.handOvers.get(step.id)?.makeOptional();
     this.waits.endTry(step.id);
-    this.progress.endTry(step.id);
-    if (step.retryAfterMs !== undefined || step.error?.final) this.unreached.forgetScope(step.id);
+    if (step.retryAfterMs !== undefined || step.error?.final) this.calls.removeInside(step.id);
   }
 
   /** Counts a try after which the step waits for the end of an outage. `atMs` is 0 if the time is unknown. */
@@ -320,8 +269,9 @@ export class Journal {
     const handOvers = this.handOvers.get(outerOf(id));
     const recordedAt = (step ?? this.waits.get(id))?.number;
     const outcomeNumber = recordedAt ?? handOvers?.numberOf(id) ?? Infinity;
-    this.progress.discard(outcomeNumber);
-    this.unreached.forgetFrom(outcomeNumber);
+    this.calls.removeFrom(outcomeNumber);
+    // A fix may change the payload of a failed sub-task. After a timeout, the sub-task may still succeed.
+    if (this.waits.get(id) || (step?.error && step.resultBytes > 0)) this.calls.remove(id);
     handOvers?.discard(id, step?.concurrent ? undefined : recordedAt);
     this.steps.delete(id);
     this.waits.discard(id);

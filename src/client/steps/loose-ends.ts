@@ -2,12 +2,11 @@ import { HubError } from '../../std/errors.ts';
 import { kindOf } from './call-name.ts';
 import type { Method } from './call-name.ts';
 import type { RunDependencies, RunHost } from './host.ts';
-import type { Recorder } from './recorder.ts';
+import type { Call } from './order/call.ts';
 import type { Scope } from './scope.ts';
 import { isIgnored, reportIfUnhandled } from './waits/unhandled.ts';
 import { watchPromise } from './waits/watched-promise.ts';
-import { describeCall, LOOSE_ENDS } from './warnings.ts';
-import type { ReplayWarning } from '../tasks/replay-warning.ts';
+import { describeCall, MISTAKES } from './warnings.ts';
 
 /** A call of any function of a handler's context. */
 export interface ContextCall {
@@ -21,11 +20,12 @@ export interface ContextCall {
 /** What {@link LooseEnds} needs of its run. */
 interface WatchedRun {
   readonly host: Pick<RunHost, 'mailbox' | 'taskId'>;
-  readonly deps: Pick<RunDependencies, 'clock' | 'logger' | 'observer'>;
-  readonly recorder: Pick<Recorder, 'warn'>;
+  readonly deps: Pick<RunDependencies, 'clock' | 'logger'>;
+  readonly lastCall: Call | undefined;
   /** The scope of the caller. */
   readonly scope: Scope;
   readonly isSuspended: boolean;
+  mistake(message: string, isRecorded: boolean, ended?: Scope, cause?: unknown): boolean;
 }
 
 const WRITES = new Set(['emit', 'save', 'suspend', 'progress', 'extend', 'reportCost']);
@@ -34,6 +34,8 @@ interface Tracked extends ContextCall {
   readonly scope: Scope;
   /** Whether the code of its scope had ended before the call. */
   readonly isLate: boolean;
+  /** Whether an earlier delivery has made the call. */
+  readonly isRecorded: boolean;
   /** Counts the calls of the run. */
   readonly number: number;
 }
@@ -46,8 +48,8 @@ interface Failure {
 }
 
 /**
- * Finds the calls of one run whose outcomes nothing has used. They become warnings when their function returns, and log
- * lines once the task can get no warning.
+ * Finds the calls of one run whose outcomes nothing has used. They fail the task when their function returns, and are
+ * only logged once the task is settled.
  */
 export class LooseEnds {
   private readonly run: WatchedRun;
@@ -55,8 +57,7 @@ export class LooseEnds {
   private readonly unused = new Map<Tracked, Failure | undefined>();
   /** The failures that have ended an async function which nothing awaits. */
   private readonly unhandled = new Set<Failure>();
-  private readonly pendingRequests = new Set<Tracked>();
-  private readonly pendingSteps = new Set<Tracked>();
+  private readonly pending = new Set<Tracked>();
   private readonly returnedSteps = new WeakSet<Scope>();
   /** By scope: the number of the run's last call when the code of that scope last got an outcome. */
   private readonly lastOutcome = new WeakMap<Scope, number>();
@@ -79,16 +80,16 @@ export class LooseEnds {
 
   /** Whether the handler has used the promise of a request that has no outcome yet. */
   get awaitsRequest(): boolean {
-    return this.pendingRequests.values().some((call) => !this.unused.has(call));
+    return this.pending.values().some((call) => call.method === 'request' && !this.unused.has(call));
   }
 
   /** Call with each promise that the handler gets. */
   watch<T>(given: ContextCall, promise: Promise<T>): Promise<T> {
-    const call = this.track(given);
+    const { lastCall } = this.run;
+    const call = this.track(given, lastCall?.promise === promise && lastCall.isKnown);
     const count = isWait(call) ? 0 : 1;
     this.doubtful += count;
-    if (call.method === 'request') this.pendingRequests.add(call);
-    if (call.method === 'step' && !call.isLate) this.pendingSteps.add(call);
+    if (!call.isLate) this.pending.add(call);
     // The `then` of a wait would count as an `await`, which lets the task be suspended.
     void Promise.prototype.then.call(
       promise,
@@ -115,15 +116,26 @@ export class LooseEnds {
   /** Call with an error that a function of the context throws. Its caller may be a listener, in which nothing catches it. */
   thrown(given: ContextCall, error: unknown): void {
     this.doubtful++;
-    this.listenFor({ call: this.track(given), error });
+    this.listenFor({ call: this.track(given, false), error });
+  }
+
+  /** Call when the code of a scope ends beside pending calls. The loser of a race may have started calls that it awaits later. */
+  closing(scope: Scope): void {
+    for (const call of this.pending)
+      if (
+        call.scope === scope &&
+        !this.unused.has(call) &&
+        !this.isSkipped({ ...call, number: call.number - 1 })
+      )
+        this.lastError.set(scope, call.number - 1);
   }
 
   /** Call when the body of a step has ended. If it was cut short, it had no chance to await its calls. */
   endStep(scope: Scope, hasReturned: boolean): void {
-    if (hasReturned && this.pendingSteps.size > 0) this.returnedSteps.add(scope);
+    if (hasReturned && this.pending.size > 0) this.returnedSteps.add(scope);
     for (const [call, failure] of this.unused) {
       if (call.scope !== scope) continue;
-      if (hasReturned) this.warnOfUnused(call, failure);
+      if (hasReturned) this.reportUnused(call, failure, scope);
       else this.unused.delete(call);
     }
   }
@@ -134,11 +146,12 @@ export class LooseEnds {
   }
 
   /** Call when the handler has returned, and its calls have ended. */
-  warn(): void {
-    for (const call of this.pendingSteps)
-      if (this.isForgottenStep(call)) this.run.recorder.warn(LOOSE_ENDS.cutOff(describeCall(call)));
-    for (const [call, failure] of this.unused) this.warnOfUnused(call, failure);
-    for (const failure of this.unhandled) this.warnOf(failure);
+  check(): void {
+    for (const call of this.pending)
+      if (call.method === 'step' && this.isForgottenStep(call))
+        this.run.mistake(MISTAKES.cutOff(describeCall(call)), call.isRecorded);
+    for (const [call, failure] of this.unused) this.reportUnused(call, failure);
+    for (const failure of this.unhandled) this.report(failure);
     this.unhandled.clear();
   }
 
@@ -153,15 +166,14 @@ export class LooseEnds {
     this.unhandled.clear();
   }
 
-  private track({ method, name, signal }: ContextCall): Tracked {
+  private track({ method, name, signal }: ContextCall, isRecorded: boolean): Tracked {
     // A callback that has outlived its step may still write for the code around that step.
     const scope = WRITES.has(method) ? this.run.scope.live : this.run.scope;
-    return { method, name, signal, scope, isLate: scope.isClosed, number: ++this.callCount };
+    return { method, name, signal, scope, isLate: scope.isClosed, isRecorded, number: ++this.callCount };
   }
 
   private settled(call: Tracked): void {
-    this.pendingRequests.delete(call);
-    this.pendingSteps.delete(call);
+    this.pending.delete(call);
     if (!call.scope.isClosed && !this.unused.has(call)) this.lastOutcome.set(call.scope, this.callCount);
   }
 
@@ -176,7 +188,7 @@ export class LooseEnds {
     if (!scope.isClosed) this.lastError.set(scope, this.callCount);
   }
 
-  /** Whether the error of another call may have made the code skip its `await`. */
+  /** Whether the error of another call, or the end of a race, may have made the code skip its `await`. */
   private isSkipped({ scope, number }: Tracked): boolean {
     return (this.lastError.get(scope) ?? 0) >= number;
   }
@@ -203,31 +215,31 @@ export class LooseEnds {
         else this.unhandled.add(own);
         return () => this.unhandled.delete(own);
       },
-      onException: () => (this.isClosed ? this.log(failure) : this.warnOf(failure)),
+      onException: () => (this.isClosed ? this.log(failure) : this.report(failure)),
     });
   }
 
-  private warnOfUnused(call: Tracked, failure: Failure | undefined): void {
+  private reportUnused(call: Tracked, failure: Failure | undefined, ended?: Scope): void {
     const isAbandoned = needsAwait(call) && !call.isLate;
     if (!isAbandoned && failure === undefined) return;
     this.unused.delete(call);
     if (call.signal?.aborted || this.isSkipped(call)) return;
-    if (!isAbandoned) return this.warnOf(failure!);
-    const warning = (call.method === 'request' ? LOOSE_ENDS.request : LOOSE_ENDS.wait)(describeCall(call));
-    this.run.recorder.warn(warning, false, failure?.error);
-    if (call.method === 'ask') this.run.deps.observer?.questionIgnored(this.run.host.mailbox, warning);
+    if (!isAbandoned) return this.report(failure!, ended);
+    const message = (call.method === 'request' ? MISTAKES.request : MISTAKES.wait)(describeCall(call));
+    this.run.mistake(message, call.isRecorded, ended);
   }
 
-  private warnOf(failure: Failure): void {
-    this.run.recorder.warn(warningOf(failure), false, failure.error);
+  private report(failure: Failure, ended?: Scope): void {
+    this.log(failure);
+    this.run.mistake(messageOf(failure), failure.call.isRecorded, ended, failure.error);
   }
 
   private log(failure: Failure): void {
-    const { kind, message } = warningOf(failure);
+    const message = messageOf(failure);
     if (this.logged.has(message)) return;
     this.logged.add(message);
     const { taskId: task, mailbox } = this.run.host;
-    this.run.deps.logger.warn({ err: failure.error, task, mailbox, kind }, message);
+    this.run.deps.logger.warn({ err: failure.error, task, mailbox }, message);
   }
 }
 
@@ -244,7 +256,7 @@ function isExpected({ call, error }: Failure): boolean {
   return isIgnored(error) || call.signal?.aborted === true;
 }
 
-function warningOf({ call, isCutOff }: Failure): ReplayWarning {
-  if (isCutOff) return LOOSE_ENDS.cutOff(describeCall(call));
-  return (call.isLate ? LOOSE_ENDS.late : LOOSE_ENDS.failure)(describeCall(call));
+function messageOf({ call, isCutOff }: Failure): string {
+  if (isCutOff) return MISTAKES.cutOff(describeCall(call));
+  return (call.isLate ? MISTAKES.late : MISTAKES.failure)(describeCall(call));
 }

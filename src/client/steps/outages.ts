@@ -13,6 +13,11 @@ export const COMPENSATED =
   'the task does not wait for the end of the outage, because steps or sub-tasks have followed the error, and may have ' +
   'undone earlier work; to wait first, run the agent inside a step with retry: OUTAGE_RETRY';
 
+/** Explains `Scope.isFinal`. */
+export const NOT_RETRIED =
+  'the task is not retried, because steps or sub-tasks have followed the error, and may have undone earlier work; ' +
+  'set retry on the step that has failed';
+
 /** The error of an unavailable model has ended a handler or the body of a step. */
 export interface EscapedOutage {
   readonly retryAfterMs: number;

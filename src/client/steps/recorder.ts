@@ -13,7 +13,6 @@ import type { HandOver } from './journal/hand-overs.ts';
 import type { OutputMatch } from './journal/output-match.ts';
 import { outerOf } from './step-ids.ts';
 import { recordOf } from './step-records.ts';
-import { labelOf } from './warnings.ts';
 import type { ReplayWarning } from '../tasks/replay-warning.ts';
 
 type NewEntry = NonNullable<MessageInitShape<typeof JournalEntrySchema>['entry']>;
@@ -36,8 +35,7 @@ export class Recorder {
   /** The writes of a handler that has only started sub-tasks. It needs no journal if no call depends on them. */
   private deferred: (() => unknown)[] | undefined;
   private readonly warnings = new Set<string>();
-  /** Whether this run has had a warning of the kind `diverged`. */
-  hasDiverged = false;
+  private hasDeferredOutcome = false;
 
   constructor(host: RunHost, journal: Journal, deps: RunDependencies) {
     this.host = host;
@@ -64,7 +62,7 @@ export class Recorder {
 
   /** Call before any other effect that may depend on earlier outcomes, or on the version. */
   beginIfNeeded(): void {
-    if (this.deferred?.length || this.host.version > 0) this.begin();
+    if (this.hasDeferredOutcome || this.host.version > 0) this.begin();
   }
 
   /** Call before any write into a journal of replay version 1, so that no worker of that version gets the task again. */
@@ -113,7 +111,7 @@ export class Recorder {
    * @param mayRepeatOutput whether a later run may repeat the chunks of this record
    */
   step(fields: NewStep, mayRepeatOutput = true): Promise<void> | undefined {
-    if (this.deferred) return void this.deferred.push(() => this.precedeEffects(this.step(fields)!));
+    if (this.deferred) return void this.defer(() => this.precedeEffects(this.step(fields)!));
     if (this.needsHeader) void this.writeHeader();
     const step = create(StepSchema, fields);
     // The output of a step is what readers have of it at its record.
@@ -125,10 +123,17 @@ export class Recorder {
   }
 
   handOver(value: HandOver): void {
-    if (this.deferred) return void this.deferred.push(() => this.handOver(value));
+    if (this.deferred) return this.defer(() => this.handOver(value));
     const scope = outerOf(value.id);
     if (scope !== '') this.journal.handOversOf(scope).add(value, this.journal.nextNumber());
     this.add({ case: 'handOver', value });
+  }
+
+  /** Writes a marker, for which no effect waits, and which begins no journal. See `markerOf`. */
+  mark(id: string): void {
+    if (this.deferred) return void this.deferred.push(() => this.mark(id));
+    if (this.needsHeader) void this.writeHeader();
+    void this.host.writer().addEntry(serialized({ case: 'handOver', value: { id } }));
   }
 
   add(entry: NewEntry): void {
@@ -142,23 +147,22 @@ export class Recorder {
     void this.step({ id, ...names, state: StepState.DISCARDED, earlierRejections });
   }
 
-  /**
-   * @param mayBeSettled whether the lease may end before the warning is stored
-   * @param err is logged even if the task has no room for the warning
-   */
-  warn(warning: ReplayWarning, mayBeSettled = false, err?: unknown): void {
-    this.hasDiverged ||= warning.kind === 'diverged';
-    const hasRoom = this.warnings.size < MAX_WARNINGS || warning.kind === 'unstored';
-    if (this.warnings.has(warning.message) || (!hasRoom && err === undefined)) return;
-    this.warnings.add(warning.message);
+  /** @param mayBeSettled whether the lease may end before the warning is stored */
+  warn(warning: ReplayWarning, mayBeSettled = false): void {
+    const { kind, message } = warning;
+    if (this.warnings.has(message) || (this.warnings.size >= MAX_WARNINGS && kind !== 'unstored')) return;
+    this.warnings.add(message);
     const { taskId: task, mailbox, delivery } = this.host;
     const { logger, session } = this.deps;
-    const fields = { task, mailbox, kind: warning.kind, ...(err !== undefined && { err }) };
-    logger.warn(fields, `${labelOf(warning)}: ${warning.message}`);
-    if (!hasRoom) return;
+    logger.warn({ task, mailbox, kind }, `replay warning: ${message}`);
     const entry = serialized({ case: 'warning', value: warning });
     if (mayBeSettled) session.writes.sendWarning(delivery, entry);
     else void this.host.writer().addEntry(entry);
+  }
+
+  private defer(write: () => unknown): void {
+    this.hasDeferredOutcome = true;
+    this.deferred!.push(write);
   }
 
   private writeHeader(replayVersion = REPLAY_VERSION): Promise<void> {

@@ -26,16 +26,20 @@ export const OUTAGE_RETRY: RetryOptions = Object.freeze({ outageMs: 3_600_000 })
 export interface StepDefaults {
   /**
    * Runs the body again after an error, so that the handler gets only a final error. A number is `maxAttempts`. Default:
-   * true for the handler's own steps, and false for those of an adapter.
+   * five tries for the handler's own steps, or the task's `maxAttempts` if that is lower; false for the steps of an adapter.
    */
   readonly retry?: boolean | number | RetryOptions | undefined;
-  /** Milliseconds after which a try fails with an error of the type `StepTimeout`. Default: `Infinity`. */
+  /**
+   * Milliseconds after which a try fails with an error of the type `StepTimeout`. That error is final unless the body stops
+   * with an error within a second, so pass its `signal` on. Default: `Infinity`.
+   */
   readonly timeoutMs?: number | undefined;
 }
 
 /** Validated {@link RetryOptions}. */
 export type RetryPolicy = Readonly<Record<keyof RetryOptions, number>>;
 
+const DEFAULT_TRIES = 5;
 const RETRY_NAMES = optionNames<RetryOptions>({
   maxAttempts: true,
   backoffMs: true,
@@ -44,13 +48,22 @@ const RETRY_NAMES = optionNames<RetryOptions>({
 });
 const DEFAULT_NAMES = optionNames<StepDefaults>({ retry: true, timeoutMs: true });
 
+/** The tries of a step without the option `retry`. */
+export function defaultTriesOf(task: { readonly maxAttempts: number | undefined }): number {
+  return Math.min(DEFAULT_TRIES, task.maxAttempts ?? Infinity);
+}
+
 /** Undefined if the step is not retried. @throws HubError `invalid`, naming the field. */
 export function retryPolicyOf(retry: StepDefaults['retry'], field = 'retry'): RetryPolicy | undefined {
   if (retry === undefined || retry === false) return undefined;
   if (retry === true) return retryPolicyOf({});
   if (typeof retry === 'number') return retryPolicyOf({ maxAttempts: retry }, field);
   checkOptionNames(retry, RETRY_NAMES, field);
-  const { maxAttempts = 5, backoffMs = 1_000, maxBackoffMs = Math.max(60_000, backoffMs) } = retry;
+  const {
+    maxAttempts = DEFAULT_TRIES,
+    backoffMs = 1_000,
+    maxBackoffMs = Math.max(60_000, backoffMs),
+  } = retry;
   if (maxAttempts !== Infinity) count(maxAttempts, `${field}.maxAttempts`, 1);
   checkTimeout(backoffMs, `${field}.backoffMs`);
   checkTimeout(maxBackoffMs, `${field}.maxBackoffMs`);

@@ -8,10 +8,12 @@ import type { SizedContent } from '../session/lease-writer.ts';
 import type { CallName, Method } from './call-name.ts';
 import { kindOf } from './call-name.ts';
 import { ChangeGuard } from './change-guard.ts';
+import { EarlierChildren } from './earlier-children.ts';
 import type { RunDependencies, RunHost, Thrown } from './host.ts';
 import { IdleParent } from './idle-parent.ts';
 import type { Journal } from './journal.ts';
 import { endsMuting } from './journal/muting.ts';
+import { markerOf } from './journal/recorded-calls.ts';
 import { LooseEnds } from './loose-ends.ts';
 import { Call } from './order/call.ts';
 import type { Outcome } from './order/call.ts';
@@ -29,7 +31,7 @@ import { Suspender } from './waits/suspender.ts';
 import { ignoreIfUnhandled } from './waits/unhandled.ts';
 import { Unwinding } from './waits/unwinding.ts';
 import { traceWait } from './waits/wait-span.ts';
-import { describeCall, WARNINGS } from './warnings.ts';
+import { describeCall, MISTAKES } from './warnings.ts';
 import { lateCallError } from '../tasks/late-call.ts';
 import type { ReplayWarning } from '../tasks/replay-warning.ts';
 import { never } from '../async/never.ts';
@@ -78,6 +80,10 @@ export class Run {
   readonly suspender: Suspender;
   readonly changes: ChangeGuard = new ChangeGuard(this);
   readonly idleParent: IdleParent;
+  /** Set if earlier runs may have started sub-tasks of which the journal has no record. */
+  readonly earlierChildren: EarlierChildren | undefined;
+  /** The latest call that was not refused. */
+  lastCall: Call | undefined;
   readonly looseEnds: LooseEnds = new LooseEnds(this);
   /** Set if the run restarts because of an outage. */
   outageDelay: OutageDelay | undefined;
@@ -106,6 +112,9 @@ export class Run {
     this.gate = new StepGate(host, journal, this.recorder, deps.clock);
     this.root = new Scope('', undefined, host.span, host.abandonHandler);
     this.idleParent = new IdleParent(this);
+    this.changes.begin(this.root);
+    if (host.mayHaveRun && !journal.calls.hasWork && !host.resumesByItself)
+      this.earlierChildren = new EarlierChildren(this, this.changes);
     this.isReplaying = journal.progressNumber > 0 && !host.resumesByItself;
     this.root.muting = journal.muting.get('');
     if (host.resumesByItself) journal.handOversOf('').makeOptional();
@@ -189,7 +198,7 @@ export class Run {
    * @param validate checks the arguments, and derives the id
    * @param work finds the outcome. If it rejects, the handler gets that error as an unrecorded one.
    */
-  call<Given extends CallName>(
+  call<Given extends CallName & { readonly signal?: AbortSignal | undefined }>(
     method: Method,
     validate: (scope: Scope) => Given,
     work: (site: CallSite, given: Given) => Promise<Outcome>,
@@ -207,20 +216,31 @@ export class Run {
       const invalid = unrecorded(method, error) as Error;
       return Promise.reject(invalid);
     }
-    const call = new Call(given);
+    const call = (this.lastCall = new Call(given));
     call.sleepsBefore = sleepsBefore;
+    if (this.fatal !== undefined) return this.refuse(method, scope, this.fatal.error);
     const scheduler = this.add(scope, call);
-    if (this.heldReason !== undefined) return call.promise;
+    if (this.heldReason !== undefined || this.fatal !== undefined) return call.promise;
     const site = { run: this, scope, scheduler, call };
-    const working = this.changes.isUnexpected(scope, call)
-      ? this.changes.start(scope, call, () => work(site, given))
-      : work(site, given);
+    const working =
+      call.isUnexpected && call.kind !== 'subtask'
+        ? this.changes.start(scope, call, () => work(site, given), given.signal)
+        : work(site, given);
     // An outcome may end the muting of the chunks before it.
     (this.flushOutput && method !== 'step' ? working.finally(this.flushOutput) : working).then(
       (outcome) => scheduler.settle(call, outcome),
-      (error: unknown) => scheduler.settle(call, { kind: 'unrecorded', error: unrecorded(method, error) }),
+      (error: unknown) => {
+        // The timeout that has dropped the scope is an ordinary error of its step.
+        if (error !== scope.dropReason) unrecorded(method, error);
+        scheduler.settle(call, { kind: 'unrecorded', error });
+      },
     );
     return call.promise;
+  }
+
+  /** Records a call that has no event of its own yet, so that later runs must repeat it. */
+  mark({ id }: Scope, call: CallName): void {
+    if (!this.journal.calls.of(id)?.get(call.id)?.name) this.recorder.mark(markerOf(call));
   }
 
   /** See `TaskContext.emit`. */
@@ -273,6 +293,7 @@ export class Run {
     this.heldReason = reason;
     this.recorder.warn(warning);
     this.suspender.stop();
+    this.changes.moved();
     for (const { scheduler } of this.root.tree) scheduler?.freeze();
     this.holding = this.gate.close().then(() => {
       this.holding = undefined;
@@ -286,6 +307,19 @@ export class Run {
     throw error;
   }
 
+  /**
+   * Fails the task for a mistake of its handler, and returns whether the run goes on nevertheless. If an earlier SDK may have
+   * recorded the call, `onChange` applies instead, so that corrected code can continue the task.
+   *
+   * @param ended the scope whose end has shown the mistake. Each trial run of a held task would repeat the effects of a body.
+   */
+  mistake(message: string, isRecorded: boolean, ended?: Scope, cause?: unknown): boolean {
+    if (isRecorded && !(ended?.depth && this.changes.holds)) return this.changes.diverge(this.scope, message);
+    if (ended) ended.hasMistake = true;
+    this.setFatal(new HubError('invalid', message, cause === undefined ? {} : { cause }));
+    return false;
+  }
+
   /** @throws the error that {@link fail} was called with. */
   checkNotFailed(): void {
     if (this.fatal !== undefined) throw this.fatal.error;
@@ -293,28 +327,27 @@ export class Run {
 
   /** Call when the code of a scope has ended. Waits for its inner steps, and discards those that have caused its error. */
   async close(scope: Scope, thrown: Thrown | undefined): Promise<void> {
-    const { rejection } = scope.failures;
-    if (this.canSucceed && !scope.isClosed) rejection?.diverge();
+    const ending = this.changes.end(scope, thrown);
+    if (ending !== undefined) await ending;
     const closing = this.closeCalls(scope, thrown);
-    // The outcome of the body depends on the rejection, so that outcome must not be recorded.
-    if (rejection && this.heldReason !== undefined && scope !== this.root) await this.gate.block(scope);
+    // The outcome of the body depends on its rejection of a result, so that outcome must not be recorded.
+    if (ending && scope.failures.rejection && this.heldReason !== undefined && scope !== this.root)
+      await this.gate.block(scope);
     if (closing !== undefined) await closing;
     scope.end();
     if (scope !== this.root) this.looseEnds.endStep(scope, thrown === undefined && this.canSucceed);
     if (thrown === undefined || !this.recorder.hasBegun || this.stopped || !this.hasFailed(scope)) return;
     const canPlan = scope === this.root;
     const hasRecordsIn = (id: string): boolean => this.journal.hasRecordsIn(id);
-    const { calls, outage } = scope.failures.decide(thrown.error, canPlan, hasRecordsIn);
+    const { calls, outage, isFinal } = scope.failures.decide(thrown.error, canPlan, hasRecordsIn);
     scope.needsConfirmation =
       scope !== this.root &&
       scope.failures.decide(thrown.error, true, hasRecordsIn).calls.some((call) => call.needsConfirmation);
     scope.outage = outage;
+    scope.isFinal ||= isFinal;
     const plan = canPlan && planOf(calls, this.journal);
     if (plan) this.recorder.add({ case: 'replayPlan', value: plan });
-    for (const { call, runsAgain, warns } of calls) {
-      if (warns) this.recorder.warn(WARNINGS.discarded(describeCall(call)));
-      if (runsAgain === 'retry') this.recorder.discard(call);
-    }
+    for (const { call, runsAgain } of calls) if (runsAgain === 'retry') this.recorder.discard(call);
     for (const call of scope.failures.rejectedBy(thrown.error))
       this.recorder.discard(call, this.journal.rejections.get(call.id));
   }
@@ -329,12 +362,9 @@ export class Run {
   /** Closes the scope. Returns a promise if it must wait for calls. */
   private closeCalls(scope: Scope, thrown: Thrown | undefined): Promise<void> | undefined {
     this.unwinding?.ended(scope, thrown);
-    if (thrown === undefined) {
-      this.checkBranch(scope, '');
-      if (this.canSucceed) this.changes.checkReturn(scope, this.isReplaying);
-    }
+    if (scope.scheduler?.pending.size) this.looseEnds.closing(scope);
     scope.isClosed = true;
-    scope.scheduler?.close(thrown === undefined);
+    scope.scheduler?.close();
     // A body that has ended beside a held call must not be recorded as if that call had run.
     if (this.holding && scope.scheduler?.pending.size) return this.holding;
     return scope.scheduler?.pending.size && !this.unwinding ? this.finishCalls(scope) : undefined;
@@ -387,42 +417,34 @@ export class Run {
       call.kind === 'wait' ? [undefined, this.journal.waits.get(call.id)] : [this.journal.steps.get(call.id)];
     const record = step ?? wait?.opened;
     if (record === undefined && call.kind !== 'subtask') this.isReplaying = false;
+    call.isKnown = this.changes.isKnown(call.id);
     call.isAside = aside !== undefined;
     call.recordedAt = (step ?? wait)?.number;
     call.isInCallOrder = this.journal.isInCallOrder(call.id);
     call.isConcurrent = record?.concurrent ?? false;
-    scope.failures.called(call.method, call.name, scheduler.pending.size === 0);
-    scope.failures.identified(call, scheduler.pending.size === 0);
-    scheduler.add(call);
-    scope.catchUp?.called(call);
-    if (call.kind === 'step') this.journal.unreached.called(scope.id, call, step === undefined);
-    if (record === undefined && call.kind !== 'subtask' && call.entry === undefined)
-      this.checkBranch(scope, call.id);
-    scope.branch = undefined;
+    if (scope.unmarked) this.mark(scope.outer!, scope.unmarked);
+    scope.unmarked = undefined;
+    scope.failures.called(call, scheduler.pending.size === 0);
+    const hazard = scheduler.add(call);
+    if (hazard !== undefined) this.mistake(hazard, call.isKnown);
+    call.isUnexpected = this.changes.called(scope, call);
     aside?.onCall?.(call);
-    const isCounted = !call.isConcurrent && !call.isAside && !this.journal.beganInVersion1;
-    if (record && record.sleepsBefore !== call.sleepsBefore && isCounted) {
-      // After a sleep was removed, the next one would take its record.
-      scope.ids.sleepCount = Math.max(scope.ids.sleepCount, record.sleepsBefore);
-      if (!this.host.resumesByItself) this.recorder.warn(WARNINGS.changedSleeps());
-    }
+    // After a sleep was removed, the next one would take its record.
+    if (record && !call.isConcurrent && !call.isAside && !this.journal.beganInVersion1)
+      if (record.sleepsBefore > call.sleepsBefore)
+        scope.ids.sleepCount = Math.max(scope.ids.sleepCount, record.sleepsBefore);
     return scheduler;
   }
 
-  /** Warns if the scope reacts to a recorded error with another call than an earlier run, or with none. */
-  private checkBranch({ id, branch, scheduler }: Scope, next: string): void {
-    if (branch === undefined || branch.next === next || !scheduler?.batches.isCurrent(branch.batch)) return;
-    const mayDiffer = this.host.resumesByItself || this.journal.triesOf(id).failures > 0;
-    if (!mayDiffer) this.recorder.warn(WARNINGS.changedBranch(describeCall(branch.after)));
-  }
-
   private schedulerOf(scope: Scope): Scheduler {
-    scope.catchUp = this.changes.newCatchUp(scope);
     return new Scheduler({
       clock: this.deps.clock,
       recorder: this.recorder,
       entries: this.journal.handOversOf(scope.id).entries,
-      stepsAfter: (number) => this.journal.stepsAfter(scope.id, number),
+      dueCall: () => {
+        const call = scope.due?.blockerOf();
+        return call && { call, patienceMs: this.changes.patienceFor(call) };
+      },
       quietMs: this.journal.quietMs,
       isInStep: scope !== this.root,
       onChange: this.suspender.changed,
@@ -433,8 +455,8 @@ export class Run {
   private handed(scope: Scope, call: Call): void {
     const { id, outcome, recordedAt, isConcurrent } = call;
     if (scope.span && call.kind === 'wait') traceWait(this.journal, scope, call, this.deps.clock.now());
-    scope.catchUp?.handed(call, scope.scheduler!.order.handed);
-    this.isReplaying &&= this.hasContinuedAfter(call);
+    if (call.isKnown) this.changes.moved();
+    this.isReplaying &&= this.hasContinuedAfter(scope, call);
     if (scope.muting && endsMuting(scope.muting, scope.scheduler!.order.handed, recordedAt))
       scope.muting = undefined;
     if (outcome?.kind !== 'failure' && outcome?.kind !== 'cancelled') return scope.failures.handed();
@@ -442,26 +464,22 @@ export class Run {
       this.recentError = outcome.error;
       this.deps.clock.soon(() => (this.recentError = undefined));
     }
-    const next = isConcurrent ? undefined : this.journal.successorOf(id);
-    if (next !== undefined) scope.branch = { after: call, next, batch: scope.scheduler!.batches.number };
     const isIntended = outcome.kind === 'cancelled' && !outcome.timedOut;
     const wasHandled = this.journal.wasPassed(id, recordedAt ?? call.entry?.number ?? Infinity);
     scope.failures.handed({ call, error: outcome.error, isConcurrent, wasHandled, isIntended });
   }
 
   /** Whether the journal shows that an earlier run has got this outcome, and has continued. */
-  private hasContinuedAfter({ id, entry, isConcurrent, recordedAt = Infinity }: Call): boolean {
+  private hasContinuedAfter(scope: Scope, { id, entry, isConcurrent, recordedAt = Infinity }: Call): boolean {
     const { journal } = this;
-    const { catchUp } = this.root;
-    if (catchUp && !catchUp.isDone && !catchUp.hasNewOutcome) return true;
+    if (this.changes.isBehind(scope) || this.changes.isBehind(this.root)) return true;
     if (entry) return entry.number < journal.progressNumber;
     return !isConcurrent && recordedAt < journal.progressNumber && journal.wasPassed(id);
   }
 
   /** Lets the running steps of a closed scope finish. Steps that only wait are cut off. */
   private async finishCalls(scope: Scope): Promise<void> {
-    // Sub-tasks that wait for these are published first.
-    if (scope.catchUp?.delay) await scope.catchUp.delay;
+    // Sub-tasks that wait for this are published first.
     await this.recorder.unacknowledged;
     if (scope.scheduler!.hasRunningSteps)
       await unlessAborted(this.suspender.whenStepsEnded(scope), this.host.signal()).catch(() => {});
@@ -475,7 +493,12 @@ export class Run {
   private unwind(idle: Idle | undefined): void {
     for (const { scheduler } of idle ? this.root.tree : [])
       for (const call of scheduler?.pending ?? [])
-        if (call.signal && hasTimer(call.signal)) this.recorder.warn(WARNINGS.timer(describeCall(call)));
+        if (
+          call.signal &&
+          hasTimer(call.signal) &&
+          !this.mistake(MISTAKES.timer(describeCall(call)), call.isKnown)
+        )
+          return;
     this.beginEnding();
     this.unwinding = new Unwinding(this.root, idle, this.recorder, this.deps.clock);
   }
@@ -493,6 +516,7 @@ export class Run {
   private beginEnding(): void {
     this.idleParent.stop();
     this.suspender.stop();
+    this.changes.moved();
     for (const scope of this.root.tree) this.guardOf(scope).addBranches(scope.scheduler?.pending.size ?? 0);
   }
 }

@@ -1,9 +1,9 @@
 /** Collects the facts for the failure table while a scope runs. Pure. */
 import { AnswerTimeout, lacksBudget, StepError } from '../tasks/failures.ts';
 import { errorsIn, failureOf } from '../tasks/handler-error.ts';
-import type { CallName, Method } from './call-name.ts';
+import type { CallName } from './call-name.ts';
 import { kindOf } from './call-name.ts';
-import type { FailureDecision, FailureFacts } from './failure-table.ts';
+import type { FailureDecision, FailureFacts, ScopeEnd } from './failure-table.ts';
 import { decideFailures, isCause } from './failure-table.ts';
 import type { EscapedOutage } from './outages.ts';
 
@@ -26,7 +26,7 @@ export interface DecidedCall extends FailureDecision {
 interface Tracked extends Failure {
   /** The number of the scope's calls when it has got the error. */
   readonly at: number;
-  /** Whether the scope has begun a step or a sub-task before it has got another outcome. */
+  /** Whether the scope has begun its own step or a sub-task before it has got another outcome. */
   hasReaction: boolean;
 }
 
@@ -41,47 +41,39 @@ interface LaterCall {
   readonly after: Tracked | undefined;
 }
 
-/** A recorded result that a scope rejects. An earlier run that has also rejected the result has made the same next calls. */
-export interface Rejection {
-  /** The ids of the calls that have followed the result, and that the scope has not made yet. */
-  readonly unrepeated: Set<string>;
-  /** Holds the task or warns. Call if the scope takes another path. */
-  readonly diverge: () => void;
-}
-
 /** The failures of one scope, and the calls that have followed them. */
 export class ScopeFailures {
-  /** Set until the scope has repeated those calls. */
-  rejection: Rejection | undefined;
+  /** Why the scope rejects a recorded result, until it has repeated its calls. See `ChangeGuard.rejected`. */
+  rejection: string | undefined;
   /** The ids of the scope's calls so far. */
   readonly ids = new Set<string>();
   private readonly failures: Tracked[] = [];
   private latest: Tracked | undefined;
   private count = 0;
-  /** The number of the last call of each kind. `joined`: one with a new name, after all branches have ended. */
-  private readonly last = { step: 0, wait: 0, subtask: 0, joined: 0 };
+  /**
+   * The number of the last call of each kind. `own`: a step or a sub-task that no adapter has made. `joined`: such a call
+   * with a new name, after all branches have ended. `toolCaller`: a call of a model that a tool has followed.
+   */
+  private readonly last = { step: 0, wait: 0, subtask: 0, own: 0, joined: 0, model: 0, toolCaller: 0 };
   private readonly names = new Set<string>();
   private doubted: { readonly call: CallName; readonly hasCaused: (error: unknown) => boolean }[] | undefined;
 
   /** Set from the first outage on. */
   private later: LaterCall[] | undefined;
 
-  called(method: Method, name: string, isAlone: boolean): void {
-    const kind = kindOf(method);
-    this.last[kind] = ++this.count;
-    if (kind === 'wait') return;
-    if (this.latest !== undefined) this.latest.hasReaction = true;
-    if (isAlone && !this.names.has(name)) this.last.joined = this.count;
-    this.names.add(name);
-  }
-
-  /** Call after {@link called}, once the arguments of the call are validated. */
-  identified({ id, method, role }: CallName, isAlone: boolean): void {
-    this.ids.add(id);
-    if (this.rejection?.unrepeated.delete(id) && this.rejection.unrepeated.size === 0)
-      this.rejection = undefined;
+  called({ id, method, name, role }: CallName, isAlone: boolean): void {
+    const { last } = this;
     const isOwnWork = role === undefined && kindOf(method) !== 'wait';
+    last[kindOf(method)] = ++this.count;
+    this.ids.add(id);
     this.later?.push({ id, number: this.count, isOwnWork, isAlone, after: this.latest });
+    if (role === 'model') last.model = this.count;
+    if (role === 'framework') last.toolCaller = last.model;
+    if (!isOwnWork) return;
+    last.own = this.count;
+    if (this.latest !== undefined) this.latest.hasReaction = true;
+    if (isAlone && !this.names.has(name)) last.joined = this.count;
+    this.names.add(name);
   }
 
   /** Notes a succeeded step whose result may still be rejected, such as the response of a model. */
@@ -110,7 +102,11 @@ export class ScopeFailures {
     error: unknown,
     canPlan: boolean,
     hasRecordsIn?: (step: string) => boolean,
-  ): { readonly calls: DecidedCall[]; readonly outage: EscapedOutage | undefined } {
+  ): {
+    readonly calls: DecidedCall[];
+    readonly outage: EscapedOutage | undefined;
+    readonly isFinal: boolean;
+  } {
     const { kind } = failureOf(error);
     const errors = new Set(errorsIn(error));
     const isPermanent = kind === 'permanent';
@@ -119,14 +115,16 @@ export class ScopeFailures {
     const thrown = new Set(
       this.failures.filter((one) => errors.has(one.error) || (end.isOverBudget && lacksBudget(one.error))),
     );
-    const causes = this.failures.filter((one) => isOutage(one) && isCause(this.factsOf(one, thrown), end));
+    const causes = this.failures.filter(
+      (one) => isOutage(one) && isCause(this.factsOf(one, thrown, end), end),
+    );
     const outages = causes.length > 0 ? this.failures.filter((one) => isOutage(one) && !isFinal(one)) : [];
     const withoutResult = new Set(outages.map(({ call }) => call.id).filter((id) => !hasRecordsIn?.(id)));
     const series = this.seriesOf(outages, withoutResult);
     const escaped = kind === 'later' ? [] : [...series, ...causes];
     const final = new Set(escaped.filter((one) => isFinal(one) || this.isCompensated(one, withoutResult)));
     const facts = this.failures.map((one): FailureFacts => ({
-      ...this.factsOf(one, thrown),
+      ...this.factsOf(one, thrown, end),
       ...(series.has(one) && { isThrown: true, mayBeCompensated: false }),
       ...(final.has(one) && canPlan && { kind: 'final', mayBeCompensated: true }),
     }));
@@ -137,17 +135,21 @@ export class ScopeFailures {
         call: this.failures[at]!.call,
       })),
       outage: escaped.length > 0 ? { retryAfterMs, isFinal: final.size > 0 } : undefined,
+      isFinal: facts.some((one) => one.kind !== 'final' && one.mayBeCompensated && isCause(one, end)),
     };
   }
 
-  private factsOf(failure: Tracked, thrown: ReadonlySet<Tracked>): FailureFacts {
+  private factsOf(failure: Tracked, thrown: ReadonlySet<Tracked>, end: ScopeEnd): FailureFacts {
     return {
       kind: failureKindOf(failure),
       isThrown: thrown.has(failure),
       isHandled: failure.wasHandled || failure.isIntended === true || failure.at < this.count,
       hasLaterWait: this.last.wait > failure.at,
       // Promises don't show their branches, so a final error counts the work of all branches.
-      mayBeCompensated: isFinal(failure) ? this.hasLaterWork(failure) : this.isFollowed(failure),
+      mayBeCompensated:
+        isFinal(failure) || !(thrown.has(failure) || failure.isConcurrent)
+          ? this.hasLaterWork(failure)
+          : this.isFollowed(failure, end),
     };
   }
 
@@ -170,11 +172,13 @@ export class ScopeFailures {
     );
   }
 
-  /** Whether later work may depend on the error, as opposed to the work of other branches. */
-  private isFollowed(failure: Tracked): boolean {
-    return failure.isConcurrent
-      ? failure.hasReaction || this.last.joined > failure.at
-      : this.hasLaterWork(failure);
+  /**
+   * Whether later work may depend on the error, as opposed to the work of other branches. The tools of one response are such
+   * branches. Example of a budget: an agent goes on while its tools fail. A replay with a higher budget simply runs them.
+   */
+  private isFollowed({ at, isConcurrent, hasReaction }: Tracked, { isOverBudget }: ScopeEnd): boolean {
+    const { own, joined, toolCaller } = this.last;
+    return isConcurrent ? hasReaction || joined > at : own > at || (toolCaller > at && !isOverBudget);
   }
 
   private hasLaterWork({ at }: Tracked): boolean {

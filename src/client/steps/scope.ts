@@ -2,7 +2,7 @@ import { MAX_COST } from '../../wire/native/tasks/task-options.ts';
 import type { Processing } from '../tasks/traces.ts';
 import type { SubtaskIds } from '../subtasks/subtask-ids.ts';
 import type { CallName, Role } from './call-name.ts';
-import type { CatchUp } from './catch-up.ts';
+import type { DueCalls } from './due-calls.ts';
 import type { Muting } from './journal/muting.ts';
 import type { Scheduler } from './order/scheduler.ts';
 import type { EscapedOutage } from './outages.ts';
@@ -27,13 +27,27 @@ export class Scope {
   inner: Set<Scope> | undefined;
   /** Set at its first call. */
   scheduler: Scheduler | undefined;
-  /** Set with the scheduler, if the scope was running at the last suspension. */
-  catchUp: CatchUp | undefined;
+  /** Set if it has recorded calls to repeat. */
+  due: DueCalls | undefined;
+  /** The wait that those calls share. Resolves with a due call that has not come. */
+  catchingUp: Promise<CallName | undefined> | undefined;
+  /** How many of its calls wait for due ones, including its return. */
+  gated = 0;
+  /** The sub-tasks of which it is not known yet whether they may start. */
+  undecided: Set<CallName> | undefined;
+  /** Whether `onChange` has accepted a change of its calls. */
+  isChanged = false;
+  /** See `ChangeGuard.ignore`. */
+  ignoredName: string | undefined;
+  /** Set while its code has ended, and its other branches may still make calls. */
+  ending: 'checked' | 'thrown' | undefined;
+  /** Of an own step with a key, until its body makes a call. */
+  unmarked: CallName | undefined;
+  /** Of a step: settles with its body. */
+  running: Promise<unknown> | undefined;
   subtaskIds: SubtaskIds | undefined;
   /** The answered questions of an earlier execution that this one has not asked yet, by id. Set at its first question. */
   unasked: Map<string, { readonly concurrent: boolean }> | undefined;
-  /** Set from a recorded error until the next call: how an earlier run has continued. */
-  branch: { readonly after: CallName; readonly next: string; readonly batch: number } | undefined;
   /** Set while readers have its output from an earlier run. */
   muting: Muting | undefined;
   /** These four include the inner steps. */
@@ -51,6 +65,10 @@ export class Scope {
   hasAnswer = false;
   /** The outage that has ended its code, if any. */
   outage: EscapedOutage | undefined;
+  /** Whether its error is final, because another execution could combine a new outcome with an old effect. */
+  isFinal = false;
+  /** Whether its end has shown a mistake, so that its result must not be recorded. */
+  hasMistake = false;
   /** Of a failed body: whether a handler that had failed in the same way would need a confirmation for its replay. */
   needsConfirmation = false;
   /** Whether the code has ended. Inner steps may still run. */
@@ -102,7 +120,7 @@ export class Scope {
 
   /** Whether its code only waits. */
   get isBlocked(): boolean {
-    return !this.isClosed && this.scheduler?.isBlocked === true;
+    return !this.isClosed && !this.ending && this.scheduler?.isBlocked === true;
   }
 
   /** This scope and the bodies inside it that have not ended, outermost first. */

@@ -1,12 +1,14 @@
 /** Runs the body of a step once, and records its outcome. */
 import type { Timer } from '../../std/clock.ts';
+import { HubError } from '../../std/errors.ts';
+import { withTimeout } from '../../std/timeout.ts';
 import { StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { clampMs } from '../base/checks.ts';
 import type { StepError } from '../tasks/failures.ts';
 import { TaskSuspended } from '../tasks/failures.ts';
 import { Upload } from '../values/upload.ts';
 import type { Schema } from '../values/schema.ts';
-import { hasLostBigint } from './bigints.ts';
+import { isStandardSchema } from '../values/schema.ts';
 import type { CallName } from './call-name.ts';
 import type { RunningStep } from './context.ts';
 import type { RecordedError } from './errors.ts';
@@ -16,11 +18,13 @@ import { reserveCost } from './lease-calls.ts';
 import type { Call } from './order/call.ts';
 import { diagnoseTry, isWithinOutage } from './outages.ts';
 import type { NewStep } from './recorder.ts';
+import { lossOf } from './result-loss.ts';
 import type { RetryPolicy } from './retry-policy.ts';
 import { delayAfter } from './retry-policy.ts';
 import type { Run } from './run.ts';
 import { Scope } from './scope.ts';
 import { idempotencyKeyOf } from './step-ids.ts';
+import { STOP_DELAY_MS } from './time-limits.ts';
 import type { ResultLimit } from './values.ts';
 import { decodeResult, encodeResult, readUpload } from './values.ts';
 import { ignoreIfUnhandled } from './waits/unhandled.ts';
@@ -81,6 +85,8 @@ export class StepTry {
   private readonly attempt: number;
   private readonly call: Call;
   private timer: Timer | undefined;
+  /** The bodies that the timeout has aborted. */
+  private aborted: readonly Scope[] = [];
   private durationMs = 0;
 
   constructor(run: Run, step: GivenStep, attempt: number, call: Call) {
@@ -103,6 +109,8 @@ export class StepTry {
     const scope = new Scope(step.id, step.outer, step.outer.span?.step(step), ended.reject);
     scope.name = step.name;
     scope.role = step.role;
+    if (step.key !== '' && step.role === undefined && !this.call.isAside) scope.unmarked = step;
+    run.changes.begin(scope);
     run.gate.started(scope);
     try {
       const result = await this.runBody(scope, ended);
@@ -133,7 +141,8 @@ export class StepTry {
     scope.muting = run.journal.muting.get(step.id);
     this.call.body = scope;
     if (step.timeoutMs < Infinity) this.limitTime(scope, step.timeoutMs);
-    this.callBody(scope).then(ended.resolve, ended.reject);
+    scope.running = this.callBody(scope);
+    scope.running.then(ended.resolve, ended.reject);
     let value: unknown;
     let thrown: Thrown | undefined;
     try {
@@ -149,9 +158,19 @@ export class StepTry {
       scope.addCost(step.estimate);
       run.host.reportCost(step.estimate);
     }
+    if (this.aborted.length > 0 && !this.isLast && !(await this.haveStopped())) scope.isFinal = true;
     run.checkNotCutOff();
+    if (scope.hasMistake) run.checkNotFailed();
     if (scope.dropReason !== undefined && step.outer.hasEnded) throw scope.dropReason;
     return thrown ?? { value };
+  }
+
+  /** A body that still runs, or that has returned after all, has its effect beside that of the next try. */
+  private async haveStopped(): Promise<boolean> {
+    let left = this.aborted.length;
+    const ends = this.aborted.map(({ running }) => running!.catch(() => left--));
+    await withTimeout(this.run.deps.clock, STOP_DELAY_MS, Promise.all(ends));
+    return left === 0;
   }
 
   private async callBody(scope: Scope): Promise<unknown> {
@@ -169,13 +188,17 @@ export class StepTry {
     const { name, timeoutMs } = this.step;
     this.timer = clock.after(ms, () => {
       if (this.run.gate.blocksStepIn(scope)) return;
-      const remainingMs = scope.isBlocked
-        ? Math.max(1, timeoutMs)
-        : scope.waitedAt + timeoutMs - clock.elapsed();
+      const remainingMs =
+        scope.isBlocked || scope.tree.some(({ gated }) => gated > 0)
+          ? Math.max(1, timeoutMs)
+          : scope.waitedAt + timeoutMs - clock.elapsed();
       if (remainingMs > 0) return this.limitTime(scope, remainingMs);
       const error = new Error(`the step ${JSON.stringify(name)} has not ended within ${timeoutMs} ms`);
       if (scope.scheduler?.isFrozen !== true) scope.withdrawWaits();
+      // The call of a model has no effect.
+      this.aborted = scope.tree.filter(({ role }) => role !== 'model');
       scope.drop(ignoreIfUnhandled(Object.assign(error, { name: 'StepTimeout' })));
+      this.run.changes.moved();
     });
   }
 
@@ -193,12 +216,14 @@ export class StepTry {
     try {
       result = encodeResult(name, returned, this.limit);
       value = await decodeResult(name, { parts: [result], resultBytes: result.length }, schema);
+      // A schema selects and converts properties on purpose.
+      const loss = this.step.role === undefined && !isStandardSchema(schema) && lossOf(returned, value);
+      if (loss)
+        throw new HubError('invalid', `in ${describeCall(this.step)}, result${loss}`, { field: 'result' });
     } catch (error) {
       // Otherwise each later run would repeat the body.
       return this.run.fail(error);
     }
-    if (this.step.role === undefined && schema === undefined && hasLostBigint(returned, value))
-      this.run.recorder.warn(WARNINGS.bigint(describeCall(this.step)));
     if (this.step.role === undefined)
       this.run.deps.observer?.stepReturned(this.run.host.taskId, this.step, returned, value);
     await this.record(scope, { state: StepState.SUCCEEDED, result });
@@ -212,6 +237,7 @@ export class StepTry {
     const { kind, retryAfterMs } = diagnoseTry(cause, scope.outage, this.step, this.run.deps.clock.now());
     const found = { ...recordedErrorOf(cause) };
     found.permanent ||= kind === 'hopeless';
+    found.final ||= scope.isFinal;
     if (scope.outage?.isFinal)
       return this.recordFailure(scope, cause, { ...found, final: true, outageMs: retryAfterMs });
     const canRecover = !found.final && !found.permanent;

@@ -19,7 +19,7 @@ import { stepErrorOf } from './errors.ts';
 import type { RecordedStep } from './journal.ts';
 import type { Outcome } from './order/call.ts';
 import { ROLE } from './outages.ts';
-import { retryPolicyOf, timeoutOf } from './retry-policy.ts';
+import { defaultTriesOf, retryPolicyOf, timeoutOf } from './retry-policy.ts';
 import type { CallSite, Run } from './run.ts';
 import type { Scope } from './scope.ts';
 import { retryIdOf } from './step-ids.ts';
@@ -59,7 +59,9 @@ export function step(
     const isOwn = options[ROLE] === undefined;
     return {
       estimate: count(options.cost, 'cost'),
-      retry: retryPolicyOf(options.retry ?? run.deps.steps?.retry ?? isOwn),
+      retry: retryPolicyOf(
+        options.retry ?? run.deps.steps?.retry ?? (isOwn && defaultTriesOf(run.host.task)),
+      ),
       timeoutMs: timeoutOf(options.timeoutMs ?? run.deps.steps?.timeoutMs),
       role: options[ROLE],
       hasOwnOutput: options[OWN_OUTPUT] === true,

@@ -19,11 +19,14 @@ import type { CallSite, Run } from './run.ts';
 import { decodeFailure, encodeFailure } from './request-failures.ts';
 import { timeoutOf } from './retry-policy.ts';
 import type { Scope } from './scope.ts';
+import { UPLOAD_DELAY_MS } from './time-limits.ts';
 import { never } from '../async/never.ts';
 
 interface GivenSubtask extends CallName {
   readonly prepared: PreparedSubtask;
 }
+
+type Sender<T> = (prepared: PreparedSubtask) => Promise<T>;
 
 /** See `TaskContext.request`. */
 export function request(
@@ -42,11 +45,12 @@ export function request(
   const given = { ...options };
   return run.call('request', validate, (site, { prepared }) => {
     if (given.onQuestion ?? given.onProgress) {
-      site.scope.catchUp?.allowUnasked();
-      run.journal.unreached.forgetScope(site.scope.id);
+      site.scope.due?.allowCallbacks(site.scope.id, run.journal.beganInVersion1);
+      run.changes.moved();
     }
     const known = knownOutcome(site, given.signal);
-    if (known === undefined) return sendRequest(site, subtasks, prepared, optionsFor(site, given));
+    if (known && prepared.id) run.earlierChildren?.add(site.call.name, prepared.id);
+    if (known === undefined) return sendRequest(site, subtasks, prepared, optionsFor(site, given, prepared));
     prepared.child.upload?.source.close?.();
     return Promise.resolve(known);
   });
@@ -62,50 +66,115 @@ export function publish(
   return run.call(
     method,
     (scope) => givenOf(method, scope, prepare()),
-    async (site, { prepared }) => {
-      const { scheduler, call } = site;
-      expectExisting(site, prepared);
-      scheduler.setActive(call, true);
-      if (run.recorder.unacknowledged) await whenDurable(run, prepared);
-      if (!scheduler.isOpen(call)) return never();
-      return { kind: 'value', value: await subtasks.sendPublish(prepared) };
-    },
+    async (site, { prepared }) => ({
+      kind: 'value',
+      value: await send(site, prepared, (checked) => subtasks.sendPublish(checked)),
+    }),
   );
 }
 
 function givenOf(method: CallName['method'], { ids }: Scope, prepared: PreparedSubtask): GivenSubtask {
-  const { id: key = prepared.child.to } = prepared;
-  return {
-    id: method === 'request' ? ids.request(key) : ids.publish(key),
-    method,
-    name: prepared.child.to,
-    key,
-    prepared,
-  };
+  const { key, child } = prepared;
+  const id = method === 'request' ? ids.request(identityOf(prepared)) : ids.publish(identityOf(prepared));
+  return { id, method, name: child.to, key, prepared };
 }
 
-/** Before its scope has caught up, a sub-task must be one that the task already has. */
-function expectExisting({ run, scope, call }: CallSite, prepared: PreparedSubtask): void {
-  if (!run.changes.isUnexpected(scope, call)) return;
-  const { child } = prepared;
-  const onlyIfExists = run.changes.holds;
-  if (onlyIfExists) prepared.child = { ...child, parent: { ...child.parent!, onlyIfExists } };
-  prepared.onAnswer = (answer) => {
-    const isNew =
-      answer instanceof HubError
-        ? answer.field === ONLY_IF_EXISTS
-        : !onlyIfExists && answer.duplicate === false;
-    if (isNew) run.changes.diverged(scope, call);
-  };
+function identityOf({ id, child }: PreparedSubtask): string {
+  return id ?? child.to;
 }
 
-/** A sub-task may depend on the order of earlier outcomes. Meanwhile the handler may reuse the buffer of the payload. */
-async function whenDurable(run: Run, prepared: PreparedSubtask): Promise<void> {
+/** Sends a sub-task, unless it is new while the scope has not repeated its calls. */
+function send<T>(
+  site: CallSite,
+  prepared: PreparedSubtask,
+  sender: Sender<T>,
+  signal?: AbortSignal,
+): Promise<T> {
+  const { run, scheduler, call } = site;
+  const { earlierChildren } = run;
+  const { id, key } = prepared;
+  scheduler.setActive(call, true);
+  if (id !== undefined) earlierChildren?.add(call.name, id);
+  else
+    prepared.onAnswer = (answer) => answer instanceof HubError || earlierChildren?.add(call.name, answer.id);
+  const mayBeListed = earlierChildren && id !== undefined && key === '' && call.method !== 'cleanup';
+  if (call.isUnexpected || mayBeListed)
+    return sendIfAdmitted(site, prepared, sender, mayBeListed ? id : undefined, signal);
+  return sendDurably(site, prepared, sender);
+}
+
+/** The journal may lack the marker of a sub-task, so the broker decides whether the task has it. */
+async function sendIfAdmitted<T>(
+  site: CallSite,
+  prepared: PreparedSubtask,
+  sender: Sender<T>,
+  listedId: string | undefined,
+  signal: AbortSignal | undefined,
+): Promise<T> {
+  const { run, scope, call } = site;
+  const { changes } = run;
+  const { upload } = copyPayload(prepared).child;
+  const decided = changes.delayEnd(scope, call);
+  let isAdmitted = await (listedId === undefined || run.earlierChildren!.admits(scope, call, listedId));
+  if (isAdmitted && call.isUnexpected && !call.isKnown) {
+    let blocker = upload
+      ? await changes.until(scope, () => scope.due?.blockerOf(call.key), UPLOAD_DELAY_MS)
+      : scope.due?.blockerOf(call.key);
+    if (blocker && (!upload || changes.holds)) {
+      const child = { ...prepared.child, parent: { ...prepared.child.parent!, onlyIfExists: true } };
+      const onAnswer = (answer: TaskHandle | HubError): void => {
+        if (isNewChild(answer)) return;
+        mark(site, prepared);
+        decided();
+      };
+      try {
+        const sent = await sendDurably(site, { ...prepared, child, onAnswer }, sender);
+        decided();
+        return sent;
+      } catch (error) {
+        if (!isNewChild(error)) {
+          decided();
+          throw error;
+        }
+      }
+      if (!upload) blocker = await changes.catchUp(scope, call.key, signal);
+      isAdmitted = changes.admits(scope, call, blocker);
+    }
+  }
+  const sent = isAdmitted ? sendDurably(site, prepared, sender) : never();
+  decided();
+  return sent;
+}
+
+function isNewChild(answer: unknown): boolean {
+  return answer instanceof HubError && answer.field === ONLY_IF_EXISTS;
+}
+
+/** The id of an upload without a key does not depend on its content, so a marker would hide a change. */
+function mark({ run, scope, call }: CallSite, { id }: PreparedSubtask): void {
+  if (id !== undefined && !call.isAside && run.canSucceed) run.mark(scope, call);
+}
+
+/** A sub-task may depend on the order of earlier outcomes. */
+async function sendDurably<T>(site: CallSite, prepared: PreparedSubtask, sender: Sender<T>): Promise<T> {
+  const { run, scheduler, call } = site;
+  if (run.recorder.unacknowledged) {
+    copyPayload(prepared);
+    await run.recorder.unacknowledged;
+    run.checkCanWrite();
+  }
+  if (!scheduler.isOpen(call)) return never();
+  // The broker stores the entries of a write before its steps, so an earlier marker could precede the error that it follows.
+  if (!prepared.child.parent!.onlyIfExists) mark(site, prepared);
+  return sender(prepared);
+}
+
+/** The handler may reuse the buffer of the payload while the sub-task waits. */
+function copyPayload(prepared: PreparedSubtask): PreparedSubtask {
   const { payload, headers } = prepared.child;
   const copy = typeof payload === 'string' ? payload : new Uint8Array(payload);
   prepared.child = { ...prepared.child, payload: copy, headers: headers && { ...headers } };
-  await run.recorder.unacknowledged;
-  run.checkCanWrite();
+  return prepared;
 }
 
 function knownOutcome({ run, call }: CallSite, signal: AbortSignal | undefined): Outcome | undefined {
@@ -120,7 +189,7 @@ function cancellation(signal: AbortSignal, afterMs: number): Outcome {
   return cancellationBy(signal, abortError(signal, true), afterMs);
 }
 
-function optionsFor(site: CallSite, options: RequestOptions): RequestOptions {
+function optionsFor(site: CallSite, options: RequestOptions, prepared: PreparedSubtask): RequestOptions {
   const { run, scope, call } = site;
   const { onQuestion, onProgress } = options;
   // An entry shows that the result has come in time.
@@ -132,7 +201,8 @@ function optionsFor(site: CallSite, options: RequestOptions): RequestOptions {
     timeoutMs: timeoutMs < Infinity ? Math.max(0, timeoutMs) : undefined,
     onProgress:
       onProgress &&
-      ((progress) => run.aside(scope, { occasion: ['progress', call.key] }, () => onProgress(progress))),
+      ((progress) =>
+        run.aside(scope, { occasion: ['progress', identityOf(prepared)] }, () => onProgress(progress))),
     onQuestion: onQuestion && ((question) => answer(site, onQuestion, question)),
   };
 }
@@ -164,7 +234,6 @@ async function sendRequest(
   const { run, scheduler, call } = site;
   const { signal, timeoutMs, onQuestion, onProgress } = options;
   const start = run.deps.clock.elapsed();
-  expectExisting(site, prepared);
   const onAccepted = ({ id }: TaskHandle): void => {
     call.awaitedId = id;
     run.idleParent.start();
@@ -173,27 +242,31 @@ async function sendRequest(
       (timeoutMs ?? onQuestion ?? onProgress) !== undefined || (!!signal && hasTimer(signal)),
     );
   };
-  scheduler.setActive(call, true);
-  if (run.recorder.unacknowledged) await whenDurable(run, prepared);
-  if (!scheduler.isOpen(call)) return never();
-  if (signal?.aborted) return cancellation(signal, 0);
+  const onResult = (): void => scheduler.setActive(call, true);
+  const sender = async (checked: PreparedSubtask): Promise<Outcome> =>
+    signal?.aborted
+      ? cancellation(signal, 0)
+      : { kind: 'value', value: await subtasks.sendRequest(checked, options, { onAccepted, onResult }) };
   try {
-    const onResult = (): void => scheduler.setActive(call, true);
-    return { kind: 'value', value: await subtasks.sendRequest(prepared, options, { onAccepted, onResult }) };
+    return await send(site, prepared, sender, signal);
   } catch (error) {
     run.checkCanWrite();
     if (signal?.aborted && isCancelledByCaller(error))
       return cancellation(signal, clampMs(run.deps.clock.elapsed() - start));
     // It needs no record, because each run validates the same kept result.
     if (isInvalidResult(error)) return { kind: 'failure', error };
-    return recordFailure(site, error);
+    return recordFailure(site, identityOf(prepared), error);
   }
 }
 
-async function recordFailure({ run, scope, scheduler, call }: CallSite, error: unknown): Promise<Outcome> {
+async function recordFailure(
+  { run, scope, scheduler, call }: CallSite,
+  key: string,
+  error: unknown,
+): Promise<Outcome> {
   const failure = scope.isClosed || !scheduler.isOpen(call) ? undefined : encodeFailure(error);
   if (failure === undefined) throw error;
-  const { id, key, isConcurrent: concurrent, sleepsBefore } = call;
+  const { id, isConcurrent: concurrent, sleepsBefore } = call;
   await run.recorder.step({
     id,
     name: 'request',

@@ -9,8 +9,8 @@
 // The order of outcomes.
 
 /**
- * How long a replay waits for a recorded call before it gives up the recorded order. The handler may be doing its own
- * I/O before that call, but a deployment may also have removed the call.
+ * How long a replay waits for a recorded call before it holds a new call, or gives up the recorded order. The handler may
+ * be doing its own I/O before that call, but a deployment may also have removed the call.
  */
 export const STALL_DELAY_MS = 3_000;
 
@@ -23,19 +23,11 @@ export const OPTIONAL_CALL_DELAY_MS = 250;
 
 // Changed handlers.
 
-/**
- * How long a new call waits for the other branches to catch up. Example: one branch gets its answer and calls a new
- * step, while another branch still reads a file before its recorded step. That handler has not changed. The delay is
- * repeated as long as the scope gets outcomes.
- */
-export const CATCH_UP_DELAY_MS = 250;
+/** A concurrent call gets twice the time that the earlier runs have taken, between `STALL_DELAY_MS` and this limit. */
+export const MAX_BRANCH_DELAY_MS = 60_000;
 
-/**
- * Example: an answer has won a race with a sleep, and the replay reaches the sleep first. The sleep checks this often
- * whether the handler has repeated the question. After `STALL_DELAY_MS`, the task is held. Go checks less often than
- * the other SDKs, for no known reason.
- */
-export const ANSWER_CHECK_INTERVAL_MS = 10;
+/** An upload can't be sent twice, so it waits this long for the other branches before it asks whether it is new. */
+export const UPLOAD_DELAY_MS = 250;
 
 /**
  * A step fails if it asks a new question instead of an answered one. Another branch of the step may be about to repeat
@@ -43,14 +35,6 @@ export const ANSWER_CHECK_INTERVAL_MS = 10;
  * answers instead.
  */
 export const REPEATED_QUESTION_DELAY_MS = 3_000;
-
-/**
- * A sleep without a key gets a warning if it is longer than its recorded duration times the factor, plus the margin.
- * Such a sleep has probably got the record of another sleep. Smaller differences are normal if the handler computes the
- * duration.
- */
-export const CHANGED_SLEEP_FACTOR = 2;
-export const CHANGED_SLEEP_MARGIN_MS = 60_000;
 
 /**
  * A held task is delivered again after this time, plus up to as much jitter. The task then finds a worker with matching
@@ -127,6 +111,9 @@ export const UNWINDING_TIMEOUT_MS = 30_000;
  * frees the worker.
  */
 export const MAX_LOCAL_DELAY_MS = 5_000;
+
+/** How long the body of a step may take to stop after its timeout. Otherwise no try follows. */
+export const STOP_DELAY_MS = 1_000;
 
 /** Limits the delay that a service requests, so that a wrong Retry-After header can't postpone a task for days. */
 export const MAX_RETRY_AFTER_MS = 3_600_000;

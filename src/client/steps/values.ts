@@ -1,5 +1,7 @@
 /** Converts the results of steps and the answers to questions. */
 import { create, toBinary } from '@bufbuild/protobuf';
+import { readingOf } from '../../core/answers/reading.ts';
+import { AnswerSchema } from '../../core/answers/schema.ts';
 import { HubError, messageOf } from '../../std/errors.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import type { Content as WireContent } from '../../wire/gen/agenthub/v1/task_pb.ts';
@@ -111,6 +113,19 @@ export async function parseContent(
   const validation = await schema['~standard'].validate(value);
   const json = validation.issues && given?.case === 'text' ? parsedIfJson(given.value) : undefined;
   return json === undefined ? validation : schema['~standard'].validate(json);
+}
+
+/** Like {@link parseContent}, for an answer to a question that had no schema yet, so that the broker has not checked it. */
+export function parseUnchecked(
+  content: WireContent | undefined,
+  jsonSchema: string,
+): Promise<Validation> | Validation {
+  if (jsonSchema === '') return parseContent(content, undefined);
+  const { case: kind, value } = content?.value ?? {};
+  if (typeof value !== 'string') return { issues: [{ message: 'the answer must be JSON or text' }] };
+  const reading = readingOf(new AnswerSchema(jsonSchema), kind === 'json' ? kind : 'text', value);
+  if (typeof reading === 'object') return { issues: [{ message: reading.refusal }] };
+  return { value: reading === 'json' ? parseJson(value) : value };
 }
 
 function parsedIfJson(text: string): unknown {

@@ -1,5 +1,6 @@
-/** The replay warnings. Each text is the same in every run, because the broker drops repeated texts. Pure. */
+/** The texts of replay warnings and mistakes. Each text is the same in every run, because the broker drops repeated texts. Pure. */
 import type { CallName } from './call-name.ts';
+import { kindOf } from './call-name.ts';
 import { AWAIT_CALLER } from '../tasks/late-call.ts';
 import type { ReplayWarning } from '../tasks/replay-warning.ts';
 
@@ -8,98 +9,68 @@ export function describeCall({ method, name }: { readonly method: string; readon
   return `${method}(${name === '' ? '' : JSON.stringify(name)})`;
 }
 
-/** Like {@link describeCall}, with the key of a step or a sleep. */
-export function describeKeyedCall(call: CallName): string {
-  const hasKey = call.key !== '' && (call.method === 'step' || call.method === 'sleep');
-  return describeCall(call) + (hasKey ? ` with the key ${JSON.stringify(call.key)}` : '');
+function withKey(call: CallName): string {
+  if (call.method === 'step' && call.name === '') return 'an unfinished step';
+  return describeCall(call) + (call.key === '' ? '' : ` with the key ${JSON.stringify(call.key)}`);
 }
 
-const TO_CONTINUE = 'to continue, start a worker that makes the recorded calls (see "Held tasks")';
-const IS_BEHIND = 'the handler has not repeated all calls up to its last wait';
+/** The next steps after a change. */
+export const TO_CONTINUE = '; to continue, start a worker that makes the recorded calls (see "Held tasks")';
+export const TO_REPLAY = '; replay the task with a worker that makes the recorded calls';
 
 /** The next step if a value that an earlier run has accepted is invalid. */
 export const ACCEPT_STORED = 'declare a type that accepts the stored value (see "Validators")';
 
-/** The warning for each cause. `call` is from {@link describeCall}. */
+/** How a run differs from its journal. `due` is a recorded call that the run has not repeated. */
+export const CHANGES = {
+  newCall: (call: CallName, due: CallName) =>
+    kindOf(call.method) === 'subtask' &&
+    call.method === due.method &&
+    call.name === due.name &&
+    !call.key &&
+    !due.key
+      ? `${withKey(call)} has another payload than in an earlier run; give it a key if its payload can vary`
+      : `${withKey(call)} is new to this task, but the handler has not repeated ${withKey(due)}`,
+  earlyReturn: (step: string, due: CallName) =>
+    `${step === '' ? 'the handler' : describeCall({ method: 'step', name: step })} has returned without repeating ${withKey(due)}`,
+  swapped: (call: CallName, due: CallName) =>
+    `${withKey(call)} may get the result of another call with that name, because the handler has not repeated ${withKey(due)}`,
+  ignoredAnswer: () => 'the task has an answer to a question that the handler does not ask',
+  outdatedAnswer: (call: CallName) =>
+    `the answer to ${withKey(call)} is no longer valid, although an earlier run has continued after it; ${ACCEPT_STORED}`,
+};
+
+/** The mistakes that a first run can see. `call` is from {@link describeCall}. */
+export const MISTAKES = {
+  timer: (call: string) =>
+    `the signal of ${call} has a timer, which does not run while the task is suspended; use the option timeoutMs`,
+  keys: (call: string) =>
+    `concurrent calls of ${call} follow I/O outside steps, so a later run may swap their results; give each a key`,
+  equalWaits: (call: string) =>
+    `equal concurrent calls of ${call} follow I/O outside steps, so a later run may swap their answers; ` +
+    'put the item into the question, or into the name of the input',
+  receive: (call: string) =>
+    `${call} was called while an earlier one is pending, which takes the next input; ` +
+    'use the option timeoutMs instead of a race, or cancel the earlier call with its signal',
+  anyAnswer: (call: string) =>
+    `${call} needs the option answer, because any text, even "no", would count as true; pass a schema, such as z.boolean()`,
+  wait: (call: string) =>
+    `${call} was never awaited, so the code has continued without its outcome; await the call`,
+  request: (call: string) =>
+    `${call} was never awaited, so nothing gets its result; await the call, cancel it with its signal, or use publish()`,
+  failure: (call: string) =>
+    `${call} has ended with an error that nothing has handled; await the call and each async function around it`,
+  cutOff: (call: string) =>
+    `${call} was cut off, because its handler or step had ended; await the call and each async function around it`,
+  late: (call: string) =>
+    `${call} was called after its handler or step had ended, so it has no effect; ${AWAIT_CALLER}`,
+};
+
+/** The warnings that need no `onChange`. */
 export const WARNINGS = {
-  held: (call: string) => ({
-    kind: 'held',
-    message: `${call} is new to this task, and has not started: ${IS_BEHIND}; ${TO_CONTINUE}`,
-  }),
-  ignoredAnswer: () => ({
-    kind: 'held',
-    message: `the task has an answer to a question that the handler does not ask; ${TO_CONTINUE}`,
-  }),
-  diverged: (call: string) => ({
-    kind: 'diverged',
-    message: `${call} is new to this task, and may repeat an effect: ${IS_BEHIND}; onChange: 'hold' stops such calls (see "Held tasks")`,
-  }),
-  outdatedAnswer: (call: string, holds = false) => ({
-    kind: holds ? 'held' : 'diverged',
-    message: `the answer to ${call} is no longer valid, although an earlier run has continued after it; ${ACCEPT_STORED}`,
-  }),
-  earlyReturn: (step: string) => ({
-    kind: 'early_return',
-    message:
-      `${step === '' ? 'the handler' : describeCall({ method: 'step', name: step })} has returned without repeating ` +
-      'the calls of an earlier run, so the rest of its work may be missing; ' +
-      "put each decision into a step, because a check outside a step sees the task's own earlier effects",
-  }),
-  changedOrder: () => ({
-    kind: 'changed',
-    message:
-      'the handler has not repeated the calls of its earlier run, so concurrent outcomes may come in another order; ' +
-      'put slow work and decisions into steps, and keep the old calls for old tasks with context.version',
-  }),
-  changedSleeps: () => ({
-    kind: 'changed',
-    message: 'a sleep was added, removed or made much longer since an earlier run; give each sleep a key',
-  }),
-  changedBranch: (call: string) => ({
-    kind: 'changed',
-    message:
-      `the handler has taken another path after the error of ${call} than in an earlier run; ` +
-      "decide by the error's type and fields, and not by the class of its cause",
-  }),
-  timer: (call: string) => ({
-    kind: 'unrecorded',
-    message: `the signal of ${call} has a timer, which does not run while the task is suspended; use the option timeoutMs`,
-  }),
-  keys: (call: string) => ({
-    kind: 'keys',
-    message: `concurrent calls of ${call} follow I/O outside steps, so a later run may swap their results; give each a key`,
-  }),
-  equalWaits: (call: string) => ({
-    kind: 'keys',
-    message:
-      `equal concurrent calls of ${call} follow I/O outside steps, so a later run may swap their answers; ` +
-      'put the item into the question, or into the name of the input',
-  }),
-  receive: (call: string) => ({
-    kind: 'receive',
-    message:
-      `${call} was called while an earlier one is pending, which takes the next input; ` +
-      'use the option timeoutMs instead of a race, or cancel the earlier call with its signal',
-  }),
-  discarded: (call: string) => ({
-    kind: 'discarded',
-    message:
-      `${call} has failed and runs again, but the steps that have followed its error stay finished; ` +
-      'set the option retry on the step, so that the handler gets only a final error',
-  }),
-  unrecorded: (call: string) => ({
-    kind: 'unrecorded',
-    message:
-      `the handler has continued after an error of ${call} that is not recorded, such as RetryLater, ` +
-      'so a later run may take another path; let such errors end the handler',
-  }),
   unstored: (call: string) => ({
     kind: 'unstored',
     message: `${call} has no stored outcome, so a replay from an earlier step may repeat its effect with another key`,
-  }),
-  bigint: (call: string) => ({
-    kind: 'converted',
-    message: `${call} has returned a bigint, which its caller gets as a number; put z.bigint() into the option result, or return a string`,
   }),
   late: () => ({
     kind: 'late',
@@ -108,51 +79,6 @@ export const WARNINGS = {
       'put I/O and timers that run beside a wait into steps',
   }),
 } satisfies Record<string, (call: string) => ReplayWarning>;
-
-/** The warnings for what a handler has left behind. `call` is from {@link describeCall}. */
-export const LOOSE_ENDS = {
-  wait: (call: string) => ({
-    kind: 'unawaited',
-    message: `${call} was never awaited, so the code has continued without its outcome; await the call`,
-  }),
-  request: (call: string) => ({
-    kind: 'unawaited',
-    message: `${call} was never awaited, so nothing gets its result; await the call, cancel it with its signal, or use publish() with detached: true`,
-  }),
-  failure: (call: string) => ({
-    kind: 'unawaited',
-    message: `${call} has ended with an error that nothing has handled; await the call and each async function around it`,
-  }),
-  cutOff: (call: string) => ({
-    kind: 'unawaited',
-    message: `${call} was cut off, because its handler or step had ended; await the call and each async function around it`,
-  }),
-  late: (call: string) => ({
-    kind: 'unawaited',
-    message: `${call} was called after its handler or step had ended, so it has no effect; ${AWAIT_CALLER}`,
-  }),
-  orphaned: (mailbox: string) => ({
-    kind: 'orphaned',
-    message:
-      `the handler has returned before its sub-task in ${JSON.stringify(mailbox)} has ended, so that sub-task is cancelled; ` +
-      'publish it with detached: true, or use request()',
-  }),
-} satisfies Record<string, (call: string) => ReplayWarning>;
-
-/** What the log calls a warning. */
-export function labelOf({ kind }: ReplayWarning): string {
-  return kind === 'unawaited' || kind === 'orphaned' ? 'loose end' : 'replay warning';
-}
-
-/** The warning of a scope that has run a new step, and has left out one that had succeeded. */
-export function unreachedStep(added: CallName, omitted: CallName): ReplayWarning {
-  return {
-    kind: 'unreached',
-    message:
-      `${describeKeyedCall(added)} has run, but ${describeKeyedCall(omitted)}, which had succeeded in an earlier run, ` +
-      'was not called; check whether an effect was repeated (see "Steps that a replay leaves out")',
-  };
-}
 
 /** The warning of a task that has begun with a higher version of the handler. */
 export function heldForVersion(taskVersion: number, workerVersion: number): ReplayWarning {

@@ -8,7 +8,6 @@ import type { Contract } from '../contracts/contract.ts';
 import { withValue } from '../contracts/results.ts';
 import { storedFailures, TaskFailedError } from '../tasks/failures.ts';
 import type { LeaseWriter } from '../session/lease-writer.ts';
-import type { Logger } from '../base/logger.ts';
 import type { OutgoingTask, ReceivedTask, TaskInput, TaskResult } from '../tasks/messages.ts';
 import { durabilityNumber } from '../tasks/messages.ts';
 import type { PublishOptions, RetryPredicate, TaskHandle } from '../session/publisher.ts';
@@ -35,7 +34,7 @@ export interface SubtaskOptions {
    * between attempts. Default: the type and the encoded payload identify it, and equal calls are numbered.
    */
   readonly key?: string | undefined;
-  /** The sub-task outlives its parent, does not get its deadline, and is the root of its own sub-tasks. */
+  /** The sub-task outlives even a failed parent, does not get its deadline, and is the root of its own sub-tasks. */
   readonly detached?: boolean | undefined;
   /** The sub-task gets the fairness key and the weight of its parent, unless it has a fairness key. */
   readonly inheritFairnessKey?: boolean | undefined;
@@ -85,7 +84,8 @@ export interface ParentJob {
   readonly task: ReceivedTask;
   readonly delivery: Delivery;
   readonly trace: Context | undefined;
-  readonly logger: Logger;
+  /** Fails or holds the task. */
+  readonly mistake: (message: string) => void;
   /** Whether the mailbox is known to have no throttle. */
   readonly isUnthrottled: () => boolean;
   /** @throws HubError `precondition` if the handler has ended. */
@@ -108,9 +108,11 @@ export interface PreparedSubtask {
   child: OutgoingTask;
   /** Undefined if it depends on an upload. */
   readonly id: string | undefined;
+  /** The option `key`, or ''. */
+  readonly key: string;
   readonly trace: Context | undefined;
   /** Gets the broker's answer to the publish before the handler does, and before the task is settled. */
-  onAnswer?: (answer: TaskHandle | HubError) => void;
+  onAnswer?: (answer: TaskHandle | HubError) => unknown;
   /** Validates the result of a request. */
   readonly contract?: Contract | undefined;
   /** These two are for a publish. */
@@ -151,9 +153,6 @@ export class Subtasks {
   private readonly publishes = new Set<Promise<unknown>>();
   /** In a retry: whether each sub-task existed before this attempt, by id. */
   private readonly existedBefore = new Map<string, boolean>();
-  /** The ids of the sub-tasks that were published, and that end with their parent. */
-  private readonly publishedIds = new Set<string>();
-  private readonly requestedIds = new Set<string>();
   /** Set while the last request waits for the slots. */
   private resumption: PromiseWithResolvers<void> | undefined;
   /** Why all waits have ended. */
@@ -173,11 +172,6 @@ export class Subtasks {
   /** The sub-tasks of the pending requests, in the order of their acceptance. */
   get pending(): RequestedSubtask[] {
     return [...this.requested.values()];
-  }
-
-  /** The ids of the sub-tasks that end with their parent, and that the handler has never waited for. */
-  get unrequested(): ReadonlySet<string> {
-    return this.publishedIds.difference(this.requestedIds);
   }
 
   /** Ends all waits, because the delivery can't succeed. The sub-tasks continue, for the next delivery. */
@@ -206,7 +200,6 @@ export class Subtasks {
     checkOptionNames(options, REQUEST);
     const given = this.childOf('request', task, options);
     const child = this.sender.prepareRequest({ ...given.input, keepResult: true }, options, this.idOf(given));
-    this.requestedIds.add(child.id);
     const answersQuestions = options.onQuestion !== undefined;
     return preparedOf({ ...child, parent: { ...child.parent!, answersQuestions, privateId: true } }, given);
   }
@@ -251,8 +244,6 @@ export class Subtasks {
     let isWaiting = true;
     const step = this.job.step();
     const onAccepted = (handle: TaskHandle): void => {
-      // The id of a sub-task with an upload is known only now.
-      this.requestedIds.add(handle.id);
       if (!isWaiting) return;
       this.requested.set(request, { mailbox: child.to, id: handle.id, step });
       observer?.onAccepted(handle);
@@ -296,7 +287,7 @@ export class Subtasks {
       return true;
     };
     const published = this.sender.publish(child, durability, shouldRetry, trace, signal);
-    this.track(published, onAnswer, ({ id }) => child.parent?.detached || this.publishedIds.add(id));
+    this.track(published, onAnswer);
     try {
       return await published;
     } finally {
@@ -352,9 +343,8 @@ export class Subtasks {
     return (child) => {
       const id = ids[method](child, key);
       if (key !== '' && ids.conflicts(id, child))
-        this.job.logger.warn(
-          { task: this.job.task.id, mailbox: child.to, key },
-          'two different sub-tasks have the same key, so the second gets the result of the first; give each its own key',
+        this.job.mistake(
+          `key ${JSON.stringify(key)} is used by two different sub-tasks in ${JSON.stringify(child.to)}; give each its own key`,
         );
       return id;
     };
@@ -421,6 +411,6 @@ export class Subtasks {
 }
 
 function preparedOf(child: OutgoingTask, { ids, key, trace }: Child): PreparedSubtask {
-  if (child.upload === undefined) return { child, id: child.id, trace };
-  return { child, id: key === '' ? undefined : ids.next(child, key), trace };
+  if (child.upload === undefined) return { child, id: child.id, key, trace };
+  return { child, id: key === '' ? undefined : ids.next(child, key), key, trace };
 }

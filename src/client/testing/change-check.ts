@@ -11,7 +11,7 @@ import { textOf } from './trial.ts';
 export interface Finding {
   /** Where the code was switched, such as `after step 1 ('charge')`. */
   readonly point: string;
-  /** `held`, `failed`, `repeated`, `dropped`, `swapped`, `differs`, or the kind of a replay warning, such as `diverged`. */
+  /** `held`, `failed`, `repeated`, `dropped`, `swapped`, `differs`, or the kind of a replay warning, such as `changed`. */
   readonly kind: string;
   readonly message: string;
 }

@@ -48,9 +48,9 @@ export interface RunOptions extends HandlerOptions, Pick<ConnectOptions, 'logger
   /** The worker crashes when this many steps of the task have ended, and a new worker continues. */
   readonly crashAfter?: number | undefined;
   /**
-   * After the undisturbed run, runs a new task for each step, with a crash after that step. Fails on a replay warning other
-   * than `converted`, `diverged`, `early_return`, `input`, `orphaned`, `unawaited`, `unreached` or `unstored`, if storing
-   * loses a part of a result, or if steps, questions, sub-tasks or the result differ. A function is called before each run, to reset your fakes.
+   * After the undisturbed run, runs a new task for each step, with a crash after that step. Fails on the replay warnings
+   * `changed` and `late`, or if steps, questions, sub-tasks or the result differ. A function is called before each run, to reset
+   * your fakes.
    */
   readonly checkReplay?: boolean | (() => unknown) | undefined;
   /**
@@ -91,7 +91,7 @@ export interface Harness extends LocalBroker {
    * of retries end at once.
    *
    * @throws TaskFailedError if the task does not succeed; AssertionError if an answer or an input is missing, refused or
-   * unused, if a requested mailbox has no worker, if a task is held, if a question is never awaited,
+   * unused, if a requested mailbox has no worker, if a task is held,
    * if the crash is not reached, if `checkReplay` fails, and after the timeout.
    */
   run(workers: StartWorkers, task: TaskInput, options?: RunOptions): Promise<TaskRun>;
@@ -275,8 +275,7 @@ async function runOnce(
       output: stream.text,
       cost: tree[0]?.totalCost ?? 0,
       events,
-      changedResults: [...timeline.resultChanges.keys()],
-      looseEnds: [...timeline.looseEnds],
+      changedResults: [...timeline.resultChanges],
     };
     const facts = options.needsFacts ? await factsOf(ended, tree, probe.subtaskResults) : [];
     const state = options.readState ? factsOfState(await options.readState()) : [];

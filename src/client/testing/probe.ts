@@ -1,4 +1,4 @@
-import { AssertionError, fail } from 'node:assert';
+import { fail } from 'node:assert';
 import type { ClientFrame, ServerFrame, Settlement, Write } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Step, WaitOpened } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { StepState, WaitKind } from '../../wire/gen/agenthub/v1/stream_pb.ts';
@@ -21,7 +21,7 @@ export class Probe implements RunObserver {
   readonly subtaskResults: Uint8Array[] = [];
   /** The stack of the root's last failure. */
   stack = '';
-  /** The first error of the script, the first hold, or the first question that was never awaited. */
+  /** The first error of the script, or the first hold. */
   mistake: { readonly error: unknown } | undefined;
   private readonly script: Script;
   private readonly timeline: Timeline;
@@ -81,17 +81,11 @@ export class Probe implements RunObserver {
     }
   }
 
-  readonly stepReturned: RunObserver['stepReturned'] = (taskId, { name, schema }, returned, stored) => {
+  readonly stepReturned: RunObserver['stepReturned'] = (taskId, { name }, returned, stored) => {
     if (taskId !== this.root.id) return;
-    // A schema selects and converts properties on purpose.
-    const refusesLoss = schema === undefined;
-    for (const { text, isLoss } of resultChanges(returned, stored))
-      this.timeline.resultChanges.set(`step '${name}': ${text}`, isLoss && refusesLoss);
+    for (const text of resultChanges(returned, stored))
+      this.timeline.resultChanges.add(`step '${name}': ${text}`);
   };
-
-  questionIgnored(mailbox: string, warning: ReplayWarning): void {
-    this.mistake ??= { error: new AssertionError({ message: describeWarning(mailbox, warning) }) };
-  }
 
   keepsWorker(taskId: string, waitIds: readonly string[]): boolean {
     if (taskId !== this.root.id || !this.timeline.briefSleeps) return false;
@@ -143,14 +137,10 @@ export class Probe implements RunObserver {
     return ended;
   }
 
-  private warning(mailbox: string, warning: ReplayWarning): void {
-    const { kind } = warning;
-    if (kind === 'unawaited' || kind === 'orphaned')
-      this.timeline.looseEnds.add(describeWarning(mailbox, warning));
+  private warning(mailbox: string, { kind, message }: ReplayWarning): void {
     // A refused answer is no fault of the handler, and the settlement reports a hold.
-    // An early return or an omitted step may be intended.
-    else if (!['input', 'held', 'early_return', 'unreached', 'converted'].includes(kind))
-      this.timeline.warnings.set(describeWarning(mailbox, warning), kind);
+    if (kind !== 'input' && kind !== 'held')
+      this.timeline.warnings.set(`${mailbox}: ${kind}: ${message}`, kind);
   }
 
   private opening(wait: WaitOpened): void {
@@ -186,10 +176,6 @@ export class Probe implements RunObserver {
     }
     this.waitsOf({ mailbox: task.to, id: task.id })?.suspending(suspension, realClock.elapsed());
   }
-}
-
-function describeWarning(mailbox: string, { kind, message }: ReplayWarning): string {
-  return `${mailbox}: ${kind}: ${message}`;
 }
 
 function describeStep({ name, key }: Step): string {

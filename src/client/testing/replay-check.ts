@@ -6,8 +6,6 @@ import { describeDifferences, differences } from './comparison.ts';
 import { Timeline } from './timeline.ts';
 import type { Trial } from './trial.ts';
 
-const SHOWN_LOSSES = 10;
-
 /** Runs a new task for each step of `first`, with a crash after that step. @throws AssertionError that says where. */
 export async function checkReplay(
   first: Trial,
@@ -15,7 +13,6 @@ export async function checkReplay(
   readsState: boolean,
 ): Promise<void> {
   checkWarnings(first, 'without a crash');
-  checkResults(first);
   const timelines = first.timeline.pointsOf('step').map((point) => new Timeline(point));
   // A wait inside a transaction rolls it back in every run that is suspended, also in the undisturbed one.
   if (readsState && first.timeline.pointsOf('wait').length > 0)
@@ -54,21 +51,9 @@ function hasState(found: readonly Difference[]): boolean {
   return found.some(({ label }) => label === 'state');
 }
 
-function checkResults({ timeline }: Trial): void {
-  const losses = [...timeline.resultChanges].flatMap(([text, isLoss]) => (isLoss ? text : []));
-  if (losses.length > 0)
-    fail(
-      `a result changes by being stored:\n  ${losses.slice(0, SHOWN_LOSSES).join('\n  ')}\n` +
-        'Return only the data that the handler needs, as plain objects and arrays.',
-    );
-}
-
 function checkWarnings({ timeline }: Trial, where: string): void {
-  // Under `onChange: 'continue'`, a handler may make new calls before it reaches its last wait.
   // With `unstored`, the task has failed, and its error names the cause.
-  const warnings = [...timeline.warnings].flatMap(([text, kind]) =>
-    kind === 'diverged' || kind === 'unstored' ? [] : text,
-  );
+  const warnings = [...timeline.warnings].flatMap(([text, kind]) => (kind === 'unstored' ? [] : text));
   if (warnings.length > 0) fail(`${where}, there is a replay warning:\n  ${warnings.join('\n  ')}`);
 }
 

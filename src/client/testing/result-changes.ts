@@ -4,30 +4,23 @@ import { Content } from '../values/content.ts';
 import { pathStep } from '../values/json.ts';
 import { bytesOf } from '../values/payload.ts';
 
-interface ResultChange {
-  readonly text: string;
-  /** False for a documented conversion. */
-  readonly isLoss: boolean;
-}
-
 type Properties = Readonly<Record<string, unknown>>;
 
 /** `returned` has no cycle, because it was stored. */
-export function* resultChanges(returned: unknown, stored: unknown, path = 'result'): Generator<ResultChange> {
+export function* resultChanges(returned: unknown, stored: unknown, path = 'result'): Generator<string> {
   if (!hasProperties(returned) || !hasProperties(stored)) {
     if (!isDeepStrictEqual(returned, stored))
-      yield { text: `${path} changes from ${describe(returned)} to ${describe(stored)}`, isLoss: false };
+      yield `${path} changes from ${describe(returned)} to ${describe(stored)}`;
     return;
   }
   if (describe(returned) !== describe(stored))
-    yield { text: `${path} changes from ${describe(returned)} to ${describe(stored)}`, isLoss: false };
+    yield `${path} changes from ${describe(returned)} to ${describe(stored)}`;
   for (const [key, value] of Object.entries(returned)) {
     const inner = path + (Array.isArray(returned) && /^\d+$/.test(key) ? `[${key}]` : pathStep(key));
     if (Object.hasOwn(stored, key)) yield* resultChanges(value, stored[key], inner);
-    else if (value !== undefined) yield { text: `${inner} is lost`, isLoss: Array.isArray(returned) };
+    else if (value !== undefined) yield `${inner} is lost`;
   }
-  for (const [key, descriptor] of hiddenProperties(returned))
-    if (!(key in stored)) yield { text: `${path}${pathStep(key)} is lost`, isLoss: 'get' in descriptor };
+  for (const key of hiddenProperties(returned)) if (!(key in stored)) yield `${path}${pathStep(key)} is lost`;
 }
 
 /** Whether a value is stored property by property. */
@@ -37,12 +30,12 @@ function hasProperties(value: unknown): value is Properties {
 }
 
 /** The properties that are not enumerable, such as the getters of a class, without methods. */
-function hiddenProperties(object: object | null): [string, PropertyDescriptor][] {
+function hiddenProperties(object: object | null): string[] {
   if (object === null) return [];
   const own = Object.entries(Object.getOwnPropertyDescriptors(object)).filter(
     ([, { enumerable, value }]) => !enumerable && typeof value !== 'function',
   );
-  return [...own, ...hiddenProperties(Reflect.getPrototypeOf(object))];
+  return [...own.map(([key]) => key), ...hiddenProperties(Reflect.getPrototypeOf(object))];
 }
 
 function describe(value: unknown): string {

@@ -14,8 +14,6 @@ export class Timeline {
   readonly calls = new Map<string, Call>();
   /** The kind of each replay warning of any task, by its text. */
   readonly warnings = new Map<string, string>();
-  /** The texts of the warnings of any task about what its handler has left behind. */
-  readonly looseEnds = new Set<string>();
   /** Whether a worker has held any task. */
   isHeld = false;
   /** The version of the handler with which the task has begun. */
@@ -26,8 +24,8 @@ export class Timeline {
   readonly briefSleeps: ReadonlySet<string> | undefined;
   /** The ids of the waits that were the only cause of a suspension. */
   readonly loneWaits = new Set<string>();
-  /** Whether content is lost, by the text of each change to a step's result. */
-  readonly resultChanges = new Map<string, boolean>();
+  /** See `TaskRun.changedResults`. */
+  readonly resultChanges = new Set<string>();
 
   constructor(crashAt?: Point, briefSleeps?: ReadonlySet<string>) {
     this.briefSleeps = briefSleeps;

@@ -28,8 +28,6 @@ export interface TaskRun<Result = TaskResult> {
   readonly events: readonly StreamEvent[];
   /** How storing has changed the results of the task's own steps, such as `step 'price': result.cents is lost`. */
   readonly changedResults: readonly string[];
-  /** The warnings of the kinds `unawaited` and `orphaned` of the task and its sub-tasks, each as `mailbox: kind: message`. */
-  readonly looseEnds: readonly string[];
 }
 
 /** A run with what the checks need. */

@@ -18,7 +18,7 @@ interface ZodPart {
   };
 }
 
-/** The JSON Schema text that the broker enforces; empty without a schema. @throws HubError `invalid` if it is wrong. */
+/** The JSON Schema text that the broker enforces; empty without a restriction. @throws HubError `invalid` if it is wrong. */
 export function answerSchemaText(answer: Schema | undefined): string {
   const isType = isStandardSchema(answer);
   let isExact = isType && '_zod' in answer;
@@ -26,7 +26,7 @@ export function answerSchemaText(answer: Schema | undefined): string {
     isExact &&= hasExactSchema(zodSchema);
   };
   const text = withinLimit(jsonSchemaText(answer, 'input', 'answer', { override }));
-  if (text === '') return text;
+  if (text === '' || text === '{}') return '';
   const { errors, hasInexactRules } = new AnswerSchema(text);
   if (isType && (errors.length > 0 || (hasInexactRules && !isExact)))
     return withinLimit(JSON.stringify({ ...(JSON.parse(text) as object), [CHECKED_BY_WORKER]: true }));

@@ -461,7 +461,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
         return this.uploadResult(
           delivery,
           upload(output.payload, { contentType: output.contentType }),
-          AUTO_UPLOAD_HEADERS,
+          { ...output.headers, ...AUTO_UPLOAD_HEADERS },
         );
       this.sendResult(delivery, output);
     } catch (error) {

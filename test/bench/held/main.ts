@@ -13,7 +13,7 @@ const handler =
   (name: string) =>
   async (task: ReceivedTask, { step, ask }: TaskContext) => {
     await step(name, () => 'paid');
-    if (task.text() === 'old') await ask('Ship?');
+    if (task.text() === 'old') await ask('Ship?', { answer: {} });
   };
 
 async function untilAll(query: object): Promise<void> {

@@ -294,10 +294,11 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
     await replay(true);
   });
 
-  test('without `retry`, a compensation gets a warning', async () => {
+  test('without `retry`, a compensation makes the error final too', async () => {
     mailbox += '-plain';
     await start(false);
-    expect(await run(booking())).toMatchObject({ outcome: 'succeeded', warnings: ['discarded'] });
+    expect(await run(booking())).toMatchObject({ outcome: 'failed', warnings: [] });
+    expect(calls).toMatchObject({ a: 1, undo: 1 });
   });
 
   test('a waiting step around an agent keeps the outage from the compensation', async () => {

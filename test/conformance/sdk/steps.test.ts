@@ -222,6 +222,43 @@ describe.each(SDKS)('the %s SDK', (sdk) => {
     });
   });
 
+  test.each<[string, () => Step[], string]>([
+    [
+      'a renamed step',
+      () => [inAttempt(1, step('done'), fail), step('new')],
+      'step("new") is new to this task',
+    ],
+    ['an early return', () => [inAttempt(1, step('done'), fail)], 'has returned without repeating'],
+    [
+      'a sub-task with another payload',
+      () => {
+        const child = (name: string): Step => ({ do: 'delegate', task: { mailbox, steps: [emit(name)] } });
+        return [inAttempt(1, child('done'), fail), child('new')];
+      },
+      'has another payload',
+    ],
+  ])('%s after an error holds the task', async (_what, stepsOf, reason) => {
+    await agent.publish({ task: { ...task, steps: stepsOf() } });
+    const holdOf = async () =>
+      (await broker.call(Broker.method.getTask, { mailbox, taskId: task.id })).task?.hold;
+    await until(async () => (await holdOf()) !== undefined);
+    // Go capitalizes the names of its functions.
+    expect((await holdOf())!.reason.toLowerCase()).toContain(reason);
+    expect(runsOf('done', 'new')).toEqual([1, 0]);
+    await agent.cancel(task);
+  });
+
+  test('a compensated error is final', async () => {
+    const steps: Step[] = [
+      { do: 'compensate', steps: [step('charge', inAttempt(1, fail))], undo: [step('release')] },
+    ];
+    expect(await agent.request({ task: { mailbox, steps } })).toMatchObject({
+      outcome: 'failed',
+      attempts: 1,
+    });
+    expect(runsOf('charge', 'release')).toEqual([1, 1]);
+  });
+
   test('a body that waits runs again, but its inner steps do not', async () => {
     const steps = [step('tool', step('draft', result(1)), ask('Send?'), returnNotes), returnNotes];
     const ended = agent.request({ task: { ...task, steps } });

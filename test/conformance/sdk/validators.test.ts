@@ -119,7 +119,7 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
     await takeDuringWait(early);
     await answer('When?', late);
     expect((await ended).value).toEqual([late, 'yes']);
-    expect(await warnings()).toContainEqual(expect.stringMatching(/^diverged: .*answer.*see "Validators"/));
+    expect(await warnings()).toContainEqual(expect.stringMatching(/^changed: .*answer.*see "Validators"/));
   });
 
   test.each<[string, Step[]]>([
@@ -138,13 +138,14 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
     },
   );
 
-  test('a result that its type converts again gets one warning for each name', async () => {
+  test('a result that its type converts again fails the task', async () => {
     const price = step('price', { amount: 4000 }, 'price');
-    const { value } = await run([price, price, step('plan', early, 'slot'), returnNotes]);
     // In TypeScript, a body returns what the schema accepts, so the schema converts the result only once.
-    if (sdk === 'TypeScript') expect(value).toEqual([{ amount: 40 }, { amount: 40 }, early]);
-    expect(await warnings()).toEqual(
-      sdk === 'TypeScript' ? [] : [expect.stringMatching(/^converted: .*"price"/)],
+    expect(await run([price, price, step('plan', early, 'slot'), returnNotes])).toMatchObject(
+      sdk === 'TypeScript'
+        ? { value: [{ amount: 40 }, { amount: 40 }, early] }
+        : { outcome: 'failed', attempts: 1, error: expect.stringContaining('price') },
     );
+    expect(await warnings()).toEqual([]);
   });
 });

@@ -19,7 +19,7 @@ async function startApp(hub: Hub): Promise<void> {
     const flaky = ({ attempt }: { attempt: number }) => attempt > 1 || Promise.reject(new Error('busy'));
     await step('plan', flaky, { retry: true });
     await sleep(3_600_000);
-    await ask('Go on?', { timeoutMs: 60_000 });
+    await ask('Go on?', { answer: {}, timeoutMs: 60_000 });
     return (await request({ to: 'type:summarize' })).text();
   });
 }

@@ -22,7 +22,7 @@ function run(handler: Handler, options: RunOptions = {}, fields = {}) {
   const workers = async (hub: Hub) => {
     await hub.work('type:a', handler);
     await hub.work('type:mail', () => `sent ${randomUUID()}`);
-    await hub.work('type:policy', (_task, { ask }) => ask('Allowed?'));
+    await hub.work('type:policy', (_task, { ask }) => ask('Allowed?', { answer: {} }));
   };
   return harness.run(workers, { to: 'type:a', ...fields }, options);
 }
@@ -70,24 +70,10 @@ test.each([{ retry: OUTAGE_RETRY }, { [ROLE]: 'model' as const }])(
 describe('loose ends', () => {
   test('a question that is never awaited fails the test', async () => {
     const handler: Handler = (_task, { ask, step }) => {
-      void ask('Refund?');
+      void ask('Refund?', { answer: {} });
       return step('pay', () => 'paid');
     };
-    await expect(run(handler, { answers: [true] })).rejects.toThrow(
-      'type:a: unawaited: ask() was never awaited',
-    );
-  });
-
-  test('the others are listed, and pass the replay check', async () => {
-    const { looseEnds } = await check(async (_task, { sleep, publish, step }) => {
-      void sleep(DAY_MS);
-      await step('work', () => {});
-      await publish({ to: 'type:nobody' });
-    });
-    expect(looseEnds).toEqual([
-      expect.stringMatching(/^type:a: unawaited: sleep\(\) was never awaited/),
-      expect.stringMatching(/^type:a: orphaned: .* "type:nobody"/),
-    ]);
+    await expect(run(handler, { answers: [true] })).rejects.toThrow('ask() was never awaited');
   });
 });
 
@@ -101,7 +87,7 @@ describe('checkReplay passes', () => {
       };
       attempts.set(task.id, attempt);
       const receipts = await Promise.all([bill('ann', 50), bill('bob', 0)]);
-      return (await ask('Send the receipts?')) ? receipts : [];
+      return (await ask('Send the receipts?', { answer: {} })) ? receipts : [];
     };
     const { result } = await check(handler, { answers: [true] }, { maxAttempts: 1 });
     expect(result.json()).toEqual(['charged ann', 'charged bob']);
@@ -126,7 +112,7 @@ describe('checkReplay passes', () => {
         'create',
         () => `${randomUUID()} no. ${++number} at 2026-12-31 06:38:${11 + number}`,
       );
-      await ask(`Pay 2 euros for ${order}?`);
+      await ask(`Pay 2 euros for ${order}?`, { answer: {} });
       const mail = await request({ to: 'type:mail', payload: order });
       return [
         task.id,
@@ -157,7 +143,7 @@ describe('checkReplay finds', () => {
         seatBooking((attempt) => attempt === 1),
         { steps: { retry: false } },
       ),
-    ).rejects.toThrow('without a crash, there is a replay warning:\n  type:a: discarded: ');
+    ).rejects.toThrow('the task is not retried, because steps');
   });
 
   test('a variable that a step sets', async () => {
@@ -186,7 +172,7 @@ describe('checkReplay finds', () => {
       await request({ to: 'type:mail', payload: { at: performance.now() } });
       await step('log', () => {});
     });
-    await expect(checked).rejects.toThrow('sub-task: "type:mail" instead of none');
+    await expect(checked).rejects.toThrow('is held: request("type:mail") has another payload');
   });
 
   test('a read outside a step, once the fake is reset', async () => {
@@ -198,7 +184,7 @@ describe('checkReplay finds', () => {
     };
     await expect(check(handler)).rejects.toThrow(/two runs without a crash differ.*resets them/s);
     await expect(check(handler, { checkReplay: () => (isPaid = false) })).rejects.toThrow(
-      /after step 1 \('pay'\).*step 'ship': none instead of "succeeded"/s,
+      /after step 1 \('pay'\).*is held: the handler has returned without repeating step\("pay"\)/s,
     );
   });
 
@@ -206,19 +192,19 @@ describe('checkReplay finds', () => {
     const handler: Handler = async (_task, { step, ask }) => {
       let price = 0;
       await step('price', () => void (price = 40));
-      await ask(`Pay ${price}?`);
+      await ask(`Pay ${price}?`, { answer: {} });
     };
     await expect(check(handler, { answers: () => true })).rejects.toThrow(
       'is held: the task has asked "Pay 40?", but the handler now asks "Pay 0?"',
     );
     await expect(check(handler, { answers: () => true, onChange: 'continue' })).rejects.toThrow(
-      'question: none instead of "Pay 40?"',
+      'type:a: changed: ask() is new to this task',
     );
   });
 });
 
 describe('a result that changes by being stored', () => {
-  test('fails the replay check if content is lost', async () => {
+  test('fails the task if content is lost', async () => {
     class Quote {
       readonly order = 'A-17';
       readonly #cents = 4000;
@@ -227,9 +213,7 @@ describe('a result that changes by being stored', () => {
       }
     }
     const handler: Handler = (_task, { step }) => step('price', () => [new Quote()]);
-    await expect(check(handler)).rejects.toThrow(
-      "a result changes by being stored:\n  step 'price': result[0].cents is lost\n",
-    );
+    await expect(check(handler)).rejects.toThrow('in step("price"), result[0].cents is a getter');
   });
 
   test('is only listed after a documented conversion', async () => {
@@ -251,7 +235,7 @@ test('readState finds a write that is not committed inside its step', async () =
     async (_task, { step, ask, sleep }) => {
       const uncommitted: object[] = [];
       await step('write', () => (commits ? rows : uncommitted).push({ euros: 40 }));
-      await ask('Pay?');
+      await ask('Pay?', { answer: {} });
       await sleep(DAY_MS);
       rows.push(...uncommitted);
     };
@@ -274,7 +258,7 @@ describe('a run', () => {
     ['too late', AnswerTimeout],
   ])('lets a sleep win a race only without an answer: %s', async (expected, answer) => {
     const handler: Handler = async (_task, { ask, sleep }) =>
-      (await Promise.race([ask('Sure?'), sleep(DAY_MS)])) ?? 'too late';
+      (await Promise.race([ask('Sure?', { answer: {} }), sleep(DAY_MS)])) ?? 'too late';
     expect((await run(handler, { answers: [answer] })).result.text()).toBe(expected);
   });
 
@@ -295,7 +279,7 @@ describe('a run', () => {
 
   test('gives concurrent waits their own replies while a step runs', async () => {
     const handler: Handler = (_task, { step, ask, receive }) => {
-      const replies = Promise.all([ask('a'), ask('b'), receive('c')]);
+      const replies = Promise.all([ask('a', { answer: {} }), ask('b', { answer: {} }), receive('c')]);
       return step('work', () => replies);
     };
     const { result } = await run(handler, {
@@ -339,7 +323,7 @@ test('a scripted answer passes the answerers, which the run lists, and can name 
   const answerers = ['group:clerks', '!loopback'];
   const ended = await check(
     async (_task, { ask, step }) => {
-      const asked = ask('Pay?', { answerers });
+      const asked = ask('Pay?', { answer: {}, answerers });
       const value = await asked;
       const { onBehalfOf } = senderOf(asked);
       return step('pay', () => [value, onBehalfOf]);
@@ -363,13 +347,15 @@ describe('a handler that makes a new call before its wait', () => {
   let runs = 0;
   const handler: Handler = async (_task, { ask, step, version }) => {
     await step('look', () => {}, { key: String(Math.min(++runs, 2)) });
-    await ask('Sure?');
+    await ask('Sure?', { answer: {} });
     return version;
   };
   const options = { answers: [true], checkReplay: () => (runs = 0), version: 3 } as const;
 
-  test('passes the replay check if it may continue', async () => {
-    expect((await run(handler, { ...options, onChange: 'continue' })).result.json()).toBe(3);
+  test('succeeds if it may continue', async () => {
+    runs = 0;
+    const ended = await run(handler, { ...options, checkReplay: false, onChange: 'continue' });
+    expect(ended.result.json()).toBe(3);
   });
 
   test('fails with the reason if it is held', async () => {
@@ -390,7 +376,7 @@ describe('checkChange', () => {
     (payload: string): Code[0] =>
     async ({ request }) =>
       (await request({ to: 'type:mail', payload })).text();
-  const ask: Code[0] = (context) => context.ask('Sure?');
+  const ask: Code[0] = (context) => context.ask('Sure?', { answer: {} });
   const branch: Code[0] = (context) => context.step(context.version < 2 ? 'charge' : 'pay', () => 'other');
   const random: Code = [
     (context) => context.step('id', () => randomUUID()),
@@ -421,17 +407,12 @@ describe('checkChange', () => {
   });
 
   test.each<[string, Code, Code, string[]]>([
-    ['a renamed step', [step('a'), ask], [step('b'), ask], ['repeated', 'held']],
-    ['a renamed step beside a branch', [step('charge'), step('a')], [branch, step('b')], ['repeated']],
-    [
-      'a wrapped step',
-      [step('a')],
-      [(context) => context.step('b', () => step('a')(context, 0))],
-      ['repeated'],
-    ],
-    ['a new key', [step('a')], [step('a', 'a', 'key')], ['repeated']],
-    ['a changed payload', [mail('a')], [mail('b')], ['repeated']],
-    ['a dropped question', [ask], [], ['dropped']],
+    ['a renamed step', [step('a'), ask], [step('b'), ask], ['held', 'held']],
+    ['a renamed step beside a branch', [step('charge'), step('a')], [branch, step('b')], ['held']],
+    ['a wrapped step', [step('a')], [(context) => context.step('b', () => step('a')(context, 0))], ['held']],
+    ['a new key', [step('a')], [step('a', 'a', 'key')], ['held']],
+    ['a changed payload', [mail('a')], [mail('b')], ['held']],
+    ['a dropped question', [ask], [], ['held']],
     ['swapped steps', [step('a', 1), step('a', 2)], [step('a', 2), step('a', 1)], ['swapped']],
     ['a new unit', [step('a', 1)], [step('a', 100), (_, cents) => Number(cents) / 100], ['differs']],
     ['a new type', [step('a', 1)], [step('a', '1'), (_, text) => (text as string).trim()], ['failed']],
@@ -445,13 +426,12 @@ describe('checkChange', () => {
       onChange: 'continue',
       returnFindings: true,
     });
-    expect(findings.map(({ kind }) => kind)).toEqual(['repeated', 'repeated', 'diverged']);
+    expect(findings.map(({ kind }) => kind)).toEqual(['repeated', 'changed', 'repeated', 'changed']);
   });
 
   test('fails with all findings in one message', async () => {
     await expect(change([step('a'), ask], [step('b'), ask])).rejects.toThrow(
-      "  repeated, with a switch after step 1 ('a'): the new code ignores the old step 'a', and runs step 'b'\n" +
-        `  held, with a switch at wait 1 (question 'Sure?'): a task of type:a is held: step("b")`,
+      `  held, with a switch after step 1 ('a'): a task of type:a is held: step("b")`,
     );
   });
 

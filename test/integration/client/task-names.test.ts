@@ -38,7 +38,7 @@ describe.each([
     const task = { ...addressOf(`waiting-${field}`), id: 'a' };
     await hub.work(`type:waiting-${field}`, async (_task, { sleep, ask }) => {
       await sleep(3_600_000);
-      return ask('Who?');
+      return ask('Who?', { answer: {} });
     });
     await hub.publish(task);
     await until(async () => (await hub.getTask(task))?.waitsFor === 'sleep');

@@ -46,7 +46,7 @@ test.each([1, 8])(
             });
           await paid('plan');
           const found = await request({ to: 'type:lookup', payload: task.id });
-          const answer = await ask(found.text());
+          const answer = await ask(found.text(), { answer: {} });
           await paid('pay');
           return answer;
         },

@@ -59,7 +59,7 @@ describe.each([
 test('the harness of a CommonJS bundle takes the scripted answers of another copy', async () => {
   const program = `process.env.AGENTHUB_COMMAND = ${JSON.stringify(CURRENT.path('agenthub'))};
     const [{ startHarness }, other] = [require('./minified.cjs'), require('./minified.mjs')];
-    const handler = async (_task, { ask }) => [await ask('a'), await ask('b', { timeoutMs: 1e6 }).catch(({ name }) => name)];
+    const handler = async (_task, { ask }) => [await ask('a', { answer: {} }), await ask('b', { answer: {}, timeoutMs: 1e6 }).catch(({ name }) => name)];
     const answers = [new other.OnBehalfOf('ann', 7), other.AnswerTimeout];
     startHarness().then(async (harness) => {
       const { result } = await harness.run((hub) => hub.work('type:a', handler), { to: 'type:a' }, { answers });

@@ -397,7 +397,7 @@ describe('native agents', () => {
     );
     await native.work(worker, async (_task, { request, ask, sleep }) => {
       await request({ to: `${worker}-child` });
-      await ask('more?', { timeoutMs: 1 }).catch((error) => {
+      await ask('more?', { answer: {}, timeoutMs: 1 }).catch((error) => {
         if (!(error instanceof AnswerTimeout)) throw error;
       });
       await sleep(600_000);

@@ -261,7 +261,7 @@ describe('a broker with only a trace URL', () => {
     let [tries, passes, ends, child] = [0, 0, 0, ''];
     await hub.work('helper', ({ id }) => void (child = id));
     await hub.work('clerk', async (_task, job) => {
-      await job.ask('Go on?');
+      await job.ask('Go on?', { answer: {} });
       await job.step('plan', () => 1);
       if (++passes === 1) throw new RetryLater(1);
       await job.request({ to: 'helper' });

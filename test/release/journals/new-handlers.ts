@@ -20,7 +20,12 @@ export const CONVERSATIONS: readonly Conversation[] = [
         for (const number of ['1 ', '2 ']) await sleep(50).then(() => step('count', () => emit(number)));
       };
       await emit('Hello ');
-      const [, ...answers] = await Promise.all([count(), ask('a?'), ask('b?'), ask('c?')]);
+      const [, ...answers] = await Promise.all([
+        count(),
+        ask('a?', { answer: {} }),
+        ask('b?', { answer: {} }),
+        ask('c?', { answer: {} }),
+      ]);
       await emit('bye');
       return answers;
     },
@@ -32,7 +37,7 @@ export const CONVERSATIONS: readonly Conversation[] = [
     name: 'an answer or a timeout, and then a failed attempt',
     async handler({ step, ask, sleep, emit, attempt }) {
       await emit('Hello ');
-      const answer = await Promise.race([sleep(HOUR_MS), ask('a?')]);
+      const answer = await Promise.race([sleep(HOUR_MS), ask('a?', { answer: {} })]);
       await step('thank', () => emit('thanks '));
       await emit('bye');
       if (attempt === 1) throw new Error('try again');
@@ -47,7 +52,8 @@ export const CONVERSATIONS: readonly Conversation[] = [
     handler: ({ step, ask, emit }) =>
       step('tool', async () => {
         const answers: unknown[] = [];
-        for (const question of ['a?', 'b?']) answers.push(await emit('well ').then(() => ask(question)));
+        for (const question of ['a?', 'b?'])
+          answers.push(await emit('well ').then(() => ask(question, { answer: {} })));
         await emit('bye');
         return answers;
       }),
@@ -64,7 +70,7 @@ export const CONVERSATIONS: readonly Conversation[] = [
         if (attempt === 1) throw new Error('overloaded');
         return attempt;
       };
-      return Promise.all([ask('a?'), step('model', model, { retry: { backoffMs: 1 } })]);
+      return Promise.all([ask('a?', { answer: {} }), step('model', model, { retry: { backoffMs: 1 } })]);
     },
     questions: ['a?'],
     text: 'Hello try 2',

@@ -29,7 +29,10 @@ const retriesLate: Code = ({ step }) =>
 
 const CALLS: Record<string, Row> = {
   step: { valid: (c) => c.step('work', nothing), failing: (c) => c.step('work', refuse) },
-  ask: { valid: (c) => c.ask('Ok?', BRIEF), failing: (c) => c.ask('Ok?', BRIEF) },
+  ask: {
+    valid: (c) => c.ask('Ok?', { answer: {}, ...BRIEF }),
+    failing: (c) => c.ask('Ok?', { answer: {}, ...BRIEF }),
+  },
   receive: { valid: (c) => c.receive('note', BRIEF), failing: (c) => c.receive('note', BRIEF) },
   sleep: { valid: (c) => c.sleep(1), failing: (c) => c.sleep(NaN) },
   takeInputs: { valid: (c) => c.takeInputs('note'), failing: (c) => c.takeInputs('') },
@@ -84,7 +87,7 @@ const PROGRAMS: Record<string, Code> = {
   'two steps in turn, around a suspension': async ({ step, ask }) => {
     const early = step('early', refuse);
     await untilSettled(early);
-    await ask('Ok?');
+    await ask('Ok?', { answer: {} });
     await early.catch(nothing);
   },
   'a failure that ends the first attempt': async ({ step, attempt }) => {
@@ -110,8 +113,16 @@ const PROGRAMS: Record<string, Code> = {
     Promise.all([step('a', refuse), step('b', refuse), request(FAILING)]).catch(nothing),
   'a cancelled question': ({ ask }) => {
     const controller = new AbortController();
-    void ask('Ok?', { signal: controller.signal });
+    void ask('Ok?', { answer: {}, signal: controller.signal });
     controller.abort();
+  },
+  'a call that the loser of a race has started early': ({ step, sleep, receive }) => {
+    const loser = async (): Promise<unknown> => {
+      const note = receive('note');
+      await sleep(HOUR);
+      return note;
+    };
+    return Promise.race([loser(), step('work', nothing)]);
   },
   'a detached child': ({ publish }) => publish(UNSERVED, { detached: true }),
   'a child that has ended': async ({ publish }) => {
@@ -125,8 +136,8 @@ const PROGRAMS: Record<string, Code> = {
   'a published child': ({ publish }) => publish(UNSERVED),
   'a last step that fails': ({ step }) => void step('mail', () => delay(20).then(refuse)),
   'a question in a step before a suspension': async ({ step, ask }) => {
-    await step('check', () => void ask('Sure?'));
-    await ask('Ok?');
+    await step('check', () => void ask('Sure?', { answer: {} }));
+    await ask('Ok?', { answer: {} });
   },
   'ten steps that fail': ({ step }) => [...'0123456789'].forEach((name) => void step(name, refuse)),
   'Promise.any without await': ({ step }) => untilSettled(Promise.any([step('a', refuse)])),
@@ -149,7 +160,7 @@ const PROGRAMS: Record<string, Code> = {
   'a race with a retry delay': (context) => Promise.race([retriesLate(context), context.sleep(20)]),
   'a wrapped failure': ({ step }) => untilSettled(wrapping(wrapping(step('a', refuse)))),
   'a wrapped suspension': async ({ ask }) => {
-    const [first, second] = [wrapping(ask('One?')), wrapping(ask('Two?'))];
+    const [first, second] = [wrapping(ask('One?', { answer: {} })), wrapping(ask('Two?', { answer: {} }))];
     await second;
     await first;
   },

@@ -52,7 +52,7 @@ export async function workOnMarked(hub: Hub): Promise<void> {
       const marker = markerOf(task);
       for (let number = 0; number < 8; number++)
         await step(`step-${marker}`, async () => (await emit(marker), filled(marker, 200_000)));
-      return task.id.endsWith('asks') ? ask(`question ${marker}`) : marker;
+      return task.id.endsWith('asks') ? ask(`question ${marker}`, { answer: {} }) : marker;
     },
     // One input is taken, one stays early, and two waits stay open.
     waits: async (task, { step, emit, cleanup, ask, receive }) => {
@@ -112,7 +112,7 @@ export async function workOnMarked(hub: Hub): Promise<void> {
     'type:held',
     async (task, { step, ask }) => {
       await step(`${task.text()}-${paid.has(task.id)}`, () => void paid.add(task.id));
-      await ask('Ship?');
+      await ask('Ship?', { answer: {} });
     },
     options,
   );

@@ -111,7 +111,7 @@ export const SCENARIOS: Record<string, Scenario> = {
             return context.step('inner', () => name);
           });
         const names = await Promise.all([branch('a', 20), branch('b', 1)]);
-        const question = context.ask('Go on?');
+        const question = context.ask('Go on?', { answer: {} });
         const answer = await question;
         const late = await context.receive('more', { timeoutMs: 1 }).catch((error) => error);
         return [names, answer, guest.senderOf(question).atMs > 0, late instanceof guest.AnswerTimeout];

@@ -1,7 +1,6 @@
 /** Decides which chunks readers have from an earlier run. Pure. */
 import type { StreamEvent } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { countOf } from './chunks.ts';
-import type { SuspendedAt } from './progress.ts';
 
 /**
  * Readers have the output of a scope up to this suspension.
@@ -9,7 +8,12 @@ import type { SuspendedAt } from './progress.ts';
  * Example: a handler emits "Checking", and asks a question. After the answer, the replay emits "Checking" again, which
  * readers already have. So the scope's chunks are dropped until it gets an outcome that it lacked at the suspension.
  */
-export type Muting = SuspendedAt;
+export interface Muting {
+  /** How many outcomes the scope had got. */
+  readonly position: number;
+  /** The event number of the suspension. */
+  readonly number: number;
+}
 
 /**
  * The muting of each scope that was running at the last suspension whose output readers keep.

@@ -44,9 +44,12 @@ export class Version1Reader {
     return NO_EVENTS;
   }
 
-  private asked({ step: id, content, inputName, answerers, atMs }: Question, ended: Ended): StreamEvent[] {
+  private asked(
+    { step: id, content, schema, inputName, answerers, atMs }: Question,
+    ended: Ended,
+  ): StreamEvent[] {
     const kind = inputName === '' ? WaitKind.ASK : WaitKind.RECEIVE;
-    return this.eventsOf({ id, kind, question: content, inputName, answerers, atMs }, ended);
+    return this.eventsOf({ id, kind, question: content, schema, inputName, answerers, atMs }, ended);
   }
 
   /** A sleep has ended before the next delivery. */

@@ -43,14 +43,6 @@ export class RecordedWaits {
     return waits.filter(({ ended }) => ended !== undefined);
   }
 
-  /** The scope's oldest question that is not among these calls. */
-  firstQuestionExcept(scope: string, calls: ReadonlySet<string>): WaitOpened | undefined {
-    return this.byId
-      .values()
-      .map(({ opened }) => opened)
-      .find(({ id, kind }) => kind === WaitKind.ASK && outerOf(id) === scope && !calls.has(id));
-  }
-
   /** Keeps the event if it is an input. */
   addInput({ event }: StreamEvent, number: number): void {
     if ((event.case !== 'input' && event.case !== 'earlyInput') || this.inputs.has(number)) return;

@@ -59,6 +59,10 @@ export class Call implements CallName {
   openedAtMs: number | undefined;
   /** Whether a callback of a request has made it. Later runs may not call that callback, so the call has no position. */
   isAside = false;
+  /** Whether an earlier delivery has made it. */
+  isKnown = false;
+  /** Whether it is new, and its scope has not repeated the recorded calls. */
+  isUnexpected = false;
   signal: AbortSignal | undefined;
   outcome: Outcome | undefined;
   /** Of a step: what runs at the moment. A step is blocked if it only waits. */

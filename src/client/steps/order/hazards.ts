@@ -1,52 +1,66 @@
-/** Notices the calls that the order of outcomes can't make safe. Pure. */
-import { describeCall, WARNINGS } from '../warnings.ts';
+/** Notices the calls that the order of outcomes can't make safe. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { describeCall, MISTAKES } from '../warnings.ts';
 import type { Call } from './call.ts';
-import type { ReplayWarning } from '../../tasks/replay-warning.ts';
 
 /** The pending calls that differ only in their numbers. */
 interface Group {
-  count: number;
-  /** The batch of the first one, and the number of outcomes before it. */
+  /** Oldest first. */
+  readonly calls: Set<Call>;
+  /** The batch of the first one. */
   readonly batch: number;
-  readonly handed: number;
   /** Whether the first one has followed I/O of its branch, while other branches were running. */
   readonly followsIo: boolean;
+  /** The number of the last one among the calls of the process. */
+  last: number;
 }
+
+/** The number of the last such call that the running code follows in every run. */
+const preceding = new AsyncLocalStorage<number>();
+let callCount = 0;
 
 /** The hazards of one scope. */
 export class Hazards {
   private readonly groups = new Map<string, Group>();
   /** Each with the name of its group. */
   private readonly members = new Map<Call, string>();
-  private handed = 0;
-  /** The call whose unrecorded error was the last outcome. */
-  private unrecorded: Call | undefined;
+  /** By batch: the group of the last call with an outcome. The other calls of that batch may have lost a race. */
+  private readonly winners = new Map<number, string | undefined>();
 
-  /** @param followsIo whether no outcome has caused the call's batch, and calls of earlier batches are pending */
-  called(call: Call, followsIo: boolean): ReplayWarning | undefined {
-    if (this.unrecorded !== undefined) return WARNINGS.unrecorded(describeCall(this.unrecorded));
+  /**
+   * Returns the message of a mistake, if the call is one.
+   *
+   * @param followsIo whether no outcome has caused the call's batch, and calls of earlier batches are pending
+   */
+  called(call: Call, followsIo: boolean, awaited: ReadonlySet<Call>): string | undefined {
     const name = groupNameOf(call);
     if (name === undefined || call.entry?.cancelledAfterMs !== undefined) return undefined;
-    const group = this.groups.get(name) ?? { count: 0, batch: call.batch, handed: this.handed, followsIo };
+    const group = this.groups.get(name) ?? { calls: new Set(), batch: call.batch, followsIo, last: 0 };
+    const isOrdered = (preceding.getStore() ?? 0) >= group.last;
+    preceding.enterWith((group.last = ++callCount));
     this.groups.set(name, group);
-    group.count++;
     this.members.set(call, name);
-    if (call.method === 'receive' && group.handed < this.handed) return WARNINGS.receive(describeCall(call));
-    if (group.batch === call.batch || !(followsIo || group.followsIo)) return undefined;
-    return WARNINGS[call.method === 'step' ? 'keys' : 'equalWaits'](describeCall(call));
+    const [first = call] = group.calls.add(call);
+    const hasLost =
+      awaited.has(first) && this.winners.has(first.batch) && this.winners.get(first.batch) !== name;
+    if (call.method === 'receive' && hasLost) return MISTAKES.receive(describeCall(call));
+    if (isOrdered || group.batch === call.batch || !(followsIo || group.followsIo)) return undefined;
+    return MISTAKES[call.method === 'step' ? 'keys' : 'equalWaits'](describeCall(call));
   }
 
   /** Call when a call is cancelled. */
   remove(call: Call): void {
     const name = this.members.get(call);
+    if (name === undefined) return;
     this.members.delete(call);
-    if (name !== undefined && --this.groups.get(name)!.count === 0) this.groups.delete(name);
+    const { calls } = this.groups.get(name)!;
+    if (calls.delete(call) && calls.size === 0) this.groups.delete(name);
   }
 
   handedOver(call: Call): void {
     this.remove(call);
-    this.handed++;
-    this.unrecorded = call.outcome?.kind === 'unrecorded' ? call : undefined;
+    if (this.members.size > 0 && call.outcome?.kind !== 'cancelled')
+      this.winners.set(call.batch, groupNameOf(call));
   }
 }
 

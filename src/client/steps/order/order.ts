@@ -41,11 +41,6 @@ export class Order {
     return this.entries[this.cursor];
   }
 
-  /** Whether the scope has omitted a call that a right handler makes. */
-  get hasUncalled(): boolean {
-    return this.uncalled.values().some(({ isOptional }) => !isOptional);
-  }
-
   /** Whether an outcome is ready or is being prepared. */
   get hasOutcomes(): boolean {
     return this.queue.size > 0;

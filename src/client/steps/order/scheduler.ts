@@ -1,8 +1,8 @@
 import type { Clock, Timer } from '../../../std/clock.ts';
+import type { CallName } from '../call-name.ts';
 import type { Entry } from '../journal/hand-overs.ts';
 import type { Recorder } from '../recorder.ts';
 import { OPTIONAL_CALL_DELAY_MS, STALL_DELAY_MS } from '../time-limits.ts';
-import { WARNINGS } from '../warnings.ts';
 import { Batches } from './batches.ts';
 import type { Call, Outcome } from './call.ts';
 import { Hazards } from './hazards.ts';
@@ -13,7 +13,8 @@ export interface SchedulerOptions {
   readonly clock: Clock;
   readonly recorder: Recorder;
   readonly entries: readonly Entry[];
-  readonly stepsAfter: (eventNumber: number) => readonly string[];
+  /** A recorded call that the scope must still repeat, and how long it may take for that. */
+  readonly dueCall: () => { readonly call: CallName; readonly patienceMs: number } | undefined;
   /** How long the handler is known to work without a call. */
   readonly quietMs: number;
   /**
@@ -37,6 +38,8 @@ export class Scheduler {
    * the abandoned losers of a race, while its code does other work.
    */
   hasAwaited = false;
+  /** Set if the recorded order was given up although this call was due. */
+  skipped: CallName | undefined;
   private readonly options: SchedulerOptions;
   private readonly hazards = new Hazards();
   private readonly unstarted = new Map<Call, () => void>();
@@ -52,8 +55,6 @@ export class Scheduler {
   private mode: 'ordered' | 'unordered' | 'frozen' = 'ordered';
   private isTurnDue = false;
   private stall: Timer | undefined;
-  /** Set once the recorded order was given up: the later steps that the scope has not repeated. */
-  private unrepeated: Set<string> | undefined;
 
   constructor(options: SchedulerOptions) {
     this.options = options;
@@ -77,21 +78,19 @@ export class Scheduler {
     return this.active.values().some(({ kind, body }) => kind === 'step' && body?.isBlocked !== true);
   }
 
-  add(call: Call): void {
+  /** Returns the message of a mistake, if the call is one. */
+  add(call: Call): string | undefined {
     if (!call.isAside) {
       this.batches.called(this.pending.size > 0);
       call.batch = this.batches.number;
       this.order.add(call);
-      const warning = this.hazards.called(call, this.batches.followsIo);
-      if (warning !== undefined) this.options.recorder.warn(warning);
-      this.unrepeated?.delete(call.id);
-      if (this.unrepeated && dependsOnOrder(call)) this.warnOfOrder();
     }
     this.pending.add(call);
     if (call.kind === 'wait') call.observe(() => this.onAwait(call));
     else if (call.kind === 'step') this.hasAwaited = true;
     this.progressed();
     if (this.order.expected && call.isConcurrent) this.requestTurn();
+    return call.isAside ? undefined : this.hazards.called(call, this.batches.followsIo, this.awaited);
   }
 
   /**
@@ -139,10 +138,8 @@ export class Scheduler {
   }
 
   /** Call when the scope's code has ended. Its steps and sub-tasks continue, and its waits never end. */
-  close(hasReturned: boolean): void {
+  close(): void {
     if (this.mode !== 'ordered') return;
-    if (hasReturned && this.unrepeated && (this.order.hasUncalled || this.unrepeated.size > 0))
-      this.warnOfOrder();
     this.setMode('unordered');
     for (const call of this.pending) {
       if (call.kind === 'wait') {
@@ -263,34 +260,19 @@ export class Scheduler {
     this.requestTurn();
   }
 
-  /** A semaphore may admit steps in another order in each run. That is harmless if they have keys, and all of them come. */
-  private reordered({ number }: Entry): void {
-    const calls = [...this.pending];
-    this.unrepeated = new Set(this.options.stepsAfter(number)).difference(new Set(calls.map(({ id }) => id)));
-    if (!calls.some(({ kind, key }) => kind === 'step' && key !== '') || calls.some(dependsOnOrder))
-      this.warnOfOrder();
-  }
-
-  private warnOfOrder(): void {
-    this.options.recorder.warn(WARNINGS.changedOrder());
-  }
-
+  /** A semaphore may admit steps in another order in each run, so a run that stalls gives the recorded order up. */
   private watchForStall(): void {
     const { expected } = this.order;
     if (expected === undefined || this.pending.size === 0) return;
-    const { clock, quietMs } = this.options;
-    const delayMs = expected.isOptional ? OPTIONAL_CALL_DELAY_MS : Math.max(STALL_DELAY_MS, quietMs);
+    const { clock, quietMs, dueCall } = this.options;
+    const patienceMs = dueCall()?.patienceMs ?? Math.max(STALL_DELAY_MS, quietMs);
+    const delayMs = expected.isOptional ? OPTIONAL_CALL_DELAY_MS : patienceMs;
     this.stall ??= clock.after(delayMs, () => {
       this.stall = undefined;
       if (!expected.isOptional && this.hasRunningSteps) return this.watchForStall();
-      if (!expected.isOptional) this.reordered(expected);
+      if (!expected.isOptional) this.skipped = dueCall()?.call;
       this.order.giveUp();
       this.requestTurn();
     });
   }
-}
-
-/** Whether a recorded concurrent call is identified only by its number. */
-function dependsOnOrder({ entry, key, method }: Call): boolean {
-  return entry !== undefined && key === '' && method !== 'ask';
 }

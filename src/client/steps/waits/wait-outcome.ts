@@ -6,15 +6,17 @@ import type { WaitEnded } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { WaitEnd, WaitKind } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { takenContent } from '../../../wire/native/streams/taken-content.ts';
 import { clampMs } from '../../base/checks.ts';
+import { recording } from '../../contracts/generated.ts';
 import { answerSchemaText } from '../../values/answer-schema.ts';
+import { isStandardSchema } from '../../values/schema.ts';
 import type { Journal } from '../journal.ts';
 import type { Call, Outcome } from '../order/call.ts';
 import { cancellationBy, recordedSignalOf } from '../order/cancellation.ts';
 import type { CallSite, Run } from '../run.ts';
 import { outerOf } from '../step-ids.ts';
-import { CHANGED_SLEEP_FACTOR, CHANGED_SLEEP_MARGIN_MS, REPEATED_QUESTION_DELAY_MS } from '../time-limits.ts';
-import { parseContent } from '../values.ts';
-import { describeCall, WARNINGS } from '../warnings.ts';
+import { REPEATED_QUESTION_DELAY_MS } from '../time-limits.ts';
+import { parseContent, parseUnchecked } from '../values.ts';
+import { CHANGES, describeCall, MISTAKES } from '../warnings.ts';
 import { haveChanged } from './answerers.ts';
 import type { GivenWait } from './given-wait.ts';
 import { cancellationError, encodeQuestion, reportRefused, timeoutError } from './given-wait.ts';
@@ -44,18 +46,14 @@ export async function outcomeOfWait(site: CallSite, wait: GivenWait): Promise<Ou
   const recorded = run.journal.waits.get(wait.id);
   call.withdraw = () => run.waits.withdraw(wait.id);
   if (wait.method === 'ask') noteQuestion(site);
+  if (lacksSchema(wait) && !call.isKnown && !run.mistake(MISTAKES.anyAnswer(describeCall(wait)), false))
+    return never();
   const aborted =
     recordedSignalOf(call.entry) ?? (wait.signal?.aborted && !recorded?.ended ? wait.signal : undefined);
   if (aborted !== undefined) return cancellation(wait, aborted, 0);
   watchSignal(site, wait);
-  if (
-    wait.method === 'sleep' &&
-    wait.key === '' &&
-    recorded &&
-    wait.ms! > CHANGED_SLEEP_FACTOR * Number(recorded.opened.durationMs) + CHANGED_SLEEP_MARGIN_MS
-  )
-    run.recorder.warn(WARNINGS.changedSleeps());
-  if (run.changes.overtakesAnswer(site.scope, call)) await run.changes.awaitQuestions(site.scope, call);
+  const answers = run.changes.awaitAnswers(site.scope, call);
+  if (answers && !(await answers)) return never();
   let outcome = await outcomeOf(
     site,
     wait,
@@ -63,6 +61,10 @@ export async function outcomeOfWait(site: CallSite, wait: GivenWait): Promise<Ou
   );
   while (outcome === undefined) outcome = await outcomeOf(site, wait, await awaitEnd(site, wait, true));
   return outcome;
+}
+
+function lacksSchema({ method, answer }: GivenWait): boolean {
+  return method === 'ask' && answer === undefined;
 }
 
 /** An outcome that an earlier run may have got wins over the signal. Any other input must go back to the broker. */
@@ -123,7 +125,7 @@ async function awaitEnd(site: CallSite, wait: GivenWait, mustOpen: boolean): Pro
 
 /** Undefined if the handler's schema refuses the answer. */
 async function outcomeOf(
-  { run, call }: CallSite,
+  { run, scope, call }: CallSite,
   wait: GivenWait,
   ended: WaitEnded,
 ): Promise<Outcome | undefined> {
@@ -136,21 +138,30 @@ async function outcomeOf(
     const input =
       run.journal.waits.inputs.get(number) ??
       run.fail(new HubError('corrupt', 'the journal lacks the input of a wait'));
-    const validation = await parseContent(takenContent(ended, number, input.content), wait.answer);
+    const taken = takenContent(ended, number, input.content);
+    const isUnchecked = wait.method === 'ask' && run.journal.waits.get(wait.id)?.opened.schema === '';
+    const validation = await (isUnchecked && wait.answer && !isStandardSchema(wait.answer)
+      ? parseUnchecked(taken, answerSchemaText(wait.answer))
+      : parseContent(
+          taken,
+          recording(wait.answer, String(number), () => run),
+        ));
     if (!validation.issues) {
+      // A recorded question may lack its schema. JSON such as `false` means what the handler reads.
+      const isText = typeof validation.value === 'string' || taken?.value.case === 'data';
+      const isUnsafe = lacksSchema(wait) && isText && !wasAccepted(run.journal, call);
+      if (isUnsafe && !run.mistake(MISTAKES.anyAnswer(describeCall(wait)), true)) return never();
       values.push(validation.value);
       call.inputs.push(input);
       continue;
     }
     reportRefused(run, wait, input, validation.issues);
-    if (!takesAll && wasAccepted(run.journal, call)) {
-      const warning = WARNINGS.outdatedAnswer(describeCall(wait), run.changes.holds);
-      if (run.changes.holds) {
-        run.hold(warning);
-        return never();
-      }
-      run.recorder.warn(warning);
-    }
+    if (
+      !takesAll &&
+      wasAccepted(run.journal, call) &&
+      !run.changes.diverge(scope, CHANGES.outdatedAnswer(wait))
+    )
+      return never();
   }
   if (takesAll) return { kind: 'value', value: values };
   return values.length === 0 ? undefined : { kind: 'value', value: values[0] };

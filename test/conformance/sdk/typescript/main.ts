@@ -171,7 +171,7 @@ async function handle(steps: readonly Step[], place: Place): Promise<unknown> {
         const wait =
           step.wait === 'take'
             ? context.takeInputs(step.name, { answerers })
-            : context[step.wait](step.name, { answerers });
+            : context[step.wait](step.name, { answer: {}, answerers });
         const values = step.wait === 'take' ? ((await wait) as unknown[]) : [await wait];
         const answers = values.map((value, index) => ({ value, ...senderOf(wait, index) }));
         notes.push(
@@ -280,7 +280,7 @@ async function noteOf(
       });
     case 'ask':
       return context.ask(step.text, {
-        answer: step.boolean ? z.boolean() : step.type && TYPES[step.type],
+        answer: step.boolean ? z.boolean() : step.type ? TYPES[step.type] : {},
         timeoutMs: step.timeoutMs,
       });
     case 'receive':

@@ -32,7 +32,7 @@ const together =
   (...parts: Code[]): Code =>
   (context) =>
     Promise.all(parts.map((part) => Promise.resolve(part(context))));
-const ask: Code = (context) => context.ask('Go?');
+const ask: Code = (context) => context.ask('Go?', { answer: {} });
 const ifApproved =
   (code: Code): Code =>
   async (context) =>
@@ -80,7 +80,7 @@ async function heldBy(worker: Worker): Promise<string> {
 
 describe('the reference', () => {
   const later: Code = () => Promise.reject(new RetryLater(200));
-  const bothAsk = together(ask, (context) => context.ask('Sure?'));
+  const bothAsk = together(ask, (context) => context.ask('Sure?', { answer: {} }));
   const saves: Code = ({ save }) => save('state');
   const slowly = { retry: { backoffMs: HOUR } };
   /** The old code, the new code, and all effects. A held task is rolled back. */
@@ -120,7 +120,7 @@ describe('the reference', () => {
       '40, ship',
     ],
     'change the payload of a cleanup without a `key`': [waits(undo('40')), waits(undo('40 EUR')), 'ship'],
-    'reword the question': [waits(), (context) => context.ask('Ship?'), 'ship'],
+    'reword the question': [waits(), (context) => context.ask('Ship?', { answer: {} }), 'ship'],
     'stop asking the question': [ifApproved(charge), charge, ''],
     'stop asking one of two questions, which is then answered': [
       inOrder(bothAsk, ship),
@@ -133,21 +133,21 @@ describe('the reference', () => {
       'charge',
     ],
     'rename a step that has finished since the last wait, or without any wait': [
-      inOrder(charge, later),
+      inOrder(charge, (context) => scene.runs === 1 && later(context)),
       renamed,
-      'charge, charge',
+      'charge',
     ],
     'rename a step, and move it behind several concurrent waits': [
       inOrder(charge, bothAsk),
       inOrder(bothAsk, renamed),
-      'charge, charge',
+      'charge',
     ],
     'stop asking inside the step that pays': [
       inStep(ifApproved(does('charge'))),
       inStep(does('charge')),
       'charge',
     ],
-    'stop asking, and only return a result': [ifApproved(does('approved')), does('approved'), 'approved'],
+    'stop asking, and only return a result': [ifApproved(() => 'approved'), () => 'approved', ''],
     'move the work of a finished step into an unfinished one': [
       inStep(inOrder(charge, ask)),
       inStep(inOrder(does('charge'), ask)),
@@ -183,18 +183,35 @@ describe('the reference', () => {
     ([, edit, result]) => [edit!, result!] as const,
   );
 
+  const CONTINUING = [
+    'change the body of a step',
+    'add, rename or remove a step that the task has not reached',
+    'reorder finished steps that have different names or keys',
+    'change the payload of a sub-task that has a `key`',
+    ...Object.keys(EDITS).slice(-4),
+  ];
+  const FAILING = [
+    "change a result's declared type",
+    'stop asking inside the step that pays',
+    'move the work of a finished step into an unfinished one',
+  ];
+  const resultOf = (edit: string): string =>
+    CONTINUING.includes(edit) ? 'continues' : FAILING.includes(edit) ? 'fails' : 'is held';
+
   test('has a row for each edit', () => {
-    expect(rows.map(([edit]) => edit)).toEqual(Object.keys(EDITS));
+    const documented = rows.map(([edit, text]) => [edit, /^(is held|fails)/.exec(text)?.[0] ?? 'continues']);
+    expect(Object.fromEntries(documented)).toEqual(
+      Object.fromEntries(Object.keys(EDITS).map((edit) => [edit, resultOf(edit)])),
+    );
   });
 
-  test.each(rows)('%s: %s', async (edit, result) => {
+  test.each(Object.keys(EDITS).map((edit) => [edit, resultOf(edit)]))('%s: %s', async (edit, result) => {
     const [before, after, expected] = EDITS[edit]!;
-    const isHeld = result.startsWith('is held');
+    const isHeld = result === 'is held';
     const worker = await deploy(before, after);
     if (isHeld) await heldBy(worker).then(() => scene.work(before));
-    const outcome = result.startsWith('fails') ? 'failed' : 'succeeded';
-    const warnings = isHeld ? ['held'] : (/early_return|unreached/.exec(result) ?? []);
-    expect(await scene.ending()).toMatchObject({ outcome, attempts: 1, warnings: [...warnings] });
+    const outcome = result === 'fails' ? 'failed' : 'succeeded';
+    expect(await scene.ending()).toMatchObject({ outcome, attempts: 1, warnings: isHeld ? ['held'] : [] });
     expect(effects.join(', ')).toBe(expected);
   });
 });
@@ -215,19 +232,19 @@ describe('a hold', () => {
     ({ publish }) =>
       publish({ to: 'type:nobody', payload }, { detached: true });
 
-  test.each<[string, Code, Code, ...string[]]>([
+  test.each<[string, Code, Code]>([
     ['catch', waits(charge), swallows(renamed)],
     ['catch inside a step', inStep(waits(charge)), inStep(swallows(renamed))],
     ['catch around a sub-task', waits(bill('charge')), swallows(bill('other'))],
     ['a return without await', waits(charge), ignores(renamed)],
     ['a return without await inside a step', inStep(waits(charge)), inStep(ignores(renamed))],
-    ['a publish without await', waits(charge, publishes('a')), ignores(publishes('b')), 'early_return'],
+    ['a publish without await', waits(charge, publishes('a')), ignores(publishes('b'))],
     ['a race', waits(charge), (context) => Promise.race([renamed(context), ask(context)])],
-  ])('is not swallowed by %s', async (_, before, after, ...warnings) => {
+  ])('is not swallowed by %s', async (_, before, after) => {
     await heldBy(await deploy(before, after));
     await scene.work(before);
     expect([await scene.ending(), effects]).toMatchObject([
-      { attempts: 1, warnings: [...warnings, 'held'] },
+      { attempts: 1, warnings: ['held'] },
       ['charge', 'ship'],
     ]);
   });
@@ -323,7 +340,7 @@ describe('onChange', () => {
   ])('continues with one warning %s', async (_, options) => {
     await deploy(waits(bill('40'), charge), waits(bill('40'), bill('5'), renamed), options);
     expect([await scene.ending(), effects.join()]).toMatchObject([
-      { warnings: ['diverged'] },
+      { warnings: ['changed'] },
       '40,charge,5,charge,ship',
     ]);
   });
@@ -336,7 +353,7 @@ describe('onChange', () => {
     );
     expect(await scene.ending()).toMatchObject({
       outcome: 'succeeded',
-      warnings: ['early_return', 'diverged'],
+      warnings: ['changed'],
     });
     await until(() => effects.includes('mail'));
   });
@@ -430,7 +447,7 @@ describe('a changed question', () => {
   const asks =
     (question: unknown): Code =>
     (context) =>
-      context.ask(question);
+      context.ask(question, { answer: {} });
   /** Waits until the broker has the hold. */
   async function reason(): Promise<string> {
     await until(async () => (await scene.hub.getTask(scene.task))!.hold !== undefined);

@@ -1,5 +1,4 @@
 /** The retries, timeouts, errors and results of steps, and cleanups. */
-import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
 import type { HubError, StepError, TaskContext } from '../../../../src/client/index.ts';
@@ -52,8 +51,18 @@ describe('a compensation', () => {
     expect(await scene.replay(true)).toMatchObject({ outcome: 'succeeded' });
   });
 
-  test('warns without retry', async () => {
-    expect(await scene.run(booking([], 1), { steps: ONCE })).toMatchObject({ warnings: ['discarded'] });
+  test.each([
+    ['the handler', (book) => book],
+    ['a step', (book) => (context) => context.step('tool', () => book(context), QUICK)],
+  ])('makes the error of a step without retry final in %s', async (_, around) => {
+    const effects: string[] = [];
+    const ending = await scene.run(around(booking(effects, 1)), { steps: ONCE });
+    expect([ending, effects]).toMatchObject([
+      { outcome: 'failed', attempts: 1, warnings: [] },
+      ['hold', 'release'],
+    ]);
+    await expect(scene.replay()).rejects.toMatchObject({ code: 'precondition' });
+    expect(await scene.replay(true)).toMatchObject({ outcome: 'succeeded' });
   });
 
   test('after a failed sub-task needs a confirmation too', async () => {
@@ -82,6 +91,30 @@ test('a confirmed replay runs a failed step again whose error the handler has re
 });
 
 describe('retry', () => {
+  test.each([
+    [1, undefined, 1],
+    [2, undefined, 2],
+    [1, QUICK.retry, 3],
+  ])('under maxAttempts %d, the option %j gives %d tries', async (maxAttempts, retry, expected) => {
+    let tries = 0;
+    await scene.publish({ maxAttempts });
+    await scene.work(({ step }) => step('mail', () => fail(String(++tries)), { retry }));
+    expect([await scene.ending(), tries]).toMatchObject([{ outcome: 'failed' }, expected]);
+  });
+
+  test.each<[string, (signal: AbortSignal, context: TaskContext) => unknown, number]>([
+    ['stops', (signal) => delay(HOUR, 0, { signal }), 3],
+    ['goes on', () => new Promise(() => {}), 1],
+    ['succeeds too late', () => delay(100), 1],
+    ['has an inner step that goes on', (_, { step }) => step('inner', () => new Promise(() => {})), 1],
+  ])('a timeout of a body that %s', async (_, body, expected) => {
+    let tries = 0;
+    const ending = await scene.run((context) =>
+      context.step('pay', ({ signal }) => (tries++, body(signal, context)), { ...QUICK, timeoutMs: 20 }),
+    );
+    expect([ending, tries]).toMatchObject([{ outcome: 'failed', attempts: 1 }, expected]);
+  });
+
   test('long delays free the worker, and the count, the key and inner steps survive them', async () => {
     const tries: unknown[][] = [];
     await scene.start(({ step }) =>
@@ -147,7 +180,7 @@ describe('retry', () => {
     const ending = await scene.run(
       async ({ step }) => {
         const steps = [
-          step('a', ({ signal }) => (tries[0]!++, once(signal, 'abort'))),
+          step('a', ({ signal }) => (tries[0]!++, delay(HOUR, 0, { signal }))),
           step('b', () => (tries[1]!++, fail()), { retry: false }),
           step('c', () => (tries[2]!++, Promise.reject(new PermanentError('no')))),
         ];
@@ -193,7 +226,7 @@ describe('paid work does not fail for', () => {
     await scene.start(async ({ step, emit, ask, request }) => {
       const stored = await step('shorten', () => cut);
       await emit(cut);
-      await ask(cut);
+      await ask(cut, { answer: {} });
       return [stored === cut, (await request({ to: scene.child, payload: cut })).text()];
     });
     await scene.answer('ok');
@@ -225,7 +258,7 @@ describe('a cleanup', () => {
       await cleanup({ to: scene.child, payload: 'vm' });
       await request({ to: scene.child, payload: 'vm' });
       await sleep(1);
-      await ask('Keep it?');
+      await ask('Keep it?', { answer: {} });
     });
     await scene.untilState('suspended');
     expect(payloads).toEqual(['vm']);

@@ -106,6 +106,17 @@ export class Scene {
     await this.hub.answer(this.task, answer, { question: question!.number });
   }
 
+  /** Waits until the task is held or has ended, and returns the reason of the hold or else the state. */
+  async holdOrEnd(): Promise<string> {
+    let found: string | undefined;
+    await until(async () => {
+      const { hold, state } = (await this.hub.getTask(this.task))!;
+      found = hold?.reason ?? ['succeeded', 'failed', 'dead'].find((one) => one === state);
+      return found !== undefined;
+    });
+    return found!;
+  }
+
   async replay(confirm = false): Promise<Ending> {
     const { mailbox, id } = this.task;
     await this.hub.call(Admin.method.replayDeadLetters, { mailbox, taskIds: [id], confirm });

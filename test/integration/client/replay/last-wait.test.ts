@@ -2,7 +2,7 @@
 import { beforeEach, describe, expect, test } from '@jest/globals';
 import { Admin, Broker } from '../../../../src/client/index.ts';
 import { until } from '../../../support/inbox.ts';
-import { fail, HOUR, Scene, success } from './fixture.ts';
+import { fail, HOUR, ONCE, Scene, success } from './fixture.ts';
 
 const SLOWLY = { retry: { maxAttempts: 2, backoffMs: HOUR } };
 const scene = new Scene();
@@ -17,45 +17,39 @@ const SCOPES = [
   ['a step', inStep],
 ] as const;
 
-async function untilHeldOrEnded(task = scene.task) {
-  let info;
-  await until(async () => {
-    info = await scene.hub.getTask(task);
-    return info.hold !== undefined || info.state === 'succeeded';
-  });
-  return info.hold?.reason ?? 'not held';
-}
-
 describe('an early return', () => {
   const refund = (isNew) => async (context) => {
     if (!(await isNew(context))) return 'already handled';
     await context.step('mark', does('mark'));
-    await context.ask('Refund?');
+    await context.ask('Refund?', { answer: {} });
     return 'refunded';
   };
   const isUnmarked = () => effects.length === 0;
 
-  test.each(SCOPES)('gives a warning in %s', async (_, scope) => {
+  test.each([
+    [...SCOPES[0], 'the handler has returned without repeating step("mark"); to continue'],
+    [...SCOPES[1], 'failed'],
+  ])('does not succeed in %s', async (_, scope, expected) => {
     await scene.start(scope(refund(isUnmarked)));
     await scene.answer(true);
-    expect(await scene.ending()).toMatchObject({ value: 'already handled', warnings: ['early_return'] });
+    expect((await scene.holdOrEnd()).replace('dead', 'failed')).toContain(expected);
   });
 
-  test('gives a warning after a failed attempt without any wait', async () => {
-    const ending = await scene.run(async ({ step }) => {
+  test('is held after a failed attempt without any wait', async () => {
+    await scene.start(async ({ step }) => {
       if (!isUnmarked()) return 'already handled';
       await step('mark', does('mark'));
-      return step('pay', () => fail());
+      return step('pay', () => fail(), ONCE);
     });
-    expect(ending).toMatchObject({ value: 'already handled', warnings: ['early_return'] });
+    expect(await scene.holdOrEnd()).toContain('has returned without repeating step("mark")');
   });
 
-  test('gives no warning if only the reaction to a failed attempt is omitted', async () => {
-    const ending = await scene.run(async ({ step }) => {
-      await step('load', () => 'order');
-      return scene.runs > 1 ? 'uploaded' : step('alert', does('alert')).then(() => fail());
+  test('is held if it omits a reaction to an error outside steps, which may be a compensation', async () => {
+    await scene.start(async ({ step }) => {
+      await step('reserve', () => 'seat');
+      return scene.runs > 1 ? 'booked' : step('release', does('release')).then(() => fail());
     });
-    expect(ending).toMatchObject(success('uploaded'));
+    expect(await scene.holdOrEnd()).toContain('has returned without repeating step("release")');
   });
 
   test('does not happen if a step has the decision', async () => {
@@ -85,18 +79,19 @@ describe('a delay between tries', () => {
     await worker.close();
     await scene.work(fixed);
     await scene.hub.call(Admin.method.replayDeadLetters, { mailbox: scene.task.mailbox });
-    return untilHeldOrEnded();
+    return scene.holdOrEnd();
   }
 
   test('is no wait, so a fix may add a step', async () => {
     const read = ({ step }) => step('read', does('read'));
     const worker = await scene.start(invoice(read, false));
-    expect(await failAndReplay(worker, invoice(read, true))).toBe('not held');
+    expect(await failAndReplay(worker, invoice(read, true))).toBe('succeeded');
     expect([await scene.ending(), effects]).toMatchObject([success('saved'), ['read', 'convert']]);
   });
 
   test('does not end the protection by an earlier question', async () => {
-    const approve = (name) => (context) => context.step(name, does('charge')).then(() => context.ask('Go?'));
+    const approve = (name) => (context) =>
+      context.step(name, does('charge')).then(() => context.ask('Go?', { answer: {} }));
     const worker = await scene.start(invoice(approve('charge'), false));
     await scene.answer(true);
     expect(await failAndReplay(worker, invoice(approve('pay'), true))).toMatch(/^step\("pay"\)/);
@@ -105,7 +100,7 @@ describe('a delay between tries', () => {
 
 describe('a parent that only awaits sub-tasks', () => {
   const CHILDREN = {
-    asks: ({ ask }) => ask('Ship?'),
+    asks: ({ ask }) => ask('Ship?', { answer: {} }),
     sleeps: ({ sleep }) => sleep(HOUR),
     delegates: (context) => child(context, 'asks'),
     retries: ({ step }) => step('call', () => fail(), SLOWLY),
@@ -131,7 +126,11 @@ describe('a parent that only awaits sub-tasks', () => {
     const { mailbox, id: taskId } = scene.task;
     await until(async () => {
       const { events } = await scene.hub.call(Broker.method.readJournal, { mailbox, taskId });
-      return events.some(({ event }) => event.case === 'handOver' && event.value.id === 'idle/');
+      const { tasks } = (await scene.hub.taskTree(scene.task))!;
+      const hasMarker = events.some(
+        ({ event }) => event.case === 'handOver' && event.value.id.startsWith('idle/'),
+      );
+      return hasMarker && tasks.slice(1).some(({ state }) => state === 'suspended' || state === 'delayed');
     });
   }
 
@@ -143,7 +142,7 @@ describe('a parent that only awaits sub-tasks', () => {
   ])('is held after a change if its child %s, in %s', async (review, _, scope) => {
     await runUntilIdle(scope(parent('40', review)));
     await deploy(scope(parent('40 EUR', review)));
-    expect(await untilHeldOrEnded()).toMatch(/^request\(/);
+    expect(await scene.holdOrEnd()).toMatch(/^request\(/);
     await deploy(scope(parent('40', review)));
     const waiting = (await scene.hub.taskTree(scene.task))!.tasks.at(-1)!;
     await (review === 'sleeps' ? scene.hub.wake(waiting) : scene.hub.answer(waiting, true));
@@ -153,7 +152,7 @@ describe('a parent that only awaits sub-tasks', () => {
   test('is held if the waiting sub-task itself is reworded', async () => {
     await runUntilIdle(parent('40', 'asks'));
     await deploy(parent('40', 'Please ask.'));
-    expect([await untilHeldOrEnded(), effects]).toEqual([expect.stringMatching(/^request\(/), ['40']]);
+    expect([await scene.holdOrEnd(), effects]).toEqual([expect.stringMatching(/^request\(/), ['40']]);
   });
 
   test.each([

@@ -27,11 +27,11 @@ test('concurrent branches log each line once across suspensions', async () => {
     const branch = async (name: string) => {
       await step(name, () => log.info('working'));
       log.info(`asking ${name}`);
-      await ask(name);
+      await ask(name, { answer: {} });
       log.info(`answered ${name}`);
     };
     await Promise.all([branch('a'), branch('b')]);
-    return ask('last');
+    return ask('last', { answer: {} });
   });
   for (const answer of ['a', 'b', 'last']) await scene.answer(answer);
   expect(await scene.ending()).toMatchObject(success('last'));

@@ -6,7 +6,7 @@ import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import type { Hub } from '../../../../src/client/index.ts';
+import type { Hub, TaskFailedError } from '../../../../src/client/index.ts';
 import { connect } from '../../../../src/client/index.ts';
 import { TestBroker } from '../../../support/brokers/broker.ts';
 import { until } from '../../../support/inbox.ts';
@@ -21,8 +21,6 @@ const TEXTS = {
   late: (call: string) => new RegExp(`^${call}\\(.*\\) was called after .*; await the code`),
   cut: (call: string) => new RegExp(`^${call}\\(.*\\) was cut off, .*; await the call`),
   unsent: () => /^a progress report is not sent/,
-  orphan: () =>
-    /^the handler has returned before its sub-task in "type:unserved" has ended, .*detached: true/,
 };
 
 /** With `-`, the SDK says nothing, because the call has its effect, or needs none. */
@@ -46,7 +44,7 @@ const TABLE: Record<string, string> = {
   sleep: 'never     -           - failed never  late late',
   takeInputs: 'never -          - failed never  late late',
   request: 'never   cut         - failed never  late late',
-  publish: 'orphan  late,orphan - failed failed late late',
+  publish: '-       late        - failed failed late late',
   cleanup: '-       late        - failed failed late late',
   emit: '-          -           - failed failed late late',
   save: '-          late        - failed failed late late',
@@ -77,26 +75,36 @@ describe('a misused call', () => {
     await broker.remove();
   });
 
-  /** Runs a task to its success, and then whatever the worker does after it. */
-  async function run(id: string): Promise<{ logged: string[]; warnings: string[]; refusal: string }> {
-    const task = { mailbox: MAILBOX, id };
+  /** Runs a task to its end, and then whatever the worker does after it. `reports` has its error and the logged lines. */
+  async function run(id: string): Promise<{ reports: string[]; hasFailed: boolean; refusal: string }> {
+    const errors: string[] = [];
+    const lines = () => log.filter((line) => line.task === id).map(({ message }) => message);
     const onQuestion = (question: { content: { text(): string } }) => question.content.text();
     const answers = !/^(ask|receive):/.test(id);
     const died = exited.then(([errors]) => Promise.reject(new Error(`the worker has ended: ${errors}`)));
+    // After a suspension, the call has a record, so its mistake holds the task.
+    const held = until(async () => {
+      const hold = (await hub.getTask({ mailbox: MAILBOX, id }))?.hold;
+      if (hold && errors.push(hold.reason)) await hub.cancel({ mailbox: MAILBOX, id });
+      return hold !== undefined || lines().includes('end');
+    });
     const refusal = await Promise.race([
       died,
       hub
         .request({ to: MAILBOX, id, retain: true }, answers ? { onQuestion } : {})
+        .catch(
+          ({ result }: TaskFailedError) =>
+            result.outcome === 'failed' && errors.push(result.error.replace('HubError: ', '')),
+        )
         .then(() => hub.request({ to: 'type:afterwards', payload: id })),
     ]);
-    const lines = () => log.filter((line) => line.task === id).map(({ message }) => message);
-    await until(() => lines().includes('end'));
-    const { replayWarnings } = (await hub.getTask({ ...task, includeHistory: true }))!;
+    await Promise.all([held, until(() => lines().includes('end'))]);
+    const logged = lines().filter(
+      (line) => !/^(end|a task failed\b.*|replay warning: .*|a step failed, .*)$/.test(line),
+    );
     return {
-      logged: lines().flatMap((line) =>
-        /^(end|a task failed;.*|a step failed, .*)$/.test(line) ? [] : line.replace('loose end: ', ''),
-      ),
-      warnings: replayWarnings.map(({ message }) => message),
+      reports: [...new Set([...logged, ...errors])],
+      hasFailed: errors.length > 0,
       refusal: refusal.text(),
     };
   }
@@ -118,14 +126,14 @@ describe('a misused call', () => {
 
   test.each(cells)('%s, %s: %s', async (call, misuse, reports) => {
     const id = `${call}: ${misuse}`;
-    const { logged, warnings, refusal } = await run(id);
+    const { reports: logged, hasFailed, refusal } = await run(id);
     if (misuse === 'in another task') {
       const named = `^${call}\\(\\) was called after the handler had ended \\(task "${id}" in "${MAILBOX}"\\); await`;
       expect(refusal).toMatch(new RegExp(reports === '-' ? '^$' : named));
       expect(logged).toEqual([]);
     } else expect(logged).toEqual(matching(call, reports));
     const isOnlyLogged = misuse === 'after the return' || call === 'progress' || id === 'save: in forEach';
-    expect(warnings).toEqual(isOnlyLogged ? [] : logged);
+    expect(hasFailed).toBe(!isOnlyLogged && logged.length > 0);
   });
 
   test.each([
@@ -140,6 +148,8 @@ describe('a misused call', () => {
     'a caught failure before an open request',
     'a caught failure before another failure',
     'a cancelled request with a callback',
+    'a call that the loser of a race has started early',
+    'a published child',
     'a detached child',
     'a child that has ended',
     'a child that is requested afterwards',
@@ -148,11 +158,10 @@ describe('a misused call', () => {
     'a race with a retry delay',
     'a wrapped suspension',
   ])('%s is no mistake', async (program) => {
-    expect(await run(program)).toEqual({ logged: [], warnings: [], refusal: '' });
+    expect(await run(program)).toEqual({ reports: [], hasFailed: false, refusal: '' });
   });
 
   test.each([
-    ['a published child', 'publish', 'orphan'],
     ['a last step that fails', 'step', 'failed'],
     ['a question in a step before a suspension', 'ask', 'never'],
     ['Promise.any without await', 'step', 'failed'],
@@ -162,26 +171,22 @@ describe('a misused call', () => {
     ['a step in its retry delay', 'step', 'cut'],
     ['a function with a step in its retry delay', 'step', 'cut'],
     ['an inner step in its retry delay', 'step', 'cut'],
-  ])('%s gets a warning', async (program, call, report) => {
-    const { logged, warnings } = await run(program);
-    expect(logged).toEqual(matching(call, report));
-    expect(warnings).toEqual(logged);
+  ])('%s fails the task', async (program, call, report) => {
+    expect(await run(program)).toMatchObject({ reports: matching(call, report), hasFailed: true });
   });
 
-  test('failures are logged beyond the limit of warnings', async () => {
-    const { logged, warnings } = await run('ten steps that fail');
-    expect(logged).toHaveLength(10);
-    expect(warnings).toEqual(logged.slice(0, 8));
+  test('all failures are logged', async () => {
+    expect((await run('ten steps that fail')).reports).toHaveLength(10);
   });
 
   test('an agent that starts after the return is logged', async () => {
-    expect((await run('an agent that starts late')).logged).toEqual(matching('step', 'late'));
+    expect((await run('an agent that starts late')).reports).toEqual(matching('step', 'late'));
   });
 
   test('the error of a request of the hub that is awaited later is only logged', async () => {
     expect(await run('a request of the hub')).toEqual({
-      logged: matching('hub.request', 'failed'),
-      warnings: [],
+      reports: matching('hub.request', 'failed'),
+      hasFailed: false,
       refusal: '',
     });
   });

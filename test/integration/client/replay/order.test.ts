@@ -4,6 +4,7 @@ import { describe, expect, test } from '@jest/globals';
 import type { HubError, StepError, TaskContext } from '../../../../src/client/index.ts';
 import { PermanentError, RetryLater, TaskFailedError } from '../../../../src/client/index.ts';
 import { idempotencyKeyOf } from '../../../../src/client/steps/step-ids.ts';
+import { until } from '../../../support/inbox.ts';
 import { CONTINUE, fail, HOUR, ONCE, Scene, success } from './fixture.ts';
 
 const scene = new Scene();
@@ -44,9 +45,9 @@ test.each(['load', 'pay'])(
   },
 );
 
-test('the steps that a discarded error has caused do not look like a changed handler', async () => {
-  const ending = await scene.run(async ({ step, sleep, attempt }) => {
-    const value = await step('import', () => (attempt === 1 ? fail() : 'imported'), ONCE).catch(
+test('the steps that a replayed error has caused do not look like a changed handler', async () => {
+  await scene.run(async ({ step, sleep }) => {
+    const value = await step('import', () => (scene.runs === 1 ? fail() : 'imported'), ONCE).catch(
       async (error) => {
         await Promise.all([step('mail', () => {}), step('page', () => {})]);
         throw error;
@@ -56,7 +57,7 @@ test('the steps that a discarded error has caused do not look like a changed han
     await sleep(1);
     return value;
   });
-  expect(ending).toMatchObject({ value: 'imported', warnings: ['discarded'] });
+  expect(await scene.replay(true)).toMatchObject(success('imported'));
 });
 
 test('a handler may skip concurrent steps because of its saved state', async () => {
@@ -101,24 +102,24 @@ describe('a changed handler that may continue', () => {
       const results: unknown[] = [];
       for (const group of names.split(' '))
         results.push(...(await Promise.all([...group].map((name) => step(name, () => name + scene.runs)))));
-      await ask('Go?');
+      await ask('Go?', { answer: {} });
       return results.join(' ');
     };
 
   test.each([
-    ['a b c', 'c n a', 'c1 n2 a1', ['diverged']],
-    ['a bc', 'n a bc', 'n2 a1 b1 c1', ['diverged', 'changed']],
-    ['a bc', 'cn', 'c1 n2', ['diverged', 'changed']],
+    ['a b c', 'c n a', 'c1 n2 a1', ['changed']],
+    ['a bc', 'n a bc', 'n2 a1 b1 c1', ['changed']],
+    ['a bc', 'cn', 'c1 n2', ['changed']],
   ])('keeps the results of "%s" as "%s"', async (before, after, value, warnings) => {
     await deploy(sequence(before), sequence(after));
     expect(await scene.ending()).toMatchObject({ value, warnings });
   });
 
   test('does not give the record of a removed sleep to the next one', async () => {
-    const rest = ({ ask, sleep }: TaskContext) => ask('Go?').then(() => sleep(HOUR));
+    const rest = ({ ask, sleep }: TaskContext) => ask('Go?', { answer: {} }).then(() => sleep(HOUR));
     await deploy((context) => context.sleep(1).then(() => rest(context)), rest);
-    await scene.untilState('delayed');
-    expect(await scene.warnings()).toEqual(['changed', 'diverged']);
+    await until(async () => (await scene.hub.getTask(scene.task))!.state === 'delayed');
+    expect(await scene.warnings()).toEqual(['changed']);
   });
 });
 
@@ -176,37 +177,81 @@ describe('sub-tasks', () => {
   });
 });
 
-describe('warnings', () => {
-  test.each([
-    [false, ['keys']],
-    [true, []],
-  ])('overlapping steps of one name after I/O, with keys: %s', async (hasKeys, warnings) => {
-    const second = Promise.withResolvers<void>();
-    const ending = await scene.run(({ step }) =>
-      Promise.all([
-        step('pay', () => second.promise, { key: hasKeys ? 'a' : '' }),
-        delay(1).then(() => step('pay', () => second.resolve(), { key: hasKeys ? 'b' : '' })),
-      ]),
-    );
-    expect(ending).toMatchObject({ outcome: 'succeeded', warnings });
+describe('mistakes', () => {
+  const failure = (text: string) => ({
+    outcome: 'failed',
+    attempts: 1,
+    error: expect.stringContaining(text),
   });
 
   test.each([
-    ['ask', 'a', ['keys']],
-    ['ask', 'b', []],
-    ['receive', 'a', ['keys']],
-    ['receive', 'b', []],
-  ] as const)('%s of "a", and after I/O of "%s"', async (method, second, warnings) => {
+    [false, failure('give each a key')],
+    [true, success(undefined)],
+  ])('overlapping steps of one name after I/O, with keys: %s', async (hasKeys, expected) => {
+    const pay = ({ step }: TaskContext, key: string, ms: number) =>
+      delay(ms).then(() => step('pay', () => delay(100), { key: hasKeys ? key : '' }));
     const ending = await scene.run(async (context) => {
-      const first = context[method]('a');
-      await delay(1);
-      await Promise.race([first, context[method](second), context.step('end', () => {})]);
+      await Promise.all([pay(context, 'a', 1), pay(context, 'b', 20)]).catch(() => {});
     });
-    expect(ending).toMatchObject({ outcome: 'succeeded', warnings });
+    expect(ending).toMatchObject(expected);
+  });
+
+  test('one branch may start such steps between its I/O', async () => {
+    const ending = await scene.run(async ({ step }) => {
+      const first = step('upload', () => delay(100, 'a'));
+      await delay(1);
+      return Promise.all([first, step('upload', () => 'b')]);
+    });
+    expect(ending).toMatchObject(success(['a', 'b']));
   });
 
   test.each([
-    [false, ['changed', 'diverged']],
+    ['ask', 'a', failure('may swap their answers')],
+    ['ask', 'b', success(undefined)],
+    ['receive', 'a', failure('may swap their answers')],
+    ['receive', 'b', success(undefined)],
+  ] as const)('%s of "a", and of "%s" in another branch after I/O', async (method, second, expected) => {
+    const ending = await scene.run(async (context) => {
+      const wait = (name: string, ms: number) => delay(ms).then(() => context[method](name, { answer: {} }));
+      await Promise.race([wait('a', 1), wait(second, 20), context.step('end', () => delay(100))]);
+    });
+    expect(ending).toMatchObject(expected);
+  });
+
+  test('one key for two different sub-tasks', async () => {
+    const paid: string[] = [];
+    await scene.hub.work(scene.child, (task) => void paid.push(task.text()));
+    const ending = await scene.run(async ({ request }) => {
+      for (const payload of ['10', '10', '25'])
+        await request({ to: scene.child, payload }, { key: 'order' }).catch(() => {});
+    });
+    expect([ending, paid]).toMatchObject([failure('key "order" is used by two different sub-tasks'), ['10']]);
+  });
+
+  test('a question without the option answer', async () => {
+    const ending = await scene.run(({ ask }) =>
+      (ask as (question: string) => Promise<unknown>)(String('Pay?')).catch(() => 'caught'),
+    );
+    expect(ending).toMatchObject(failure('ask() needs the option answer'));
+  });
+
+  test('a question that was asked without it is held, and continues once its answer fits the added schema', async () => {
+    const asks = (options: object) => (context: TaskContext) =>
+      context.ask.call(undefined, 'Pay?', options as never);
+    const first = await scene.start(asks({ answer: {} }));
+    await scene.untilState('suspended');
+    await first.close();
+    await scene.answer('no');
+    const second = await scene.work(asks({}));
+    expect(await scene.holdOrEnd()).toContain('needs the option answer');
+    await second.close();
+    await scene.work(asks({ answer: { type: 'boolean' } }));
+    await scene.answer(false);
+    expect(await scene.ending()).toMatchObject({ value: false, warnings: ['held', 'input'] });
+  });
+
+  test.each([
+    [false, ['changed']],
     [1, []],
   ])('a branch on the class of a cause, with retry: %s', async (retry, warnings) => {
     const ending = await scene.run(async ({ step, sleep }) => {
@@ -219,15 +264,19 @@ describe('warnings', () => {
   });
 
   test('a timer of the process as the signal of a wait', async () => {
-    await scene.start(({ ask }) => ask('Ok?', { signal: AbortSignal.timeout(HOUR) }));
-    await scene.untilState('suspended');
-    expect(await scene.warnings()).toEqual(['unrecorded']);
+    const ending = await scene.run(({ ask }) =>
+      ask('Ok?', { answer: {}, signal: AbortSignal.timeout(HOUR) }),
+    );
+    expect(ending).toMatchObject(failure('use the option timeoutMs'));
   });
 
-  test('a step after a caught RetryLater', async () => {
-    const ending = await scene.run(({ step }) =>
-      step('a', () => Promise.reject(new RetryLater(1))).catch(() => step('b', () => 'b')),
-    );
-    expect(ending).toMatchObject({ value: 'b', warnings: ['unrecorded'] });
+  test('a step after a caught RetryLater holds the run that lacks the error', async () => {
+    await scene.start(async ({ step, sleep }) => {
+      await step('a', () => scene.runs > 1 || Promise.reject(new RetryLater(1))).catch(() =>
+        step('b', () => 'b'),
+      );
+      await sleep(1);
+    });
+    expect(await scene.holdOrEnd()).toContain('has not repeated step("b")');
   });
 });

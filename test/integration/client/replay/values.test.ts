@@ -32,11 +32,28 @@ test('a number that a schema refuses is reported as a number', async () => {
   expect(error).toContain('expected string, received number');
 });
 
+class Invoice {
+  readonly net = 100;
+  get total() {
+    return this.net + 19;
+  }
+}
+
 test.each([
-  ['a small bigint', 5n, ['converted']],
-  ['one in a list', { ids: [1, 5n] }, ['converted']],
-  ['a bigint that stays one', { id: 2n ** 70n + 1n, count: 3 }, []],
-])('without a schema, a warning tells whether %s has changed', async (_what, value, warnings) => {
-  const ending = await scene.run(({ step }) => step('id', () => value).then(() => 'done'));
-  expect(ending).toMatchObject({ ...success('done'), warnings });
+  [5n, 'result is a bigint'],
+  [{ ids: [1, 5n] }, 'result.ids[1] is a bigint'],
+  [[new Invoice()], 'result[0].total is a getter'],
+  [Object.assign([1], { count: 7 }), 'result.count is a property of an array'],
+])('a result that loses content fails the task, even if the error is caught (%#)', async (value, loss) => {
+  const ending = await scene.run(({ step }) => step('load', () => value).catch(() => 'caught'));
+  expect(ending).toMatchObject({ attempts: 1, error: expect.stringContaining(`in step("load"), ${loss}`) });
+});
+
+test.each([
+  ['a bigint that stays one', { id: 2n ** 70n + 1n, count: 3 }, undefined],
+  ['a conversion that its type shows', { at: new Date(0), url: new URL('a:b'), close() {} }, undefined],
+  ['a getter that its schema omits', new Invoice(), z.object({ net: z.number() })],
+])('a result may have %s', async (_what, value, result) => {
+  const ending = await scene.run(({ step }) => step('load', () => value, { result }).then(() => 'done'));
+  expect(ending).toMatchObject(success('done'));
 });

@@ -16,7 +16,7 @@ describe('a race', () => {
   test.each<[string, (context: TaskContext) => Promise<unknown>]>([
     ['a sleep', ({ sleep }) => sleep(50).then(() => 'won')],
     ['a step', ({ step }) => step('work', () => 'won')],
-    ['a timeout', ({ ask }) => ask('Now?', { timeoutMs: -1 }).catch(() => 'won')],
+    ['a timeout', ({ ask }) => ask('Now?', { answer: {}, timeoutMs: -1 }).catch(() => 'won')],
   ])('is won by %s', async (_what, winner) => {
     const ending = await scene.run((context) =>
       Promise.race([context.receive('never'), context.sleep(HOUR), winner(context)]),
@@ -76,11 +76,27 @@ describe('a race', () => {
     expect(await scene.ending()).toMatchObject(success(['stop', 'one', 'two', 'cancelled']));
   });
 
-  test('warns if its abandoned receive would swallow the next input', async () => {
+  test('fails if its abandoned receive would swallow the next input', async () => {
     const ending = await scene.run(async ({ receive, sleep }) => {
       for (let round = 0; round < 2; round++) await Promise.race([receive('m'), sleep(1)]);
     });
-    expect(ending.warnings).toEqual(['receive']);
+    expect(ending).toMatchObject({
+      attempts: 1,
+      error: expect.stringContaining('an earlier one is pending'),
+    });
+  });
+
+  test('may be read by two consumers, or by calls that are awaited later', async () => {
+    await scene.publish();
+    await scene.send('m', ...'abcdef');
+    await scene.work(async ({ receive, step }) => {
+      const consume = async () => [await receive('m'), await receive('m')];
+      const first = (await Promise.all([consume(), consume()])).flat();
+      const early = receive('m');
+      await step('work', () => {});
+      return [...first, ...(await Promise.all([early, receive('m')]))].sort().join('');
+    });
+    expect(await scene.ending()).toMatchObject(success('abcdef'));
   });
 });
 
@@ -104,7 +120,10 @@ test('a sleep ends although the handler is never quiet', async () => {
 
 test('a recorded answer wins over a deadline that has passed, and over a signal', async () => {
   await scene.start(({ ask }) =>
-    ask('Ok?', scene.runs === 1 ? { timeoutMs: HOUR } : { timeoutMs: -5, signal: AbortSignal.abort() }),
+    ask('Ok?', {
+      answer: {},
+      ...(scene.runs === 1 ? { timeoutMs: HOUR } : { timeoutMs: -5, signal: AbortSignal.abort() }),
+    }),
   );
   await scene.answer('yes');
   expect(await scene.ending()).toMatchObject(success('yes'));
@@ -177,7 +196,7 @@ test('a loop that catches every error of a wait does not spin', async () => {
 test('a handler that uses suspend beside ask is not muted, and its inputs lack the answers of ask', async () => {
   await scene.start(async ({ ask, suspend, inputs, emit }) => {
     if (inputs.length > 0) return emit(`inputs: ${inputs.map((input) => input.text()).join()}`);
-    await ask('First?');
+    await ask('First?', { answer: {} });
     suspend('Second?');
   });
   await scene.answer('1');
@@ -195,7 +214,7 @@ describe('inside a step', () => {
         keys.push(idempotencyKey);
         await emit('b');
         const draft = await step('draft', () => emit('c').then(() => scene.runs));
-        const answer = await ask(`Send ${draft}?`);
+        const answer = await ask(`Send ${draft}?`, { answer: {} });
         await emit('d');
         return [draft, answer];
       });
@@ -208,7 +227,7 @@ describe('inside a step', () => {
 
   test('with onChange: continue, a question that changes fails the task', async () => {
     await scene.start(
-      ({ step, ask }) => step('tool', () => ask(`Send ${scene.runs}?`)).catch(() => 'caught'),
+      ({ step, ask }) => step('tool', () => ask(`Send ${scene.runs}?`, { answer: {} })).catch(() => 'caught'),
       CONTINUE,
     );
     await scene.answer('yes');
@@ -233,10 +252,10 @@ describe('onQuestion', () => {
     const answered = Promise.withResolvers<void>();
     await scene.work(async ({ ask, step }) => {
       const [first] = await Promise.all([
-        ask('a').finally(answered.resolve),
+        ask('a', { answer: {} }).finally(answered.resolve),
         step('work', () => answered.promise),
       ]);
-      return [first, ...(await Promise.all([ask('b'), ask('c')]))];
+      return [first, ...(await Promise.all([ask('b', { answer: {} }), ask('c', { answer: {} })]))];
     });
     const asked: string[] = [];
     const result = await scene.hub.request(
@@ -250,9 +269,15 @@ describe('onQuestion', () => {
   });
 
   test("can pass a child's equal questions on with ask", async () => {
-    await scene.hub.work(scene.child, async (_task, { ask }) => [await ask('Colour?'), await ask('Colour?')]);
+    await scene.hub.work(scene.child, async (_task, { ask }) => [
+      await ask('Colour?', { answer: {} }),
+      await ask('Colour?', { answer: {} }),
+    ]);
     await scene.start(async ({ request, ask, sleep }) => {
-      const result = await request({ to: scene.child }, { onQuestion: ({ content }) => ask(content) });
+      const result = await request(
+        { to: scene.child },
+        { onQuestion: ({ content }) => ask(content, { answer: {} }) },
+      );
       await sleep(1);
       return result;
     });
@@ -263,11 +288,11 @@ describe('onQuestion', () => {
 
   test('loses its wait when the request ends', async () => {
     const [forwarded, abort] = [Promise.withResolvers(), new AbortController()];
-    await scene.hub.work(scene.child, (_task, { ask }) => ask('Colour?'));
+    await scene.hub.work(scene.child, (_task, { ask }) => ask('Colour?', { answer: {} }));
     const ending = await scene.run(async ({ request, ask }) => {
       const onQuestion = () =>
         Promise.all([
-          ask('Colour?').catch(({ code }: HubError) => forwarded.resolve(code)),
+          ask('Colour?', { answer: {} }).catch(({ code }: HubError) => forwarded.resolve(code)),
           Promise.resolve().then(() => abort.abort()),
         ]);
       await request({ to: scene.child }, { onQuestion, signal: abort.signal }).catch(() => {});
@@ -301,7 +326,9 @@ describe('a suspension', () => {
   test('runs no step of a finally block, and does not warn about it', async () => {
     const closedIn: number[] = [];
     await scene.start(({ ask, step }) =>
-      ask('Ok?').finally(() => delay(5).then(() => step('close', () => closedIn.push(scene.runs)))),
+      ask('Ok?', { answer: {} }).finally(() =>
+        delay(5).then(() => step('close', () => closedIn.push(scene.runs))),
+      ),
     );
     await scene.answer('yes');
     expect([await scene.ending(), closedIn]).toMatchObject([success('yes'), [2]]);
@@ -309,7 +336,10 @@ describe('a suspension', () => {
 
   test('warns about a branch that was still working', async () => {
     await scene.start(({ ask, step }) =>
-      Promise.all([ask('Ok?'), scene.untilState('suspended').then(() => step('late', () => {}))]),
+      Promise.all([
+        ask('Ok?', { answer: {} }),
+        scene.untilState('suspended').then(() => step('late', () => {})),
+      ]),
     );
     await until(async () => (await scene.warnings()).length > 0);
     expect(await scene.warnings()).toEqual(['late']);

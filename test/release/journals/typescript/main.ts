@@ -44,8 +44,8 @@ async function handle(task: Sdk.ReceivedTask, context: Sdk.TaskContext): Promise
   await call('accept', quote);
   const papers = await Promise.all([step('pack', pack, { key: 'box' }), file()]);
   const [wrap, insure, address] = await Promise.all([
-    ask('wrap?'),
-    ask('insure?'),
+    ask('wrap?', { answer: {} }),
+    ask('insure?', { answer: {} }),
     receive('address'),
     sleep(1),
   ]);

@@ -76,16 +76,20 @@ test.each([
   expect(() => stepDefaultsOf(given as never)).toThrow(expect.objectContaining({ code: 'invalid', field }));
 });
 
-// After the error, `step` and `ask` are calls, `beside` is a step while others run, and `outcome` is that of another branch.
+// After the error, `step`, `ask`, `model` and `tool` are calls, `beside` is a step while others run, and `outcome` is that of another branch.
 test.each([
   ['plain', '', 'it', 'retry'],
   ['plain', '', 'another', 'retry'],
-  ['plain', 'step', 'it', 'retry warn confirm'],
+  ['plain', 'step', 'it', 'replay confirm'],
   ['plain', 'step', 'another', 'replay confirm'],
+  ['plain', 'tool', 'it', 'retry'],
+  ['plain', 'model', 'it', 'retry'],
+  ['plain', 'model tool', 'it', 'replay confirm'],
+  ['concurrent', 'tool', 'it', 'retry'],
   ['plain', 'ask', 'another', 'never'],
-  ['concurrent', 'beside', 'it', 'retry warn confirm'],
+  ['concurrent', 'beside', 'it', 'replay confirm'],
   ['concurrent', 'outcome beside', 'it', 'retry'],
-  ['concurrent', 'outcome step', 'it', 'retry warn confirm'],
+  ['concurrent', 'outcome step', 'it', 'replay confirm'],
   ['final', '', 'it', 'replay'],
   ['final', 'step', 'it', 'replay confirm'],
   ['final', 'step', 'another', 'replay confirm'],
@@ -93,11 +97,17 @@ test.each([
   const failures = new ScopeFailures();
   const error = new StepError('a', { type: 'Error', message: '', permanent: false, final: kind === 'final' });
   const call = { id: 'a', method: 'step', name: 'a', key: '' } as const;
-  failures.called('step', 'a', true);
+  failures.called(call, true);
   failures.handed({ call, error, isConcurrent: kind === 'concurrent', wasHandled: false });
   for (const word of later.split(' ').filter(Boolean)) {
     if (word === 'outcome') failures.handed();
-    else failures.called(word === 'ask' ? word : 'step', 'b', word !== 'beside');
+    else {
+      const role = ({ model: 'model', tool: 'framework' } as const)[word];
+      failures.called(
+        { id: word, method: word === 'ask' ? word : 'step', name: 'b', key: '', role },
+        word !== 'beside',
+      );
+    }
   }
   expect(failures.decide(thrown === 'it' ? error : new Error(), true).calls.map(inWords)).toEqual([expected]);
 });
@@ -119,6 +129,6 @@ test.each(vectors.cases)('the failure table: $name', ({ failures, ...end }) => {
   expect(decideFailures(given, end).map(inWords)).toEqual(failures.map(({ decision }) => decision));
 });
 
-function inWords({ runsAgain, warns, needsConfirmation }: FailureDecision): string {
-  return [runsAgain, warns && 'warn', needsConfirmation && 'confirm'].filter(Boolean).join(' ');
+function inWords({ runsAgain, needsConfirmation }: FailureDecision): string {
+  return [runsAgain, needsConfirmation && 'confirm'].filter(Boolean).join(' ');
 }

@@ -11,8 +11,12 @@ function parentOf(count: number, options: object = {}) {
   let timer;
   const after = (ms, fire) => (timer = { atMs: nowMs + ms, fire, cancel: () => (timer = undefined) });
   const call = (_, { taskId }) => Promise.resolve(void lookups.push({ id: taskId, atMs: nowMs }));
-  const root = { tree: [{ id: '', scheduler: { pending, order: { handed: 0, calls: count } } }] };
-  const parent = new IdleParent({ root, deps: { ...options, clock: { after }, session: { call } } } as never);
+  const root = { scheduler: { pending } };
+  const parent = new IdleParent({
+    root,
+    recorder: {},
+    deps: { ...options, clock: { after }, session: { call } },
+  } as never);
   parent.start();
   async function runUntil(endMs: number) {
     for (let next = timer; next?.atMs <= endMs; next = timer) {

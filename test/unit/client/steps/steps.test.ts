@@ -199,7 +199,7 @@ describe('errors', () => {
     [
       'is thrown after a cleanup step',
       ({ step }) => step('a', fail, ONCE).finally(() => step('b', () => {})),
-      ['b SUCCEEDED', 'a DISCARDED'],
+      ['b SUCCEEDED'],
     ],
     [
       'was followed by a step',
@@ -222,7 +222,7 @@ describe('errors', () => {
     [/at most 16 levels/, nested],
     [/suspend\(\) can't be called inside a step/, ({ step, suspend }) => step('a', () => suspend('?'))],
     [/ms must be milliseconds.*NaN/, ({ sleep }) => sleep(NaN)],
-    [/timeoutMs must be .*ten years/, ({ ask }) => ask('?', { timeoutMs: 1e12 })],
+    [/timeoutMs must be .*ten years/, ({ ask }) => ask('?', { answer: {}, timeoutMs: 1e12 })],
     [/answer must be one schema/, ({ ask }) => ask('?', { answer: { ok: z.boolean() } })],
     [
       /answer must have at most 32768 bytes/,
