@@ -212,19 +212,21 @@ export class TreeLedger implements LedgerChange {
   }
 
   /**
-   * A published task that has not succeeded, and that a replay of the root may not publish again. Its parent has succeeded,
-   * or has steps: a finished step publishes nothing.
+   * A published task that has not succeeded, and that a replay of the root may not publish again: its parent has succeeded,
+   * or has steps, and a finished step publishes nothing. A task with a kept result continues when that is requested.
    */
   leftBehind(rootHasSteps: boolean): TreeNode | undefined {
-    const isLeft = (node: TreeNode): boolean =>
-      isPublished(node) && node.outcome !== SUCCEEDED && !node.detached && !node.isSurvivor;
-    const children = [ROOT, ...this.unsuccessful().map(({ number }) => number)].flatMap((number) =>
-      this.childrenOf(number),
-    );
-    const parents = children.filter(({ hasSteps, outcome }) => hasSteps === true || outcome === SUCCEEDED);
-    return [...(rootHasSteps ? [ROOT] : []), ...parents.map(({ number }) => number)]
-      .flatMap((number) => this.childrenOf(number))
-      .find(isLeft);
+    const undone = (parent: number): TreeNode[] =>
+      this.childrenOf(parent).filter(
+        (node) => isPublished(node) && node.outcome !== SUCCEEDED && !node.detached && !node.isSurvivor,
+      );
+    const below = (parent: number, hasSteps: boolean): TreeNode[] => [
+      ...(hasSteps ? undone(parent).filter(({ keepsResult }) => !keepsResult) : []),
+      ...this.childrenOf(parent).flatMap((node) =>
+        node.outcome === SUCCEEDED ? undone(node.number) : below(node.number, node.hasSteps === true),
+      ),
+    ];
+    return below(ROOT, rootHasSteps)[0];
   }
 
   /** The nodes that become survivors when a node or the {@link ROOT} succeeds, as they are then. */

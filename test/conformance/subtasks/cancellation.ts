@@ -60,19 +60,16 @@ export function testCancellation(fixture: SubtasksFixture): void {
     expect((await result).json()).toEqual(['rejected', 'fulfilled']);
   });
 
-  test.each<[string, () => unknown]>([
-    ['succeeded', () => 'done'],
-    ['dead', () => Promise.reject(new PermanentError('no'))],
-  ])('a parent that has ended as %s cancels its sub-tasks, except detached ones', async (state, end) => {
+  test('a parent that has failed cancels its sub-tasks, except detached ones', async () => {
     const { requester, workers, parent, child } = await fixture.scene();
     const startTwo: Handler = (_task, { publish }) => {
       void publish({ to: child, type: 'attached' });
       void publish({ to: child, type: 'detached' }, { detached: true });
-      return end();
+      return Promise.reject(new PermanentError('no'));
     };
     await workers.work(parent, startTwo);
     const root = await requester.publish({ to: parent });
-    await untilState(requester, root, state as 'succeeded' | 'dead');
+    await untilState(requester, root, 'dead');
     const { tasks } = (await requester.taskTree({ mailbox: parent, id: root.id }))!;
     const find = (type: string): TaskRef => tasks.find((task) => task.type === type)!;
     expect(find('detached')).toMatchObject({ depth: 1, detached: true });

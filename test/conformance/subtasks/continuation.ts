@@ -41,7 +41,7 @@ export function testContinuation(fixture: SubtasksFixture): void {
             if (replays < 2) throw new PermanentError('a bad release');
             return 'fixed';
           }
-          const answer = await ask('Go on?');
+          const answer = await ask('Go on?', { answer: {} });
           await step('ship', async ({ idempotencyKey }) => {
             keys.push(idempotencyKey);
             if (replays < 2) await until(() => signal.aborted);
@@ -147,23 +147,22 @@ export function testContinuation(fixture: SubtasksFixture): void {
     await expect(tree.requestReplay()).rejects.toThrow('its cleanup undo');
   });
 
-  test.each([
-    [false, ['subtask']],
-    [true, []],
-  ])(
-    'a root warns of a published child that has not continued (published again: %s)',
-    async (again, kinds) => {
-      const tree = await start();
-      await tree.step(await tree.start('child', {}));
-      await tree.fail(tree.root);
-      await tree.replay();
-      if (again) await tree.start('child', {});
-      await tree.root.complete();
-      const request = { mailbox: tree.mailbox, taskId: 'root', includeHistory: true };
-      const { record } = await fixture.deployment.near.call(Broker.method.getTask, request);
-      expect(record?.replayWarnings.map(({ kind }) => kind)).toEqual(kinds);
-    },
-  );
+  test('a published child that a finished step may have published needs a confirmation at the root', async () => {
+    const tree = await start();
+    await tree.start('child');
+    await tree.step();
+    await tree.fail(tree.root);
+    await expect(tree.requestReplay()).rejects.toThrow(`child in ${tree.childMailbox} has not succeeded`);
+    await tree.replay(true);
+  });
+
+  test('a published child needs no confirmation if its parent has no steps, and so publishes it again', async () => {
+    const tree = await start();
+    await tree.step(await tree.start('child'));
+    await tree.fail(tree.root);
+    await tree.replay();
+    expect(stepsOf(await tree.start('child'))).toEqual(['s SUCCEEDED']);
+  });
 
   test('a child whose journal was purged runs again only after a confirmation, with the same keys', async () => {
     const tree = await start();

@@ -36,7 +36,7 @@ export function testQuestions(fixture: SubtasksFixture): void {
 
   test('an input that is sent again never answers a later question, not even after the end', async () => {
     const tree = await start();
-    await tree.ask(await tree.start('child'), '40 euros?');
+    await tree.ask(await tree.start('child', { requester: 'lead', keepResult: true }), '40 euros?');
     await tree.answer('yes');
     const second = await tree.ask(await tree.nextChild(), '400 euros?');
     const duplicate = { number: 1, duplicate: true };

@@ -43,13 +43,13 @@ export class RawTree {
     this.metadata = metadata;
   }
 
-  /** Publishes a child of the root, or of another `parent`. */
+  /** Publishes a child of the root, or of another `parent`. One with `keepResult` is a request, as in the SDKs. */
   async publish(id: string, task: TaskInit = {}, parent: MessageInitShape<typeof TaskParentSchema> = {}) {
     const child = {
       ...task,
       to: this.childMailbox,
       id,
-      parent: { mailbox: this.mailbox, id: 'root', ...parent },
+      parent: { mailbox: this.mailbox, id: 'root', privateId: task.keepResult === true, ...parent },
     };
     for (;;) {
       const [refusal] = (await this.workers[0].publish([child])).refused;

@@ -98,7 +98,7 @@ export function testStepReplays(fixture: SubtasksFixture): void {
     await (await tree.start('paid', { cost: 30 })).complete();
     await tree.fail(await tree.start('failed', { cost: 40 }));
     await tree.fail(tree.root);
-    await tree.replay();
+    await tree.replay(true);
     expect(await tree.publish('failed', { cost: 40 })).toMatchObject({ limit: 'task.budget' });
     await tree.start('failed', { cost: 30 });
   });

@@ -16,6 +16,7 @@ import { testReplays } from './replays.ts';
 import { testRecovery, testRetries } from './retries.ts';
 import { testSlots } from './slots.ts';
 import { testStepReplays } from './step-replays.ts';
+import { testSurvivors } from './survivors.ts';
 
 const SETTINGS: Settings = {
   shards: 6,
@@ -47,6 +48,7 @@ export function describeSubtasks(fixture: SubtasksFixture): void {
   describe('idle parents', () => testIdleParents(fixture));
   describe('questions', () => testQuestions(fixture));
   describe('cancellation', () => testCancellation(fixture));
+  describe('survivors', () => testSurvivors(fixture));
   describe('purging', () => testPurging(fixture));
   describe('cost and limits', () => testLimits(fixture));
   describe('running cost', () => testRunningCost(fixture));

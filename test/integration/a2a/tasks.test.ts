@@ -149,7 +149,7 @@ describe('one broker', () => {
       let runs = 0;
       await hub.work(`${mailbox}-child`, async (_task, { ask }) => [
         await ask('how much?', { answer: { type: 'integer' } }),
-        await ask('why?'),
+        await ask('why?', { answer: {} }),
       ]);
       await hub.work(
         mailbox,
@@ -197,7 +197,7 @@ describe('one broker', () => {
 
   test('an early input neither ends a subscription to a question, nor keeps the question from its answer', async () => {
     await hub.work('patient', async (_task, { ask, receive, sleep }) => {
-      const answer = await ask('when?');
+      const answer = await ask('when?', { answer: {} });
       await sleep(1);
       return [answer, await receive('note')].join(' ');
     });

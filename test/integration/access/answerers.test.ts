@@ -209,7 +209,7 @@ test('the question of a sub-task keeps its answerers at the root, also over A2A'
   });
   await hub.work('type:root', (_, { request }) => request({ to: 'type:child', payload: '' }));
   await hub.work('type:child', async (_, { ask }) => {
-    const asked = ask('Pay?', { answerers: CLERKS });
+    const asked = ask('Pay?', { answer: {}, answerers: CLERKS });
     await asked;
     const { answeredBy, onBehalfOf } = senderOf(asked);
     return `${answeredBy} for ${onBehalfOf}`;
@@ -418,7 +418,7 @@ test("an input that only the handler's type refuses is one warning, with its sen
     await taken;
     await sleep(50);
     ended.resolve(senderOf(taken).answeredBy);
-    await ask('Done?');
+    await ask('Done?', { answer: {} });
   });
   expect(await ended.promise).toBe('token:bob');
   const { text, json } = await http('ann').get(task.path);

@@ -40,7 +40,7 @@ describe.each([
     'is told who can answer a question with the answerers %j',
     async (answerers) => {
       await using staff = await hubOf(STAFF);
-      await staff.work('type:shop', (_task, { ask }) => ask('Day?', { answerers }));
+      await staff.work('type:shop', (_task, { ask }) => ask('Day?', { answer: {}, answerers }));
       const reply = await model.call('ask_agent', { agent: 'type:shop', task: 'go' });
       expect(reply).toMatch(/You may not answer.*manage on type:shop/);
       expect(reply).not.toContain('answer_question');
@@ -53,7 +53,7 @@ describe.each([
 
   test('answers a question for the requester', async () => {
     await using staff = await hubOf(STAFF);
-    await staff.work('type:shop', (_task, { ask }) => ask('Day?', { answerers: ['requester'] }));
+    await staff.work('type:shop', (_task, { ask }) => ask('Day?', { answer: {}, answerers: ['requester'] }));
     const reply = await model.call('ask_agent', { agent: 'type:shop', task: 'go' });
     expect(await model.call('answer_question', { ...suggestedArguments(reply), answer: 'Monday' })).toBe(
       'Monday',

@@ -81,15 +81,15 @@ async function published(mailbox = `type:m${++mailboxes}`) {
 }
 
 const WAITS = {
-  ask: (answerers) => (_, job) => job.ask('Pay?', { answerers }),
+  ask: (answerers) => (_, job) => job.ask('Pay?', { answer: {}, answerers }),
   receive: (answerers) => (_, job) => job.receive('paid', { answerers }),
   suspend: (answerers) => (_, job) => job.inputs[0]?.text() ?? job.suspend('Pay?', undefined, { answerers }),
   'a concurrent ask': (answerers) => (_, job) =>
-    Promise.race([job.ask('Pay?', { answerers }), job.sleep(3_600_000)]),
+    Promise.race([job.ask('Pay?', { answer: {}, answerers }), job.sleep(3_600_000)]),
   'the ask of a sub-task': (answerers) => async (task, job) =>
     task.text() === 'go'
       ? (await job.request({ to: task.mailbox, payload: 'child' })).text()
-      : job.ask('Pay?', { answerers }),
+      : job.ask('Pay?', { answer: {}, answerers }),
 };
 
 const CASES = [
@@ -153,7 +153,7 @@ test("the requester's early inputs are left with a warning, also after a restart
   await task.work(async (_, { receive, takeInputs, ask }) => {
     const own = await receive('paid', { answerers: ['requester'] });
     const taken = [own, await receive('paid'), await takeInputs('paid')];
-    await ask('Done?');
+    await ask('Done?', { answer: {} });
     return [...taken, await takeInputs('paid', { answerers: ['requester'] })];
   });
   await task.asked();

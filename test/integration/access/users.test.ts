@@ -56,7 +56,7 @@ beforeAll(async () => {
   worker = await hubOf(await user('worker', { groups: ['admins'] }));
   await worker.work(
     'type:hr',
-    async (_task, { ask }) => void (await ask('Go on?', { answerers: ['requester'] })),
+    async (_task, { ask }) => void (await ask('Go on?', { answer: {}, answerers: ['requester'] })),
     {
       description: 'Asks.',
     },

@@ -184,8 +184,8 @@ test('a question is shown by follow, list, why, get, mailboxes and top, and the 
 
 test('the refusal of an answer without --question shows the later question as text', async () => {
   await client.work('clerk', async (_task, { ask }) => [
-    await ask('5?'),
-    await ask('Pat \u202e 9100?\nhint: forged'),
+    await ask('5?', { answer: {} }),
+    await ask('Pat \u202e 9100?\nhint: forged', { answer: {} }),
   ]);
   await client.publish({ to: 'clerk', id: 'refund', retain: true });
   const follower = start('task', 'follow', 'refund', '--mailbox', 'clerk');

@@ -27,9 +27,12 @@ const HANDLERS = {
   succeeds: async (_task, { step }) => step('plan', () => TEXT, { key: NAME }),
   uploads: () => upload(Buffer.from(TEXT)),
   fails: async (_task, { step }) => step(NAME, () => Promise.reject(new PermanentError(TEXT))),
-  asks: async (_task, { ask }) => [await ask(TEXT), await ask(`${TEXT}?`, { answer: { title: TEXT } })],
+  asks: async (_task, { ask }) => [
+    await ask(TEXT, { answer: {} }),
+    await ask(`${TEXT}?`, { answer: { title: TEXT } }),
+  ],
   delegates: (_task, { request }) => request({ to: 'child' }),
-  child: (_task, { ask }) => ask(TEXT),
+  child: (_task, { ask }) => ask(TEXT, { answer: {} }),
   runs: (_task, { progress }) => (progress(5, TEXT), release.promise),
 };
 

@@ -194,7 +194,9 @@ describe('tasks under a policy', () => {
     ended = await as('planner').publish('type:ocr', 'scan', 'context=policy');
     await as('planner').post(`${ended}/cancel`);
     asking = await as('planner').publish('type:ocr', 'scan', 'context=policy');
-    await hub.work('type:ocr', (_task, { ask }) => ask('Which one?', { answerers: ['requester', '*'] }));
+    await hub.work('type:ocr', (_task, { ask }) =>
+      ask('Which one?', { answer: {}, answerers: ['requester', '*'] }),
+    );
     await until(async () => (await as('planner').get(asking)).json.state === 'suspended');
   });
 

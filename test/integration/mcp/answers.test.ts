@@ -90,7 +90,9 @@ describe.each([
   });
 
   test('an answer without a number does not reach a later question', async () => {
-    const task = await taskFor(async (_task, { ask }) => [await ask('City?'), await ask('Guest?')].join());
+    const task = await taskFor(async (_task, { ask }) =>
+      [await ask('City?', { answer: {} }), await ask('Guest?', { answer: {} })].join(),
+    );
     const { task_id } = suggestedArguments(await model.call('ask_agent', task));
     const second = await model.call('answer_question', { task_id, answer: 'Rome' });
     await expect(model.call('answer_question', { task_id, answer: 'Oslo' })).rejects.toThrow(/number/);
@@ -124,7 +126,7 @@ describe.each([
 
   test('questions that are asked together are returned one after the other', async () => {
     const task = await taskFor(async (_task, { ask }) =>
-      (await Promise.all([ask('City?'), ask('Guest?')])).join(),
+      (await Promise.all([ask('City?', { answer: {} }), ask('Guest?', { answer: {} })])).join(),
     );
     const first = await model.call('ask_agent', task);
     expect(first).toContain('question:\n> City?');
@@ -157,10 +159,10 @@ describe.each([
 
   test("the task's own question stays open when a later one of a descendant is answered", async () => {
     const gate = Promise.withResolvers<void>();
-    const child = await taskFor((_task, { ask }) => gate.promise.then(() => ask('Child?')));
+    const child = await taskFor((_task, { ask }) => gate.promise.then(() => ask('Child?', { answer: {} })));
     const task = await taskFor(async (_task, { publish, ask }) => {
       await publish({ to: child.agent });
-      return ask('Own?');
+      return ask('Own?', { answer: {} });
     });
     const own = await model.call('ask_agent', task);
     const { task_id: id } = suggestedArguments(own);

@@ -126,7 +126,7 @@ describe.each(
       approve(context, { to: '\u202e9100', id: 2n ** 63n }, { answerers: ['*'] }),
     );
     const task = await taskFor(async ({ ask, request }) => [
-      await ask('City?'),
+      await ask('City?', { answer: {} }),
       (await request({ to: child.agent })).text(),
     ]);
     const rome = { ...suggestedArguments(await app.call('ask_agent', task)), answer: 'Rome' };

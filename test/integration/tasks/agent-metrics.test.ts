@@ -72,7 +72,7 @@ test('each try of a step counts once, across retries, suspensions, sub-tasks and
       retry: { maxAttempts: 3, backoffMs: 1 },
       cost: 5,
     });
-    await ask('Go on?');
+    await ask('Go on?', { answer: {} });
     await step('discarded', () => attempt === 2 || fail(), { retry: false });
   });
   await hub.request({ to: 'type:turn', backoffMs: 1 }, { onQuestion: () => 'yes' });
@@ -159,7 +159,7 @@ test('a question keeps its age when its task runs in between, and after a restar
   const broker = await start(DURABLE);
   await using hub = await hubOf(broker);
   await hub.work('type:ask', (_task, { ask, sleep, step }) =>
-    Promise.all([ask('ok?'), sleep(HOUR_MS).then(() => step('remind', () => {}))]),
+    Promise.all([ask('ok?', { answer: {} }), sleep(HOUR_MS).then(() => step('remind', () => {}))]),
   );
   const task = { mailbox: 'type:ask', id: 't' };
   const publishedAt = Date.now();
@@ -256,9 +256,13 @@ describe('in a cluster', () => {
     const first = cluster.brokers[0]!;
     await using hub = await hubOf(first);
     await hub.work('type:nap', (_task, { sleep }) => sleep(HOUR_MS), { concurrency: 3 });
-    await hub.work('type:ask', (_task, { ask, step }) => step('plan', () => {}).then(() => ask('ok?')), {
-      concurrency: 2,
-    });
+    await hub.work(
+      'type:ask',
+      (_task, { ask, step }) => step('plan', () => {}).then(() => ask('ok?', { answer: {} })),
+      {
+        concurrency: 2,
+      },
+    );
     await publish(hub, 'type:nap', 3);
     await publish(hub, 'type:ask', 2);
     const expected = { 'sleeping_tasks default type:nap': 3, 'open_questions default type:ask': 2 };

@@ -26,7 +26,7 @@ test('cost counts once in its own mailbox, across retries, suspensions and a res
   await hub.work('type:turn', async (_task, { step, request, ask, reportCost, attempt }) => {
     await step('estimated', () => {}, { cost: 100 });
     await request({ to: 'type:tool', cost: 50 });
-    await ask('Go on?');
+    await ask('Go on?', { answer: {} });
     reportCost(1);
     if (attempt === 1) throw new Error('again');
   });

@@ -33,7 +33,7 @@ const shop =
   async (_task, { step, publish, ask, version }) => {
     await publish({ to: 'audit' });
     await step(name, () => 'paid');
-    await ask('Ship?');
+    await ask('Ship?', { answer: {} });
     return version;
   };
 
@@ -167,7 +167,7 @@ describe('sub-tasks and cleanups that must exist', () => {
     (call, payload, last = () => 'done') =>
     async (_task, context) => {
       await call(context, payload);
-      await context.ask('Go?');
+      await context.ask('Go?', { answer: {} });
       return last();
     };
 
@@ -227,7 +227,7 @@ describe('sub-tasks and cleanups that must exist', () => {
         .map(({ item }) => item.value);
     await using before = await hubOf(source);
     await before.work('root', (_task, { publish, ask }) =>
-      publish({ to: TASK.mailbox }).then(() => ask('End?')),
+      publish({ to: TASK.mailbox }).then(() => ask('End?', { answer: {} })),
     );
     await before.publish({ to: 'root' });
     const task = await firstIn(before, TASK.mailbox);

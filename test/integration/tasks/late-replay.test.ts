@@ -9,10 +9,12 @@ import { until } from '../../support/inbox.ts';
 const { start } = brokers();
 afterEach(() => void jest.restoreAllMocks());
 
-const WARNING = /task \w+: the task began at .* forget an idempotency key after 24 hours/;
+const RISK = /task \w+: the task began at .* forget an idempotency key after 24 hours/;
 const addressOf = (broker) => `127.0.0.1:${broker.embedded.grpcPort}`;
 const hubOf = (broker) => connect({ address: addressOf(broker), env: {}, logger: false });
 const replay = (hub, ...taskIds) => hub.call(Admin.method.replayDeadLetters, { mailbox: 'shop', taskIds });
+const confirm = (hub, ...taskIds) =>
+  hub.call(Admin.method.replayDeadLetters, { mailbox: 'shop', taskIds, confirm: true });
 const warningsOf = async (hub, task) =>
   (await hub.getTask({ ...task, includeHistory: true })).replayWarnings.map(({ kind }) => kind);
 const decline = () => Promise.reject(new PermanentError('declined'));
@@ -22,7 +24,7 @@ function passHours(hours) {
   jest.spyOn(Date, 'now').mockImplementation(() => now() + hours * 3_600_000);
 }
 
-test('a late replay succeeds with a warning over gRPC, HTTP and the command line', async () => {
+test('a late replay needs a confirmation over gRPC, HTTP and the command line', async () => {
   const broker = await start({ data: { log: 'file' } });
   {
     await using hub = await hubOf(broker);
@@ -31,23 +33,22 @@ test('a late replay succeeds with a warning over gRPC, HTTP and the command line
       await expect(hub.request({ to: 'shop', id })).rejects.toThrow('declined');
   }
   passHours(25);
-  const { replayed, warning } = await replay(broker, 'grpc', 'other');
-  expect([replayed, warning]).toEqual([2n, expect.stringMatching(WARNING)]);
-  expect(warning).toContain('The same applies to 1 more');
-  const { json } = await new HttpClient(broker.embedded.httpPort).post(
-    '/v1/mailboxes/shop/dead-letters/replay?id=http',
-  );
-  expect(json).toEqual({ replayed: 1, warning: expect.stringMatching(WARNING) });
-  const ran = await new TestTerminal().run(
-    '--broker',
-    addressOf(broker),
-    ...'dead replay shop cli -o json'.split(' '),
-  );
-  expect(ran).toMatchObject({ code: 0, stderr: expect.stringMatching(WARNING) });
-  expect(JSON.parse(ran.stdout)).toEqual({ mailbox: 'shop', replayed: 1 });
-  await broker.restart();
-  await using hub = await hubOf(broker);
-  expect(await warningsOf(hub, { mailbox: 'shop', id: 'cli' })).toEqual(['expired']);
+  await expect(replay(broker, 'grpc', 'other')).rejects.toThrow(/2 dead letters need a confirmation/);
+  expect(await confirm(broker, 'grpc', 'other')).toMatchObject({ replayed: 2n, warning: '' });
+  const http = new HttpClient(broker.embedded.httpPort);
+  const path = '/v1/mailboxes/shop/dead-letters/replay?id=http';
+  const refused = await http.post(path);
+  expect([refused.status, refused.json]).toMatchObject([
+    409,
+    { field: 'confirm', detail: expect.stringMatching(RISK) },
+  ]);
+  expect((await http.post(`${path}&confirm=true`)).json).toEqual({ replayed: 1 });
+  const run = (...flags) =>
+    new TestTerminal().run('--broker', addressOf(broker), 'dead', 'replay', 'shop', 'cli', ...flags);
+  const ran = await run();
+  expect(ran.code).not.toBe(0);
+  expect(ran.stderr.replaceAll(/\s+/g, ' ')).toMatch(/forget an idempotency key .* with --confirm/);
+  expect(await run('--confirm')).toMatchObject({ code: 0, stderr: '' });
 });
 
 const hang = ({ signal }) =>
@@ -55,11 +56,11 @@ const hang = ({ signal }) =>
 
 test.each(
   [
-    ['a failed step', 23, [], ({ step }) => step('pay', decline)],
-    ['a refusal without steps', 25, [], decline],
-    ['a first step that was cut off', 25, ['expired'], ({ step }) => step('pay', hang), { maxRunMs: 1000 }],
+    ['a failed step', 23, false, ({ step }) => step('pay', decline)],
+    ['a refusal without steps', 25, false, decline],
+    ['a first step that was cut off', 25, true, ({ step }) => step('pay', hang), { maxRunMs: 1000 }],
   ].map((row) => [...row, {}].slice(0, 5)),
-)('a replay of %s after %d hours has the warnings %j', async (_what, hours, kinds, fail, fields) => {
+)('a replay of %s after %d hours needs a confirmation: %s', async (_what, hours, isRisky, fail, fields) => {
   await using hub = await hubOf(await start());
   let handle = fail;
   await hub.work('shop', (_task, context) => handle(context));
@@ -70,20 +71,35 @@ test.each(
   await reaches('dead');
   passHours(hours);
   handle = ({ step }) => step('pay', () => 'paid');
-  expect((await replay(hub)).warning).toMatch(kinds.length > 0 ? WARNING : /^$/);
+  if (isRisky) await expect(replay(hub)).rejects.toThrow(RISK);
+  await (isRisky ? confirm(hub) : replay(hub));
   await reaches('succeeded');
-  expect(await warningsOf(hub, task)).toEqual(kinds);
+  expect(await warningsOf(hub, task)).toEqual([]);
 });
 
-test('a sub-task that continues late gets the warning, and so does its root', async () => {
+test('a late replay needs a confirmation if only a sub-task has steps', async () => {
   await using hub = await hubOf(await start());
   const ids = [];
   await hub.work('bank', ({ id }, { step }) => step('pay', () => (ids.push(id) === 1 ? decline() : 'paid')));
   await hub.work('shop', (_task, { request }) => request({ to: 'bank' }));
   await expect(hub.request({ to: 'shop', id: 'root', maxAttempts: 1 })).rejects.toThrow('declined');
   passHours(25);
-  expect((await replay(hub)).warning).toMatch(WARNING);
+  await expect(replay(hub)).rejects.toThrow(RISK);
+  await confirm(hub);
   await until(() => ids.length === 2);
-  expect(await warningsOf(hub, { mailbox: 'bank', id: ids[0] })).toEqual(['expired']);
-  expect(await warningsOf(hub, { mailbox: 'shop', id: 'root' })).toEqual(['expired']);
+  expect(await warningsOf(hub, { mailbox: 'bank', id: ids[0] })).toEqual([]);
+});
+
+test('a refusal names each kind of risk that the confirmation would accept', async () => {
+  await using hub = await hubOf(await start());
+  await hub.work('shop', async ({ id }, { step, publish }) => {
+    if (id === 'new') await step('mail', async () => void (await publish({ to: 'mail' })));
+    await step('pay', decline);
+  });
+  await expect(hub.request({ to: 'shop', id: 'old' })).rejects.toThrow('declined');
+  await expect(hub.request({ to: 'shop', id: 'new' })).rejects.toThrow('declined');
+  passHours(25);
+  await expect(replay(hub)).rejects.toThrow(
+    /task old: the task began .* Also task new: the sub-task .* in mail/,
+  );
 });

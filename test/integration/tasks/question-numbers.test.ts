@@ -73,19 +73,21 @@ test.each([
     async (own, job) =>
       own.text() === 'root'
         ? void [await child(job, 'Refund?'), await child(job, 'Close?')]
-        : job.ask(own.text()),
+        : job.ask(own.text(), { answer: {} }),
   ],
   [
     'a sub-task, and then its root',
     async (own, job) =>
-      own.text() === 'root' ? child(job, 'Refund?').then(() => job.ask('Close?')) : job.ask(own.text()),
+      own.text() === 'root'
+        ? child(job, 'Refund?').then(() => job.ask('Close?', { answer: {} }))
+        : job.ask(own.text(), { answer: {} }),
   ],
   [
     'a root, and then its sub-task',
     async (own, job) =>
       own.text() === 'root'
-        ? void [await job.ask('Refund?'), await child(job, 'Close?')]
-        : job.ask(own.text()),
+        ? void [await job.ask('Refund?', { answer: {} }), await child(job, 'Close?')]
+        : job.ask(own.text(), { answer: {} }),
   ],
 ])('of two questions from %s, only the first takes an answer without a number', async (_name, handler) => {
   await run(handler);
@@ -96,14 +98,14 @@ test.each([
 });
 
 test('even the first of two concurrent questions needs its number, because the steps show both', async () => {
-  await run((_, { ask }) => Promise.all([ask('Close?'), ask('Refund?')]));
+  await run((_, { ask }) => Promise.all([ask('Close?', { answer: {} }), ask('Refund?', { answer: {} })]));
   await expectOnlyNumberedAnswer();
 });
 
 test('a question that has timed out is an earlier one', async () => {
   await run(async (_, { ask }) => {
-    await expect(ask('Refund?', { timeoutMs: 1 })).rejects.toBeInstanceOf(AnswerTimeout);
-    return ask('Close?');
+    await expect(ask('Refund?', { answer: {}, timeoutMs: 1 })).rejects.toBeInstanceOf(AnswerTimeout);
+    return ask('Close?', { answer: {} });
   });
   await expectOnlyNumberedAnswer();
 });
@@ -111,11 +113,11 @@ test('a question that has timed out is an earlier one', async () => {
 test('so is a withdrawn one that only the view of the running task has shown', async () => {
   await run(async (_, { ask, step }) => {
     const lost = new AbortController();
-    const first = ask('Refund?', { signal: lost.signal }).catch(() => {});
+    const first = ask('Refund?', { answer: {}, signal: lost.signal }).catch(() => {});
     await step('watch', () => until(async () => (await hub.getTask(task))?.question !== undefined));
     lost.abort();
     await first;
-    return ask('Close?');
+    return ask('Close?', { answer: {} });
   });
   await expectOnlyNumberedAnswer();
 });
@@ -139,9 +141,9 @@ test('so is one among sealed events, after a restart', async () => {
   };
   const handler = async (_, { ask, step }) => {
     await fill(step);
-    await ask('Refund?');
+    await ask('Refund?', { answer: {} });
     await fill(step);
-    return ask('Close?');
+    return ask('Close?', { answer: {} });
   };
   await run(handler);
   await answerFirst();
@@ -157,7 +159,7 @@ test('neither a repetition of the question, nor a sleep, nor an early input is a
   await hub.answer(task, 'card', { name: 'paid' });
   await hub.work(task.mailbox, async (_, { ask, receive, sleep, step }) => {
     await receive('paid');
-    await Promise.all([ask('Refund?'), sleep(HOUR_MS).then(() => step('remind', () => 1))]);
+    await Promise.all([ask('Refund?', { answer: {} }), sleep(HOUR_MS).then(() => step('remind', () => 1))]);
   });
   const first = await asked('Refund?');
   await hub.wake(task);
@@ -204,7 +206,7 @@ const PROTOCOLS = {
 test.each(Object.entries(PROTOCOLS))(
   'over %s, only a later question with a schema needs its number',
   async (_name, send) => {
-    await run(async (own, job) => [...(await askTwice(own, job)), await job.ask('Why?')]);
+    await run(async (own, job) => [...(await askTwice(own, job)), await job.ask('Why?', { answer: {} })]);
     const first = await asked('Refund?');
     expect(await send('true')).toBeUndefined();
     const second = await asked('Close?');

@@ -74,7 +74,7 @@ describe('a replay from a step', () => {
       if (euros > 40) await context.step('added', () => calls.push('added'));
       const account = await context.receive('account');
       await context.sleep(euros > 40 ? 3_600_000 : 1, { key: 'pause' });
-      const answer = await context.ask('Pay?');
+      const answer = await context.ask('Pay?', { answer: {} });
       return euros > 40 ? [amount, account, answer] : context.step('pay', reject);
     };
     await scene.publish();
@@ -153,7 +153,7 @@ describe('a replay from a step', () => {
       async (context) => {
         await model(context);
         await Promise.all([
-          context.step('pay', () => context.ask('Sent?'), { key: 'call-1' }),
+          context.step('pay', () => context.ask('Sent?', { answer: {} }), { key: 'call-1' }),
           context.step('check', () => delay(100).then(reject)),
         ]);
       },

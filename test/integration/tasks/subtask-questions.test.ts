@@ -61,9 +61,13 @@ test("the root's requester answers a descendant in a mailbox that it may not use
   await using ann = await hubAt(broker, tokenOf('ann'));
   await using bob = await hubAt(broker, tokenOf('bob'));
   await using worker = await hubAt(broker, tokenOf('worker'));
-  await worker.work('type:child', (_task, { ask }) => ask('refund?', { answerers: ['requester'] }), {
-    agent: 'worker',
-  });
+  await worker.work(
+    'type:child',
+    (_task, { ask }) => ask('refund?', { answer: {}, answerers: ['requester'] }),
+    {
+      agent: 'worker',
+    },
+  );
   await worker.work(
     ROOT.mailbox,
     (_task, { request }) => request({ to: 'type:child', requester: 'worker' }),

@@ -189,7 +189,7 @@ test.each([
   ...DEAD_LETTER_REASONS.filter((reason) => reason !== 'cancelled').map(
     (reason) => `agenthub_dead_letters_total{reason="${reason}"}`,
   ),
-  'agenthub_replay_warnings_total{kind="discarded"}',
+  'agenthub_replay_warnings_total{kind="held"}',
   'agenthub_refused_total{reason="exhausted"}',
   'agenthub_denied_total{reason="permission"}',
   'agenthub_log_append_failures_total{reason="unavailable"}',

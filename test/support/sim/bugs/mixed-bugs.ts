@@ -81,7 +81,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
         if (ledger) streams.update(slot, (stream) => (stream.ledger = ledger));
       }),
     simulation: 'mixed',
-    hint: 12,
+    hint: 14,
     symptom: /is added to \w+ by mistake/,
   },
   'a schedule does not wait for its previous run': {

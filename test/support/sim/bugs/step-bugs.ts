@@ -123,7 +123,7 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(...args.with(3, journal.attemptsAtProgress)),
       ),
     simulation: 'steps',
-    hint: 19,
+    hint: 4,
     symptom: /is a dead letter after/,
   },
   'a task with steps goes to an old worker': {

@@ -10,6 +10,7 @@ import { TreeMessages } from '../../../../src/broker/owner/trees/tree-messages.t
 import { TreeWriter } from '../../../../src/broker/owner/trees/tree-writer.ts';
 import type { NewChild } from '../../../../src/broker/owner/trees/tree-writer.ts';
 import { restartedEntry } from '../../../../src/broker/trees/continued-entry.ts';
+import type { EndedRoot } from '../../../../src/core/shard/tree-ledger.ts';
 import { ROOT, TreeLedger } from '../../../../src/core/shard/tree-ledger.ts';
 import type { ResultOutcome } from '../../../../src/wire/native/tasks/result.ts';
 import type { CopiedTask } from '../../../../src/wire/records/owner-record.ts';
@@ -26,7 +27,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a cancellation overtakes its sub-task': {
     plant: cancelDirectly,
     simulation: 'trees',
-    hint: 3,
+    hint: 18,
     symptom: /timed out waiting until all is done: .* in (gus|hal|type:rare) is queued/,
   },
   'a detached sub-task is cancelled with its root': {
@@ -37,6 +38,27 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'trees',
     hint: 5,
     symptom: /is no orphan/,
+  },
+  'the success of a parent cancels the sub-tasks that it has published': {
+    plant: () => replace(TreeLedger, 'survivorsOf', () => []),
+    simulation: 'trees',
+    hint: 1,
+    symptom: /is no orphan/,
+  },
+  'the ledger of survivors ends with their root': {
+    plant: () => replace(TreeWriter, 'ledgerOfSurvivors', () => undefined),
+    simulation: 'cluster-trees',
+    hint: 2,
+    symptom: /is refused: task.parent/,
+  },
+  'a survivor escapes the budget of its ended root': {
+    plant: () =>
+      replace<TreeLedger, [EndedRoot]>(TreeLedger, 'afterEnd', (_, original, [root]) =>
+        original({ ...root, budget: 0 }),
+      ),
+    simulation: 'trees',
+    hint: 2,
+    symptom: /is accepted beyond the budget/,
   },
   'an idle parent misses a child that has ended before the suspension': {
     plant: () =>
@@ -85,7 +107,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
         return original({ ...task, extensions }, entry);
       }),
     simulation: 'trees',
-    hint: 3,
+    hint: 4,
     symptom: /\+ task .* ledger undefined/,
   },
   'a released slot is forgotten at a takeover': {
@@ -128,7 +150,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
     plant: forgetWithholding,
     simulation: 'cluster-trees',
     plan: only({ move: 1 }, { faultMs: 50, faultPhaseMs: 4000, shards: 4, busMs: 20, logMs: 5 }),
-    hint: 8,
+    hint: 13,
     symptom: /has a result before the ledger has its cost/,
   },
 };

@@ -83,7 +83,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
         (self, original, [slot]) => !!self.journalOf(slot).header || original(slot),
       ),
     simulation: 'waits',
-    hint: 16,
+    hint: 34,
     symptom: /readers keep/,
   },
   'an answer goes to another open question': {
@@ -125,7 +125,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
         answerers: [],
       })),
     simulation: 'answerers',
-    hint: 1,
+    hint: 4,
     symptom: /who is no answerer/,
   },
   'an early input counts as that of an answerer': {

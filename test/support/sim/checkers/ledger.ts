@@ -108,6 +108,8 @@ export class TaskHistory {
   cancelRequested = false;
   cancelled = false;
   purgeRequested = false;
+  /** Whether the failure of this sub-task may be provisional or obsolete, so that only its kept result remains. */
+  mayLoseFailure = false;
   /** Whether the rules for its mailbox have changed, so that a repeated publish may have created another task. */
   scattered: boolean;
   redrives = 0;
@@ -1153,7 +1155,7 @@ export class Ledger implements Observer {
       this.listened.has(`reply:${fields.requester}`) ||
       state === TaskState.DELIVERED ||
       (state === TaskState.FINISHED && this.listened.has(fields.to));
-    if (!copied && results.size === 0)
+    if (!copied && !history.mayLoseFailure && results.size === 0)
       throw new InvariantViolation(`${what} is ${nameOf(state)}, but its requester got no result`);
   }
 

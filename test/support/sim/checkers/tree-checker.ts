@@ -38,8 +38,10 @@ export class TreeChecker {
       ...NO_LISTENER,
       arrived: (slot) => this.arrived(state, slot),
       ledgerChanged: (slot) => {
-        const root = this.taskAt(state, slot);
-        if (root) this.ledgerChanged(root, state.streams.get(slot)!.ledger!);
+        // The kept result of a root has the ledger until the last survivor has ended.
+        const root = this.taskAt(state, slot) ?? this.taskOfResult(state, slot);
+        const ledger = state.streams.get(slot)?.ledger;
+        if (root && ledger) this.ledgerChanged(root, ledger);
       },
       queued: (slot) => {
         const task = this.taskAt(state, slot);
@@ -73,6 +75,12 @@ export class TreeChecker {
 
   /** Call when all is quiet. @throws InvariantViolation */
   close(): void {
+    for (const state of this.states)
+      for (const slot of state.tasks.slots()) {
+        const root = this.taskAt(state, slot) ?? this.taskOfResult(state, slot);
+        if (root && state.streams.get(slot)?.ledger?.survivors)
+          throw root.violation('still awaits a survivor');
+      }
     for (const task of this.traffic.tasks.values()) {
       const { exists, history, node, outcome, parent } = task;
       if (!exists) {
@@ -80,7 +88,7 @@ export class TreeChecker {
         continue;
       }
       if (outcome === 0) throw task.violation('has vanished without an end');
-      const isSilent = outcome === Outcome.delivered || outcome === Outcome.rejected;
+      const isSilent = outcome === Outcome.delivered || outcome === Outcome.rejected || task.mayBeObsolete;
       if (history.fields.requester !== '' && !isSilent && task.results <= task.replays)
         throw task.violation('has ended, and its result is in no log');
       if (parent && !possibleCosts(task, node!).includes(node!.cost))
@@ -127,7 +135,8 @@ export class TreeChecker {
     task.ended(outcome);
   }
 
-  private ledgerChanged(root: TreeTask, { nodes, reportedCost = 0, descendantCost }: TreeLedger): void {
+  private ledgerChanged(root: TreeTask, ledger: TreeLedger): void {
+    const { nodes, reportedCost = 0, descendantCost, replays } = ledger;
     this.check(root, nodes.length >= root.members.length, 'has lost nodes of its ledger');
     for (const node of nodes) {
       const task = this.traffic.tasks.get(node.id)!;
@@ -145,7 +154,12 @@ export class TreeChecker {
             (task.mayReportLate ? node.cost >= task.node.cost : node.cost === task.node.cost),
           'has changed in the ledger after its end',
         );
+      const isLive = root.outcome === 0 && (node.replays ?? 0) === replays;
+      if (node.outcome === Outcome.succeeded && task.node?.outcome === 0 && isLive && task.isAttached)
+        task.successCounted();
       task.node = node;
+      const hasFailed = task.outcome !== 0 && task.outcome !== Outcome.succeeded;
+      task.history.mayLoseFailure ||= hasFailed && !task.survives && mayRunAgain(task, ledger);
     }
     this.check(
       root,
@@ -184,9 +198,14 @@ export class TreeChecker {
   }
 }
 
+/** Whether a parent may request the sub-task again after a replay, and must not get its earlier failure then. */
+function mayRunAgain({ history, isPublished }: TreeTask, { mustStay }: TreeLedger): boolean {
+  return history.fields.keepResult && (mustStay || !isPublished);
+}
+
 /** What a sub-task may cost in the final ledger. Unacknowledged reports and unlogged deliveries may count or not. */
 function possibleCosts(task: TreeTask, node: TreeNode): number[] {
-  const { estimate, reports, history, descendantCost } = task;
+  const { estimate, reports, history } = task;
   if (node.outcome === 0) return [estimate];
   let own: number[];
   if (node.costReported || reports.some(({ isAccepted }) => isAccepted)) {
@@ -197,6 +216,5 @@ function possibleCosts(task: TreeTask, node: TreeNode): number[] {
   else own = history.deliveries > 0 ? [0, estimate] : [0];
   // A task that was cut off counts at least its estimate.
   if (task.mayReportLate && !node.costReported) own.push(estimate);
-  const descendants = task.outcome === Outcome.succeeded ? descendantCost : task.descendantCostAtEnd;
-  return own.map((cost) => cost + descendants);
+  return own.map((cost) => cost + task.descendantCostAtEnd);
 }

@@ -1,4 +1,5 @@
 import { countedCost } from '../../../../src/core/cost/account.ts';
+import { Outcome } from '../../../../src/core/shard/state.ts';
 import type { TreeNode } from '../../../../src/core/shard/tree-ledger.ts';
 import type { GeneratedTask } from './client.ts';
 import type { TaskHistory } from '../checkers/ledger.ts';
@@ -25,10 +26,14 @@ export class TreeTask {
   exists = false;
   /** Its outcome in the log; 0 until it has ended. */
   outcome = 0;
-  /** A root reports this to its parent. Unless the root has succeeded, its ledger still gets the costs of its descendants. */
+  /** A root reports this to its parent. Its ledger may still get the costs of its descendants. */
   descendantCostAtEnd = 0;
-  /** Whether an ancestor that it is attached to has ended. */
+  /** Whether the end of an ancestor cancels it. */
   isOrphan = false;
+  /** Whether it or an ancestor was published by a parent whose success is in the ledger, so that it outlives its root. */
+  survives = false;
+  /** Whether its root has ended before its result was passed on. A failure is then not sent. */
+  mayBeObsolete = false;
   /** How many results of it have reached the log of a reply mailbox. */
   results = 0;
   /** For a root: how often its dead letter was replayed. */
@@ -46,7 +51,11 @@ export class TreeTask {
     this.parent = parent;
     this.isAwaited = isAwaited;
     this.depth = parent ? parent.depth + 1 : 0;
-    if (parent && (parent.outcome !== 0 || parent.isOrphan)) this.ancestorEnded();
+    if (!parent || !this.isAttached) return;
+    this.survives = parent.survives;
+    // It may still be created if the end of its parent has not reached the root.
+    if (parent.outcome !== 0) this.parentEnded();
+    if (parent.isOrphan && !this.survives) this.orphaned();
   }
 
   get id(): string {
@@ -63,6 +72,11 @@ export class TreeTask {
 
   get isAttached(): boolean {
     return this.published.fields.parent?.detached === false;
+  }
+
+  get isPublished(): boolean {
+    const { keepResult, parent } = this.published.fields;
+    return !(keepResult && parent?.privateId);
   }
 
   /** The task whose ledger has the children of this one. */
@@ -85,14 +99,25 @@ export class TreeTask {
     if (this.outcome !== 0) return;
     this.outcome = outcome;
     this.descendantCostAtEnd = this.descendantCost;
-    for (const child of this.children ?? []) child.ancestorEnded();
+    for (const child of this.attachedChildren) child.parentEnded();
+    if (this.isAttached) return;
+    if (outcome === Outcome.succeeded) this.successCounted();
+    for (const child of this.attachedChildren) child.rootEnded();
+    for (const member of this.members.filter(({ survives, results }) => !survives && results === 0))
+      if (member.history.fields.keepResult) member.history.mayLoseFailure = member.mayBeObsolete = true;
   }
 
-  /** Call when the log has the replay of this root, which starts a new tree. */
+  /** Call when the task's success is in the ledger of its root, before the root's own end. */
+  successCounted(): void {
+    for (const child of this.attachedChildren)
+      if (child.isPublished && child.node?.outcome === 0) child.survive();
+  }
+
+  /** Call when the log has the replay of this root. It starts a new tree, unless the ledger has had survivors. */
   replayed(): void {
     this.replays++;
     this.outcome = 0;
-    this.members.length = 0;
+    if (!this.members.some(({ survives }) => survives)) this.members.length = 0;
     this.children = undefined;
   }
 
@@ -100,9 +125,25 @@ export class TreeTask {
     return new InvariantViolation(`${this.published.fields.to} ${this.id} ${message}`);
   }
 
-  private ancestorEnded(): void {
-    if (!this.isAttached) return;
+  private get attachedChildren(): TreeTask[] {
+    return this.children?.filter(({ isAttached }) => isAttached) ?? [];
+  }
+
+  private parentEnded(): void {
+    if (this.parent!.outcome !== Outcome.succeeded || !this.isPublished) this.orphaned();
+  }
+
+  private rootEnded(): void {
+    if (!this.survives) this.orphaned();
+    for (const child of this.attachedChildren) child.rootEnded();
+  }
+
+  private orphaned(): void {
     this.isOrphan = this.history.cancelRequested = true;
-    for (const child of this.children ?? []) child.ancestorEnded();
+  }
+
+  private survive(): void {
+    this.survives = true;
+    for (const child of this.attachedChildren) child.survive();
   }
 }

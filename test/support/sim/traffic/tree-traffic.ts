@@ -7,7 +7,7 @@ import { TreeTask } from './tree-task.ts';
 
 /** Placement rules move only the tasks of capabilities. */
 const MAILBOXES = ['ann', 'type:ocr', 'type:ocr', 'type:sum'];
-/** Mailboxes without workers. Only the end of an ancestor can end a sub-task there. */
+/** Mailboxes without workers. Only the end of an ancestor can end a request there. */
 const UNSERVED = ['gus', 'hal', 'type:rare'];
 const MAX_ROOTS = 12;
 
@@ -76,8 +76,9 @@ export class TreeTraffic {
       return this.add(world, { ...fields, budget: this.drawBudget() }, parent, random.chance(0.5));
     // Such a sub-task never frees the room that it has taken.
     if (!this.mix.waitsForRoom && random.chance(0.2))
-      return this.add(world, { ...fields, to: this.one(UNSERVED) }, parent);
-    return this.add(world, fields, parent, random.chance(0.85));
+      return this.add(world, asRequest({ ...fields, to: this.one(UNSERVED) }), parent);
+    const isAwaited = random.chance(0.6);
+    return this.add(world, isAwaited && fields.keepResult ? asRequest(fields) : fields, parent, isAwaited);
   }
 
   private drawFields(id: string, depth: number): TaskFields {
@@ -119,4 +120,9 @@ export class TreeTraffic {
   private one<T>(list: readonly T[]): T {
     return list[this.random.below(list.length)]!;
   }
+}
+
+/** Marks a sub-task as the SDKs mark a request. Any other sub-task is published. */
+function asRequest(fields: TaskFields): TaskFields {
+  return { ...fields, keepResult: true, parent: { ...fields.parent!, privateId: true } };
 }

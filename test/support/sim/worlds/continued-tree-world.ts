@@ -96,7 +96,8 @@ export class ContinuedTreeWorld {
       this.repairer?.repair(this.world, fields);
       for (const broker of this.repairer ? [] : brokers) {
         const mailbox = broker.mailboxOf(fields.to, fields.id);
-        const operation = { mailbox, taskIds: [fields.id], group: '', untilMs: 0n };
+        // The broker can't know that these handlers publish their sub-tasks outside steps.
+        const operation = { mailbox, taskIds: [fields.id], group: '', untilMs: 0n, confirm: true };
         if (broker.ownerOf(mailbox)?.serving) replay(broker, clock, operation, () => {});
       }
     }

@@ -150,7 +150,7 @@ export class StepWorkload {
   childOf({ id, mailbox }: StepTask, { name, script }: Request): StepPlan {
     const known = this.tasks.plans.get(`${id}.${name}`);
     if (known) return known;
-    const parent = { mailbox, id, detached: false, rootMailbox: '', rootId: '', depth: 0 };
+    const parent = { mailbox, id, detached: false, privateId: true, rootMailbox: '', rootId: '', depth: 0 };
     const fields = { ...this.drawFields(`${id}.${name}`), requester: 'eve', keepResult: true, parent };
     const plan = this.add({ fields, script });
     this.historyOf(plan).scattered ||= this.tasks.latest.get(id)!.root.replays > 0;

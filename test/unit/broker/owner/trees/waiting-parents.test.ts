@@ -88,6 +88,7 @@ test('the dead letter of a child with steps outlasts its retention until its roo
     };
     const trees = {
       areResultsNeeded: (...args) => run.gateway.broker.neededResults.check(...args),
+      isAnyUnfinished() {},
       nearLimit() {},
     };
     new RetentionSweeper(find(run).owner, run.cluster.clock, retention, trees).sweep();
