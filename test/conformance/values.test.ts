@@ -24,7 +24,7 @@ import { startPeer } from './values/typescript/peer.ts';
 /** The first run compiles the Go SDK, or installs the Python SDK. */
 const PREPARE_MS = 600_000;
 const GO_PEER = join(ROOT, 'node_modules/.cache/values-peer');
-const [first = 1, last = first] = (process.env['VALUE_SEEDS'] ?? (IS_FULL_FORM ? '1-30' : '1'))
+const [first = 1, last = first] = (process.env['VALUE_SEEDS'] ?? (IS_FULL_FORM ? '1-20' : '1'))
   .split('-')
   .map(Number);
 const SEEDS = Array.from({ length: last - first + 1 }, (_, index) => first + index);

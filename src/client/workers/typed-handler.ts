@@ -54,7 +54,7 @@ type Returned<Result> =
 function withInput(handler: Handler, input: StandardSchema, isTextFirst: boolean): Handler {
   const { type } = JSON.parse(jsonSchemaText(input, 'input')) as JsonSchema;
   const validate = (task: ReceivedTask, job: Job): Validation | Promise<Validation> => {
-    const schema = recording(input, 'input', () => job.currentRun);
+    const schema = recording(input, 'input', () => job.runForSubtasks());
     const text = isTextFirst && /^text\//i.test(task.contentType) ? textOf(task) : undefined;
     if (text === undefined) return validatePayload(task, schema, type);
     return andThen(schema['~standard'].validate(text), (asText: Validation) =>

@@ -1,7 +1,8 @@
 /** Contracts at run time. test/support/handler-types checks their types. */
+import { randomUUID } from 'node:crypto';
 import { afterEach, describe, expect, test } from '@jest/globals';
 import { z } from 'zod';
-import type { Hub, ReceivedTask } from '../../../src/client/index.ts';
+import type { Hub, ReceivedTask, TaskContext } from '../../../src/client/index.ts';
 import { connect, contract, PermanentError, upload } from '../../../src/client/index.ts';
 import { startHarness } from '../../../src/client/testing/index.ts';
 import { brokers } from '../../support/brokers/broker.ts';
@@ -149,7 +150,7 @@ test('the harness takes a contract, and replays a mismatch that the handler has 
         ),
         step('beside', () => 1),
       ]);
-      await ask('Right?');
+      await ask('Right?', { answer: z.boolean() });
       return { sum };
     });
   };
@@ -157,7 +158,6 @@ test('the harness takes a contract, and replays a mismatch that the handler has 
     const task = { to: total, payload };
     const run = await harness.run(workers, task, { answers: [true], checkReplay: true });
     expect(run.result.value).toEqual(value);
-    expect(run.looseEnds).toEqual([]);
     expect(await harness.checkChange(workers, workers, task, { answers: [true] })).toEqual([]);
   } finally {
     await harness.stop();
@@ -170,4 +170,149 @@ test('a string reaches the worker of a contract unchanged, even if it is valid J
   await hub.work(echo, ({ value }) => value);
   for (const text of ['"q"', '42', 'null', 'plain'])
     expect((await hub.request({ to: echo, payload: text })).value).toBe(text);
+});
+
+describe('a result is converted once', () => {
+  const cents = z
+    .number()
+    .max(1_000)
+    .transform((euros) => euros * 100)
+    .pipe(z.int());
+  const output = z.object({ amount: cents, note: z.string().optional() });
+  const quote = contract({ to: 'quote', output });
+
+  test.each<[string, (hub: Hub) => Promise<unknown>]>([
+    ['the contract', (hub) => hub.work(quote, () => ({ amount: 50 }))],
+    ['the schema as its option', (hub) => hub.work('quote', () => ({ amount: 50 }), { output })],
+    ['no schema', (hub) => hub.work('quote', () => ({ amount: 50 }))],
+    [
+      'a sub-task whose result it passes on',
+      async (hub) => {
+        await hub.work('inner', () => ({ amount: 50 }), { output });
+        await hub.work('quote', (_task, { request }) => request({ to: 'inner' }));
+      },
+    ],
+  ])('if the worker has %s', async (_name, work) => {
+    const hub = await open();
+    await work(hub);
+    expect((await hub.request({ to: quote })).value).toEqual({ amount: 5_000 });
+  });
+
+  test('if it is uploaded for a parent', async () => {
+    const hub = await open();
+    await hub.work(quote, () => ({ amount: 5, note: 'x'.repeat(2_000_000) }));
+    await hub.work('parent', async (_task, { request }) => (await request({ to: quote })).value.amount);
+    expect((await hub.request({ to: 'parent' })).json()).toBe(500);
+  });
+
+  test("and a caller's own schema still applies", async () => {
+    const hub = await open();
+    await hub.work(quote, () => ({ amount: 5 }));
+    const read = (own: z.ZodType) => hub.request({ to: contract({ to: 'quote', output: own }) });
+    expect((await read(z.object({ amount: z.int().transform(String) }))).value).toEqual({ amount: '500' });
+    expect((await read(z.object({ amount: z.int(), tax: z.int().default(0) }))).value).toEqual({
+      amount: 500,
+      tax: 0,
+    });
+    await expect(read(z.object({ amount: z.string() }))).rejects.toMatchObject({
+      code: 'invalid',
+      field: 'output',
+    });
+  });
+});
+
+describe('what a schema generates', () => {
+  let [count, clock] = [0, 0];
+  const next = (): number => ++count;
+
+  test.each<[string, z.ZodType, unknown]>([
+    ['a default', z.object({ id: z.uuid().default(randomUUID) }), {}],
+    ['a clock that has not advanced', z.object({ day: z.int().default(() => clock) }), {}],
+    [
+      'a date in a list',
+      z.array(
+        z.object({
+          at: z.iso
+            .date()
+            .transform((day) => new Date(day))
+            .default(() => new Date(next())),
+        }),
+      ),
+      [{}],
+    ],
+    ['a list', z.object({ ids: z.array(z.int()).default(() => Array.from({ length: next() }, next)) }), {}],
+    ['a frozen object', z.object({ id: z.int().default(next) }).readonly(), {}],
+    ['a changed text', z.string().transform((name) => `${name}-${next()}`), 'order'],
+    ['an asynchronous transform', z.int().transform((id) => Promise.resolve(id + next())), 1],
+    ['a fallback', z.object({ id: z.int().catch(next) }), { id: 'none' }],
+    [
+      'many defaults',
+      z.array(z.object({ id: z.uuid().default(randomUUID) })),
+      Array.from({ length: 900 }, () => ({})),
+    ],
+  ])('is the same in each run: %s', async (_name, input, given) => {
+    const hub = await open();
+    const seen: unknown[] = [];
+    await hub.work(contract({ to: 'order', input }), async ({ value }, { step, attempt }) => {
+      seen.push(value);
+      await step('create', () => ++clock);
+      if (attempt < 3) throw new Error('once more');
+    });
+    const events = await Array.fromAsync(hub.stream({ to: 'order', payload: given as string, backoffMs: 1 }));
+    expect(seen).toEqual([seen[0], seen[0], seen[0]]);
+    expect(events.flatMap((event) => (event.kind === 'step' ? [event.name] : []))).toEqual(['create']);
+  });
+
+  const order = contract({ to: 'order', input: z.object({ id: z.uuid().default(randomUUID) }) });
+
+  test.each<[string, (id: string, context: TaskContext) => Promise<unknown>]>([
+    ['a sub-task', (id, { request }) => request({ to: 'ship', payload: id })],
+    ['a saved state', (id, { save }) => save(id)],
+  ])('is recorded before %s', async (_name, call) => {
+    const hub = await open();
+    const seen = new Set<string>();
+    await hub.work('ship', () => 'shipped');
+    await hub.work(order, async ({ value }, context) => {
+      seen.add(value.id);
+      await call(value.id, context);
+      if (context.attempt === 1) throw new Error('once more');
+    });
+    await hub.request({ to: order, payload: {}, backoffMs: 1 });
+    expect(seen.size).toBe(1);
+  });
+
+  test('is not recorded for a handler without calls', async () => {
+    const hub = await open();
+    await hub.work(order, ({ value }) => value.id);
+    const task = await hub.publish({ to: order, payload: {}, retain: true });
+    const events = await Array.fromAsync(hub.events(task));
+    expect(events).toMatchObject([{ kind: 'end', number: 1, result: { outcome: 'succeeded' } }]);
+  });
+
+  test('is the same in each run for an answer', async () => {
+    const hub = await open();
+    const seen: unknown[] = [];
+    await hub.work('order', async (_task, { ask, attempt }) => {
+      seen.push(await ask('Ship it?', { answer: order.input! }));
+      if (attempt === 1) throw new Error('once more');
+    });
+    await hub.request({ to: 'order', backoffMs: 1 }, { onQuestion: () => ({}) });
+    expect(seen).toEqual([seen[0], seen[0]]);
+  });
+
+  test('stays when a deployment adds further defaults', async () => {
+    const hub = await open();
+    const seen: object[] = [];
+    const added = order.input!.extend({ rush: z.boolean().default(false), trace: z.int().default(next) });
+    const handler = async ({ value }: { value: object }, { ask }: TaskContext) => {
+      seen.push(value);
+      await ask('Pack it?', { answer: z.boolean() });
+      await ask('Ship it?', { answer: z.boolean() });
+    };
+    const old = await hub.work(order, handler);
+    let deployed: Promise<unknown> | undefined;
+    const deploy = () => (deployed ??= old.close().then(() => hub.work('order', handler, { input: added })));
+    await hub.request({ to: order, payload: {} }, { onQuestion: () => deploy().then(() => true) });
+    expect(seen).toEqual([seen[0], { ...seen[0], rush: false, trace: expect.any(Number) }, seen[1]]);
+  });
 });

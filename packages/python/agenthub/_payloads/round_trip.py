@@ -8,7 +8,7 @@ from agenthub._payloads.kinds import has_validators, unions_of
 from agenthub._payloads.members import field_names, has_instances, members_of, unwrapped
 from agenthub._payloads.models import dump_model
 from agenthub._payloads.paths import segment
-from agenthub._payloads.tables import is_row
+from agenthub._payloads.tables import is_row, restore_rows
 from agenthub._payloads.unset import DEFAULT, Unset, unset_in, without_nulls
 
 Path = tuple[str | int, ...]
@@ -29,7 +29,7 @@ def read(model: Any, payload: bytes | str) -> Any:
 def echo(model: Any, data: object) -> Any:
     """The JSON form of what the model reads, or None."""
     try:
-        return dump_model(model.model_validate_json(json.dumps(data)))
+        return dump_model(restore_rows(model.model_validate_json(json.dumps(data))))
     except Exception:  # noqa: BLE001 - as in `read`.
         return None
 
@@ -89,10 +89,10 @@ def second_conversion(model: Any, payload: bytes, within: set[Path] | None = Non
 
 def validated_paths(value: object, data: Any, path: Path = ()) -> Iterator[Path]:
     """The outermost instances whose constructors have run the code of their types."""
-    if field_names(value) and not is_row(value):
-        if hasattr(value, "__pydantic_validator__") or hasattr(value, "__post_init__"):
-            yield path
-            return
+    has_code = hasattr(value, "__pydantic_validator__") or hasattr(value, "__post_init__")
+    if has_code and field_names(value) and not is_row(value):
+        yield path
+        return
     for key, _, part in members_of(value, data):
         if has_instances(part):
             yield from validated_paths(part, data[key], (*path, key))

@@ -53,7 +53,7 @@ def repeatable(run: Run | Callable[[], Run], name: str, model: Any, parse: Calla
         step = stream_pb2.Step(id=step_id, name="generated", state=stream_pb2.STEP_STATE_SUCCEEDED, subtask=True)
         with run.lock:
             run.recorder.failed_request(step, task_pb2.Content(json=json.dumps(patch)).SerializeToString())
-    return patched(value, stored) if stored else value  # type: ignore[no-any-return]
+    return patched(value, stored) if stored else value
 
 
 def parts_of(value: Any) -> dict[str, Any] | None:
