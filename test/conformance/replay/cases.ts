@@ -86,7 +86,10 @@ export function planOf({ program, points, edited: after, codes = '0' }: Case): P
   return { program, points, mutation, edited: after, changesAnyTime: true, wakes: true };
 }
 
-/** Gives each run its code. The other code follows a hold, and the task fails if that code holds it too. */
+/**
+ * Gives each run its code. The other code follows a hold. After a single deployment, that rollback must continue the task.
+ * Codes that take turns may each record a call that the other lacks, so that both hold the task, which then fails here.
+ */
 class ChangingCode implements Mutation {
   private readonly programs: readonly Program[];
   private readonly codes: string;
@@ -108,7 +111,6 @@ class ChangingCode implements Mutation {
     if (verdict.case !== 'released' || verdict.value.held === '') this.holds = 0;
     // The broker may keep a held task until another worker starts, but here one worker stands for all.
     else if (++this.holds < 2) Object.assign(verdict.value, { held: '', afterMs: 1 });
-    else
-      settlement.verdict = { case: 'failed', value: create(FailedSchema, { error: 'both codes hold it' }) };
+    else if (!/^0+1$/.test(this.codes)) settlement.verdict = { case: 'failed', value: create(FailedSchema) };
   };
 }

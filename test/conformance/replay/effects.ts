@@ -37,6 +37,19 @@ const EXCEPTIONS = {
         path.startsWith(`${note.path}/`) &&
         (note.kind === 'fact' ? isError(note.value) : note.kind === 'begins' && isNextTry(note, notes)),
     ),
+  // The next attempt may lack the error, and with it the calls that have followed it.
+  'a call that has ended only after an error, in an attempt that this error ends': (
+    { path, cause },
+    notes,
+  ) => {
+    const error = notes.findIndex(({ kind, run }) => kind === 'outage' && run === cause?.run);
+    return (
+      error >= 0 &&
+      !notes
+        .slice(0, error)
+        .some((note) => note.kind === 'fact' && note.path === path && note.run === cause!.run)
+    );
+  },
 } satisfies Record<string, (occurrence: Occurrence, notes: readonly Note[]) => boolean>;
 
 interface Effect {
@@ -88,8 +101,10 @@ function effectsOf(evidence: Evidence): Map<string, Effect> {
   for (const occurrence of occurrencesIn(evidence)) {
     if (Object.values(EXCEPTIONS).some((applies) => applies(occurrence, evidence.notes))) continue;
     const { path, key, cause } = occurrence;
-    if (!effects.has(path))
-      effects.set(path, { keys: new Set(), basis: cause && new Set(cause.facts.map(pathOf)) });
+    // A step that was cut off has the same key again, so a service may have used the arguments of either execution.
+    const executions = evidence.notes.filter(({ kind, value }) => kind === cause?.kind && value === key);
+    const basis = cause && new Set(executions.flatMap(({ facts }) => facts.map(pathOf)));
+    if (!effects.has(path)) effects.set(path, { keys: new Set(), basis });
     effects.get(path)!.keys.add(key);
   }
   return effects;

@@ -175,7 +175,7 @@ export function randomProgram(
         isInBranch: true,
         isTimed: place.isTimed || hasLosers,
         mayEndAttempt: place.mayEndAttempt && kind === 'all' && !hasKeys,
-        mayPostpone: place.mayPostpone && !hasLosers,
+        mayPostpone: place.mayPostpone && !hasLosers && !cancels,
         ownsMail: place.ownsMail && index === 0 && !hasLosers,
       });
       // A cancelled `receive` must leave its input to the next one.

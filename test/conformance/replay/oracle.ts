@@ -39,7 +39,7 @@ export const RULES = {
 
 export type Rule = keyof typeof RULES;
 
-/** Other code has other facts and output. A task that is held or refused counts as no failure here. */
+/** Other code has other facts and output. An SDK may also fail such a task, but no task may hang. */
 export const RULES_FOR_CHANGES: readonly Rule[] = [
   'the task succeeds',
   'a success has the effects of an undisturbed run',

@@ -112,10 +112,19 @@ export interface Note {
   readonly path: string;
   /**
    * The `value` of a `fact` is the outcome, that of a `chunk` is its text, and that of `expects` is the name of an input.
-   * A handler or a body `stops` in any way, and a sub-task `finishes` unless it is cancelled.
+   * A handler or a body `stops` in any way, and a sub-task `finishes` unless it is cancelled. An `outage` fails.
    * The others are effects, whose value is their key: a body `begins` or `ends`, and a `subtask` arrives.
    */
-  readonly kind: 'fact' | 'chunk' | 'expects' | 'stops' | 'finishes' | 'begins' | 'ends' | 'subtask';
+  readonly kind:
+    | 'fact'
+    | 'chunk'
+    | 'expects'
+    | 'stops'
+    | 'finishes'
+    | 'outage'
+    | 'begins'
+    | 'ends'
+    | 'subtask';
   readonly value: string;
   /** The facts of the branch, with the new one. For `begins`: those of the caller at the call. */
   readonly facts: readonly string[];

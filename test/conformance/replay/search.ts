@@ -17,7 +17,7 @@ import { startRig } from './process-rig.ts';
 import { shrink } from './shrink.ts';
 import type { Trial } from './trial.ts';
 
-const USAGE = `usage: search.ts SDK GENERATOR [--seeds 1-] [--seconds 60] [--shrink-seconds 20]
+const USAGE = `usage: search.ts SDK GENERATOR [--seeds 1-] [--seconds 60] [--shrink-seconds 20] [--task-seconds 300]
        search.ts SDK CASE.json [--trace]
 SDK: virtual (TypeScript on virtual time), typescript, asyncio, threads or go. GENERATOR: unchanged or changes.`;
 const SDKS: Record<string, Interpreter> = {
@@ -27,7 +27,6 @@ const SDKS: Record<string, Interpreter> = {
   go: INTERPRETERS.Go,
 };
 const FAILED_CASES = join(ROOT, '.tools/failed-runs/handlers');
-const TASK_LIMIT_MS = 40_000;
 
 /** On virtual time, the seed fixes the timing. */
 interface SeededCase extends Case {
@@ -59,7 +58,11 @@ async function realRunner(interpreter: Interpreter): Promise<Runner> {
     stop: { deadlineMs: '300ms', callsMs: '300ms' },
   });
   const server = await startServer(config, silent);
-  const started = await startRig(server.grpcPort, await interpreter.prepare(dir), TASK_LIMIT_MS);
+  const started = await startRig(
+    server.grpcPort,
+    await interpreter.prepare(dir),
+    1000 * Number(options['task-seconds']),
+  );
   async function close(): Promise<void> {
     await started.close();
     await server.stop();
@@ -137,6 +140,8 @@ const { positionals, values: options } = parseArgs({
     seeds: { type: 'string', default: '1-' },
     seconds: { type: 'string', default: '60' },
     'shrink-seconds': { type: 'string', default: '20' },
+    // A hold may take a minute.
+    'task-seconds': { type: 'string', default: '300' },
     trace: { type: 'boolean', default: false },
   },
 });

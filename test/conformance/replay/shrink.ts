@@ -14,11 +14,11 @@ export async function shrink(
     before = smallest;
     for (const reduce of reductionsOf(before)) {
       const smaller = reduce(smallest);
-      if (!hasTime() || JSON.stringify(smaller).length >= JSON.stringify(smallest).length) continue;
+      if (JSON.stringify(smaller).length >= JSON.stringify(smallest).length) continue;
       // A program with fewer calls reaches the same crash at an earlier point.
       for (const shift of smaller.points.length === 0 ? [0] : [0, 1, 2, 3]) {
         const candidate = { ...smaller, points: smaller.points.map((point) => Math.max(1, point - shift)) };
-        if (!(await fails(candidate))) continue;
+        if (!hasTime() || !(await fails(candidate))) continue;
         smallest = candidate;
         break;
       }

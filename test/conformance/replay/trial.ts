@@ -28,9 +28,9 @@ export interface Plan {
   /** The points at which it is interrupted. */
   readonly points: readonly number[];
   readonly mutation: Mutation;
-  /** The new code, if the mutation deploys some. Otherwise the task must not be held. */
+  /** The new code, if the mutation deploys some. That mutation must also end the holds. */
   readonly edited?: Program;
-  /** The code may change at any time, so the task need not succeed, and a step that is cut off may get another key. */
+  /** The code may change at any time, so the task may fail, and a step that is cut off may get another key. */
   readonly changesAnyTime?: boolean;
   /** The caller ends a sleep that is all that the task waits for. */
   readonly wakes?: boolean;
@@ -94,7 +94,7 @@ export class Trial {
       },
       failed: (error) =>
         void (error.includes('outage') || deadLetters?.recovers || changesAnyTime || this.fail(error)),
-      held: (reason) => void (edited ?? this.fail(reason)),
+      held: (reason) => this.fail(edited ? `both codes hold it: ${reason}` : reason),
     };
   }
 

@@ -239,6 +239,7 @@ func (b *branch) call(ctx context.Context, op instruction, path string) (string,
 	case "outage":
 		return agenthub.Step(ctx, task, path, func(context.Context) (string, error) {
 			if task.Attempt <= 2 {
+				b.note("outage", "", "")
 				return "", errors.New("outage")
 			}
 			return "available", nil

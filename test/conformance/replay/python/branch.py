@@ -140,6 +140,7 @@ class Branch:
 
     def outage(self) -> str:
         if self.job.attempt <= 2:
+            self.note("outage", "", "")
             raise ConnectionError("outage")
         return "available"
 

@@ -160,7 +160,9 @@ function start(branch: Branch, op: Instruction, path: string): Promise<unknown> 
     headers: { run: String(run), scope: scope.name },
   });
   const outage = (): void => {
-    if (context.attempt <= 2) throw new Error('outage');
+    if (context.attempt > 2) return;
+    note(branch, 'outage', '', '');
+    throw new Error('outage');
   };
   switch (op.do) {
     case 'sleep':
