@@ -25,8 +25,11 @@ def run_body(
 async def call_with_timeout(
     run: Run, runner: Runner, scope: Scope, function: Callable[[], object], timeout_s: float
 ) -> object:
-    def time_out() -> Exception:
+    def time_out() -> Exception | None:
         with run.lock:
+            # A timeout would let the next try make the call that waits for the recorded ones.
+            if any(each.has_calls and each.catch_up.waiting for each in scope.with_inner()):
+                return None
             for each in scope.with_inner():
                 each.is_cancelled = each.has_timed_out = True
                 scope.may_still_run |= not each.has_ended and is_in_thread(each.owner)

@@ -66,6 +66,7 @@ class CatchUp:
         """Called when the scope has repeated a call, or has got the outcome of such a call."""
         if self.waiting:
             self._progress_at = time.monotonic()
+            # Only up to the first that stays blocked, so that a large fan-out is not visited at each call.
             while self.waiting and not (first := next(iter(self.waiting.items())))[1]():
                 del self.waiting[first[0]]
                 first[0].set_result(None)

@@ -51,7 +51,7 @@ class ChangeGuard:
 
     async def admit(self, runner: Runner, scope: Scope, call: Call) -> None:
         """Precedes the work of a step or a wait that `is_gated`."""
-        if due := await self.blocker_of(runner, scope):
+        if due := await self.blocker_of(runner, scope, lambda: scope.catch_up.due.blocker(call.key)):
             self.diverged(scope, call, due)
         call.is_gated = False
         self._shared.recorder.check_not_held()
@@ -83,9 +83,8 @@ class ChangeGuard:
                 scope.catch_up.accept_change()
         return is_held
 
-    async def blocker_of(self, runner: Runner, scope: Scope, blocker: Blocker | None = None) -> RecordedCall | None:
+    async def blocker_of(self, runner: Runner, scope: Scope, blocker: Blocker) -> RecordedCall | None:
         """Waits for the scope's due calls, and returns the one that does not come."""
-        blocker = blocker or (lambda: scope.catch_up.due.blocker())
         with self._shared.lock:
             if scope.lacks_other_branch(due := blocker()):
                 return due

@@ -285,7 +285,8 @@ class Run:
 
     async def admit_early_return(self, runner: Runner, scope: Scope) -> None:
         """Precedes the end of a function that has returned. Its other branches may still repeat their calls."""
-        if not (due := await self.changes.blocker_of(runner, scope)) or scope.is_abandoned:
+        due = await self.changes.blocker_of(runner, scope, lambda: scope.catch_up.due.blocker())
+        if not due or scope.is_abandoned:
             return
         function = describe_call("step", scope.name) if scope.id else "the handler"
         change = f"{function} has returned without repeating {due.describe()}"

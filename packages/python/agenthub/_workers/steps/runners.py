@@ -12,7 +12,7 @@ from typing import Any, Protocol, TypeVar
 
 from agenthub._base.errors import StepMisuse
 from agenthub._base.exits import contained, uncontained
-from agenthub._base.futures import HubFuture, release, running_future
+from agenthub._base.futures import HubFuture, running_future
 from agenthub._base.logs import log
 from agenthub._base.threads import Threads
 from agenthub._steps import time_limits
@@ -24,6 +24,7 @@ T = TypeVar("T")
 # Called in the task or the thread in which the function of a step runs.
 Adopt = Callable[[], None]
 Start = Callable[[], Coroutine[Any, Any, T]]
+TimeOut = Callable[[], Exception | None]
 
 
 class Runner(Protocol):
@@ -38,8 +39,11 @@ class Runner(Protocol):
 
     async def sleep(self, seconds: float, aborted: threading.Event) -> None: ...
 
-    async def limit(self, start: Start[T], seconds: float, time_out: Callable[[], Exception]) -> T:
-        """Runs a coroutine beside the caller. If that takes too long, cancels it if possible, and raises `time_out()`."""
+    async def limit(self, start: Start[T], seconds: float, time_out: TimeOut) -> T:
+        """Runs a coroutine beside the caller. If that takes too long, cancels it if possible, and raises `time_out()`.
+
+        If that gives None, the time begins again.
+        """
 
     async def run_body(self, name: str, function: Callable[[], object], output: Emitter, adopt: Adopt) -> object:
         """Calls the function of a step, and emits the chunks that it returns or yields."""
@@ -59,10 +63,12 @@ class ThreadRunner:
     async def sleep(self, seconds: float, aborted: threading.Event) -> None:
         aborted.wait(seconds)
 
-    async def limit(self, start: Start[T], seconds: float, time_out: Callable[[], Exception]) -> T:
+    async def limit(self, start: Start[T], seconds: float, time_out: TimeOut) -> T:
         future = call_in_thread(self._threads, lambda: run_in_thread(start()))
-        if concurrent.futures.wait([future], seconds).not_done:
-            raise time_out()
+        while concurrent.futures.wait([future], seconds).not_done:
+            if timeout := time_out():
+                raise timeout
+            seconds = max(seconds, time_limits.GATE_CHECK_INTERVAL_S)
         return future.result()
 
     async def call_blocking(self, function: Callable[[], T]) -> T:
@@ -107,24 +113,27 @@ class LoopRunner:
     async def sleep(self, seconds: float, aborted: threading.Event) -> None:
         await asyncio.sleep(seconds)
 
-    async def limit(self, start: Start[T], seconds: float, time_out: Callable[[], Exception]) -> T:
+    async def limit(self, start: Start[T], seconds: float, time_out: TimeOut) -> T:
         loop = asyncio.get_running_loop()
-        task, ended = loop.create_task(contained(start)), loop.create_future()
+        task = loop.create_task(contained(start))
         ignore_exception(task)
-        task.add_done_callback(lambda _: release(ended))
-        timer = loop.call_later(seconds, release, ended)
-        cancellation = None
-        while not ended.done():
+        # Not `asyncio.wait`, whose timer would count as the program's.
+        woken, cancellation, timeout = asyncio.Event(), None, None
+        task.add_done_callback(lambda _: woken.set())
+        timer = loop.call_later(seconds, woken.set)
+        while not task.done() and not timeout:
             try:
-                await asyncio.shield(ended)
+                await woken.wait()
+                if not task.done() and not (timeout := time_out()):
+                    woken.clear()
+                    timer = loop.call_later(max(seconds, time_limits.GATE_CHECK_INTERVAL_S), woken.set)
             except asyncio.CancelledError as error:
                 # As without a timeout, the function gets the cancellation, and may clean up.
                 if not cancellation:
                     task.cancel(*error.args[:1])
                 cancellation = error
         timer.cancel()
-        if not task.done():
-            timeout = time_out()
+        if timeout:
             task.cancel()
             if not cancellation:
                 await asyncio.wait([task], timeout=time_limits.STOP_DELAY_S)

@@ -190,7 +190,7 @@ class Scope:
             self.is_replaying = False
         if (due := self.catch_up.due).by_id:
             is_item = due.called(call.id, call.label, call.key, is_own=call.role == "handler")
-            call.is_gated = not (call.is_known or is_item or self._cleans_up()) and due.blocker() is not None
+            call.is_gated = not (call.is_known or is_item or self._cleans_up()) and due.blocker(call.key) is not None
         self.turns.enter(call, self.owner)
         if not call.is_gated:
             self.catch_up.note_progress()

@@ -106,7 +106,7 @@ class SubtaskCall:
                     return None
                 if call.must_exist:
                     return RecordedCall(self._scope.id, "step", self._scope.name, "", None) if was_gated else None
-                due = self._scope.catch_up.due.blocker() if was_gated else None
+                due = self._scope.catch_up.due.blocker(call.key) if was_gated else None
                 return due or (children.blocker(child) if may_repeat else None)
 
             def wait(_: object) -> None:

@@ -269,6 +269,23 @@ def test_another_key_before_a_question_is_held(deploy, effects):
     assert effects == {"charge": 1}
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+def test_the_timeout_of_a_step_does_not_let_a_renamed_inner_step_run(deploy, effects, is_async):
+    def handler(name, timeout_s, task, job):
+        async def body():
+            await job.step(name, effects.does("charge"))
+            await job.ask("Ship?", answer=bool)
+
+        async def on_loop():
+            await job.step("tool", body, timeout_s=timeout_s)
+
+        return on_loop() if is_async else job.step("tool", lambda: asyncio.run(body()), timeout_s=timeout_s)
+
+    deploy.begin(partial(handler, "charge", None))
+    assert deploy.held_by(partial(handler, "pay", 0.1))
+    assert effects == {"charge": 1}
+
+
 def test_a_new_wait_is_held(deploy, effects):
     deploy.begin(checkout(effects))
     assert deploy.held_by(lambda task, job: job.ask(b"Send?", answer=object)).startswith("ask() is new")

@@ -19,7 +19,8 @@ def in_turn(*functions):
     remaining = list(functions)
 
     async def handler(task, job):
-        await remaining.pop(0)(job)
+        await remaining[0](job)
+        remaining.pop(0)
         if remaining:
             raise RetryLater(0.001)
         return "done"
@@ -32,7 +33,7 @@ def steps(*calls):
 
     async def function(job):
         for name, _, key in (each.partition(":") for each in calls):
-            await job.step(name, lambda: None, key=key)
+            await (job.sleep(0, key=key) if name == "sleep" else job.step(name, lambda: None, key=key))
 
     return function
 
@@ -71,6 +72,9 @@ def test_the_warning_names_both_steps(replay, hub, mailbox):
         ("pay:1 mail:1 pay:2", "pay:2 mail:2", []),
         ("pay:1 mail:1", "pay:1 send:1", ["changed"]),
         ("load pay:1", "pay:2", ["changed"]),
+        ("load:1 load:2 pay:1", "load:2 load:1 pay:2 mail:2 pay:1 mail:1", []),
+        ("load:1 load:2 pay:1", "load:1 load:2 pay:2 report", []),
+        ("sleep:a ann:1 sleep:b", "sleep:a bob:2 sleep:b", ["changed"]),
     ],
 )
 def test_only_the_calls_of_other_items_may_be_left_out(replay, first, second, warnings):

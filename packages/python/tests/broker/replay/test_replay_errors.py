@@ -219,7 +219,10 @@ def test_no_try_follows_the_timeout_of_a_function_that_still_runs(run, effects, 
             "inner step": lambda: job.step("inner", pay),
             "stubborn coroutine": stubborn,
         }
-        await job.step("pay", functions[place], timeout_s=0.3, retry=retry)
+        try:
+            await job.step("pay", functions[place], timeout_s=0.3, retry=retry)
+        finally:
+            has_ended.set()
 
     error = mistake_of(run(in_thread if place == "handler" else on_loop))
     has_ended.set()
