@@ -53,7 +53,8 @@ export function testIdleParents(fixture: SubtasksFixture): void {
     const tree = await start();
     const begin = async (): Promise<Holder> => {
       const middle = await tree.start('middle');
-      const leaf = await tree.start('leaf', {}, { mailbox: tree.childMailbox, id: 'middle' });
+      const request = { requester: 'lead', keepResult: true };
+      const leaf = await tree.start('leaf', request, { mailbox: tree.childMailbox, id: 'middle' });
       await idle(middle, 'sleeps', ['leaf']);
       return leaf;
     };

@@ -100,14 +100,16 @@ test.each([
   }
 });
 
-test('replay version 1 warns of a wrong schema, and enforces the rest', () => {
+test('replay version 1 logs a wrong schema, and enforces the rest', () => {
   const run = started();
   run.suspend({
     ...RECEIVE,
     step: 'r',
     schema: '{"type":"number","exclusiveMinimum":0,"maximun":9,"$ref":"#"}',
   });
-  expect(streamOf(run).journal.warnings[0].message).toMatch('did you mean maximum?');
+  expect(run.cluster.brokers.flatMap(({ logged }) => logged)).toMatchObject([
+    { keyword: expect.stringContaining('did you mean maximum?') },
+  ]);
   expect(send(run, '-500')).toMatch('greater than 0');
   expect(send(run, '5')).toMatchObject({ duplicate: false });
 });
