@@ -90,10 +90,11 @@ func (s *scope) patience() time.Duration {
 	return patience
 }
 
-// hasWorkingStep reports whether the body of a step runs, which may keep a recorded call waiting for a semaphore.
-func (s *scope) hasWorkingStep() bool {
-	for _, c := range s.running {
-		if c.body != nil && !c.body.hasPendingCalls() && !c.body.isCancelled() {
+// isWorking reports whether a recorded call may still follow: the body of a step runs, and may hold a semaphore, or a result that
+// an earlier run has got is on its way.
+func (s *scope) isWorking() bool {
+	for _, c := range s.calls {
+		if (c.body != nil && !c.body.hasPendingCalls() && !c.body.isCancelled()) || (c.isSubtask() && c.entry != nil && !c.isReady) {
 			return true
 		}
 	}
@@ -118,7 +119,7 @@ func (s *scope) awaitDue(blocking func() callSet) *recordedCall {
 		j.output.notify()
 	}()
 	for start, patience := time.Now(), s.patience(); !isOver(); {
-		if min(time.Since(start), time.Since(r.advancedAt)) > patience && (s.stall != nil || s.hasWorkingStep()) {
+		if min(time.Since(start), time.Since(r.advancedAt)) > patience && (s.stall != nil || s.isWorking()) {
 			s.noteReplayed()
 		}
 		// The timeout of a step must not replace the hold.

@@ -83,7 +83,14 @@ func (d *dueCalls) itemGroupOf(call callLabel) *itemGroup {
 // called applies any call of the execution, and reports whether it was due.
 func (d *dueCalls) called(id string, call callLabel) (wasDue bool) {
 	wasDue = d.remove(id)
-	if group := d.itemGroupOf(call); group != nil && !group.isVisited {
+	switch group := d.itemGroupOf(call); {
+	case group == nil || group.isVisited:
+	// The journal does not show which sleeps belong to other items.
+	case call.method == "sleep":
+		for id := range group.due {
+			d.remove(id)
+		}
+	default:
 		if group.isVisited = true; len(group.due) > 0 {
 			d.skipping++
 		}

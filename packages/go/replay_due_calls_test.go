@@ -82,6 +82,20 @@ func TestNewCallOrReturnFollowsTheRecordedCalls(t *testing.T) {
 	}
 }
 
+func TestSleepWithAKeyExcusesNoStep(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		if err := task.Sleep(ctx, 0, &SleepOptions{Key: "first"}); err != nil {
+			return nil, err
+		}
+		if r.runs.Load() > 2 {
+			return nil, stepsOf("pay:2")(ctx, task)
+		}
+		return nil, errors.Join(stepsOf("charge:1")(ctx, task), task.Sleep(ctx, 0, &SleepOptions{Key: "second"}))
+	})
+	r.expectHeld(`step("pay") with the key "2" is new`)
+}
+
 func TestAcceptedChangeNeedsNoSecondAcceptance(t *testing.T) {
 	d := newDeployment(t)
 	d.change(d.stepsAndQuestion("charge"), continuing, func(ctx context.Context, task *Task) (any, error) {

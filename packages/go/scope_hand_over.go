@@ -94,7 +94,8 @@ func (s *scope) awaitProgress(move move) {
 	delay := stallDelay
 	if move == moveSkip {
 		delay = optionalCallDelay
-	} else if len(s.replay.due.blocking(callLabel{})) > 0 {
+	} else if due := &s.replay.due; len(due.all) > 0 && due.skipping == 0 {
+		// Items may come in another order in every run, so they get only the short delay.
 		delay = s.patience()
 	}
 	var timer *time.Timer

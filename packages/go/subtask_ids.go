@@ -21,7 +21,7 @@ type childIDs struct {
 	mu sync.Mutex
 	// The number of sub-tasks without a key, by the hash of their mailbox, type and payload.
 	occurrences map[string]int
-	// A hash of the first call with each key, by the ID of its sub-task.
+	// A hash of the first call with each key, by the ID of its sub-task. It is guarded by the lock of the session.
 	keyedCalls map[string]string
 }
 
@@ -52,15 +52,10 @@ func (c *childIDs) nextCleanup(parent *pb.Delivery, child *pb.Task, key string) 
 func (c *childIDs) conflicts(child *pb.Task) bool {
 	content := cmp.Or(string(child.PayloadRef.GetSha256()), string(child.Payload))
 	call := hashParts(append([]string{child.Type, content, child.ContextId}, headerHashes(child)...))
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	if first, known := c.keyedCalls[child.Id]; known {
 		return first != call && content != ""
 	}
-	if c.keyedCalls == nil {
-		c.keyedCalls = map[string]string{}
-	}
-	c.keyedCalls[child.Id] = call
+	put(&c.keyedCalls, child.Id, call)
 	return false
 }
 
@@ -86,10 +81,7 @@ func headerHashes(child *pb.Task) []string {
 func (c *childIDs) count(hash string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.occurrences == nil {
-		c.occurrences = map[string]int{}
-	}
-	c.occurrences[hash]++
+	put(&c.occurrences, hash, c.occurrences[hash]+1)
 	return c.occurrences[hash] - 1
 }
 

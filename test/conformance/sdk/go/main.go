@@ -75,7 +75,7 @@ type step struct {
 	Question, State    contentSpec
 	IgnoreError        bool
 	Attempt, Inputs    *int
-	Steps              []step
+	Steps, Undo        []step
 	Name, Type         string
 	Cost               int64
 	Ms, TimeoutMs      time.Duration
@@ -429,6 +429,11 @@ func (in interpreter) run(ctx context.Context, steps []step) (any, error) {
 			err = note(in.inEndedStep(ctx, step.Steps))
 		case "parallel":
 			err = note(in.parallel(ctx, step.Branches))
+		case "compensate":
+			if err = note(in.run(ctx, step.Steps)); errors.As(err, new(*agenthub.StepError)) {
+				_, undoErr := in.run(ctx, step.Undo)
+				err = cmp.Or(undoErr, err)
+			}
 		case "try":
 			err = note(in.try(ctx, step.Steps))
 		case "ask":
