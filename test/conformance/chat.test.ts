@@ -193,7 +193,10 @@ describe('chatHandler', () => {
     await using web = await hubOf(guarded, token);
     await workers.work('type:a', async (_task, { request }) => (await request({ to: 'type:b' })).text());
     await workers.work('type:b', (_task, { ask }) =>
-      ask({ type: 'tool-approval', tool: 't', toolCallId: 'c' }, { answerers: ['requester'] }),
+      ask(
+        { type: 'tool-approval', tool: 't', toolCallId: 'c' },
+        { answer: { type: 'boolean' }, answerers: ['requester'] },
+      ),
     );
     const page = pageOf(chatHandler(web, { to: 'type:a', user }));
     await page.sendMessage({ text: 'Hi' });

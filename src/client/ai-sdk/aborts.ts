@@ -58,6 +58,7 @@ export async function withTimeout(
   // A stream has ended without waiting for its tools.
   if (record && run.isStreamed && (own?.number ?? Infinity) > record.number) {
     if (own) call().catch(() => {});
+    else job.scope.due?.dropAll(({ id }) => id === step);
     return new Interruption(run.timeout!.error);
   }
   onAbort();

@@ -57,10 +57,11 @@ function ignoringRefusals(turns: Turns, condition: Condition): Condition {
   return ({ steps }) => {
     const run = turns.runWithSteps(steps);
     if (!run?.refusals.size) return condition({ steps });
-    const { changes } = job.currentRun;
+    const refusedAt = Math.max(...run.refusals.values());
     // The journal may show that an earlier run has stopped here, and has continued with the handler.
     const hasStopped =
-      !changes.isKnown(job.scope.ids.peekStep(...run.nextModelStep)) && changes.isBehind(job.scope);
+      !job.currentRun.changes.isKnown(job.scope.ids.peekStep(...run.nextModelStep)) &&
+      job.scope.due?.calls.some(({ number, isConcurrent }) => number > refusedAt && !isConcurrent);
     const last = steps.at(-1)!;
     const toolCalls = last.toolCalls.filter(({ input }) => hasStopped || !run.refusals.has(input));
     return condition({ steps: steps.with(-1, { ...last, toolCalls }) });

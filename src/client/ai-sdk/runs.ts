@@ -1,10 +1,8 @@
 /** Gives the calls of each run of an agent the same names and keys in every run of the handler. */
 import type { ModelMessage } from 'ai';
-import { withTimeout } from '../../std/timeout.ts';
 import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
 import { shared } from '../base/brand.ts';
 import type { Scope } from '../steps/scope.ts';
-import { STALL_DELAY_MS } from '../steps/time-limits.ts';
 import { idOf } from '../subtasks/subtask-ids.ts';
 import type { TappedTurn } from './output/tapped-turn.ts';
 import type { RunInput } from './run-inputs.ts';
@@ -118,6 +116,10 @@ export class AgentRun {
         agent.job,
         `two agents run concurrently in a journal that has begun with replay version 1; ${KEY_ADVICE}`,
       );
+    const [name, key] = this.nextModelStep;
+    // Like a step with a key, a run with a key is an item, so a loop may go on with the remaining ones.
+    if (agent.options.key && this.modelCalls === 0)
+      agent.job.scope.due?.called({ id: '', method: 'step', name, key });
     this.modelCalls++;
     this.reservedKeys.clear();
     this.refusals.clear();
@@ -196,7 +198,6 @@ class Runs {
   private firstFree = 1;
   private searched = 0;
   private hasSamples = true;
-  private nextClaim: PromiseWithResolvers<void> | undefined;
   private hasWaitedInVain = false;
 
   constructor(agent: Agent) {
@@ -242,27 +243,27 @@ class Runs {
       if (!job.currentRun.changes.holds) refuse(job, reason);
       hold(job, reason);
     } else if (record?.identity.length && !own && !isUnambiguous(edited) && !options.key) {
-      if (!this.hasWaitedInVain) return this.claimLater(claim);
+      if (!this.hasWaitedInVain) return this.claimLater(claim, record);
       const agent = id === '' ? 'an agent' : `the agent ${JSON.stringify(id)}`;
-      hold(
-        job,
-        `a run of ${agent} has another prompt or context than its record; read what they depend on in a step, or ${KEY_ADVICE}`,
-      );
+      if (job.currentRun.canSucceed)
+        hold(
+          job,
+          `a run of ${agent} has another prompt or context than its record; read what they depend on in a step, or ${KEY_ADVICE}`,
+        );
     }
     const number = record?.number ?? this.firstFree;
     this.checkTwin(claim, number);
     this.claimed.add(number);
-    this.nextClaim?.resolve();
-    this.nextClaim = undefined;
     return number;
   }
 
   /** The record may be that of a concurrent run, which this time starts after a run without a record. */
-  private async claimLater(claim: Claim): Promise<number> {
-    const { size } = this.claimed;
-    const { promise } = (this.nextClaim ??= Promise.withResolvers());
-    await withTimeout(this.agent.job.currentRun.deps.clock, STALL_DELAY_MS, promise);
-    this.hasWaitedInVain ||= this.claimed.size === size;
+  private async claimLater(claim: Claim, { number, isConcurrent }: RecordedRun): Promise<number> {
+    const { scope, currentRun } = this.agent.job;
+    const [name, key] = modelStepOf(this.agent, prefixOf(this.agent, number), 1);
+    const step = { id: '', method: 'step', name, key, isConcurrent } as const;
+    if (await currentRun.changes.until(scope, () => (this.claimed.has(number) ? undefined : step)))
+      this.hasWaitedInVain = true;
     return this.claim(claim);
   }
 

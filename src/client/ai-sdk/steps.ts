@@ -164,9 +164,8 @@ export function refuse(job: Job, reason: string | HubError): never {
 }
 
 /** For a record that this run may not use. With `onChange: 'continue'`, the task gets a warning, and the run goes on. */
-export function hold({ currentRun: run }: Job, message: string): void {
-  if (run.changes.holds) run.hold({ kind: 'held', message });
-  else run.recorder.warn({ kind: 'changed', message });
+export function hold(job: Job, message: string): void {
+  job.currentRun.changes.diverge(job.scope, message);
 }
 
 /** The journal keeps the fields of this error. The SDK's own errors have a recorded form already. */

@@ -1,6 +1,7 @@
 /** Finds what an earlier run has made of a response, because schemas run again, and may decide differently. */
 import type { CallName } from '../steps/call-name.ts';
 import type { RecordedStep } from '../steps/journal.ts';
+import { outerOf } from '../steps/step-ids.ts';
 import { ACCEPT_STORED, describeCall } from '../steps/warnings.ts';
 import { isRefusal, recordedQuestion } from './recorded-questions.ts';
 import { noteRejection, storedRejection } from './rejections.ts';
@@ -89,7 +90,8 @@ export class Verdicts {
   /** Whether the step with this name and key has directly followed the response. */
   isFollowedBy(name: string, key: string): boolean {
     const { scope, currentRun } = this.run.agent.job;
-    return currentRun.journal.callsAfter(scope.id, this.recordedAt)[0] === scope.ids.peekStep(name, key);
+    const later = currentRun.journal.steps.entries().filter(([, { number }]) => number > this.recordedAt);
+    return later.find(([id]) => outerOf(id) === scope.id)?.[0] === scope.ids.peekStep(name, key);
   }
 
   /** Call when a schema rejects a part of which the journal has no verdict. */

@@ -103,7 +103,7 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
 
   test('an answer names the user of the chat', async () => {
     await hub.work(mailbox, async (_task, { ask }) => {
-      const asked = ask(approval(), { answerers: ['loopback'] });
+      const asked = ask(approval(), { answer: APPROVAL_SCHEMA, answerers: ['loopback'] });
       const value = await asked;
       const { answeredBy, onBehalfOf } = senderOf(asked);
       return `${String(value)} by ${answeredBy} for ${onBehalfOf}`;
@@ -119,7 +119,7 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
     async (asker) => {
       await hub.work(mailbox, (task, { ask, request }) =>
         task.text() === 'task'
-          ? ask(approval(), { answerers: ['group:managers'] })
+          ? ask(approval(), { answer: APPROVAL_SCHEMA, answerers: ['group:managers'] })
           : request({ to: mailbox, payload: 'task' }),
       );
       const page = new Page(fetchAs());
@@ -161,9 +161,10 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
   });
 
   test('an approval that another one has replaced is shown again afterwards', async () => {
-    await hub.work(mailbox, async (_task, { ask, receive }) =>
-      (await Promise.all([ask(approval()), receive('more').then(() => ask(approval(5)))])).join(),
-    );
+    await hub.work(mailbox, async (_task, { ask, receive }) => {
+      const approve = (euros?: number) => ask(approval(euros), { answer: APPROVAL_SCHEMA });
+      return (await Promise.all([approve(), receive('more').then(() => approve(5))])).join();
+    });
     const first = await ask();
     await hub.answer(taskOf(first), 'more', { name: 'more' });
     for await (const event of hub.events(taskOf(first)))
@@ -344,7 +345,7 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
     ['an approval with its reason', union, true, reason, { approved: true, reason }],
     ['a boolean for an empty reason', APPROVAL_SCHEMA, true, '', true],
     ['a boolean if its schema has no reason', { type: 'boolean' }, false, reason, false],
-    ['a boolean if it has no schema', undefined, false, reason, false],
+    ['a boolean if its schema accepts anything', {}, false, reason, false],
   ])('a task or a sub-task gets %s', async (_, answer, approved, given, expected) => {
     const answers = [];
     await hub.work(mailbox, async (task, context) => {
@@ -433,7 +434,8 @@ export function chatBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): void
   test('a browser can neither read nor answer another question', async () => {
     await hub.work(
       mailbox,
-      async (_task, { ask }) => `The clerk says ${String(await ask('Is this fraud?'))}.`,
+      async (_task, { ask }) =>
+        `The clerk says ${String(await ask('Is this fraud?', { answer: { type: 'string' } }))}.`,
     );
     const page = new Page(fetchAs());
     void page.sendMessage({ text: 'Refund it.' });

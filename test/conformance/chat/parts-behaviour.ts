@@ -296,7 +296,9 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
   test("the page can't decide for a clerk, and learns that the turn waits", async () => {
     await hub.work(mailbox, async (_task, context) => {
       await emitAll(context, STEP, call('r', 'refund'), link);
-      await context.ask(approval, { answerers: ['group:managers'], timeoutMs: 600 }).catch(() => {});
+      await context
+        .ask(approval, { answer: APPROVAL_SCHEMA, answerers: ['group:managers'], timeoutMs: 600 })
+        .catch(() => {});
     });
     const states = [];
     const page = await ask({ onData: ({ data }) => states.push(data.state) });
@@ -309,7 +311,7 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
   test("a sub-task's approval is shown, but is no tool call in the next turn", async () => {
     const turns = [];
     await hub.work(mailbox, async (task, context) => {
-      if (task.parent) return context.ask(approval);
+      if (task.parent) return context.ask(approval, { answer: APPROVAL_SCHEMA });
       turns.push(await readTurn(task));
       return turns.length > 1 && turns.at(-1).text === 'Thanks'
         ? 'Bye'
@@ -428,7 +430,7 @@ export function partsBehaviour(setup: () => { hub: Hub; backEnd: BackEnd }): voi
 
   test('with queue, a resume shows the approval behind which a message waits', async () => {
     options = { parts: true, ifBusy: 'queue' };
-    await hub.work(mailbox, (_task, { ask }) => ask(approval));
+    await hub.work(mailbox, (_task, { ask }) => ask(approval, { answer: APPROVAL_SCHEMA }));
     const page = await ask();
     await (await post({ message: message([text('Next')], 'user', 'm2') })).body!.cancel();
     expect(shown(await reloaded(page))).toEqual(['tool-refund approval-requested']);

@@ -55,7 +55,9 @@ export function policyBehaviour(
     async function chat(answerers: string[] | undefined) {
       const mailbox = `type:${randomUUID()}`;
       await worker.work(mailbox, (task, { ask, request }) =>
-        task.text() === 'task' ? ask(APPROVAL, { answerers }) : request({ to: mailbox, payload: 'task' }),
+        task.text() === 'task'
+          ? ask(APPROVAL, { answer: { type: 'boolean' }, answerers })
+          : request({ to: mailbox, payload: 'task' }),
       );
       const fetch = (url: string, init: RequestInit) =>
         backEnd(

@@ -89,6 +89,16 @@ describe('a run with another input than its record', () => {
     expect(sent).toEqual({ Ann: 'Dear Ann' });
   });
 
+  test.each([
+    ['in its model', () => {}],
+    ['before its first call', failOnce],
+  ])('continues with the remaining keys after an error %s', async (_where, beforeBob) => {
+    const inputOf = (name) => (name === 'Bob' && beforeBob(), { prompt: name });
+    const { sent, handler } = replying(inputOf, (key) => ({ key }));
+    await scene.start(handler);
+    expect([await holdReason(), sent]).toEqual(['succeeded', { Ann: 'Dear Ann', Bob: 'Dear Bob' }]);
+  });
+
   const changing = (options?) =>
     replayed(async (context) => {
       const settings = { model: scriptedModel([`Run ${scene.runs}`]), prompt: `Order ${scene.runs}` };
@@ -297,6 +307,22 @@ describe.each([generateText, streamText])('%p with a tool that was', (begin) => 
     };
     expect(await scene.run(replayed(handler))).toMatchObject(success('Done.'));
   });
+});
+
+test('a stream that has timed out continues after its tool was cut off', async () => {
+  const ending = await scene.run(async (context) => {
+    const abort = new AbortController();
+    const settings = acting(async () => {
+      await context.step('look', () => 1);
+      abort.abort(new DOMException('Too late', 'TimeoutError'));
+      await context.ask('Still there?', { answer: z.boolean() });
+    });
+    const stream = streamText(durable(context, { ...DEFAULTS, ...settings, abortSignal: abort.signal }));
+    const text = await stream.text.then(String, () => context.step('excuse', () => 'Sorry.'));
+    await context.sleep(1_500);
+    return context.step('send', () => text);
+  });
+  expect([ending, scene.runs]).toMatchObject([success('Sorry.'), 2]);
 });
 
 describe('after a passing error', () => {

@@ -1,4 +1,5 @@
 /** Schemas of Vercel's AI SDK that decide differently in a replay. */
+import { setTimeout as pause } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
 import { generateText, hasToolCall, isStepCount, Output, streamText, tool } from 'ai';
 import { z } from 'zod';
@@ -362,6 +363,16 @@ describe.each([
     test('goes back to the model after a refusal, as without the adapter', async () => {
       expect(await withApprovals(settingsOf(), { approved: false })).toBe('Not sent.');
       await scene.start(sending());
+      await scene.answer(false);
+      expect(await scene.ending()).toMatchObject(success(['Not sent.']));
+    });
+
+    test('goes back to the model after a refusal, although another branch has not repeated its step', async () => {
+      await scene.start(async (context) => {
+        const other = pause(scene.runs > 1 ? 200 : 0).then(() => context.step('other', () => 1));
+        if (scene.runs === 1) await other;
+        return (await Promise.all([sending()(context), other]))[0];
+      });
       await scene.answer(false);
       expect(await scene.ending()).toMatchObject(success(['Not sent.']));
     });

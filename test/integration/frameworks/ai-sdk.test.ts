@@ -368,12 +368,14 @@ longTest('a constant default and a coercion need no step, and the schema keeps i
 longTest.each([
   [1, 2],
   [['tea'], ['gin']],
-])('a run does not get the response of a missing run with the context %j', async (first, second) => {
+])('a run does not get the response of another run with the context %j', async (first, second) => {
   const { result } = await replayed(
     ({ repeats }) => `Reply ${repeats}`,
     async (adapt, { attempt }) => {
       if (attempt === 1) await textOf(adapt({ runtimeContext: { order: first } }));
-      return textOf(adapt({ runtimeContext: { order: second } }));
+      const text = await textOf(adapt({ runtimeContext: { order: second } }));
+      if (attempt > 1) await textOf(adapt({ runtimeContext: { order: first } }));
+      return text;
     },
   );
   expect(result).toBe('Reply 1');
@@ -564,7 +566,9 @@ describe('a large context', () => {
         const ask = (user) =>
           textOf(adapt({ runtimeContext: { index, user: valueOf(user) } }, { state: false }));
         if (attempt === 1) await ask('Ann');
-        return ask('Bob');
+        const text = await ask('Bob');
+        if (attempt > 1) await ask('Ann');
+        return text;
       },
     );
     expect(seen).toMatchObject({ result: 'Reply 1', warnings: [] });
