@@ -13,12 +13,12 @@ export function testRetries(fixture: SubtasksFixture): void {
     await workers.work(child, (task) => `${task.text()}${runs.push(task.text())}`);
     await workers.work(parent, async (_task, { attempt, request }) => {
       const results = [await request({ to: child, payload: `try${attempt}-` }, { key: 'plan' })];
-      for (const payload of attempt === 1 ? 'aba' : 'cbaa')
+      for (const payload of attempt === 1 ? 'aba' : 'baac')
         results.push(await request({ to: child, payload }));
       if (attempt === 1) throw new Error('flaky');
       return results.map((result) => result.text());
     });
-    expect((await requester.request({ to: parent })).json()).toEqual(['try1-1', 'c5', 'b3', 'a2', 'a4']);
+    expect((await requester.request({ to: parent })).json()).toEqual(['try1-1', 'b3', 'a2', 'a4', 'c5']);
     expect(runs).toHaveLength(5);
   });
 
