@@ -43,7 +43,7 @@ def held_for_version(task_version: int, worker_version: int) -> ReplayWarning:
 
 
 def outdated_answer(call: str) -> str:
-    return f"the answer to {call} is no longer valid, although an earlier run has continued after it"
+    return f"the answer to {call} is no longer valid, although an earlier run has continued after it; {ACCEPT_STORED}"
 
 
 def unstored(call: str) -> ReplayWarning:

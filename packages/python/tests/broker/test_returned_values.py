@@ -62,7 +62,8 @@ def test_a_returned_task_passes_its_payload_on(hub, mailbox, payload):
 @pytest.mark.parametrize(
     ("handler", "advice"),
     [
-        (lambda task, job: job.request("nobody"), r"wait for a future with `result\(\)`"),
+        (lambda task, job: job.request("nobody"), r"was never awaited: await it, call its result\(\)"),
+        (lambda task, job: job.request("nobody", detached=True), r"wait for a future with `result\(\)`"),
         (lambda task, job: io.BytesIO(b"image"), "wrap a file in `Upload`"),
         (lambda task, job: map(str, [1]), "collect its items in a list"),
         (lambda task, job: {"task": task}, r"result.task .* send its content"),

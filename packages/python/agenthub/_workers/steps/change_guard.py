@@ -43,7 +43,7 @@ class ChangeGuard:
     def report(self, change: str, cure: str = warnings.TO_CONTINUE, reason: str | None = None) -> bool:
         """Holds the task and returns True, unless `on_change` accepts the change. Call it like `holds`."""
         if self.holds():
-            self._hold(ReplayWarning("held", f"{change}; {cure}"), reason)
+            self._hold(ReplayWarning("held", f"{change}; {cure}" if cure else change), reason)
             return True
         with self._shared.lock:
             self._shared.recorder.warn(warnings.changed(change))

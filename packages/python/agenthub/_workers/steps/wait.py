@@ -12,7 +12,7 @@ from agenthub._steps.ids import scope_of
 from agenthub._steps.mistakes import NO_ANSWER_TYPE, Mistake
 from agenthub._steps.progress import WAIT_METHODS
 from agenthub._steps.scope_failures import Failure
-from agenthub._steps.warnings import ACCEPT_STORED, describe_call, outdated_answer, refused_input
+from agenthub._steps.warnings import describe_call, outdated_answer, refused_input
 from agenthub._tasks.answers import Answered
 from agenthub._tasks.step_errors import AnswerTimeout
 from agenthub._workers.contents import check_suspension
@@ -116,7 +116,7 @@ class Wait:
                 return self._value_of(inputs)
             except INVALID_INPUT as error:
                 if self._was_accepted():
-                    run.changes.diverge(self._scope, outdated_answer(describe_call(*self._call.label)), ACCEPT_STORED)
+                    run.changes.diverge(self._scope, outdated_answer(describe_call(*self._call.label)), cure="")
                     run.recorder.check_not_held()
                 log.warning("an answer is invalid, so task %s asks again: %s", run.aborted.task_id, error)
                 is_refused = True
