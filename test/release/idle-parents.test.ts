@@ -5,7 +5,7 @@ import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
 import { CURRENT, LAST_RELEASE as release } from './versions.ts';
 
 test(
-  'released workers continue a parent that has recorded its position',
+  'released workers continue a parent that has recorded its sub-task',
   async () => {
     await using sandbox = new Sandbox();
     const { grpc } = await sandbox.serve(CURRENT.cli, '--data-log', 'memory');
@@ -23,7 +23,8 @@ test(
     await hub.publish({ to: task.mailbox, id: task.id, retain: true });
     await until(async () => {
       const page = await hub.call(Broker.method.readJournal, { mailbox: task.mailbox, taskId: task.id });
-      return page.events.some(({ event }) => event.case === 'handOver' && event.value.id === 'idle/');
+      const has = (kind: string) => page.events.some(({ event }) => event.case === kind);
+      return has('handOver') && has('step') && has('subtaskQuestion');
     });
     await first.close({ graceMs: 0 });
     await using old = await release.connect(grpc, 'worker');

@@ -22,7 +22,7 @@ const idleParents: Feature = ({ to }) => {
       Promise.all([step(name, () => when), request({ to: child }).then((result) => result.text())]);
   const idlePositions = async (hub: Hub) => {
     const { events } = await hub.call(Broker.method.readJournal, { mailbox: to, taskId: task.id });
-    return events.filter(({ event }) => event.case === 'handOver' && event.value.id === 'idle/');
+    return events.filter(({ event }) => event.case === 'handOver' && event.value.id.startsWith('idle/'));
   };
   return {
     async store({ hub }) {
@@ -30,6 +30,8 @@ const idleParents: Feature = ({ to }) => {
       const parent = await work(hub, to, withStep('charge'), 'before', { onChange: 'hold' });
       await hub.publish({ to, id: task.id, retain: true });
       await poll(async () => (await idlePositions(hub)).length > 0);
+      await poll(async () => (await hub.getTask(task))!.subtaskQuestions.length > 0);
+      await poll(async () => (await hub.steps(task)).length > 0);
       await Promise.all([reviewer.close(), parent.close({ graceMs: 0 })]);
       await untilState(hub, task, 'queued');
     },

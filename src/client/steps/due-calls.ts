@@ -40,16 +40,20 @@ export class DueCalls {
 
   /** A due call that blocks every new call, if there is one. */
   get commonBlocker(): RecordedCall | undefined {
-    return (this.skipping.size > 0 ? this.strict : this.due).values().next().value;
+    return (this.skipsItems ? this.strict : this.due).values().next().value;
   }
 
   /** A due call that blocks a new call with this key. A return has the key ''. */
   blockerOf(key = ''): RecordedCall | undefined {
     const common = this.commonBlocker;
-    if (common !== undefined || this.skipping.size === 0) return common;
+    if (common !== undefined || !this.skipsItems) return common;
     if (key !== '') return this.byKey.get(key)?.find(({ id }) => this.due.has(id));
     for (const [loop, [first]] of this.begun) if (first && !this.skipping.has(loop)) return first;
     return undefined;
+  }
+
+  get skipsItems(): boolean {
+    return this.skipping.size > 0;
   }
 
   get calls(): IteratorObject<RecordedCall> {
@@ -95,7 +99,7 @@ export class DueCalls {
     for (const call of this.calls) if (isOptional(call)) this.drop(call.id);
   }
 
-  drop(id: string): void {
+  private drop(id: string): void {
     const call = this.due.get(id);
     if (call === undefined) return;
     this.due.delete(id);

@@ -443,7 +443,10 @@ export class Run {
       entries: this.journal.handOversOf(scope.id).entries,
       dueCall: () => {
         const call = scope.due?.blockerOf();
-        return call && { call, patienceMs: this.changes.patienceFor(call) };
+        // Items in another order stall in every run.
+        return (
+          call && { call, patienceMs: scope.due!.skipsItems ? undefined : this.changes.patienceFor(call) }
+        );
       },
       quietMs: this.journal.quietMs,
       isInStep: scope !== this.root,

@@ -441,13 +441,15 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
       expect(driver.stderr).toContain(id);
     });
 
-    test('two different sub-tasks with one key are logged, and two equal ones are not', async () => {
+    test('two different sub-tasks with one key fail the task, and two equal ones pass', async () => {
       const ask = (key: string, order: number): Step =>
         delegate({ mailbox, steps: [answer(order)] }, { key: own(key) });
       const steps = [ask('repeated', 17), ask('repeated', 17), ask('reused', 17), ask('reused', 99)];
-      await requester.request({ task: { mailbox, steps } });
-      await until(() => driver.stderr.includes(own('reused')));
-      expect(driver.stderr).not.toContain(own('repeated'));
+      expect(await requester.request({ task: { mailbox, steps } })).toMatchObject({
+        outcome: 'failed',
+        attempts: 1,
+        error: expect.stringContaining(own('reused')),
+      });
     });
 
     test('the default logger prints no escape code of an error message raw', async () => {

@@ -437,7 +437,7 @@ describe('checkChange', () => {
 
   test('does not pass without a switch, or with unused answers', async () => {
     let runs = 0;
-    const once: Code = [(context) => runs++ === 0 && context.step('a', () => false)];
+    const once: Code = [(context) => (runs++ === 0 || context.attempt > 1) && context.step('a', () => false)];
     await expect(change([], [])).rejects.toThrow('the old code has no step');
     await expect(change(once, once)).rejects.toThrow('two runs of the old code differ');
     expect(await change(once, once, { reset: () => (runs = 0) })).toEqual([]);

@@ -14,7 +14,7 @@ export interface SchedulerOptions {
   readonly recorder: Recorder;
   readonly entries: readonly Entry[];
   /** A recorded call that the scope must still repeat, and how long it may take for that. */
-  readonly dueCall: () => { readonly call: CallName; readonly patienceMs: number } | undefined;
+  readonly dueCall: () => { readonly call: CallName; readonly patienceMs: number | undefined } | undefined;
   /** How long the handler is known to work without a call. */
   readonly quietMs: number;
   /**

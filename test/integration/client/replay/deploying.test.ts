@@ -263,18 +263,21 @@ describe('a hold', () => {
     const says: Code = ({ emit }) => emit('Hello');
     await heldBy(
       await deploy(
-        inOrder(says, slow),
+        inOrder(says, charge, slow),
         inOrder(
           says,
           together(
             slow,
-            inOrder(() => begun.promise, charge),
+            inOrder(() => begun.promise, renamed),
           ),
         ),
       ),
     );
-    await scene.work(inOrder(says, slow));
-    expect([await scene.ending(), effects]).toMatchObject([{ text: 'Hello', warnings: ['held'] }, ['slow']]);
+    await scene.work(inOrder(says, charge, slow));
+    expect([await scene.ending(), effects]).toMatchObject([
+      { text: 'Hello', warnings: ['held'] },
+      ['charge', 'slow'],
+    ]);
   });
 
   test('protects a dead letter that is replayed with changed code', async () => {
@@ -375,9 +378,13 @@ describe('version', () => {
     ['a step that is cut off', (context) => context.step('a', () => Promise.reject(new RetryLater(200)))],
     ['a sub-task', bill('40')],
     ['a saved state', ({ save }) => save('state')],
-  ])('is stored before %s', async (_, effect) => {
+  ])('is stored before %s', async (what, effect) => {
     const before = inOrder(effect, () => Promise.reject(new RetryLater(200)));
-    await deploy(before, ({ version }) => version, { version: 2 }, { version: 1 });
+    const after: Code = async (context) => {
+      if (what === 'a sub-task') await effect(context);
+      return context.version;
+    };
+    await deploy(before, after, { version: 2 }, { version: 1 });
     expect(await scene.ending()).toMatchObject(success(1));
   });
 

@@ -307,12 +307,10 @@ describe('the slot of a waiting handler', () => {
   test('a handler that ends with a pending request is settled without taking its slot back', async () => {
     const worker = await TestWorker.start();
     const request = await worker.wait();
-    void worker.context.request(CHILD);
+    worker.context.request(CHILD).catch(() => {});
     await worker.finish(0);
     expect(request.outcome).toMatchObject({ code: 'cancelled' });
-    // The second write has the warning about the pending request.
-    await worker.ackWrite();
-    expect([worker.writes, worker.verdicts]).toEqual([['1 release', '2 output'], ['completed']]);
+    expect([worker.writes, worker.verdicts]).toEqual([['1 release'], ['completed']]);
     await worker.deliver(2);
     await worker.deliver(3);
     expect(worker.started).toEqual(['t1', 't2']);
@@ -385,14 +383,12 @@ describe('publishes in flight', () => {
     const worker = await TestWorker.start();
     const { broker } = worker;
     broker.autoReplies.published = false;
-    void worker.context[method](CHILD, { detached: true });
+    worker.context[method](CHILD, { detached: true }).catch(() => {});
     await worker.finish(0);
     if (method === 'request') await worker.ackWrite();
     expect(worker.verdicts).toEqual([]);
     broker.link.send({ publishAck: [{ batch: broker.link.publishes[0]!.batch }] });
     await broker.settle();
-    // The warning about the pending request.
-    if (method === 'request') await worker.ackWrite();
     expect(worker.verdicts).toEqual(['completed']);
   });
 
