@@ -31,7 +31,7 @@ interface Place {
   /** Whether a `try` catches its error, and whether its error would end the attempt at once. */
   readonly mayThrow: boolean;
   readonly mayEndAttempt: boolean;
-  /** Whether `RetryLater` would end the run, and no `finally` would react to it. False in all inner steps too. */
+  /** Whether `RetryLater` would end the run, and no `finally` would react to it. */
   readonly mayPostpone: boolean;
   /** Whether its scope throws an error of its own. That may be a wrapped error, so the next try repeats a call that has failed. */
   readonly isInFailingStep: boolean;
@@ -145,20 +145,27 @@ export function randomProgram(
     const isSlow = place.mayWait && failures === 1 && maxAttempts > 1 && longBackoffs-- > 0;
     const mayWait = place.mayWait && random.chance(0.4);
     const mayThrow = maxAttempts > 0 && random.chance(0.3);
+    const isBusy = place.mayPostpone && timeoutMs === 0 && random.chance(place.isInBranch ? 0.15 : 0.03);
     // A question commits the output before it, even if the try fails later.
-    const mayEmit = place.mayEmit && !(mayWait && maxAttempts > 0);
-    const scope = { isInStep: true, isInBranch: false, isTimed: false, mayEndAttempt: false };
+    const mayEmit = place.mayEmit && !(mayWait && maxAttempts > 0) && !isBusy;
+    const scope = {
+      isInStep: true,
+      isInBranch: false,
+      isTimed: false,
+      mayEndAttempt: false,
+      mayPostpone: false,
+    };
     const length = timeoutMs > 0 || place.depth >= MAX_DEPTH ? 0 : random.below(calls < CALLS ? 3 : 2);
     return {
       do: 'step',
       name: random.chance(0.7) ? 'charge' : 'lookup',
       delaysMs: delays(30),
       ...{ failures, maxAttempts, timeoutMs, backoffMs: isSlow ? LONG_BACKOFF_MS : 2 },
-      isBusy: place.mayPostpone && timeoutMs === 0 && random.chance(place.isInBranch ? 0.15 : 0.03),
+      isBusy,
       // Only a final error is safe to compensate.
       rethrows: place.mayThrow && maxAttempts > 0,
       body: block(
-        inner(place, { ...scope, mayWait, mayEmit, mayThrow, isInFailingStep: failures > 0 }),
+        inner(place, { ...scope, mayWait, mayEmit, mayThrow, isInFailingStep: failures > 0 || isBusy }),
         length,
       ),
     };

@@ -54,6 +54,41 @@ export const RIGHT_HANDLERS: Record<string, Case> = {
     { do: 'remaining', times: 3, body: [plainStep('send')] },
     OUTAGE,
   ),
+  'a loop over the remaining items beside a later question': unchanged(
+    all(
+      [request(false), ASK],
+      [
+        {
+          do: 'remaining',
+          times: 3,
+          body: [plainStep('send'), { do: 'sleep', ms: 60 }, plainStep('log'), SLEEP],
+        },
+      ],
+    ),
+  ),
+  'a new inner step beside a failed try with output': {
+    ...unchanged(
+      all(
+        [
+          plainStep('stream', {
+            failures: 2,
+            maxAttempts: 3,
+            delaysMs: [0, 100, 0, 0, 0],
+            body: [{ do: 'emit', varies: true }],
+          }),
+        ],
+        [
+          plainStep('outer', {
+            delaysMs: [0, 0, 100, 0, 0],
+            body: [
+              all([pause(0, 20), plainStep('quick')], [plainStep('slow', { delaysMs: [0, 300, 0, 0, 0] })]),
+            ],
+          }),
+        ],
+      ),
+    ),
+    points: [4],
+  },
   'a question that is awaited after a step': unchanged({ do: 'early', branches: [[ASK], [PAY]] }),
   'a step that fails before it is awaited': unchanged({
     do: 'early',
@@ -89,6 +124,13 @@ export const HELD_CHANGES = {
     edited: { hasKeys: true, body: [plainStep('draft')] },
   },
   'a step stops asking': deployed([plainStep('pay', { body: [ASK] })], [PAY]),
+  'a step between two sleeps is replaced': {
+    ...deployed(
+      [SLEEP, PAY, { ...SLEEP, label: 'later' }],
+      [SLEEP, plainStep('other'), { ...SLEEP, label: 'later' }],
+    ),
+    codes: '001',
+  },
   // The first branch later makes its calls in the opposite order, as behind a semaphore.
   'a race has another winner, and all steps have keys': deployed(
     [all([plainStep('a'), plainStep('b')], [plainStep('c', { delaysMs: [200] })]), plainStep('ann'), OUTAGE],

@@ -68,7 +68,7 @@ export class Trial {
   private lastNumber = 0;
 
   constructor({ hub, clock, limitMs }: Caller, task: TaskRef, plan: Plan) {
-    const { program, points, mutation, edited, changesAnyTime, deadLetters } = plan;
+    const { program, points, mutation, edited, deadLetters } = plan;
     this.hub = hub;
     this.clock = clock;
     this.limitMs = limitMs;
@@ -92,8 +92,9 @@ export class Trial {
         if (point === MAX_POINTS) this.fail('it runs again and again');
         return points.includes(point);
       },
+      // A held run may have cancelled a wait, which costs the other code one attempt.
       failed: (error) =>
-        void (error.includes('outage') || deadLetters?.recovers || changesAnyTime || this.fail(error)),
+        void (error.includes('outage') || deadLetters?.recovers || edited || this.fail(error)),
       held: (reason) => this.fail(edited ? `both codes hold it: ${reason}` : reason),
     };
   }
