@@ -17,8 +17,8 @@ def test_the_user_answers_their_own_approval_and_waits_for_the_clerk(hub, mailbo
     users, chunks = [], []
 
     def handler(task, job):
-        users.append(job.ask(approval("mail"), answerers=["loopback"], with_sender=True).on_behalf_of)
-        job.ask(approval("refund"), answerers=["group:clerks"])
+        users.append(job.ask(approval("mail"), answer=object, answerers=["loopback"], with_sender=True).on_behalf_of)
+        job.ask(approval("refund"), answer=object, answerers=["group:clerks"])
 
     async def write(more):
         chunks.extend(more)

@@ -160,7 +160,7 @@ def test_an_answer_with_an_approval_is_saved_once_with_its_decision(hub, mailbox
 
     def handler(task, job):
         job.emit("May I?")
-        return "Refunded." if job.ask(APPROVAL) else "Not refunded."
+        return "Refunded." if job.ask(APPROVAL, answer=object) else "Not refunded."
 
     hub.work(mailbox, with_on_finish(hub, handler, saved.append))
     chunks = asyncio.run(post(route, HI))
@@ -239,12 +239,12 @@ def test_an_interrupted_answer_is_saved_before_the_next_turn_starts(hub, mailbox
     def in_thread(task, job):
         order.append(text := read_turn(task).result().text)
         job.emit(f"Re {text}")
-        return job.ask(APPROVAL) if text == "Hi" else None
+        return job.ask(APPROVAL, answer=object) if text == "Hi" else None
 
     async def on_loop(task, job):
         order.append(text := (await read_turn(task)).text)
         await job.emit(f"Re {text}")
-        return await job.ask(APPROVAL) if text == "Hi" else None
+        return await job.ask(APPROVAL, answer=object) if text == "Hi" else None
 
     def save(turn):
         order.append(turn.message["parts"][0]["text"])
@@ -264,7 +264,7 @@ def test_the_next_turn_waits_only_briefly_for_an_interrupted_answer(hub, mailbox
 
     def handler(task, job):
         job.emit(text := read_turn(task).result().text)
-        return job.ask(APPROVAL) if text == "Hi" else started.put(text)
+        return job.ask(APPROVAL, answer=object) if text == "Hi" else started.put(text)
 
     def save(turn):
         if turn.message["parts"][0]["text"] == "Hi":

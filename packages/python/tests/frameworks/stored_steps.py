@@ -3,7 +3,7 @@
 import json
 
 # The fields in which the adapters keep hashes and state.
-FIELDS = {"runs", "state", "opening", "results", "agent", "follows", "changes", "calls"}
+FIELDS = {"runs", "state", "opening", "agent", "follows", "changes", "calls"}
 # The fields by which a later run knows how an earlier one has judged a response.
 VERDICT_FIELDS = {"schema", "routes"}
 

@@ -248,10 +248,22 @@ class AgentRun(Identity):
             step.new_note = note.copy
         return await self._call(kind, step)
 
+    def _count_as_item(self, step: FrameworkStep) -> None:
+        """Like the handler's own steps with keys, a loop may leave out the runs with other keys."""
+        with run_of(self.job).lock:
+            self._scope.prepare()
+            due = self._scope.catch_up.due
+            if any(
+                each.name == step.name and not each.key.startswith(f"{self.suffix}/") for each in due.by_id.values()
+            ):
+                due.called("", ("step", step.name), step.key, is_own=True)
+
     async def _call(self, kind: Kind, step: FrameworkStep) -> Any:
         # A later run does not reach the steps inside a finished one.
         if run_of(self.job).scope().id != self._scope.id:
             return await step.call()
+        if self.suffix.startswith("@") and not self._is_stored:
+            self._count_as_item(step)
         own_note = step.new_note
         step.new_note = lambda: self._starts_to_store() | own_note()
         if step.calls_model:

@@ -49,12 +49,18 @@ class Places(BaseCallbackHandler):
         self._nodes[run_id] = namespace, run_id
 
     def on_tool_start(
-        self, serialized: dict[str, Any], text: str, *, run_id: UUID, parent_run_id: UUID | None = None, **details: Any
+        self,
+        serialized: dict[str, Any],
+        input_str: str,
+        *,
+        run_id: UUID,
+        parent_run_id: UUID | None = None,
+        **details: Any,
     ) -> None:
         self._inherit(run_id, parent_run_id)
         if run_id in self._places and (call_id := details.get("tool_call_id")):
             self._check_tool(serialized["name"], details.get("inputs"))
-            call = digest(self._places[run_id], serialized["name"], text)
+            call = digest(self._places[run_id], serialized["name"], input_str)
             # Equal calls are counted. Middleware that retries a call repeats its id.
             ids = self._calls.setdefault((self._nodes[run_id][1], call), [])
             ids += {call_id}.difference(ids)

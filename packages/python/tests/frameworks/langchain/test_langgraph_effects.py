@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import uuid
+from typing import Annotated
 
 import pytest
 from langchain.agents import create_agent
@@ -10,7 +11,7 @@ from langchain.agents.middleware import HumanInTheLoopMiddleware, ToolRetryMiddl
 from langchain_core.messages import HumanMessage
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.graph import START, MessagesState, StateGraph
-from langgraph.prebuilt import ToolNode
+from langgraph.prebuilt import InjectedState, ToolNode, ToolRuntime
 from langgraph.runtime import get_runtime
 from langgraph.types import interrupt
 from scripted import asking, call, model_of, reply
@@ -41,7 +42,7 @@ class Bank:
     def __init__(self):
         self.refunds, errors = {}, [ConnectionError()]
 
-        def refund(euros: int) -> str:
+        def refund(euros: int, runtime: ToolRuntime, state: Annotated[dict, InjectedState]) -> str:
             """Refunds."""
             self.refunds.setdefault(current_job().step_key, euros)
             if euros == 2 and errors:

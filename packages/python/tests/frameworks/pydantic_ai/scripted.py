@@ -67,9 +67,10 @@ def answering(agent, *, crash=False, **options):
 
     async def handler(task, job):
         output = (await agent.run("Hello", **options)).output
-        if crash and job.attempt == 1:
+        if crash:
             await job.step("after", lambda: None)
-            raise ConnectionError("the worker crashes")
+            if job.attempt == 1:
+                raise ConnectionError("the worker crashes")
         return output
 
     return handler

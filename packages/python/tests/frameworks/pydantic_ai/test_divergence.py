@@ -35,7 +35,8 @@ def test_a_call_that_was_invalid_in_the_first_run_is_not_executed_later(run, err
         return args
 
     agent = calling(lambda: calls.append(1), Hooks(before_tool_validate=check))
-    result = run(answering(agent, crash=True)).result
+    options = {"defaults": {"on_change": "continue"}, "warns": "is new to this task"} if failure else {}
+    result = run(answering(agent, crash=True), **options).result
     assert calls == []
     assert result.outcome == ("failed" if failure else "succeeded")
     assert failure in (result.error or "")

@@ -109,7 +109,7 @@ def test_without_a_hold_a_new_field_warns(run, retries):
 def test_a_new_validator_of_the_output_holds_the_task(work, retries):
     booked, agents = [], [durable(Planner(), output_type=Slot, retries=retries) for _ in range(2)]
     agents[1].output_validator(lambda slot: must(slot.hour > 9, slot, ModelRetry))
-    with pytest.raises(AssertionError, match=HELD):
+    with pytest.raises(AssertionError, match=r'held: step\("output"\) .* is new to this task'):
         work(booking(agents, booked))
     assert booked == [9]
 

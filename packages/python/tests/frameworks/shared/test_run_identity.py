@@ -140,6 +140,20 @@ def test_after_new_instructions_concurrent_runs_are_told_apart_by_their_input(ha
     assert "replay warning" not in caplog.text
 
 
+def test_a_loop_over_the_remaining_keys_continues_with_a_new_run(harness):
+    def handler(task, job):
+        for name in [each for each in ("Ann", "Bob") if each not in sent]:
+            with run_key(name), AgentRun(job, "", name, Options()) as run:
+                reply = run.model("model", name.upper, run.counted_key("model"))
+            job.step("send", partial(sent.update, {name: reply}), key=name)
+            if job.attempt == 1:
+                raise ConnectionError
+
+    sent = {}
+    harness.run(handler, "type:a")
+    assert sent == {"Ann": "ANN", "Bob": "BOB"}
+
+
 @pytest.mark.parametrize("has_keys", [False, True])
 def test_a_reply_never_goes_to_the_next_customer(harness, has_keys):
     sent, errors = {}, [RuntimeError("a passing error")]
