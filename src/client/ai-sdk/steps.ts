@@ -165,7 +165,7 @@ export function refuse(job: Job, reason: string | HubError): never {
 
 /** For a record that this run may not use. With `onChange: 'continue'`, the task gets a warning, and the run goes on. */
 export function hold(job: Job, message: string): void {
-  job.currentRun.changes.diverge(job.scope, message);
+  job.currentRun.changes.diverge(message);
 }
 
 /** The journal keeps the fields of this error. The SDK's own errors have a recorded form already. */

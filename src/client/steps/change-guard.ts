@@ -67,14 +67,20 @@ export class ChangeGuard {
 
   /**
    * Call when the scope rejects the result of a step. The journal does not say whether an earlier run has accepted the
-   * result, so the scope must repeat the later calls even before it throws.
+   * result, so the scope must repeat the later calls, even optional ones, and even before it throws.
    */
-  rejected(scope: Scope, _step: string, message: string): void {
-    if (this.isBehind(scope)) scope.failures.rejection ??= message;
+  rejected(scope: Scope, step: string, message: string): void {
+    const { journal, host } = this.run;
+    if (host.resumesByItself || scope.isChanged) return;
+    for (const id of journal.callsAfter(scope.id, journal.steps.get(step)?.number ?? Infinity)) {
+      if (scope.failures.ids.has(id)) continue;
+      (scope.due ??= new DueCalls(new Map())).require(id);
+      scope.failures.rejection ??= message;
+    }
   }
 
   /** Holds the task, or returns true if `onChange` accepts the change. */
-  diverge(_scope: Scope, message: string, cure = '', reason?: string): boolean {
+  diverge(message: string, cure = '', reason?: string): boolean {
     if (this.holds) this.run.hold({ kind: 'held', message: message + cure }, reason);
     else this.run.recorder.warn({ kind: 'changed', message: `${message}; onChange has accepted that` });
     return !this.holds;
@@ -90,7 +96,10 @@ export class ChangeGuard {
     const skipped = scope.scheduler!.skipped;
     if (skipped && call.entry && call.method === 'step' && call.key === '' && due.hasNamesake(call))
       this.accepts(scope, CHANGES.swapped(call, skipped));
-    if (call.isKnown || isItem || call.isAside || call.name === scope.ignoredName) return false;
+    // After a rejection, another key is a change.
+    if (isItem && scope.failures.rejection === undefined) return false;
+    if (call.isKnown || call.recordedAt !== undefined || call.isAside || call.name === scope.ignoredName)
+      return false;
     // A call must not overtake those that wait, because equal waits take their inputs in the order of their starts.
     return due.blockerOf(call.key) !== undefined || scope.gated > 0;
   }
@@ -219,8 +228,7 @@ export class ChangeGuard {
   /** Holds the task, or lets the scope make any calls, also in later runs. */
   private accepts(scope: Scope, message: string, reason?: string): boolean {
     const { rejection } = scope.failures;
-    if (!(rejection ? this.diverge(scope, rejection) : this.diverge(scope, message, TO_CONTINUE, reason)))
-      return false;
+    if (!(rejection ? this.diverge(rejection) : this.diverge(message, TO_CONTINUE, reason))) return false;
     scope.due = scope.failures.rejection = undefined;
     scope.isChanged = true;
     this.run.recorder.mark(markerOf(scope.id));

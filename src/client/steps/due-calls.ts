@@ -95,6 +95,20 @@ export class DueCalls {
     this.dropAll(({ id, method }) => kindOf(method) !== 'subtask' && !plain.has(id));
   }
 
+  /** Makes a call due that the execution could otherwise leave out. */
+  require(id: string): void {
+    const call = this.due.get(id) ?? {
+      id,
+      method: 'step',
+      name: '',
+      key: '',
+      number: 0,
+      isConcurrent: false,
+    };
+    this.due.set(id, call);
+    this.strict.add(call);
+  }
+
   dropAll(isOptional: (call: RecordedCall) => boolean): void {
     for (const call of this.calls) if (isOptional(call)) this.drop(call.id);
   }

@@ -84,6 +84,9 @@ export class Journal {
   /** The ids of the steps directly inside each step, in the order of their records. */
   private readonly innerSteps = new Map<string, string[]>();
 
+  /** The records of steps and the beginnings of waits, oldest first, including the discarded ones. */
+  private readonly history: { readonly id: string; readonly number: number }[] = [];
+
   /** See {@link foldJournal}. */
   constructor(events: readonly StreamEvent[], continuesAttempt: boolean, beganInVersion1: boolean) {
     this.beganInVersion1 = beganInVersion1;
@@ -133,6 +136,21 @@ export class Journal {
     return Math.max(0, retryAfterMs - (atMs ? this.latestAtMs - Number(atMs) : 0));
   }
 
+  /**
+   * The ids of the scope's steps and waits that have records after an event, also inside them. The list ends with the
+   * first record that no longer stands, because the scope may take another path from there.
+   */
+  callsAfter(scope: string, event: number): string[] {
+    const prefix = scope && `${scope}/`;
+    const calls: string[] = [];
+    for (const { id, number } of this.history) {
+      if (number <= event || !id.startsWith(prefix) || id.startsWith('generated/')) continue;
+      calls.push(prefix + id.slice(prefix.length).split('/')[0]!);
+      if (this.steps.get(id)?.number !== number && !this.waits.get(id)) break;
+    }
+    return calls;
+  }
+
   /** Whether another execution of the step would find outcomes of its own steps and waits. */
   hasRecordsIn(step: string): boolean {
     return [...this.steps.keys(), ...this.waits.ids].some((id) => id.startsWith(`${step}/`));
@@ -164,6 +182,7 @@ export class Journal {
         'corrupt',
         `the step ${JSON.stringify(step.name)} has an unknown state in the journal`,
       );
+    this.history.push({ id, number });
     this.hasCost ||= step.cost !== undefined;
     this.latestAtMs = Math.max(this.latestAtMs, Number(step.atMs));
     if (error !== undefined) this.addFailure(step);
@@ -220,6 +239,7 @@ export class Journal {
       this.lastId = id;
     } else if (event.case === 'waitOpened') {
       this.waits.open(event.value);
+      this.history.push({ id: event.value.id, number });
       if (event.value.kind !== WaitKind.RETRY) this.lastId = event.value.id;
     } else if (event.case === 'waitEnded') this.waits.end(event.value, number);
     else if (event.case === 'suspended' && event.value.quietMs > 0)

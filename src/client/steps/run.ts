@@ -314,7 +314,7 @@ export class Run {
    * @param ended the scope whose end has shown the mistake. Each trial run of a held task would repeat the effects of a body.
    */
   mistake(message: string, isRecorded: boolean, ended?: Scope, cause?: unknown): boolean {
-    if (isRecorded && !(ended?.depth && this.changes.holds)) return this.changes.diverge(this.scope, message);
+    if (isRecorded && !(ended?.depth && this.changes.holds)) return this.changes.diverge(message);
     if (ended) ended.hasMistake = true;
     this.setFatal(new HubError('invalid', message, cause === undefined ? {} : { cause }));
     return false;

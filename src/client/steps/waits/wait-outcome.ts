@@ -125,7 +125,7 @@ async function awaitEnd(site: CallSite, wait: GivenWait, mustOpen: boolean): Pro
 
 /** Undefined if the handler's schema refuses the answer. */
 async function outcomeOf(
-  { run, scope, call }: CallSite,
+  { run, call }: CallSite,
   wait: GivenWait,
   ended: WaitEnded,
 ): Promise<Outcome | undefined> {
@@ -156,11 +156,7 @@ async function outcomeOf(
       continue;
     }
     reportRefused(run, wait, input, validation.issues);
-    if (
-      !takesAll &&
-      wasAccepted(run.journal, call) &&
-      !run.changes.diverge(scope, CHANGES.outdatedAnswer(wait))
-    )
+    if (!takesAll && wasAccepted(run.journal, call) && !run.changes.diverge(CHANGES.outdatedAnswer(wait)))
       return never();
   }
   if (takesAll) return { kind: 'value', value: values };
