@@ -18,8 +18,8 @@ export interface CallName {
   /** Of an `ask`: its encoded question. */
   readonly content?: Content['value'] | undefined;
   readonly role?: Role | undefined;
-  /** Whether the step or its handler has a retry policy, so that the handler may take an error for final. */
-  readonly hasRetry?: boolean | undefined;
+  /** Cancels a wait or a request. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** Whether a call is a step, a wait or a sub-task. */

@@ -11,8 +11,8 @@ import { markerOf } from './journal/recorded-calls.ts';
 import type { Call, Outcome } from './order/call.ts';
 import type { RunParts } from './run-parts.ts';
 import type { Scope } from './scope.ts';
-import { MAX_BRANCH_DELAY_MS, STALL_DELAY_MS } from './time-limits.ts';
-import { CHANGES, TO_CONTINUE, TO_REPLAY } from './warnings.ts';
+import { MAX_BRANCH_DELAY_MS, OPTIONAL_CALL_DELAY_MS, STALL_DELAY_MS } from './time-limits.ts';
+import { CHANGES, describeCall, MISTAKES, TO_CONTINUE, TO_REPLAY } from './warnings.ts';
 
 /** A call that the scope has not repeated. */
 export type Blocker = CallName & Partial<Pick<RecordedCall, 'isConcurrent'>>;
@@ -105,14 +105,9 @@ export class ChangeGuard {
   }
 
   /** Runs the work of a new step or wait once its scope has caught up. */
-  async start(
-    scope: Scope,
-    call: Call,
-    work: () => Promise<Outcome>,
-    signal?: AbortSignal,
-  ): Promise<Outcome> {
+  async start(scope: Scope, call: Call, work: () => Promise<Outcome>): Promise<Outcome> {
     scope.scheduler!.setActive(call, true);
-    return this.admits(scope, call, await this.catchUp(scope, call.key, signal)) ? work() : never();
+    return this.admits(scope, call, await this.catchUp(scope, call.key, call.signal)) ? work() : never();
   }
 
   /** Resolves when nothing blocks a new call with this key or the call is cancelled, or with a blocker that has not come. */
@@ -135,13 +130,21 @@ export class ChangeGuard {
   admits(scope: Scope, call: Call, blocker: Blocker | undefined): boolean {
     const scheduler = scope.scheduler!;
     if (blocker === undefined || scope.isChanged) return scheduler.isOpen(call);
-    if (this.isRunning(scope) && scheduler.isOpen(call)) {
-      const { content } = call;
-      const asked = content && scope.due?.calls.find(({ method }) => method === 'ask')?.content;
-      return this.accepts(scope, CHANGES.newCall(call, blocker), asked && changedQuestion(asked, content));
+    if (!this.isRunning(scope) || !scheduler.isOpen(call)) {
+      scheduler.setActive(call, false);
+      return false;
     }
-    scheduler.setActive(call, false);
-    return false;
+    const { content } = call;
+    const asked = content && scope.due?.calls.find(({ method }) => method === 'ask');
+    if (!asked || scope.depth === 0 || this.holds || !this.run.journal.waits.get(asked.id)?.ended)
+      return this.accepts(
+        scope,
+        CHANGES.newCall(call, blocker),
+        asked?.content && changedQuestion(asked.content, content!),
+      );
+    // A body that words its question anew in each execution would ask for ever. After a correction, a replay asks again.
+    this.run.recorder.discard(asked);
+    return this.run.mistake(MISTAKES.reworded(describeCall({ method: 'step', name: scope.name })), false);
   }
 
   /** Keeps the scope from ending until the returned function is called. Otherwise a publish without `await` would be lost. */
@@ -168,9 +171,9 @@ export class ChangeGuard {
     const { waits } = this.run.journal;
     const isEarlierAnswer = ({ id }: CallName): boolean =>
       Boolean(waits.get(id)?.ended?.inputNumbers.length) && waits.get(id)!.number! < recordedAt;
-    // Most questions come in the same turn, so the search starts after that turn.
     const blockerOf = (): Blocker | undefined => scope.due?.calls.find(isEarlierAnswer);
     if (!scope.due?.calls.next().value) return undefined;
+    // Most questions come in the same turn, so the search starts after that turn.
     return Promise.resolve()
       .then(() => this.until(scope, blockerOf))
       .then((left) => !left || (this.isRunning(scope) && this.accepts(scope, CHANGES.ignoredAnswer())));
@@ -191,10 +194,16 @@ export class ChangeGuard {
     return undefined;
   }
 
+  /** See `SchedulerOptions.stallAt`. Items in another order stall in every run, so their delay is short. */
+  stallAt({ due: calls }: Scope, id: string): { ms: number; due?: Blocker | undefined } {
+    const due = calls?.blockerOf();
+    return calls?.maySkip(id) ? { ms: OPTIONAL_CALL_DELAY_MS } : { ms: this.patienceFor(due), due };
+  }
+
   /** How long the run waits for the call. Another branch may need as long for its own I/O as the earlier runs have taken. */
-  patienceFor({ isConcurrent }: Blocker): number {
+  private patienceFor(blocker: Blocker | undefined): number {
     const { journal, host } = this.run;
-    const earlierMs = isConcurrent ? journal.latestAtMs - host.origin.acceptedAtMs : 0;
+    const earlierMs = blocker?.isConcurrent ? journal.latestAtMs - host.origin.acceptedAtMs : 0;
     return Math.max(STALL_DELAY_MS, journal.quietMs, Math.min(MAX_BRANCH_DELAY_MS, 2 * earlierMs));
   }
 
@@ -205,7 +214,7 @@ export class ChangeGuard {
   }
 
   private isRunning({ isClosed, ending }: Scope): boolean {
-    return this.run.canSucceed && !isClosed && ending !== 'thrown';
+    return this.run.isLive && !isClosed && ending !== 'thrown';
   }
 
   private async awaitEnd(scope: Scope, thrown: Thrown | undefined): Promise<void> {
@@ -221,7 +230,7 @@ export class ChangeGuard {
         run.mistake(message + TO_REPLAY, false, scope);
       else this.accepts(scope, message);
     }
-    while (scope.undecided?.size && run.canSucceed && !scope.isClosed)
+    while (scope.undecided?.size && run.isLive && !scope.isClosed)
       await (this.movement ??= Promise.withResolvers()).promise;
   }
 

@@ -40,20 +40,21 @@ export class DueCalls {
 
   /** A due call that blocks every new call, if there is one. */
   get commonBlocker(): RecordedCall | undefined {
-    return (this.skipsItems ? this.strict : this.due).values().next().value;
+    return (this.skipping.size > 0 ? this.strict : this.due).values().next().value;
   }
 
   /** A due call that blocks a new call with this key. A return has the key ''. */
   blockerOf(key = ''): RecordedCall | undefined {
     const common = this.commonBlocker;
-    if (common !== undefined || !this.skipsItems) return common;
+    if (common !== undefined || this.skipping.size === 0) return common;
     if (key !== '') return this.byKey.get(key)?.find(({ id }) => this.due.has(id));
     for (const [loop, [first]] of this.begun) if (first && !this.skipping.has(loop)) return first;
     return undefined;
   }
 
-  get skipsItems(): boolean {
-    return this.skipping.size > 0;
+  /** Whether the call may not come, or may come in another order, because the execution skips items. */
+  maySkip(id: string): boolean {
+    return this.skipping.size > 0 && !this.strict.has(this.due.get(id)!);
   }
 
   get calls(): IteratorObject<RecordedCall> {

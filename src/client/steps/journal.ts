@@ -264,7 +264,6 @@ export class Journal {
     else
       this.tries.set(step.id, { ...tries, failures: tries.failures + 1, count: tries.count + 1, last: step });
     this.handOvers.get(step.id)?.makeOptional();
-    this.waits.endTry(step.id);
     if (step.retryAfterMs !== undefined || step.error?.final) this.calls.removeInside(step.id);
   }
 

@@ -21,7 +21,7 @@ export const NOT_RETRIED =
 /** The error of an unavailable model has ended a handler or the body of a step. */
 export interface EscapedOutage {
   readonly retryAfterMs: number;
-  /** Whether the handler relies on `retry`, and may have compensated for the error. */
+  /** Whether the handler may have compensated for the error. */
   readonly isFinal: boolean;
 }
 

@@ -12,7 +12,7 @@ export interface RunParts {
   readonly recorder: Recorder;
   readonly root: Scope;
   readonly isSuspended: boolean;
-  readonly canSucceed: boolean;
+  readonly isLive: boolean;
   mistake(message: string, isRecorded: boolean, ended?: Scope): boolean;
   hold(warning: ReplayWarning, reason?: string): void;
 }

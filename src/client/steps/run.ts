@@ -156,6 +156,11 @@ export class Run {
     return !this.isSuspended && !this.stopped && !this.fatal;
   }
 
+  /** Like {@link canSucceed}, but also true while a restart waits for the running steps. */
+  get isLive(): boolean {
+    return !(this.unwinding ?? this.heldReason ?? this.stopped ?? this.fatal) && !this.host.isSuspended();
+  }
+
   /** The error with which the handler unwinds, if any. */
   get suspensionError(): Error | undefined {
     return this.unwinding?.error;
@@ -198,7 +203,7 @@ export class Run {
    * @param validate checks the arguments, and derives the id
    * @param work finds the outcome. If it rejects, the handler gets that error as an unrecorded one.
    */
-  call<Given extends CallName & { readonly signal?: AbortSignal | undefined }>(
+  call<Given extends CallName>(
     method: Method,
     validate: (scope: Scope) => Given,
     work: (site: CallSite, given: Given) => Promise<Outcome>,
@@ -224,7 +229,7 @@ export class Run {
     const site = { run: this, scope, scheduler, call };
     const working =
       call.isUnexpected && call.kind !== 'subtask'
-        ? this.changes.start(scope, call, () => work(site, given), given.signal)
+        ? this.changes.start(scope, call, () => work(site, given))
         : work(site, given);
     // An outcome may end the muting of the chunks before it.
     (this.flushOutput && method !== 'step' ? working.finally(this.flushOutput) : working).then(
@@ -441,14 +446,7 @@ export class Run {
       clock: this.deps.clock,
       recorder: this.recorder,
       entries: this.journal.handOversOf(scope.id).entries,
-      dueCall: () => {
-        const call = scope.due?.blockerOf();
-        // Items in another order stall in every run.
-        return (
-          call && { call, patienceMs: scope.due!.skipsItems ? undefined : this.changes.patienceFor(call) }
-        );
-      },
-      quietMs: this.journal.quietMs,
+      stallAt: (id) => this.changes.stallAt(scope, id),
       isInStep: scope !== this.root,
       onChange: this.suspender.changed,
       onOutcome: (call) => this.handed(scope, call),
@@ -497,6 +495,7 @@ export class Run {
     for (const { scheduler } of idle ? this.root.tree : [])
       for (const call of scheduler?.pending ?? [])
         if (
+          call.kind === 'wait' &&
           call.signal &&
           hasTimer(call.signal) &&
           !this.mistake(MISTAKES.timer(describeCall(call)), call.isKnown)

@@ -166,10 +166,7 @@ export class ScopeFailures {
   private isCompensated(outage: Tracked, withoutResult: ReadonlySet<string>): boolean {
     const follows = ({ number, isAlone, after }: LaterCall): boolean =>
       number > outage.at && (!outage.isConcurrent || isAlone || after !== undefined);
-    return (
-      outage.call.hasRetry === true &&
-      this.later!.some((one) => one.isOwnWork && !withoutResult.has(one.id) && follows(one))
-    );
+    return this.later!.some((one) => one.isOwnWork && !withoutResult.has(one.id) && follows(one));
   }
 
   /**

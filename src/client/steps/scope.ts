@@ -46,8 +46,6 @@ export class Scope {
   /** Of a step: settles with its body. */
   running: Promise<unknown> | undefined;
   subtaskIds: SubtaskIds | undefined;
-  /** The answered questions of an earlier execution that this one has not asked yet, by id. Set at its first question. */
-  unasked: Map<string, { readonly concurrent: boolean }> | undefined;
   /** Set while readers have its output from an earlier run. */
   muting: Muting | undefined;
   /** These four include the inner steps. */

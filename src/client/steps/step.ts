@@ -66,7 +66,6 @@ export function step(
       role: options[ROLE],
       hasOwnOutput: options[OWN_OUTPUT] === true,
       hasOwnRetry: Boolean(options.retry),
-      hasRetry: [options.retry, run.deps.steps?.retry ?? true].some(Boolean),
       id: outer.ids.step(name, key),
       method: 'step',
       name,

@@ -40,7 +40,8 @@ export function request(
     checkSignal(options.signal, 'signal');
     // A recorded outcome wins over a signal that is aborted, and over a deadline that has passed.
     const checked = { ...options, signal: undefined, timeoutMs: timeoutOf(options.timeoutMs) };
-    return givenOf('request', scope, { ...subtasks.prepareRequest(task, checked), contract });
+    const prepared = { ...subtasks.prepareRequest(task, checked), contract };
+    return { ...givenOf('request', scope, prepared), signal: options.signal };
   };
   const given = { ...options };
   return run.call('request', validate, (site, { prepared }) => {
@@ -84,12 +85,7 @@ function identityOf({ id, child }: PreparedSubtask): string {
 }
 
 /** Sends a sub-task, unless it is new while the scope has not repeated its calls. */
-function send<T>(
-  site: CallSite,
-  prepared: PreparedSubtask,
-  sender: Sender<T>,
-  signal?: AbortSignal,
-): Promise<T> {
+function send<T>(site: CallSite, prepared: PreparedSubtask, sender: Sender<T>): Promise<T> {
   const { run, scheduler, call } = site;
   const { earlierChildren } = run;
   const { id, key } = prepared;
@@ -99,7 +95,7 @@ function send<T>(
     prepared.onAnswer = (answer) => answer instanceof HubError || earlierChildren?.add(call.name, answer.id);
   const mayBeListed = earlierChildren && id !== undefined && key === '' && call.method !== 'cleanup';
   if (call.isUnexpected || mayBeListed)
-    return sendIfAdmitted(site, prepared, sender, mayBeListed ? id : undefined, signal);
+    return sendIfAdmitted(site, prepared, sender, mayBeListed ? id : undefined);
   return sendDurably(site, prepared, sender);
 }
 
@@ -109,7 +105,6 @@ async function sendIfAdmitted<T>(
   prepared: PreparedSubtask,
   sender: Sender<T>,
   listedId: string | undefined,
-  signal: AbortSignal | undefined,
 ): Promise<T> {
   const { run, scope, call } = site;
   const { changes } = run;
@@ -123,9 +118,8 @@ async function sendIfAdmitted<T>(
     if (blocker && (!upload || changes.holds)) {
       const child = { ...prepared.child, parent: { ...prepared.child.parent!, onlyIfExists: true } };
       const onAnswer = (answer: TaskHandle | HubError): void => {
-        if (isNewChild(answer)) return;
-        mark(site, prepared);
-        decided();
+        if (!(answer instanceof HubError)) mark(site, prepared);
+        if (!isNewChild(answer)) decided();
       };
       try {
         const sent = await sendDurably(site, { ...prepared, child, onAnswer }, sender);
@@ -137,7 +131,7 @@ async function sendIfAdmitted<T>(
           throw error;
         }
       }
-      if (!upload) blocker = await changes.catchUp(scope, call.key, signal);
+      if (!upload) blocker = await changes.catchUp(scope, call.key, call.signal);
       isAdmitted = changes.admits(scope, call, blocker);
     }
   }
@@ -152,7 +146,7 @@ function isNewChild(answer: unknown): boolean {
 
 /** The id of an upload without a key does not depend on its content, so a marker would hide a change. */
 function mark({ run, scope, call }: CallSite, { id }: PreparedSubtask): void {
-  if (id !== undefined && !call.isAside && run.canSucceed) run.mark(scope, call);
+  if (id !== undefined && !call.isAside && !call.signal?.aborted && run.isLive) run.mark(scope, call);
 }
 
 /** A sub-task may depend on the order of earlier outcomes. */
@@ -248,7 +242,7 @@ async function sendRequest(
       ? cancellation(signal, 0)
       : { kind: 'value', value: await subtasks.sendRequest(checked, options, { onAccepted, onResult }) };
   try {
-    return await send(site, prepared, sender, signal);
+    return await send(site, prepared, sender);
   } catch (error) {
     run.checkCanWrite();
     if (signal?.aborted && isCancelledByCaller(error))

@@ -30,13 +30,6 @@ export const MAX_BRANCH_DELAY_MS = 60_000;
 export const UPLOAD_DELAY_MS = 250;
 
 /**
- * A step fails if it asks a new question instead of an answered one. Another branch of the step may be about to repeat
- * the answered question, and gets this long for that. Python does not wait: in threads, it tolerates a number of unused
- * answers instead.
- */
-export const REPEATED_QUESTION_DELAY_MS = 3_000;
-
-/**
  * A held task is delivered again after this time, plus up to as much jitter. The task then finds a worker with matching
  * code soon after a rollback, but does not keep the other workers busy.
  */

@@ -52,6 +52,8 @@ export const MISTAKES = {
   receive: (call: string) =>
     `${call} was called while an earlier one is pending, which takes the next input; ` +
     'use the option timeoutMs instead of a race, or cancel the earlier call with its signal',
+  reworded: (call: string) =>
+    `${call} asks a different question than the one that was answered; its body runs again after a wait, so compute the question in an inner step`,
   anyAnswer: (call: string) =>
     `${call} needs the option answer, because any text, even "no", would count as true; pass a schema, such as z.boolean()`,
   wait: (call: string) =>

@@ -1,8 +1,7 @@
 /** Folds the waits of a task, and their inputs. Pure. */
 import type { StreamEvent, WaitEnded, WaitOpened } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
-import { WaitEnd, WaitKind } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
+import { WaitEnd } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Input } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { outerOf } from '../step-ids.ts';
 
 /** A wait that is open or has an outcome. */
 export interface RecordedWait {
@@ -21,8 +20,6 @@ export class RecordedWaits {
   private readonly byId = new Map<string, RecordedWait>();
   /** The event numbers of the inputs that no wait has taken, by name. */
   private readonly untaken = new Map<string, Set<number>>();
-  /** The ids of the questions that the current try of each step has asked. */
-  private readonly questions = new Map<string, Set<string>>();
 
   get ids(): Iterable<string> {
     return this.byId.keys();
@@ -37,12 +34,6 @@ export class RecordedWaits {
     return (this.untaken.get(name)?.size ?? 0) > 0;
   }
 
-  /** The questions with an outcome that the body of a cut-off step has asked. */
-  answeredIn(step: string): RecordedWait[] {
-    const waits = [...(this.questions.get(step) ?? [])].flatMap((id) => this.byId.get(id) ?? []);
-    return waits.filter(({ ended }) => ended !== undefined);
-  }
-
   /** Keeps the event if it is an input. */
   addInput({ event }: StreamEvent, number: number): void {
     if ((event.case !== 'input' && event.case !== 'earlyInput') || this.inputs.has(number)) return;
@@ -52,7 +43,6 @@ export class RecordedWaits {
 
   open(opened: WaitOpened): void {
     this.byId.set(opened.id, { opened });
-    if (opened.kind === WaitKind.ASK) setIn(this.questions, outerOf(opened.id)).add(opened.id);
   }
 
   end(ended: WaitEnded, number: number): void {
@@ -74,11 +64,6 @@ export class RecordedWaits {
 
   discard(id: string): void {
     this.byId.delete(id);
-  }
-
-  /** The next try of the step may ask other questions. */
-  endTry(step: string): void {
-    this.questions.delete(step);
   }
 }
 

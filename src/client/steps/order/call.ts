@@ -42,7 +42,7 @@ export class Call implements CallName {
   readonly questionId: string | undefined;
   readonly content: CallName['content'];
   readonly role: Role | undefined;
-  readonly hasRetry: boolean | undefined;
+  readonly signal: AbortSignal | undefined;
   /** The number of earlier calls in its scope, and of earlier sleeps without a key. */
   index = 0;
   sleepsBefore = 0;
@@ -63,7 +63,6 @@ export class Call implements CallName {
   isKnown = false;
   /** Whether it is new, and its scope has not repeated the recorded calls. */
   isUnexpected = false;
-  signal: AbortSignal | undefined;
   outcome: Outcome | undefined;
   /** Of a step: what runs at the moment. A step is blocked if it only waits. */
   body: { readonly isBlocked: boolean } | undefined;
@@ -77,7 +76,7 @@ export class Call implements CallName {
   onEnd: (() => void) | undefined;
   private readonly resolvers: PromiseWithResolvers<unknown>;
 
-  constructor({ id, method, name, key, questionId, content, role, hasRetry }: CallName) {
+  constructor({ id, method, name, key, questionId, content, role, signal }: CallName) {
     this.id = id;
     this.method = method;
     this.kind = kindOf(method);
@@ -86,7 +85,7 @@ export class Call implements CallName {
     this.questionId = questionId;
     this.content = content;
     this.role = role;
-    this.hasRetry = hasRetry;
+    this.signal = signal;
     this.resolvers = this.kind === 'wait' ? ObservedPromise.withResolvers() : Promise.withResolvers();
   }
 

@@ -2,7 +2,7 @@ import type { Clock, Timer } from '../../../std/clock.ts';
 import type { CallName } from '../call-name.ts';
 import type { Entry } from '../journal/hand-overs.ts';
 import type { Recorder } from '../recorder.ts';
-import { OPTIONAL_CALL_DELAY_MS, STALL_DELAY_MS } from '../time-limits.ts';
+import { OPTIONAL_CALL_DELAY_MS } from '../time-limits.ts';
 import { Batches } from './batches.ts';
 import type { Call, Outcome } from './call.ts';
 import { Hazards } from './hazards.ts';
@@ -13,10 +13,8 @@ export interface SchedulerOptions {
   readonly clock: Clock;
   readonly recorder: Recorder;
   readonly entries: readonly Entry[];
-  /** A recorded call that the scope must still repeat, and how long it may take for that. */
-  readonly dueCall: () => { readonly call: CallName; readonly patienceMs: number | undefined } | undefined;
-  /** How long the handler is known to work without a call. */
-  readonly quietMs: number;
+  /** How long the scope may take for the call with this id, and the due call that it has left out then. */
+  readonly stallAt: (id: string) => { readonly ms: number; readonly due?: CallName | undefined };
   /**
    * Example: a step races two vendors, and orders from the winner. If a crash lost the entry, the next run could order
    * from the other vendor too. So inside a step, each entry must be durable before the code gets its outcome.
@@ -264,13 +262,13 @@ export class Scheduler {
   private watchForStall(): void {
     const { expected } = this.order;
     if (expected === undefined || this.pending.size === 0) return;
-    const { clock, quietMs, dueCall } = this.options;
-    const patienceMs = dueCall()?.patienceMs ?? Math.max(STALL_DELAY_MS, quietMs);
-    const delayMs = expected.isOptional ? OPTIONAL_CALL_DELAY_MS : patienceMs;
-    this.stall ??= clock.after(delayMs, () => {
+    const { clock, stallAt } = this.options;
+    const { ms, due } = expected.isOptional ? { ms: OPTIONAL_CALL_DELAY_MS } : stallAt(expected.id);
+    this.stall ??= clock.after(ms, () => {
       this.stall = undefined;
-      if (!expected.isOptional && this.hasRunningSteps) return this.watchForStall();
-      if (!expected.isOptional) this.skipped = dueCall()?.call;
+      const runsBody = this.active.values().some(({ body }) => body?.isBlocked === false);
+      if (!expected.isOptional && runsBody) return this.watchForStall();
+      this.skipped ??= due;
       this.order.giveUp();
       this.requestTurn();
     });

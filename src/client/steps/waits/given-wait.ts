@@ -17,7 +17,6 @@ export interface GivenWait extends CallName {
   readonly answerers?: string[] | undefined;
   /** Milliseconds until it ends by itself. */
   readonly ms?: number | undefined;
-  readonly signal?: AbortSignal | undefined;
 }
 
 /** Encodes the question and its schema. Recorded waits skip this, because it is slow. @throws HubError `invalid` */

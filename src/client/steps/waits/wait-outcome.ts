@@ -1,6 +1,5 @@
 /** Finds the outcome of a wait, which is open at the broker while the handler runs. */
 import { addAbortListener } from 'node:events';
-import { sleep } from '../../../std/clock.ts';
 import { HubError } from '../../../std/errors.ts';
 import type { WaitEnded } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import { WaitEnd, WaitKind } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
@@ -14,7 +13,6 @@ import type { Call, Outcome } from '../order/call.ts';
 import { cancellationBy, recordedSignalOf } from '../order/cancellation.ts';
 import type { CallSite, Run } from '../run.ts';
 import { outerOf } from '../step-ids.ts';
-import { REPEATED_QUESTION_DELAY_MS } from '../time-limits.ts';
 import { parseContent, parseUnchecked } from '../values.ts';
 import { CHANGES, describeCall, MISTAKES } from '../warnings.ts';
 import { haveChanged } from './answerers.ts';
@@ -45,7 +43,6 @@ export async function outcomeOfWait(site: CallSite, wait: GivenWait): Promise<Ou
   const { run, call } = site;
   const recorded = run.journal.waits.get(wait.id);
   call.withdraw = () => run.waits.withdraw(wait.id);
-  if (wait.method === 'ask') noteQuestion(site);
   if (lacksSchema(wait) && !call.isKnown && !run.mistake(MISTAKES.anyAnswer(describeCall(wait)), false))
     return never();
   const aborted =
@@ -71,7 +68,6 @@ function lacksSchema({ method, answer }: GivenWait): boolean {
 function watchSignal({ run, scheduler, call }: CallSite, wait: GivenWait): void {
   const { signal } = wait;
   if (!signal || signal.aborted) return;
-  call.signal = signal;
   const { clock } = run.deps;
   const start = clock.elapsed();
   const listener = addAbortListener(signal, () => {
@@ -92,7 +88,6 @@ async function awaitEnd(site: CallSite, wait: GivenWait, mustOpen: boolean): Pro
   const schema = asked?.schema ?? (mustOpen ? answerSchemaText(wait.answer) : '');
   if (!scheduler.isOpen(call)) return never();
   await scheduler.whenStartable(call);
-  if (mustOpen && wait.method === 'ask' && scope.unasked?.size) await checkSameQuestions(site);
   if (!scheduler.isOpen(call)) return never();
   if (run.journal.waits.get(wait.id) === undefined) scope.muting = undefined;
   if (mustOpen) call.openedAtMs = run.deps.clock.now();
@@ -171,24 +166,4 @@ function wasAccepted({ steps, waits }: Journal, { id, entry, recordedAt = Infini
     const { number = Infinity } = steps.get(other) ?? waits.get(other)!;
     return outerOf(other) === outerOf(id) && !concurrent && number > recordedAt;
   });
-}
-
-function noteQuestion({ run, scope, call }: CallSite): void {
-  if (scope.depth === 0 || call.isAside) return;
-  scope.unasked ??= new Map(run.journal.waits.answeredIn(scope.id).map(({ opened }) => [opened.id, opened]));
-  scope.unasked.delete(call.id);
-}
-
-/** A body that words its question anew in each execution would ask for ever. */
-async function checkSameQuestions({ run, scope, scheduler, call }: CallSite): Promise<void> {
-  const unasked = scope.unasked!;
-  if (unasked.values().some(({ concurrent }) => concurrent))
-    await sleep(run.deps.clock, REPEATED_QUESTION_DELAY_MS, run.host.signal());
-  if (unasked.size === 0 || !scheduler.isOpen(call)) return;
-  // After the code is corrected, a replay asks again.
-  for (const id of unasked.keys()) run.recorder.discard({ id, method: 'ask', name: '', key: '' });
-  const advice = 'the body of a step runs again after a wait, so compute the question in an inner step';
-  run.fail(
-    new HubError('invalid', `a step asks a different question than the one that was answered; ${advice}`),
-  );
 }
