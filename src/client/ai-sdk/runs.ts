@@ -215,7 +215,9 @@ class Runs {
       [fingerprintOf([ofPrompt, each]), fingerprintOf([prompt, each], removeTimes)].map(this.counted);
     const { contexts, skipped } = this.hasSamples ? sampledContexts(given) : { contexts: given, skipped: [] };
     const isWhole = skipped.length > 0 && isHashable(given);
-    const hasContexts = Object.values(given).some((one) => Object.keys(one ?? {}).length > 0);
+    const hasContexts = [given.runtimeContext, given.toolsContext].some(
+      (one) => Object.keys(one ?? {}).length > 0,
+    );
     const data = hasContexts ? dataOfContexts(given) : undefined;
     const hashes = {
       identity: [...(isWhole ? hashesWith(given) : []), ...hashesWith(contexts), this.counted(ofPrompt)],

@@ -175,7 +175,7 @@ function carrierOf({ options: { errors = [] } }: Agent, error: unknown, notes: o
   const statusCode: unknown = isError(error) ? Reflect.get(error, 'statusCode') : undefined;
   const room = MAX_DETAILS_BYTES - Buffer.byteLength(JSON.stringify(JSON.stringify(notes)));
   const thrown = isOwn ? undefined : toStoredError(error, errors, room < 0 ? Infinity : room);
-  const details = room < 0 ? { thrown, lacksState: Reflect.get(notes, 'state') && true } : { thrown, notes };
+  const details = room < 0 ? { thrown, lacksState: Boolean(Reflect.get(notes, 'state')) } : { thrown, notes };
   // As text, because the journal omits deeply nested fields.
   const fields = { statusCode, [DETAILS]: JSON.stringify(details) };
   const name = inner instanceof StepError ? inner.type : typeOf(error);
@@ -194,7 +194,7 @@ function makeFinal(step: string, carrier: Error): void {
 function detailsOf({ [DETAILS]: json }: StepError['fields']): {
   thrown?: StoredError;
   notes?: object;
-  lacksState?: true;
+  lacksState?: boolean;
 } {
   return typeof json === 'string' ? (JSON.parse(json) as object) : {};
 }

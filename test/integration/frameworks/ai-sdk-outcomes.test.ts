@@ -164,7 +164,7 @@ describe('a tool that changes undeclared state', () => {
 
   test('orders no empty cart, and runs again with its key once the field is declared', async () => {
     const [orders, keys] = [[], []];
-    let state;
+    const options = { state: undefined };
     await scene.start(async (context) => {
       const shared = { cart: [] };
       const tools = {
@@ -172,11 +172,11 @@ describe('a tool that changes undeclared state', () => {
         order: toolOf(() => orders.push([...shared.cart]), { needsApproval: true }),
       };
       const model = scriptedModel([call('act')], [call('order')], ['Done.']);
-      return (await agent(context, { model, tools, runtimeContext: shared }, { state })).text;
+      return (await agent(context, { model, tools, runtimeContext: shared }, options)).text;
     });
     await until(async () => ['dead', 'suspended'].includes((await scene.hub.getTask(scene.task)).state));
     expect((await scene.hub.getTask(scene.task)).state).toBe('dead');
-    state = ['cart'];
+    options.state = ['cart'];
     const [ending] = await Promise.all([scene.replay(true), scene.answer(true)]);
     expect([ending.value, orders, keys]).toEqual(['Done.', [['tea']], [keys[0], keys[0]]]);
   });
@@ -249,7 +249,7 @@ describe("a tool's output", () => {
 
 describe('every run gets the same', () => {
   class SoldOut extends Error {}
-  const errorOf = (error) => async (context) => {
+  const errorOf = (error: Error) => async (context) => {
     const { content } = await agent(
       context,
       acting(() => Promise.reject(error)),

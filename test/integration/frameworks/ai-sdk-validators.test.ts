@@ -135,11 +135,8 @@ describe.each([
       "the program's own loop": ({ twice }) => booking(twice),
       'a fallback to a step': (plan) =>
         booking((context) => plan.once(context).catch(() => context.step('usual', () => 10))),
-      'a fallback that fails once, and is reported': (plan) => async (context) => {
-        const usual = () =>
-          context
-            .step('usual', () => failOnce() || 10, { retry: false })
-            .catch((error: Error) => context.step('report', () => 1).then(() => Promise.reject(error)));
+      'a fallback that fails once': (plan) => async (context) => {
+        const usual = () => context.step('usual', () => failOnce() || 10, { retry: false });
         const hour = await plan.once(context).catch(usual);
         await context.sleep(1_500);
         return book(context, hour);

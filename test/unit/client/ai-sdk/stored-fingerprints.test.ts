@@ -1,6 +1,6 @@
 /** Journals contain these values. If one changes, unfinished tasks lose their steps. */
 import { expect, test } from '@jest/globals';
-import { inputOf } from '../../../../src/client/ai-sdk/run-inputs.ts';
+import { dataOfContexts, inputOf } from '../../../../src/client/ai-sdk/run-inputs.ts';
 import { fingerprintOf, pathsIn } from '../../../../src/client/ai-sdk/state-values.ts';
 import { withoutTimes } from '../../../../src/client/ai-sdk/times.ts';
 
@@ -110,6 +110,14 @@ test('the input of a run keeps its hashes', () => {
     exact: ['37f044ffa7ad77d2', 'dd650979ef5f9a42'],
     timeless: ['682484c6fb23fb8e', 'dd650979ef5f9a42'],
   });
+});
+
+test('the data of contexts keeps its fingerprint', () => {
+  const runtimeContext = { customer: new Customer(), pool: { close() {}, idle: 2 }, db: null };
+  const toolsContext = { find: { rows: Array(2_000).fill('tea') } };
+  expect(fingerprintOf(dataOfContexts({ runtimeContext, toolsContext }))).toBe(
+    '77a08e29ffc190ca23cf70a012a0e969a649526f1615b2901c7d9f6df74b7b48',
+  );
 });
 
 test('the objects in a state keep their paths', () => {

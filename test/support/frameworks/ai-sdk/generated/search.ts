@@ -197,10 +197,7 @@ function meetsFaultOf({ version }: ReleaseWorkers, { main, inner, program, distu
 function isKnownLimit(given: Case, place: string): boolean {
   const { main, inner, program } = given;
   const outer = [main, program.fallback, program.second];
-  const mayWarn = [...outer, inner].some(
-    (one) => one?.isStreamed && one.isToolLoopAgent && one.streamRetries,
-  );
-  if (place === 'tool') return (Boolean(inner.approval) || mayWarn) && isConcurrent(given);
+  if (place === 'tool') return Boolean(inner.approval) && isConcurrent(given);
   return outer.some(
     (agent) => agent?.isStreamed && agent.timeout && [agent.ending, agent.secondEnding].includes('stall'),
   );
