@@ -1,5 +1,4 @@
 import { expect, test } from '@jest/globals';
-import { IDLE_PREFIX } from '../../../src/wire/native/streams/idle-position.ts';
 import { SeededRandom } from '../../support/random.ts';
 import { GENERATORS, planOf } from './cases.ts';
 import { Deployment } from './deployment.ts';
@@ -8,7 +7,7 @@ import type { Dialect } from './generator.ts';
 import { randomProgram } from './generator.ts';
 import type { Mutation } from './interrupter.ts';
 import { combined } from './interrupter.ts';
-import { HELD_CHANGES } from './known-cases.ts';
+import { HELD_CHANGES, STEP_STOPS_ASKING } from './known-cases.ts';
 import { CHANGE_BUGS } from './planted-bugs.ts';
 import type { Block, Program } from './program.ts';
 import { plainStep } from './program.ts';
@@ -92,24 +91,10 @@ export function describeEdits(
     });
     const [program, after] = [charging('charge'), charging('renamed')];
     const deployment = new Deployment(program, after, 'rollback', AT_FIRST_WAIT);
-    const idle = new AbortController();
-    const watch: Mutation = {
-      delivery: (_delivery, run) => void (run === 2 && deployment.chooseCode()),
-      write({ entries }) {
-        if (entries.some(({ entry }) => entry.case === 'handOver' && entry.value.id.startsWith(IDLE_PREFIX)))
-          idle.abort();
-      },
-    };
+    const watch: Mutation = { delivery: (_delivery, run) => void (run === 2 && deployment.chooseCode()) };
     const mutation = combined(watch, deployment);
-    const subtasks = { do: 'ask', ms: 20_000 } as const;
-    const trial = await rig().run({
-      program,
-      edited: after,
-      points: [],
-      mutation,
-      subtasks,
-      answerNow: idle.signal,
-    });
+    const subtasks = { do: 'ask', ms: 3000 } as const;
+    const trial = await rig().run({ program, edited: after, points: [], mutation, subtasks });
     checkRules([trial]);
     expectHold(trial);
   }
@@ -144,6 +129,11 @@ export function describeEdits(
     'no effect gets two keys, if handlers are edited while their tasks wait': () => checkRandom(runEdited),
     'a success has the effects of one code, whenever the code changes': () => checkRandom(runChanged),
     ...Object.fromEntries(heldChanges),
+    async 'a task fails if its step no longer asks the answered question'() {
+      const trial = await rig().run(planOf(STEP_STOPS_ASKING));
+      checkRules([trial]);
+      expect(trial.evidence.lastRun).toBe(0);
+    },
     'a task is held if the new code drops the first of two questions, and that one is answered': () =>
       dropQuestion(0),
     'a task is held if the new code drops the second of two questions, and that one is answered': () =>

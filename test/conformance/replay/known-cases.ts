@@ -8,6 +8,7 @@ const ASK: Instruction = { do: 'ask', timeoutMs: 0, label: 'ask' };
 const OUTAGE: Instruction = { do: 'outage', label: 'outage' };
 const PAY = plainStep('pay');
 const SLEEP: Instruction = { do: 'sleep', ms: 200, label: 'sleep' };
+const LATER_SLEEP: Instruction = { ...SLEEP, label: 'later' };
 
 const all = (...branches: Block[]): Join => ({ do: 'all', cancels: false, branches, label: 'all' });
 /** The delays of the first runs. */
@@ -100,6 +101,9 @@ export const RIGHT_HANDLERS: Record<string, Case> = {
   },
 };
 
+/** The body runs before an SDK can see that it leaves out the question, so the task fails. */
+export const STEP_STOPS_ASKING = deployed([plainStep('pay', { body: [ASK] })], [PAY]);
+
 /** The new code must hold each of these tasks, and the old code must then finish it. */
 export const HELD_CHANGES = {
   'a step is renamed after an error': deployed(
@@ -123,12 +127,8 @@ export const HELD_CHANGES = {
     ...deployed([plainStep('draft'), ASK, PAY], []),
     edited: { hasKeys: true, body: [plainStep('draft')] },
   },
-  'a step stops asking': deployed([plainStep('pay', { body: [ASK] })], [PAY]),
   'a step between two sleeps is replaced': {
-    ...deployed(
-      [SLEEP, PAY, { ...SLEEP, label: 'later' }],
-      [SLEEP, plainStep('other'), { ...SLEEP, label: 'later' }],
-    ),
+    ...deployed([SLEEP, PAY, LATER_SLEEP, OUTAGE], [SLEEP, plainStep('other'), LATER_SLEEP, OUTAGE]),
     codes: '001',
   },
   // The first branch later makes its calls in the opposite order, as behind a semaphore.

@@ -93,7 +93,10 @@ function* hasSameArguments({ notes, questions }: Evidence): Iterable<string> {
 /** The SDK can't see a branch's slow I/O, so it may suspend the task too early, and deliver it again. */
 function hasNoWarning({ program, edited, warnings }: Evidence): string[] {
   const isSlow = (op: Instruction): boolean => op.do === 'pause' && Math.max(...op.delaysMs) >= COLD_CACHE_MS;
-  const expected = [edited && 'held', instructionsOf(program.body).some(isSlow) && 'late'];
+  const expected = [
+    ...(edited ? ['held', 'unstored'] : []),
+    instructionsOf(program.body).some(isSlow) && 'late',
+  ];
   return warnings.filter((warning) => !expected.includes(upTo(':', warning)));
 }
 

@@ -53,7 +53,7 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
       return event.case !== 'handOver';
     }),
     breaks: 'an effect has one set of arguments',
-    hint: 32,
+    hint: 4,
   },
   'an effect begins before its causes are stored': {
     acknowledgesLosses: true,
@@ -65,19 +65,19 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
       if (event.case === 'step' && event.value.error) event.value.error.fields = '';
     }),
     breaks: 'later runs repeat the facts behind an effect',
-    hint: 3,
+    hint: 2,
   },
   'the idempotency key depends on the run': {
     delivery: (delivery, run) => void (delivery.acceptedAtMs += BigInt(run)),
     breaks: 'an effect has one key of its own',
-    hint: 1,
+    hint: 2,
   },
   'a later run forgets a final error': {
     ...misread(
       (event) => !(event.case === 'step' && event.value.error?.final && event.value.chunkCount === 0),
     ),
     breaks: 'a finished step or try never runs again',
-    hint: 3,
+    hint: 2,
   },
   'a later run forgets the failed tries': {
     ...misread(
@@ -107,7 +107,7 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
       if (event.case === 'waitEnded' && first >= 0) event.value.inputNumbers.fill(first + 1);
     }),
     breaks: 'an input is taken once',
-    hint: 3,
+    hint: 2,
   },
   'the output before a wait is emitted again': {
     ...misread((event) => {
@@ -124,19 +124,19 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
   'readers discard the output that a run keeps': {
     ...invertKeepOutput(true),
     breaks: 'the reader ends with the right text',
-    hint: 2,
+    hint: 3,
   },
   'readers keep the output that a run replaces': {
     ...invertKeepOutput(false),
     breaks: 'the reader ends with the right text',
-    hint: 1,
+    hint: 2,
   },
   'a hand-over waits for a call that never comes': {
     ...misread((event) => {
       if (event.case === 'handOver') event.value.calls += 100;
     }),
     breaks: 'there is no replay warning',
-    hint: 1,
+    hint: 2,
   },
   'a later run takes another item for a new step': {
     ...misread((event) => {
@@ -185,7 +185,7 @@ export const CHANGE_BUGS: Readonly<Record<string, ChangeBug>> = {
         event.value.id,
     ),
     breaks: 'a success has the effects of an undisturbed run',
-    hint: 1,
+    hint: 9,
     shownIf: 'a step is renamed after an error',
   },
   'a run need not repeat a sub-task': {
@@ -195,7 +195,7 @@ export const CHANGE_BUGS: Readonly<Record<string, ChangeBug>> = {
       return ['request', 'publish', 'cleanup'].includes(method ?? '') && id!;
     }),
     breaks: 'a success has the effects of an undisturbed run',
-    hint: 1,
+    hint: 23,
     shownIf: 'a sub-task has another payload after an error',
   },
   'a run need not repeat a question': {
@@ -205,7 +205,7 @@ export const CHANGE_BUGS: Readonly<Record<string, ChangeBug>> = {
       return label !== undefined && !code.some((op) => op.label === label) && event.value.id;
     }),
     breaks: 'a success has the effects of an undisturbed run',
-    hint: 1,
+    hint: 25,
     shownIf: 'the handler returns before its answered question',
   },
 };

@@ -88,7 +88,7 @@ export class Rig {
       this.record({ ...call, kind, run: Number(run), scope, value: child.id });
     const arrive = (): void => {
       note('subtask');
-      if (wait?.do === 'ask') void sleep(clock, wait.ms, trial!.plan.answerNow).then(answer);
+      if (wait?.do === 'ask') void sleep(clock, wait.ms).then(answer);
     };
     if (wait) {
       await context.step('arrive', arrive);

@@ -58,34 +58,19 @@ export function describeRandomHandlers(seeds: string, form: 'short' | 'full'): v
       TIMEOUT_MS,
     );
 
-    test.each(range(first!, last))(
-      'the handler of seed %i keeps all rules, if its dead letters are replayed',
-      async (seed) => {
-        const { hasKeys, body } = randomProgram(seed, interpreter);
-        // A dead letter without a finished step would start anew.
-        const program = { hasKeys, body: [plainStep('first'), ...body] };
-        const deadLetters = { maxAttempts: 1, maxReplays: 10 };
-        const trials = await Promise.all(
-          [2, 3, 4, 5].map((point) =>
-            rig.run({ program, points: [point, 2 * point + 1, 4 * point], mutation: {}, deadLetters }),
-          ),
-        );
-        checkRules(trials);
-        expect(trials[0]!.evidence.replays).not.toEqual([]);
-      },
-      TIMEOUT_MS,
-    );
-
-    test(
-      'after a replay from their first step, handlers keep all rules of a new task',
-      async () => {
-        const programs = range(first!, last).map((seed) => randomProgram(seed, interpreter));
-        await Promise.all(
-          [ASKING_STEP, KEPT_CLEANUP, ...programs].map((program) => checkStepReplay(rig, program)),
-        );
-      },
-      TIMEOUT_MS,
-    );
+    async function checkDeadLetters(seed: number): Promise<void> {
+      const { hasKeys, body } = randomProgram(seed, interpreter);
+      // A dead letter without a finished step would start anew.
+      const program = { hasKeys, body: [plainStep('first'), ...body] };
+      const deadLetters = { maxAttempts: 1, maxReplays: 10 };
+      const trials = await Promise.all(
+        [2, 3, 4, 5].map((point) =>
+          rig.run({ program, points: [point, 2 * point + 1, 4 * point], mutation: {}, deadLetters }),
+        ),
+      );
+      checkRules(trials);
+      expect(trials[0]!.evidence.replays).not.toEqual([]);
+    }
 
     const rightHandlers = Object.entries(RIGHT_HANDLERS).map(
       ([title, right]) =>
@@ -97,6 +82,15 @@ export function describeRandomHandlers(seeds: string, form: 'short' | 'full'): v
 
     testTogether({
       ...Object.fromEntries(rightHandlers),
+      async 'random handlers keep all rules, if their dead letters are replayed'() {
+        for (const seed of range(first!, last)) await checkDeadLetters(seed);
+      },
+      async 'after a replay from their first step, handlers keep all rules of a new task'() {
+        const programs = range(first!, last).map((seed) => randomProgram(seed, interpreter));
+        await Promise.all(
+          [ASKING_STEP, KEPT_CLEANUP, ...programs].map((program) => checkStepReplay(rig, program)),
+        );
+      },
       async 'a step without a retry option gets no more tries than its task has attempts'() {
         const program = { hasKeys: true, body: [plainStep('mail', { failures: 9, hasDefaultRetry: true })] };
         for (const maxAttempts of [1, 2]) {

@@ -36,8 +36,6 @@ export interface Plan {
   readonly wakes?: boolean;
   /** Each sub-task sleeps that long, or asks a clerk who answers that late. Default: sub-tasks end within 30 ms. */
   readonly subtasks?: { readonly do: 'ask' | 'sleep'; readonly ms: number };
-  /** Makes that clerk answer at once. */
-  readonly answerNow?: AbortSignal;
   /** Lets the task become a dead letter, and replays it. With `recovers`, no sub-task fails after a replay. */
   readonly deadLetters?: {
     readonly maxAttempts: number;
@@ -212,7 +210,9 @@ export class Trial {
       void unless(['precondition', 'not_found'], this.hub.wake(this.task));
     else if (event.kind === 'attempt') chunks.length = this.committedChunks;
     else if (event.kind === 'end' && event.result.outcome !== 'succeeded') {
-      if (this.plan.changesAnyTime) this.stop.abort();
+      // A hold would repeat the effects of a body that returns too early.
+      const isRefused = this.plan.edited && event.result.error.includes('has returned without repeating');
+      if (this.plan.changesAnyTime || isRefused) this.stop.abort();
       else if (this.traffic.replays >= (this.plan.deadLetters?.maxReplays ?? 0))
         this.fail(event.result.error);
     } else if (event.kind === 'end') this.evidence.lastRun = Number(event.result.text());
