@@ -64,13 +64,10 @@ function changedCase(seed: number, dialect: Dialect): Case {
 
 /** Leaves out what no SDK can know. */
 function withinLimits({ hasKeys, body }: Program): Program {
-  // A step's body may change between two turns of a loop, and then the turns mix both codes.
-  const unrolled = (op: Instruction): Block =>
-    op.do === 'loop' ? Array<Block>(op.times).fill(op.body).flat() : [op];
   // Waits for inputs of one name are told apart by their order alone, like steps without keys.
   const named = (op: Instruction): Instruction =>
     op.do === 'receive' || op.do === 'take' ? { ...op, name: `name${op.label}` } : op;
-  const program = labelled({ hasKeys, body: mapBlocks(body, (block) => block.flatMap(unrolled)) });
+  const program = labelled({ hasKeys, body });
   return { hasKeys, body: mapBlocks(program.body, (block) => block.map(named)) };
 }
 

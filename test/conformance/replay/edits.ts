@@ -43,11 +43,14 @@ export const originalPath = (path: string): string => path.replace('.wrapper/', 
 
 /**
  * Gives each instruction a label that edits keep. Each step gets its own name, because no SDK notices if two steps with
- * one name and no key change places. With such names, the turns of a loop and the users of a semaphore are no items anymore.
+ * one name and no key change places. Loops are unrolled: between two items of a name, any call with a key may be left out.
  */
 export function labelled(program: Program): Program {
   let count = 0;
-  const ordinary = (op: Instruction): Block => (op.do === 'locked' || op.do === 'remaining' ? op.body : [op]);
+  const ordinary = (op: Instruction): Block => {
+    if (op.do === 'loop') return Array<Block>(op.times).fill(op.body).flat();
+    return op.do === 'locked' || op.do === 'remaining' ? op.body : [op];
+  };
   const label = (op: Instruction): Instruction => ({
     ...op,
     label: String(++count),

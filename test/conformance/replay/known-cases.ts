@@ -62,7 +62,7 @@ export const RIGHT_HANDLERS: Record<string, Case> = {
         {
           do: 'remaining',
           times: 3,
-          body: [plainStep('send'), { do: 'sleep', ms: 60 }, plainStep('log'), SLEEP],
+          body: [plainStep('send'), SLEEP],
         },
       ],
     ),
