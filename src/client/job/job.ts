@@ -225,11 +225,6 @@ export class Job extends RunningTask implements TaskContext {
 
 brand(Job, 'Job');
 
-/** Whether the value is a job of any copy of this version. An adapter uses the internals of a job, which differ between versions. */
-export function isOwnJob(value: unknown): value is Job {
-  return value instanceof Job && value.sdkVersion === SDK_VERSION;
-}
-
 /** @throws HubError `invalid` unless the value is the context of a handler, in a copy of this version of the SDK. */
 export function checkContext(context: unknown): asserts context is Job {
   if (!(context instanceof Job)) throw invalidField('context', 'must be the second argument of a handler');

@@ -458,11 +458,10 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
       if (value instanceof Upload) return this.uploadResult(delivery, value);
       const output = outputOf(value);
       if (output !== undefined && this.mustUpload(delivery, output))
-        return this.uploadResult(
-          delivery,
-          upload(output.payload, { contentType: output.contentType }),
-          { ...output.headers, ...AUTO_UPLOAD_HEADERS },
-        );
+        return this.uploadResult(delivery, upload(output.payload, { contentType: output.contentType }), {
+          ...output.headers,
+          ...AUTO_UPLOAD_HEADERS,
+        });
       this.sendResult(delivery, output);
     } catch (error) {
       return this.failed(delivery, error);

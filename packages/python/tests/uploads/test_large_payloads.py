@@ -135,7 +135,7 @@ def test_cancel_stops_the_upload_of_its_task(hub, mailbox, call):
 
 def test_the_upload_of_an_abandoned_sub_task_does_not_delay_its_parent(hub, mailbox):
     async def parent(task, job):
-        job.request("child", Upload(endless_source()))
+        job.request("child", Upload(endless_source())).cancel()
         return "fallback"
 
     async def main():

@@ -45,17 +45,10 @@ class Types:
             case "textOr":
                 return inner | str
             case "union":
-                return self.declare(kind["members"][0]) | self.declare(
-                    kind["members"][1]
-                )
+                return self.declare(kind["members"][0]) | self.declare(kind["members"][1])
             case "object":
-                fields = {
-                    attribute_of(field): self._field(kind, field)
-                    for field in kind["fields"]
-                }
-                return self._models.setdefault(
-                    kind["name"], create_model(kind["name"], **fields)
-                )
+                fields = {attribute_of(field): self._field(kind, field) for field in kind["fields"]}
+                return self._models.setdefault(kind["name"], create_model(kind["name"], **fields))
         return SCALARS[kind["is"]]
 
     def build(self, kind: Json, value: Json) -> Any:
@@ -67,24 +60,17 @@ class Types:
             case "list":
                 return [self.build(kind["of"], item) for item in value]
             case "map":
-                return {
-                    key: self.build(kind["of"], item) for key, item in value.items()
-                }
+                return {key: self.build(kind["of"], item) for key, item in value.items()}
             case "nullable":
                 return self.build(kind["of"], value)
             case "union":
                 return self.build(
-                    next(
-                        each for each in kind["members"] if each["name"] == value["$"]
-                    ),
+                    next(each for each in kind["members"] if each["name"] == value["$"]),
                     value,
                 )
             case "object":
                 given = [field for field in kind["fields"] if field["name"] in value]
-                parts = {
-                    field["name"]: self.build(field["type"], value[field["name"]])
-                    for field in given
-                }
+                parts = {field["name"]: self.build(field["type"], value[field["name"]]) for field in given}
                 return self._models[kind["name"]](**parts)
         return value
 
@@ -101,9 +87,7 @@ class Types:
             case "constant":
                 return declared, Field(7, alias=alias)
             case "random":
-                return declared, Field(
-                    default_factory=lambda: f"{self._role}-{uuid.uuid4()}", alias=alias
-                )
+                return declared, Field(default_factory=lambda: f"{self._role}-{uuid.uuid4()}", alias=alias)
             case "clock":
                 return declared, Field(
                     default_factory=lambda: f"{self._role}-{time.time():.3f}",
@@ -130,11 +114,7 @@ def describe(kind: Json, value: Any) -> Json:
             return describe(kind["of"], value)
         case "union":
             return describe(
-                next(
-                    each
-                    for each in kind["members"]
-                    if each["name"] == type(value).__name__
-                ),
+                next(each for each in kind["members"] if each["name"] == type(value).__name__),
                 value,
             )
         case "object":
@@ -199,9 +179,7 @@ def call(command: Json, job: Job) -> Json:
 def obey(task: Task, job: Job) -> str:
     command = task.json()
     try:
-        return json.dumps(
-            serve(command) if command["do"] == "serve" else call(command, job)
-        )
+        return json.dumps(serve(command) if command["do"] == "serve" else call(command, job))
     except Exception as error:  # noqa: BLE001 - the test decides which refusals are right.
         return json.dumps({"refusal": f"{type(error).__name__}: {error}"})
 

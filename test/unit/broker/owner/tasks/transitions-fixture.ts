@@ -102,7 +102,7 @@ export class TransitionsFixture {
     lostWork: { add() {} },
     outages: { of() {} },
     endedTasks: { add() {} } as unknown as EndedTasks,
-    trees: { end() {}, mayContinue: () => false, waitsForChildren: () => false },
+    trees: { end() {}, ledgerOfSurvivors() {}, mayContinue: () => false, waitsForChildren: () => false },
     uncommitted: this.uncommitted,
     leaseTable: this.leaseTable,
     poisonDetector: new PoisonDetector(1000),
