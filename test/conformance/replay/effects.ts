@@ -6,8 +6,7 @@
  * that were taken. Each must occur once, and only after the outcomes that the code has before it. {@link EXCEPTIONS} and
  * `withinLimits` in cases.ts list what a change may still repeat or omit.
  */
-import type { Evidence } from './oracle.ts';
-import type { Block, Instruction, Note, Program } from './program.ts';
+import type { Block, Evidence, Instruction, Note, Program } from './program.ts';
 
 /** One occurrence of an effect. */
 interface Occurrence {

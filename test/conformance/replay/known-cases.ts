@@ -10,7 +10,7 @@ const PAY = plainStep('pay');
 const SLEEP: Instruction = { do: 'sleep', ms: 200, label: 'sleep' };
 const LATER_SLEEP: Instruction = { ...SLEEP, label: 'later' };
 
-const all = (...branches: Block[]): Join => ({ do: 'all', cancels: false, branches, label: 'all' });
+const all = (...branches: Block[]): Join => ({ do: 'all', cancels: false, branches });
 /** The delays of the first runs. */
 const pause = (...delaysMs: number[]): Instruction => ({
   do: 'pause',
@@ -120,7 +120,7 @@ export const HELD_CHANGES = {
     [PAY, request(true), OUTAGE],
   ),
   'a sub-task has another payload, and the task has no journal': {
-    ...deployed([request(false)], [request(true)]),
+    ...deployed([{ do: 'publish', fails: false }], [{ do: 'publish', fails: true }]),
     points: [1],
   },
   'the handler returns before its answered question': {

@@ -2,26 +2,7 @@
 import { instructionsOf, originalPath } from './edits.ts';
 import { hasUndisturbedEffects } from './effects.ts';
 import { COLD_CACHE_MS } from './generator.ts';
-import type { Instruction, Note, Program } from './program.ts';
-
-/** Everything that was seen of one task. */
-export interface Evidence {
-  readonly program: Program;
-  /** The other code that may have run. */
-  readonly edited: Program | undefined;
-  readonly notes: Note[];
-  readonly questions: string[];
-  /** The output that the reader has at the end. */
-  readonly chunks: string[];
-  readonly warnings: string[];
-  /** Unplanned failures of attempts or of the task. */
-  readonly failures: string[];
-  readonly replays: ('replay' | 'confirmed replay')[];
-  /** The last run before each replay, except a replay from a step. */
-  readonly deadRuns: number[];
-  /** The run that has completed the task; 0 if none has. */
-  lastRun: number;
-}
+import type { Evidence, Instruction, Note } from './program.ts';
 
 /** Each rule yields its violations. */
 export const RULES = {

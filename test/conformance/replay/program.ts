@@ -131,3 +131,22 @@ export interface Note {
   /** Set by the trial, if the broker no longer got the writes of the run. */
   readonly followsCrash?: boolean;
 }
+
+/** Everything that was seen of one task. */
+export interface Evidence {
+  readonly program: Program;
+  /** The other code that may have run. */
+  readonly edited: Program | undefined;
+  readonly notes: Note[];
+  readonly questions: string[];
+  /** The output that the reader has at the end. */
+  readonly chunks: string[];
+  readonly warnings: string[];
+  /** Unplanned failures of attempts or of the task. */
+  readonly failures: string[];
+  readonly replays: ('replay' | 'confirmed replay')[];
+  /** The last run before each replay, except a replay from a step. */
+  readonly deadRuns: number[];
+  /** The run that has completed the task; 0 if none has. */
+  lastRun: number;
+}

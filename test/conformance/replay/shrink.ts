@@ -1,7 +1,6 @@
 import type { Case } from './cases.ts';
 import { instructionsOf, mapBlocks } from './edits.ts';
 import type { Block, Instruction } from './program.ts';
-import { plainStep } from './program.ts';
 
 /** Returns the smallest case that it finds before `hasTime` turns false. Each instruction needs a label of its own. */
 export async function shrink(
@@ -47,12 +46,15 @@ function* reductionsOf({ program, edited, points }: Case): Iterable<(current: Ca
     }
 }
 
+const PLAIN = { delaysMs: [0], failures: 0, maxAttempts: 0, timeoutMs: 0, rethrows: false };
+
 const REPLACEMENTS: readonly ((op: Instruction) => Block)[] = [
   () => [],
   (op) => ('body' in op ? op.body : [op]),
-  ...[0, 1].map((at) => (op: Instruction) => ('branches' in op ? (op.branches[at] ?? []) : [op])),
-  (op) =>
-    op.do === 'step'
-      ? [{ ...plainStep(op.name, { body: op.body, hasNewKey: op.hasNewKey }), label: op.label }]
-      : [op],
+  ...[0, 1].map(
+    (at) =>
+      (op: Instruction): Block =>
+        'branches' in op ? (op.branches[at] ?? []) : [op],
+  ),
+  (op) => [op.do === 'step' ? { ...op, ...PLAIN } : op],
 ];

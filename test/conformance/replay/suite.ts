@@ -32,7 +32,7 @@ export function describeRandomHandlers(seeds: string, form: 'short' | 'full'): v
     ([name]) => form === 'short' || name !== 'TypeScript',
   );
 
-  describe.each(interpreters)('%s', (name, interpreter) => {
+  describe.each(interpreters)('%s', (_name, interpreter) => {
     let broker: TestBroker;
     let rig: Rig;
     let close: () => Promise<void>;

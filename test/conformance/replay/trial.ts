@@ -6,9 +6,8 @@ import { unless } from '../../../src/std/errors.ts';
 import { replayFromStep } from '../../support/clients/step-replay.ts';
 import { describeBlock } from './describe.ts';
 import type { Mutation, Traffic } from './interrupter.ts';
-import type { Evidence } from './oracle.ts';
 import { judge, RULES_FOR_CHANGES, RULES_FOR_EDITS } from './oracle.ts';
-import type { Note, Program } from './program.ts';
+import type { Evidence, Note, Program } from './program.ts';
 
 const POLL_MS = 5;
 /** A task that every code holds would run a million times within its limit of virtual time. */

@@ -1,6 +1,6 @@
 /** Interprets the programs of ../program.ts, on real or on virtual time. */
 import { crc32 } from 'node:zlib';
-import type { Hub, Result, RunningStep, TaskContext } from '../../../../src/client/index.ts';
+import type { Hub, RunningStep, TaskContext, TaskResult } from '../../../../src/client/index.ts';
 import {
   AnswerTimeout,
   PermanentError,
@@ -201,7 +201,7 @@ async function finish(
 ): Promise<void> {
   try {
     const value = await pending;
-    if (op.do === 'request') learn(branch, path, (value as Result).text());
+    if (op.do === 'request') learn(branch, path, (value as TaskResult).text());
     else if (op.do === 'take') learn(branch, path, (value as string[]).join(' '));
     else learn(branch, path, FIXED_OUTCOMES[op.do] ?? value);
   } catch (error) {
