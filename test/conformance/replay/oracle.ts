@@ -71,9 +71,12 @@ function* hasSameArguments({ notes, questions }: Evidence): Iterable<string> {
   yield* conflicts(questions.map((question) => [upTo('@', question), question]));
 }
 
-/** The SDK can't see a branch's slow I/O, so it may suspend the task too early, and deliver it again. */
+/** The SDK can't see own I/O that is slow, or that a suspension starts. It then delivers the task again. */
 function hasNoWarning({ program, edited, warnings }: Evidence): string[] {
-  const isSlow = (op: Instruction): boolean => op.do === 'pause' && Math.max(...op.delaysMs) >= COLD_CACHE_MS;
+  const isSlow = (op: Instruction): boolean =>
+    op.do === 'try'
+      ? instructionsOf(op.finally).some((inner) => inner.do === 'pause')
+      : op.do === 'pause' && Math.max(...op.delaysMs) >= COLD_CACHE_MS;
   const expected = [
     ...(edited ? ['held', 'unstored'] : []),
     instructionsOf(program.body).some(isSlow) && 'late',
