@@ -458,7 +458,9 @@ export class Run {
     if (scope.span && call.kind === 'wait') traceWait(this.journal, scope, call, this.deps.clock.now());
     if (call.isKnown) this.changes.moved();
     this.isReplaying &&= this.hasContinuedAfter(scope, call);
-    if (scope.muting && endsMuting(scope.muting, scope.scheduler!.order.handed, recordedAt))
+    // A step that has ended in this run follows the suspension, even if the scope has left out earlier items.
+    const endedAt = recordedAt ?? (call.kind === 'step' && outcome?.kind !== 'unrecorded' ? Infinity : 0);
+    if (scope.muting && endsMuting(scope.muting, scope.scheduler!.order.handed, endedAt))
       scope.muting = undefined;
     if (outcome?.kind !== 'failure' && outcome?.kind !== 'cancelled') return scope.failures.handed();
     if (this.flushOutput && scope === this.root) {

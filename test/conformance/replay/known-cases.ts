@@ -55,6 +55,11 @@ export const RIGHT_HANDLERS: Record<string, Case> = {
     { do: 'remaining', times: 3, body: [plainStep('send')] },
     OUTAGE,
   ),
+  'output after a loop over the remaining items and a long retry delay': unchanged(
+    { do: 'remaining', times: 3, body: [plainStep('send')] },
+    plainStep('retried', { failures: 1, maxAttempts: 2, backoffMs: 11_000 }),
+    { do: 'emit', varies: false, label: 'emit' },
+  ),
   'a loop over the remaining items beside a later question': unchanged(
     all(
       [request(false), ASK],

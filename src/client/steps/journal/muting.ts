@@ -55,6 +55,6 @@ export function foldMuting(
  * @param handed the number of outcomes that the scope has got
  * @param recordedAt the event number of the last of them
  */
-export function endsMuting({ position, number }: Muting, handed: number, recordedAt = 0): boolean {
+export function endsMuting({ position, number }: Muting, handed: number, recordedAt: number): boolean {
   return handed > position || recordedAt > number;
 }

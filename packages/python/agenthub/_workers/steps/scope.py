@@ -242,7 +242,9 @@ class Scope:
         if call.is_concurrent and call.rank != CANCELLED:
             self.resumed_at = time.monotonic()
         if self.is_muted:
-            rank = 0 if call.rank == CANCELLED else call.record_number
+            # A step that has ended in this run follows the mark, even if the function has left out earlier items.
+            live_rank = sys.maxsize if call.kind == "step" else 0
+            rank = 0 if call.rank == CANCELLED else call.record_number or live_rank
             self.is_muted = recorder.journal.mark.covers(self.id, turns.order.handed, rank)
         if call.rank == CANCELLED and not turns.is_closed:
             recorder.withdraw(call.id)
