@@ -17,6 +17,6 @@ def note_checkpoint() -> None:
 
 def continue_from_checkpoint() -> None:
     """Declares that the running step may omit calls of its earlier runs."""
-    if scope := current_scope.get():
+    if (scope := current_scope.get()) and not scope.omits_calls:
         with scope.shared.lock:
             scope.continue_from_state()

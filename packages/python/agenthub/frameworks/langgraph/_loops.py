@@ -9,6 +9,7 @@ from langgraph.pregel._loop import PregelLoop
 
 from agenthub._workers.output import READY
 from agenthub.frameworks._shared.changes import stop_at_change
+from agenthub.frameworks._steps import continue_from_checkpoint
 from agenthub.frameworks.langchain._answerers import HAS_ANSWERERS, note_answerers
 from agenthub.frameworks.langchain._calls import NO_CHECKPOINTS
 from agenthub.frameworks.langchain._listener import current_listener
@@ -26,9 +27,13 @@ def control_loops() -> None:
     first, put_checkpoint, put_writes = base._first, base._put_checkpoint, base.put_writes  # noqa: SLF001
 
     def begin(loop: Any, **arguments: object) -> object:
+        has_checkpoint = bool(loop.checkpoint["channel_versions"])
         updated = first(loop, **arguments)
         if not ((listener := current_listener.get()) and listener.turn):
             return updated
+        if has_checkpoint and loop.is_nested:
+            # An agent in a tool skips its finished nodes, and so their steps.
+            continue_from_checkpoint()
         # LangGraph would count again at each checkpoint. The first loop is that of the turn's own graph.
         loop.stop, listener.turn.used_steps = loop.stop - listener.turn.used_steps, 0
         if not loop.checkpointer:
