@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from '@jest/globals';
 import type * as Sdk from '../../src/client/index.ts';
 import type { Hub, TaskContext, TaskInput } from '../../src/client/index.ts';
+import { SURVIVOR_LEVEL } from '../../src/wire/feature-level.ts';
 import type { HttpClient } from '../support/clients/http-api.ts';
 import { Inbox } from '../support/inbox.ts';
 import type { WebhookReceiver } from '../support/clients/webhook-receiver.ts';
@@ -170,7 +171,7 @@ const fairnessKeys: Feature = ({ to }) => {
   };
 };
 
-const trees: Feature = ({ to }) => {
+const trees: Feature = ({ to, sdk }) => {
   const [open, ended] = [
     { mailbox: to, id: 'open' },
     { mailbox: to, id: 'ended' },
@@ -205,10 +206,12 @@ const trees: Feature = ({ to }) => {
         await ask(context),
         await context.publish({ to: idle, cost: 31 }).catch((error: Sdk.HubError) => error.limit),
       ]);
+      const { featureLevel } = await hub.call(sdk.Broker.method.describeCluster, {});
       await hub.answer(open, 'yes');
       expect((await end(hub, open)).json()).toEqual(['found before', 'task.budget']);
-      await poll(async () => (await waiting(hub)).length < 2);
-      expect(await waiting(hub)).toEqual(['detached']);
+      const continuing = featureLevel >= SURVIVOR_LEVEL ? ['attached', 'detached'] : ['detached'];
+      await poll(async () => (await waiting(hub)).length <= continuing.length);
+      expect((await waiting(hub)).sort()).toEqual(continuing);
     },
   };
 };

@@ -388,16 +388,17 @@ describe('failures and limits', () => {
   test('the timeout of a request says that no worker takes its task', async () => {
     const broker = await start();
     const hub = await hubOf(broker, { agent: 'planner' });
-    const late = (type: string) => hub.request({ capability: 'paint', type }, { timeoutMs: 50 });
+    // The broker can explain the wait only once it has flushed the task.
+    const late = (type: string) => hub.request({ capability: 'paint', type }, { timeoutMs: 500 });
     await expect(late('oil')).rejects.toMatchObject({
       code: 'deadline',
-      message: expect.stringContaining('had no result within 50 ms: there is no worker for type:paint;'),
+      message: expect.stringContaining('had no result within 500 ms: there is no worker for type:paint;'),
     });
     await hub.work({ capability: 'paint' }, (_task, { signal }) => once(signal, 'abort'), {
       types: ['water'],
     });
     await expect(late('oil')).rejects.toThrow('no worker of type:paint accepts its type;');
-    await expect(late('water')).rejects.toThrow('had no result within 50 ms; its task');
+    await expect(late('water')).rejects.toThrow('had no result within 500 ms; its task');
   });
 
   test('the timeout of a request says that only listeners have received its task', async () => {
