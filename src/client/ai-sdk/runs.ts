@@ -250,7 +250,7 @@ class Runs {
       if (job.currentRun.canSucceed)
         hold(
           job,
-          `a run of ${agent} has another prompt or context than its record; read what they depend on in a step, or ${KEY_ADVICE}`,
+          `a run of ${agent} has another prompt or context than its record; if they vary on purpose, ${KEY_ADVICE} under a new version, and pass onChange: 'continue' for this task`,
         );
     }
     const number = record?.number ?? this.firstFree;
