@@ -20,7 +20,7 @@ aborted
 `;
 
 /** The changelog has an upgrade step for each of these. */
-const PYTHON_BREAKS = / defaults\b|^Answer\b|^Hub is a ABC$/;
+const PYTHON_BREAKS = / defaults\b|^Answer\b|^Job\.ask does not require answer$|^Hub is a ABC$/;
 const GO_BREAKS = /(Options\.Defaults|SettleAcksMayWait): removed$/;
 
 /** A new RPC adds a method to the generated client interface, which programs call but don't implement. */

@@ -56,7 +56,9 @@ describe.each([
     const released = await sandbox.serve(release.cli, ...flags);
     {
       await using requester = await release.connect(released.grpc, 'requester');
-      for (const to of MAILBOXES) await requester.publish({ to, id: 'task', maxAttempts: 1, retain: true });
+      // A step gets no more tries than its task has attempts.
+      for (const to of MAILBOXES)
+        await requester.publish({ to, id: 'task', maxAttempts: to === 'errors' ? 2 : 1, retain: true });
       for (const value of [1, 2]) await requester.answer(taskIn('waits'), value, { name: 'early' });
       await using first = startWorker(release, released);
       for (const to of MAILBOXES) questions.set(to, await first.during(untilAsked(requester, to)));

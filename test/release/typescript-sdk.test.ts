@@ -19,7 +19,7 @@ type ChangedArities<Old, New> = {
 // Only the SDK's own session calls these methods of workers and listeners.
 type SessionCallbacks = 'deliver' | 'aborted' | 'lost';
 // The changelog has an upgrade step for these.
-type Breaks = 'defaults';
+type Breaks = 'defaults' | 'ask';
 type Removed<Old, New> = Exclude<
   RemovedMembers<Old, New> | ([Old] extends [object] ? ChangedArities<Old, New> : never),
   SessionCallbacks | Breaks

@@ -145,7 +145,7 @@ class Identity:
         if series.has_overlapped and series.numbering.has_guessed:
             note_change(job, f"concurrent {subject} have other prompts or deps than their records", ADVICE)
         elif not key and series.numbering.has_other_subject(self._start, input):
-            cure = f'if they vary on purpose, {ADVICE} under a new version, and pass on_change="continue" for this task'
+            cure = f'if that is intended, {ADVICE} in a new version, and pass on_change="continue" for this task'
             note_change(job, f"one of the {subject} has another prompt or other deps than its record", cure)
         self.suffix = (key and f"@{key}") + ("" if is_shared or number == 1 else f"#{number}")
         self._keys = series.shared_keys if is_shared else defaultdict[str, UniqueKeys](UniqueKeys)
