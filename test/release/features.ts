@@ -171,7 +171,7 @@ const fairnessKeys: Feature = ({ to }) => {
   };
 };
 
-const trees: Feature = ({ to, sdk }) => {
+const trees: Feature = ({ to }) => {
   const [open, ended] = [
     { mailbox: to, id: 'open' },
     { mailbox: to, id: 'ended' },
@@ -200,16 +200,16 @@ const trees: Feature = ({ to, sdk }) => {
       expect((await hub.taskTree(open))!.tasks.map(({ cost }) => cost)).toEqual([5, 30, 20, 15]);
     },
     read: ({ hub }) => Promise.all([hub.taskTree(open), hub.taskTree(ended), lookUp(hub, open)]),
-    async resume({ hub }) {
+    async resume({ hub, http }) {
       await hub.work(search, () => 'found again');
       await hub.work(to, async (_, context) => [
         await ask(context),
         await context.publish({ to: idle, cost: 31 }).catch((error: Sdk.HubError) => error.limit),
       ]);
-      const { featureLevel } = await hub.call(sdk.Broker.method.describeCluster, {});
+      const { clusterLevel } = (await http.get('/capacity')).json;
       await hub.answer(open, 'yes');
       expect((await end(hub, open)).json()).toEqual(['found before', 'task.budget']);
-      const continuing = featureLevel >= SURVIVOR_LEVEL ? ['attached', 'detached'] : ['detached'];
+      const continuing = clusterLevel >= SURVIVOR_LEVEL ? ['attached', 'detached'] : ['detached'];
       await poll(async () => (await waiting(hub)).length <= continuing.length);
       expect((await waiting(hub)).sort()).toEqual(continuing);
     },
