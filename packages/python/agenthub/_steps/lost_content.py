@@ -1,8 +1,8 @@
-"""Finds the attributes that a model or a data class loses by being stored. Pure."""
+"""Finds what the result of a step loses by being stored. Pure."""
 
 import dataclasses
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from agenthub._payloads.models import fields_of
@@ -13,6 +13,22 @@ def is_equal(first: object, second: object) -> bool:
         return bool(first == second)
     except Exception:  # noqa: BLE001 - arrays have no truth value, and `__eq__` may be the program's.
         return False
+
+
+def conversions(returned: Any, stored: Any, path: str) -> Iterator[str]:
+    """The keys and values that plain JSON makes unequal to the returned ones. A tuple may become a list."""
+    if isinstance(returned, str) or is_equal(returned, stored):
+        return
+    if isinstance(returned, (list, tuple)):
+        for index, pair in enumerate(zip(returned, stored, strict=True)):
+            yield from conversions(*pair, f"{path}[{index}]")
+    elif isinstance(returned, Mapping) and isinstance(stored, dict):
+        for (key, value), kept in zip(returned.items(), stored.values(), strict=False):
+            if not isinstance(key, str):
+                yield f"the key {key!r} of {path} would become a str"
+            yield from conversions(value, kept, f"{path}[{key!r}]")
+    else:
+        yield f"{path} would change from {type(returned).__name__} to {type(stored).__name__}"
 
 
 def lost_paths(returned: Any, stored: Any, path: str) -> Iterator[str]:

@@ -358,6 +358,7 @@ class Harness:
             output=stream.text(),
             cost=tree.tasks[0].total_cost,
             events=events,
+            changed_results=list(probe.timeline.result_changes),
         )
         return Trial(run, tree, probe, state)
 

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator
 from agenthub._tasks.content import Content
 from agenthub._tasks.failures import chain_of
 from agenthub._tasks.messages import Task, TaskFailedError
+from agenthub.testing._result_changes import result_changes
 from agenthub.testing._script import Script, TaskKey, quoted
 from agenthub.testing._scripted_waits import SHORTEST_MS, ScriptedWaits
 from agenthub.testing._timeline import Timeline
@@ -73,6 +74,11 @@ class Probe:
     def step_started(self, step_id: str) -> None:
         with self._lock:
             self.runs[step_id] += 1
+
+    def step_returned(self, name: str, returned: object, stored: object) -> None:
+        with self._keeping_mistakes():
+            for text in result_changes(returned, stored):
+                self.timeline.result_changes[f"step {name!r}: {text}"] = None
 
     def step_ended(self, step_id: str, name: str, key: str) -> bool:
         """Called when the outcome of a step is stored. Returns whether the worker must crash now."""

@@ -136,6 +136,8 @@ class ProbedStep(UndelayedStep):
     def __init__(self, hub: ProbedHub, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._hub = hub
+        if self.role == "handler":
+            self._result.on_encoded = partial(hub.probe.step_returned, self._name)
 
     async def _run_and_record(self, runner: Runner, scope: Scope) -> Any:
         self._hub.probe.step_started(self._id)

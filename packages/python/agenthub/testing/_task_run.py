@@ -37,6 +37,8 @@ class TaskRun:
     """The cost of the task and its sub-tasks."""
     events: list[StreamEvent]
     """All events of the task, including those of failed attempts."""
+    changed_results: list[str] = field(default_factory=list)
+    """How storing has changed the results of the task's own steps: `step 'load': result.due changes from date to str`."""
 
 
 class TypedTaskRun(TaskRun, Generic[Out]):

@@ -24,6 +24,8 @@ class Timeline:
         """Set for a run without suspensions: the ids of the sleeps that end at once."""
         self.lone_waits: set[str] = set()
         """The ids of the waits that were the only cause of a suspension."""
+        self.result_changes: dict[str, None] = {}
+        """An ordered set: the changes to the results of steps."""
         self.points: dict[Point, str] = {}
         """The points that the task has reached, in order, each with a text such as `after step 1 ('pay')`."""
         self.calls: dict[str, Call] = {}

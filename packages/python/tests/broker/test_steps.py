@@ -2,11 +2,14 @@
 
 import asyncio
 import contextlib
+import enum
 import queue
 import threading
 from concurrent.futures import CancelledError, ThreadPoolExecutor
 from datetime import timedelta
+from decimal import Decimal
 from functools import partial
+from http import HTTPStatus
 
 import pytest
 from pydantic import BaseModel
@@ -328,9 +331,54 @@ def test_a_large_result_is_read_back_from_several_pages(run):
     assert calls == [1]
 
 
-def test_a_model_from_a_lambda_is_a_dict_with_a_warning(run, caplog):
-    assert run(lambda task, job: job.step("plan", lambda: [Plan(euros=1)])[0]["euros"]).result.json() == 1
-    assert "the step 'plan' gives a dict, although its function has returned a Plan" in caplog.text
+class Status(enum.Enum):
+    PAID = "paid"
+
+
+@pytest.mark.parametrize(
+    ("value", "kind", "change"),
+    [
+        ({1: 2.5}, None, "the key 1 of result would become a str"),
+        ({1: 2.5}, dict, "the key 1 of result would become a str"),
+        ([{}, {"a": ({None: 1},)}], list, "the key None of result[1]['a'][0] would become a str"),
+        ([None, Plan(euros=1)], None, "result[1] would change from Plan to dict"),
+        ({"price": Decimal(40)}, None, "result['price'] would change from Decimal to str"),
+        (Status.PAID, None, "result would change from Status to str"),
+    ],
+)
+def test_a_conversion_that_no_type_shows_fails_the_task(run, value, kind, change):
+    def handler(task, job):
+        with contextlib.suppress(Exception):
+            job.step("q", lambda: value, result=kind)
+
+    result = run(handler).result
+    assert result.error.startswith(f"the step 'q' has an invalid result: {change}")
+    assert "`result=object`" in result.error
+    assert result.attempts == 1
+
+
+@pytest.mark.parametrize(
+    ("value", "kind", "expected"),
+    [
+        ({1: 2.5}, dict[int, float], {1: 2.5}),
+        ({1: Plan(euros=1)}, object, {"1": {"euros": 1}}),
+        (Plan(euros=1), dict, {"euros": 1}),
+        ({"rows": [(1, "a")], "status": HTTPStatus.OK}, None, {"rows": [[1, "a"]], "status": 200}),
+        (["\ud83d", "\ud83d\ude00"], None, ["\ud83d", "\U0001f600"]),
+        (bytearray(b"a"), None, b"a"),
+    ],
+)
+def test_a_declared_or_harmless_conversion_stays(run, value, kind, expected):
+    assert run(lambda task, job: job.step("q", lambda: value, result=kind) == expected).result.json() is True
+
+
+def test_a_recorded_result_is_not_checked_again(run):
+    def handler(task, job):
+        # The first run stores what an earlier release has stored without a type.
+        prices = job.step("q", lambda: {1: 2.5}, result=object if job.attempt == 1 else None)
+        return prices if job.attempt > 1 else explode()
+
+    assert run(handler).result.json() == {"1": 2.5}
 
 
 def test_an_input_with_an_empty_name_does_not_answer_the_open_question(hub, mailbox):

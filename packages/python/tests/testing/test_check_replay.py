@@ -229,13 +229,19 @@ def test_lost_content_fails_the_task(agenthub, function, kind, message):
     assert error.startswith(f"the step 'price' has an invalid result: {message}")
 
 
-def test_documented_conversions_pass(agenthub):
+def test_documented_conversions_pass_and_are_listed(agenthub):
     def handler(task, job):
-        loaded = job.step("load", lambda: {"due": datetime.date(2030, 1, 2), "pair": (1, 2), 7: None})
-        assert loaded == {"due": "2030-01-02", "pair": [1, 2], "7": None}
+        due = datetime.date(2030, 1, 2)
+        loaded = job.step("load", lambda: {"due": due, "pair": (1, 2), 7: None, "same": [1.5]}, result=object)
+        assert loaded == {"due": "2030-01-02", "pair": [1, 2], "7": None, "same": [1.5]}
         assert job.step("price", lambda: Quote(token="t"), result=Quote) == Quote()
 
-    agenthub.run(handler, "type:a")
+    assert agenthub.run(handler, "type:a", check_replay=True).changed_results == [
+        "step 'load': result.due changes from date to str",
+        "step 'load': result.pair changes from tuple to list",
+        "step 'load': the key 7 of result changes",
+        "step 'price': result.token changes from 't' to ''",
+    ]
 
 
 @pytest.mark.parametrize(

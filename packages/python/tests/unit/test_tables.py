@@ -17,6 +17,7 @@ from agenthub._payloads.schemas import model_of, parse_input
 from agenthub._payloads.tables import check_same_tables
 from agenthub._payloads.values import encode
 from agenthub._steps.codecs import codec_of
+from agenthub.testing._result_changes import result_changes
 from agenthub.v1.task_pb2 import Content
 
 
@@ -146,6 +147,7 @@ def test_a_new_row_with_a_key_is_still_inserted(session):
 
 def test_a_lost_relationship_is_reported():
     bill = Bill(**COLUMNS, fees=[Fee(id=1)])
+    assert list(result_changes(bill, stored(Bill, bill))) == ["result.fees is lost"]
     with pytest.raises(ValueError, match=r"result\.fees would be lost"):
         codec_of(Bill).check_result(bill, codec_of(Bill).encode(bill), stored(Bill, bill))
 

@@ -1,12 +1,10 @@
 """Decides what the journal keeps of the exception or the value of a step's function."""
 
 import contextlib
-import functools
 import itertools
 import json
 
 from agenthub._base.errors import StepMisuse
-from agenthub._base.logs import log
 from agenthub._payloads.values import well_formed
 from agenthub._tasks.failures import (
     chain_of,
@@ -78,22 +76,3 @@ def fields_of(error: BaseException) -> str:
 
 def shortened(text: str, max_bytes: int) -> str:
     return well_formed(text).encode()[:max_bytes].decode(errors="ignore")
-
-
-def warn_if_type_is_lost(name: str, returned: object, decoded: object) -> None:
-    """Type checkers assume that a step returns what its function returns, also if the function is a lambda."""
-    while type(returned) is list and type(decoded) is list and returned:
-        returned, decoded = returned[0], decoded[0]
-    if not isinstance(returned, type(decoded)) and not isinstance(returned, (tuple, bytearray, memoryview)):
-        warn_once(name, type(returned).__name__, type(decoded).__name__)
-
-
-@functools.lru_cache(maxsize=1024)
-def warn_once(name: str, returned: str, decoded: str) -> None:
-    log.warning(
-        "the step %s gives a %s, although its function has returned a %s: pass the type to `step` as `result`, or "
-        "annotate the function's return type",
-        repr(name),
-        decoded,
-        returned,
-    )
