@@ -32,8 +32,8 @@ type Options struct {
 	// CrashAfter makes the worker crash when this many steps of the task have ended. A new worker continues. Only for Run.
 	CrashAfter int
 	// CheckReplay runs a new task for each step of the undisturbed one, with a crash after that step. The test fails on
-	// a replay warning other than changed or unstored, if storing loses a part of a step's result, or if
-	// steps, questions, sub-tasks or the result differ. Only for Run.
+	// the replay warning late, if storing loses a part of a step's result, or if steps, questions, sub-tasks or
+	// the result differ. Only for Run.
 	CheckReplay bool
 	// ReadState returns plain values without nested pointers, such as a table's rows. CheckReplay calls it after each task,
 	// and compares the items of a slice in any order. It then also runs a task that its waits don't suspend.

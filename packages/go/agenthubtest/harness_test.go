@@ -3,6 +3,7 @@ package agenthubtest
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/big"
@@ -239,6 +240,9 @@ func testChanges(t *testing.T, h *Harness) {
 	wrapped := func(ctx context.Context, task *agenthub.Task, _ any) (any, error) {
 		return agenthub.Step(ctx, task, "b", func(ctx context.Context) (any, error) { return a(ctx, task, nil) }, nil)
 	}
+	save := func(ctx context.Context, task *agenthub.Task, _ any) (any, error) {
+		return nil, task.Save(ctx, "begun")
+	}
 	from := func(index int) line {
 		return func(_ context.Context, _ *agenthub.Task, text any) (any, error) { return text.(string)[index:], nil }
 	}
@@ -253,6 +257,9 @@ func testChanges(t *testing.T, h *Harness) {
 		"a new key":                      {[]line{a}, []line{keyed("a", "key", "1")}, "held"},
 		"a changed payload":              {[]line{mail}, []line{request("type:mail", "b")}, "held"},
 		"a dropped question":             {[]line{ask}, nil, "held"},
+		"a new format of a key":          {[]line{keyed("a", "7", "1")}, []line{keyed("a", "order-7", "1")}, "repeated"},
+		"a renamed step after Save":      {[]line{save, a}, []line{save, b}, "repeated"},
+		"a dropped question after Save":  {[]line{save, ask}, []line{save}, "dropped"},
 		"swapped steps":                  {[]line{a, step("a", "2")}, []line{step("a", "2"), a}, "swapped"},
 		"a new format":                   {[]line{a}, []line{step("a", "$1"), from(1)}, "differs"},
 		"a panic":                        {[]line{a}, []line{step("a", "USD1"), from(3)}, "failed"},
@@ -268,6 +275,17 @@ func testChanges(t *testing.T, h *Harness) {
 		h.CheckChange(t, program(0, a, ask), program(0, b, ask), input, &Options{Answer: approve})
 	})
 	expectFailure(t, "the old code has no step", func(t testing.TB) { h.CheckChange(t, program(0), program(0), input, nil) })
+}
+
+// receipt has a method that might restore its unexported field, so a step accepts it.
+type receipt struct {
+	Order string
+	cents int
+}
+
+func (r *receipt) UnmarshalJSON(data []byte) error {
+	type plain receipt
+	return json.Unmarshal(data, (*plain)(r))
 }
 
 func testChangedResults(t *testing.T, h *Harness) {
@@ -290,6 +308,12 @@ func testChangedResults(t *testing.T, h *Harness) {
 	options := &Options{CheckReplay: true}
 	expect(t, "[step 'price': result[0].Extra changes from int to float64]", h.Run(t, returning(0), input, options).ChangedResults)
 	expectFailure(t, "result[0].cents is an unexported field", func(t testing.TB) { h.Run(t, returning(4000), input, options) })
+
+	paying := program(0, func(ctx context.Context, task *agenthub.Task, _ any) (any, error) {
+		return agenthub.Step(ctx, task, "pay", func(context.Context) (receipt, error) { return receipt{"A-17", 4000}, nil }, nil)
+	})
+	h.Run(t, paying, input, nil)
+	expectFailure(t, "step 'pay': result.cents changes from 4000 to 0", func(t testing.TB) { h.Run(t, paying, input, options) })
 }
 
 func testState(t *testing.T, h *Harness) {

@@ -108,9 +108,8 @@ func crashesForMap(entries int) int {
 func (t *trial) checkWarnings(where string) error {
 	lines := ""
 	for _, warning := range t.warnings {
-		// With changed, the options of the test have accepted the difference.
-		// With unstored, the task has failed, and its error names the cause.
-		if warning.Kind != "changed" && warning.Kind != "unstored" {
+		// The other kinds fail the task, or name a change that OnChange has accepted.
+		if warning.Kind == "late" {
 			lines += "\n  " + warning.Message
 		}
 	}

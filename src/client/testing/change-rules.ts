@@ -30,7 +30,10 @@ export function extraCalls(own: readonly Call[], other: readonly Call[]): Call[]
   return own.filter((call) => !ids.has(call.id) && count(own, call) > count(other, call));
 }
 
-/** The findings about calls that the old code has made, and that the new code does not make. */
+/**
+ * The findings about calls that the old code has made, and that the new code does not make. A worker holds no task for a call
+ * that a run may leave out, as after `save` or with another key.
+ */
 export function lostCalls(calls: Runs<readonly Call[]>): { kind: 'repeated' | 'dropped'; message: string }[] {
   // The body of a finished step does not run again, so the calls in it may change.
   const kept = calls.switched.filter(({ id, isOld }) => isOld && calls.new.some((call) => call.id === id));

@@ -52,8 +52,8 @@ function hasState(found: readonly Difference[]): boolean {
 }
 
 function checkWarnings({ timeline }: Trial, where: string): void {
-  // With `unstored`, the task has failed, and its error names the cause.
-  const warnings = [...timeline.warnings].flatMap(([text, kind]) => (kind === 'unstored' ? [] : text));
+  // The other kinds fail the task, or name a change that `onChange` has accepted.
+  const warnings = [...timeline.warnings].flatMap(([text, kind]) => (kind === 'late' ? text : []));
   if (warnings.length > 0) fail(`${where}, there is a replay warning:\n  ${warnings.join('\n  ')}`);
 }
 

@@ -26,7 +26,7 @@ export interface TaskRun<Result = TaskResult> {
   readonly cost: number;
   /** All events of the task, including those of failed attempts. */
   readonly events: readonly StreamEvent[];
-  /** How storing has changed the results of the task's own steps, such as `step 'price': result.cents is lost`. */
+  /** How storing has changed the results of the task's own steps, such as `step 'load': result.close is lost`. */
   readonly changedResults: readonly string[];
 }
 

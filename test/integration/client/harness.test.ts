@@ -198,7 +198,7 @@ describe('checkReplay finds', () => {
       'is held: the task has asked "Pay 40?", but the handler now asks "Pay 0?"',
     );
     await expect(check(handler, { answers: () => true, onChange: 'continue' })).rejects.toThrow(
-      'type:a: changed: ask() is new to this task',
+      'the task differs from the undisturbed one:\n  question: none instead of "Pay 40?"',
     );
   });
 });
@@ -353,8 +353,7 @@ describe('a handler that makes a new call before its wait', () => {
   const options = { answers: [true], checkReplay: () => (runs = 0), version: 3 } as const;
 
   test('succeeds if it may continue', async () => {
-    runs = 0;
-    const ended = await run(handler, { ...options, checkReplay: false, onChange: 'continue' });
+    const ended = await run(handler, { ...options, onChange: 'continue' });
     expect(ended.result.json()).toBe(3);
   });
 
@@ -377,6 +376,7 @@ describe('checkChange', () => {
     async ({ request }) =>
       (await request({ to: 'type:mail', payload })).text();
   const ask: Code[0] = (context) => context.ask('Sure?', { answer: {} });
+  const save: Code[0] = (context) => context.save('begun');
   const branch: Code[0] = (context) => context.step(context.version < 2 ? 'charge' : 'pay', () => 'other');
   const random: Code = [
     (context) => context.step('id', () => randomUUID()),
@@ -413,6 +413,9 @@ describe('checkChange', () => {
     ['a new key', [step('a')], [step('a', 'a', 'key')], ['held']],
     ['a changed payload', [mail('a')], [mail('b')], ['held']],
     ['a dropped question', [ask], [], ['held']],
+    ['a new format of a key', [step('a', 1, '7')], [step('a', 1, 'order-7')], ['repeated']],
+    ['a renamed step after save', [save, step('a')], [save, step('b')], ['repeated']],
+    ['a dropped question after save', [save, ask], [save], ['dropped']],
     ['swapped steps', [step('a', 1), step('a', 2)], [step('a', 2), step('a', 1)], ['swapped']],
     ['a new unit', [step('a', 1)], [step('a', 100), (_, cents) => Number(cents) / 100], ['differs']],
     ['a new type', [step('a', 1)], [step('a', '1'), (_, text) => (text as string).trim()], ['failed']],

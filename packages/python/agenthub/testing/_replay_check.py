@@ -53,10 +53,8 @@ class Trial:
         return f"with a crash {self.probe.timeline.points.get(crash_at, f'after step {crash_at.number} (not reached)')}"
 
     def check_warnings(self, where: str) -> None:
-        # Under `on_change="continue"`, a handler may make new calls before it reaches its last wait.
-        # With `unstored`, the task has failed, and its error names the cause.
-        allowed = "changed", "unstored"
-        if warnings := [text for text, kind in self.probe.timeline.warnings.items() if kind not in allowed]:
+        # The other kinds fail the task, or name a change that `on_change` has accepted.
+        if warnings := [text for text, kind in self.probe.timeline.warnings.items() if kind == "late"]:
             raise AssertionError("\n  ".join([f"{where}, there is a replay warning:", *sorted(warnings)]))
 
 

@@ -68,6 +68,22 @@ def test_an_unsafe_edit_is_found(agenthub, old, new, kinds):
     assert [each.kind for each in change(agenthub, old, new, return_findings=True)] == kinds
 
 
+def save(job, _):
+    job.save("begun")
+
+
+UNNOTICED_EDITS = {
+    "a new format of a key": ([step("a", key="7")], [step("a", key="order-7")], ["repeated"]),
+    "a renamed step after save": ([save, step("a")], [save, step("b")], ["repeated"]),
+    "a dropped question after save": ([save, ask], [save], ["dropped"]),
+}
+
+
+@pytest.mark.parametrize(("old", "new", "kinds"), UNNOTICED_EDITS.values(), ids=UNNOTICED_EDITS)
+def test_an_edit_that_holds_no_task_is_found(agenthub, old, new, kinds):
+    assert [each.kind for each in change(agenthub, old, new, "hold", return_findings=True)] == kinds
+
+
 def test_findings_fail_an_async_test_with_one_message(agenthub):
     def app_with(name):
         app = App()
