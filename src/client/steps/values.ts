@@ -10,7 +10,7 @@ import type { ContentValue } from '../../wire/native/frames/client-batch.ts';
 import { Upload } from '../values/upload.ts';
 import { encodeContent } from '../values/content.ts';
 import { parseJson } from '../values/json.ts';
-import type { Schema, Validation } from '../values/schema.ts';
+import type { Issue, Schema, StandardSchema, Validation } from '../values/schema.ts';
 import { isStandardSchema } from '../values/schema.ts';
 import { describeIssues } from '../values/schema-issues.ts';
 import { withBigints } from './bigints.ts';
@@ -83,6 +83,7 @@ export async function decodeResult(
   isReplay = false,
 ): Promise<unknown> {
   let validation: Validation;
+  let advice = '';
   try {
     const bytes = parts.length === 1 ? parts[0]! : Buffer.concat(parts);
     if (bytes.length !== resultBytes) throw new Error(`${bytes.length} of ${resultBytes} bytes are stored`);
@@ -92,14 +93,27 @@ export async function decodeResult(
     if (stored.case === 'data')
       stored.value = contentType === PLAIN_BYTES ? new Uint8Array(stored.value) : Buffer.from(stored.value);
     validation = await parseContent(content, schema);
-    if (validation.issues && stored.case === 'json' && isStandardSchema(schema))
+    if (validation.issues && stored.case === 'json' && isStandardSchema(schema)) {
       validation = await withBigints(parseJson(stored.value), schema, validation);
+      if (validation.issues && (await wantsDate(stored.value, schema, validation.issues).catch(() => false)))
+        advice = '; a Date is stored as a string, so use z.coerce.date()';
+    }
   } catch (error) {
     throw invalidResult(step, `can't be read: ${messageOf(error)}`);
   }
   if (!validation.issues) return validation.value;
-  const advice = isReplay ? `; an earlier run has stored the result, so ${ACCEPT_STORED}` : '';
+  if (isReplay) advice += `; an earlier run has stored the result, so ${ACCEPT_STORED}`;
   throw invalidResult(step, `does not match its schema: ${describeIssues(validation.issues)}${advice}`);
+}
+
+/** Whether the schema takes a Date where it has refused the stored form of one. */
+async function wantsDate(json: string, schema: StandardSchema, issues: readonly Issue[]): Promise<boolean> {
+  const withDates: unknown = JSON.parse(json, (_key, value: unknown) =>
+    typeof value === 'string' && new Date(value).toJSON() === value ? new Date(value) : value,
+  );
+  const placeOf = ({ path }: Issue): string => describeIssues([{ path, message: '' }]);
+  const remaining = new Set((await schema['~standard'].validate(withDates)).issues?.map(placeOf));
+  return issues.some((issue) => !remaining.has(placeOf(issue)));
 }
 
 /** Converts content to text, parsed JSON or bytes, and validates that. Text that a schema refuses is tried as JSON. */

@@ -636,6 +636,12 @@ describe('work', () => {
     expect((await hub(...get)).stdout).toMatch(/^result +.*6 bytes\n.*page 7/m);
   });
 
+  test.each([['x'], ['--lines']])('--keep-result without --wait names --requester (%s)', async (payload) => {
+    const { code, stderr } = await hub('task', 'publish', 'type:copy', payload, '--keep-result');
+    expect(stderr).toContain('--keep-result requires --requester');
+    expect(code).toBe(2);
+  });
+
   test('a failing command is retried unless it exits with 65, and the requester gets its error', async () => {
     const terminal = new TestTerminal({ PATH: process.env['PATH'] ?? '' });
     const exec = 'echo "attempt $TASK_ATTEMPT" >&2; read kind; [ "$kind" = hopeless ] && exit 65; exit 1';

@@ -134,6 +134,8 @@ async function publish(
   payload: string | undefined,
   flags: Flags,
 ): Promise<void> {
+  if (flags.keepResult && !flags.wait && !flags.requester)
+    throw invalidFlag('--keep-result', 'requires --requester or --wait');
   if (flags.lines) {
     if (payload !== undefined || flags.file !== undefined || flags.wait || flags.id !== undefined) {
       throw invalidFlag(

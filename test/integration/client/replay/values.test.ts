@@ -32,6 +32,26 @@ test('a number that a schema refuses is reported as a number', async () => {
   expect(error).toContain('expected string, received number');
 });
 
+test.each<[unknown, z.ZodType]>([
+  [new Date(0), z.date()],
+  [{ items: [{ due: new Date(0) }] }, z.object({ items: z.array(z.object({ due: z.date().nullable() })) })],
+  [{ due: new Date(0) }, z.union([z.object({ due: z.date() }), z.object({ error: z.string() })])],
+  [{ id: 5n, due: new Date(0) }, z.object({ id: z.bigint(), due: z.date({ error: 'no' }) })],
+])('a schema that refuses a stored Date gets the cure (%#)', async (value, result) => {
+  const { error } = await scene.run(({ step }) => step('load', () => value, { result }));
+  expect(error).toContain('a Date is stored as a string, so use z.coerce.date()');
+});
+
+test.each<[unknown, z.ZodType]>([
+  [new Date(0).toISOString(), z.date()],
+  [new Date(0), z.number()],
+  [{ due: new Date(0), count: 'a' }, z.object({ due: z.coerce.date(), count: z.number() })],
+])('another mismatch does not name z.coerce.date() (%#)', async (value, result) => {
+  const { error } = await scene.run(({ step }) => step('load', () => value, { result }));
+  expect(error).toContain('does not match its schema');
+  expect(error).not.toContain('coerce');
+});
+
 class Invoice {
   readonly net = 100;
   get total() {
