@@ -195,7 +195,7 @@ func (j *journal) addStep(step *recordedStep) {
 	j.latestAtMs = max(j.latestAtMs, step.AtMs)
 	if step.Error != nil {
 		j.makeOptional(step.Id)
-		if step.RetryAfterMs != nil || step.Error.Final {
+		if (step.RetryAfterMs != nil || step.Error.Final) && !j.calls.takeKept(step.Id) {
 			j.calls.forgetInside(step.Id)
 		}
 		tries := j.tries[step.Id]
@@ -236,12 +236,15 @@ func (j *journal) discard(id string) {
 	} else if wait := j.opened[id]; wait != nil && wait.end != nil {
 		failedAt, isSequential = j.numbers[id], !wait.Concurrent
 	}
-	j.calls.forgetFrom(failedAt)
+	isKept := j.calls.takeKept(id)
+	if !isKept {
+		j.calls.forgetFrom(failedAt)
+	}
 	// A failed sub-task may be replaced. One whose request has timed out is still running.
 	if step := j.steps[id]; j.opened[id] != nil || (step != nil && step.Subtask && len(step.result) > 0) {
 		j.calls.forget(id)
 	}
-	if at := slices.IndexFunc(scope.entries, func(each entry) bool { return each.Id == id }); at >= 0 {
+	if at := slices.IndexFunc(scope.entries, func(each entry) bool { return each.Id == id }); at >= 0 && !isKept {
 		j.calls.forgetFrom(scope.entries[at].number)
 	}
 	scope.entries = withoutDiscarded(scope.entries, id, failedAt, isSequential)

@@ -13,6 +13,8 @@ const (
 	maxMarkerBytes = 512
 	// The method in the marker of a scope whose change OnChange has accepted.
 	changedMethod = "changed"
+	// The method in the marker of a call whose next failed try or discard excuses no other call.
+	keptMethod = "kept"
 )
 
 var waitMethods = map[pb.WaitKind]string{
@@ -30,12 +32,14 @@ type recordedCall struct {
 	isConcurrent bool
 }
 
-// recordedCalls has the calls of earlier runs. The zero value is empty.
+// recordedCalls has the calls of earlier runs and tries. The zero value is empty.
 type recordedCalls struct {
 	// The IDs of all calls that have any event, including withdrawn and discarded ones.
 	known map[string]bool
 	// The calls that an unchanged handler makes again, by the IDs of their scope and of the call.
 	byScope map[string]callSet
+	// The IDs with a marker of keptMethod that has not applied yet.
+	kept map[string]bool
 	// Oldest first.
 	order []*recordedCall
 	// Whether there is a step or a marker. Otherwise only the broker knows the sub-tasks.
@@ -64,6 +68,8 @@ func (r *recordedCalls) read(message *pb.StreamEvent, number int) {
 		r.know(fields[0])
 		if fields[1] == changedMethod {
 			delete(r.byScope, fields[0])
+		} else if fields[1] == keptMethod {
+			put(&r.kept, fields[0], true)
 		} else if fields[1] != "" {
 			r.showsSubtasks = true
 			r.add(recordedCall{callLabel{fields[1], fields[2], fields[3]}, fields[0], number, false})
@@ -101,6 +107,11 @@ func (r *recordedCalls) find(id string) *recordedCall { return r.byScope[outerSt
 
 func (r *recordedCalls) forget(id string) { delete(r.byScope[outerStepID(id)], id) }
 
+func (r *recordedCalls) takeKept(id string) bool {
+	defer delete(r.kept, id)
+	return r.kept[id]
+}
+
 // forgetInside applies to a step whose next try may rightly make other calls.
 func (r *recordedCalls) forgetInside(step string) {
 	for id := range r.byScope[step] {
@@ -128,7 +139,18 @@ func (c *scopeCall) mark() {
 
 // writeMarker begins no journal, and delays no effect.
 func (j *job) writeMarker(fields ...string) {
+	marker := &pb.HandOver{Id: truncate(markerPrefix+strings.Join(fields, "\n"), maxMarkerBytes)}
+	if fields[1] == keptMethod || outerStepID(fields[0]) != "" {
+		j.journal.calls.read(&pb.StreamEvent{Event: &pb.StreamEvent_HandOver{HandOver: marker}}, j.journal.extend().count)
+	}
 	if !j.output.ended {
-		j.recordOutcome(bufferedRecord{entry: &pb.HandOver{Id: truncate(markerPrefix+strings.Join(fields, "\n"), maxMarkerBytes)}}, false)
+		j.recordOutcome(bufferedRecord{entry: marker}, false)
+	}
+}
+
+// noteForNextTry makes the call due in the next try of a step around it. The event is the journal's last one.
+func (c *scopeCall) noteForNextTry(event *pb.StreamEvent) {
+	if journal := c.scope.job.journal; c.scope.mayRepeat {
+		journal.calls.read(event, journal.count)
 	}
 }

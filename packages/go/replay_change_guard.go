@@ -105,7 +105,7 @@ func (s *scope) isWorking() bool {
 func (s *scope) awaitDue(blocking func() callSet) *recordedCall {
 	j, r := s.job, &s.replay
 	isOver := func() bool {
-		return len(blocking()) == 0 || j.isHeld() || j.suspended || j.mistake != nil || j.output.ctx.Err() != nil
+		return len(blocking()) == 0 || j.isHeld() || j.suspended || j.mistake != nil || s.postponement != nil || j.output.ctx.Err() != nil
 	}
 	if isOver() {
 		return nil
@@ -166,6 +166,8 @@ func (c *scopeCall) checkChange() error {
 			return c.diverge(due)
 		case j.mistake != nil:
 			return c.interrupt(j.mistake)
+		case s.postponement != nil && len(c.blocking()) > 0:
+			return c.interrupt(s.refuseIfPostponed())
 		case s.closed && c.ctx.Err() == nil && len(c.blocking()) > 0:
 			return c.abandon()
 		}
@@ -222,7 +224,7 @@ func (s *scope) checkReturn() {
 			s.diverge(change, "", "")
 		}
 	}
-	if len(blocking()) > 0 {
+	if len(blocking()) > 0 && s.postponement == nil {
 		s.fault = cmp.Or(j.mistake, errSuspended)
 	}
 }
@@ -245,6 +247,8 @@ func (c *scopeCall) awaitEarlierAnswers() error {
 	})
 	if due != nil {
 		s.diverge("the task has an answer to a question that the handler does not ask", "", "")
+	} else if s.postponement != nil {
+		return c.interrupt(s.refuseIfPostponed())
 	}
 	return s.job.awaitHold()
 }

@@ -1,10 +1,13 @@
 package agenthub
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -77,6 +80,83 @@ func TestNewCallOrReturnFollowsTheRecordedCalls(t *testing.T) {
 				r.expect("done")
 			} else {
 				r.expectHeld(each.hold)
+			}
+		})
+	}
+}
+
+func TestStepRunsAgainAfterRetryLaterWhateverFollows(t *testing.T) {
+	for name, react := range map[string]handlerPart{
+		"a result":          stepsOf(""),
+		"an ordinary error": func(context.Context, *Task) error { return errors.New("failed") },
+		"a step":            stepsOf("unlock"),
+		"a saved state":     func(ctx context.Context, task *Task) error { return task.Save(ctx, "skip") },
+		"a refused call":    func(ctx context.Context, task *Task) error { return Permanent(stepsOf("unlock")(ctx, task)) },
+		"a loop": func(ctx context.Context, task *Task) error {
+			for stepsOf("unlock")(ctx, task) != nil {
+			}
+			return nil
+		},
+	} {
+		for _, place := range []string{"handler", "step"} {
+			t.Run(name+" in a "+place, func(t *testing.T) {
+				r := newTrial(t)
+				var executions atomic.Int32
+				r.start(func(ctx context.Context, task *Task) (any, error) {
+					work := func(ctx context.Context) error {
+						if task.State != nil || do(ctx, task, "pay", nil, func(context.Context) error {
+							if executions.Add(1) == 1 {
+								return RetryLater(time.Millisecond, nil)
+							}
+							return nil
+						}) == nil {
+							return nil
+						}
+						return react(ctx, task)
+					}
+					var err error
+					if place == "step" {
+						err = do(ctx, task, "outer", nil, work)
+					} else {
+						err = work(ctx)
+					}
+					return fmt.Sprint(executions.Load(), " in attempt ", task.Attempt, ", run ", r.runs.Load()), err
+				})
+				r.expect("2 in attempt 1, run 2")
+			})
+		}
+	}
+}
+
+func TestNextTryRepeatsACompensationUnlessItKnowsItsTry(t *testing.T) {
+	for _, undo := range []string{"step", "publish", "sleep", "known"} {
+		t.Run(undo, func(t *testing.T) {
+			r := newTrial(t)
+			var hasFailed atomic.Bool
+			r.start(func(ctx context.Context, task *Task) (any, error) {
+				return "done", do(ctx, task, "book", &StepOptions{Retry: &RetryPolicy{Backoff: time.Millisecond}}, func(ctx context.Context) (err error) {
+					if hasFailed.Load() {
+						return stepsOf("reserve charge")(ctx, task)
+					}
+					switch err = stepsOf("reserve")(ctx, task); undo {
+					case "publish":
+						_, err = task.Publish(ctx, TaskInput{To: r.name + "-undo"}, nil)
+					case "sleep":
+						err = task.Sleep(ctx, 0, nil)
+					case "known":
+						StepAttempt(ctx)
+						fallthrough
+					default:
+						err = stepsOf("release")(ctx, task)
+					}
+					hasFailed.Store(err == nil)
+					return cmp.Or(err, errors.New("failed"))
+				})
+			})
+			if undo == "known" {
+				r.expect("done")
+			} else {
+				r.expectHeld(`step("charge") is new`)
 			}
 		})
 	}
@@ -202,13 +282,14 @@ func TestReplayRuleAllowsOtherStepsOnlyInTheNextTry(t *testing.T) {
 			r := newTrial(t)
 			r.start(func(ctx context.Context, task *Task) (any, error) {
 				upload := func(ctx context.Context) error {
-					if r.runs.Load() > 1 {
+					if StepAttempt(ctx); r.runs.Load() > 1 {
 						return stepsOf("mirror")(ctx, task)
 					}
 					// A failed try with output ends its run.
 					return errors.Join(stepsOf("origin")(ctx, task), task.Emit(ctx, "uploading"), errOutage)
 				}
 				return "done", do(ctx, task, "publish", each.outer, func(ctx context.Context) error {
+					StepAttempt(ctx)
 					return do(ctx, task, "upload", each.inner, upload)
 				})
 			})

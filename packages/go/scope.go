@@ -1,8 +1,10 @@
 package agenthub
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -70,6 +72,11 @@ type scope struct {
 	failures  scopeFailures
 	unwinding unwinding
 	looseEnds looseEnds
+	// The RetryLater that one of its steps has passed on, and how many calls it has refused or cut off. No call starts after it.
+	postponement error
+	refusals     int
+	// The body has read the number of its try, so the next try may make other calls. It needs no lock.
+	knowsTry atomic.Bool
 	// Replaces whatever the body returns.
 	fault error
 	// closed: the body has returned, so no step may begin. ended: the running steps have returned, too.
@@ -143,6 +150,29 @@ func (s *scope) hasTimedOut() bool {
 	}
 	timeout, ok := context.Cause(s.ctx).(*stepTimeoutError)
 	return ok && timeout.step == s.id
+}
+
+// refuseIfPostponed precedes a call, or a write of the state. It ends the run of a loop that ignores the error.
+func (s *scope) refuseIfPostponed() error {
+	if s.postponement != nil && !s.closed {
+		s.refusals++
+	}
+	if s.refusals > maxRefusedCalls && len(s.running) == 0 && !s.job.suspended {
+		s.job.suspend(&idleness{scopes: []*scope{s}})
+	}
+	return s.postponement
+}
+
+// postponementAt returns the postponement if it replaces the end of the scope, which may still give up, or choose another delay.
+// After a refused call it may not, because that call may have been a compensation.
+func (s *scope) postponementAt(err error) error {
+	if s.postponement == nil || s.hasTimedOut() {
+		return nil
+	}
+	if err != nil && s.refusals == 0 && (classify(err).kind == kindPermanent || classify(err).kind == kindRetryLater) {
+		return nil
+	}
+	return s.postponement
 }
 
 // emit appends a chunk to the output of the task, unless readers already have it.
@@ -222,6 +252,7 @@ func (s *scope) close(err error) {
 	if err == nil {
 		s.checkReturn()
 	}
+	err = cmp.Or(s.postponementAt(err), err)
 	s.awaitHoldBeforeClose()
 	s.closed = true
 	unawaited := s.unawaitedCalls(err)
@@ -271,6 +302,10 @@ func (s *scope) settleFailures(err error) {
 	for _, call := range calls {
 		s.mayBeCompensated = s.mayBeCompensated || call.endsRetries
 		if call.runsAgain == runsInRetry && call.needsDiscard {
+			// An earlier run has got further after it has cancelled the call, so its later calls stay due.
+			if call.cancellation == context.Canceled && len(s.replay.due.blocking(callLabel{})) > 0 {
+				j.writeMarker(call.id, keptMethod)
+			}
 			j.discard(call.scopeCall)
 		}
 	}

@@ -29,6 +29,8 @@ type scopeCall struct {
 	sleepsBefore int
 	// No cancellation replaces the recorded outcome: an earlier run may have acted on it, or only the replay is late.
 	isFixed bool
+	// An earlier run or try has made the call.
+	isKnown bool
 	// How many outcomes the scope had got with this one.
 	handed int
 
@@ -99,6 +101,9 @@ func (c *scopeCall) admit() (err error) {
 	if j.suspended {
 		return s.refuseCall(c)
 	}
+	if err := s.refuseIfPostponed(); err != nil {
+		return err
+	}
 	if err := c.checkAllowed(); err != nil {
 		return err
 	}
@@ -115,7 +120,7 @@ func (c *scopeCall) admit() (err error) {
 		j.journal = &journal{}
 	}
 	// An older SDK may have recorded such a call, whose outcome is still valid.
-	if len(s.running) > 0 && !j.journal.calls.known[c.id] {
+	if c.isKnown = j.journal.calls.known[c.id]; len(s.running) > 0 && !c.isKnown {
 		if err := s.checkContext(describeCall(c.name)); err != nil {
 			return err
 		}
@@ -227,7 +232,7 @@ func (c *scopeCall) checkNamesake() error {
 	if put(&s.namesakes, key, c); mistake == "" {
 		return nil
 	}
-	return c.refuse(s.job.journal.calls.known[c.id], fmt.Sprintf(mistake, call))
+	return c.refuse(c.isKnown, fmt.Sprintf(mistake, call))
 }
 
 // refuse is [job.refuse] for a pending call, which ends unless OnChange accepts the mistake.
@@ -352,8 +357,12 @@ func (c *scopeCall) interrupt(err error) error {
 
 // pass ends the call with an error that later runs don't get.
 func (c *scopeCall) pass(err error) error {
-	if !c.hasEnded && !isMisuse(err) {
-		c.scope.failures.hasUnrecorded = true
+	if s := c.scope; !c.hasEnded && !isMisuse(err) {
+		s.failures.hasUnrecorded = true
+		// The step runs again, so a later call would precede it, or undo what it needs.
+		if c.kind == callStep && !s.closed && classify(err).kind == kindRetryLater {
+			s.postponement = cmp.Or(s.postponement, err)
+		}
 	}
 	return c.interrupt(err)
 }

@@ -62,10 +62,10 @@ func (s *scope) refuseUnawaited(calls []*scopeCall) {
 		switch call := describeCall(c.name); {
 		case j.output.ctx.Err() != nil || j.isHeld() || s.fault != nil:
 		case !isCutOff && c.failure == nil && c.interruption == nil:
-		case s.outer != nil && j.journal.calls.known[c.id] && !j.holdsOnChange():
+		case s.outer != nil && c.isKnown && !j.holdsOnChange():
 			j.warn(warningOfAcceptance(s.name() + " has returned without the outcome of " + call))
 		case isCutOff:
-			s.fault = j.refuse(s.outer == nil && j.journal.calls.known[c.id], fmt.Sprintf("%s has returned while %s was pending in a goroutine, "+
+			s.fault = j.refuse(s.outer == nil && c.isKnown, fmt.Sprintf("%s has returned while %s was pending in a goroutine, "+
 				"so nothing gets its outcome; wait for that goroutine, or cancel the ctx of the call", s.name(), call))
 		default:
 			s.fault = j.refuse(s.outer == nil && c.isRecorded, fmt.Sprintf("%s has failed in a goroutine after %s had returned; "+

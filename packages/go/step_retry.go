@@ -40,9 +40,12 @@ func (d StepDefaults) or(fallback StepDefaults) StepDefaults {
 }
 
 // StepAttempt returns the number of the current try of the innermost step of ctx, from 1, and whether its error would be
-// final. If retry is off, these are 1 and false.
+// final. If retry is off, these are 1 and false. If a try calls StepAttempt, the next one may make other inner calls.
 func StepAttempt(ctx context.Context) (number int, isLast bool) {
 	try := tryOf(ctx, "StepAttempt")
+	if step, ok := ctx.Value(scopeKey{}).(*scope); ok {
+		step.knowsTry.Store(true)
+	}
 	return max(try.number, 1), try.isLast
 }
 

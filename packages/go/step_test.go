@@ -291,13 +291,15 @@ func TestMisuseOfStepsFailsTheTaskAndIsNotRecorded(t *testing.T) {
 			return nil, RetryLater(0, nil)
 		},
 		`step "tool" is called twice with the key "k"`: func(ctx context.Context, task *Task) (any, error) {
-			body := func(context.Context) (any, error) { return nil, RetryLater(0, nil) }
-			Step(ctx, task, "tool", body, &StepOptions{Key: "k"})
+			first, cancel := context.WithCancel(ctx)
+			body := func(context.Context) (any, error) { cancel(); return nil, first.Err() }
+			Step(first, task, "tool", body, &StepOptions{Key: "k"})
 			return Step(ctx, task, "tool", body, &StepOptions{Key: "k"})
 		},
 		"a step that has ended": func(ctx context.Context, task *Task) (any, error) {
 			var kept context.Context
-			Step(ctx, task, "stream", func(ctx context.Context) (any, error) { kept = ctx; return nil, RetryLater(0, nil) }, nil)
+			first, cancel := context.WithCancel(ctx)
+			Step(first, task, "stream", func(ctx context.Context) (any, error) { kept = ctx; cancel(); return nil, ctx.Err() }, nil)
 			return nil, task.Sleep(kept, 0, nil)
 		},
 	} {

@@ -214,7 +214,7 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 	if body.cost == nil && spec.Cost > 0 && r.interruption == nil {
 		body.addCost(spec.Cost)
 	}
-	switch err = cmp.Or(body.fault, err); {
+	switch err = cmp.Or(body.fault, body.postponementAt(err), err); {
 	case r.interruption != nil:
 		return nil, r.interruption
 	// The caller must not take the error of an inner step for the recorded outcome of this step.
@@ -264,6 +264,9 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 	if !mustNotRepeat {
 		r.postpone(record, failure)
 	}
+	if record.RetryAfterMs != nil && !body.knowsTry.Load() && len(j.journal.calls.byScope[r.id]) > 0 {
+		j.writeMarker(r.id, keptMethod)
+	}
 	return record, failure
 }
 
@@ -276,6 +279,7 @@ func (r *stepRun) store(record *pb.Step, result []byte) error {
 	// Before the write, during which the next try of an enclosing step may begin.
 	if r.scope.mayRepeat || record.Error != nil {
 		j.journal.extend().addStep(&recordedStep{Step: record, result: result})
+		r.noteForNextTry(&pb.StreamEvent{Event: &pb.StreamEvent_Step{Step: record}})
 	} else {
 		j.journal.extend().number(r.id)
 		j.journal.scopeAround(r.id).lastStep = r.id

@@ -227,7 +227,7 @@ func (j *job) await(ctx context.Context, name stepName, wait *pb.WaitOpened, acc
 			duration = time.Duration(wait.GetDurationMs()) * time.Millisecond
 		}
 		// In a later run, less time remains until a fixed deadline, so only a new wait is checked.
-		if ctx.Err() == nil && !j.journal.calls.known[c.id] && c.outlastsDeadline(duration) {
+		if ctx.Err() == nil && !c.isKnown && c.outlastsDeadline(duration) {
 			return c.refuse(false, describeCall(name)+" may outlast the deadline of its ctx, which does not apply while the "+
 				"task is suspended; pass a ctx without a deadline, and limit the wait with AskOptions.Timeout or a race with Sleep")
 		}

@@ -144,6 +144,7 @@ func (c *scopeCall) openWait(wait *pb.WaitOpened) {
 		j.open.reopened = number
 	}
 	j.journal.extend().openWait(wait)
+	c.noteForNextTry(&pb.StreamEvent{Event: &pb.StreamEvent_WaitOpened{WaitOpened: wait}})
 	j.open.hasAsked = j.open.hasAsked || wait.Kind == pb.WaitKind_WAIT_KIND_ASK
 	j.touch()
 	_ = j.output.awaitStored(c.ctx, number)

@@ -43,6 +43,13 @@ type unwinding struct {
 // suspend ends all pending calls, so that the handler returns.
 func (j *job) suspend(found *idleness) {
 	j.suspended = true
+	// The waits may need the effect of a postponed step, and a question would commit its output.
+	for _, s := range found.scopes {
+		if s.postponement != nil {
+			j.handler.postponement, j.idle.isRestarting = s.postponement, true
+			j.handler.refusals++
+		}
+	}
 	if !j.idle.isRestarting {
 		j.suspension = &suspension{found.message(j), time.Now(), found.quiet, found.earlierMistakes(j)}
 	}

@@ -123,9 +123,7 @@ func (c *Client) Work(ctx context.Context, mailbox string, handler Handler, opti
 		fail(span, err)
 		class := classify(err)
 		if class.kind == kindRetryLater {
-			released := release(class.after)
-			released.GetReleased().HoldMailbox = class.holdMailbox
-			return released, nil
+			return class.release(), nil
 		}
 		failed := failure(describe(err), class.kind != kindPermanent)
 		failed.GetFailed().PublicError = publicErrorOf(err)

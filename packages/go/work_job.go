@@ -64,11 +64,13 @@ func (j *job) endSteps(err error) (*pb.Settlement, error) {
 	defer j.session.mu.Unlock()
 	err = cmp.Or(j.gate.awaitAbortIfBlocked(&j.handler), err)
 	j.handler.close(err)
-	switch {
+	switch postponement := j.handler.postponementAt(err); {
 	case j.isHeld():
 		return j.heldSettlement(), nil
 	case j.mistake != nil:
 		return nil, j.mistake
+	case postponement != nil && j.outage == nil:
+		return classify(postponement).release(), nil
 	case j.suspension != nil:
 		return j.session.suspensionSettlement(&pb.Suspension{Idle: j.suspension.idle})
 	case j.idle.isRestarting && (j.suspended || err == nil || classify(err).kind == kindSuspend):
@@ -80,6 +82,13 @@ func (j *job) endSteps(err error) (*pb.Settlement, error) {
 			"undone earlier work; set retry on the step that has failed: %w", err))
 	}
 	return nil, err
+}
+
+// release returns the settlement for RetryLater.
+func (c classification) release() *pb.Settlement {
+	released := release(c.after)
+	released.GetReleased().HoldMailbox = c.holdMailbox
+	return released
 }
 
 // fail makes the task fail permanently with its first mistake, whatever the handler returns, and lets no further call start. It

@@ -64,6 +64,8 @@ func (t *Task) Save(ctx context.Context, state any) error {
 		return t.job.stepEndedError("Save")
 	} else if t.job.suspended {
 		return s.refuseOutput(ctx)
+	} else if err := s.refuseIfPostponed(); err != nil {
+		return err
 	}
 	t.job.storeVersion()
 	message := o.extend(proto.Size(content) + fieldOverhead)

@@ -9,7 +9,7 @@ const [inThread, inOtherThread] = [simulationThreads(), simulationThreads()];
 
 describe.each([
   ['handlers', 40],
-  ['last-waits', 5],
+  ['handler-changes', 5],
   ['handler-replays', 5],
 ] as const)('%s', (name, seeds) => {
   test(SIMULATIONS[name].title, () => inThread('runSeeds', name, 1, seeds), TIMEOUT_MS);

@@ -22,5 +22,17 @@ export function toolStep(): ToolStep {
 
 /** Runs a function of the program in its step. An agent inside that function emits no text. */
 export function runAsTool<T>(context: TaskContext, step: RunningStep, body: () => T): T {
-  return runningTool.run({ ...step, signal: step.signal, context }, body);
+  const tool: ToolStep = {
+    context,
+    idempotencyKey: step.idempotencyKey,
+    signal: step.signal,
+    // The step notices whether these are read.
+    get attempt() {
+      return step.attempt;
+    },
+    get isLastAttempt() {
+      return step.isLastAttempt;
+    },
+  };
+  return runningTool.run(tool, body);
 }

@@ -74,6 +74,8 @@ export class Job extends RunningTask implements TaskContext {
       const content = this.session.writes.encode(state, 'state');
       // The state of a body that has timed out would replace a newer one.
       if (this.run?.scope.live.dropReason !== undefined) return Promise.resolve();
+      const refusal = this.run?.scope.live.refuseIfPostponed();
+      if (refusal) throw refusal.error;
       const writer = this.writerFor('save');
       this.storeVersion();
       this.run?.recorder.beginIfNeeded();

@@ -19,6 +19,8 @@ export async function endRun(job: EndingTask, run: Run, thrown: Thrown | undefin
     run.recorder.endMatch();
     await whenAnswered(job);
     run.checkNotFailed();
+    const postponement = run.root.postponementAt(thrown);
+    if (postponement && run.heldReason === undefined && !run.outageDelay) throw postponement.error;
     if (looseEnds.needsTurn && run.canSucceed)
       await new Promise<void>((resolve) => job.deps.clock.soon(resolve));
     if (thrown !== undefined || !run.canSucceed) return;

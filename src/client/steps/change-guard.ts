@@ -7,7 +7,6 @@ import type { OnChange } from './handler-options.ts';
 import { onChangeFor } from './handler-options.ts';
 import type { Thrown } from './host.ts';
 import type { RecordedCall } from './journal/recorded-calls.ts';
-import { markerOf } from './journal/recorded-calls.ts';
 import type { Call, Outcome } from './order/call.ts';
 import type { RunParts } from './run-parts.ts';
 import type { Scope } from './scope.ts';
@@ -130,7 +129,7 @@ export class ChangeGuard {
   admits(scope: Scope, call: Call, blocker: Blocker | undefined): boolean {
     const scheduler = scope.scheduler!;
     if (blocker === undefined || scope.isChanged) return scheduler.isOpen(call);
-    if (!this.isRunning(scope) || !scheduler.isOpen(call)) {
+    if (!scheduler.isOpen(call) || !this.mayContinue(scope, call)) {
       scheduler.setActive(call, false);
       return false;
     }
@@ -176,7 +175,9 @@ export class ChangeGuard {
     // Most questions come in the same turn, so the search starts after that turn.
     return Promise.resolve()
       .then(() => this.until(scope, blockerOf))
-      .then((left) => !left || (this.isRunning(scope) && this.accepts(scope, CHANGES.ignoredAnswer())));
+      .then(
+        (left) => !left || (this.mayContinue(scope, call) && this.accepts(scope, CHANGES.ignoredAnswer())),
+      );
   }
 
   /** Waits until nothing blocks, for as long as the run keeps repeating calls. Resolves with what still blocks. */
@@ -213,8 +214,15 @@ export class ChangeGuard {
     this.movement = undefined;
   }
 
-  private isRunning({ isClosed, ending }: Scope): boolean {
-    return this.run.isLive && !isClosed && ending !== 'thrown';
+  /** For a call that is still blocked. After a postponement, the due calls can't come, so the call gets that error. */
+  private mayContinue(scope: Scope, call: Call): boolean {
+    const refusal = scope.refuseIfPostponed();
+    if (refusal) scope.scheduler!.settle(call, { kind: 'unrecorded', ...refusal });
+    return this.isRunning(scope);
+  }
+
+  private isRunning({ isClosed, ending, postponement }: Scope): boolean {
+    return this.run.isLive && !isClosed && !postponement && ending !== 'thrown';
   }
 
   private async awaitEnd(scope: Scope, thrown: Thrown | undefined): Promise<void> {
@@ -240,7 +248,7 @@ export class ChangeGuard {
     if (!(rejection ? this.diverge(rejection) : this.diverge(message, TO_CONTINUE, reason))) return false;
     scope.due = scope.failures.rejection = undefined;
     scope.isChanged = true;
-    this.run.recorder.mark(markerOf(scope.id));
+    this.run.recorder.mark([scope.id, 'changed']);
     this.moved();
     return true;
   }

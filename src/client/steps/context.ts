@@ -81,7 +81,7 @@ type Produced<Result> = Generator<unknown, Result> | AsyncGenerator<unknown, Res
 export interface RunningStep {
   /** The same in every run of this step, and unique otherwise. Pass it to services that have side effects. */
   readonly idempotencyKey: string;
-  /** The number of this try, from 1. Always 1 without `retry`. */
+  /** The number of this try, from 1. Always 1 without `retry`. If a try reads it, the next one may make other inner calls. */
   readonly attempt: number;
   /** Whether an error of this try is final. Always false without `retry`. */
   readonly isLastAttempt: boolean;

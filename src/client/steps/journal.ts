@@ -228,7 +228,7 @@ export class Journal {
 
   private addProgress(stored: StreamEvent, number: number): void {
     if (PROGRESS.has(stored.event.case)) this.progressNumber = number;
-    this.calls.add(stored, number);
+    this.calls.add(stored.event, number);
   }
 
   private addOther(stored: StreamEvent, number: number): void {
@@ -264,7 +264,7 @@ export class Journal {
     else
       this.tries.set(step.id, { ...tries, failures: tries.failures + 1, count: tries.count + 1, last: step });
     this.handOvers.get(step.id)?.makeOptional();
-    if (step.retryAfterMs !== undefined || step.error?.final) this.calls.removeInside(step.id);
+    if (step.retryAfterMs !== undefined || step.error?.final) this.calls.endTry(step.id);
   }
 
   /** Counts a try after which the step waits for the end of an outage. `atMs` is 0 if the time is unknown. */
@@ -288,7 +288,7 @@ export class Journal {
     const handOvers = this.handOvers.get(outerOf(id));
     const recordedAt = (step ?? this.waits.get(id))?.number;
     const outcomeNumber = recordedAt ?? handOvers?.numberOf(id) ?? Infinity;
-    this.calls.removeFrom(outcomeNumber);
+    this.calls.removeFrom(id, outcomeNumber);
     // A fix may change the payload of a failed sub-task. After a timeout, the sub-task may still succeed.
     if (this.waits.get(id) || (step?.error && step.resultBytes > 0)) this.calls.remove(id);
     handOvers?.discard(id, step?.concurrent ? undefined : recordedAt);

@@ -3,7 +3,7 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import { CONVERTED_REPLAY_VERSION, REPLAY_VERSION } from '../../wire/feature-level.ts';
 import { JournalEntrySchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Step } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import { StepSchema, StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import { HandOverSchema, StepSchema, StepState } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Content } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Chunk } from '../../wire/native/frames/client-batch.ts';
 import type { CallName } from './call-name.ts';
@@ -11,6 +11,7 @@ import type { RunDependencies, RunHost } from './host.ts';
 import type { Journal } from './journal.ts';
 import type { HandOver } from './journal/hand-overs.ts';
 import type { OutputMatch } from './journal/output-match.ts';
+import { markerOf } from './journal/recorded-calls.ts';
 import { outerOf } from './step-ids.ts';
 import { recordOf } from './step-records.ts';
 import type { ReplayWarning } from '../tasks/replay-warning.ts';
@@ -117,8 +118,11 @@ export class Recorder {
     // The output of a step is what readers have of it at its record.
     if (this.match?.steps.has(step.id) && (mayRepeatOutput || step.chunkCount > 0)) this.endMatch();
     step.resultBytes = step.result.length;
-    if (step.state !== StepState.SUCCEEDED || step.id.includes('/'))
-      this.journal.addStep(step, this.journal.nextNumber(), [step.result]);
+    if (step.state !== StepState.SUCCEEDED || step.id.includes('/')) {
+      const number = this.journal.nextNumber();
+      if (step.id.includes('/')) this.journal.calls.add({ case: 'step', value: step }, number);
+      this.journal.addStep(step, number, [step.result]);
+    }
     return this.host.writer().record(recordOf(step, this.deps.session.writes.partBytes));
   }
 
@@ -130,10 +134,13 @@ export class Recorder {
   }
 
   /** Writes a marker, for which no effect waits, and which begins no journal. See `markerOf`. */
-  mark(id: string): void {
-    if (this.deferred) return void this.deferred.push(() => this.mark(id));
+  mark(marked: Parameters<typeof markerOf>[0]): void {
+    if (this.deferred) return void this.deferred.push(() => this.mark(marked));
     if (this.needsHeader) void this.writeHeader();
-    void this.host.writer().addEntry(serialized({ case: 'handOver', value: { id } }));
+    const event = { case: 'handOver', value: create(HandOverSchema, { id: markerOf(marked) }) } as const;
+    if (Array.isArray(marked) || marked.id.includes('/'))
+      this.journal.calls.add(event, this.journal.nextNumber());
+    void this.host.writer().addEntry(serialized(event));
   }
 
   add(entry: NewEntry): void {

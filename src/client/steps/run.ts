@@ -4,6 +4,7 @@ import { unlessAborted } from '../../std/timeout.ts';
 import type { Suspension } from '../../wire/native/frames/client-batch.ts';
 import { shared } from '../base/brand.ts';
 import { TaskSuspended, unrecordedErrors } from '../tasks/failures.ts';
+import { failureOf } from '../tasks/handler-error.ts';
 import type { SizedContent } from '../session/lease-writer.ts';
 import type { CallName, Method } from './call-name.ts';
 import { kindOf } from './call-name.ts';
@@ -13,7 +14,6 @@ import type { RunDependencies, RunHost, Thrown } from './host.ts';
 import { IdleParent } from './idle-parent.ts';
 import type { Journal } from './journal.ts';
 import { endsMuting } from './journal/muting.ts';
-import { markerOf } from './journal/recorded-calls.ts';
 import { LooseEnds } from './loose-ends.ts';
 import { Call } from './order/call.ts';
 import type { Outcome } from './order/call.ts';
@@ -245,7 +245,7 @@ export class Run {
 
   /** Records a call that has no event of its own yet, so that later runs must repeat it. */
   mark({ id }: Scope, call: CallName): void {
-    if (!this.journal.calls.of(id)?.get(call.id)?.name) this.recorder.mark(markerOf(call));
+    if (!this.journal.calls.of(id)?.get(call.id)?.name) this.recorder.mark(call);
   }
 
   /** See `TaskContext.emit`. */
@@ -331,9 +331,10 @@ export class Run {
   }
 
   /** Call when the code of a scope has ended. Waits for its inner steps, and discards those that have caused its error. */
-  async close(scope: Scope, thrown: Thrown | undefined): Promise<void> {
-    const ending = this.changes.end(scope, thrown);
+  async close(scope: Scope, ended: Thrown | undefined): Promise<void> {
+    const ending = this.changes.end(scope, ended);
     if (ending !== undefined) await ending;
+    const thrown = scope.postponementAt(ended) ?? ended;
     const closing = this.closeCalls(scope, thrown);
     // The outcome of the body depends on its rejection of a result, so that outcome must not be recorded.
     if (ending && scope.failures.rejection && this.heldReason !== undefined && scope !== this.root)
@@ -352,7 +353,12 @@ export class Run {
     scope.isFinal ||= isFinal;
     const plan = canPlan && planOf(calls, this.journal);
     if (plan) this.recorder.add({ case: 'replayPlan', value: plan });
-    for (const { call, runsAgain } of calls) if (runsAgain === 'retry') this.recorder.discard(call);
+    for (const { call, runsAgain, isIntended } of calls) {
+      if (runsAgain !== 'retry') continue;
+      // An earlier run has got further after it has cancelled the call, so its later calls stay due.
+      if (isIntended && this.changes.isBehind(scope)) this.recorder.mark([call.id, 'kept']);
+      this.recorder.discard(call);
+    }
     for (const call of scope.failures.rejectedBy(thrown.error))
       this.recorder.discard(call, this.journal.rejections.get(call.id));
   }
@@ -387,7 +393,7 @@ export class Run {
       this.unwinding.called(scope);
       return { error: this.unwinding.error };
     }
-    const failure = this.stopped ?? this.fatal;
+    const failure = this.stopped ?? this.fatal ?? scope.refuseIfPostponed();
     if (failure !== undefined) return failure;
     const isSuspended = scope.isClosed
       ? this.isSuspended
@@ -457,6 +463,7 @@ export class Run {
     const { id, outcome, recordedAt, isConcurrent } = call;
     if (scope.span && call.kind === 'wait') traceWait(this.journal, scope, call, this.deps.clock.now());
     if (call.isKnown) this.changes.moved();
+    if (call.kind === 'step' && outcome?.kind === 'unrecorded') this.postponeAfter(scope, outcome.error);
     this.isReplaying &&= this.hasContinuedAfter(scope, call);
     // A step that has ended in this run follows the suspension, even if the scope has left out earlier items.
     const endedAt = recordedAt ?? (call.kind === 'step' && outcome?.kind !== 'unrecorded' ? Infinity : 0);
@@ -470,6 +477,14 @@ export class Run {
     const isIntended = outcome.kind === 'cancelled' && !outcome.timedOut;
     const wasHandled = this.journal.wasPassed(id, recordedAt ?? call.entry?.number ?? Infinity);
     scope.failures.handed({ call, error: outcome.error, isConcurrent, wasHandled, isIntended });
+  }
+
+  /** The step runs again, so a later call would precede it, or undo what it needs. */
+  private postponeAfter(scope: Scope, error: unknown): void {
+    if (scope.isClosed || scope.postponement || failureOf(error).kind !== 'later') return;
+    scope.postponement = { error: ignoreIfUnhandled(error) };
+    this.guardOf(scope).addBranches(scope.scheduler!.pending.size);
+    this.changes.moved();
   }
 
   /** Whether the journal shows that an earlier run has got this outcome, and has continued. */
@@ -493,7 +508,12 @@ export class Run {
       inner.drop(ignoreIfUnhandled(new HubError('cancelled', 'the caller of the step has ended')));
   }
 
-  private unwind(idle: Idle | undefined): void {
+  private unwind(blocked: Idle | undefined): void {
+    // The waits may need the effect of the postponed step, and a question would commit its output.
+    const postponed = this.root.tree.find(({ postponement }) => postponement);
+    this.root.postponement ??= postponed?.postponement;
+    this.root.isCutShort = true;
+    const idle = postponed ? undefined : blocked;
     for (const { scheduler } of idle ? this.root.tree : [])
       for (const call of scheduler?.pending ?? [])
         if (

@@ -19,9 +19,7 @@ export interface Failure {
 }
 
 /** A failed call with what happens to it. */
-export interface DecidedCall extends FailureDecision {
-  readonly call: CallName;
-}
+export interface DecidedCall extends FailureDecision, Pick<Failure, 'call' | 'isIntended'> {}
 
 interface Tracked extends Failure {
   /** The number of the scope's calls when it has got the error. */
@@ -133,6 +131,7 @@ export class ScopeFailures {
       calls: decideFailures(facts, end).map((decision, at) => ({
         ...decision,
         call: this.failures[at]!.call,
+        isIntended: this.failures[at]!.isIntended === true,
       })),
       outage: escaped.length > 0 ? { retryAfterMs, isFinal: final.size > 0 } : undefined,
       isFinal: facts.some((one) => one.kind !== 'final' && one.mayBeCompensated && isCause(one, end)),

@@ -1,8 +1,10 @@
 import { MAX_COST } from '../../wire/native/tasks/task-options.ts';
+import { failureOf } from '../tasks/handler-error.ts';
 import type { Processing } from '../tasks/traces.ts';
 import type { SubtaskIds } from '../subtasks/subtask-ids.ts';
 import type { CallName, Role } from './call-name.ts';
 import type { DueCalls } from './due-calls.ts';
+import type { Thrown } from './host.ts';
 import type { Muting } from './journal/muting.ts';
 import type { Scheduler } from './order/scheduler.ts';
 import type { EscapedOutage } from './outages.ts';
@@ -61,6 +63,12 @@ export class Scope {
   streamFailure: { readonly error: unknown; readonly overridesResult: boolean } | undefined;
   /** Set by an adapter if the code has given an answer other than its result. */
   hasAnswer = false;
+  /** The `RetryLater` that one of its steps has passed on. No call starts after it. */
+  postponement: Thrown | undefined;
+  /** Whether the postponement has refused or cut off a call, such as a compensation. */
+  isCutShort = false;
+  /** Whether the body has read the number of its try, so that the next try may make other calls. */
+  knowsTry = false;
   /** The outage that has ended its code, if any. */
   outage: EscapedOutage | undefined;
   /** Whether its error is final, because another execution could combine a new outcome with an old effect. */
@@ -130,6 +138,19 @@ export class Scope {
   failureBehind(returned: unknown): Scope['streamFailure'] {
     const isEmpty = !this.hasAnswer && (returned === undefined || returned === '');
     return isEmpty || this.streamFailure?.overridesResult ? this.streamFailure : undefined;
+  }
+
+  /** Call before a call, or a write of the state. */
+  refuseIfPostponed(): Thrown | undefined {
+    if (this.postponement && !this.isClosed) this.isCutShort = true;
+    return this.postponement;
+  }
+
+  /** The postponement, if it replaces the end of the code. The code may still give up, or choose another delay. */
+  postponementAt(thrown: Thrown | undefined): Thrown | undefined {
+    if (this.postponement === undefined || this.dropReason !== undefined) return undefined;
+    const stands = thrown && !this.isCutShort && failureOf(thrown.error).kind !== 'attempt';
+    return stands ? undefined : this.postponement;
   }
 
   /** Call when the code gives another answer, which may be its fallback for a failed stream. */

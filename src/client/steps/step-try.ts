@@ -59,18 +59,28 @@ export type TryOutcome =
 /** The signal is created on demand, because it is expensive, and most bodies don't use it. */
 class TryInfo implements RunningStep {
   readonly idempotencyKey: string;
-  readonly attempt: number;
-  readonly isLastAttempt: boolean;
+  readonly #attempt: number;
+  readonly #isLastAttempt: boolean;
   readonly #run: Run;
   readonly #scope: Scope;
   #signal: AbortSignal | undefined;
 
   constructor(run: Run, scope: Scope, attempt: number, isLastAttempt: boolean) {
     this.idempotencyKey = idempotencyKeyOf(run.host.origin, scope.id);
-    this.attempt = attempt;
-    this.isLastAttempt = isLastAttempt;
+    this.#attempt = attempt;
+    this.#isLastAttempt = isLastAttempt;
     this.#run = run;
     this.#scope = scope;
+  }
+
+  get attempt(): number {
+    this.#scope.knowsTry = true;
+    return this.#attempt;
+  }
+
+  get isLastAttempt(): boolean {
+    this.#scope.knowsTry = true;
+    return this.#isLastAttempt;
   }
 
   get signal(): AbortSignal {
@@ -162,7 +172,7 @@ export class StepTry {
     run.checkNotCutOff();
     if (scope.hasMistake) run.checkNotFailed();
     if (scope.dropReason !== undefined && step.outer.hasEnded) throw scope.dropReason;
-    return thrown ?? { value };
+    return scope.postponementAt(thrown) ?? thrown ?? { value };
   }
 
   /** A body that still runs, or that has returned after all, has its effect beside that of the next try. */
@@ -297,6 +307,8 @@ export class StepTry {
     const message =
       error.outageMs === undefined ? 'a step failed, and is tried again' : 'a step has met an outage';
     this.log('warn', { err: cause, afterMs }, message);
+    if (!scope.knowsTry && this.run.journal.calls.of(scope.id)?.size)
+      this.run.recorder.mark([scope.id, 'kept']);
     await this.record(scope, { state: StepState.FAILED, error, retryAfterMs: afterMs });
     return {
       kind: 'retry',

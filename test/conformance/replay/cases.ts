@@ -67,8 +67,10 @@ function withinLimits({ hasKeys, body }: Program): Program {
   // Waits for inputs of one name are told apart by their order alone, like steps without keys.
   const named = (op: Instruction): Instruction =>
     op.do === 'receive' || op.do === 'take' ? { ...op, name: `name${op.label}` } : op;
+  // A body that reads the number of its try may rightly make other calls in the next one.
+  const unaware = (op: Instruction): Instruction => (op.do === 'step' ? { ...op, ignoresTry: true } : op);
   const program = labelled({ hasKeys, body });
-  return { hasKeys, body: mapBlocks(program.body, (block) => block.map(named)) };
+  return { hasKeys, body: mapBlocks(program.body, (block) => block.map(named).map(unaware)) };
 }
 
 function randomPoints(random: SeededRandom, count: number): number[] {

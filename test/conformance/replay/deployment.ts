@@ -6,7 +6,7 @@ import type { Program } from './program.ts';
 
 /**
  * Chooses the code of each run of one task. The code changes only while the task waits or is held. It does not change
- * during a delay between tries, because `hold` does not protect a step that waits for its next try.
+ * during a delay between tries, because a body that has read the number of its try may make other calls in the next one.
  *
  * `rollback`: the new code is deployed at a random wait, and a hold undoes the last deployment. `mixed`: any worker is next.
  */

@@ -5,6 +5,7 @@ const USUAL: Record<string, unknown> = {
   ...plainStep(''),
   cancels: false,
   fails: false,
+  ignoresTry: false,
   isBusy: false,
   varies: false,
 };

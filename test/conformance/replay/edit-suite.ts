@@ -7,7 +7,7 @@ import type { Dialect } from './generator.ts';
 import { randomProgram } from './generator.ts';
 import type { Mutation } from './interrupter.ts';
 import { combined } from './interrupter.ts';
-import { HELD_CHANGES, STEP_STOPS_ASKING } from './known-cases.ts';
+import { HELD_CHANGES, STEP_STOPS_ASKING, STOPS_CANCELLING } from './known-cases.ts';
 import { CHANGE_BUGS } from './planted-bugs.ts';
 import type { Block, Program } from './program.ts';
 import { plainStep } from './program.ts';
@@ -112,7 +112,10 @@ export function describeEdits(
     await deployAtFirstWait(paying('pay'), paying('renamed'));
   }
 
-  const heldChanges = Object.entries(HELD_CHANGES).map(
+  const heldChanges = Object.entries({
+    ...HELD_CHANGES,
+    ...(dialect.canCancel && { 'the new code does not cancel a sleep': STOPS_CANCELLING }),
+  }).map(
     ([title, change]) =>
       [
         `a task is held until the rollback, if ${title}`,

@@ -67,6 +67,21 @@ export function editable(program: Program): Program {
   return labelled({ ...program, body: mapBlocks(asking, (block) => block.map(notBusy)) });
 }
 
+/**
+ * For the replay of dead letters. A replay also runs the failed inner step that a failed step has ended with, because the body
+ * may have wrapped its error. So no call fails inside a step that fails.
+ */
+export function replayable({ hasKeys, body }: Program): Program {
+  const inSteps = (outer: Block, change: (step: Step) => Step): Block =>
+    mapBlocks(outer, (block) => block.map((op) => (op.do === 'step' ? change(op) : op)));
+  const reliable = (step: Step): Step => ({ ...step, failures: 0, timeoutMs: 0 });
+  const changed = inSteps(body, (step) =>
+    step.failures > 0 ? { ...step, body: inSteps(step.body, reliable) } : step,
+  );
+  // A dead letter without a finished step would start anew.
+  return { hasKeys, body: [plainStep('first'), ...changed] };
+}
+
 /** Applies the edit at a random position, if there is one. */
 export function edited(program: Program, edit: Edit, random: SeededRandom): Program {
   const editAt = (target: number): { body: Block; positions: number } => {

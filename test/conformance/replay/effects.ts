@@ -29,19 +29,18 @@ const EXCEPTIONS = {
   // A sub-task does not wait until its parent's record of it is stored.
   'a sub-task that was sent during a crash': ({ cause }) =>
     cause?.kind === 'subtask' && cause.followsCrash === true,
-  // The next try may rightly make other calls.
-  'a call inside a try that has failed': ({ path, later }, notes) =>
-    later.some(
-      (note) =>
-        path.startsWith(`${note.path}/`) &&
-        (note.kind === 'fact' ? isError(note.value) : note.kind === 'begins' && isNextTry(note, notes)),
-    ),
   // The next attempt may lack the error, and with it the calls that have followed it.
   'a call that has ended only after an error, in an attempt that this error ends': (
     { path, cause },
     notes,
   ) => {
-    const error = notes.findIndex(({ kind, run }) => kind === 'outage' && run === cause?.run);
+    // A run that does not execute the failing step gets the error that the previous run has recorded.
+    const isLive = notes.some(
+      ({ kind, value, run }) => run === cause?.run && (kind === 'outage' || value === 'available'),
+    );
+    const error = notes.findIndex(
+      ({ kind, run }) => kind === 'outage' && run + Number(!isLive) === cause?.run,
+    );
     return (
       error >= 0 &&
       !notes
@@ -70,13 +69,6 @@ interface Way {
 const pathOf = (text: string): string => /^[^=@]*/.exec(text)![0];
 const isError = (outcome: string): boolean => /^(error|final) /.test(outcome);
 const goesOn = ({ throws, gap }: Way): boolean => !throws && gap === undefined;
-
-function isNextTry(body: Note, notes: readonly Note[]): boolean {
-  const previous = notes
-    .slice(0, notes.indexOf(body))
-    .findLast(({ kind, path }) => kind === 'begins' && path === body.path);
-  return previous?.scope.split(':')[1] !== body.scope.split(':')[1];
-}
 
 /** Yields the violations of the rule. */
 export function* hasUndisturbedEffects(evidence: Evidence): Iterable<string> {

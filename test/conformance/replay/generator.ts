@@ -31,8 +31,6 @@ interface Place {
   /** Whether a `try` catches its error, and whether its error would end the attempt at once. */
   readonly mayThrow: boolean;
   readonly mayEndAttempt: boolean;
-  /** Whether `RetryLater` would end the run, and no `finally` would react to it. */
-  readonly mayPostpone: boolean;
   /** Whether its scope throws an error of its own. That may be a wrapped error, so the next try repeats a call that has failed. */
   readonly isInFailingStep: boolean;
   /** Only one `receive` of a name may be pending. */
@@ -41,14 +39,7 @@ interface Place {
 
 const HANDLER: Place = {
   ...{ depth: 0, isInStep: false, isInFailingStep: false, isInBranch: false, isTimed: false },
-  ...{
-    mayWait: true,
-    mayEmit: true,
-    mayThrow: false,
-    mayEndAttempt: true,
-    mayPostpone: true,
-    ownsMail: true,
-  },
+  ...{ mayWait: true, mayEmit: true, mayThrow: false, mayEndAttempt: true, ownsMail: true },
 };
 
 type Choice<T> = readonly [weight: number | false, draw: () => T];
@@ -145,16 +136,10 @@ export function randomProgram(
     const isSlow = place.mayWait && failures === 1 && maxAttempts > 1 && longBackoffs-- > 0;
     const mayWait = place.mayWait && random.chance(0.4);
     const mayThrow = maxAttempts > 0 && random.chance(0.3);
-    const isBusy = place.mayPostpone && timeoutMs === 0 && random.chance(place.isInBranch ? 0.15 : 0.03);
+    const isBusy = timeoutMs === 0 && random.chance(place.isInBranch || place.mayThrow ? 0.15 : 0.03);
     // A question commits the output before it, even if the try fails later.
-    const mayEmit = place.mayEmit && !(mayWait && maxAttempts > 0) && !isBusy;
-    const scope = {
-      isInStep: true,
-      isInBranch: false,
-      isTimed: false,
-      mayEndAttempt: false,
-      mayPostpone: false,
-    };
+    const mayEmit = place.mayEmit && !(mayWait && maxAttempts > 0);
+    const scope = { isInStep: true, isInBranch: false, isTimed: false, mayEndAttempt: false };
     const length = timeoutMs > 0 || place.depth >= MAX_DEPTH ? 0 : random.below(calls < CALLS ? 3 : 2);
     return {
       do: 'step',
@@ -162,6 +147,7 @@ export function randomProgram(
       delaysMs: delays(30),
       ...{ failures, maxAttempts, timeoutMs, backoffMs: isSlow ? LONG_BACKOFF_MS : 2 },
       isBusy,
+      ignoresTry: failures === 1 && maxAttempts > 1 && timeoutMs === 0 && !isBusy && seed % 2 === 0,
       // Only a final error is safe to compensate.
       rethrows: place.mayThrow && maxAttempts > 0,
       body: block(
@@ -182,7 +168,6 @@ export function randomProgram(
         isInBranch: true,
         isTimed: place.isTimed || hasLosers,
         mayEndAttempt: place.mayEndAttempt && kind === 'all' && !hasKeys,
-        mayPostpone: place.mayPostpone && !hasLosers && !cancels,
         ownsMail: place.ownsMail && index === 0 && !hasLosers,
       });
       // A cancelled `receive` must leave its input to the next one.
@@ -226,7 +211,7 @@ export function randomProgram(
   }
 
   function attempt(place: Place): Instruction {
-    const after = inner(place, { mayEndAttempt: false, mayPostpone: false });
+    const after = inner(place, { mayEndAttempt: false });
     const guarded = { ...after, mayThrow: true };
     return {
       do: 'try',

@@ -7,7 +7,10 @@ import { plainStep } from './program.ts';
 const ASK: Instruction = { do: 'ask', timeoutMs: 0, label: 'ask' };
 const OUTAGE: Instruction = { do: 'outage', label: 'outage' };
 const PAY = plainStep('pay');
+const BUSY = plainStep('pay', { isBusy: true });
+const EMIT: Instruction = { do: 'emit', varies: false, label: 'emit' };
 const SLEEP: Instruction = { do: 'sleep', ms: 200, label: 'sleep' };
+const LONG_SLEEP: Instruction = { ...SLEEP, ms: 2000 };
 const LATER_SLEEP: Instruction = { ...SLEEP, label: 'later' };
 
 const all = (...branches: Block[]): Join => ({ do: 'all', cancels: false, branches });
@@ -18,6 +21,17 @@ const pause = (...delaysMs: number[]): Instruction => ({
 });
 const request = (fails: boolean): Instruction => ({ do: 'request', fails, label: 'request' });
 const locked: Instruction = { do: 'locked', body: [plainStep('send'), SLEEP] };
+
+/** Locks, pays, and unlocks. The steps share their name. */
+const guarded = (reaction: 'catch' | 'finally'): Block => [
+  plainStep('lock', { name: 'pay' }),
+  { do: 'try', body: [BUSY], catch: [], finally: [], [reaction]: [plainStep('unlock', { name: 'pay' })] },
+];
+const settled = (...branches: Block[]): Join => ({ ...all(...branches), do: 'allSettled' });
+const race = (...branches: Block[]): Join => ({ do: 'race', cancels: true, branches });
+/** Its output makes the next try run in another delivery. */
+const retried = (...body: Block): Instruction =>
+  plainStep('book', { failures: 1, maxAttempts: 2, ignoresTry: true, body: [EMIT, ...body] });
 
 const unchanged = (...body: Block): Case => ({
   program: { hasKeys: true, body: [...body, plainStep('end')] },
@@ -39,8 +53,23 @@ export const RIGHT_HANDLERS: Record<string, Case> = {
   ),
   'RetryLater beside a question': unchanged({
     do: 'early',
-    branches: [[plainStep('pay', { isBusy: true })], [ASK]],
+    branches: [[BUSY], [ASK]],
   }),
+  'RetryLater before a finally': unchanged(...guarded('finally')),
+  'RetryLater before a catch': unchanged(...guarded('catch')),
+  'RetryLater before a finally inside a step': unchanged(plainStep('book', { body: guarded('finally') })),
+  'RetryLater before a finally in a fan-out': unchanged(settled(guarded('finally'), [ASK], [request(false)])),
+  'RetryLater that is ignored before the return': {
+    program: { hasKeys: true, body: [{ do: 'try', body: [BUSY], catch: [], finally: [] }] },
+    points: [],
+  },
+  'output and RetryLater beside a question': unchanged(
+    settled([plainStep('pay', { isBusy: true, body: [EMIT] })], [ASK]),
+  ),
+  'RetryLater beside a question inside a step': unchanged(
+    plainStep('book', { body: [settled([plainStep('pay', { isBusy: true, body: [EMIT] })], [ASK])] }),
+  ),
+  'a second try that repeats the calls of the first': unchanged(retried(PAY, request(false))),
   'a semaphore that admits another item first': unchanged({
     ...all([pause(0, 30, 30), locked], [pause(30), locked]),
     do: 'allSettled',
@@ -58,7 +87,7 @@ export const RIGHT_HANDLERS: Record<string, Case> = {
   'output after a loop over the remaining items and a long retry delay': unchanged(
     { do: 'remaining', times: 3, body: [plainStep('send')] },
     plainStep('retried', { failures: 1, maxAttempts: 2, backoffMs: 11_000 }),
-    { do: 'emit', varies: false, label: 'emit' },
+    EMIT,
   ),
   'a loop over the remaining items beside a later question': unchanged(
     all(
@@ -109,6 +138,12 @@ export const RIGHT_HANDLERS: Record<string, Case> = {
 /** The body runs before an SDK can see that it leaves out the question, so the task fails. */
 export const STEP_STOPS_ASKING = deployed([plainStep('pay', { body: [ASK] })], [PAY]);
 
+/** The sleep of the new code gets the recorded cancellation. The task must be held, as for {@link HELD_CHANGES}. */
+export const STOPS_CANCELLING = deployed(
+  [race([PAY], [LONG_SLEEP]), ASK],
+  [race([PAY, plainStep('check')], [LONG_SLEEP]), ASK],
+);
+
 /** The new code must hold each of these tasks, and the old code must then finish it. */
 export const HELD_CHANGES = {
   'a step is renamed after an error': deployed(
@@ -120,6 +155,10 @@ export const HELD_CHANGES = {
     points: [2],
   },
   'a step is added before a finished one': deployed([PAY, OUTAGE], [plainStep('check'), PAY, OUTAGE]),
+  'an inner step is renamed between two tries': deployed(
+    [retried(PAY)],
+    [retried(plainStep('pay', { name: 'renamed' }))],
+  ),
   'a sub-task has another payload after an error': deployed(
     [PAY, request(false), OUTAGE],
     [PAY, request(true), OUTAGE],

@@ -173,7 +173,7 @@ function forget(idOf: (event: Event, code: readonly Instruction[]) => string | f
   };
 }
 
-/** Bugs in the rule that a run repeats its recorded calls. The hints are seeds of the simulation `last-waits`. */
+/** Bugs in the rule that a run repeats its recorded calls. The hints are seeds of the simulation `handler-changes`. */
 export const CHANGE_BUGS: Readonly<Record<string, ChangeBug>> = {
   'a run need not repeat a finished step': {
     ...forget(

@@ -47,6 +47,7 @@ type Operation =
   | { readonly do: 'locked'; readonly body: Block }
   /** The digest of the facts selects the branch. */
   | { readonly do: 'switch'; readonly branches: readonly Block[] }
+  /** Catches the error of a step, and `RetryLater`. Inside a step, it throws the latter again, because the body's end is an effect. */
   | { readonly do: 'try'; readonly body: Block; readonly catch: Block; readonly finally: Block }
   /** A step without `retry` whose error ends the first two attempts. */
   | { readonly do: 'outage' };
@@ -67,6 +68,8 @@ export interface Step {
   readonly failures: number;
   /** The body ends with `RetryLater`, unless it has ended in an earlier run. */
   readonly isBusy?: boolean;
+  /** The body does not read the number of its try. It counts as try 2 once it has ended. */
+  readonly ignoresTry?: boolean;
   /** 0: no retry policy. */
   readonly maxAttempts: number;
   /** The step has no option `retry`, so `maxAttempts` does not apply. */

@@ -2,6 +2,7 @@ import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { planOf } from './cases.ts';
 import { describeEdits } from './edit-suite.ts';
+import { replayable } from './edits.ts';
 import { FAILING_HANDLERS, whenCallRunsAgain } from './failing-handlers.ts';
 import { randomProgram } from './generator.ts';
 import { INTERPRETERS } from './interpreters.ts';
@@ -59,9 +60,7 @@ export function describeRandomHandlers(seeds: string, form: 'short' | 'full'): v
     );
 
     async function checkDeadLetters(seed: number): Promise<void> {
-      const { hasKeys, body } = randomProgram(seed, interpreter);
-      // A dead letter without a finished step would start anew.
-      const program = { hasKeys, body: [plainStep('first'), ...body] };
+      const program = replayable(randomProgram(seed, interpreter));
       const deadLetters = { maxAttempts: 1, maxReplays: 10 };
       const trials = await Promise.all(
         [2, 3, 4, 5].map((point) =>

@@ -322,10 +322,10 @@ export const SIMULATIONS = {
     seeds: { short: 50, nightly: 500 },
     load: async () => (await import('./handlers/run.ts')).runReplays,
   },
-  'last-waits': {
+  'handler-changes': {
     title: 'random handlers in the TypeScript SDK whose code changes after a crash, an error or a wait',
     seeds: { short: 100, nightly: 2000 },
-    load: async () => (await import('./handlers/run.ts')).runLastWaits,
+    load: async () => (await import('./handlers/run.ts')).runChanges,
   },
   answerers: {
     title: 'one broker with faults, whose waits get the inputs of strangers, and answers without a number',

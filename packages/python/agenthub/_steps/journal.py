@@ -165,7 +165,7 @@ class Journal:
 
     def begin_run(self, continues_attempt: bool) -> None:
         """Follows the rule of readers: an attempt discards the output since the last question."""
-        self.progress_number, self.progress.is_folded = self._last_progress, True
+        self.progress_number = self._last_progress
         self.last_id = max(self._numbers, key=self._numbers.__getitem__, default="")
         self.last_number = self._numbers.get(self.last_id, 0)
         if not continues_attempt:
@@ -259,7 +259,7 @@ class Journal:
         step, wait = self.steps.get(call_id), self.wait_records.by_id.get(call_id)
         recorded_at = step.number if step else wait.end_number if wait else 0
         outcome_number = recorded_at or entries.number_of(call_id) or self.count
-        self.progress.remove_from(outcome_number)
+        self.progress.remove_from(call_id, outcome_number)
         if wait or (step and step.error and step.result):
             self.progress.remove(call_id)
         entries.discard(self.count, call_id, self._numbers.get(call_id, self.count))

@@ -11,6 +11,8 @@ MARKER_PREFIX = "idle/"
 """Begins the id of a `HandOver` that has no position, and records a call or an accepted change. Older SDKs ignore it."""
 MARKER_BYTES = 512
 CHANGED = "changed"
+KEPT = "kept"
+"""The next failed try or discard of the call excuses no other call."""
 WAIT_METHODS = {
     stream_pb2.WAIT_KIND_ASK: "ask",
     stream_pb2.WAIT_KIND_RECEIVE: "receive",
@@ -20,7 +22,7 @@ WAIT_METHODS = {
 
 
 def marker(*fields: str) -> stream_pb2.HandOver:
-    """For the id, the method, the name and the key of a call, or for the id of a scope and `CHANGED`."""
+    """For the id, the method, the name and the key of a call, or for an id and `CHANGED` or `KEPT`."""
     text = MARKER_PREFIX + "\n".join(fields)
     return stream_pb2.HandOver(id=text.encode(errors="replace")[:MARKER_BYTES].decode(errors="ignore"))
 
@@ -48,11 +50,10 @@ class Progress:
         """The ids of all calls with an event, including withdrawn and discarded calls, and steps that were cut off."""
         self.recorded: defaultdict[str, dict[str, RecordedCall]] = defaultdict(dict)
         """By scope and id, oldest first: the calls that the scope must repeat."""
-        self.is_folded = False
-        """Set when the run begins. Its own calls need not be repeated by its later tries."""
         self.has_steps_or_markers = False
         self._order: list[tuple[int, RecordedCall]] = []
         self._positions: dict[str, int] = {}
+        self._kept: set[str] = set()
 
     def suspension_of(self, scope_id: str) -> int | None:
         """How many outcomes the scope had got at the last suspension, or None if it was not running."""
@@ -67,19 +68,18 @@ class Progress:
         """For a step that has succeeded or failed."""
         step_id, is_retried = step.id, step.HasField("retry_after_ms")
         has_failed = step.state == stream_pb2.STEP_STATE_FAILED
-        # The next try may make other calls. An attempt of the task is no such try.
-        if step_id in self.recorded and (not has_failed or is_retried or step.error.final):
+        # Without `KEPT`, the next try may make other calls. An attempt of the task is no such try.
+        if (not has_failed or is_retried or step.error.final) and not self._takes_kept(step_id):
             self._remove_inside(step_id)
         if is_retried:
             self._positions.pop(step_id, None)
-        if not self.is_folded:
-            self.has_steps_or_markers |= has_failed or not step.subtask
-            if not (is_retried or step.subtask or step.name == DETAILS_STEP):
-                self._add(number, RecordedCall(step_id, "step", step.name, step.key, step.concurrent))
+        self.has_steps_or_markers |= has_failed or not step.subtask
+        if not (is_retried or step.subtask or step.name == DETAILS_STEP):
+            self._add(number, RecordedCall(step_id, "step", step.name, step.key, step.concurrent))
 
     def open_wait(self, number: int, opened: stream_pb2.WaitOpened) -> None:
         self.add_known(opened.id)
-        if (method := WAIT_METHODS.get(opened.kind)) and not self.is_folded:
+        if method := WAIT_METHODS.get(opened.kind):
             self._add(number, RecordedCall(opened.id, method, opened.input_name, "", opened.concurrent))
 
     def add_marker(self, number: int, marker_id: str) -> None:
@@ -87,6 +87,8 @@ class Progress:
         self.add_known(call_id)
         if fields == [CHANGED]:
             self.recorded.pop(call_id, None)
+        elif fields == [KEPT]:
+            self._kept.add(call_id)
         elif len(fields) > 1:
             self.has_steps_or_markers = True
             self._add(number, RecordedCall(call_id, fields[0], fields[1], "".join(fields[2:]), None))
@@ -99,8 +101,10 @@ class Progress:
     def remove(self, call_id: str) -> None:
         self.recorded[scope_of(call_id)].pop(call_id, None)
 
-    def remove_from(self, number: int) -> None:
+    def remove_from(self, call_id: str, number: int) -> None:
         """For a discarded outcome. The calls after it, such as a compensation, may have depended on it."""
+        if self._takes_kept(call_id):
+            return
         while self._order and self._order[-1][0] >= number:
             self.remove(self._order.pop()[1].id)
 
@@ -112,6 +116,11 @@ class Progress:
             self._order.append((number, call))
         else:
             first.name, first.key, first.is_concurrent = call.name, call.key, call.is_concurrent
+
+    def _takes_kept(self, call_id: str) -> bool:
+        is_kept = call_id in self._kept
+        self._kept.discard(call_id)
+        return is_kept
 
     def _remove_inside(self, step_id: str) -> None:
         for inner_id in self.recorded.pop(step_id, ()):

@@ -260,6 +260,7 @@ class Job(StepMethods):
         """
         if self._run:
             self._run.check_not_suspended()
+            self._run.scope().live.check_not_postponed()
             if (hold := self._run.recorder.hold) and self._run.scope() is self._run.root:
                 # With a state, the next run would not be checked.
                 return wait_unless_on_loop(hold.suspension())

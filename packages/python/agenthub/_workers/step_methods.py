@@ -111,8 +111,8 @@ class StepMethods:
         name, give each call a key. Only asyncio tasks that await nothing but calls of the job can do without keys.
 
         `result` is the type of the result; the default is the function's return annotation. Without a type, the result
-        is text, bytes or parsed JSON, already in the first run. `cost` is an estimate, which must fit the task's budget
-        and throttles before the function is called.
+        must be text, bytes or plain JSON; `result=object` converts other values to JSON. `cost` is an estimate, which
+        must fit the task's budget and throttles before the function is called.
 
         An exception of the function is recorded, and raised as `StepError`. With `retry`, which is True, a number of
         attempts or a `Retry`, the handler gets only the last error, and that is final. Without it, the step runs again
@@ -141,13 +141,16 @@ class StepMethods:
 
     @property
     def step_attempt(self) -> int:
-        """The try of the innermost running step, from 1. Without `retry`, it is always 1."""
-        return self._step_scope("step_attempt").attempt
+        """The try of the innermost running step, from 1. Without `retry`, it is always 1.
+
+        If a try reads it, the next one may make other inner calls.
+        """
+        return self._known_try("step_attempt").attempt
 
     @property
     def is_last_step_attempt(self) -> bool:
         """Whether an error of the innermost running step would be final. Without `retry`, it is always False."""
-        return self._step_scope("is_last_step_attempt").is_last_attempt
+        return self._known_try("is_last_step_attempt").is_last_attempt
 
     @overload
     def ask(
@@ -308,6 +311,11 @@ class StepMethods:
         """
         slept: Awaited[None] = waits.sleep(self._open_run(), seconds, key)
         return slept
+
+    def _known_try(self, name: str) -> Scope:
+        scope = self._step_scope(name)
+        scope.knows_try = True
+        return scope
 
     def _step_scope(self, name: str) -> Scope:
         if not (scope := self._open_run().scope()).id:

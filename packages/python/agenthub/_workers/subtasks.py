@@ -177,6 +177,7 @@ class Subtasks:
                 raise run.refusal(scope, (kind, child.to), CancelledError)
             if run.unwinding:
                 raise Suspended
+            scope.check_not_postponed()
             scope.prepare()
             if not isinstance(payload, Upload):
                 self._assign_id(child, key, scope)

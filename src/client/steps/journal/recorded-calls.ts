@@ -6,7 +6,6 @@ import type { CallName, Method } from '../call-name.ts';
 import { outerOf } from '../step-ids.ts';
 
 const MAX_ID_BYTES = 512;
-const ACCEPTED = 'changed';
 const WAIT_METHODS: Partial<Record<WaitKind, Method>> = {
   [WaitKind.ASK]: 'ask',
   [WaitKind.RECEIVE]: 'receive',
@@ -22,23 +21,24 @@ export interface RecordedCall extends CallName {
 }
 
 /**
- * The id of a hand-over that only records a call: a sub-task, or a step that has not finished. Without a call, it records
- * that `onChange` has accepted a change of the scope.
+ * The id of a hand-over that only records a call: a sub-task, or a step that has not finished. With `changed`, it records
+ * that `onChange` has accepted a change of a scope. With `kept`, the next failed try or discard of a call excuses no other call.
  */
-export function markerOf(call: CallName | string): string {
-  const fields = typeof call === 'string' ? [call, ACCEPTED] : [call.id, call.method, call.name, call.key];
+export function markerOf(call: CallName | [id: string, note: 'changed' | 'kept']): string {
+  const fields = Array.isArray(call) ? call : [call.id, call.method, call.name, call.key];
   const id = IDLE_PREFIX + fields.join('\n');
   if (Buffer.byteLength(id) <= MAX_ID_BYTES) return id;
   return id.slice(0, new TextEncoder().encodeInto(id, new Uint8Array(MAX_ID_BYTES)).read);
 }
 
-/** The calls of the earlier runs, by scope. */
+/** The calls of the earlier runs, and of the earlier tries in this run, by scope. */
 export class RecordedCalls {
   /** The ids of all calls with an event, including withdrawn and discarded calls, and steps that were cut off. */
   readonly known = new Set<string>();
   /** Whether a step or a marker is recorded. Otherwise only the broker knows the sub-tasks. */
   hasWork = false;
   private readonly scopes = new Map<string, Map<string, RecordedCall>>();
+  private readonly kept = new Set<string>();
   /** Oldest first. */
   private readonly order: RecordedCall[] = [];
 
@@ -47,7 +47,7 @@ export class RecordedCalls {
     return this.scopes.get(scope);
   }
 
-  add({ event }: StreamEvent, number: number): void {
+  add(event: StreamEvent['event'], number: number): void {
     if (event.case === 'step') this.addStep(event.value, number);
     else if (event.case === 'suspended') for (const { scope } of event.value.scopes) this.known.add(scope);
     else if (event.case === 'handOver') this.addHandOver(event.value.id, number);
@@ -64,12 +64,17 @@ export class RecordedCalls {
   }
 
   /** Call for a discarded outcome. The calls after it, such as a compensation, may have depended on it. */
-  removeFrom(number: number): void {
+  removeFrom(id: string, number: number): void {
+    if (this.kept.delete(id)) return;
     while ((this.order.at(-1)?.number ?? -1) >= number) this.remove(this.order.pop()!.id);
   }
 
-  /** The next try of a failed step may make other calls. */
-  removeInside(step: string): void {
+  /** Call for a failed try. Without the marker `kept`, the next one may make other calls. */
+  endTry(step: string): void {
+    if (!this.kept.delete(step)) this.removeInside(step);
+  }
+
+  private removeInside(step: string): void {
     for (const id of this.scopes.get(step)?.keys() ?? []) this.removeInside(id);
     this.scopes.delete(step);
   }
@@ -91,7 +96,8 @@ export class RecordedCalls {
     }
     const [own = '', method, name = '', ...key] = id.slice(IDLE_PREFIX.length).split('\n');
     if (method === undefined) return this.addKnown(own);
-    if (method === ACCEPTED) return void this.scopes.delete(own);
+    if (method === 'changed') return void this.scopes.delete(own);
+    if (method === 'kept') return void this.kept.add(own);
     this.hasWork = true;
     this.record({
       id: own,

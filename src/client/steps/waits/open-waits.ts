@@ -45,6 +45,8 @@ export class OpenWaits {
     const replaces = this.withdrawn.delete(value.id) || this.journal.waits.get(value.id) !== undefined;
     this.hasAsked ||= value.kind === WaitKind.ASK;
     this.journal.waits.open(value);
+    if (value.id.includes('/'))
+      this.journal.calls.add({ case: 'waitOpened', value }, this.journal.nextNumber());
     this.recorder.add({ case: 'openWait', value });
     if (replaces && ++this.reopening === 1) this.stopPolling();
     await this.recorder.unacknowledged;
@@ -61,6 +63,7 @@ export class OpenWaits {
     this.listeners.delete(id);
     if (this.journal.waits.get(id) === undefined) return;
     this.journal.waits.withdraw(id);
+    this.journal.calls.remove(id);
     this.withdrawn.add(id);
     this.recorder.add({ case: 'withdrawWait', value: id });
   }

@@ -23,16 +23,18 @@ import (
 const retryLaterDelay = 20 * time.Millisecond
 
 type instruction struct {
-	Do, Name, Label, Throws                    string
-	Ms, TimeoutMs, BackoffMs                   time.Duration
-	DelaysMs                                   []time.Duration
-	Times, Failures, MaxAttempts, Permits      int
-	Varies, Fails, Rethrows, Cancels           bool
-	Body, Catch, Finally                       []instruction
-	HasKey, HasNewKey, HasDefaultRetry, IsBusy bool
-	Call                                       *instruction
-	Branches                                   [][]instruction
+	Do, Name, Label, Throws                      string
+	Ms, TimeoutMs, BackoffMs                     time.Duration
+	DelaysMs                                     []time.Duration
+	Times, Failures, MaxAttempts, Permits        int
+	Varies, Fails, Rethrows, Cancels, IgnoresTry bool
+	Body, Catch, Finally                         []instruction
+	HasKey, HasNewKey, HasDefaultRetry, IsBusy   bool
+	Call                                         *instruction
+	Branches                                     [][]instruction
 }
+
+var errBusy = errors.New("busy")
 
 type declinedError struct {
 	Origin string `json:"origin"`
@@ -51,6 +53,8 @@ type branch struct {
 	scope     *scope
 	facts     []string
 	semaphore chan struct{}
+	// The paths of the bodies that have ended in this run.
+	ended *sync.Map
 }
 
 func (b *branch) fork() *branch {
@@ -149,6 +153,11 @@ func (b *branch) execute(ctx context.Context, op instruction, path string) (err 
 		}()
 		if err = b.runBlock(ctx, op.Body, path+"t"); errors.As(err, &stepError) {
 			return b.runBlock(ctx, op.Catch, path+"c")
+		}
+		if errors.Is(err, errBusy) {
+			if caught := b.runBlock(ctx, op.Catch, path+"c"); caught != nil || b.scope.name == "" {
+				return caught
+			}
 		}
 		return err
 	case "allSettled", "all", "race":
@@ -258,9 +267,14 @@ func (b *branch) step(ctx context.Context, op instruction, path string) (string,
 	}
 	facts := b.facts
 	return agenthub.Step(ctx, b.task, op.Name, func(ctx context.Context) (string, error) {
-		attempt, _ := agenthub.StepAttempt(ctx)
+		attempt := 1
+		if !op.IgnoresTry {
+			attempt, _ = agenthub.StepAttempt(ctx)
+		} else if _, hasEnded := b.ended.Load(path); hasEnded || slices.Contains(b.done(), path) {
+			attempt = 2
+		}
 		origin := fmt.Sprintf("%s@%d:%d", path, b.run, attempt)
-		inner := &branch{task: b.task, run: b.run, scope: &scope{name: origin}, facts: facts}
+		inner := &branch{task: b.task, run: b.run, scope: &scope{name: origin}, facts: facts, ended: b.ended}
 		defer inner.stop()
 		inner.note("begins", path, agenthub.StepKey(ctx))
 		inner.facts = []string{}
@@ -269,8 +283,9 @@ func (b *branch) step(ctx context.Context, op instruction, path string) (string,
 			return "", err
 		}
 		inner.note("ends", path, agenthub.StepKey(ctx))
+		b.ended.Store(path, true)
 		if op.IsBusy && !slices.Contains(b.done(), path) {
-			return "", agenthub.RetryLater(retryLaterDelay, errors.New("busy"))
+			return "", agenthub.RetryLater(retryLaterDelay, errBusy)
 		}
 		if attempt <= op.Failures {
 			return "", &declinedError{origin}
@@ -323,7 +338,7 @@ func handle(ctx context.Context, task *agenthub.Task) (any, error) {
 	if err := errors.Join(err, task.Decode(&program)); err != nil {
 		return nil, err
 	}
-	root := &branch{task: task, run: run, scope: &scope{}, facts: []string{}}
+	root := &branch{task: task, run: run, scope: &scope{}, facts: []string{}, ended: &sync.Map{}}
 	defer root.stop()
 	return run, root.runBlock(ctx, program.Body, "")
 }

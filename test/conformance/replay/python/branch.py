@@ -28,6 +28,7 @@ class DeclinedError(Exception):
 @dataclass
 class Scope:
     name: str = ""
+    attempt: int = 0
     has_ended: bool = False
 
 
@@ -38,6 +39,7 @@ class Branch:
     run: int
     has_keys: bool
     done: list[str]
+    ended: set[str]
     semaphore: Any = None
     scope: Scope = field(default_factory=Scope)
     facts: list[str] = field(default_factory=list)
@@ -125,16 +127,18 @@ class Branch:
         key = f"new{path}" if op.get("hasNewKey") else self.key(path)
         return {"key": key, "timeout_s": timeout_s(op)} | ({} if op.get("hasDefaultRetry") else {"retry": retry})
 
-    def begin_body(self, path: str) -> "Branch":
-        inner = replace(self, scope=Scope(f"{path}@{self.run}:{self.job.step_attempt}"))
+    def begin_body(self, op: Op, path: str) -> "Branch":
+        attempt = 1 + (path in self.ended) if op.get("ignoresTry") else self.job.step_attempt
+        inner = replace(self, scope=Scope(f"{path}@{self.run}:{attempt}", attempt))
         inner.note("begins", path, self.job.step_key)
         return replace(inner, facts=[])
 
     def end_body(self, op: Op, path: str) -> str:
         self.note("ends", path, self.job.step_key)
+        self.ended.add(path)
         if op.get("isBusy") and path not in self.done:
             raise RetryLater(RETRY_LATER_S)
-        if self.job.step_attempt <= op["failures"]:
+        if self.scope.attempt <= op["failures"]:
             raise DeclinedError(self.scope.name)
         return self.scope.name
 
@@ -146,7 +150,8 @@ class Branch:
 
 
 def root_branch(task: Task, job: object) -> Branch:
-    return Branch(job, task.id, int(task.headers["run"]), task.json()["hasKeys"], task.headers["done"].split())
+    done = task.headers["done"].split()
+    return Branch(job, task.id, int(task.headers["run"]), task.json()["hasKeys"], done, set(done))
 
 
 def placed(block: list[Op], path: str) -> list[tuple[Op, str]]:

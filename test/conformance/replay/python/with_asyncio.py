@@ -7,7 +7,7 @@ from typing import Any
 
 from branch import Branch, Op, error_after, outcome_of, placed, root_branch, timeout_s
 
-from agenthub import Hub, Job, StepError, Task, TaskFailedError
+from agenthub import Hub, Job, RetryLater, StepError, Task, TaskFailedError
 
 # The event loop has only weak references to abandoned branches.
 running: set[asyncio.Task[Any]] = set()
@@ -54,8 +54,10 @@ async def execute(branch: Branch, op: Op, path: str) -> None:
         case "try":
             try:
                 await run_block(branch, op["body"], f"{path}t")
-            except StepError:
+            except (StepError, RetryLater) as error:
                 await run_block(branch, op["catch"], f"{path}c")
+                if isinstance(error, RetryLater) and branch.scope.name:
+                    raise
             finally:
                 await run_block(branch, op["finally"], f"{path}f")
         case "allSettled" | "all" | "race":
@@ -94,7 +96,7 @@ def call(branch: Branch, op: Op, path: str) -> Awaitable[Any]:
 
 def step(caller: Branch, op: Op, path: str) -> Awaitable[str]:
     async def body() -> str:
-        inner = caller.begin_body(path)
+        inner = caller.begin_body(op, path)
         with inner.running_scope():
             await asyncio.sleep(inner.delay_s(op))
             await run_block(inner, op["body"], f"{path}/")

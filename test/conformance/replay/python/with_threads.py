@@ -9,7 +9,7 @@ from typing import Any
 
 from branch import Branch, Op, error_after, outcome_of, placed, root_branch, timeout_s
 
-from agenthub import Hub, StepError, Suspended, SyncJob, Task, TaskFailedError
+from agenthub import Hub, RetryLater, StepError, Suspended, SyncJob, Task, TaskFailedError
 
 pools_of_run: ContextVar[list[ThreadPoolExecutor]] = ContextVar("pools_of_run")
 
@@ -55,8 +55,10 @@ def execute(branch: Branch, op: Op, path: str) -> None:
         case "try":
             try:
                 run_block(branch, op["body"], f"{path}t")
-            except StepError:
+            except (StepError, RetryLater) as error:
                 run_block(branch, op["catch"], f"{path}c")
+                if isinstance(error, RetryLater) and branch.scope.name:
+                    raise
             finally:
                 run_block(branch, op["finally"], f"{path}f")
         case "allSettled" | "all" | "race":
@@ -100,7 +102,7 @@ def call(branch: Branch, op: Op, path: str) -> Any:
 
 def step(caller: Branch, op: Op, path: str) -> str:
     def body() -> str:
-        inner = caller.begin_body(path)
+        inner = caller.begin_body(op, path)
         with inner.running_scope():
             time.sleep(inner.delay_s(op))
             run_block(inner, op["body"], f"{path}/")

@@ -34,6 +34,8 @@ interface Branch {
   readonly hasKeys: boolean;
   /** The paths of the effects of earlier runs. */
   readonly done: readonly string[];
+  /** The paths of the bodies that have ended, also in this run. */
+  readonly ended: Set<string>;
   readonly semaphore?: Semaphore;
   readonly scope: { readonly name: string; hasEnded: boolean };
   readonly facts: string[];
@@ -136,8 +138,9 @@ async function execute(branch: Branch, op: Instruction, path: string): Promise<v
       try {
         await runBlock(branch, op.body, `${path}t`);
       } catch (error) {
-        if (!(error instanceof StepError)) throw error;
+        if (!(error instanceof StepError || error instanceof RetryLater)) throw error;
         await runBlock(branch, op.catch, `${path}c`);
+        if (error instanceof RetryLater && scope.name !== '') throw error;
       } finally {
         await runBlock(branch, op.finally, `${path}f`);
       }
@@ -219,12 +222,15 @@ function step(branch: Branch, op: Step, path: string): Promise<string> {
   const { maxAttempts, backoffMs } = op;
   const facts = [...branch.facts];
   const key = branch.hasKeys ? path : undefined;
-  const body = async ({ idempotencyKey, attempt }: RunningStep): Promise<string> => {
+  const body = async (running: RunningStep): Promise<string> => {
+    const { idempotencyKey } = running;
+    const attempt = op.ignoresTry ? 1 + Number(branch.ended.has(path)) : running.attempt;
     const origin = `${path}@${branch.run}:${attempt}`;
     const inner = { ...branch, scope: { name: origin, hasEnded: false }, facts: [], signal: undefined };
     note({ ...inner, facts }, 'begins', path, idempotencyKey);
     await sleep(branch.host.clock, op.delaysMs[branch.run % op.delaysMs.length]!);
     await runScope(inner, op.body, `${path}/`, () => note(inner, 'ends', path, idempotencyKey));
+    branch.ended.add(path);
     if (op.isBusy && !branch.done.includes(path)) throw new RetryLater(RETRY_LATER_MS);
     if (attempt <= op.failures) throw Object.assign(new Error('declined'), { origin });
     return origin;
@@ -270,7 +276,18 @@ export async function workOnPrograms(hub: Hub, mailbox: string, host: Host): Pro
       const done = task.headers['done']!.split(' ');
       const scope = { name: '', hasEnded: false };
       await runScope(
-        { host, context, task: task.id, run, hasKeys, done, scope, facts: [], signal: undefined },
+        {
+          host,
+          context,
+          task: task.id,
+          run,
+          hasKeys,
+          done,
+          ended: new Set(done),
+          scope,
+          facts: [],
+          signal: undefined,
+        },
         body,
         '',
       );

@@ -155,11 +155,11 @@ describe('the reference', () => {
     ],
     'rename a step inside a step that waits for its next try': [
       inStep(
-        inOrder(charge, () => fail()),
+        inOrder(charge, () => scene.runs === 1 && fail()),
         slowly,
       ),
       inStep(renamed, slowly),
-      'charge, charge',
+      'charge',
     ],
     'rename a step in a handler that uses `save` or `suspend`': [
       waits(saves, charge),
@@ -188,7 +188,7 @@ describe('the reference', () => {
     'add, rename or remove a step that the task has not reached',
     'reorder finished steps that have different names or keys',
     'change the payload of a sub-task that has a `key`',
-    ...Object.keys(EDITS).slice(-4),
+    ...Object.keys(EDITS).slice(-3),
   ];
   const FAILING = [
     "change a result's declared type",

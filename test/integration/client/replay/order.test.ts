@@ -270,13 +270,14 @@ describe('mistakes', () => {
     expect(ending).toMatchObject(failure('use the option timeoutMs'));
   });
 
-  test('a step after a caught RetryLater holds the run that lacks the error', async () => {
-    await scene.start(async ({ step, sleep }) => {
+  test('a step after a caught RetryLater does not start', async () => {
+    const ending = await scene.run(async ({ step, sleep }) => {
       await step('a', () => scene.runs > 1 || Promise.reject(new RetryLater(1))).catch(() =>
         step('b', () => 'b'),
       );
       await sleep(1);
     });
-    expect(await scene.holdOrEnd()).toContain('has not repeated step("b")');
+    expect(ending).toMatchObject({ outcome: 'succeeded', warnings: [] });
+    expect((await scene.hub.steps(scene.task)).map(({ name }) => name)).toEqual(['a', '']);
   });
 });

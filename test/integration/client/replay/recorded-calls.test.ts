@@ -1,12 +1,12 @@
 /** A scope makes a new call, or returns, only after it has repeated its recorded calls. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { beforeEach, describe, expect, test } from '@jest/globals';
-import type { TaskContext } from '../../../../src/client/index.ts';
+import type { RunningStep, TaskContext } from '../../../../src/client/index.ts';
 import { PermanentError, RetryLater } from '../../../../src/client/index.ts';
 import { ROLE } from '../../../../src/client/steps/outages.ts';
 import { replayFromStep } from '../../../support/clients/step-replay.ts';
 import { until } from '../../../support/inbox.ts';
-import { CONTINUE, fail, ONCE, QUICK, Scene, success } from './fixture.ts';
+import { CONTINUE, fail, HOUR, ONCE, QUICK, Scene, success } from './fixture.ts';
 
 type Code = (context: TaskContext) => unknown;
 
@@ -114,6 +114,112 @@ test('later runs need no second acceptance of a change', async () => {
   ]);
 });
 
+describe('after RetryLater has passed through a step', () => {
+  const pay: Code = ({ step }) =>
+    step('pay', () => {
+      effects.push(effects.length === 0 ? 'busy' : 'pay');
+      if (effects.length === 1) throw new RetryLater(1);
+    });
+  const caught =
+    (reaction: Code): Code =>
+    (context) =>
+      Promise.resolve(pay(context)).catch(() => reaction(context));
+  const persistent: Code = (context) => caught(persistent)(context);
+
+  test.each<[string, Code]>([
+    ['a result', caught(() => 'failed')],
+    ['the result of a body', (context) => context.step('outer', () => caught(() => 'failed')(context))],
+    ['an ordinary error', caught(() => fail())],
+    ['a saved state', caught(({ save }) => save('skip'))],
+    ['a loop that catches every error', persistent],
+    [
+      'a wait for its effect',
+      (context) =>
+        Promise.allSettled([
+          Promise.resolve(pay(context)).then(() => scene.send('paid', 1)),
+          context.receive('paid'),
+        ]),
+    ],
+    [
+      'a permanent error after a refused call',
+      caught(({ step }) => step('undo', nothing).catch(() => Promise.reject(new PermanentError('no')))),
+    ],
+  ])('%s does not keep the step from running again', async (_what, handler) => {
+    await scene.publish({ maxAttempts: 1 });
+    await scene.work(async (context) => void (context.state ?? (await handler(context))));
+    expect([await scene.ending(), effects]).toMatchObject([{ outcome: 'succeeded' }, ['busy', 'pay']]);
+  });
+
+  test('the handler may give up', async () => {
+    const ending = await scene.run(caught(() => Promise.reject(new PermanentError('too late'))));
+    expect([ending.error, effects]).toEqual(['too late', ['busy']]);
+  });
+});
+
+describe('the next try of a step', () => {
+  let tries = 0;
+  beforeEach(() => void (tries = 0));
+  const booking =
+    (body: (context: TaskContext, step: RunningStep, isFirst: boolean) => unknown, options = {}): Code =>
+    (context) =>
+      context.step('book', (step) => body(context, step, tries++ === 0), { ...QUICK, ...options });
+
+  test.each(['release', '>release', 'wait'])(
+    'is held if it leaves out the compensation "%s"',
+    async (undo) => {
+      await serveChildren();
+      const handler = booking(async (context) => {
+        await calls(`reserve ${effects.includes('failed') ? 'charge' : undo}`)(context);
+        effects.push('failed');
+        fail();
+      });
+      expect(await holdOf(handler)).toContain('step("charge") is new');
+      expect(effects).not.toContain('charge');
+    },
+  );
+
+  test.each<[string, (step: RunningStep) => unknown]>([
+    ['attempt', ({ attempt }) => attempt],
+    ['isLastAttempt', ({ isLastAttempt }) => isLastAttempt],
+  ])('may make other calls if the failed try has read %s', async (_what, read) => {
+    const handler = booking(async (context, step, isFirst) => {
+      await calls(isFirst ? 'weak' : 'strong wait')(context);
+      if (isFirst) fail(String(read(step)));
+    });
+    expect([await scene.run(handler), effects]).toMatchObject([
+      { outcome: 'succeeded', warnings: [] },
+      ['weak', 'strong'],
+    ]);
+  });
+
+  test('continues after a timeout', async () => {
+    const handler = booking(
+      async (context, { signal }, isFirst) => {
+        await calls('reserve')(context);
+        if (isFirst) await delay(HOUR, undefined, { signal });
+        await calls('charge')(context);
+      },
+      { timeoutMs: 300 },
+    );
+    expect([await scene.run(handler), effects]).toMatchObject([
+      { outcome: 'succeeded', warnings: [] },
+      ['reserve', 'charge'],
+    ]);
+  });
+
+  test('may leave out the calls after a discarded error', async () => {
+    const handler = booking(async (context, _step, isFirst) => {
+      const charged = context.step('charge', () => isFirst && fail(), ONCE);
+      await charged.catch(() => context.takeInputs('notes').then(() => charged));
+      await calls('ship')(context);
+    });
+    expect([await scene.run(handler), effects]).toMatchObject([
+      { outcome: 'succeeded', warnings: [] },
+      ['ship'],
+    ]);
+  });
+});
+
 describe('an unchanged handler finishes', () => {
   const ask: Code = (context) => context.ask('Send?', { answer: { type: 'boolean' } });
 
@@ -185,7 +291,7 @@ describe('the body of a step', () => {
     return scene.runs > 1 ? 'done' : fail();
   };
 
-  test('does not time out while a new call waits, because the next try could make any call', async () => {
+  test('does not time out while a new call waits', async () => {
     const body = inTurn(calls('charge'), calls('pay'));
     const handler: Code = (context) =>
       context.step('tool', () => body(context), { ...QUICK, timeoutMs: 500 });
@@ -199,12 +305,17 @@ describe('the body of a step', () => {
   });
 
   test.each<[string, Code]>([
-    ['its next try', (context) => context.step('upload', () => upload(context), QUICK)],
+    ['its next try', (context) => context.step('upload', ({ attempt }) => attempt && upload(context), QUICK)],
     [
       'the next try of an outer step',
-      (context) => context.step('publish', () => context.step('upload', () => upload(context), ONCE), QUICK),
+      (context) =>
+        context.step(
+          'publish',
+          ({ attempt }) => attempt && context.step('upload', () => upload(context), ONCE),
+          QUICK,
+        ),
     ],
-  ])('may make other calls in %s', async (_, handler) => {
+  ])('may make other calls in %s, if that step reads the number of its try', async (_, handler) => {
     expect(await scene.run(handler)).toMatchObject(success('done'));
   });
 });

@@ -30,9 +30,9 @@ function planted(
 /** The bugs that all SDKs share, and bugs in the rules for changed handlers. */
 export const HANDLER_BUGS: Readonly<Record<string, PlantedBug>> = {
   ...planted(PLANTED_BUGS, 'handlers'),
-  ...planted(CHANGE_BUGS, 'last-waits'),
+  ...planted(CHANGE_BUGS, 'handler-changes'),
   'a delay between tries counts as a recorded call': {
-    simulation: 'last-waits',
+    simulation: 'handler-changes',
     hint: 1,
     symptom: /a fix is held/,
     plant: () =>

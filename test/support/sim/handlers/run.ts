@@ -7,7 +7,7 @@ import { HandlerWorld } from './world.ts';
 // The last fault of `restarts` may outlast its task, so no scenario may follow it.
 export const runHandler = simulation(crashes, edit, restarts);
 export const runAllPoints = simulation(allPoints);
-export const runLastWaits = simulation(anyChange, fixDuringDelay, idleParent);
+export const runChanges = simulation(anyChange, fixDuringDelay, idleParent);
 export const runReplays = simulation(deadLetters, stepReplay);
 
 /** Each seed has one random handler and a new broker, and runs the scenarios in turn. */

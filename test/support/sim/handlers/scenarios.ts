@@ -1,8 +1,8 @@
 /** What happens to one task of an unchanged random handler. Such a task is never held, and gets no warning. */
 import type { Timer } from '../../../../src/std/clock.ts';
 import { SlotChange } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import { replayable } from '../../../conformance/replay/edits.ts';
 import type { Mutation } from '../../../conformance/replay/interrupter.ts';
-import { plainStep } from '../../../conformance/replay/program.ts';
 import { checkStepReplay } from '../../../conformance/replay/step-replay.ts';
 import { checkRules } from '../../../conformance/replay/trial.ts';
 import type { HandlerWorld } from './world.ts';
@@ -47,10 +47,8 @@ export async function restarts(world: HandlerWorld): Promise<void> {
 
 /** Each interruption makes the task a dead letter, which is replayed. */
 export async function deadLetters(world: HandlerWorld): Promise<void> {
-  const { hasKeys, body } = world.program();
   await world.check({
-    // A dead letter without a finished step would start anew.
-    program: { hasKeys, body: [plainStep('first'), ...body] },
+    program: replayable(world.program()),
     points: randomPoints(world, 3).map((point) => point + 1),
     deadLetters: { maxAttempts: 1, maxReplays: 10 },
   });

@@ -67,13 +67,19 @@ async def call_in_scope(run: Run, runner: Runner, scope: Scope, function: Callab
         with run.lock:
             scope.close()
         raise
-    except Exception:
-        await end_scope(run, runner, scope)
+    except BaseException as error:
+        postponement = scope.postponement_at(error)
+        if postponement or isinstance(error, Exception):
+            await end_scope(run, runner, scope)
+        if postponement:
+            raise postponement from postponement.__cause__
         raise
     finally:
         current_scope.reset(token)
     run.note_return(scope)
     await end_scope(run, runner, scope)
+    if scope.postponement:
+        raise scope.postponement
     run.check_loose_ends(scope)
     return returned
 

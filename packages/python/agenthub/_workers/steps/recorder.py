@@ -11,7 +11,7 @@ from agenthub._base.logs import log
 from agenthub._connection.send_queue import Item
 from agenthub._connection.session import Session
 from agenthub._steps.journal import Journal
-from agenthub._steps.progress import marker
+from agenthub._steps.progress import CHANGED, KEPT, marker
 from agenthub._steps.version_1 import CONTINUED_VERSION
 from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.output import READY, Output
@@ -122,6 +122,8 @@ class Recorder:
     def mark(self, *fields: str) -> None:
         """Writes a marker. It begins no journal, and no effect waits for it."""
         if self.has_begun:
+            if "/" in fields[0] or fields[1] in (CHANGED, KEPT):
+                self.journal.add(stream_pb2.StreamEvent(hand_over=marker(*fields)))
             self._add_entries(session_pb2.JournalEntry(hand_over=marker(*fields)))
         else:
             self._markers.append(fields)

@@ -37,7 +37,7 @@ from agenthub._workers.steps.lease_calls import LeaseCalls
 from agenthub._workers.steps.pending_call import PendingCall
 from agenthub._workers.steps.recorder import Recorder
 from agenthub._workers.steps.runners import LoopRunner, Runner, ThreadRunner, run_in_thread
-from agenthub._workers.steps.scope import Scope, callback_scope, current_scope
+from agenthub._workers.steps.scope import MAX_REFUSALS, Scope, callback_scope, current_scope
 from agenthub._workers.steps.step_gate import StepGate
 from agenthub._workers.steps.turns import Shared
 from agenthub._workers.steps.unwinding import Unwinding, park, suspension_of
@@ -168,8 +168,9 @@ class Run:
     def admit(self, runner: Runner, scope: Scope, label: tuple[str, str], *, is_recorded: bool) -> bool:
         """Checks a step or a wait, with the lock held. Returns False if the caller must go on to `suspended`."""
         self.check_can_record(runner)
-        if self.unwinding:
+        if self.unwinding or (scope is self.root and scope.refusals > MAX_REFUSALS):
             return False
+        scope.check_not_postponed()
         if scope is self.root and self.suspension is not None and (scope.has_ended or not is_recorded):
             return False
         if scope.has_ended:
@@ -272,7 +273,7 @@ class Run:
 
     def is_early_return(self, scope: Scope) -> bool:
         """Whether a function that has returned must pass `admit_early_return`."""
-        if not self.journal.progress_number:
+        if not (self.journal.progress_number or (scope.id and scope.id in self.journal.progress.recorded)):
             return False
         with self.lock:
             has_outcome = self.suspension is None and self.can_record and not (self.unwinding or self.recorder.hold)
@@ -418,6 +419,11 @@ class Run:
             raise StepMisuse(self._fatal)
         if self.recorder.hold:
             return
+        postponement = None if self.release.outage else root.postponement_at(error)
+        if postponement:
+            with self.lock:
+                root.discard_failures(postponement)
+            raise postponement
         if error is not None and root.has_calls:
             with self.lock:
                 root.discard_failures(error)
@@ -431,6 +437,10 @@ class Run:
             self.refuse(self.idling.lost_timeout)
 
     def _unwind(self, idle: Idle) -> None:
+        # The waits may need the effect of the postponed step, and a question would commit its output.
+        if postponed := next((each for each in self.root.with_inner() if each.postponement), None):
+            self.root.postponement, self.suspension = postponed.postponement, RESTART
+            self.root.refusals += 1
         if self.suspension is None:
             self.suspension = RESTART if self.idling.restarts else suspension_of(idle)
         if idle.waits or not self.unwinding:

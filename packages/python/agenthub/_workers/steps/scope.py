@@ -8,19 +8,21 @@ from collections import Counter
 from collections.abc import Callable, Container, Iterator
 from concurrent.futures import CancelledError
 from contextvars import ContextVar
+from functools import partial
 
+from agenthub._base.errors import RetryLater, Suspended
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._steps.due_calls import DueCalls
 from agenthub._steps.ids import StepIds
 from agenthub._steps.journal import RecordedStep
 from agenthub._steps.order import CANCELLED
 from agenthub._steps.outages import EscapedOutage
-from agenthub._steps.progress import RecordedCall
+from agenthub._steps.progress import KEPT, RecordedCall
 from agenthub._steps.replay_plan import plan_of
 from agenthub._steps.scope_failures import LaterCall, ScopeFailures
 from agenthub._steps.wait_records import RecordedWait
 from agenthub._tasks.cost import MAX_COST
-from agenthub._tasks.failures import chain_of
+from agenthub._tasks.failures import chain_of, classify, is_suspension
 from agenthub._tasks.tracing import Span
 from agenthub._workers.output import READY
 from agenthub._workers.steps.branches import Branch, current_branch, is_cancelling, loop_of
@@ -31,6 +33,9 @@ from agenthub._workers.steps.forgotten_tasks import ForgottenTasks
 from agenthub._workers.steps.turns import Shared, Turns
 from agenthub.v1 import stream_pb2
 
+# More calls after a postponement may come from a loop that catches every error.
+MAX_REFUSALS = 100
+
 
 class Scope:
     """The scope of a handler has no `outer`. The lock of the session guards the state of all scopes."""
@@ -39,6 +44,12 @@ class Scope:
     """The branch in which the function runs."""
     attempt = 1
     is_last_attempt = False
+    knows_try = False
+    """Whether the function has read one of these two, so that the next try may make other calls."""
+    postponement: RetryLater | None = None
+    """What one of its steps has passed on. No call starts after it."""
+    refusals = 0
+    """How many calls the postponement has refused or cut off. One of them may be a compensation."""
     has_ended = False
     """Whether the function has ended. Steps inside it may still run."""
     is_complete = False
@@ -279,10 +290,32 @@ class Scope:
         self.is_replaying = False
         if isinstance(error, Exception) and not isinstance(error, CancelledError):
             self._unrecorded = call
+            if call.kind == "step" and (later := classify(error)).retry_later_ms:
+                plain = RetryLater(later.retry_later_ms / 1000, hold_mailbox=later.hold_mailbox)
+                self._code.postpone(error if isinstance(error, RetryLater) else plain)
         # A later run need not make a call that has never started.
         self.turns.order.calls -= call.is_gated
         self.turns.hand_over(call, is_recorded=False)
         self.turns.resume(call)
+
+    def postpone(self, error: RetryLater) -> None:
+        """The step runs again, so a later call would precede it, or undo what it needs."""
+        if not (self.has_ended or self.postponement):
+            self.postponement = error
+            self.catch_up.end(partial(self._refusal, error))
+
+    def check_not_postponed(self) -> None:
+        """Precedes a call, or a write of the state."""
+        if error := self._code.postponement:
+            raise self._code._refusal(error)  # noqa: SLF001 - another scope.
+
+    def postponement_at(self, error: BaseException | None) -> RetryLater | None:
+        """The postponement, if it replaces the end of the function. That may still give up, or choose another delay."""
+        if not self.postponement or error is None or is_suspension(error):
+            return self.postponement
+        classified = classify(error)
+        stands = not self.refusals and (classified.permanent or classified.retry_later_ms)
+        return self.postponement if isinstance(error, Exception) and not stands else None
 
     def close(self) -> None:
         """Called when the function has ended. Steps inside it may finish, but waits end."""
@@ -325,6 +358,9 @@ class Scope:
             step = recorder.journal.steps.get(failure.id)
             is_rejected = failure.kind == "step" and not (step and step.error) and failure.error in chain_of(error)
             if decision.runs_again == "retry" or is_rejected:
+                # An earlier run has got further after it has cancelled the call, so its later calls stay due.
+                if failure.kind == "cancellation" and not self.catch_up.is_done:
+                    recorder.mark(failure.id, KEPT)
                 recorder.discard(failure.discard())
 
     def count_running(self, change: int) -> None:
@@ -362,13 +398,22 @@ class Scope:
         if not self.has_calls and not self.shared.recorder.journal.progress.recorded.get(self.id):
             return False
         self.prepare()
-        return not self.catch_up.is_done and not self._cleans_up()
+        return not (self.catch_up.is_done or self.postponement or self._cleans_up())
 
     def lacks_other_branch(self, due: RecordedCall | None) -> bool:
         """Whether only the caller could have made the due call. The calls of other threads are recorded as concurrent."""
         is_own_thread = isinstance(self.owner, threading.Thread) and current_branch() is self.owner
         is_alone = due is not None and due.is_concurrent is False and not self.shared.recorder.began_in_version_1
         return is_own_thread and is_alone
+
+    @property
+    def _code(self) -> "Scope":
+        """The scope of the handler or the step, also in a callback."""
+        return self.ancestors[0] if self.is_callback else self
+
+    def _refusal(self, error: RetryLater) -> BaseException:
+        self.refusals += not self.has_ended
+        return error if self.refusals <= MAX_REFUSALS else Suspended()
 
     def _has_continued_after(self, call_id: str, record_number: int, entry_number: int = 0) -> bool:
         """Whether the journal shows that an earlier run has got this outcome, and has continued."""

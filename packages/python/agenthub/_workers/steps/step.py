@@ -21,6 +21,7 @@ from agenthub._steps import time_limits
 from agenthub._steps.ids import retry_id
 from agenthub._steps.journal import RecordedStep, Tries
 from agenthub._steps.outages import Role, diagnose_try, is_within_outage
+from agenthub._steps.progress import KEPT
 from agenthub._steps.retry_policy import Retry, RetryOption, Timeout, delay_ms
 from agenthub._steps.scope_failures import Failure
 from agenthub._steps.stand_ins import stand_in_for
@@ -363,6 +364,8 @@ class Step:
                 step.concurrent, step.sleeps_before = self._call.is_concurrent, self._sleeps_before
             if not self._call.is_concurrent and not (self._error and self._has_no_outcome(scope, self._error)):
                 self._outer.turns.unmarked = self._call
+            if self._delay_ms is not None and not scope.knows_try and self._run.journal.progress.recorded.get(self._id):
+                self._run.recorder.mark(self._id, KEPT)
             return self._run.recorder.step(step, result)
 
     def _has_no_outcome(self, scope: Scope, error: StepError) -> bool:

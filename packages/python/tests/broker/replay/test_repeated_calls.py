@@ -1,7 +1,9 @@
 """A run repeats its recorded calls before it makes a new one, or returns. `changed` shows where a task would be held."""
 
 import asyncio
+import contextlib
 import itertools
+from functools import partial
 
 import pytest
 from replaying import HOUR_S, run_task, value_of
@@ -184,6 +186,89 @@ def test_the_inner_steps_of_this_run_do_not_count_as_omitted(replay, runs):
     value_of(replay(in_turn(*[steps("load"), last][-runs:])))
 
 
+def paying(job, done):
+    def pay():
+        done.append("pay" if done else "busy")
+        if done == ["busy"]:
+            raise RetryLater(0.001)
+
+    return job.step("pay", pay)
+
+
+@pytest.mark.parametrize("is_in_step", [False, True])
+@pytest.mark.parametrize("reaction", ["return", "raise", "step", "publish", "save", "loop", "refused", "wait"])
+def test_a_step_runs_again_after_retry_later_whatever_follows(run, mailbox, reaction, is_in_step):
+    done = []
+
+    async def work(job):
+        if reaction == "wait":
+            paid = asyncio.ensure_future(job.receive("paid"))
+            with contextlib.suppress(RetryLater):
+                await paying(job, done)
+                return paid.cancel()
+            await paid
+        for _ in itertools.count() if reaction == "loop" else ():
+            with contextlib.suppress(RetryLater):
+                return await paying(job, done)
+        try:
+            await paying(job, done)
+        except RetryLater:
+            match reaction:
+                case "raise":
+                    raise ValueError("failed") from None
+                case "step":
+                    await job.step("unlock", lambda: done.append("unlock"))
+                case "publish":
+                    await job.publish(f"{mailbox}-undo")
+                case "save":
+                    await job.save("skip")
+                case "refused":
+                    with contextlib.suppress(RetryLater):
+                        await job.step("unlock", lambda: None)
+                    raise PermanentError("failed") from None
+        return None
+
+    async def handler(task, job):
+        if job.state is None:
+            await (job.step("outer", lambda: work(job)) if is_in_step else work(job))
+        return "done"
+
+    assert (value_of(run(handler, max_attempts=1)), done) == ("done", ["busy", "pay"])
+
+
+def test_a_handler_may_give_up_after_retry_later(run):
+    done = []
+
+    async def handler(task, job):
+        try:
+            await paying(job, done)
+        except RetryLater:
+            raise PermanentError("too late") from None
+
+    assert (run(handler).result.error, done) == ("too late", ["busy"])
+
+
+@pytest.mark.parametrize("undo", ["step", "publish", "sleep"])
+@pytest.mark.parametrize("after", ["charge", ""])
+@pytest.mark.parametrize("read", ["step_key", "step_attempt", "is_last_step_attempt"])
+def test_the_next_try_repeats_a_compensation_unless_it_knows_its_try(replay, mailbox, undo, after, read):
+    done = []
+
+    async def handler(task, job):
+        async def book():
+            await steps("reserve")(job)
+            if not done:
+                await (job.publish(f"{mailbox}-undo") if undo == "publish" else steps(undo)(job))
+                done.append(getattr(job, read))
+                raise ConnectionError
+            await steps(*after.split())(job)
+
+        await job.step("book", book, retry=Retry(backoff_s=0.001))
+        return "done"
+
+    value_of(replay(handler), *["changed"][: read == "step_key"])
+
+
 def test_an_adapter_must_repeat_its_keys(replay):
     keys = itertools.count()
 
@@ -197,7 +282,7 @@ def test_an_adapter_must_repeat_its_keys(replay):
 def test_only_the_next_try_of_a_step_may_call_other_steps(replay, effects, retry, warnings):
     async def handler(task, job):
         async def upload():
-            await job.step("mirror" if effects else "origin", lambda: None)
+            await job.step("mirror" if job.step_attempt > 1 or effects else "origin", lambda: None)
             # A failed try with output ends its run.
             await job.emit("uploading")
             effects.does("upload", failures=1)()
@@ -209,12 +294,15 @@ def test_only_the_next_try_of_a_step_may_call_other_steps(replay, effects, retry
 
 def test_the_steps_inside_the_next_try_may_call_other_steps_too(replay, effects):
     async def handler(task, job):
-        async def upload():
-            await job.step("mirror" if effects else "origin", lambda: None)
+        async def upload(attempt):
+            await job.step("mirror" if attempt > 1 else "origin", lambda: None)
             await job.emit("uploading")
             effects.does("upload", failures=1)()
 
-        await job.step("publish", lambda: job.step("upload", upload, retry=False), retry=Retry(backoff_s=0.001))
+        async def publish():
+            await job.step("upload", partial(upload, job.step_attempt), retry=False)
+
+        await job.step("publish", publish, retry=Retry(backoff_s=0.001))
 
     value_of(replay(handler))
 
