@@ -168,6 +168,9 @@ func (c *scopeCall) checkChange() error {
 			return c.interrupt(j.mistake)
 		case s.postponement != nil && len(c.blocking()) > 0:
 			return c.interrupt(s.refuseIfPostponed())
+		// A record of the cancellation would let the call start in the next run.
+		case c.ctx.Err() == context.Canceled && len(c.blocking()) > 0:
+			return c.interrupt(withCause(c.ctx, context.Canceled))
 		case s.closed && c.ctx.Err() == nil && len(c.blocking()) > 0:
 			return c.abandon()
 		}
