@@ -106,7 +106,9 @@ export class ChangeGuard {
   /** Runs the work of a new step or wait once its scope has caught up. */
   async start(scope: Scope, call: Call, work: () => Promise<Outcome>): Promise<Outcome> {
     scope.scheduler!.setActive(call, true);
-    return this.admits(scope, call, await this.catchUp(scope, call.key, call.signal)) ? work() : never();
+    const blocker = await this.catchUp(scope, call.key, call.signal);
+    call.wasNeverAdmitted = call.signal?.aborted === true && scope.due?.blockerOf(call.key) !== undefined;
+    return this.admits(scope, call, blocker) ? work() : never();
   }
 
   /** Resolves when nothing blocks a new call with this key or the call is cancelled, or with a blocker that has not come. */

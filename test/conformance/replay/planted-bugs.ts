@@ -53,7 +53,7 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
       return event.case !== 'handOver';
     }),
     breaks: 'an effect has one set of arguments',
-    hint: 4,
+    hint: 3,
   },
   'an effect begins before its causes are stored': {
     acknowledgesLosses: true,
@@ -65,7 +65,7 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
       if (event.case === 'step' && event.value.error) event.value.error.fields = '';
     }),
     breaks: 'later runs repeat the facts behind an effect',
-    hint: 2,
+    hint: 3,
   },
   'the idempotency key depends on the run': {
     delivery: (delivery, run) => void (delivery.acceptedAtMs += BigInt(run)),
@@ -85,7 +85,7 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
         !(event.case === 'step' && event.value.retryAfterMs !== undefined && event.value.chunkCount === 0),
     ),
     breaks: 'a finished step or try never runs again',
-    hint: 7,
+    hint: 6,
   },
   'steps of one name get the same result': {
     ...misread((event, all) => {
@@ -97,7 +97,7 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
       Object.assign(event.value, { result, resultBytes });
     }),
     breaks: 'an outcome goes to its own call',
-    hint: 2,
+    hint: 1,
   },
   'every wait gets the first input': {
     ...misread((event, all) => {
@@ -107,14 +107,14 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
       if (event.case === 'waitEnded' && first >= 0) event.value.inputNumbers.fill(first + 1);
     }),
     breaks: 'an input is taken once',
-    hint: 2,
+    hint: 5,
   },
   'the output before a wait is emitted again': {
     ...misread((event) => {
       if (event.case === 'suspended') event.value.scopes = [];
     }),
     breaks: 'the reader ends with the right text',
-    hint: 2,
+    hint: 5,
   },
   'the output of a finished step is not repeated after a crash': {
     write: (write) => void (write.chunks = write.chunks.filter(({ repeated }) => !repeated)),
@@ -124,12 +124,12 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
   'readers discard the output that a run keeps': {
     ...invertKeepOutput(true),
     breaks: 'the reader ends with the right text',
-    hint: 3,
+    hint: 5,
   },
   'readers keep the output that a run replaces': {
     ...invertKeepOutput(false),
     breaks: 'the reader ends with the right text',
-    hint: 2,
+    hint: 1,
   },
   'a hand-over waits for a call that never comes': {
     ...misread((event) => {
@@ -185,7 +185,7 @@ export const CHANGE_BUGS: Readonly<Record<string, ChangeBug>> = {
         event.value.id,
     ),
     breaks: 'a success has the effects of an undisturbed run',
-    hint: 9,
+    hint: 3,
     shownIf: 'a step is renamed after an error',
   },
   'a run need not repeat a sub-task': {
@@ -195,7 +195,7 @@ export const CHANGE_BUGS: Readonly<Record<string, ChangeBug>> = {
       return ['request', 'publish', 'cleanup'].includes(method ?? '') && id!;
     }),
     breaks: 'a success has the effects of an undisturbed run',
-    hint: 23,
+    hint: 50,
     shownIf: 'a sub-task has another payload after an error',
   },
   'a run need not repeat a question': {

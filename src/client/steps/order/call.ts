@@ -63,6 +63,8 @@ export class Call implements CallName {
   isKnown = false;
   /** Whether it is new, and its scope has not repeated the recorded calls. */
   isUnexpected = false;
+  /** Whether its signal was aborted while the recorded calls were still due. */
+  wasNeverAdmitted = false;
   outcome: Outcome | undefined;
   /** Of a step: what runs at the moment. A step is blocked if it only waits. */
   body: { readonly isBlocked: boolean } | undefined;

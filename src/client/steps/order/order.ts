@@ -113,6 +113,8 @@ export class Order {
     // position.
     if (entry === undefined && this.hasUnrecorded && outcome.kind !== 'value' && outcome.kind !== 'failure')
       return undefined;
+    // With an entry, the call would be known, and the next run would start it.
+    if (call.wasNeverAdmitted && outcome.kind === 'cancelled') return undefined;
     const position = this.handed++;
     if (entry !== undefined && entry === expected) this.cursor++;
     if (entry !== undefined || expected !== undefined) return undefined;
