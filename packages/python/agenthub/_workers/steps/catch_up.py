@@ -119,7 +119,7 @@ class CatchUp:
         return Counter(call.name for call in self._recorded if call.method == "step" and not call.key)
 
     def _stalled(self) -> None:
-        self.stalled_by = self.due.blocker()
+        self.stalled_by, self._progress_at = self.due.blocker(), time.monotonic()
 
     def _check(self) -> None:
         with self._shared.lock:
@@ -128,6 +128,9 @@ class CatchUp:
             expected = order.expected() if order.is_replaying and not self._turns.is_closed else None
             if expected and not expected.is_gated:
                 self._progress_at = time.monotonic()
+            elif self._turns.stalled_since:
+                # The order is given up by then, which releases the outcomes that the due calls may follow.
+                self._progress_at = max(self._progress_at, self._turns.stalled_since + self.patience_s())
             if self.waiting and (due := self._progress_at + self.patience_s()) > time.monotonic():
                 self._timer = self._shared.timers.at(due, self._check)
             else:

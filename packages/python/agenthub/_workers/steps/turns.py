@@ -59,7 +59,7 @@ class Turns:
     _follows_io = False
     _is_advancing = False
     _timer: Timer | None = None
-    _stalled_since = 0.0
+    stalled_since = 0.0
 
     def __init__(self, shared: Shared, scope_id: str, *, is_closed: bool) -> None:
         self._shared = shared
@@ -88,7 +88,7 @@ class Turns:
         self.order.add(call)
         if self.is_closed:
             return
-        self._stalled_since, self._owner = 0.0, owner
+        self.stalled_since, self._owner = 0.0, owner
         if not is_aside:
             self._pause.renew_extensions()
         is_new_in_replay = bool(self.order.remaining) and not call.was_alone
@@ -160,7 +160,7 @@ class Turns:
 
     def resume(self, call: Call) -> None:
         """Called when the handler gets the outcome. The next one follows after a pause."""
-        self._stalled_since = 0.0
+        self.stalled_since = 0.0
         if call is self._current:
             self._current = None
         if call is self.unmarked:
@@ -241,11 +241,11 @@ class Turns:
         elif not expected and order.remaining[0].is_loose:
             stall_s = time_limits.OPTIONAL_CALL_DELAY_S
         now = time.monotonic()
-        self._stalled_since = self._stalled_since or now
-        if now < self._stalled_since + stall_s:
-            self._wake_at(self._stalled_since + stall_s)
+        self.stalled_since = self.stalled_since or now
+        if now < self.stalled_since + stall_s:
+            self._wake_at(self.stalled_since + stall_s)
             return False
-        self._stalled_since = 0.0
+        self.stalled_since = 0.0
         if not order.skip_loose():
             self.on_stall()
             order.diverge()
