@@ -46,5 +46,5 @@ def members_of(value: Any, data: Any) -> Iterator[tuple[Any, Any, Any]]:
             field = fields.get(name)
             has_alias = field and (field.validation_alias or field.serialization_alias)
             keys = (input_key(value, name), field.serialization_alias, name) if field and has_alias else (name,)
-            if key := next((each for each in keys if each in data), None):
-                yield key, name, getattr(value, name, None)
+            if found := next((each for each in keys if each in data), None):
+                yield found, name, getattr(value, name, None)

@@ -32,6 +32,7 @@ from agenthub.frameworks._shared.undeclared import (
     is_client,
     is_foreign_client,
     is_resource,
+    kind_of,
     outlives_run,
 )
 
@@ -117,7 +118,7 @@ class State:
     def is_shared(self, name: str) -> bool:
         """Whether the numbers and lists in a field may be those of a cache, and so say nothing about a run."""
         value = fields_of(self._root, UNDECLARED_PARTS, [name]).get(name)
-        is_unwatched = not (self.is_watched or is_scalar(type(value)))
+        is_unwatched = not (self.is_watched or is_scalar(kind_of(value)))
         return is_unwatched or outlives_run(self._job, [self._root, value])
 
     def has_changes(self, step_id: str) -> bool:
@@ -253,7 +254,7 @@ class State:
             fields = fields_of(self._root, WATCHED_FIELDS)
             return {name: each for name, each in fields.items() if not self._declared.covers(name)}
 
-        is_needed = self.is_watched and not self._declared.is_whole and not is_resource(type(self._root))
+        is_needed = self.is_watched and not self._declared.is_whole and not is_resource(kind_of(self._root))
         return Watch(self._job, self._root, undeclared) if is_needed else None
 
     def _check_undeclared(self, writer: Writer, filled: Container[str]) -> None:

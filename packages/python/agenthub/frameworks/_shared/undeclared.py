@@ -45,8 +45,9 @@ class Watch:
         """The fields whose data has changed, and does not outlive this run. A later run gets the `restored` ones."""
         now = self._read()
         for name in itertools.filterfalse(restored, self._fields | now):
-            before, after = ([(name, each[name])] if name in each else [] for each in (self._fields, now))
-            paths = [()] if self._differs(self._root, before, after) else []
+            before: Entries = [(name, self._fields[name])] if name in self._fields else []
+            after: Entries = [(name, now[name])] if name in now else []
+            paths: list[tuple[object, ...]] = [()] if self._differs(self._root, before, after) else []
             for path, entries, is_whole in self._readings.get(name, ()):
                 if self._differs(path[-1], entries, entries_of(path[-1], is_whole=is_whole)):
                     paths.append(path)
@@ -81,6 +82,11 @@ class Watch:
         return not (is_in_client or outlives_run(self._job, [self._root, *path]))
 
 
+def kind_of(value: object) -> Any:
+    """For cached functions, because mypy does not know that a class is hashable."""
+    return type(value)
+
+
 def entries_of(part: Any, *, is_whole: bool) -> Entries:
     if not is_whole:
         return [(None, Budget(MIN_VALUES * VALUES_PER_PART).checksum_of(part))]
@@ -98,7 +104,8 @@ def are_same(before: Entries, after: Entries) -> bool:
 
 def is_same(before: Any, after: object) -> bool:
     kind: Any = type(before)
-    if before is not after and kind is type(after) and (is_scalar(kind) or shapes.is_record(kind)):
+    is_same_kind = type(before) is type(after)
+    if before is not after and is_same_kind and (is_scalar(kind) or shapes.is_record(kind)):
         # A comparison of arrays has no truth value.
         with contextlib.suppress(TypeError, ValueError):
             return bool(before == after)
@@ -120,7 +127,7 @@ def holds_resource(value: object, root: object) -> bool:
     """A container is only the place of its items."""
     if type(value) in shapes.STANDARD:
         return False
-    return any(is_resource(type(each)) for each in parts_in(value, {id(root)}, Budget(MIN_VALUES)))
+    return any(is_resource(kind_of(each)) for each in parts_in(value, {id(root)}, Budget(MIN_VALUES)))
 
 
 def is_client(value: object, root: object) -> bool:
@@ -136,7 +143,7 @@ def is_foreign_client(value: object, root: object) -> bool:
 
 def outlives_run(job: Job, values: Iterable[object]) -> bool:
     """Whether the handler can reach one of the objects, for example in a module's variable. Tasks share such an object."""
-    wanted = {id(each) for each in values if not is_scalar(type(each))}
+    wanted = {id(each) for each in values if not is_scalar(kind_of(each))}
     pending: list[Any] = [run_of(job).handler]
     seen, budget = set[int](), Budget(MAX_REACHABLE)
     for part in pending if wanted else ():
@@ -144,7 +151,7 @@ def outlives_run(job: Job, values: Iterable[object]) -> bool:
             seen.add(id(part))
             if wanted.intersection(map(id, referents := referents_of(part))):
                 return True
-            pending += (each for each in referents if not is_scalar(type(each)))
+            pending += (each for each in referents if not is_scalar(kind_of(each)))
     return False
 
 
