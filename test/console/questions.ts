@@ -67,25 +67,20 @@ export function testQuestions(fixture: ConsoleFixture): void {
 
   test('a running task shows its question and its replay warning, and takes the answer', async () => {
     const { own } = fixture;
-    await own.work('busy', async (_task, { ask, step, attempt }) => {
-      try {
-        await step('<b>pay</b>', () => (attempt === 1 ? Promise.reject(new Error('declined')) : 'paid'), {
-          retry: false,
-        });
-      } catch (error) {
-        await step('release', () => {});
-        throw error;
-      }
+    const handler: Parameters<typeof own.work>[1] = async (_task, { ask, step, attempt }) => {
+      await step(attempt === 1 ? '<b>pay</b>' : 'renamed', () => 'paid');
+      if (attempt === 1) throw new Error('try again');
       const answered = Promise.withResolvers<void>();
       const [answer] = await Promise.all([
         ask('Milk?', { answer: {} }).finally(answered.resolve),
         step('brew', () => answered.promise),
       ]);
       return answer;
-    });
+    };
+    await own.work('busy', handler, { onChange: 'continue' });
     const task = await own.publish('busy', 'tea');
     const page = await fixture.open('task', { mailbox: 'busy', id: 'tea' });
-    await expectText(page.getByText('Replay warning (discarded)'), '<b>pay</b>');
+    await expectText(page.getByText('Replay warning (changed)'), '<b>pay</b>');
     await expectText(page.locator('[data-kind=question]'), 'Milk?');
     await named(page, 'textbox', 'Your answer').fill('Lemon');
     await press(page, 'Answer');
