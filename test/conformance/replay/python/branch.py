@@ -10,6 +10,10 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from agenthub import AnswerTimeout, PermanentError, Retry, RetryLater, StepError, Task, TaskFailedError
+from agenthub._steps import time_limits
+
+# The wait before a hold grows with the age of a task, so two codes that take turns would need many minutes.
+time_limits.MAX_PATIENCE_S = time_limits.STALL_DELAY_S
 
 Op = dict[str, Any]
 
