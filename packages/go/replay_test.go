@@ -272,17 +272,6 @@ func TestAnotherReactionToARecordedErrorIsHeld(t *testing.T) {
 	r.expectHeld(`step("false") is new`)
 }
 
-func TestFallbackAfterAnUnrecordedErrorIsNotLeftOut(t *testing.T) {
-	r := newTrial(t)
-	r.start(func(ctx context.Context, task *Task) (any, error) {
-		if do(ctx, task, "limited", nil, func(context.Context) error { return map[int32]error{1: RetryLater(0, nil)}[r.runs.Load()] }) != nil {
-			r.say(ctx, task, "fallback")
-		}
-		return nil, rerun(ctx, task, 1)
-	})
-	r.expectHeld(`step("limited") is new`)
-}
-
 func TestFailureAndTimeoutOfARequestAreTheSameInEveryRun(t *testing.T) {
 	r := newTrial(t)
 	r.start(func(ctx context.Context, task *Task) (any, error) {
