@@ -238,14 +238,14 @@ func (j *journal) discard(id string) {
 	}
 	isKept := j.calls.takeKept(id)
 	if !isKept {
-		j.calls.forgetFrom(failedAt)
+		j.calls.forgetFrom(id, failedAt)
 	}
 	// A failed sub-task may be replaced. One whose request has timed out is still running.
 	if step := j.steps[id]; j.opened[id] != nil || (step != nil && step.Subtask && len(step.result) > 0) {
 		j.calls.forget(id)
 	}
 	if at := slices.IndexFunc(scope.entries, func(each entry) bool { return each.Id == id }); at >= 0 && !isKept {
-		j.calls.forgetFrom(scope.entries[at].number)
+		j.calls.forgetFrom(id, scope.entries[at].number)
 	}
 	scope.entries = withoutDiscarded(scope.entries, id, failedAt, isSequential)
 	delete(j.steps, id)

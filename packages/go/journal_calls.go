@@ -120,12 +120,21 @@ func (r *recordedCalls) forgetInside(step string) {
 	delete(r.byScope, step)
 }
 
-// forgetFrom applies to a discarded outcome, on which the later calls may have depended. number is that of its event, or 0
-// without one.
-func (r *recordedCalls) forgetFrom(number int) {
-	for last := len(r.order) - 1; number > 0 && last >= 0 && r.order[last].number >= number; last-- {
-		r.forget(r.order[last].id)
-		r.order = r.order[:last]
+// forgetFrom applies to a discarded outcome, on which the later calls of its scope and of those around it may have depended.
+// number is that of its event, or 0 without one.
+func (r *recordedCalls) forgetFrom(id string, number int) {
+	first := len(r.order)
+	for number > 0 && first > 0 && r.order[first-1].number >= number {
+		first--
+	}
+	later := r.order[first:]
+	r.order = r.order[:first]
+	for _, call := range later {
+		if outer := outerStepID(call.id); outer == "" || strings.HasPrefix(id, outer+"/") {
+			r.forget(call.id)
+		} else {
+			r.order = append(r.order, call)
+		}
 	}
 }
 

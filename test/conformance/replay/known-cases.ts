@@ -33,6 +33,13 @@ const race = (...branches: Block[]): Join => ({ do: 'race', cancels: true, branc
 const retried = (...body: Block): Instruction =>
   plainStep('book', { failures: 1, maxAttempts: 2, ignoresTry: true, body: [EMIT, ...body] });
 
+/** Both branches fail once, and the second one has finished an inner step with this name by then. */
+const besideError = (name: string): Join =>
+  all(
+    [plainStep('check', { failures: 1, rethrows: true })],
+    [plainStep('book', { failures: 1, rethrows: true, body: [plainStep('pay', { name, delaysMs: [200] })] })],
+  );
+
 const unchanged = (...body: Block): Case => ({
   program: { hasKeys: true, body: [...body, plainStep('end')] },
   points: [],
@@ -158,6 +165,10 @@ export const HELD_CHANGES = {
   'an inner step is renamed between two tries': deployed(
     [retried(PAY)],
     [retried(plainStep('pay', { name: 'renamed' }))],
+  ),
+  'an inner step is renamed that has ended after the error of another branch': deployed(
+    [besideError('pay')],
+    [besideError('renamed')],
   ),
   'a sub-task has another payload after an error': deployed(
     [PAY, request(false), OUTAGE],

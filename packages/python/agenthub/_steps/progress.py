@@ -1,5 +1,6 @@
 """Folds the calls that the earlier runs of a handler have made. Pure."""
 
+import bisect
 from collections import defaultdict
 from dataclasses import dataclass
 
@@ -102,11 +103,16 @@ class Progress:
         self.recorded[scope_of(call_id)].pop(call_id, None)
 
     def remove_from(self, call_id: str, number: int) -> None:
-        """For a discarded outcome. The calls after it, such as a compensation, may have depended on it."""
+        """For a discarded outcome. The later calls of its scope and of those around it may have depended on it."""
         if self._takes_kept(call_id):
             return
-        while self._order and self._order[-1][0] >= number:
-            self.remove(self._order.pop()[1].id)
+        first = bisect.bisect_left(self._order, number, key=lambda each: each[0])
+        later, self._order[first:] = self._order[first:], []
+        for each in later:
+            if not (scope_id := scope_of(each[1].id)) or call_id.startswith(f"{scope_id}/"):
+                self.remove(each[1].id)
+            else:
+                self._order.append(each)
 
     def _add(self, number: int, call: RecordedCall) -> None:
         scope_id = scope_of(call.id)

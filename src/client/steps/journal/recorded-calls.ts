@@ -63,10 +63,14 @@ export class RecordedCalls {
     this.scopes.get(outerOf(id))?.delete(id);
   }
 
-  /** Call for a discarded outcome. The calls after it, such as a compensation, may have depended on it. */
+  /** Call for a discarded outcome. The later calls of its scope and of those around it, such as a compensation, may have depended on it. */
   removeFrom(id: string, number: number): void {
     if (this.kept.delete(id)) return;
-    while ((this.order.at(-1)?.number ?? -1) >= number) this.remove(this.order.pop()!.id);
+    for (const call of this.order.splice(this.order.findLastIndex((one) => one.number < number) + 1)) {
+      const scope = outerOf(call.id);
+      if (scope === '' || id.startsWith(`${scope}/`)) this.remove(call.id);
+      else this.order.push(call);
+    }
   }
 
   /** Call for a failed try. Without the marker `kept`, the next one may make other calls. */
