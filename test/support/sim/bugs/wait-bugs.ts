@@ -233,7 +233,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
     symptom: /is published twice|is registered again/,
   },
   'waits are lost in a migration': inMigration(withoutLaterWaits, 15),
-  'cleanups are lost in a migration': inMigration(withoutCleanups, 39),
-  'waits are lost in a restore': inRestore(withoutLaterWaits, 1),
+  'cleanups are lost in a migration': inMigration(withoutCleanups, 60),
+  'waits are lost in a restore': inRestore(withoutLaterWaits, 2),
   'cleanups are lost in a restore': inRestore(withoutCleanups, 1),
 };
