@@ -343,7 +343,8 @@ export class Run {
     scope.end();
     if (scope !== this.root) this.looseEnds.endStep(scope, thrown === undefined && this.canSucceed);
     if (thrown === undefined || !this.recorder.hasBegun || this.stopped || !this.hasFailed(scope)) return;
-    const canPlan = scope === this.root;
+    // A postponement makes no dead letter. Its plan would apply if the next run crashes before it writes.
+    const canPlan = scope === this.root && failureOf(thrown.error).kind !== 'later';
     const hasRecordsIn = (id: string): boolean => this.journal.hasRecordsIn(id);
     const { calls, outage, isFinal } = scope.failures.decide(thrown.error, canPlan, hasRecordsIn);
     scope.needsConfirmation =

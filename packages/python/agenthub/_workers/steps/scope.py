@@ -345,7 +345,8 @@ class Scope:
         if not self.has_calls or not self.failures.all:
             return
         recorder = self.shared.recorder
-        can_plan = not self.ancestors
+        # A postponement makes no dead letter. Its plan would apply if the next run crashes before it writes.
+        can_plan = not self.ancestors and not classify(error).retry_later_ms
         decisions, self.outage = self.failures.decide(error, can_plan=can_plan)
         self.is_compensated = any(each.ends_scope for each in decisions.values())
         if self.ancestors:
