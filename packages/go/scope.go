@@ -249,7 +249,8 @@ func (s *scope) close(err error) {
 		return
 	}
 	j := s.job
-	if err == nil {
+	hasReturned := err == nil
+	if hasReturned {
 		s.checkReturn()
 	}
 	err = cmp.Or(s.postponementAt(err), err)
@@ -271,7 +272,8 @@ func (s *scope) close(err error) {
 	s.ended = true
 	// A sub-task may have begun while the steps were ending.
 	s.refuseUnawaited(append(unawaited, s.unawaitedCalls(err)...))
-	if j.isHeld() && s.outer == nil {
+	// Code that has returned has handled its errors, also if it is postponed.
+	if hasReturned || j.isHeld() && s.outer == nil {
 		return
 	}
 	if !j.suspended && s.fault != errWaitAbandoned && j.output.ctx.Err() == nil && !j.output.ended && !s.outer.within((*scope).hasTimedOut) {
@@ -282,7 +284,7 @@ func (s *scope) close(err error) {
 // settleFailures records which calls start again after the scope has ended with err.
 func (s *scope) settleFailures(err error) {
 	j := s.job
-	if err == nil || len(s.failures.recorded) == 0 || !j.recorder.hasJournal {
+	if len(s.failures.recorded) == 0 || !j.recorder.hasJournal {
 		return
 	}
 	kind := classify(err).kind

@@ -342,7 +342,8 @@ export class Run {
     if (closing !== undefined) await closing;
     scope.end();
     if (scope !== this.root) this.looseEnds.endStep(scope, thrown === undefined && this.canSucceed);
-    if (thrown === undefined || !this.recorder.hasBegun || this.stopped || !this.hasFailed(scope)) return;
+    // Code that has returned has handled its errors, also if it is postponed.
+    if (!ended || !thrown || !this.recorder.hasBegun || this.stopped || !this.hasFailed(scope)) return;
     // A postponement makes no dead letter. Its plan would apply if the next run crashes before it writes.
     const canPlan = scope === this.root && failureOf(thrown.error).kind !== 'later';
     const hasRecordsIn = (id: string): boolean => this.journal.hasRecordsIn(id);

@@ -342,7 +342,8 @@ class Scope:
 
     def discard_failures(self, error: BaseException) -> None:
         """Makes the calls run again whose errors have led to the error that has ended the scope."""
-        if not self.has_calls or not self.failures.all:
+        # A function that has returned has handled its errors, also if it is postponed.
+        if not self.has_calls or not self.failures.all or (self.postponement and self.catch_up.has_returned):
             return
         recorder = self.shared.recorder
         # A postponement makes no dead letter. Its plan would apply if the next run crashes before it writes.
