@@ -86,11 +86,12 @@ type muting struct{ last, atQuestion mutingMark }
 type mutingMark struct {
 	number      int
 	positions   map[string]int
+	endedWaits  []string
 	isPremature bool
 }
 
 func (m *muting) suspend(event *pb.Suspended, number int) {
-	m.last = mutingMark{number: number, isPremature: event.QuietMs > 0}
+	m.last = mutingMark{number: number, endedWaits: event.EndedWaits, isPremature: event.QuietMs > 0}
 	for _, each := range event.Scopes {
 		put(&m.last.positions, each.Scope, int(each.Position))
 	}
@@ -125,9 +126,9 @@ func (m *muting) of(scope string, reader *readerOutput) mute {
 	if m.last.isPremature {
 		// Example: the handler emits "1", is suspended while it works, and would have emitted "2" at the same position.
 		// Readers lack "2", so only as many chunks are dropped as readers have.
-		return mute{reader.ownChunks(scope), position, m.last.number}
+		return mute{reader.ownChunks(scope), position, m.last.number, m.last.endedWaits}
 	}
-	return mute{math.MaxInt, position, m.last.number}
+	return mute{math.MaxInt, position, m.last.number, m.last.endedWaits}
 }
 
 // mute drops the chunks of a scope that readers already have. The zero value drops none.
@@ -139,6 +140,8 @@ type mute struct {
 	chunks int
 	// The scope's position at the suspension, and the number of that event.
 	position, number int
+	// The waits that the scope lacked then, although they had ended.
+	endedWaits []string
 }
 
 // drops decides about the next chunk.
@@ -151,8 +154,9 @@ func (m *mute) drops() bool {
 }
 
 // pass applies a hand-over. handed counts the outcomes of the scope, and number is that of the outcome's record, or 0.
-func (m *mute) pass(handed, number int) {
-	if handed > m.position || number > m.number {
+func (m *mute) pass(handed int, id string, number int) {
+	// The position is not reached if the scope leaves out items that an earlier run has finished.
+	if handed > m.position || number > m.number || slices.Contains(m.endedWaits, id) {
 		*m = mute{}
 	}
 }

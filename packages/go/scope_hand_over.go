@@ -143,9 +143,9 @@ func (s *scope) handOver(c *scopeCall) {
 	}
 	if c.cancellation != nil {
 		c.withdraw()
-		s.mute.pass(s.order.handed, 0)
+		s.mute.pass(s.order.handed, c.id, 0)
 	} else {
-		s.mute.pass(s.order.handed, j.journal.numbers[c.id])
+		s.mute.pass(s.order.handed, c.id, j.journal.numbers[c.id])
 		s.callsAtOutcome = s.order.calls
 		if c.branch != mainBranch && c.name.parts[0] != "receive" {
 			s.looseEnds.callsAtRace = s.order.calls

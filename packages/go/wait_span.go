@@ -1,6 +1,7 @@
 package agenthub
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -25,7 +26,7 @@ func (c *scopeCall) traceWait() {
 	mark := j.journal.muting.last
 	position, isListed := mark.positions[c.scope.id]
 	isFirstRun := j.journal.continuesAttempt && j.journal.lastAction == mark.number
-	isPastSuspension := isFirstRun && isListed && (c.handed > position || wait.endNumber > mark.number)
+	isPastSuspension := isFirstRun && isListed && (c.handed > position || wait.endNumber > mark.number || slices.Contains(mark.endedWaits, c.id))
 	if wait.endNumber > 0 && !isPastSuspension {
 		return
 	}

@@ -1421,7 +1421,9 @@ type Suspended struct {
 	Scopes []*ScopePosition `protobuf:"bytes,1,rep,name=scopes,proto3" json:"scopes,omitempty"`
 	// Set if the handler was still working. The task is delivered again at once, and later runs stay for so many
 	// milliseconds without a call before they suspend it.
-	QuietMs       uint32 `protobuf:"varint,2,opt,name=quiet_ms,json=quietMs,proto3" json:"quiet_ms,omitempty"`
+	QuietMs uint32 `protobuf:"varint,2,opt,name=quiet_ms,json=quietMs,proto3" json:"quiet_ms,omitempty"`
+	// Set by the broker: the waits whose outcomes the run lacks, although they have ended before this event.
+	EndedWaits    []string `protobuf:"bytes,3,rep,name=ended_waits,json=endedWaits,proto3" json:"ended_waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1468,6 +1470,13 @@ func (x *Suspended) GetQuietMs() uint32 {
 		return x.QuietMs
 	}
 	return 0
+}
+
+func (x *Suspended) GetEndedWaits() []string {
+	if x != nil {
+		return x.EndedWaits
+	}
+	return nil
 }
 
 type ScopePosition struct {
@@ -3862,10 +3871,12 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x03end\x18\x02 \x01(\x0e2\x14.agenthub.v1.WaitEndR\x03end\x12#\n" +
 	"\rinput_numbers\x18\x03 \x03(\rR\finputNumbers\x12\x13\n" +
 	"\x05at_ms\x18\x04 \x01(\x03R\x04atMs\x12,\n" +
-	"\x12json_input_numbers\x18\x05 \x03(\rR\x10jsonInputNumbers\"Z\n" +
+	"\x12json_input_numbers\x18\x05 \x03(\rR\x10jsonInputNumbers\"{\n" +
 	"\tSuspended\x122\n" +
 	"\x06scopes\x18\x01 \x03(\v2\x1a.agenthub.v1.ScopePositionR\x06scopes\x12\x19\n" +
-	"\bquiet_ms\x18\x02 \x01(\rR\aquietMs\"A\n" +
+	"\bquiet_ms\x18\x02 \x01(\rR\aquietMs\x12\x1f\n" +
+	"\vended_waits\x18\x03 \x03(\tR\n" +
+	"endedWaits\"A\n" +
 	"\rScopePosition\x12\x14\n" +
 	"\x05scope\x18\x01 \x01(\tR\x05scope\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\rR\bposition\"=\n" +

@@ -469,7 +469,7 @@ export class Run {
     this.isReplaying &&= this.hasContinuedAfter(scope, call);
     // A step that has ended in this run follows the suspension, even if the scope has left out earlier items.
     const endedAt = recordedAt ?? (call.kind === 'step' && outcome?.kind !== 'unrecorded' ? Infinity : 0);
-    if (scope.muting && endsMuting(scope.muting, scope.scheduler!.order.handed, endedAt))
+    if (scope.muting && endsMuting(scope.muting, scope.scheduler!.order.handed, id, endedAt))
       scope.muting = undefined;
     if (outcome?.kind !== 'failure' && outcome?.kind !== 'cancelled') return scope.failures.handed();
     if (this.flushOutput && scope === this.root) {

@@ -96,6 +96,11 @@ export const RIGHT_HANDLERS: Record<string, Case> = {
     plainStep('retried', { failures: 1, maxAttempts: 2, backoffMs: 11_000 }),
     EMIT,
   ),
+  'output after a loop over the remaining items and a sleep that ends before the suspension': unchanged(
+    { do: 'remaining', times: 3, body: [plainStep('send')] },
+    { ...SLEEP, ms: 2 },
+    EMIT,
+  ),
   'a loop over the remaining items beside a later question': unchanged(
     all(
       [request(false), ASK],

@@ -159,7 +159,7 @@ class Journal:
             case "suspended":
                 self.progress.add_suspension(event.suspended)
                 positions = {each.scope: each.position for each in event.suspended.scopes}
-                self.mark = Mark(number, positions, is_premature=event.suspended.quiet_ms > 0)
+                self.mark = Mark(number, positions, event.suspended.quiet_ms > 0, event.suspended.ended_waits)
                 if quiet_ms := event.suspended.quiet_ms:
                     self.quiet_ms.setdefault(sum(self.mark.positions.values()), []).append(quiet_ms)
 

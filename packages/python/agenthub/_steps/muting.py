@@ -36,10 +36,13 @@ class Mark:
     positions: dict[str, int] = field(default_factory=dict)
     is_premature: bool = False
     """The handler was still working, so readers may lack what it emits at its last position."""
+    ended_waits: Sequence[str] = ()
+    """See `Suspended.ended_waits`."""
 
-    def covers(self, scope_id: str, handed: int, rank: int = 0) -> bool:
-        """Whether a scope is still before the mark after so many outcomes, of which the last has this event number."""
-        return handed <= self.positions.get(scope_id, -1) and rank <= self.number
+    def covers(self, scope_id: str, handed: int, call_id: str, rank: int) -> bool:
+        """Whether a scope is still before the mark after so many outcomes. The last has this id and event number."""
+        # The position is not reached if the scope leaves out items that an earlier run has finished.
+        return handed <= self.positions.get(scope_id, -1) and rank <= self.number and call_id not in self.ended_waits
 
 
 class VisibleChunks:

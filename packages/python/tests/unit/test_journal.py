@@ -118,7 +118,7 @@ def test_the_fold_knows_what_readers_have_of_version_1(events, continues, visibl
     journal = folded(ATTEMPT, *events, continues=continues)
     numbers = {id: each.number for id, each in journal.steps.items()}
     numbers |= {id: each.end_number for id, each in journal.wait_records.by_id.items()}
-    later = {id for id, number in numbers.items() if not journal.mark.covers("", 1000, number)}
+    later = {id for id, number in numbers.items() if not journal.mark.covers("", 1000, id, number)}
     assert {id for id in "ab" if journal.chunks.of(id)} == set(visible)
     assert (later if journal.mark.positions else None) == (unmuting and set(unmuting))
 

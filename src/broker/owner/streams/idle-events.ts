@@ -29,9 +29,11 @@ export function addIdle(
   now: number,
 ): WrittenWait {
   const awaited = keepAwaited(batch, new Set(idle.waits), now);
-  batch.add({ case: 'suspended', value: idle.event ?? {} });
-  if (idle.event?.quietMs) return { untilMs: now };
-  const mustWait = awaited.every(isOpen);
+  const endedWaits = awaited.filter((wait) => !isOpen(wait)).map(({ id }) => id);
+  const { scopes = [], quietMs = 0 } = idle.event ?? {};
+  batch.add({ case: 'suspended', value: { scopes, quietMs, endedWaits } });
+  if (quietMs > 0) return { untilMs: now };
+  const mustWait = endedWaits.length === 0;
   const asked = mustWait ? questionToShow(awaited) : undefined;
   if (asked) return { question: show(batch, asked, questionOf(asked)) };
   const timer = earliestTimer(awaited);

@@ -13,6 +13,8 @@ export interface Muting {
   readonly position: number;
   /** The event number of the suspension. */
   readonly number: number;
+  /** See `Suspended.ended_waits`. */
+  readonly endedWaits: readonly string[];
 }
 
 /**
@@ -39,11 +41,12 @@ export function foldMuting(
     if (event.case === 'step' && event.value.restartsOutput) restarted.add(event.value.id);
     if (event.case === 'suspended' && isKept) {
       const scopes = event.value.scopes.filter(({ scope }) => !restarted.has(scope));
-      return new Map(scopes.map(({ scope, position }) => [scope, { position, number }]));
+      const { endedWaits } = event.value;
+      return new Map(scopes.map(({ scope, position }) => [scope, { position, number, endedWaits }]));
     }
     // The outcome of a sleep has the number of its suspension, and must end the muting.
     if (version1Suspensions.has(number) && isKept)
-      return new Map([['', { position: Infinity, number: number - 1 }]]);
+      return new Map([['', { position: Infinity, number: number - 1, endedWaits: [] }]]);
     number -= countOf(stored);
   }
   return new Map();
@@ -53,8 +56,10 @@ export function foldMuting(
  * Whether the scope has passed the suspension, so that its further output is new.
  *
  * @param handed the number of outcomes that the scope has got
- * @param recordedAt the event number of the last of them
+ * @param id the call of the last of them
+ * @param recordedAt its event number
  */
-export function endsMuting({ position, number }: Muting, handed: number, recordedAt: number): boolean {
-  return handed > position || recordedAt > number;
+export function endsMuting(muting: Muting, handed: number, id: string, recordedAt: number): boolean {
+  // The position is not reached if the scope leaves out items that an earlier run has finished.
+  return handed > muting.position || recordedAt > muting.number || muting.endedWaits.includes(id);
 }

@@ -15,7 +15,7 @@ export function traceWait(journal: Journal, scope: Scope, call: Call, now: numbe
   const suspension = journal.continuesAttempt ? journal.muting.get(scope.id) : undefined;
   const isPastSuspension =
     suspension?.number === journal.progressNumber &&
-    endsMuting(suspension, scope.scheduler!.order.handed, number);
+    endsMuting(suspension, scope.scheduler!.order.handed, call.id, number);
   if (number <= journal.eventCount && !isPastSuspension) return;
   scope.span?.wait({
     id: call.id,

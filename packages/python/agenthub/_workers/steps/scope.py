@@ -233,7 +233,8 @@ class Scope:
         self.catch_up.note_progress()
         self.is_replaying = self.is_replaying and self._has_continued_after(step_id, step.number)
         if self.is_muted:
-            self.is_muted = self.shared.recorder.journal.mark.covers(self.id, self.turns.order.handed, step.number)
+            mark = self.shared.recorder.journal.mark
+            self.is_muted = mark.covers(self.id, self.turns.order.handed, step_id, step.number)
         return True
 
     def hand_over(self, call: Call) -> stream_pb2.HandOver | None:
@@ -256,7 +257,7 @@ class Scope:
             # A step that has ended in this run follows the mark, even if the function has left out earlier items.
             live_rank = sys.maxsize if call.kind == "step" else 0
             rank = 0 if call.rank == CANCELLED else call.record_number or live_rank
-            self.is_muted = recorder.journal.mark.covers(self.id, turns.order.handed, rank)
+            self.is_muted = recorder.journal.mark.covers(self.id, turns.order.handed, call.id, rank)
         if call.rank == CANCELLED and not turns.is_closed:
             recorder.withdraw(call.id)
         elif call.kind == "wait":

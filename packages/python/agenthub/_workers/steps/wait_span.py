@@ -24,7 +24,7 @@ def trace_wait(run: Run, scope: Scope, call: Call) -> None:
         start.continues_attempt
         and run.journal.progress_number == mark.number
         and scope.id in mark.positions
-        and not mark.covers(scope.id, call.handed, wait.end_number)
+        and not mark.covers(scope.id, call.handed, call.id, wait.end_number)
     )
     if wait.end_number <= start.event_count and not is_past_suspension:
         return
