@@ -214,7 +214,7 @@ func TestScopeIsMutedUpToTheSuspensionWhoseOutputReadersKeep(t *testing.T) {
 		{"suspended::1 question:q:1 question:", true, 0},
 	} {
 		j, handed := mustFold(t, each.events, each.continues), 0
-		for mute := j.muting.of("", &j.reader); mute.drops(); mute.pass(handed, 0) {
+		for mute := j.muting.of("", &j.reader); mute.drops(); mute.pass(handed, "", 0) {
 			handed++
 		}
 		if handed != each.want {

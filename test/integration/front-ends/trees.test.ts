@@ -110,7 +110,7 @@ describe('GetTaskTree', () => {
 
   test('lists an ended tree, but only the outcome for a caller that may merely publish to the mailbox', async () => {
     await worker.run({ to: 'ended', id: 'root', cost: 9 });
-    await worker.run({ to: 'ended', id: 'child' }, 'root');
+    await worker.run({ to: 'ended', id: 'child', keepResult: true }, 'root');
     await worker.publish([{ to: 'idle', id: 'grandchild' }], 'child');
     await worker.complete('root', 4);
     await until(

@@ -99,10 +99,10 @@ describe('a raised budget', () => {
   });
 
   test.each([
-    ['steps', false, (step, key, body) => step('tool', body, { key, retry: false })],
-    ['steps with tries', true, (step, key, body) => step('tool', body, { key, retry: { maxAttempts: 3 } })],
-    ['requests', true, (_step, _key, body) => body()],
-  ])('continues all children, although the errors of their %s were caught', async (_, confirm, run) => {
+    ['steps', (step, key, body) => step('tool', body, { key, retry: false })],
+    ['steps with tries', (step, key, body) => step('tool', body, { key, retry: { maxAttempts: 3 } })],
+    ['requests', (_step, _key, body) => body()],
+  ])('continues all children, although the errors of their %s were caught', async (_, run) => {
     await using hub = await hubOf(await start());
     const reports = [];
     await hub.work(CHILDREN, (_task, { step }) => step('model', () => 'found', { cost: 40 }));
@@ -112,7 +112,8 @@ describe('a raised budget', () => {
       await step('model', () => reports.push(found), { cost: 40 });
     });
     await expect(hub.request({ to: ROOTS, id: 'r', budget: 10 })).rejects.toThrow('with a higher budget');
-    await replay(hub, 160, { confirm });
+    await expect(replay(hub, 160)).rejects.toThrow('needs a confirmation');
+    await replay(hub, 160, { confirm: true });
     await reaches(hub, 'succeeded');
     expect(reports).toEqual([['found', 'found', 'found']]);
   });

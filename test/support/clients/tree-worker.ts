@@ -24,8 +24,10 @@ export class TreeWorker {
   /** Publishes tasks, as children of the task with the id `parent` if one is given. */
   async publish(tasks: readonly TaskInit[], parent?: string, detached = false): Promise<void> {
     for (const { id, to } of tasks) this.mailboxes.set(id, to);
-    const fields = parent && { parent: { mailbox: this.mailboxes.get(parent)!, id: parent, detached } };
-    const { refused } = await this.agent.publish(tasks.map((task) => ({ ...task, ...fields }) as TaskInit));
+    const ref = parent && { mailbox: this.mailboxes.get(parent)!, id: parent, detached };
+    // A sub-task that keeps its result is a request.
+    const withParent = (task: TaskInit) => ({ ...task, parent: { ...ref, privateId: task.keepResult } });
+    const { refused } = await this.agent.publish(ref ? tasks.map(withParent) : tasks);
     if (refused[0]) throw new Error(refused[0].message);
   }
 
