@@ -79,7 +79,7 @@ func TestHandlerIsMutedUpToTheWaitOfVersion1WhoseOutputReadersKeep(t *testing.T)
 		j, got := mustFold(t, each.events, each.continues), ""
 		mute := j.muting.of("", &j.reader)
 		for handed, id := range strings.Split("^abcde", "") {
-			if mute.pass(handed, j.numbers[id]); mute.drops() {
+			if mute.pass(handed, "", j.numbers[id]); mute.drops() {
 				got += id
 			}
 		}
