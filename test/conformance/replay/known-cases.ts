@@ -36,8 +36,8 @@ const retried = (...body: Block): Instruction =>
 /** Both branches fail once, and the second one has finished an inner step with this name by then. */
 const besideError = (name: string): Join =>
   all(
-    [plainStep('check', { failures: 1, rethrows: true })],
-    [plainStep('book', { failures: 1, rethrows: true, body: [plainStep('pay', { name, delaysMs: [200] })] })],
+    [plainStep('check', { rethrows: true, body: [OUTAGE] })],
+    [plainStep('book', { rethrows: true, body: [plainStep('pay', { name, delaysMs: [200] }), OUTAGE] })],
   );
 
 const unchanged = (...body: Block): Case => ({
