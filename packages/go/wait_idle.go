@@ -107,8 +107,8 @@ func (d *idleness) survey(s *scope) bool {
 		switch {
 		case c.hasEnded || c.isQueued:
 			return false
-		case c.body != nil && c.ctx.Err() != nil:
-			// Nothing waits for a body that ignores its cancellation.
+		case c.body != nil && c.ctx.Err() != nil && !(j.idle.isRestarting && new(idleness).survey(c.body)):
+			// Nothing waits for a body that ignores its cancellation, unless a step inside it waits for the restart.
 		case c.body != nil && d.survey(c.body), c.isDelayed && c.waitID == "":
 			isWaiting = true
 		case c.kind == callRequest && c.isPublished && !c.hasResult && (j.idle.isRestarting || !c.needsWorker()):

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"slices"
 	"time"
 
 	pb "agenthub/agenthubv1"
@@ -55,7 +56,7 @@ func (j *job) suspend(found *idleness) {
 	}
 	for _, s := range found.scopes {
 		for _, c := range s.calls {
-			if c.body == nil || c.ctx.Err() == nil {
+			if c.body == nil || c.ctx.Err() == nil || slices.Contains(found.scopes, c.body) {
 				put(&s.unwinding.informed, c.branch, true)
 				c.interrupt(errSuspended)
 			}

@@ -101,6 +101,12 @@ export const RIGHT_HANDLERS: Record<string, Case> = {
     { ...SLEEP, ms: 2 },
     EMIT,
   ),
+  'a loser of a race whose inner step has failed after its output': unchanged(
+    race(
+      [plainStep('winner', { delaysMs: [200] })],
+      [plainStep('loser', { body: [plainStep('inner', { failures: 1, maxAttempts: 1, body: [EMIT] })] })],
+    ),
+  ),
   'a loop over the remaining items beside a later question': unchanged(
     all(
       [request(false), ASK],
