@@ -1,5 +1,6 @@
 /** Draws handlers that follow the rules of the manual, so that none of them may be held, or fail for a mistake. */
 import { SeededRandom } from '../../support/random.ts';
+import { instructionsOf, mapBlocks } from './edits.ts';
 import type { Block, Instruction, Join, Program, Step } from './program.ts';
 import { plainStep } from './program.ts';
 
@@ -43,6 +44,9 @@ const HANDLER: Place = {
 };
 
 type Choice<T> = readonly [weight: number | false, draw: () => T];
+
+const withoutFinally = (body: Block): Block =>
+  mapBlocks(body, (block) => block.map((op) => (op.do === 'try' ? { ...op, finally: [] } : op)));
 
 /** The same seed and dialect give the same program. By default, every 50th seed may have a long back-off. */
 export function randomProgram(
@@ -176,7 +180,9 @@ export function randomProgram(
       return [...block(branch, random.below(2)), call(branch)];
     });
     mayHaveLosers ||= hasLosers && !place.isInStep;
-    return { do: kind, cancels, branches };
+    // A call in the `finally` of a branch that an error cancels may be a compensation, which makes that error final.
+    const isCancelledByError = cancels && instructionsOf(branches.flat()).some((op) => op.do === 'outage');
+    return { do: kind, cancels, branches: isCancelledByError ? branches.map(withoutFinally) : branches };
   }
 
   function early(place: Place): Instruction {

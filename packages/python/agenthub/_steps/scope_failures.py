@@ -93,7 +93,9 @@ class Work:
         self._by_error: dict[int, int] = {}
         for number, call in enumerate(calls, 1):
             if call.kind != "wait" and call.id not in without:
-                self.last = self._by_branch[call.branch] = number
+                # A task group cancels a branch because of the error of another one.
+                is_cancelled = call.handles is not None and is_cancellation(call.handles)
+                self.last = self._by_branch[None if is_cancelled else call.branch] = number
                 if call.handles is not None:
                     self._by_error.update((id(each), number) for each in chain_of(call.handles))
 

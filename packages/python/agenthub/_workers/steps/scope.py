@@ -291,6 +291,7 @@ class Scope:
         self.is_replaying = False
         if isinstance(error, Exception) and not isinstance(error, CancelledError):
             self._unrecorded = call
+            self.note_error(call)
             if call.kind == "step" and (later := classify(error)).retry_later_ms:
                 plain = RetryLater(later.retry_later_ms / 1000, hold_mailbox=later.hold_mailbox)
                 self._code.postpone(error if isinstance(error, RetryLater) else plain)

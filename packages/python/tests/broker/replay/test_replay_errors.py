@@ -60,6 +60,62 @@ def test_a_replay_after_a_compensation_needs_a_confirmation(hub, mailbox, effect
     assert effects == {"reserve": 1, "charge": 5, "release": 1}
 
 
+@pytest.mark.parametrize("is_in_step", [False, True])
+def test_a_compensation_in_a_branch_that_an_error_has_cancelled_makes_the_error_final(run, is_in_step):
+    effects, failures = [], [ConnectionRefusedError("the service is down")]
+
+    async def handler(task, job):
+        is_reserved = asyncio.Event()
+
+        async def check():
+            await is_reserved.wait()
+            if failures:
+                raise failures.pop()
+
+        async def work():
+            is_reserved.set()
+            await asyncio.sleep(TIMEOUT_S if "release" not in effects else 0)
+
+        async def book():
+            await job.step("reserve", lambda: effects.append("reserve"))
+            try:
+                await (job.step("prepare", work) if is_in_step else work())
+                await job.step("charge", lambda: effects.append("charge"))
+            except asyncio.CancelledError:
+                await job.step("release", lambda: effects.append("release"))
+                raise
+
+        async with asyncio.TaskGroup() as group:
+            group.create_task(book())
+            group.create_task(job.step("check", check, retry=False))
+
+    outcome = run(handler).result.outcome
+    assert (outcome, effects) == ("failed", ["reserve", "release"])
+
+
+def test_retry_later_in_the_loser_of_a_race_excuses_its_unawaited_request(run, mailbox):
+    async def handler(task, job):
+        has_begun = asyncio.Event()
+
+        async def busy():
+            has_begun.set()
+            await asyncio.sleep(0.1)
+            raise RetryLater(0.01)
+
+        async def loser():
+            request = job.request(f"{mailbox}-idle")
+            await job.step("busy", busy)
+            await request
+
+        racing = asyncio.ensure_future(job.step("loser", loser))
+        await asyncio.wait(
+            [racing, asyncio.ensure_future(job.step("winner", has_begun.wait))], return_when="FIRST_COMPLETED"
+        )
+        return "won"
+
+    assert value_of(run(handler)) == "won"
+
+
 def test_a_confirmed_replay_repeats_a_response_that_an_adapter_has_rejected(hub, mailbox):
     responses = ["valid", "invalid"]
 
