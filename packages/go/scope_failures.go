@@ -13,18 +13,25 @@ type scopeFailures struct {
 	recorded []callFailure
 	// The calls so far, without those that were cancelled from their beginning.
 	calls int
-	// The values of calls at the last step and at the last wait, and at the first call of each goroutine.
+	// The values of calls at the last step and at the last wait.
 	lastStep, lastWait int
-	firstCalls         map[branch]int
+	firstCalls         map[branch]firstCall
 	// The last step or sub-task of each goroutine, since the first failure.
 	lastSteps map[branch]laterStep
 	// The scope has got an error that later runs don't get.
 	hasUnrecorded bool
 }
 
+type firstCall struct {
+	ctx   context.Context
+	calls int
+}
+
 type laterStep struct {
 	name  string
 	calls int
+	// Its goroutine was cancelled after a failure, as by an errgroup, so the step may be a compensation.
+	followsCancellation bool
 }
 
 // callFailure is a recorded error or cancellation.
@@ -42,8 +49,8 @@ func (s *scope) noteCall(c *scopeCall) {
 		return
 	}
 	e.calls++
-	if e.firstCalls[c.branch] == 0 {
-		put(&e.firstCalls, c.branch, e.calls)
+	if e.firstCalls[c.branch].calls == 0 {
+		put(&e.firstCalls, c.branch, firstCall{c.ctx, e.calls})
 	}
 	switch c.kind {
 	case callStep:
@@ -52,8 +59,16 @@ func (s *scope) noteCall(c *scopeCall) {
 		e.lastWait = e.calls
 	}
 	if c.kind != callWait && len(e.recorded) > 0 {
-		put(&e.lastSteps, c.branch, laterStep{describeCall(c.name), e.calls})
+		put(&e.lastSteps, c.branch, laterStep{describeCall(c.name), e.calls, e.wasCancelled(c.branch)})
 	}
+}
+
+// wasCancelled reports whether the goroutine's context has ended, and a failed or cancelled call has shared it.
+func (e *scopeFailures) wasCancelled(goroutine branch) bool {
+	ctx := e.firstCalls[goroutine].ctx
+	return ctx.Err() == context.Canceled && slices.ContainsFunc(e.recorded, func(f callFailure) bool {
+		return f.ctx.Done() == ctx.Done() || f.branch == goroutine && f.cancellation == context.Canceled
+	})
 }
 
 func (s *scope) noteOutcome(c *scopeCall) {
@@ -86,8 +101,8 @@ func (e *scopeFailures) hasLaterSteps(f callFailure) bool {
 		return false
 	}
 	for each, step := range e.lastSteps {
-		isNew := e.firstCalls[each] > f.calls && (step.name != describeCall(f.name) || f.isSubtask())
-		if step.calls > f.calls && (each == f.branch || each == mainBranch || isNew) {
+		isNew := e.firstCalls[each].calls > f.calls && (step.name != describeCall(f.name) || f.isSubtask())
+		if step.calls > f.calls && (each == f.branch || each == mainBranch || isNew || step.followsCancellation) {
 			return true
 		}
 	}

@@ -57,6 +57,32 @@ func TestSagaWithoutRetryIsNotRetriedAfterItsCompensation(t *testing.T) {
 	r.expectEvents("reserve 1:false release")
 }
 
+func TestCompensationInABranchThatAnErrgroupCancelsEndsTheRetries(t *testing.T) {
+	r := newTrial(t)
+	r.start(func(ctx context.Context, task *Task) (any, error) {
+		reserved := make(chan struct{})
+		return "booked", concurrently(ctx, func(group context.Context) error {
+			r.effect(group, task, "reserve")
+			if close(reserved); task.Attempt == 1 {
+				<-group.Done()
+				r.effect(ctx, task, "release")
+				return group.Err()
+			}
+			r.effect(group, task, "charge")
+			return nil
+		}, func(group context.Context) error {
+			return do(group, task, "check", noRetry, func(context.Context) error {
+				if <-reserved; task.Attempt == 1 {
+					return errOutage
+				}
+				return nil
+			})
+		})
+	})
+	r.expectMistake("the task is not retried, because steps or sub-tasks have followed the error")
+	r.expectEvents("reserve release")
+}
+
 func TestStepHasNoTryAfterACompensationInItsBody(t *testing.T) {
 	r := newTrial(t)
 	r.start(func(ctx context.Context, task *Task) (any, error) {
