@@ -70,7 +70,7 @@ WakeTaskRequest.task_id SendInputRequest.name Throttle.warnings Placement.warnin
 EraseTasksRequest.context_id TaskSelector.id HeaderSelector.name HeaderSelector.value GetErasureRequest.id Erasure.id
 BackupItem.cluster_id UnfinishedErasure.id UnfinishedErasure.namespace RestoreBackupResponse.warnings Erasure.out_of_reach
 Erasure.requested_by Erasure.warnings StoreLoss.id StoreLoss.kind StoreLoss.message
-JournalHeader.key_namespace Idle.waits Idle.subtasks ScopePosition.scope ChunkCount.step StepError.fields JournalEntry.withdraw_wait HandOver.id
+JournalHeader.key_namespace Suspended.ended_waits Idle.waits Idle.subtasks ScopePosition.scope ChunkCount.step StepError.fields JournalEntry.withdraw_wait HandOver.id
 WaitOpened.id WaitOpened.schema WaitOpened.input_name WaitEnded.id ReplayWarning.kind ReplayWarning.message ReplayPlan.discard
 ReplayPlan.confirmation ReplayDeadLettersResponse.unconfirmed_reason ReplayDeadLettersResponse.unraised_reason
 ReplayDeadLettersResponse.warning TaskView.rerun_id RerunTaskRequest.task_id RerunTaskRequest.new_id RerunTaskResponse.id
