@@ -124,7 +124,7 @@ export const PLANTED_BUGS: Readonly<Record<string, PlantedBug>> = {
   'readers discard the output that a run keeps': {
     ...invertKeepOutput(true),
     breaks: 'the reader ends with the right text',
-    hint: 5,
+    hint: 7,
   },
   'readers keep the output that a run replaces': {
     ...invertKeepOutput(false),

@@ -25,7 +25,7 @@ const EXEMPT = {
   'is a hash or a random id': [
     ...['PayloadRef.id', 'PayloadRef.sha256', 'Step.id', 'StepPart.step', 'StepEstimate.id', 'Content.step'],
     ...['Question.step', 'Wait.step', 'HandOver.id', 'WaitOpened.id', 'WaitEnded.id', 'WaitSummary.id'],
-    ...['ScopePosition.scope', 'ChunkCount.step', 'ReplayPlan.discard'],
+    ...['ScopePosition.scope', 'ChunkCount.step', 'ReplayPlan.discard', 'Suspended.ended_waits'],
   ],
   'has no free text': ['Repeat.cron', 'Repeat.time_zone', 'ReplayWarning.kind'],
   'is written only for replay version 1, as a copy of Input.name in the same stream': ['Wait.input_name'],
