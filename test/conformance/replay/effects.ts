@@ -184,7 +184,11 @@ class Comparison {
         return this.block(op.body, `${path}t`, known)
           .flatMap((way) => (way.throws ? this.block(op.catch, `${path}c`, way.known) : [way]))
           .flatMap((way) =>
-            this.block(op.finally, `${path}f`, way.known).map((last) => ({ ...way, ...last })),
+            this.block(op.finally, `${path}f`, way.known).map((last) => ({
+              ...way,
+              ...last,
+              throws: way.throws === true || last.throws === true,
+            })),
           );
       case 'race':
         return branches(op.branches, '?')

@@ -74,14 +74,16 @@ function* hasSameArguments({ notes, questions }: Evidence): Iterable<string> {
 /** The SDK can't see own I/O that is slow, or that a suspension starts. It then delivers the task again. */
 function hasNoWarning({ program, edited, warnings }: Evidence): string[] {
   const isSlow = (op: Instruction): boolean =>
-    op.do === 'try'
-      ? instructionsOf(op.finally).some((inner) => inner.do === 'pause')
-      : op.do === 'pause' && Math.max(...op.delaysMs) >= COLD_CACHE_MS;
+    pausesInFinally(op) || (op.do === 'pause' && Math.max(...op.delaysMs) >= COLD_CACHE_MS);
   const expected = [
     ...(edited ? ['held', 'unstored'] : []),
     instructionsOf(program.body).some(isSlow) && 'late',
   ];
   return warnings.filter((warning) => !expected.includes(upTo(':', warning)));
+}
+
+function pausesInFinally(op: Instruction): boolean {
+  return op.do === 'try' && instructionsOf(op.finally).some((inner) => inner.do === 'pause');
 }
 
 function* runsOnce({ notes, replays, deadRuns }: Evidence): Iterable<string> {
@@ -130,10 +132,14 @@ function takesInputsOnce(evidence: Evidence): Iterable<string> {
 }
 
 function* hasRightText(evidence: Evidence): Iterable<string> {
-  const { chunks, lastRun } = evidence;
-  if (lastRun === 0) return;
+  if (evidence.lastRun === 0) return;
   const notes = undisturbed(evidence);
   const expected = only(notes, 'chunk').map(({ value }) => value);
+  const chunks = [...evidence.chunks];
+  for (const { value } of irrevocableChunks(evidence)) {
+    const copies = chunks.filter((chunk) => chunk === value).length;
+    if (copies > Number(expected.includes(value))) chunks.splice(chunks.indexOf(value), 1);
+  }
   const outcomes = new Map(only(notes, 'fact').map(({ path, value }) => [path, value]));
   // The handler has gone on without the step that has emitted such a chunk.
   const isOfLoser = (path: string): boolean => {
@@ -151,6 +157,18 @@ function* hasRightText(evidence: Evidence): Iterable<string> {
     const read = chunks.filter((chunk) => branch.includes(chunk));
     if (read.join() !== branch.join()) yield `[${read.join()}] is out of order`;
   }
+}
+
+/** The chunks of earlier runs that a question may have made permanent, although later runs replace them. */
+function irrevocableChunks({ program, notes, questions }: Evidence): Note[] {
+  if (questions.length === 0) return [];
+  const failed = new Set(only(notes, 'fact').map(({ value }) => /^error (\S+)/.exec(value)?.[1]));
+  const mayUnwindLate = instructionsOf(program.body).some(pausesInFinally);
+  const isRunAgain = ({ path, run }: Note): boolean =>
+    only(notes, 'chunk').some((later) => later.path === path && later.run > run);
+  return only(notes, 'chunk').filter(
+    (note) => isRunAgain(note) && (failed.has(note.scope) || (mayUnwindLate && /\df\./.test(note.path))),
+  );
 }
 
 /** The notes of the last run, where each step has the notes of the execution that its outcome names. */
