@@ -3,6 +3,7 @@ package agenthub
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sync"
 
@@ -18,8 +19,10 @@ type earlierChildren struct {
 	lookUp sync.Once
 	// The IDs of this run's sub-tasks.
 	called map[string]bool
+	// The mailboxes to which this run has sent a key. Such a loop may skip its other items.
+	loops map[string]bool
 	// The sub-tasks of earlier runs, and by mailbox those that this run has not repeated.
-	listed map[string]bool
+	listed map[string]*pb.TreeTask
 	left   map[string]callSet
 }
 
@@ -41,8 +44,14 @@ func (c *scopeCall) noteChild() {
 		return
 	}
 	put(&children.called, id, true)
-	if left := children.left[c.name.mailbox]; left[id] != nil {
-		delete(left, id)
+	left := children.left[c.name.mailbox]
+	before := len(left)
+	delete(left, id)
+	if c.name.subtaskKey != "" && !children.loops[c.name.mailbox] {
+		put(&children.loops, c.name.mailbox, true)
+		maps.DeleteFunc(left, func(other string, _ *recordedCall) bool { return children.listed[other].HasKey })
+	}
+	if len(left) < before {
 		c.scope.noteReplayed()
 	}
 	if c.hasPayloadID() {
@@ -65,16 +74,18 @@ func (j *job) listChildren() {
 		if child.Depth != 1 || child.AcceptedAtMs < j.delivery.AcceptedAtMs || slices.Contains(unsuccessful, child.State) {
 			continue
 		}
-		put(&children.listed, child.Id, true)
-		if left := children.left[child.Mailbox]; !children.called[child.Id] {
-			put(&left, child.Id, &recordedCall{callLabel: callLabel{"request", child.Mailbox, ""}, number: number})
-			put(&children.left, child.Mailbox, left)
+		put(&children.listed, child.Id, child)
+		if children.called[child.Id] || (child.HasKey && children.loops[child.Mailbox]) {
+			continue
 		}
+		left := children.left[child.Mailbox]
+		put(&left, child.Id, &recordedCall{callLabel: callLabel{"request", child.Mailbox, ""}, number: number})
+		put(&children.left, child.Mailbox, left)
 	}
 }
 
 func (c *scopeCall) blockingChildren() callSet {
-	if children := &c.scope.job.changes.children; c.hasPayloadID() && !children.listed[c.name.parts[1]] {
+	if children := &c.scope.job.changes.children; c.hasPayloadID() && children.listed[c.name.parts[1]] == nil {
 		return children.left[c.name.mailbox]
 	}
 	return nil

@@ -201,7 +201,9 @@ func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOpt
 	if err != nil {
 		return nil, err
 	}
-	child.Parent = &pb.TaskParent{Mailbox: parent.GetTo(), Id: parent.GetId(), Detached: options.Detached, CleanupOn: cleanupOn}
+	child.Parent = &pb.TaskParent{
+		Mailbox: parent.GetTo(), Id: parent.GetId(), Detached: options.Detached, CleanupOn: cleanupOn, HasKey: options.Key != "",
+	}
 	if _, ok := input.Payload.(*UploadSource); ok {
 		if err := j.uploadPayload(ctx, input.Payload, child); err != nil {
 			return nil, err

@@ -1098,7 +1098,9 @@ type TreeTask struct {
 	Cost         uint64 `protobuf:"varint,11,opt,name=cost,proto3" json:"cost,omitempty"`
 	CostReported bool   `protobuf:"varint,12,opt,name=cost_reported,json=costReported,proto3" json:"cost_reported,omitempty"`
 	// The cost of the task and its descendants.
-	TotalCost     uint64 `protobuf:"varint,13,opt,name=total_cost,json=totalCost,proto3" json:"total_cost,omitempty"`
+	TotalCost uint64 `protobuf:"varint,13,opt,name=total_cost,json=totalCost,proto3" json:"total_cost,omitempty"`
+	// See `TaskParent.has_key`.
+	HasKey        bool `protobuf:"varint,14,opt,name=has_key,json=hasKey,proto3" json:"has_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1222,6 +1224,13 @@ func (x *TreeTask) GetTotalCost() uint64 {
 		return x.TotalCost
 	}
 	return 0
+}
+
+func (x *TreeTask) GetHasKey() bool {
+	if x != nil {
+		return x.HasKey
+	}
+	return false
 }
 
 type TaskWait struct {
@@ -4378,7 +4387,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\"Z\n" +
 	"\x13GetTaskTreeResponse\x12+\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x15.agenthub.v1.TreeTaskR\x05tasks\x12\x16\n" +
-	"\x06budget\x18\x02 \x01(\x04R\x06budget\"\xa5\x03\n" +
+	"\x06budget\x18\x02 \x01(\x04R\x06budget\"\xbe\x03\n" +
 	"\bTreeTask\x12\x14\n" +
 	"\x05depth\x18\x01 \x01(\rR\x05depth\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12\x0e\n" +
@@ -4394,7 +4403,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x04cost\x18\v \x01(\x04R\x04cost\x12#\n" +
 	"\rcost_reported\x18\f \x01(\bR\fcostReported\x12\x1d\n" +
 	"\n" +
-	"total_cost\x18\r \x01(\x04R\ttotalCost\"\xcd\x04\n" +
+	"total_cost\x18\r \x01(\x04R\ttotalCost\x12\x17\n" +
+	"\ahas_key\x18\x0e \x01(\bR\x06hasKey\"\xcd\x04\n" +
 	"\bTaskWait\x12,\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x16.agenthub.v1.WaitCauseR\x05cause\x12\x16\n" +
 	"\x06broker\x18\x02 \x01(\tR\x06broker\x12\x14\n" +

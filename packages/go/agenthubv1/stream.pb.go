@@ -3503,7 +3503,9 @@ type TreeNode struct {
 	IsPublished bool `protobuf:"varint,23,opt,name=is_published,json=isPublished,proto3" json:"is_published,omitempty"`
 	// The task was published by a parent that has succeeded, or descends from such a task. The end of the root does not
 	// cancel it. Needs feature level 7.
-	IsSurvivor    bool `protobuf:"varint,24,opt,name=is_survivor,json=isSurvivor,proto3" json:"is_survivor,omitempty"`
+	IsSurvivor bool `protobuf:"varint,24,opt,name=is_survivor,json=isSurvivor,proto3" json:"is_survivor,omitempty"`
+	// See `TaskParent.has_key`.
+	HasKey        bool `protobuf:"varint,25,opt,name=has_key,json=hasKey,proto3" json:"has_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3702,6 +3704,13 @@ func (x *TreeNode) GetIsPublished() bool {
 func (x *TreeNode) GetIsSurvivor() bool {
 	if x != nil {
 		return x.IsSurvivor
+	}
+	return false
+}
+
+func (x *TreeNode) GetHasKey() bool {
+	if x != nil {
+		return x.HasKey
 	}
 	return false
 }
@@ -4048,7 +4057,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x04hash\x18\x02 \x01(\x06R\x04hash\"Z\n" +
 	"\vEarlierNode\x12\x1b\n" +
 	"\tname_hash\x18\x01 \x01(\x06R\bnameHash\x12.\n" +
-	"\aoutcome\x18\x02 \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\"\x96\x06\n" +
+	"\aoutcome\x18\x02 \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\"\xaf\x06\n" +
 	"\bTreeNode\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\rR\x06parent\x12\x18\n" +
@@ -4077,7 +4086,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"mayRestart\x12!\n" +
 	"\fis_published\x18\x17 \x01(\bR\visPublished\x12\x1f\n" +
 	"\vis_survivor\x18\x18 \x01(\bR\n" +
-	"isSurvivor\"@\n" +
+	"isSurvivor\x12\x17\n" +
+	"\ahas_key\x18\x19 \x01(\bR\x06hasKey\"@\n" +
 	"\vTaskRecords\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.agenthub.v1.TaskRecordR\arecords*r\n" +
 	"\tStepState\x12\x1a\n" +

@@ -650,7 +650,9 @@ type TaskParent struct {
 	CleanupOn []Outcome `protobuf:"varint,12,rep,packed,name=cleanup_on,json=cleanupOn,proto3,enum=agenthub.v1.Outcome" json:"cleanup_on,omitempty"`
 	// If the parent has never had a sub-task or a cleanup with this id, the task is refused with `NOT_FOUND` and the field
 	// `task.parent.only_if_exists`.
-	OnlyIfExists  bool `protobuf:"varint,13,opt,name=only_if_exists,json=onlyIfExists,proto3" json:"only_if_exists,omitempty"`
+	OnlyIfExists bool `protobuf:"varint,13,opt,name=only_if_exists,json=onlyIfExists,proto3" json:"only_if_exists,omitempty"`
+	// The id derives from a key that the parent has given, and not from the payload.
+	HasKey        bool `protobuf:"varint,14,opt,name=has_key,json=hasKey,proto3" json:"has_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -772,6 +774,13 @@ func (x *TaskParent) GetCleanupOn() []Outcome {
 func (x *TaskParent) GetOnlyIfExists() bool {
 	if x != nil {
 		return x.OnlyIfExists
+	}
+	return false
+}
+
+func (x *TaskParent) GetHasKey() bool {
+	if x != nil {
+		return x.HasKey
 	}
 	return false
 }
@@ -1711,7 +1720,7 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"PayloadRef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
-	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xa0\x03\n" +
+	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xb9\x03\n" +
 	"\n" +
 	"TaskParent\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x0e\n" +
@@ -1729,7 +1738,8 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"private_id\x18\v \x01(\bR\tprivateId\x123\n" +
 	"\n" +
 	"cleanup_on\x18\f \x03(\x0e2\x14.agenthub.v1.OutcomeR\tcleanupOn\x12$\n" +
-	"\x0eonly_if_exists\x18\r \x01(\bR\fonlyIfExists\"\xa7\x01\n" +
+	"\x0eonly_if_exists\x18\r \x01(\bR\fonlyIfExists\x12\x17\n" +
+	"\ahas_key\x18\x0e \x01(\bR\x06hasKey\"\xa7\x01\n" +
 	"\aContent\x12\x14\n" +
 	"\x04text\x18\x01 \x01(\tH\x00R\x04text\x12\x14\n" +
 	"\x04json\x18\x02 \x01(\tH\x00R\x04json\x12\x14\n" +

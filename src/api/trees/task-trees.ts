@@ -64,6 +64,7 @@ export class TaskTrees {
       id,
       type: task?.type ?? view.type,
       detached: task?.parent?.detached ?? false,
+      hasKey: node?.hasKey ?? false,
       acceptedAtMs: node?.acceptedAtMs ?? (view.task ? view.acceptedAtMs : (record?.acceptedAtMs ?? 0n)),
       cost: reportedCost ?? node?.cost ?? BigInt(task?.cost ?? 0),
       costReported: reportedCost !== undefined,

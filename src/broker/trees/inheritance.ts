@@ -81,7 +81,7 @@ export function inheritedFrom({ state, queues }: OwnerView, slot: number): Inher
 /** The entry of a published sub-task with what it inherits. The bytes of its other fields are copied. */
 export function childEntry({ task, fields: own, head }: PublishedChild, inherited: Inherited): Buffer {
   const parent = own.parent!;
-  const { detached, privateId } = parent;
+  const { detached, privateId, hasKey = false } = parent;
   const inheritsPriority = own.priority === Number(Priority.UNSPECIFIED);
   const parentDeadline = detached ? 0 : inherited.deadlineMs;
   const inheritsDeadline = parentDeadline > 0 && (head.deadline === 0 || parentDeadline < head.deadline);
@@ -103,7 +103,7 @@ export function childEntry({ task, fields: own, head }: PublishedChild, inherite
     headers: TRACEPARENT in own.headers ? {} : inherited.headers,
     priority: inheritsPriority ? inherited.priority : 0,
     deadlineMs: inheritsDeadline ? parentDeadline : 0,
-    parent: { ...inherited.parent, detached, answersQuestions, privateId },
+    parent: { ...inherited.parent, detached, answersQuestions, privateId, hasKey },
   });
   // Its parent has got its failure, and its tree does not expect a second end.
   writeNumberField(writer, TaskField.noReplay, !detached);

@@ -14,7 +14,7 @@ const WITHOUT_RESULT = new Set<TaskState>([
 ]);
 
 /**
- * The sub-tasks of earlier runs that have left no journal. The broker does not know their keys or their order. So they only
+ * The sub-tasks of earlier runs that have left no journal. The broker knows only whether they have keys. So they only
  * block a new sub-task without a key in the same mailbox, which may be one of them with another payload.
  */
 export class EarlierChildren {
@@ -22,8 +22,10 @@ export class EarlierChildren {
   private readonly changes: ChangeGuard;
   private readonly called = new Set<string>();
   private readonly listed = new Set<string>();
-  /** By mailbox. */
-  private readonly uncalled = new Map<string, Set<string>>();
+  /** By mailbox and id: whether the sub-task has a key. */
+  private readonly uncalled = new Map<string, Map<string, boolean>>();
+  /** The mailboxes to which this run has sent a key. As in `DueCalls`, such a loop may skip its other items. */
+  private readonly loops = new Set<string>();
   private readonly waiting = new Map<string, Promise<Blocker | undefined>>();
   private lookup: Promise<void> | undefined;
 
@@ -33,9 +35,16 @@ export class EarlierChildren {
   }
 
   /** Call as soon as the id of a sub-task is known. */
-  add(mailbox: string, id: string): void {
+  add({ name: mailbox, key }: Call, id: string): void {
+    const uncalled = this.uncalled.get(mailbox);
+    const before = uncalled?.size;
     this.called.add(id);
-    if (this.uncalled.get(mailbox)?.delete(id)) this.changes.moved();
+    uncalled?.delete(id);
+    if (key !== '' && !this.loops.has(mailbox)) {
+      this.loops.add(mailbox);
+      for (const [other, hasKey] of uncalled ?? []) if (hasKey) uncalled!.delete(other);
+    }
+    if (uncalled?.size !== before) this.changes.moved();
   }
 
   /** Whether a sub-task without a key may start. */
@@ -59,10 +68,11 @@ export class EarlierChildren {
     const { host, deps } = this.run;
     const query = create(GetTaskTreeRequestSchema, { mailbox: host.origin.mailbox, taskId: host.taskId });
     const tree = await callWithRetries(Broker.method.getTaskTree, query, deps).catch(() => {});
-    for (const { depth, mailbox, id, state, acceptedAtMs } of tree?.tasks ?? []) {
+    for (const { depth, mailbox, id, state, acceptedAtMs, hasKey } of tree?.tasks ?? []) {
       if (depth !== 1 || acceptedAtMs < host.delivery.acceptedAtMs || WITHOUT_RESULT.has(state)) continue;
       this.listed.add(id);
-      if (!this.called.has(id)) this.uncalled.set(mailbox, (this.uncalled.get(mailbox) ?? new Set()).add(id));
+      if (this.called.has(id) || (hasKey && this.loops.has(mailbox))) continue;
+      this.uncalled.set(mailbox, (this.uncalled.get(mailbox) ?? new Map<string, boolean>()).set(id, hasKey));
     }
   }
 }

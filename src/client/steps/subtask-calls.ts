@@ -50,7 +50,7 @@ export function request(
       run.changes.moved();
     }
     const known = knownOutcome(site, given.signal);
-    if (known && prepared.id) run.earlierChildren?.add(site.call.name, prepared.id);
+    if (known && prepared.id) run.earlierChildren?.add(site.call, prepared.id);
     if (known === undefined) return sendRequest(site, subtasks, prepared, optionsFor(site, given, prepared));
     prepared.child.upload?.source.close?.();
     return Promise.resolve(known);
@@ -90,9 +90,8 @@ function send<T>(site: CallSite, prepared: PreparedSubtask, sender: Sender<T>): 
   const { earlierChildren } = run;
   const { id, key } = prepared;
   scheduler.setActive(call, true);
-  if (id !== undefined) earlierChildren?.add(call.name, id);
-  else
-    prepared.onAnswer = (answer) => answer instanceof HubError || earlierChildren?.add(call.name, answer.id);
+  if (id !== undefined) earlierChildren?.add(call, id);
+  else prepared.onAnswer = (answer) => answer instanceof HubError || earlierChildren?.add(call, answer.id);
   const mayBeListed = earlierChildren && id !== undefined && key === '' && call.method !== 'cleanup';
   if (call.isUnexpected || mayBeListed)
     return sendIfAdmitted(site, prepared, sender, mayBeListed ? id : undefined);

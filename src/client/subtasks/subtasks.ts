@@ -411,6 +411,7 @@ export class Subtasks {
 }
 
 function preparedOf(child: OutgoingTask, { ids, key, trace }: Child): PreparedSubtask {
-  if (child.upload === undefined) return { child, id: child.id, key, trace };
-  return { child, id: key === '' ? undefined : ids.next(child, key), key, trace };
+  if (key === '') return { child, id: child.upload ? undefined : child.id, key, trace };
+  const id = child.upload ? ids.next(child, key) : child.id;
+  return { child: { ...child, parent: { ...child.parent!, hasKey: true } }, id, key, trace };
 }

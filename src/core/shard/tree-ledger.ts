@@ -53,6 +53,7 @@ export interface TreeNode {
   readonly mayRestart?: boolean;
   readonly isPublished?: boolean;
   readonly isSurvivor?: boolean;
+  readonly hasKey?: boolean;
 }
 
 /** See `agenthub.v1.EndedRoot`. */

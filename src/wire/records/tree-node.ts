@@ -40,6 +40,7 @@ const Field = {
   mayRestart: 22,
   isPublished: 23,
   isSurvivor: 24,
+  hasKey: 25,
 } as const;
 
 const NAME = 'node';
@@ -69,6 +70,7 @@ export function writeTreeNode(writer: ByteWriter, node: TreeNode): void {
   writeNumberField(writer, Field.mayRestart, node.mayRestart);
   writeNumberField(writer, Field.isPublished, node.isPublished);
   writeNumberField(writer, Field.isSurvivor, node.isSurvivor);
+  writeNumberField(writer, Field.hasKey, node.hasKey);
   if (!node.running) return;
   const running = create(RunningCostSchema, runningMessage(node.running));
   writeBytesField(writer, Field.running, toBinary(RunningCostSchema, running));
@@ -119,6 +121,7 @@ export function readTreeNode(bytes: Uint8Array): TreeNode {
     else if (field === Field.mayRestart) node.mayRestart = number() !== 0;
     else if (field === Field.isPublished) node.isPublished = number() !== 0;
     else if (field === Field.isSurvivor) node.isSurvivor = number() !== 0;
+    else if (field === Field.hasKey) node.hasKey = number() !== 0;
     else if (field === Field.running)
       node.running = runningOf(decode(RunningCostSchema, readBytesField(scanner, NAME)));
   }

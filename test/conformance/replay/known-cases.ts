@@ -87,6 +87,16 @@ export const RIGHT_HANDLERS: Record<string, Case> = {
     times: 3,
     body: [plainStep('send'), SLEEP],
   }),
+  'a loop over the remaining sub-tasks before one without a key, and no journal': {
+    program: {
+      hasKeys: true,
+      body: [
+        { do: 'remaining', times: 3, body: [{ do: 'request', fails: false, hasKey: true }] },
+        request(false),
+      ],
+    },
+    points: [3],
+  },
   'a loop over the remaining items before an error': unchanged(
     { do: 'remaining', times: 3, body: [plainStep('send')] },
     OUTAGE,
@@ -187,6 +197,10 @@ export const HELD_CHANGES = {
   ),
   'a sub-task has another payload, and the task has no journal': {
     ...deployed([{ do: 'publish', fails: false }], [{ do: 'publish', fails: true }]),
+    points: [1],
+  },
+  'a sub-task loses its key, and the task has no journal': {
+    ...deployed([{ do: 'request', fails: false, hasKey: true }], [{ do: 'request', fails: false }]),
     points: [1],
   },
   'the handler returns before its answered question': {

@@ -166,6 +166,7 @@ class Subtasks:
         if scope.on_use:
             scope.on_use()
         child.parent.MergeFrom(self._parent)
+        child.parent.has_key = bool(key)
         if key and not isinstance(payload, Upload):
             self._check_key(run, scope, kind, child, key)
         with self._lock:

@@ -177,9 +177,9 @@ export class TreeWriter {
     // A survivor stays in the run of the root that has created it.
     const { replays = 0 } = survivor ?? ledger;
     const body = entryBody(child.entry, 0);
+    const given = readTaskParent(body, 0, body.length)!;
     // The parent has ended with the root's earlier run.
-    if (replays > 0 && readTaskParent(body, 0, body.length)?.replays !== replays)
-      throw parentEnded(child.parent);
+    if (replays > 0 && given.replays !== replays) throw parentEnded(child.parent);
     this.fields.read(body, 0, body.length);
     const node = {
       ...child.node,
@@ -192,8 +192,9 @@ export class TreeWriter {
       finishedAt: 0,
       ...(replays > 0 && { replays }),
       ...(this.fields.keepResult && { keepsResult: true }),
-      ...(this.fields.keepResult && !isRequest(child.entry) && { isPublished: true }),
+      ...(this.fields.keepResult && !given.privateId && { isPublished: true }),
       ...(survivor && { isSurvivor: true }),
+      ...(given.hasKey && { hasKey: true }),
     };
     const roomBytes = events.maxLedgerBytes(slot);
     const refusal = treeRefusal({ cost, budget, ledger, roomBytes }, node, child.depth, treeLimits);

@@ -23,8 +23,8 @@ export function buildTree(
   const tasks = [
     create(TreeTaskSchema, top),
     ...descendants.map(({ node, depth }) => {
-      const { mailbox, id, type, detached, acceptedAtMs, cost, costReported } = node;
-      const fields = { depth, mailbox, id, type, detached, acceptedAtMs, cost, costReported };
+      const { mailbox, id, type, detached, acceptedAtMs, cost, costReported, hasKey } = node;
+      const fields = { depth, mailbox, id, type, detached, acceptedAtMs, cost, costReported, hasKey };
       return create(TreeTaskSchema, { ...fields, ...statusOf(node) });
     }),
   ];

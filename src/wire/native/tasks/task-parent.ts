@@ -28,8 +28,9 @@ export interface ParentFields {
   readonly privateId: boolean;
   /** Different values of `agenthub.v1.Outcome`. Absent unless the task is a cleanup. */
   readonly cleanupOn?: readonly number[];
-  /** Absent instead of false. */
+  /** These two are absent instead of false. */
   readonly onlyIfExists?: boolean;
+  readonly hasKey?: boolean;
 }
 
 /** The defaults of all fields. */
@@ -61,6 +62,7 @@ const Field = {
   privateId: 11,
   cleanupOn: 12,
   onlyIfExists: 13,
+  hasKey: 14,
 } as const;
 
 const NAME = 'task.parent';
@@ -114,6 +116,7 @@ export function readParentField(task: Scanner, before = EMPTY_PARENT): ParentFie
     else if (field === Field.placement) parent.placement = readNumberField(scanner, NAME) >>> 0;
     else if (field === Field.privateId) parent.privateId = readNumberField(scanner, NAME) !== 0;
     else if (field === Field.onlyIfExists) parent.onlyIfExists = readNumberField(scanner, NAME) !== 0;
+    else if (field === Field.hasKey) parent.hasKey = readNumberField(scanner, NAME) !== 0;
     else if (field === Field.cleanupOn)
       scanner.forEachVarint(NAME, (outcome) => (parent.cleanupOn = withOutcome(parent.cleanupOn, outcome)));
   }
@@ -144,6 +147,7 @@ export function writeParent(writer: ByteWriter, parent: ParentFields): void {
   writeNumberField(writer, Field.privateId, parent.privateId);
   if (parent.cleanupOn?.length) writeBytesField(writer, Field.cleanupOn, Uint8Array.from(parent.cleanupOn));
   writeNumberField(writer, Field.onlyIfExists, parent.onlyIfExists ?? false);
+  writeNumberField(writer, Field.hasKey, parent.hasKey ?? false);
   writer.setLength(length);
 }
 

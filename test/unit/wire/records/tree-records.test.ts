@@ -117,6 +117,7 @@ test('the parent of a task is the same for its own codec and for the generated o
     replays: 4,
     placement: 5,
     privateId: true,
+    hasKey: true,
     noBudget: true,
   };
   const writer = new ByteWriter();

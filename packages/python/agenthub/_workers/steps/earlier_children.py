@@ -28,9 +28,11 @@ class EarlierChildren:
         """Whether they take the place of the recorded calls, because the task has had a run, but has recorded none."""
         self.lookup: HubFuture[None] | None = None
         self.ids: set[str] = set()
-        # By mailbox: those that the run has not called, and that may have had an effect.
-        self._uncalled: defaultdict[str, set[str]] = defaultdict(set)
+        # By mailbox and by having a key: those that the run has not called, and that may have had an effect.
+        self._uncalled: defaultdict[tuple[str, bool], set[str]] = defaultdict(set)
         self._called: set[str] = set()
+        # The mailboxes to which the run has sent a key. Such a loop may skip its other items.
+        self._loops: set[str] = set()
 
     def look_up(self) -> None:
         if not self.lookup:
@@ -40,11 +42,15 @@ class EarlierChildren:
     def called(self, child: task_pb2.Task) -> None:
         if self.are_due:
             self._called.add(child.id)
-            self._uncalled[child.to].discard(child.id)
+            for has_key in (False, True):
+                self._uncalled[child.to, has_key].discard(child.id)
+            if child.parent.has_key:
+                self._loops.add(child.to)
 
     def blocker(self, child: task_pb2.Task) -> RecordedCall | None:
         """An earlier sub-task that this new one may repeat with another payload."""
-        return RecordedCall("", "request", child.to, "", None) if self.are_due and self._uncalled[child.to] else None
+        left = self._uncalled[child.to, False] or (child.to not in self._loops and self._uncalled[child.to, True])
+        return RecordedCall("", "request", child.to, "", None) if self.are_due and left else None
 
     def _read(self, done: HubFuture[None]) -> None:
         query = broker_pb2.GetTaskTreeRequest(mailbox=self._delivery.task.to, task_id=self._delivery.task.id)
@@ -57,5 +63,5 @@ class EarlierChildren:
                 self.ids.add(each.id)
                 is_current = each.accepted_at_ms >= self._delivery.accepted_at_ms
                 if is_current and each.state not in UNSUCCESSFUL and each.id not in self._called:
-                    self._uncalled[each.mailbox].add(each.id)
+                    self._uncalled[each.mailbox, each.has_key].add(each.id)
             done.set_result(None)
