@@ -126,7 +126,7 @@ test('the parent of a task is the same for its own codec and for the generated o
   const bytes = writer.written();
   expect(fromBinary(TaskSchema, bytes).parent).toEqual(create(TaskParentSchema, { ...parent, id: 'last' }));
   expect(readTaskParent(bytes, 0, bytes.length)).toEqual({ ...parent, id: 'last' });
-  expect([...Object.keys(EMPTY_PARENT), 'cleanupOn', 'onlyIfExists']).toEqual(
+  expect([...Object.keys(EMPTY_PARENT), 'cleanupOn', 'onlyIfExists', 'hasKey']).toEqual(
     TaskParentSchema.fields.map(({ localName }) => localName),
   );
 });

@@ -54,6 +54,7 @@ function fieldsOf(message: Task): TaskFields {
     $typeName: undefined,
     cleanupOn: undefined,
     onlyIfExists: message.parent.onlyIfExists || undefined,
+    hasKey: message.parent.hasKey || undefined,
   };
   return { ...rest, ...times, parent, budget: Number(message.budget) };
 }
