@@ -15,7 +15,7 @@ class Entry:
     calls: int
     cancelled_after_ms: int | None = None
     is_loose: bool = False
-    """Its counts don't apply, and its call may never come, for example because it has followed a discarded error."""
+    """Its position does not apply, and its call may never come, for example because it has followed a discarded error."""
 
 
 class Entries:

@@ -210,7 +210,7 @@ class Journal:
         step_id, state = step.id, step.state
         self.progress.add_known(step_id)
         if state == stream_pb2.STEP_STATE_DISCARDED:
-            self._discard(step_id, drops_result=bool(step.name) and not step.subtask)
+            self._discard(step_id, has_name=bool(step.name), is_hidden=step.subtask)
             if step.restarts_output:
                 self.step_replay_number = self.count
                 self.rejections.pop(step_id, None)
@@ -254,7 +254,7 @@ class Journal:
             raise data_loss(f"the journal lacks output of step {step.name!r}")
         return chunks[:]
 
-    def _discard(self, call_id: str, *, drops_result: bool) -> None:
+    def _discard(self, call_id: str, *, has_name: bool, is_hidden: bool) -> None:
         entries = self.entries[scope_of(call_id)]
         step, wait = self.steps.get(call_id), self.wait_records.by_id.get(call_id)
         recorded_at = step.number if step else wait.end_number if wait else 0
@@ -264,14 +264,16 @@ class Journal:
             self.progress.remove(call_id)
         entries.discard(self.count, call_id, self._numbers.get(call_id, self.count))
         self._numbers[call_id] = self.count
-        # A step may have succeeded just before a cancellation, which alone is discarded then.
-        if step and (step.error or drops_result):
+        self.wait_records.forget(call_id)
+        if is_hidden and not (step and step.error and not step.error.final):
+            # Only a cancellation is discarded. The tries that have ended before it still count.
+            return
+        if step and (step.error or has_name):
             del self.steps[call_id]
             if not step.error:
                 self.rejections[call_id] = self.rejections.get(call_id, 0) + 1
         if tries := self.tries.get(call_id):
             self.tries[call_id] = Tries(tries.ever, error=tries.error)
-        self.wait_records.forget(call_id)
 
     def _add_question(self, step_id: str) -> None:
         self._last_question = step_id

@@ -2,6 +2,7 @@
 
 import heapq
 import itertools
+import math
 from collections import deque
 from collections.abc import Iterable
 from typing import Generic, Literal, TypeVar
@@ -14,6 +15,8 @@ Kind = Literal["step", "wait", "request", "publish"]
 # Outcomes without an entry go by rank. The rank of a recorded one is its event number, which lies between these.
 CANCELLED = 0
 LIVE = 1 << 40
+# Items in another order may stall at each entry. After so many stalls, the scope waits for no further call.
+MAX_STALLS = 12
 
 
 class OrderedCall:
@@ -67,6 +70,10 @@ class Order(Generic[C]):
         """The entries that are still to be replayed."""
         self._entries = {entry.id: entry for entry in self.remaining}
         self.has_diverged = False
+        self._stalls = 0
+        # The entries up to this event no longer wait for other calls, and no call waits for them.
+        self._overtaken_until = -math.inf
+        self._skipped: set[str] = set()
         # The only pending call, as long as no other has joined it.
         self._alone: C | None = None
         self._sequence = itertools.count()
@@ -80,7 +87,7 @@ class Order(Generic[C]):
         call.handed_before = self.handed
         if self._entries and (entry := self._entries.pop(call.id, None)):
             call.entry, call.is_concurrent = entry, True
-            if self.has_diverged:
+            if entry.number <= self._overtaken_until:
                 self._ignore_counts(call)
         if self.pending:
             call.is_concurrent = True
@@ -101,7 +108,8 @@ class Order(Generic[C]):
     def set_outcome(self, call: C, rank: int) -> None:
         call.rank = rank
         self._push(self._ready, rank, call)
-        if self.remaining and call.was_alone and not call.entry and CANCELLED < rank < LIVE:
+        is_earlier = call.was_alone or call.id in self._skipped
+        if self.remaining and is_earlier and not call.entry and CANCELLED < rank < LIVE:
             self._push(self._ready_alone, rank, call)
 
     def remove(self, call: C) -> None:
@@ -118,24 +126,32 @@ class Order(Generic[C]):
         a call that is pending alone must proceed.
         """
         if not self.remaining:
-            return self.has_diverged and self._top(self._with_entry) is not None
-        return not self._alone or (self._alone.is_subtask and not self.remaining[0].is_loose)
+            return self._top(self._with_entry) is not None
+        return not self._alone or (self._alone.is_subtask and not self.is_loose)
+
+    @property
+    def is_loose(self) -> bool:
+        """Whether the position of the next entry does not apply, and its call may never come."""
+        return bool(self.remaining) and (self.has_diverged or self.remaining[0].is_loose)
 
     def expected(self) -> C | None:
         """The pending call whose outcome is next, although that outcome may not be there yet."""
         if not self.is_replaying:
             return self._top(self._ready)
-        if not self.remaining:
-            return self._top(self._with_entry)
-        if recorded := self._top(self._ready_alone):
-            return recorded
+        if earlier := self._top(self._with_entry) or self._top(self._ready_alone):
+            return earlier
         head = self.remaining[0]
+        if self.is_loose:
+            # As many calls must be pending as in the earlier run, so that a winner does not precede its loser's call.
+            has_company = self.calls - self.handed >= head.calls - head.position
+            is_excused = head.number <= self._overtaken_until or self._stalls >= MAX_STALLS
+            return self.pending.get(head.id) if has_company or is_excused else None
         # Example: a handler awaits step A alone, and then races B and C. A has no entry, so the first entry has
         # position 1. A call without an entry must fill that gap first.
-        if self.handed < head.position and not head.is_loose:
+        if self.handed < head.position:
             unlisted = (each for each in self.pending.values() if not each.entry)
             return next((each for each in unlisted if each.is_subtask or each.was_alone or each.has_started), None)
-        return self.pending.get(head.id) if head.is_loose or self.calls >= head.calls else None
+        return self.pending.get(head.id) if self.calls >= head.calls else None
 
     def hand_over(self, call: C) -> stream_pb2.HandOver | None:
         """Counts the outcome. Returns its entry, if the journal needs one."""
@@ -150,21 +166,33 @@ class Order(Generic[C]):
         return None
 
     def skip_loose(self) -> bool:
-        """Drops the next entries whose calls have only been a reaction to a discarded error."""
+        """Stops waiting for the next calls, if they may have been a reaction to a discarded error."""
+        if self.is_loose and self.remaining[0].id in self.pending and not self.expected():
+            self._stalls += 1
+            self._overtaken_until = self.remaining[0].number
+            return True
         before = len(self.remaining)
         while self.remaining and (head := self.remaining[0]).is_loose and head.id not in self.pending:
             self._entries.pop(self.remaining.popleft().id, None)
+            self._skipped.add(head.id)
         return len(self.remaining) < before
 
     def diverge(self) -> None:
-        """Stops waiting for calls, counts and cancellations, because the handler has changed."""
-        if self.has_diverged:
+        """Lets the first pending call overtake the entries before its own. Without such a call, gives up all entries.
+
+        Example: a semaphore admits another item first. A race after those items must still have the recorded winner.
+        """
+        if not self.remaining:
             self._with_entry.clear()
             return
+        may_resume = not self.expected() and self._stalls < MAX_STALLS
+        numbers = (call.entry.number for call in self.pending.values() if call.entry and may_resume)
+        self._overtaken_until = min(numbers, default=math.inf)
         self.has_diverged = True
-        self.remaining.clear()
-        for call in self.pending.values():
-            self._ignore_counts(call)
+        self._stalls += 1
+        while self.remaining and self.remaining[0].number < self._overtaken_until:
+            if call := self.pending.get(self.remaining.popleft().id):
+                self._ignore_counts(call)
 
     def _ignore_counts(self, call: C) -> None:
         if call.was_cancelled:

@@ -72,11 +72,29 @@ def play(entries, script):
         ([("a", 0, 2)], "?r !r +a !a a r*"),
         ([("a", 0, 1)], "+n !n n +a !a a"),
         ([("x", 0, 3), ("b", 1, 3), ("a", 2, 3)], "+n !n n +a +b !a ~ !b b a"),
-        ([("x", 1, 9, None, True), ("b", 2, 9, None, True)], "+a +b !a !b ~ b a*"),
+        ([("x", 1, 2, None, True), ("b", 2, 3, None, True)], "+a +b !a !b ~ b a*"),
+        ([("a", 5, 7, None, True)], "+a !a +b a"),
+        ([("a", 5, 7, None, True), ("b", 6, 8, None, True)], "+a !a ~ a +b !b +c b"),
+        ([("x", 0, 1), ("y", 1, 2), ("b", 2, 4), ("a", 3, 4)], "+y !y ~ y +x !x x +a !a +b !b b a"),
+        ([("x", 0, 1), ("y", 1, 2), ("b", 2, 4)], "+y !y ~ y +x !x x +b !b +a b"),
+        ([("b", 7, 9), ("a", 8, 9), ("d", 9, 11), ("c", 10, 11)], "+a +b !a !b ~ b a +c !c +d !d d c"),
+        ([("x", 0, 2), ("b", 1, 3), ("a", 2, 3)], "+m +n !n ~ n* +a !a a"),
     ],
 )
 def test_outcomes_follow_the_entries_and_then_their_arrival(entries, trace):
     assert play(entries, " ".join(each for each in trace.split() if not each[0].isalpha())) == trace
+
+
+def test_many_items_in_another_order_stall_only_a_few_times():
+    order, stalls = Order(Entry(str(each), each, each, each + 1) for each in range(1000)), 0
+    for each in range(1000):
+        order.add(call := OrderedCall(str(each ^ 1), "step"))
+        if not order.expected():
+            stalls += 1
+            order.diverge()
+        assert order.expected() is call
+        order.hand_over(call)
+    assert stalls < 20
 
 
 @pytest.mark.parametrize(
@@ -94,6 +112,11 @@ def test_a_discard_drops_the_later_cancellations_and_loosens_the_later_entries(e
 
 def test_a_discarded_cancellation_keeps_the_result_of_its_step():
     assert "a" in folded(step("a"), cancelled("a"), step("a", "DISCARDED")).steps
+
+
+def test_a_discarded_cancellation_keeps_the_final_error_of_its_step():
+    failed = step("a", "FAILED", error={"final": True})
+    assert "a" in folded(failed, cancelled("a"), step("a", "DISCARDED", subtask=True)).steps
 
 
 def test_the_delay_after_a_failed_try_passes_with_the_times_of_later_steps():

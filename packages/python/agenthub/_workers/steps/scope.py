@@ -241,6 +241,9 @@ class Scope:
         """Records the outcome whose turn has come. Returns its entry, if it has got one. `resume` must follow."""
         # A later run lacks the error that has caused such a cancellation.
         is_recorded = not (self._unrecorded and call.rank == CANCELLED and not call.entry)
+        if not is_recorded and call.failure:
+            # There is no entry to discard, and a discard would loosen the order of the other branches.
+            call.failure.was_handled = not call.failure.hides_error
         return self.turns.hand_over(call, is_recorded=is_recorded)
 
     def resume(self, call: Call) -> None:

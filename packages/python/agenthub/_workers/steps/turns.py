@@ -238,7 +238,7 @@ class Turns:
             stall_s += cancelled_after_ms / 1000 + min(self.skipped_ms / 1000, time_limits.MAX_SKIPPED_TIME_S)
         elif expected and (expected.is_subtask or (expected.kind == "step" and expected.has_started)):
             return False
-        elif not expected and order.remaining[0].is_loose:
+        elif not expected and order.is_loose:
             stall_s = time_limits.OPTIONAL_CALL_DELAY_S
         now = time.monotonic()
         self.stalled_since = self.stalled_since or now

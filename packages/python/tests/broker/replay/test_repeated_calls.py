@@ -3,6 +3,9 @@
 import asyncio
 import contextlib
 import itertools
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from functools import partial
 
 import pytest
@@ -157,6 +160,60 @@ def test_a_semaphore_may_admit_another_item_to_a_step_and_a_sleep(run, effects):
 
     value_of(run(handler))
     assert effects == {"a": 1, "b": 1}
+
+
+@pytest.fixture
+def slow_threads(monkeypatch):
+    """How long a thread takes to make its first call in a later run. That is longer than any pause after an outcome."""
+    monkeypatch.setattr("agenthub._steps.time_limits.STALL_DELAY_S", 1)
+    monkeypatch.setattr("agenthub._steps.time_limits.MAX_PATIENCE_S", 1)
+    monkeypatch.setattr("agenthub._steps.time_limits.OPTIONAL_CALL_DELAY_S", 1)
+    return 0.2
+
+
+def test_a_race_keeps_its_winner_after_a_semaphore_has_admitted_another_item(run, effects, slow_threads):
+    winners = []
+
+    def handler(task, job):
+        is_first, has_begun, has_won = not winners, threading.Event(), threading.Event()
+
+        def fast():
+            time.sleep(0 if is_first else slow_threads)
+            return job.step("fast", lambda: has_begun.wait(TIMEOUT_S) and "fast")
+
+        def slow():
+            return job.step("slow", lambda: has_begun.set() or (has_won.wait(TIMEOUT_S) and "slow"))
+
+        with ThreadPoolExecutor(2) as pool:
+            for item in "ab" if is_first else "ba":
+                pool.submit(job.bind(job.step), "send", effects.does(item), key=item).result()
+            winners.append(next(as_completed([pool.submit(job.bind(each)) for each in (slow, fast)])).result())
+            has_won.set()
+        if is_first:
+            raise RetryLater(0.001)
+
+    value_of(run(handler))
+    assert winners == ["fast", "fast"]
+
+
+def test_the_next_try_gets_the_winner_of_a_race_after_the_call_of_the_loser(run, effects, slow_threads):
+    def handler(task, job):
+        def book():
+            is_first, has_begun, has_won = not effects, threading.Event(), threading.Event()
+
+            def loser():
+                if not has_won.wait(0 if is_first else slow_threads):
+                    job.step("loser", lambda: has_begun.set() or has_won.wait(TIMEOUT_S))
+
+            with ThreadPoolExecutor(2) as pool:
+                pool.submit(job.bind(loser))
+                pool.submit(job.bind(job.step), "winner", lambda: has_begun.wait(TIMEOUT_S)).result()
+                has_won.set()
+            effects.does("book", failures=1)()
+
+        job.step("book", book, retry=Retry(2, backoff_s=0.001))
+
+    value_of(run(handler))
 
 
 def test_the_loser_of_a_race_may_be_cancelled_in_a_new_call(run, effects):

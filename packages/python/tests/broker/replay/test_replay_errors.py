@@ -116,6 +116,81 @@ def test_retry_later_in_the_loser_of_a_race_excuses_its_unawaited_request(run, m
     assert value_of(run(handler)) == "won"
 
 
+@pytest.mark.parametrize("is_in_step", [False, True])
+def test_a_step_that_retry_later_has_cancelled_continues_with_its_try(run, is_in_step):
+    tries = []
+
+    async def handler(task, job):
+        is_first, is_in_second_try = not tries, asyncio.Event()
+
+        async def busy():
+            if is_first:
+                await is_in_second_try.wait()
+                raise RetryLater(0.01)
+
+        async def lookup():
+            tries.append(job.step_attempt)
+            if job.step_attempt == 1:
+                raise ValueError("declined")
+            is_in_second_try.set()
+            if is_first:
+                await forever()
+
+        def retried():
+            return job.step("lookup", lookup, retry=FAST)
+
+        tasks = [
+            asyncio.ensure_future(job.step("busy", busy)),
+            asyncio.ensure_future(job.step("outer", lambda: retried()) if is_in_step else retried()),
+        ]
+        try:
+            await asyncio.gather(*tasks)
+        finally:
+            tasks[1].cancel()
+            await asyncio.wait(tasks)
+
+    value_of(run(handler))
+    assert tries == [1, 2, 2]
+
+
+def test_a_wait_that_retry_later_has_cancelled_leaves_the_races_beside_it_their_winners(run, mailbox):
+    winners = []
+
+    async def handler(task, job):
+        is_first = not winners
+
+        async def first_of(*calls):
+            tasks = [asyncio.ensure_future(each) for each in calls]
+            try:
+                done, _ = await asyncio.wait(tasks, return_when="FIRST_COMPLETED")
+                return done.pop().result()
+            finally:
+                for each in tasks:
+                    each.cancel()
+                await asyncio.wait(tasks)
+
+        async def busy():
+            if is_first:
+                raise RetryLater(0.01)
+
+        async def work():
+            await first_of(job.step("a", lambda: "a"), job.step("b", forever))
+            slow, fast = (asyncio.ensure_future(job.request(f"{mailbox}-{each}")) for each in ("slow", "fast"))
+            done, _ = await asyncio.wait([slow, fast], return_when="FIRST_COMPLETED")
+            winners.append("slow" if slow in done else "fast")
+            await asyncio.gather(slow, fast)
+            await job.step("busy", busy)
+
+        await first_of(job.sleep(HOUR_S), work())
+
+    async def ends_second(task, job):
+        while not winners:
+            await asyncio.sleep(0.01)
+
+    value_of(run(handler, workers={"slow": ends_second, "fast": lambda task, job: None}))
+    assert winners == ["fast", "fast"]
+
+
 def test_a_confirmed_replay_repeats_a_response_that_an_adapter_has_rejected(hub, mailbox):
     responses = ["valid", "invalid"]
 
