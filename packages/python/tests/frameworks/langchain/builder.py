@@ -29,6 +29,9 @@ def is_supported(case):
     # LangChain also asks about a call that the limit blocks, and the model then gets two results for a refused one.
     if case.approvals and case.limit.startswith("tool calls"):
         return False
+    # Outside `run_turn`, an approval does not end the invocation. Without the adapter it does, and the counts start again.
+    if case.approvals and not case.variant and case.limit.startswith(("model calls", "recursion_limit")):
+        return False
     # A `step_timeout` that has fired is not recorded.
     if case.timeout == "step_timeout" and case.is_slow:
         return False

@@ -55,11 +55,22 @@ def build(world, name, functions, **options):
     return agent_of(world, model=model, name=name, tools=tools, **options)
 
 
-async def run_main(world, functions):
-    async def ignore(ctx, events):
-        async for _ in events:
-            pass
+async def ignore(ctx, events):
+    async for _ in events:
+        pass
 
+
+def streaming(case, *, is_asked=False, has_fallback=False):
+    """The options of a run. The adapter turns a request into a stream, unless it goes to a `FallbackModel`.
+
+    Only in a stream of the Responses API does Pydantic AI replace a missing id. Otherwise it sends the call and its result
+    with different random ids, which is no behaviour to compare with.
+    """
+    needs_stream = (case.api, case.ids) == ("responses", "missing") and not has_fallback
+    return {"event_stream_handler": ignore} if is_asked or needs_stream else {}
+
+
+async def run_main(world, functions):
     case, options = world.case, {}
     if case.limit == "retries":
         options["retries"] = case.allowance - 1
@@ -69,8 +80,7 @@ async def run_main(world, functions):
         options["timeout"] = TIMEOUT_S
     elif case.timeout not in ("", "tool"):
         options["model_settings"] = {case.timeout: TIMEOUT_S}
-    if case.streams:
-        options["event_stream_handler"] = ignore
+    options |= streaming(case, is_asked=case.streams, has_fallback=case.fallback == "framework")
     settings = {case.limit: case.allowance} if case.limit in AGENT_LIMITS else {}
     settings |= {"end_strategy": case.variant} if case.variant else {}
     agent = build(world, "main", functions, output_type=OUTPUTS.get(case.output, str), **settings)
@@ -78,4 +88,4 @@ async def run_main(world, functions):
 
 
 async def run_second(world, functions):
-    return (await build(world, "second", functions).run("Help.")).output
+    return (await build(world, "second", functions).run("Help.", **streaming(world.case))).output
