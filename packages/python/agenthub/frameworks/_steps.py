@@ -3,12 +3,6 @@
 from agenthub._workers.steps.scope import current_scope
 
 
-def is_muted() -> bool:
-    """Whether readers already have what the running step emits now."""
-    scope = current_scope.get()
-    return scope is not None and scope.is_muted
-
-
 def note_checkpoint() -> None:
     """Declares that the running step writes a checkpoint, which a replay from a step can't take back."""
     if scope := current_scope.get():

@@ -1,11 +1,13 @@
-"""Adapts each graph that runs in a turn. No hook reaches subgraphs, so this wraps three methods of LangGraph's loop."""
+"""Adapts each graph that runs in a turn. No hook reaches subgraphs, so this wraps parts of LangGraph's loop."""
 
 import functools
 from typing import Any
 
 from langchain_core.runnables import RunnableConfig
 from langgraph.channels import LastValue, UntrackedValue
+from langgraph.pregel import _algo
 from langgraph.pregel._loop import PregelLoop
+from langgraph.types import Interrupt
 
 from agenthub._workers.output import READY
 from agenthub.frameworks._shared.changes import stop_at_change
@@ -70,6 +72,26 @@ def control_loops() -> None:
         put_writes(loop, task_id, writes, **options)
 
     base._first, base._put_checkpoint, base.put_writes = begin, put, write  # noqa: SLF001
+    give_answers_once()
+
+
+def give_answers_once() -> None:
+    """A node that fails or is cut off may keep its answer, and the state does not show that. So each try sends the answer.
+
+    LangGraph would give a second copy of the answer for a node's first interrupt to the node's next interrupt.
+    """
+    algorithm: Any = _algo
+    original = algorithm._scratchpad  # noqa: SLF001
+
+    def scratchpad(parent: object, writes: Any, task_id: str, namespace: str, answers: Any, *others: object) -> object:
+        is_in_turn = (listener := current_listener.get()) and listener.turn
+        kept = (value for id, channel, value in writes if (id, channel) == (task_id, "__resume__"))
+        if answers and is_in_turn and any(kept):
+            first = Interrupt.from_ns(None, namespace).id
+            answers = {id: answer for id, answer in answers.items() if id != first}
+        return original(parent, writes, task_id, namespace, answers, *others)
+
+    algorithm._scratchpad = scratchpad  # noqa: SLF001
 
 
 def has_unread_answer(config: RunnableConfig) -> bool:

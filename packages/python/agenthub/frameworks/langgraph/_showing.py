@@ -3,9 +3,8 @@
 A result is emitted when the next response begins, or when the graph ends, so that a node in between can change it.
 """
 
-import copy
 from collections.abc import Mapping, Sequence
-from typing import Any, Self
+from typing import Any
 
 from langchain_core.messages import AIMessage, AIMessageChunk, BaseMessage, ToolMessage
 
@@ -68,12 +67,6 @@ class StepOutput:
         self._begun: set[str | None] = set()
         self._whole: list[AIMessage] = []
         self._closed: set[str | None] = set()
-
-    def copy(self) -> Self:
-        """For chunks that may be dropped."""
-        other = copy.copy(self)
-        vars(other).update({name: copy.copy(each) for name, each in vars(self).items() if each is not self._turn})
-        return other
 
     def chunks_of(self, message: BaseMessage, metadata: Mapping[str, Any]) -> list[Chunk]:
         """For a message of the stream, or a piece of one."""

@@ -1,7 +1,7 @@
 """Advances a graph from one checkpoint to the next."""
 
 import uuid
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator
 from typing import Any, TypedDict, cast
 
 from langchain_core.messages import AIMessage, BaseMessage, ToolMessage
@@ -23,7 +23,7 @@ from agenthub.frameworks._shared.stalls import watched
 from agenthub.frameworks._shared.steps import recorded_step
 from agenthub.frameworks._shared.undeclared import outlives_run
 from agenthub.frameworks._shared.values import dump_value, load_value
-from agenthub.frameworks._steps import continue_from_checkpoint, is_muted, note_checkpoint
+from agenthub.frameworks._steps import continue_from_checkpoint, note_checkpoint
 from agenthub.frameworks.langchain._answerers import has_answerers, note_answerers
 from agenthub.frameworks.langchain._errors import is_final
 from agenthub.frameworks.langchain._listener import Listener
@@ -39,8 +39,6 @@ from agenthub.frameworks.langgraph._refusals import Refusals, with_answer
 from agenthub.frameworks.langgraph._requests import NO_SUBGRAPHS, control_streams
 from agenthub.frameworks.langgraph._running_nodes import RunningNodes
 from agenthub.frameworks.langgraph._showing import OpenCalls, StepOutput, TurnOutput
-
-Emit = Callable[[list[Chunk]], Any]
 
 # The key in the metadata of a checkpoint that names the turn that has written it.
 TURN = "agenthub_turn"
@@ -196,7 +194,7 @@ class Turn:
     async def _advance(self, position: Position, answer: object) -> Position:
         # A failed try has ended its stream.
         if self._events and self._job.step_attempt == 1:
-            return await self._follow(position, self._emit)
+            return await self._follow(position)
         self._events = None
         continue_from_checkpoint()
         state = await self._graph.aget_state(self._config)
@@ -208,7 +206,7 @@ class Turn:
                     "the thread lacks the checkpoint of this task: either a later task has continued the thread, "
                     "or the workers don't share a persistent checkpointer",
                 )
-            return await self._start(await self._first_input(state), position, self._emit)
+            return await self._start(await self._first_input(state), position)
         # LangGraph would drop such a node, and might end the turn as if it were complete.
         gone = set(position["nodes"]) - {START, *self._graph.nodes, *(each.name for each in state.tasks)}
         if gone and not has_moved:
@@ -255,22 +253,12 @@ class Turn:
 
     async def _resume(self, position: Position, answer: object) -> Position:
         if not (interrupt := position.get("interrupt")):
-            return await self._start(None, position, self._emit)
-        # A node that has failed after the answer keeps the answer, and LangGraph would give a second copy to the
-        # node's next interrupt. The state does not show that, so a later run first tries without the answer.
-        run = uuid.uuid4().hex
-        if await recorded_step(self._job, "resume", lambda: run) != run:
-            held: list[Chunk] = []
-            step, self._step = self._step, self._step.copy()
-            reached = await self._start(None, position, lambda chunks: None if is_muted() else held.extend(chunks))
-            state = await self._graph.aget_state(self._config)
-            if all(each.id != interrupt["id"] for each in state.interrupts):
-                await self._emit(held)
-                return reached
-            self._step = step
-        return await self._start(Command(resume={interrupt["id"]: answer}), position, self._emit)
+            return await self._start(None, position)
+        # Without this record, a worker of an older release would give a node a second copy of its answer.
+        await recorded_step(self._job, "resume", lambda: uuid.uuid4().hex)
+        return await self._start(Command(resume={interrupt["id"]: answer}), position)
 
-    async def _start(self, input: Any, position: Position, emit: Emit) -> Position:
+    async def _start(self, input: Any, position: Position) -> Position:
         self._texts.clear()
         control_streams()
         control_loops()
@@ -286,14 +274,14 @@ class Turn:
             subgraphs=NO_SUBGRAPHS,
         )
         self._events = cast(AsyncGenerator[Any, None], events)
-        return await self._follow(position, emit)
+        return await self._follow(position)
 
-    async def _follow(self, position: Position, emit: Emit) -> Position:
+    async def _follow(self, position: Position) -> Position:
         assert self._events
         try:
             async for mode, event in self._events:
                 if mode == "messages":
-                    if (chunks := self._step.chunks_of(*event)) and (room := emit(chunks)):
+                    if (chunks := self._step.chunks_of(*event)) and (room := self._emit(chunks)):
                         await room
                 # The checkpoint of the input may not be stored yet. After the last one, the graph must end.
                 elif event["next"] and event["metadata"]["source"] != "input":

@@ -3,6 +3,7 @@
 import asyncio
 import operator
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Annotated
 
 import openai
@@ -20,6 +21,8 @@ from plain_or_durable import agent_of, chat, echo, effect_tool, last_text, suspe
 from pydantic import BaseModel
 from scripted import asking
 from typing_extensions import TypedDict
+
+from agenthub import current_job
 
 
 class Log(TypedDict):
@@ -141,6 +144,36 @@ def test_an_agent_with_a_refusal(compare):
 
     seen = compare(program, turns(Call("pay"), echo), answer=lambda *_: {"approved": False, "reason": "Later."})
     assert seen.result.endswith("Later.")
+
+
+def test_an_approved_call_of_an_agent_in_a_tool_is_not_repeated(compare):
+    async def program(world):
+        async def delegate() -> str:
+            """Delegates."""
+            approvals = [HumanInTheLoopMiddleware({"pay": True})]
+            return last_text(await agent_of(world, [effect_tool(world, "pay")], approvals).ainvoke(asking()))
+
+        return last_text(await turn(world, agent_of(world, [delegate]), asking()))
+
+    assert compare(program, turns(lambda request: Call(request.tools[0]), echo)).effects == [("pay", "")]
+
+
+@pytest.mark.parametrize("key", ["", "order"])
+def test_a_step_before_an_interrupt_runs_once_for_each_start_of_its_node(compare, key):
+    async def program(world):
+        async def act(name):
+            effect = partial(world.effect, name)
+            return await current_job().step(name, effect, key=key) if world.durable else effect()
+
+        async def order(state):
+            await act("quote")
+            update = confirm(state)
+            await act("pay")
+            return update
+
+        return await turn(world, chain(order).compile(), {"log": []})
+
+    assert compare(program, echo).effects == [("quote",), ("quote",), ("pay",)]
 
 
 @pytest.mark.parametrize("place", ["agent", "graph around it"])
