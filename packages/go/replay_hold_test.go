@@ -209,6 +209,38 @@ func TestEachKindOfNewCallIsHeldOrAccepted(t *testing.T) {
 	}
 }
 
+func TestCancellationOfANewRequestDoesNotLetTheNextRunSendIt(t *testing.T) {
+	for name, delay := range map[string]time.Duration{"before the call": 0, "during the call": 200 * time.Millisecond} {
+		t.Run(name, func(t *testing.T) {
+			d := newDeployment(t)
+			startWorker(t, d.client, d.name+"-child", func(_ context.Context, task *Task) (any, error) {
+				d.record(string(task.Payload))
+				return nil, nil
+			}, nil)
+			handler := func(text string) Handler {
+				return func(ctx context.Context, task *Task) (any, error) {
+					if _, err := task.Request(ctx, TaskInput{To: d.name + "-child", Payload: text}, nil); err != nil {
+						return nil, err
+					}
+					return askClerk(ctx, task)
+				}
+			}
+			d.change(handler("old"), WorkOptions{}, func(ctx context.Context, task *Task) (any, error) {
+				ctx, cancel := context.WithCancel(ctx)
+				if time.AfterFunc(delay, cancel); delay == 0 {
+					<-ctx.Done()
+				}
+				handler("new")(ctx, task)
+				return nil, RetryLater(time.Second, errors.New("busy"))
+			})
+			<-d.settlements
+			d.deploy(WorkOptions{}, handler("new"))
+			d.expectHold(`request("type:`)
+			d.expectEvents("old")
+		})
+	}
+}
+
 func TestPublishThatWaitsForOtherGoroutinesOutlastsTheHandler(t *testing.T) {
 	d := newDeployment(t)
 	d.change(d.stepsAndQuestion("removed"), continuing, func(ctx context.Context, task *Task) (any, error) {

@@ -103,7 +103,7 @@ func (c *scopeCall) publishGuarded(child *pb.Task, publish func() Receipt) (rece
 	}
 	// The ID of an upload without a key is known only when the upload has ended, in any order.
 	mark := func() {
-		if !c.name.isUpload || c.name.subtaskKey != "" {
+		if c.isAdmitted = true; !c.name.isUpload || c.name.subtaskKey != "" {
 			c.mark()
 		}
 	}

@@ -50,8 +50,8 @@ type scopeCall struct {
 	isDelayed bool
 	// The ID of the call's wait at the broker, or empty.
 	waitID string
-	// For a sub-task: its ctx has a deadline; it has callbacks; the broker has accepted it; its result has arrived.
-	hasDeadline, hasCallbacks, isPublished, hasResult bool
+	// For a sub-task: its ctx has a deadline; it has callbacks; it may start; the broker has accepted it; its result has arrived.
+	hasDeadline, hasCallbacks, isAdmitted, isPublished, hasResult bool
 	// The callback that has made the call, or nil; and for a request, the pending calls of its callbacks.
 	callback      *callback
 	callbackCalls int

@@ -33,7 +33,7 @@ func (c *scopeCall) runSubtask(child *pb.Task, send func(context.Context) error)
 		ctx = context.WithoutCancel(ctx)
 	}
 	if j.awaitBarrier() != nil || j.awaitHold() != nil || ctx.Err() != nil {
-		return c.cancel()
+		return c.cancelSubtask()
 	}
 	j.unlocked(func() { err = send(ctx) })
 	failed, hasFailed := err.(*TaskFailedError)
@@ -54,12 +54,20 @@ func (c *scopeCall) runSubtask(child *pb.Task, send func(context.Context) error)
 		return c.deliver(withCause(ctx, context.DeadlineExceeded))
 	case ctx.Err() != nil:
 		// The error of this run also says why the time has passed.
-		if outcome := c.cancel(); outcome != context.Cause(ctx) {
+		if outcome := c.cancelSubtask(); outcome != context.Cause(ctx) {
 			return outcome
 		}
 		return err
 	}
 	return c.pass(err)
+}
+
+// cancelSubtask records no cancellation of a new sub-task that due calls block, because the next run would then send it.
+func (c *scopeCall) cancelSubtask() error {
+	if !c.isAdmitted && !c.scope.isExempt() && c.ctx.Err() == context.Canceled && len(c.blocking()) > 0 {
+		return c.interrupt(withCause(c.ctx, context.Canceled))
+	}
+	return c.cancel()
 }
 
 // recordFailure returns the error as later runs get it.
