@@ -170,12 +170,19 @@ function copyPayload(prepared: PreparedSubtask): PreparedSubtask {
   return prepared;
 }
 
-function knownOutcome({ run, call }: CallSite, signal: AbortSignal | undefined): Outcome | undefined {
+function knownOutcome(site: CallSite, signal: AbortSignal | undefined): Outcome | undefined {
+  const { run, call } = site;
   const cancelled = recordedSignalOf(call.entry);
   if (cancelled !== undefined) return cancellation(cancelled, 0);
   const recorded = run.journal.steps.get(call.id);
   if (recorded?.error) return { kind: 'failure', error: decodeFailure(recorded, run.deps.session.transfers) };
-  return signal?.aborted && call.entry === undefined ? cancellation(signal, 0) : undefined;
+  return signal?.aborted && call.entry === undefined ? cancel(site, signal, 0) : undefined;
+}
+
+function cancel({ scope, call }: CallSite, signal: AbortSignal, afterMs: number): Outcome {
+  call.wasNeverAdmitted =
+    call.isUnexpected && call.awaitedId === undefined && scope.due?.blockerOf(call.key) !== undefined;
+  return cancellation(signal, afterMs);
 }
 
 function cancellation(signal: AbortSignal, afterMs: number): Outcome {
@@ -238,14 +245,14 @@ async function sendRequest(
   const onResult = (): void => scheduler.setActive(call, true);
   const sender = async (checked: PreparedSubtask): Promise<Outcome> =>
     signal?.aborted
-      ? cancellation(signal, 0)
+      ? cancel(site, signal, 0)
       : { kind: 'value', value: await subtasks.sendRequest(checked, options, { onAccepted, onResult }) };
   try {
     return await send(site, prepared, sender);
   } catch (error) {
     run.checkCanWrite();
     if (signal?.aborted && isCancelledByCaller(error))
-      return cancellation(signal, clampMs(run.deps.clock.elapsed() - start));
+      return cancel(site, signal, clampMs(run.deps.clock.elapsed() - start));
     // It needs no record, because each run validates the same kept result.
     if (isInvalidResult(error)) return { kind: 'failure', error };
     return recordFailure(site, identityOf(prepared), error);

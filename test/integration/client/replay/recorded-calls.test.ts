@@ -81,6 +81,30 @@ test.each([
   expect([ending, effects.join(' ')]).toMatchObject([success('done'), expected]);
 });
 
+test.each([0, 200])(
+  'a new request that is cancelled after %i ms is still new in the next run',
+  async (ms) => {
+    await serveChildren();
+    const cancelled: Code = ({ request }) => {
+      const controller = new AbortController();
+      if (ms === 0) controller.abort();
+      else setTimeout(() => controller.abort(), ms);
+      return request({ to: scene.child, payload: '>new' }, { signal: controller.signal }).catch(nothing);
+    };
+    const reason = await holdOf(
+      inTurn(
+        calls('load >old'),
+        async (context) => {
+          await calls('load')(context);
+          await cancelled(context);
+        },
+        calls('load >new'),
+      ),
+    );
+    expect([reason, effects]).toEqual([expect.stringContaining('another payload'), ['load', '>old']]);
+  },
+);
+
 test('a random key before a question is held', async () => {
   await scene.start((context) =>
     Promise.resolve(calls(`charge:${scene.runs}`)(context)).then(() => context.ask('Go?', { answer: {} })),
