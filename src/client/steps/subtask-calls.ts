@@ -130,6 +130,7 @@ async function sendIfAdmitted<T>(
           throw error;
         }
       }
+      site.scheduler.markNew(call);
       if (!upload) blocker = await changes.catchUp(scope, call.key, call.signal);
       isAdmitted = changes.admits(scope, call, blocker);
     }

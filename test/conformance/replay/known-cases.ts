@@ -97,6 +97,13 @@ export const RIGHT_HANDLERS: Record<string, Case> = {
     },
     points: [3],
   },
+  'a loop over the remaining sub-tasks before a new one that overtakes a recorded one': {
+    ...unchanged(
+      plainStep('first'),
+      { do: 'remaining', times: 3, body: [{ do: 'request', fails: false, hasKey: true }] },
+      all([PAY, request(false), OUTAGE], [pause(COLD_CACHE_MS, 20), request(false)], [plainStep('mail')]),
+    ),
+  },
   'a loop over the remaining items before an error': unchanged(
     { do: 'remaining', times: 3, body: [plainStep('send')] },
     OUTAGE,

@@ -35,6 +35,8 @@ class OrderedCall:
     rank: int | None = None
     """None until it has an outcome."""
     has_started = False
+    is_gated = False
+    """It waits until its scope has repeated the recorded calls. A cancellation meanwhile is not recorded."""
     handed_before = 0
     """The number of outcomes before the call."""
 
@@ -149,7 +151,8 @@ class Order(Generic[C]):
         # Example: a handler awaits step A alone, and then races B and C. A has no entry, so the first entry has
         # position 1. A call without an entry must fill that gap first.
         if self.handed < head.position:
-            unlisted = (each for each in self.pending.values() if not each.entry)
+            # A gated call is new, and may wait for the outcomes behind the gap.
+            unlisted = (each for each in self.pending.values() if not (each.entry or each.is_gated))
             return next((each for each in unlisted if each.is_subtask or each.was_alone or each.has_started), None)
         return self.pending.get(head.id) if self.calls >= head.calls else None
 

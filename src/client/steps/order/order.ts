@@ -84,6 +84,11 @@ export class Order {
     call.entry = call.recordedAt = undefined;
   }
 
+  /** Call for a sub-task that no earlier run has sent. Its result has not filled a gap in the recorded positions. */
+  markNew(call: Call): void {
+    if (call.isConcurrent) this.unlisted.delete(call);
+  }
+
   /** Whether an unrecorded body or wait may start. During the replay, such a call may be the loser of a race. */
   mayStart(call: Call): boolean {
     return this.expected === undefined || !call.isConcurrent;

@@ -111,6 +111,12 @@ export class Scheduler {
     this.options.onChange();
   }
 
+  /** See {@link Order.markNew}. */
+  markNew(call: Call): void {
+    this.order.markNew(call);
+    this.requestTurn();
+  }
+
   /** Whether the call still needs an outcome. */
   isOpen(call: Call): boolean {
     return call.outcome === undefined && this.mode !== 'frozen' && this.pending.has(call);

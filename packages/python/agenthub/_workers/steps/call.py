@@ -46,8 +46,6 @@ class Call(OrderedCall):
     """Of an `ask`."""
     burst = 0
     """Calls have the same number if the handler has made them together. 0 if that is unknown."""
-    is_gated = False
-    """It waits until its scope has repeated the recorded calls. A cancellation meanwhile is not recorded."""
     must_exist = False
     """For a sub-task of a finished step whose function an adapter calls again."""
     flaw: Mistake | None = None
