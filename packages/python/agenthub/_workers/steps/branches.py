@@ -26,6 +26,18 @@ def is_cancelling(branch: Branch) -> bool:
     return not isinstance(branch, threading.Thread) and branch.cancelling() > 0
 
 
+def cancel_again(branch: Branch) -> None:
+    """Moves a caught cancellation to the task's next `await`, unless the task has left its timeout by then."""
+
+    def cancel(task: asyncio.Task[Any]) -> None:
+        if task.cancelling():
+            task.uncancel()
+            task.cancel()
+
+    if not isinstance(branch, threading.Thread):
+        branch.get_loop().call_soon(cancel, branch)
+
+
 def ignore_exception(branch: Branch) -> None:
     """Keeps asyncio from logging an exception that nobody reads. Called in the branch."""
     if not isinstance(branch, threading.Thread):

@@ -9,7 +9,7 @@ from agenthub._base.errors import Suspended
 from agenthub._base.futures import HubFuture, running_future
 from agenthub._steps.order import CANCELLED, LIVE
 from agenthub._steps.scope_failures import Failure
-from agenthub._workers.steps.branches import current_branch, is_cancelling
+from agenthub._workers.steps.branches import cancel_again, current_branch, is_cancelling
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.runners import Runner, wait_despite_cancellation
 from agenthub._workers.steps.scope import Scope
@@ -73,7 +73,12 @@ async def take_turn(scope: Scope, call: Call, runner: Runner) -> None:
         # order from the other vendor too. So inside a step, each entry must be durable before the code gets its
         # outcome.
         if entry and scope.id:
-            await runner.wait(scope.shared.recorder.stored)
+            stored = scope.shared.recorder.stored
+            if call.kind != "wait" or call.rank == CANCELLED:
+                await runner.wait(stored)
+            elif await wait_despite_cancellation(runner, stored):
+                # After the entry, the broker no longer returns the input of a withdrawn wait.
+                cancel_again(current_branch())
     except asyncio.CancelledError as cancellation:
         with lock:
             if entry and call.rank != CANCELLED:

@@ -82,6 +82,8 @@ class Scope:
     """Like `chunk_count`, it includes the steps inside this one."""
     has_calls = False
     """Whether `prepare` was called. The function of most steps makes no calls."""
+    postponed_outer: "Scope | None" = None
+    """The scope around it that was postponed before anything had cancelled this one."""
     # The steps that run inside this scope, at any depth.
     _running = 0
     _is_detached = False
@@ -201,7 +203,7 @@ class Scope:
             self.is_replaying = False
         if (due := self.catch_up.due).by_id:
             is_item = due.called(call.id, call.label, call.key, is_own=call.role == "handler")
-            call.is_gated = not (call.is_known or is_item or self._cleans_up()) and due.blocker(call.key) is not None
+            call.is_gated = not (call.is_known or is_item or self.cleans_up()) and due.blocker(call.key) is not None
         self.turns.enter(call, self.owner)
         if not call.is_gated:
             self.catch_up.note_progress()
@@ -307,12 +309,20 @@ class Scope:
         """The step runs again, so a later call would precede it, or undo what it needs."""
         if not (self.has_ended or self.postponement):
             self.postponement = error
+            for each in self.with_inner():
+                if not each.cleans_up():
+                    each.postponed_outer = self
             self.catch_up.end(partial(self._refusal, error))
 
     def check_not_postponed(self) -> None:
         """Precedes a call, or a write of the state."""
-        if error := self._code.postponement:
-            raise self._code._refusal(error)  # noqa: SLF001 - another scope.
+        scope = self._code
+        for each in (self, *self.ancestors):
+            # A step that the postponement has cancelled runs again too, so it must not clean up.
+            if each.postponed_outer and each.cleans_up():
+                scope = each.postponed_outer
+        if error := scope.postponement:
+            raise scope._refusal(error)  # noqa: SLF001 - another scope.
 
     def postponement_at(self, error: BaseException | None) -> RetryLater | None:
         """The postponement, if it replaces the end of the function. That may still give up, or choose another delay."""
@@ -405,7 +415,7 @@ class Scope:
         if not self.has_calls and not self.shared.recorder.journal.progress.recorded.get(self.id):
             return False
         self.prepare()
-        return not (self.catch_up.is_done or self.postponement or self._cleans_up())
+        return not (self.catch_up.is_done or self.postponement or self.cleans_up())
 
     def lacks_other_branch(self, due: RecordedCall | None) -> bool:
         """Whether only the caller could have made the due call. The calls of other threads are recorded as concurrent."""
@@ -431,7 +441,7 @@ class Scope:
             return entry_number < journal.progress_number
         return 0 < record_number < journal.progress_number and call_id != journal.last_id
 
-    def _cleans_up(self) -> bool:
+    def cleans_up(self) -> bool:
         """A cancelled step, such as the loser of a race, may clean up before it has caught up."""
         return bool(self.id and self.owner and is_cancelling(self.owner))
 

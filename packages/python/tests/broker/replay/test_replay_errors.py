@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import threading
 from concurrent.futures import CancelledError
+from functools import partial
 
 import grpc
 import pytest
@@ -13,6 +14,7 @@ from waiting import TIMEOUT_S, state_of, until
 from agenthub import App, Hub, HubError, PermanentError, Retry, RetryLater, StepError, Upload
 from agenthub._steps.ids import idempotency_key
 from agenthub._steps.scope_failures import Failure
+from agenthub._workers.steps.recorder import Recorder
 from agenthub._workers.steps.step import Step
 from agenthub.v1.admin_pb2 import ReplayDeadLettersRequest
 
@@ -189,6 +191,64 @@ def test_a_wait_that_retry_later_has_cancelled_leaves_the_races_beside_it_their_
 
     value_of(run(handler, workers={"slow": ends_second, "fast": lambda task, job: None}))
     assert winners == ["fast", "fast"]
+
+
+def test_a_step_that_retry_later_has_cancelled_does_not_undo_its_inner_steps(run):
+    effects = []
+
+    async def handler(task, job):
+        is_first, is_reserved = not effects, asyncio.Event()
+
+        async def busy():
+            await is_reserved.wait()
+            if is_first:
+                raise RetryLater(0.01)
+
+        async def book():
+            await job.step("reserve", lambda: effects.append("reserve"))
+            is_reserved.set()
+            try:
+                await (forever() if is_first else job.step("charge", lambda: effects.append("charge")))
+            except asyncio.CancelledError:
+                await job.step("release", lambda: effects.append("release"))
+                raise
+
+        async with asyncio.TaskGroup() as group:
+            group.create_task(job.step("book", book))
+            group.create_task(job.step("busy", busy))
+
+    value_of(run(handler))
+    assert effects == ["reserve", "charge"]
+
+
+@pytest.mark.parametrize("by_timeout", [False, True])
+def test_an_input_whose_hand_over_is_written_precedes_a_cancellation(run, monkeypatch, by_timeout):
+    hand_over, on_hand_over, seen = Recorder.hand_over, [], []
+
+    def cancelling(recorder, entry):
+        hand_over(recorder, entry)
+        if on_hand_over:
+            on_hand_over.pop()()
+
+    monkeypatch.setattr(Recorder, "hand_over", cancelling)
+
+    async def handler(task, job):
+        async def read():
+            async with asyncio.timeout(None) as limit:
+                on_hand_over.append(partial(limit.reschedule, 0) if by_timeout else asyncio.current_task().cancel)
+                seen.append(await job.receive("mail"))
+            await asyncio.sleep(0.05)
+            seen.append("goes on")
+
+        async def body():
+            beside = asyncio.ensure_future(job.sleep(HOUR_S))
+            await asyncio.wait([asyncio.ensure_future(read())])
+            beside.cancel()
+
+        await job.step("read", body)
+
+    value_of(run(handler, early=[("mail", "hello")]))
+    assert seen == ["hello", *["goes on"] * by_timeout]
 
 
 def test_a_confirmed_replay_repeats_a_response_that_an_adapter_has_rejected(hub, mailbox):
