@@ -155,8 +155,8 @@ async function sendDurably<T>(site: CallSite, prepared: PreparedSubtask, sender:
   if (run.recorder.unacknowledged) {
     copyPayload(prepared);
     await run.recorder.unacknowledged;
-    run.checkCanWrite();
   }
+  run.checkCanWrite();
   if (!scheduler.isOpen(call)) return never();
   // The broker stores the entries of a write before its steps, so an earlier marker could precede the error that it follows.
   if (!prepared.child.parent!.onlyIfExists) mark(site, prepared);

@@ -453,3 +453,20 @@ test('a parent gets the kept result of a sub-task that a restored tree reports a
   await worker.ackWrite();
   expect(seen.outcome).toBe('succeeded');
 });
+
+test('a sub-task that waits for the lookup of earlier ones is not sent after an abort', async () => {
+  const worker = await TestWorker.start();
+  const { link } = worker.broker;
+  worker.runs[0]!.finish();
+  link.deliver(1, leaseNo(2), { to: 'w', id: 't2' }, 2);
+  await worker.broker.pass(PROBE_MS);
+  const lookup = Promise.withResolvers();
+  link.call = () => lookup.promise;
+  const published = worker.runs[1]!.context.publish(CHILD).catch(() => 'refused');
+  link.send({ abort: [{ lease: leaseNo(2), reason: 'stop' }] });
+  await worker.broker.settle();
+  lookup.resolve({ tasks: [] });
+  await worker.broker.settle();
+  expect(worker.children).toEqual([]);
+  expect(await published).toBe('refused');
+});
