@@ -289,7 +289,7 @@ class Scope:
     def is_skipped(self, call: Call, unread: Container[str] = ()) -> bool:
         """Whether a lost race, or an error that is not `unread`, may have kept the function from awaiting the call."""
         times = (at for call_id, at in reversed(self._error_times.items()) if call_id not in unread)
-        return max(next(times, 0), self._last_awaited_at) > call.called_at
+        return self.has_lost_wait or max(next(times, 0), self._last_awaited_at) > call.called_at
 
     def drop(self, call: Call, error: BaseException) -> None:
         """Ends a call with an error that is not recorded."""

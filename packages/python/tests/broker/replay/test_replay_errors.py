@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import threading
-from concurrent.futures import CancelledError
+from concurrent.futures import CancelledError, ThreadPoolExecutor
 from functools import partial
 
 import grpc
@@ -191,6 +191,25 @@ def test_a_wait_that_retry_later_has_cancelled_leaves_the_races_beside_it_their_
 
     value_of(run(handler, workers={"slow": ends_second, "fast": lambda task, job: None}))
     assert winners == ["fast", "fast"]
+
+
+def test_a_wait_that_ends_with_the_handler_excuses_the_unawaited_request_of_a_loser(run, mailbox):
+    def handler(task, job):
+        has_requested = threading.Event()
+
+        def loser():
+            request = job.request(f"{mailbox}-idle")
+            has_requested.set()
+            job.sleep(HOUR_S)
+            request.result()
+
+        pool = ThreadPoolExecutor(1)
+        pool.submit(job.bind(job.step), "loser", loser)
+        pool.shutdown(wait=False)
+        job.step("winner", partial(has_requested.wait, TIMEOUT_S))
+        return "won"
+
+    assert value_of(run(handler)) == "won"
 
 
 def test_a_step_that_retry_later_has_cancelled_does_not_undo_its_inner_steps(run):
