@@ -280,9 +280,11 @@ export class OutboxWriter {
     this.sendEncodedResult(recipient, types.text(tasks.type[slot]!), encoded, now, tasks.deadline[slot]);
   }
 
-  /** Sends an entry unchanged. */
-  send(message: Omit<OutboxMessageFields, 'number'>, now: number): void {
-    this.options.logWriter.record.post({ ...message, number: this.nextNumber(message.destination, now) });
+  /** Sends an entry unchanged, and returns the number of its message. */
+  send(message: Omit<OutboxMessageFields, 'number'>, now: number): number {
+    const number = this.nextNumber(message.destination, now);
+    this.options.logWriter.record.post({ ...message, number });
+    return number;
   }
 
   /** Sends a tree message without a result. */
