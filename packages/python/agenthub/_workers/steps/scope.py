@@ -86,7 +86,7 @@ class Scope:
     """The scope around it that was postponed before anything had cancelled this one."""
     # The steps that run inside this scope, at any depth.
     _running = 0
-    _is_detached = False
+    _is_detached = _has_returned = _has_raised = False
     # After a premature suspension: how many more chunks readers have.
     _muted_chunks: int | None = None
     _idle: HubFuture[None] | None = None
@@ -281,6 +281,7 @@ class Scope:
 
     def note_return(self) -> None:
         """Called when the function has returned, before `close`."""
+        self._has_returned = True
         self.forgotten.note_return()
         aside = (call for call in self.pending() if call.branch is not self.owner)
         awaited = (call for call in aside if not loop_of(call.branch) or self.forgotten.is_known(call.branch))
@@ -289,7 +290,8 @@ class Scope:
     def is_skipped(self, call: Call, unread: Container[str] = ()) -> bool:
         """Whether a lost race, or an error that is not `unread`, may have kept the function from awaiting the call."""
         times = (at for call_id, at in reversed(self._error_times.items()) if call_id not in unread)
-        return self.has_lost_wait or max(next(times, 0), self._last_awaited_at) > call.called_at
+        is_interrupted = self.has_lost_wait or self._has_raised
+        return is_interrupted or max(next(times, 0), self._last_awaited_at) > call.called_at
 
     def drop(self, call: Call, error: BaseException) -> None:
         """Ends a call with an error that is not recorded."""
@@ -334,7 +336,7 @@ class Scope:
 
     def close(self) -> None:
         """Called when the function has ended. Steps inside it may finish, but waits end."""
-        self.has_ended, self.is_replaying = True, False
+        self.has_ended, self.is_replaying, self._has_raised = True, False, not self._has_returned
         if self.has_calls:
             self.catch_up.end()
             self.turns.close()

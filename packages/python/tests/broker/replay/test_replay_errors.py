@@ -212,6 +212,25 @@ def test_a_wait_that_ends_with_the_handler_excuses_the_unawaited_request_of_a_lo
     assert value_of(run(handler)) == "won"
 
 
+def test_the_cancellation_of_a_step_excuses_its_unawaited_request(run, mailbox):
+    async def handler(task, job):
+        has_requested = asyncio.Event()
+
+        async def loser():
+            request = job.request(f"{mailbox}-idle")
+            has_requested.set()
+            await forever()
+            await request
+
+        losing = asyncio.ensure_future(job.step("loser", loser))
+        await has_requested.wait()
+        losing.cancel()
+        await asyncio.wait([losing])
+        return "won"
+
+    assert value_of(run(handler)) == "won"
+
+
 def test_a_step_that_retry_later_has_cancelled_does_not_undo_its_inner_steps(run):
     effects = []
 
