@@ -110,11 +110,12 @@ export class FeatureData implements Disposable {
   async purge(broker: BrokerProcess): Promise<void> {
     await using clients = await this.connect(broker);
     const { hub } = clients;
-    const mailboxes = new Set([`reply:${AGENT}`]);
+    const mailboxes = new Set<string>();
     for (const { mailbox } of await whenAvailable(() => Array.fromAsync(hub.listTasks()))) {
       if (this.stored.some(({ to }) => mailbox.includes(to))) mailboxes.add(mailbox);
     }
-    for (const mailbox of mailboxes)
+    // Last, because a purged task leaves a result.
+    for (const mailbox of [...mailboxes, `reply:${AGENT}`])
       await whenAvailable(() => hub.call(Admin.method.purgeMailbox, { mailbox }));
   }
 

@@ -34,9 +34,8 @@ interface MailboxOwners {
 }
 
 /**
- * Deletes the queued tasks, dead letters or results of a mailbox, including its reply queues, without notifying
- * anybody but the requesters of sub-tasks. Leased tasks stay, and so do schedules unless they are named. `done` gets the
- * number of deletions once they are committed.
+ * Cancels the waiting tasks of a mailbox, or deletes its dead letters or results, including those of its reply queues.
+ * Leased tasks stay, and so do schedules unless they are named. `done` gets the number of changes once they are committed.
  */
 export function purge(
   broker: MailboxOwners,

@@ -45,7 +45,7 @@ export function testPurging(fixture: SubtasksFixture): void {
     expect(await failures.next()).toEqual(first);
   });
 
-  test('an HTTP wait ends when its task is purged, and only a sub-task keeps a result', async () => {
+  test('an HTTP wait ends when its task is purged, and the task keeps its result', async () => {
     const { requester, parent, child } = await fixture.scene();
     const { embedded } = fixture.deployment.near;
     const http = new HttpClient(embedded.httpPort);
@@ -56,16 +56,13 @@ export function testPurging(fixture: SubtasksFixture): void {
       keepResult: true,
       parent: { mailbox: parent, id: root.id },
     });
-    for (const [{ mailbox, id }, outcome] of [
-      [sub, 'cancelled'],
-      [root, undefined],
-    ] as const) {
+    for (const { mailbox, id } of [sub, root]) {
       const waited = http.post(`/v1/mailboxes/${mailbox}/tasks?wait=1m`, '', { 'idempotency-key': id });
       await until(() => isAwaited(mailbox));
       await purge(requester, mailbox);
       expect(await waited).toMatchObject({ status: 200, json: { state: 'cancelled', error: PURGED.error } });
       await untilState(requester, { mailbox, id }, 'cancelled');
-      expect((await requester.getTask({ mailbox, id, includeResult: true }))?.result?.outcome).toBe(outcome);
+      expect((await requester.getTask({ mailbox, id, includeResult: true }))?.result).toMatchObject(PURGED);
     }
   });
 

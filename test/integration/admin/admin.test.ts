@@ -206,7 +206,7 @@ describe('dead letters', () => {
 });
 
 describe('purge', () => {
-  test('a purge deletes queued tasks and keeps leased ones', async () => {
+  test('a purge cancels queued tasks and keeps leased ones', async () => {
     const broker = await hub.start();
     const agent = await Agent.connect(broker);
     await agent.attach(1, 'worker', { window: 1 });
@@ -218,7 +218,11 @@ describe('purge', () => {
     await publish(broker, { id: 'mark', to: 'worker' });
     expect((await agent.delivery()).task?.id).toBe('mark');
     await agent.attach(2, 'reply:asker');
-    expect((await agent.delivery()).result).toMatchObject({ taskId: 'held', outcome: Outcome.SUCCEEDED });
+    expect((await agent.deliveries.take(3)).map(({ result }) => result)).toMatchObject([
+      { taskId: 'a', outcome: Outcome.CANCELLED },
+      { taskId: 'b', outcome: Outcome.CANCELLED },
+      { taskId: 'held', outcome: Outcome.SUCCEEDED },
+    ]);
     expect(agent.deliveries.pending).toEqual([]);
   });
 

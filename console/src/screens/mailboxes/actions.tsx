@@ -87,8 +87,8 @@ function confirmPurge({ mailbox, queued, suspended }: Mailbox): void {
       <p>
         This deletes {plural(queued, 'queued task')}
         {suspended > 0 && ` and ${plural(suspended, 'task')} with an open question`}, and any that arrive
-        before you confirm. Requesters get no result, except for sub-tasks. Running tasks and schedules stay.
-        This can’t be undone.
+        before you confirm. Their requests end as cancelled. Running tasks and schedules stay. This can’t be
+        undone.
       </p>
     ),
     async run() {

@@ -51,14 +51,15 @@ export class Repairs {
   }
 
   /**
-   * Deletes a dead letter, a result or a waiting task without notifying anybody. A sub-task is cancelled instead, because
-   * its parent may await it. Returns false if the entry is leased or reserved, has a pending transition, or is a kept result
-   * with the ledger of survivors.
+   * Cancels a waiting task, and deletes any other entry. Returns false if the entry is leased or reserved, has a pending
+   * transition, or is a kept result with the ledger of survivors.
    */
   purge(slot: number, now: number): boolean {
     const { state, logWriter, outbox, watchBuffer, transitions, trees } = this.options;
     const { tasks } = state;
     if (!this.isIdle(slot) || this.isReserved(slot, now)) return false;
+    if (tasks.kind[slot] === Kind.task && tasks.state[slot] !== State.dead)
+      return transitions.cancel(slot, PURGED, now);
     const ledger = trees.ledgerOfSurvivors(slot);
     if (state.isKept(slot)) {
       if (ledger) return false;
@@ -66,12 +67,12 @@ export class Repairs {
       if (!state.isOnlyLedger(slot)) logWriter.record.drop(tasks.order[slot]!, tasks.tag[slot]!, slot);
       else
         logWriter.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, readOutcome(bodyOf(state, slot)));
-    } else if ((tasks.flags[slot]! & Flag.child) === 0) {
-      transitions.finishSilently(slot, Outcome.cancelled, now);
-      return true;
     } else {
-      const failure = deadLetterOutcome(state, slot);
-      if (!failure) return transitions.cancel(slot, PURGED, now);
+      const failure = tasks.flags[slot]! & Flag.child ? deadLetterOutcome(state, slot) : undefined;
+      if (!failure) {
+        transitions.finishSilently(slot, Outcome.cancelled, now);
+        return true;
+      }
       // Keep the failure: the parent's next attempt would have read it from the dead letter.
       logWriter.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, failure.outcome);
       if (ledger) outbox.keepTree(slot, ledger, failure, undefined, true);

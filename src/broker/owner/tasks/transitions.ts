@@ -87,13 +87,12 @@ export class Transitions {
     this.markPending(slot, PendingTransition.ending, now);
   }
 
-  /** Ends an entry without sending a result: an acknowledged or expired result, or a purged task. */
+  /** Ends an entry without sending a result: an acknowledged or expired result, or a purged dead letter. */
   finishSilently(slot: number, outcome: number, now: number): void {
     const { state, logWriter, watchBuffer, endedTasks, leaseTable, outbox, trees } = this.options;
     const { tasks } = state;
     if (tasks.kind[slot] === Kind.task && tasks.state[slot] !== State.dead && outcome !== Outcome.moved) {
-      const error = outcome === Outcome.cancelled ? PURGED : '';
-      const ended = this.outcomeOf(slot, outcome, '', error, now, leaseTable.attempts(slot));
+      const ended = this.outcomeOf(slot, outcome, '', '', now, leaseTable.attempts(slot));
       const report = trees.end(slot, ended);
       if (report) outbox.sendTreeMessage(report.destination, report.message, now);
       endedTasks.add(slot, ended, undefined, false);
