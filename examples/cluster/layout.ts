@@ -33,7 +33,7 @@ export async function layOut(folder: string, firstPort: number): Promise<Layout>
       server_name: name,
       listen: local(port),
       max_payload: 8 * 2 ** 20,
-      jetstream: { store_dir: join(folder, name), sync_interval: '1s' },
+      jetstream: { store_dir: join(folder, name), sync_interval: 'always' },
       cluster: {
         name: 'agenthub',
         listen: local(routePorts[index]!),
@@ -51,7 +51,7 @@ export async function layOut(folder: string, firstPort: number): Promise<Layout>
   const shared = [
     '--data-log=jetstream',
     `--nats-servers=${natsPorts.map(local).join()}`,
-    '--nats-replicas=3',
+    '--nats-sync=always',
   ];
   const agenthub = (name: string, ...args: string[]): Server =>
     new Server(name, [

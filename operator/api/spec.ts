@@ -333,6 +333,12 @@ export const specSchema = withRules(
     fieldPath: '.durability',
   },
   {
+    rule: '!has(self.nats.external) || has(self.durability.sync)',
+    message:
+      "nats.external needs durability.sync, because the servers don't report it: give them sync_interval: always, and set it to always; or set it to interval, with which a power failure loses acknowledged tasks",
+    fieldPath: '.durability',
+  },
+  {
     rule: 'has(self.nats.external) || self.pools.all(p, p.natsTags.size() == 0)',
     message: 'natsTags of a pool need nats.external: the servers of nats.managed have no tags',
     fieldPath: '.pools',

@@ -39,7 +39,8 @@ export interface Backend {
   readonly log: Log;
   readonly clusterHandle: ClusterHandle;
   readonly pools: PoolLocator;
-  readonly nats: SharedNatsState;
+  /** The cluster's other streams have as many `replicas` as the log. */
+  readonly nats: SharedNatsState & { readonly replicas: number };
   /** `undefined` without NATS. */
   readonly guard: StoreGuard | undefined;
   /** `undefined` if nothing is traced. */
@@ -76,10 +77,11 @@ export async function openBackend(
   const log = await withRetry('the log', () => openLog(config, logger, nats, pools, file), logger);
   open.defer(() => log.close());
   const claimTags = await tagClaimOf(config, log, logger);
+  const streams = { ...nats, replicas: log.copies ?? 1 };
   const member = { id, version, level: FEATURE_LEVEL, loadReport, claimTags };
   const clusterHandle = await withRetry(
     'the cluster',
-    () => joinCluster(config, member, logger, nats),
+    () => joinCluster(config, member, logger, streams),
     logger,
   );
   open.defer(() => clusterHandle.close());
@@ -95,7 +97,8 @@ export async function openBackend(
   const { taskBytes } = config.limits;
   const traces = spans && new TaskTraces({ spans, clock, broker: id, taskTypes, taskBytes });
   const closing = open.move();
-  return { id, version, log, clusterHandle, pools, nats, guard, traces, close: () => closing.disposeAsync() };
+  const close = (): Promise<void> => closing.disposeAsync();
+  return { id, version, log, clusterHandle, pools, nats: streams, guard, traces, close };
 }
 
 /** Checks that the log supports the configured tags, and returns how it accepts the tags of a pool. */

@@ -60,7 +60,7 @@ export async function joinCluster(
   config: Config,
   info: MemberInfo,
   logger: Logger,
-  shared: Pick<NatsAccess, 'metrics'> & Partial<NatsServices>,
+  shared: Pick<NatsAccess, 'metrics'> & Partial<NatsServices> & { readonly replicas: number },
 ): Promise<ClusterHandle> {
   const { id, version, level, loadReport, claimTags } = info;
   const member = {

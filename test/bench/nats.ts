@@ -38,5 +38,6 @@ export function onReplicas(servers: readonly NatsServer[]): Readonly<Record<stri
     'data-log': 'jetstream',
     'nats-servers': servers.map(({ url }) => url).join(','),
     'nats-replicas': `${servers.length}`,
+    'nats-sync': 'interval',
   };
 }

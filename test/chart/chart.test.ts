@@ -398,7 +398,12 @@ describe('the validation of natsTags', () => {
   const pools = [{ name: 'default', natsTags: ['region:eu'] }];
   const nats = { external: { servers: ['nats:4222'] } };
   const create = (spec: object) =>
-    send({ apiVersion: 'agenthub.io/v1alpha1', kind: 'BrokerCluster', metadata: { name: 'tagged' }, spec });
+    send({
+      apiVersion: 'agenthub.io/v1alpha1',
+      kind: 'BrokerCluster',
+      metadata: { name: 'tagged' },
+      spec: { durability: { sync: 'always' }, ...spec },
+    });
 
   test.each([
     [{ pools }, 'need nats.external'],

@@ -53,7 +53,15 @@ describe('the built wheels', () => {
 
   test('serve with several processes', async () => {
     const cluster = ['--data-log', 'jetstream', '--nats-servers', await sandbox.nats(), '--shards', '4'];
-    const { child, grpc } = await serve(user, sandbox, '--workers', '2', ...cluster);
+    const { child, grpc } = await serve(
+      user,
+      sandbox,
+      '--workers',
+      '2',
+      '--nats-sync',
+      'interval',
+      ...cluster,
+    );
     await expectRequestToWork(user, sandbox, grpc);
     child.kill('SIGINT');
     expect(await once(child, 'exit')).toEqual([0, null]);

@@ -210,6 +210,7 @@ test("a cluster that can't start reports the cause and the remedy", async () => 
       spec: {
         autoscaling: { mode: 'Manual' },
         replicas: 1,
+        durability: { sync: 'always' },
         nats: { external: { servers: ['nobody:4222'] } },
         pools: [{ name: 'default', resources: SMALL }],
         ...spec,

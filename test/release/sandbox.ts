@@ -10,7 +10,7 @@ import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { afterAll } from '@jest/globals';
 import { NatsServer } from '../support/nats/server.ts';
-import { COMPILED } from '../support/brokers/serve.ts';
+import { COMPILED, NATS_SYNC } from '../support/brokers/serve.ts';
 import { createMockServer } from '../support/network/mock-server.ts';
 
 /** The time limit for a test that starts several processes, in milliseconds. It only ends a test that hangs. */
@@ -52,7 +52,7 @@ export class Sandbox implements AsyncDisposable {
 
   /** @param variables further environment variables of brokers and indexers */
   constructor(variables: Readonly<Record<string, string>> = {}) {
-    this.serverEnv = { ...ENV, ...variables };
+    this.serverEnv = { ...ENV, ...NATS_SYNC, ...variables };
     open.add(this);
   }
 

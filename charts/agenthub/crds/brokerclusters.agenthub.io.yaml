@@ -329,7 +329,6 @@ spec:
                   default:
                     replicas: 3
                     storage: file
-                    sync: interval
                     maxBytesPerShard: 0
                   description: Durability of acknowledged tasks.
                   type: object
@@ -355,8 +354,7 @@ spec:
                         - file
                         - memory
                     sync:
-                      default: interval
-                      description: "When NATS calls fsync: every second, or before each acknowledgement, which reduces throughput. Only `always` survives a power failure; see `status.survives`. With `nats.external`, set it to match those servers."
+                      description: "When NATS calls fsync: before each acknowledgement, or every second. `interval` is faster, but a power failure loses acknowledged tasks; see `status.survives`. Default for managed servers: `always`. With `nats.external` it is required, and must match those servers."
                       type: string
                       enum:
                         - interval
@@ -2062,6 +2060,9 @@ spec:
                 - rule: "!has(self.nats.managed) || self.durability.replicas <= self.nats.managed.servers"
                   message: "durability.replicas must not be greater than nats.managed.servers: each server keeps one copy; lower replicas or raise servers"
                   fieldPath: .durability
+                - rule: "!has(self.nats.external) || has(self.durability.sync)"
+                  message: "nats.external needs durability.sync, because the servers don't report it: give them sync_interval: always, and set it to always; or set it to interval, with which a power failure loses acknowledged tasks"
+                  fieldPath: .durability
                 - rule: has(self.nats.external) || self.pools.all(p, p.natsTags.size() == 0)
                   message: "natsTags of a pool need nats.external: the servers of nats.managed have no tags"
                   fieldPath: .pools
@@ -2493,7 +2494,7 @@ spec:
                       - desired
                     description: One pool.
                 conditions:
-                  description: Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, ThrottlePerPartition, Draining, DataLost, ShardsServed, StorageLow, MemoryLow, NatsColocated, IndexerUnavailable, BackupFailed.
+                  description: Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, ThrottlePerPartition, Draining, DataLost, ShardsServed, StorageLow, MemoryLow, NatsColocated, PowerFailureUnsafe, IndexerUnavailable, BackupFailed.
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys:
                     - type

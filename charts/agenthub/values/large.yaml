@@ -3,6 +3,7 @@ cluster:
   spec:
     replicas: 3
     shards: 32
+    durability: { sync: always }
     nats:
       managed:
         volume: { size: 100Gi }

@@ -2,6 +2,7 @@
 cluster:
   spec:
     replicas: 2
+    durability: { sync: always }
     nats:
       managed:
         volume: { size: 20Gi }

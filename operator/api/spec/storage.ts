@@ -27,9 +27,9 @@ export const durability = section(
     ),
     sync: z
       .enum(['interval', 'always'])
-      .default('interval')
+      .optional()
       .describe(
-        'When NATS calls fsync: every second, or before each acknowledgement, which reduces throughput. Only `always` survives a power failure; see `status.survives`. With `nats.external`, set it to match those servers.',
+        'When NATS calls fsync: before each acknowledgement, or every second. `interval` is faster, but a power failure loses acknowledged tasks; see `status.survives`. Default for managed servers: `always`. With `nats.external` it is required, and must match those servers.',
       ),
     maxBytesPerShard: quantity(
       'Maximum size of the log of a shard. 0: only the limits of NATS apply. Can be changed later.',

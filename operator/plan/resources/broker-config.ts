@@ -12,6 +12,7 @@ import {
   PORTS,
   shardsOf,
 } from '../context.ts';
+import { durabilityOf } from '../nats/durability.ts';
 import { exposesAdministration } from '../exposure/administration.ts';
 import { exposureSettings } from '../exposure/broker-settings.ts';
 import { residencySettings } from '../pools/residency.ts';
@@ -179,7 +180,8 @@ function poolSection(cluster: Context['cluster'], pool: PoolSpec): object {
 }
 
 function natsSection(cluster: Context['cluster']): object {
-  const { durability, nats } = cluster.spec;
+  const { nats } = cluster.spec;
+  const durability = durabilityOf(cluster.spec);
   const kept = {
     replicas: durability.replicas,
     storage: durability.storage,

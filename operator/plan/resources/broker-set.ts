@@ -17,6 +17,7 @@ import {
   ORIGINAL_IMAGE,
 } from '../context.ts';
 import type { Context } from '../context.ts';
+import { durabilityOf } from '../nats/durability.ts';
 import { exposureSettings } from '../exposure/broker-settings.ts';
 import { NATS_KEYS } from '../nats/keys.ts';
 import { residencySettings } from '../pools/residency.ts';
@@ -101,7 +102,7 @@ export function brokerRevision(context: Context, pool: PoolSpec): Revision {
     // Omitted for one process, because a change of the fingerprint would replace the running brokers.
     pool: { shards, resources, topology, podTemplate, ...(workers === 1 ? {} : { workers }) },
     shards: spec.shards,
-    durability: spec.durability,
+    durability: durabilityOf(spec),
     nats: spec.nats.external ?? 'managed',
     auth: { ...spec.auth, tokenOverlapSeconds: undefined },
     issuer: spec.auth.serviceAccounts === undefined ? undefined : issuer,

@@ -1,5 +1,6 @@
 import type { Context } from '../context.ts';
 import { brokerPool, nameOf, NATS_PORTS, NATS_PREFIX } from '../context.ts';
+import { durabilityOf } from '../nats/durability.ts';
 import type { NatsPermissions } from '../nats/permissions.ts';
 import {
   essentialPermissions,
@@ -101,7 +102,8 @@ export function natsConfigText(context: Context): string {
  */
 function configText(context: Context, { permissions, pingsRoutes }: Additions): string {
   const { cluster, natsKeys, natsVolumes = [], routeKeys = [] } = context;
-  const { durability, nats } = cluster.spec;
+  const { nats } = cluster.spec;
+  const durability = durabilityOf(cluster.spec);
   const store = Math.floor(natsDisk(cluster, natsVolumes) * STORE_SHARE);
   const { limits, requests } = withDefaultMemory(nats.managed?.resources ?? {}, NATS_RESOURCES);
   const memory = parseQuantity(limits?.['memory'] ?? requests?.['memory'] ?? '') ?? 0;

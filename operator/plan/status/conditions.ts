@@ -6,7 +6,7 @@ import { capacityStale, scalingActive, shardHot, throttlePerPartition } from './
 import { progressing } from './progressing.ts';
 import type { ConditionInput } from './input.ts';
 import type { ConditionResult } from './merge-conditions.ts';
-import { natsColocated } from './fault-tolerance.ts';
+import { natsColocated, powerFailureUnsafe } from './fault-tolerance.ts';
 import { shardsServed } from './shards-served.ts';
 import { memoryLow } from './memory.ts';
 import { storageLow } from './storage.ts';
@@ -52,6 +52,7 @@ export const OPTIONAL_CONDITIONS: readonly string[] = [
   'StorageLow',
   'MemoryLow',
   'NatsColocated',
+  'PowerFailureUnsafe',
   'IndexerUnavailable',
   'BackupFailed',
 ];
@@ -73,6 +74,7 @@ export function evaluateConditions(input: ConditionInput): ConditionResults {
     storageLow(input),
     memoryLow(input),
     natsColocated(input),
+    powerFailureUnsafe(input),
     input.indexer,
     input.backup?.condition,
   ];

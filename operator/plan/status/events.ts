@@ -65,6 +65,7 @@ export function eventsOf(input: ConditionInput, next: BrokerClusterStatus): read
         'StorageLow',
         'MemoryLow',
         'NatsColocated',
+        'PowerFailureUnsafe',
         'BackupFailed',
       ].includes(type) &&
       status === 'True'

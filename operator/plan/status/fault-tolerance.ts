@@ -1,8 +1,9 @@
-import type { BrokerClusterSpec } from '../../api/spec.ts';
 import type { Failure } from '../../api/status.ts';
 import { rolloutsOf } from './input.ts';
 import type { ConditionInput } from './input.ts';
 import { formatList } from '../format.ts';
+import type { Durability } from '../nats/durability.ts';
+import { durabilityOf } from '../nats/durability.ts';
 import { colocatedServers, toleratedLosses } from '../nats/spread.ts';
 import { byNode } from '../nodes.ts';
 import type { ConditionResult } from './merge-conditions.ts';
@@ -10,7 +11,7 @@ import type { ConditionResult } from './merge-conditions.ts';
 /** The failures that lose no acknowledged task. A stronger setting counts only when every pod runs with it. */
 export function survivedFailures(input: ConditionInput): Failure[] {
   const { spec, status } = input.cluster;
-  const configured = configuredFailures(spec.durability).filter(
+  const configured = configuredFailures(durabilityOf(spec)).filter(
     (failure) => failure !== 'NatsVolumeLoss' || keepsQuorum(input),
   );
   if (rolloutsOf(input).every(({ state }) => state === 'done')) return configured;
@@ -18,7 +19,7 @@ export function survivedFailures(input: ConditionInput): Failure[] {
   return configured.filter((failure) => survives.includes(failure));
 }
 
-function configuredFailures({ replicas, storage, sync }: BrokerClusterSpec['durability']): Failure[] {
+function configuredFailures({ replicas, storage, sync }: Durability): Failure[] {
   const failures: Failure[] = ['BrokerLoss'];
   if (storage === 'file') failures.push('NatsRestart');
   if (replicas >= 3) failures.push('NatsVolumeLoss');
@@ -32,6 +33,19 @@ function keepsQuorum({ cluster, nats }: ConditionInput): boolean {
   const ready = nats.pods.filter((pod) => pod.ready);
   const mostOnOneNode = Math.max(1, ...[...byNode(ready).values()].map(({ length }) => length));
   return nats.servers - ready.length + mostOnOneNode <= toleratedLosses(cluster);
+}
+
+/** Present only if NATS stores in files, but acknowledges before it flushes them. */
+export function powerFailureUnsafe({ cluster }: ConditionInput): ConditionResult | undefined {
+  const { spec, metadata } = cluster;
+  const { storage, sync } = durabilityOf(spec);
+  if (storage === 'memory' || sync === 'always') return undefined;
+  const first = spec.nats.external === undefined ? '' : 'give the NATS servers sync_interval: always, and ';
+  const message =
+    `spec.durability.sync is interval, so a power failure loses acknowledged tasks; to keep them, ${first}run: ` +
+    `kubectl patch brokercluster ${metadata.name} -n ${metadata.namespace} --type merge ` +
+    `-p '{"spec":{"durability":{"sync":"always"}}}'`;
+  return { type: 'PowerFailureUnsafe', status: 'True', reason: 'SyncInterval', message };
 }
 
 /** Whether one node has too many NATS servers; undefined unless managed servers replicate the tasks. */

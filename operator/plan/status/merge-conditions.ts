@@ -17,6 +17,7 @@ export type ConditionType =
   | 'StorageLow'
   | 'MemoryLow'
   | 'NatsColocated'
+  | 'PowerFailureUnsafe'
   | 'IndexerUnavailable'
   | 'BackupFailed';
 

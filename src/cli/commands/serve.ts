@@ -2,7 +2,7 @@ import { hasAgentCredentials, hasCredentials } from '../../auth/configured.ts';
 import type { LoadedConfig } from '../../config/load.ts';
 import type { Config } from '../../config/schema.ts';
 import { redactUrl } from '../../std/redact-url.ts';
-import type { HubError } from '../../std/errors.ts';
+import { HubError } from '../../std/errors.ts';
 import type { Logger, LogThreshold } from '../../std/logger.ts';
 import type { RunningProcesses } from '../../server/processes/start.ts';
 import type { Cli } from '../cli.ts';
@@ -20,6 +20,7 @@ const USUAL_FLAGS = {
   '--data-log <kind>': 'where tasks are stored: file, jetstream or memory',
   '--data-dir <path>': 'folder for --data-log file',
   '--nats-servers <list>': 'servers for --data-log jetstream',
+  '--nats-sync <when>': 'their sync_interval: always or interval',
   '--log-level <level>': 'minimum level to log, such as debug',
   '--config <path>': 'configuration file',
   '--until-stdin-closes': 'also stop when standard input closes',
@@ -40,7 +41,7 @@ export function addServe(program: Command, cli: Cli): void {
     .examples(
       ['agenthub serve', 'durable in ./agenthub-data, for clients on this machine'],
       ['agenthub serve --data-log memory --port 0', 'in memory, on a free port'],
-      ['agenthub serve --data-log jetstream --workers auto', 'a broker for each core, behind one port'],
+      ['agenthub serve --data-log jetstream --nats-sync always --workers auto', 'a broker for each core'],
       ['agenthub serve --config /etc/agenthub.yaml', 'with a configuration file'],
     )
     .action((flags: Record<string, unknown>) => serve(cli, command, flags));
@@ -55,6 +56,7 @@ async function serve(
 ): Promise<void> {
   const loaded = cli.load(command, flags);
   const { config } = loaded;
+  requireNatsSync(config);
   const threshold = { level: config.log.level };
   const logger = createLogger(config, cli.terminal.stderr, threshold);
   using interruption = cli.terminal.untilInterrupted();
@@ -70,6 +72,17 @@ async function serve(
   if (reason !== undefined) throw reason;
   logger.info({ signal: interruption.signal.reason as unknown }, 'stopping; a second signal stops at once');
   await serving.stop();
+}
+
+/** NATS acknowledges before it flushes by default, and a client can't see whether its servers do. */
+function requireNatsSync({ data, nats }: Config): void {
+  if (data.log !== 'jetstream' || nats.storage === 'memory' || nats.sync !== undefined) return;
+  throw new HubError(
+    'invalid',
+    "nats.sync is missing, and NATS does not report when it flushes; put `sync_interval: always` into the servers' " +
+      'jetstream block, and pass --nats-sync always. With --nats-sync interval, a power failure loses acknowledged tasks',
+    { field: 'nats.sync' },
+  );
 }
 
 /** A running broker, or several behind one port. */

@@ -39,10 +39,9 @@ export function natsSection() {
       'agenthub',
       'Prefix of all streams and subjects. Brokers with the same prefix form a cluster; another prefix is another cluster.',
     ),
-    replicas: key(
+    replicas: optional(
       count(1, 5),
-      '1',
-      'Replicas of each stream: 3 tolerate the loss of one server. Can be raised later, not lowered.',
+      'Replicas of each stream: 3 tolerate the loss of one server. Can be raised later, not lowered. Default: as many as the existing streams have; for new streams, 3 if NATS is clustered, otherwise 1.',
     ),
     storage: key(
       oneOf('file', 'memory'),
@@ -54,10 +53,9 @@ export function natsSection() {
       '0',
       'Largest size of one shard, with its offloaded tasks, and of all large payloads together. 0: the limit of the NATS account. Tasks are refused before it is reached, so that accepted tasks can still finish. A lowered limit applies to a stream once the stream has shrunk to half of the new limit.',
     ),
-    sync: key(
+    sync: optional(
       oneOf('interval', 'always'),
-      'interval',
-      "The `sync_interval` of the servers, which they don't report. With `always`, acknowledgements promise to survive a power failure, so set it only if it is true.",
+      "The `sync_interval` of the servers, which they don't report. A broker needs it, unless `storage` is `memory`. With `always`, acknowledgements promise to survive a power failure, so set it only if it is true. With `interval`, a power failure loses acknowledged tasks.",
     ),
     acceptLoss: optional(
       text,

@@ -26,6 +26,7 @@ import { BlobStreams } from './blobs/streams.ts';
 import type { UnassignedOptions } from './integrity/unassigned.ts';
 import { refuseUnassignedData } from './integrity/unassigned.ts';
 import { PoolStreams } from './pool-streams.ts';
+import { defaultReplicas } from './replica-count.ts';
 import type { OwnPool, ShardStreams } from './shard-streams.ts';
 import { mayDefer, openDefaultPool, openShards, unopenedShards } from './shard-streams.ts';
 import type { StreamView } from './stream-state.ts';
@@ -50,9 +51,9 @@ export interface JetStreamLogOptions extends StreamsPlan, NatsAccess, Unassigned
   readonly name: string;
   /**
    * Whether the servers flush before they acknowledge (`sync_interval: always`). NATS does not report this to clients,
-   * so it must be configured.
+   * so it must be configured. Default: `interval`, which promises less.
    */
-  readonly sync: 'interval' | 'always';
+  readonly sync?: 'interval' | 'always' | undefined;
   /** Default: no pool has a residency. */
   readonly pools?: PoolLocator;
   /** Default: the streams of every pool must open. */
@@ -80,7 +81,7 @@ const SPARE_SHARE = 0.5;
  * MiB are waiting for it (`max_pending`).
  */
 const REPLAYS_BYTES = 1.5 * WINDOW_BYTES;
-/** Milliseconds after which servers have certainly flushed a record, if their `sync_interval` is 1s, as recommended. */
+/** Milliseconds after which servers have certainly flushed a record, if their `sync_interval` is at most 1s. */
 const FLUSHED_MS = 2000;
 
 /** A step of a pending truncation. */
@@ -137,16 +138,20 @@ export class JetStreamLog implements Log {
 
   /**
    * Connects to NATS, finds or creates the streams, and checks their settings and the user's permissions.
+   * Without `replicas`, the streams have the {@link defaultReplicas}.
    *
    * @throws HubError `unavailable`, `unauthenticated`, `permission`, `precondition` (no JetStream, too few or too old
    * servers, or incompatible streams), `exhausted` (no space for the streams).
    */
-  static async open(options: JetStreamLogOptions): Promise<JetStreamLog> {
+  static async open(
+    wanted: Omit<JetStreamLogOptions, 'replicas'> & { readonly replicas?: number | undefined },
+  ): Promise<JetStreamLog> {
     const links: JetStreamConnection[] = [];
     try {
-      const writing = await link(options, options.name, 'writing');
+      const writing = await link(wanted, wanted.name, 'writing');
       links.push(writing);
       checkServer(writing.nats);
+      const options = { ...wanted, replicas: wanted.replicas ?? (await defaultReplicas(writing, wanted)) };
       await checkVersions(options, writing.nats, options.replicas);
       const streams = await openDefaultPool(writing.jsm, options, options.ownPool, () =>
         refuseUnassignedData(writing, options),

@@ -24,7 +24,7 @@ import { isShardStream, otherStreams, shardStreams } from './streams.ts';
 
 /** The key of the record in the cluster's bucket. */
 const KEY = 'store';
-/** Longer than NATS needs to flush a record, with the recommended `sync_interval`. */
+/** Longer than NATS needs to flush a record, if its `sync_interval` is at most 1s. */
 const CHECK_MS = 5000;
 /** The replicas of one shard are compared in every this many checks. */
 const CHECKS_PER_COMPARISON = 6;

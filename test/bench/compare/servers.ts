@@ -58,6 +58,7 @@ export function agentHub(flags: Readonly<Record<string, string>> = {}, replicas 
       'data-log': 'jetstream',
       'nats-servers': below.map(({ options }) => `127.0.0.1:${options.port}`).join(','),
       'nats-replicas': replicas,
+      'nats-sync': 'interval',
     };
     const all = {
       'grpc-port': port,

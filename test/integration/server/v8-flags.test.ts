@@ -57,7 +57,7 @@ test('each broker process of --workers sets the V8 flags', async () => {
   const nats = await NatsServer.start();
   try {
     const flags = ['--workers', '2', '--shards', '2', '--data-log', 'jetstream', '--nats-servers', nats.url];
-    const hashes = await flagHashes(process.execPath, [MAIN, ...SERVE, ...flags]);
+    const hashes = await flagHashes(process.execPath, [MAIN, ...SERVE, ...flags, '--nats-sync', 'interval']);
     expect(hashes.filter((hash) => hash === expected)).toHaveLength(2);
   } finally {
     await nats.remove();

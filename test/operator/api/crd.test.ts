@@ -87,7 +87,7 @@ describe('a BrokerCluster', () => {
       replicas: 2,
       shards: 16,
       pools: [{ name: 'default', minReplicas: 2, maxReplicas: 10, rules: [] }],
-      durability: { replicas: 3, storage: 'file', sync: 'interval' },
+      durability: { replicas: 3, storage: 'file' },
       nats: { managed: { servers: 3 } },
       autoscaling: { mode: 'Auto', tolerancePercent: 10, scaleDown: { stabilizationWindowSeconds: 300 } },
       auth: { anonymous: false },

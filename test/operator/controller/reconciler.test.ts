@@ -108,7 +108,10 @@ describe('the API server', () => {
     ],
     [
       'external NATS',
-      { nats: { external: { servers: ['nats:4222'], credentials: { secretName: 'creds' }, tls: {} } } },
+      {
+        durability: { sync: 'always' },
+        nats: { external: { servers: ['nats:4222'], credentials: { secretName: 'creds' }, tls: {} } },
+      },
     ],
     [
       'one of everything',
@@ -158,6 +161,11 @@ describe('the API server', () => {
       'both managed and external NATS',
       { nats: { managed: {}, external: { servers: ['a:1'] } } },
       /choose one of nats\.managed and nats\.external/,
+    ],
+    [
+      'external NATS without its sync',
+      { nats: { external: { servers: ['a:1'] } } },
+      /nats\.external needs durability\.sync/,
     ],
     ['neither managed nor external NATS', { nats: {} }, /choose one of nats\.managed and nats\.external/],
     [
@@ -374,6 +382,7 @@ describe('the API server', () => {
     [
       'with external NATS',
       {
+        durability: { sync: 'always' },
         nats: {
           external: {
             servers: ['nats:4222'],

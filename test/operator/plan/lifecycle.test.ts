@@ -94,7 +94,7 @@ describe('in a running cluster', () => {
   test.each([
     ['3 brokers', { image: 'agenthub:2' }],
     ['3 NATS servers', { nats: { managed: { image: 'nats:3' } } }],
-    ['3 brokers and 3 NATS servers', { durability: { sync: 'always' } }],
+    ['3 brokers and 3 NATS servers', { durability: { sync: 'interval' } }],
   ])('an update of %s is Updating throughout, with Events for its start and end', (pods, spec) => {
     world.change(spec);
     expect(phasesUntilReady()).toEqual(['Updating']);
@@ -120,16 +120,17 @@ describe('in a running cluster', () => {
   });
 
   test('a power failure counts as survived only when the last NATS server flushes every write', () => {
+    world.change({ durability: { sync: 'interval' } });
+    world.tick();
+    expect(world.status?.survives).not.toContain('PowerFailure');
+    phasesUntilReady();
+
     const outdated = new Set(world.pods.map(({ uid }) => uid));
     world.change({ durability: { sync: 'always' } });
     for (let tick = 0; tick < MAX_TICKS && !world.status?.survives?.includes('PowerFailure'); tick++)
       world.tick();
     expect(world.status?.survives).toContain('PowerFailure');
     expect(world.pods.filter(({ uid }) => outdated.has(uid))).toEqual([]);
-
-    world.change({ durability: { sync: 'interval' } });
-    world.tick();
-    expect(world.status?.survives).not.toContain('PowerFailure');
   });
 
   test('a typo in spec.config drains no broker and changes no StatefulSet, until it is fixed', () => {

@@ -572,7 +572,10 @@ describe('the configuration of a broker', () => {
 
 describe('pod replacement', () => {
   test('an operator upgrade replaces no pods, because the revision of a spec never changes', () => {
+    // The API server has added this default to the specs of the previous release.
+    const stored = { durability: { sync: 'interval' } };
     const full = {
+      ...stored,
       auth: { serviceAccounts: { issuer: 'kubernetes' } },
       config: { limits: { batchTasks: 5000 } },
       nats: { managed: { tls: { secretName: 'tls' } } },
@@ -590,10 +593,12 @@ describe('pod replacement', () => {
       spec: { template: { metadata: { annotations: { 'agenthub.io/revision': '9trzkghgms' } } } },
     };
     const pods = { default: [pod(0, { revision: '9trzkghgms' })] };
-    const revisions = [snapshot(), snapshot(full, { secrets, children: [set], pods })].flatMap((released) => {
-      const planned = plan({ ...released, children: plan(released).apply });
-      return [revisionOf(planned), revisionOf(planned, 'hub-nats')];
-    });
+    const revisions = [snapshot(stored), snapshot(full, { secrets, children: [set], pods })].flatMap(
+      (released) => {
+        const planned = plan({ ...released, children: plan(released).apply });
+        return [revisionOf(planned), revisionOf(planned, 'hub-nats')];
+      },
+    );
     // A new field of the spec must be left out of the revisions while it has its default.
     expect(revisions.join(' ')).toBe('xmf3ayfnd5 6j4yljdlwy 9trzkghgms whbc7rswg3');
     expect(revisionOf(plan(snapshot(full, { secrets })))).toBe('qkot4rtdzi');
@@ -687,7 +692,7 @@ describe('pod replacement', () => {
 
   test('no pod is replaced while the API server rejects the new pod template', () => {
     const former = plan(snapshot());
-    const changed = { config: { log: { level: 'debug' } }, durability: { sync: 'always' } };
+    const changed = { config: { log: { level: 'debug' } }, durability: { sync: 'interval' } };
     const running = [0, 1, 2].map((ordinal) => pod(ordinal, { revision: revisionOf(former) }));
     const servers = running.map((server) => ({ ...server, revision: revisionOf(former, 'hub-nats') }));
     const planWith = (children: readonly Child[]): Plan =>

@@ -142,7 +142,7 @@ export const CHANGES: readonly Changes[] = [
       'disruption.maxUnavailable': 2,
       ...under('auth', { anonymous: true }),
       ...under('pools[]', { ...PODS, workers: 2, payloads: 'confined' }),
-      ...under('durability', { sync: 'always', maxBytesPerShard: '64Mi' }),
+      ...under('durability', { sync: 'interval', maxBytesPerShard: '64Mi' }),
       ...under('nats.managed', { ...PODS, image: NEW, 'volume.size': '20Gi', 'volume.onDelete': 'Delete' }),
       ...under('service', {
         type: 'NodePort',

@@ -288,7 +288,7 @@ describe('the operator, on a real API server', () => {
         Ready: '3/3',
         NATS: '0/1',
         Phase: 'Degraded',
-        Survives: '["BrokerLoss","NatsRestart"]',
+        Survives: '["BrokerLoss","NatsRestart","PowerFailure"]',
         Backup: null,
       });
       await eventually(async () => (await eventReasons()).includes('PodLost'));

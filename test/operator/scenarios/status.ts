@@ -35,7 +35,11 @@ describe('the status', () => {
   longTest(
     'reports brokers that are ready without their external NATS, although no object changes',
     async () => {
-      await make({ replicas: 1, nats: { external: { servers: ['nats:4222'] } } });
+      await make({
+        replicas: 1,
+        durability: { sync: 'always' },
+        nats: { external: { servers: ['nats:4222'] } },
+      });
       await phase('Ready');
       workloads.impaired = 'NATS is unreachable: no task is accepted';
       await becomes('Available', 'NatsUnavailable');

@@ -21,11 +21,12 @@ const MEMORY = 8 * 2 ** 30;
 
 /** Opens the stores of a cluster's history, as a broker does. */
 export function openStores(settings: HistorySettings, logger: Logger = silent): Promise<ClusterHistory> {
+  const config = configSchema(MEMORY).parse(settings);
   const backend = {
     id: `b-${systemRandom.token(3)}`,
-    nats: { metrics: new NatsMetrics(), credentials: undefined },
+    nats: { metrics: new NatsMetrics(), credentials: undefined, replicas: config.nats.replicas ?? 1 },
   };
-  return openClusterHistory(configSchema(MEMORY).parse(settings), backend, logger);
+  return openClusterHistory(config, backend, logger);
 }
 
 /** An indexer in this process, on a free port, with its own data folder. */

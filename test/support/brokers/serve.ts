@@ -8,6 +8,9 @@ const MAIN = `${ROOT}/src/cli/main.ts`;
 /** Most of a process's start is compilation. Processes that end normally keep the compiled code here. */
 export const COMPILED = `${ROOT}/node_modules/.cache/compiled`;
 
+/** What a broker must be told about the NATS servers of tests, which flush each second by default. */
+export const NATS_SYNC = { AGENTHUB_NATS_SYNC: 'interval' };
+
 /** How a process has ended, and what it has written. */
 export interface Ended {
   readonly code: number | null;
@@ -96,7 +99,8 @@ export class ServeProcess extends CliProcess {
     command?: readonly string[],
   ) {
     const ports = ['--grpc-port', '0', '--http-port', '0'];
-    super(['serve', '-o', 'json', '--data-dir', dir, ...ports, ...flags], env, command);
+    const args = ['serve', '-o', 'json', '--data-dir', dir, ...ports, ...flags];
+    super(args, { ...NATS_SYNC, ...env }, command);
   }
 
   /** Starts a broker and waits until it is ready. */

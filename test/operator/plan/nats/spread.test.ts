@@ -27,7 +27,7 @@ function afterDrain({ spec = {}, spare = {}, servers = {} } = {}) {
 
 test('servers on one node cause a warning, and the cluster stays ready without surviving that node', () => {
   const { status, events } = plan(afterDrain());
-  expect([status.phase, status.survives]).toEqual(['Ready', ['BrokerLoss', 'NatsRestart']]);
+  expect([status.phase, status.survives]).toEqual(['Ready', ['BrokerLoss', 'NatsRestart', 'PowerFailure']]);
   expect(events).toMatchObject([
     { type: 'Warning', message: expect.stringContaining('hub-nats-1 and hub-nats-2 share node node-1') },
   ]);

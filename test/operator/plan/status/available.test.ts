@@ -86,7 +86,7 @@ test.each([
   (down, expected) => {
     const failing = withServers(runningCluster(), ({ ordinal }) => ({ ready: ordinal >= down }));
     expect(verdict(failing, 'Available')).toBe(expected);
-    expect(plan(failing).status.survives).toEqual(['BrokerLoss', 'NatsRestart']);
+    expect(plan(failing).status.survives).toEqual(['BrokerLoss', 'NatsRestart', 'PowerFailure']);
   },
 );
 
