@@ -1828,8 +1828,6 @@ export interface components {
             mailboxes: string;
             /** @description Concurrency limits such as `5`, and rate limits such as `60/1m`. */
             limits: string[];
-            /** @description One for each limit that counts per partition, because it is not shared and matches a split capability. */
-            warnings?: string[];
         };
         Erasure: {
             id: string;
@@ -3417,8 +3415,6 @@ export interface operations {
             query?: {
                 /** @description A task token, for clients that can send no header, such as `EventSource`. */
                 token?: string;
-                /** @description Answer 409 if the task has ended without success. Otherwise its result is returned, and is usually empty. */
-                ifSucceeded?: boolean;
             };
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */
@@ -3499,7 +3495,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The state of the task or the cluster does not allow this. */
+            /** @description The task has failed, was cancelled or has expired. */
             409: {
                 headers: {
                     [name: string]: unknown;

@@ -160,14 +160,27 @@ test('after task rerun, the original is replayed only by its id and with a confi
   expect(await dead()).toEqual([]);
 });
 
-test('a download of the result can tell a failed task from an empty result', async () => {
+test('the result of a failed task downloads as an error, until a replay has succeeded', async () => {
   const { base, reaches } = await failed('download', 'a');
   const result = `${base}/tasks/a/result`;
-  expect(await http.get(result)).toMatchObject({ status: 200, text: '' });
-  const detail = expect.stringMatching(/has not succeeded: .*not a number/);
-  expect((await http.get(`${result}?ifSucceeded=true`)).json).toMatchObject({ status: 409, detail });
-  expect((await cli('task get a --mailbox download --raw result')).stderr).toEqual(detail);
+  const detail = expect.stringMatching(/has failed: .*not a number/);
+  expect((await http.get(result)).json).toMatchObject({ status: 409, detail });
+  const printed = await cli('task get a --mailbox download --raw result');
+  expect(printed).toMatchObject({ code: 3, stdout: '', stderr: expect.stringContaining('not a number') });
   await cli('dead replay download a --from model --confirm');
   await reaches('a', 'succeeded');
-  expect(await http.get(`${result}?ifSucceeded=true`)).toMatchObject({ status: 200, text: '40' });
+  expect(await http.get(result)).toMatchObject({ status: 200, text: '40' });
+});
+
+test('the result of a cancelled or an expired task downloads as an error', async () => {
+  const tasks = '/v1/mailboxes/unserved/tasks';
+  await hub.publish({ to: 'unserved', id: 'cancelled', retain: true });
+  await hub.cancel({ mailbox: 'unserved', id: 'cancelled' });
+  await hub.publish({ to: 'unserved', id: 'expired', ttlMs: 1 });
+  await until(async () => (await http.get(`${tasks}/expired`)).json.state === 'expired');
+  for (const id of ['cancelled', 'expired'])
+    expect((await http.get(`${tasks}/${id}/result`)).json).toMatchObject({
+      status: 409,
+      detail: expect.stringContaining(id),
+    });
 });

@@ -1,5 +1,6 @@
 import { Option } from 'commander';
 import type { TaskRef } from '../../../client/index.ts';
+import { TaskFailedError } from '../../../client/tasks/failures.ts';
 import { Content } from '../../../client/values/content.ts';
 import { HubError } from '../../../std/errors.ts';
 import { printable } from '../../../std/terminal.ts';
@@ -10,7 +11,6 @@ import type { Command } from '../../command.ts';
 import { integerParser, MAX_EVENT_NUMBER } from '../../options.ts';
 import { count } from '../../output/format.ts';
 import type { Output } from '../../output/output.ts';
-import { warn } from '../../output/output.ts';
 import { PayloadPrinter } from '../../output/payload-printer.ts';
 import { questionLines } from '../../output/question-lines.ts';
 import { recordFields, recordView } from '../../output/record-views.ts';
@@ -42,7 +42,11 @@ export function addTaskGet(task: Command, cli: Cli): void {
     )
     .argument('<id>', 'id of the task')
     .option('--mailbox <mailbox>', 'its mailbox (default: search all unfinished tasks)')
-    .choiceOption('--raw <part>', 'print only the bytes of this part, even if it is uploaded', PARTS)
+    .choiceOption(
+      '--raw <part>',
+      'print only the bytes of this part, even if it is uploaded; exit code 3 for the result of a task that has not succeeded',
+      PARTS,
+    )
     .addOption(
       new Option('--step <number>', 'print only the result of the step with this number')
         .argParser(integerParser(1, MAX_EVENT_NUMBER))
@@ -126,11 +130,11 @@ async function printPart(cli: Cli, command: Command, mailbox: string, id: string
   const { task, result, record, state } = info;
   // The stored result of a dead letter has no payload, but its record has.
   const keptResult = state === 'dead' ? undefined : result;
-  const body = isPayload ? (task ?? record?.task) : (keptResult ?? record?.result);
+  const body = isPayload ? (task ?? record?.task) : (keptResult ?? record?.result ?? result);
   const fullBytes = (isPayload ? record?.payloadBytes : record?.resultBytes) ?? 0;
   if (body === undefined || body.size < fullBytes)
     throw new HubError('not_found', `the broker does not have the whole ${part} of task ${id} (${state})`);
-  if ('outcome' in body && body.outcome !== 'succeeded')
-    warn(cli.terminal.stderr, `task ${id} has not succeeded: ${body.error || body.outcome}`);
   await new PayloadPrinter(cli.terminal.stdout).raw(body);
+  if ('outcome' in body && body.outcome !== 'succeeded' && body.outcome !== 'delivered')
+    throw new TaskFailedError(body);
 }

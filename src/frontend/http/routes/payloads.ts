@@ -10,11 +10,11 @@ import { asBuffer } from '../../../wire/codec/bytes.ts';
 import type { GetTaskResponse } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { PayloadRef, Result, Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
-import { Outcome } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import { getTaskWithOutput } from '../streamed-result.ts';
 import { authenticateForTask } from '../authentication.ts';
 import type { App, Bindings } from '../context.ts';
-import { boolean, commonHeaders, taskPath } from '../parameters.ts';
+import { taskDocument } from '../documents/task.ts';
+import { commonHeaders, taskPath } from '../parameters.ts';
 import { PROBLEMS } from '../responses.ts';
 import { tokenQuery } from './task.ts';
 
@@ -34,10 +34,9 @@ export function addPayloadRoutes(app: App): void {
       const found = await (part === 'result'
         ? getTaskWithOutput(client, query, env.signal)
         : client.getTask(query));
+      if (part === 'result') requireSuccess(found);
       const whole = wholeOf(found, part);
       if (!whole) throw new HubError('not_found', MISSING[part]);
-      const options = req.valid('query');
-      if ('outcome' in whole && 'ifSucceeded' in options && options.ifSucceeded) requireSuccess(whole);
       if (whole.payloadRef) await sendLarge(env, client, whole.payloadRef);
       else sendInline(env, whole.payload);
       return RESPONSE_ALREADY_SENT;
@@ -68,11 +67,12 @@ function wholeOf({ task: view, result, record }: GetTaskResponse, part: Part): T
   return [live, stored].find((one) => one && (one.payloadRef !== undefined || one.payload.length >= bytes));
 }
 
-function requireSuccess({ outcome, error }: Result): void {
-  if (outcome === Outcome.SUCCEEDED) return;
-  throw new HubError('precondition', `the task has not succeeded${error && `: ${error}`}`, {
-    field: 'ifSucceeded',
-  });
+/** An empty file must not pass for the result of a task that has none. */
+function requireSuccess(found: GetTaskResponse): void {
+  const { state, error } = taskDocument(found, false);
+  if (state !== 'failed' && state !== 'cancelled' && state !== 'expired') return;
+  const end = state === 'cancelled' ? 'was cancelled' : `has ${state}`;
+  throw new HubError('precondition', `the task ${end}${error === undefined ? '' : `: ${error}`}`);
 }
 
 /** The tag derives from the content, so it is the same on every broker, and differs if an id is used again. */
@@ -134,14 +134,6 @@ const bytesHeaders = z.object({
 
 const BYTES = { 'application/octet-stream': { schema: { type: 'string', format: 'binary' } } } as const;
 
-const resultQuery = tokenQuery.extend({
-  ifSucceeded: boolean
-    .optional()
-    .describe(
-      'Answer 409 if the task has ended without success. Otherwise its result is returned, and is usually empty.',
-    ),
-});
-
 function routeOf(part: Part) {
   return createRoute({
     method: 'get',
@@ -151,7 +143,7 @@ function routeOf(part: Part) {
     summary: `Download the ${part} of a task`,
     description: 'A response that is shorter than its `Content-Length` has failed.',
     middleware: [authenticateForTask] as const,
-    request: { params: taskPath, query: part === 'result' ? resultQuery : tokenQuery, headers: rangeHeaders },
+    request: { params: taskPath, query: tokenQuery, headers: rangeHeaders },
     responses: {
       200: {
         description: 'The bytes. The task has their content type.',
@@ -164,6 +156,9 @@ function routeOf(part: Part) {
         content: BYTES,
       },
       ...PROBLEMS,
+      ...(part === 'result' && {
+        409: { ...PROBLEMS[409], description: 'The task has failed, was cancelled or has expired.' },
+      }),
       416: { ...PROBLEMS[400], description: '`Range` begins after the last byte.' },
     },
   });

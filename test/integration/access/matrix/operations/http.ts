@@ -75,7 +75,6 @@ export const HTTP: readonly Operation[] = [
     shows: 'payload',
   }),
   route(`GET ${TASK}/result`, 'events', { ...token, on: ENDED, shows: 'result', ...viaDocument }),
-  route(`GET ${TASK}/result?ifSucceeded=true`, 'events', { ...token, on: ENDED, ...viaDocument }),
   route(`GET ${TASK}/tree`, 'task', { on: ['parent', 'dead'], shows: 'id' }),
   ...answering(
     (right, options) => route(`POST ${TASK}/input`, right, { ...token, ...options, body: 'yes' }),
