@@ -82,7 +82,6 @@ export class NatsMetrics implements ConnectionRegistry {
   async state(): Promise<ConnectionSummary> {
     const bus = this.#connections.get('bus');
     const rttMs = bus && (await Promise.race([ping(bus), sleep(systemClock, PING_MS).then(() => undefined)]));
-    // The connection of the history is closed for good if NATS refuses its streams.
     const open = [...this.#connections.values()].filter(({ nats }) => !nats.isClosed());
     const reconnects = Math.max(
       0,

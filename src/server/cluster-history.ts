@@ -7,20 +7,21 @@ import { remedyFor } from '../history/nats/refusals.ts';
 import { NatsSearchIndex } from '../history/nats/search-index.ts';
 import type { HistoryStreamsOptions } from '../history/nats/streams.ts';
 import { hasStreams, HistoryStreams } from '../history/nats/streams.ts';
-import { messageOf, toHubError } from '../std/errors.ts';
+import { HubError, messageOf, toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 import { brokerClock as clock } from '../std/system.ts';
 import type { Backend } from './backend.ts';
 
-/** The stores of a cluster's history. Both are `undefined` if the history is off, or NATS refuses their streams. */
+/** The stores of a cluster's history. Both are `undefined` if the history is off. */
 export interface ClusterHistory extends Pick<History, 'records' | 'index' | 'eraser'> {
   /** Call after the broker has stopped. */
   close(): Promise<void>;
 }
 
 /**
- * Opens the history on NATS. If NATS refuses the streams, the history is off until the broker restarts. After any other
- * failure the history is on, and the stores keep trying to open their streams.
+ * Opens the history on NATS. After a failure that may end by itself, the stores keep trying to open their streams.
+ *
+ * @throws HubError `precondition` if NATS refuses the streams.
  */
 export async function openClusterHistory(
   { nats, history }: Config,
@@ -47,12 +48,12 @@ export async function openClusterHistory(
     const error = toHubError(cause);
     const remedy = remedyFor(error, streams.names);
     if (remedy !== undefined) {
-      logger.warn(
-        { error: messageOf(error.cause ?? error) },
-        `the history of ended tasks is off, because NATS refuses its streams: ${remedy}, and restart the broker; or set history.enabled to false`,
-      );
       await streams.close();
-      return disabledHistory(options);
+      throw new HubError(
+        'precondition',
+        `NATS refuses the streams of the history: ${remedy}; or set history.enabled to false (${messageOf(error.cause ?? error)})`,
+        { cause },
+      );
     }
   }
   const index = new NatsSearchIndex({ streams, writer: backend.id, clock, logger });

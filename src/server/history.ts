@@ -30,7 +30,7 @@ export interface OpenHistory extends History {
 /**
  * Opens the stores that `data.log` and `history` select.
  *
- * @throws HubError `precondition` if a later release wrote the history in the data folder.
+ * @throws HubError `precondition` if NATS refuses the history, or a later release wrote it; `corrupt` if its file is damaged.
  */
 export async function openHistory(config: Config, backend: Backend, logger: Logger): Promise<OpenHistory> {
   const stores = await openStores(config, backend, logger);

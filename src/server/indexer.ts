@@ -49,7 +49,15 @@ export async function startIndexer(config: Config, logger: Logger): Promise<Runn
   await mkdir(dir, { recursive: true, mode: 0o700 }).catch((error: unknown) => {
     throw unusableFolder(dir, error);
   });
-  const database = await SqliteHistory.open({ dir, maxAgeMs, maxBytes, flushRecords: false, clock, logger });
+  const database = await SqliteHistory.open({
+    dir,
+    maxAgeMs,
+    maxBytes,
+    flushRecords: false,
+    isCopy: true,
+    clock,
+    logger,
+  });
   open.defer(() => database.close());
   await database.position().catch((error: unknown) => {
     throw unusableFolder(dir, error);

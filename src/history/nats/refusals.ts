@@ -11,7 +11,7 @@ const SUBJECTS_IN_USE = 10065;
 
 /**
  * What an administrator must change so that NATS accepts the history; `undefined` if the failure may end by itself.
- * Only known refusals count, because a refusal turns the history off.
+ * Only known refusals count, because a refusal stops the broker.
  */
 export function remedyFor(error: HubError, names: HistoryNames): string | undefined {
   const { code, cause, message } = error;

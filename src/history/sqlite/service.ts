@@ -14,9 +14,12 @@ import { Store } from './store.ts';
 /** How often expired tasks are deleted while nothing is written, in milliseconds. */
 const TRIM_INTERVAL_MS = 60_000;
 
+/** A running broker reports damage as `unavailable`, so that its records wait in the log. */
+type CorruptionCode = 'corrupt' | 'unavailable';
+
 /**
- * The calls that the worker thread serves. Keeps a {@link Store} open and within its limits, and replaces a corrupt
- * file. A call fails with `unavailable`, or with `precondition` if the file has a later schema.
+ * The calls that the worker thread serves. Keeps a {@link Store} open and within its limits. A call fails with
+ * `unavailable`, or with `precondition` if the file has a later schema.
  */
 export class StoreService {
   private readonly options: StoreSettings & StoreOptions;
@@ -33,9 +36,9 @@ export class StoreService {
     this.path = options.dir === undefined ? undefined : join(options.dir, HISTORY_FILE);
   }
 
-  /** Opens the database, which any other call also does. */
+  /** Opens the database, which any other call also does. Fails with `corrupt` if the file is damaged. */
   open(): void {
-    this.withStore(() => {});
+    this.withStore(() => {}, 'corrupt');
     this.trim();
   }
 
@@ -118,8 +121,8 @@ export class StoreService {
       try {
         return await searching;
       } catch (error) {
-        if (isCorruption(error)) this.replaceFile(error);
-        throw unavailable(error);
+        if (this.mustReplace(error)) this.replaceFile(error);
+        throw this.failureOf(error, 'unavailable');
       }
     });
     const nextTurn = (): Promise<void> => new Promise((resolve) => this.options.clock.soon(resolve));
@@ -127,19 +130,31 @@ export class StoreService {
     return result;
   }
 
-  /** Runs `operation`, and again on a new file if the file was corrupt. */
-  private withStore<T>(operation: (store: Store) => T): T {
+  /** Runs `operation`, and again on a new file if the file was a corrupt copy. */
+  private withStore<T>(operation: (store: Store) => T, ifCorrupt: CorruptionCode = 'unavailable'): T {
     try {
       try {
         return operation(this.connect());
       } catch (error) {
-        if (!isCorruption(error)) throw error;
+        if (!this.mustReplace(error)) throw error;
         this.replaceFile(error);
         return operation(this.connect());
       }
     } catch (error) {
-      throw unavailable(error);
+      throw this.failureOf(error, ifCorrupt);
     }
+  }
+
+  private mustReplace(error: unknown): boolean {
+    return this.options.isCopy === true && isCorruption(error);
+  }
+
+  private failureOf(cause: unknown, ifCorrupt: CorruptionCode): HubError {
+    if (cause instanceof HubError && cause.code === 'precondition') return cause;
+    if (!isCorruption(cause) || this.options.isCopy)
+      return new HubError('unavailable', `the history is unavailable: ${messageOf(cause)}`, { cause });
+    const cure = `with the broker stopped, restore ${HISTORY_FILE}* from a snapshot, or move these files away to begin an empty history`;
+    return new HubError(ifCorrupt, `${this.path} is damaged (${messageOf(cause)}); ${cure}`, { cause });
   }
 
   /** A write has been committed when this runs, so a failure must not fail the write. */
@@ -193,9 +208,4 @@ export class StoreService {
     const untilMs = clock.now();
     this.connect().append({ batches: [], gaps: [{ sinceMs: Math.max(0, untilMs - maxAgeMs), untilMs }] });
   }
-}
-
-function unavailable(cause: unknown): HubError {
-  if (cause instanceof HubError && cause.code === 'precondition') return cause;
-  return new HubError('unavailable', `the history is unavailable: ${messageOf(cause)}`, { cause });
 }

@@ -52,9 +52,9 @@ export class SqliteHistory implements RecordStore {
   private committing: Promise<void> | undefined;
 
   /**
-   * Opens the database. A corrupt file is replaced. After any other failure, such as a full disk, each call tries again.
+   * Opens the database. After a failure that may end by itself, such as a full disk, each call tries again.
    *
-   * @throws HubError `precondition` if a later release wrote the file.
+   * @throws HubError `precondition` if a later release wrote the file, or `corrupt` if the file is damaged and no copy.
    */
   static async open({ clock, logger, ...settings }: SqliteHistoryOptions): Promise<SqliteHistory> {
     const thread = new StoreThread(settings, logger);
@@ -63,7 +63,7 @@ export class SqliteHistory implements RecordStore {
       if (settings.dir !== undefined) await thread.call('open');
     } catch (cause) {
       const error = toHubError(cause);
-      if (error.code === 'precondition') {
+      if (error.code === 'precondition' || error.code === 'corrupt') {
         await thread.close();
         throw error;
       }

@@ -40,6 +40,8 @@ export interface StoreSettings {
   readonly maxBytes: number;
   /** Whether records are flushed to disk (fsync) before they are acknowledged. */
   readonly flushRecords: boolean;
+  /** Whether a corrupt file is replaced by an empty one, because it is only a copy. */
+  readonly isCopy?: boolean;
 }
 
 /** One transaction on the search index. */

@@ -42,13 +42,17 @@ test('a cluster with a full history and no indexer completes all tasks, and a la
   expect([await search('t99'), await search('t0')]).toEqual([['t99'], []]);
 });
 
-test('a broker starts and completes tasks if NATS forbids the streams of the history', async () => {
+test('if NATS forbids the streams of the history, a broker starts only with the history off', async () => {
   const permissions =
     '{ publish: { deny: ["$JS.API.STREAM.*.old-records", "$JS.API.STREAM.*.old-summaries"] } }';
   const server = await fixtures.server({
     more: `no_auth_user: u, accounts { A { users: [{ user: u, password: p, permissions: ${permissions} }], jetstream: enabled } }`,
   });
-  const cluster = await start(server, 1, { nats: { servers: server.url, streamPrefix: 'old' } });
+  const nats = { servers: server.url, streamPrefix: 'old' };
+  await expect(start(server, 1, { nats })).rejects.toThrow(
+    /grant the NATS user .* set history\.enabled to false/,
+  );
+  const cluster = await start(server, 1, { nats, history: { enabled: false } });
   await using hub = await hubOf(cluster.brokers[0], 'agent');
   await hub.work('type:echo', (task) => task.text());
   expect((await hub.request({ capability: 'echo', payload: 'hello' })).text()).toBe('hello');

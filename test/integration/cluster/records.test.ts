@@ -264,27 +264,20 @@ describe('a NATS that refuses the history', () => {
     ],
     ['too little storage', account('max_file: 4MiB'), /storage for t-records and t-summaries/],
     ['too few streams', account('max_file: 100MiB, max_streams: 1'), /two more streams/],
-  ])(
-    'with %s the history is off with a warning, and works after a fix and a restart',
-    async (_, more, advice) => {
-      const server = await fixtures.server({ more });
-      const { logger, lines } = recordingLogger();
-      expect(await open(server, {}, logger)).toMatchObject({ records: undefined, index: undefined });
-      expect(lines).toEqual([expect.stringMatching(advice)]);
-      await server.reload(permissionsWithout(/^$/));
-      const stores = await open(server);
-      await put(stores, 'a', 'on');
-      expect(String(await get(stores, 'a'))).toBe('on');
-    },
-  );
+  ])('with %s the broker does not start, and its history works after the fix', async (_, more, advice) => {
+    const server = await fixtures.server({ more });
+    await expect(open(server)).rejects.toThrow(advice);
+    await server.reload(permissionsWithout(/^$/));
+    const stores = await open(server);
+    await put(stores, 'a', 'on');
+    expect(String(await get(stores, 'a'))).toBe('on');
+  });
 
   test("another application's stream with the name of the history is left unchanged", async () => {
     const server = await fixtures.server();
     const streams = await streamsOf(server);
     const { config } = await streams.add({ name: 't-records' });
-    const { logger, lines } = recordingLogger();
-    expect((await open(server, {}, logger)).records).toBeUndefined();
-    expect(lines).toEqual([expect.stringContaining('t-records was not created by this version')]);
+    await expect(open(server)).rejects.toThrow('t-records was not created by this version');
     expect((await streams.info('t-records')).config).toEqual(config);
   });
 

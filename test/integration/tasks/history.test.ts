@@ -198,7 +198,7 @@ test('while the history is off, a scrub warns of the files that remain', async (
   expect(await eraser.scrub('2')).toEqual({ warnings: [expect.stringContaining('delete history.sqlite*')] });
 });
 
-test('a broker refuses a history of a later release, and starts with a corrupt history', async () => {
+test('a broker refuses a history of a later release, and a corrupt one until it is moved away', async () => {
   const broker = await start(ON_DISK);
   await broker.stop();
   const file = join(broker.dir, HISTORY_FILE);
@@ -211,10 +211,16 @@ test('a broker refuses a history of a later release, and starts with a corrupt h
   });
 
   writeFileSync(file, 'not a database');
+  await expect(broker.start()).rejects.toMatchObject({
+    code: 'corrupt',
+    message: expect.stringMatching(/history\.sqlite is damaged .* move these files away/),
+  });
+
+  rmSync(file);
   await broker.start();
   const hub = await echoAt(broker);
   await hub.request({ to: ECHO, id: 'plain' });
-  expect(await search(hub)).toEqual({ ids: ['plain'], gaps: [expect.anything()] });
+  expect(await search(hub)).toMatchObject({ ids: ['plain'] });
 });
 
 test('a broker whose history is unavailable runs tasks, and stores their records and summaries later', async () => {

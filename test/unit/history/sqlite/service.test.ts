@@ -52,12 +52,13 @@ afterEach(async () => {
   rmSync(dir, { recursive: true });
 });
 
-function createService(maxBytes = MIB): StoreService {
+function createService(maxBytes = MIB, isCopy = false): StoreService {
   const log = (_: unknown, message: string) => void logged.push(message);
   return new StoreService({
     dir,
     maxAgeMs: HOUR,
     maxBytes,
+    isCopy,
     flushRecords: false,
     clock,
     logger: { warn: log, error: log },
@@ -489,12 +490,18 @@ test('a file with a later schema is refused, and left unchanged', () => {
 test.each([
   ['header', 0],
   ['tables', 4 * 4096],
-])('a file with damaged %s is renamed, and a gap marks the loss', async (_, offset) => {
+])('a file with damaged %s is left unchanged, unless it is a copy', async (_, offset) => {
   addSummaries(['a']);
   await service.close();
   const damaged = readFileSync(file).fill('?', offset);
   writeFileSync(file, damaged);
-  await reopen();
+  service = createService();
+  expect(() => service.open()).toThrow(expect.objectContaining({ code: 'corrupt' }));
+  expect(() => put('b')).toThrow(expect.objectContaining({ code: 'unavailable' }));
+  await service.close();
+  expect(readFileSync(file).equals(damaged)).toBe(true);
+
+  service = createService(MIB, true);
   put('b');
   expect([hasSummary('a'), hasRecord('b')]).toEqual([false, true]);
   expect(await gaps()).toEqual([[clock.now() - HOUR, clock.now()]]);
