@@ -7,9 +7,6 @@ import type { BulkOperations } from '../broker/admin/bulk-operations.ts';
 import type { PodDrain } from '../broker/drain/drain.ts';
 import { moveShard, unpinShard } from '../broker/admin/pins.ts';
 import { changePlacement, placementOf } from '../broker/admin/placement.ts';
-import { throttleWarnings } from '../broker/admin/throttle-warnings.ts';
-import { parseLimit } from '../config/throttle.ts';
-import { SplitCapabilities } from '../core/placement/split-capabilities.ts';
 import type { Broker } from '../broker/broker.ts';
 import type { Erasures } from '../broker/erasure/erasures.ts';
 import type { AgentList } from '../broker/queries/cluster/agent-list.ts';
@@ -219,7 +216,8 @@ export class AdminClient {
     );
   }
 
-  restoreBackup({ items, initial }: pb.RestoreBackupRequest): Promise<pb.RestoreBackupResponse> {
+  restoreBackup(request: pb.RestoreBackupRequest): Promise<pb.RestoreBackupResponse> {
+    const { items, initial, withErasedData } = request;
     if (initial && items.length === 0)
       return this.#backupCommand('restoreBackup', 'initial', ({ initialRestore }) =>
         initialRestore.advance(initial),
@@ -227,7 +225,7 @@ export class AdminClient {
     return this.#backupCommand<pb.RestoreBackupResponse>(
       'restoreBackup',
       (response) => [items.length, ...(response?.warnings ?? [])].join('; warning: '),
-      ({ restorer }) => restorer.restore(items),
+      ({ restorer }) => restorer.restore(items, withErasedData),
     );
   }
 
@@ -355,17 +353,9 @@ export class AdminClient {
   }
 
   #throttleMessages(throttles: readonly StoredThrottle[]): pb.Throttle[] {
-    const splits = new SplitCapabilities(this.#services.broker.shardMap.layout.rules);
-    return throttles.map(({ mailboxes, limits }) => {
-      const parsed = limits
-        .flatMap((text) => parseLimit(text) ?? [])
-        .map((limit) => ({ mailboxes, ...limit }));
-      return create(ThrottleSchema, {
-        mailboxes,
-        limits: [...limits],
-        warnings: throttleWarnings(parsed, splits),
-      });
-    });
+    return throttles.map(({ mailboxes, limits }) =>
+      create(ThrottleSchema, { mailboxes, limits: [...limits] }),
+    );
   }
 }
 
@@ -387,6 +377,6 @@ export interface AdminServices {
 /** The name of an operation in the policy and the audit log. */
 type Operation = keyof typeof pb.Admin.method;
 
-function placementMessage({ pools, warnings = [], ...rules }: PlacementDocument): pb.Placement {
-  return create(PlacementSchema, { ...writeRules(rules), pools: [...pools], warnings: [...warnings] });
+function placementMessage({ pools, ...rules }: PlacementDocument): pb.Placement {
+  return create(PlacementSchema, { ...writeRules(rules), pools: [...pools] });
 }

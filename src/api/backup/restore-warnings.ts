@@ -1,6 +1,9 @@
 import { nameOfNamespace } from '../../core/namespace.ts';
-import { invalid } from '../../std/errors.ts';
+import { HubError, invalid } from '../../std/errors.ts';
 import type { BackupItem, UnfinishedErasure } from '../../wire/gen/agenthub/v1/admin_pb.ts';
+
+/** The most erasures that a refusal names. */
+const MAX_NAMED = 10;
 
 /** For keys that the cluster had when it was backed up, and has deleted since. */
 export const KEYS_LEFT_OUT =
@@ -33,6 +36,19 @@ export function erasureWarnings(
       'Also reconcile payments and other side effects: later answers and steps are lost, and an ended task that is published again may run again with new step keys',
     ...named,
   ];
+}
+
+/** The refusal of a backup that may have the data of these erasures. */
+export function erasedDataRefusal(undone: readonly Pick<UnfinishedErasure, 'id' | 'namespace'>[]): HubError {
+  const shown = undone
+    .slice(0, MAX_NAMED)
+    .map(({ id, namespace }) => `${id} in ${nameOfNamespace(namespace)}`);
+  const more = undone.length > MAX_NAMED ? `, and ${undone.length - MAX_NAMED} more` : '';
+  return new HubError(
+    'precondition',
+    `the backup may have data that this cluster has erased since (${shown.join(', ')}${more}); ` +
+      'restore it with --with-erased-data, and then repeat those erasures',
+  );
 }
 
 /** When the backup with this first item began. @throws HubError `invalid` */

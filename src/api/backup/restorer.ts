@@ -18,7 +18,13 @@ import { storableRecord } from '../../wire/native/streams/storable-record.ts';
 import { checkCard, checkCardMailbox } from '../registry/card-checks.ts';
 import { clusterIdOf } from './cluster-id.ts';
 import { referencesIn } from './references.ts';
-import { erasureWarnings, KEYS_LEFT_OUT, KEYS_RESTORED, startOf } from './restore-warnings.ts';
+import {
+  erasedDataRefusal,
+  erasureWarnings,
+  KEYS_LEFT_OUT,
+  KEYS_RESTORED,
+  startOf,
+} from './restore-warnings.ts';
 import type { BackupSources } from './sources.ts';
 
 /** What the items of one call share. */
@@ -37,7 +43,10 @@ export class Restorer {
   }
 
   /** See `RestoreBackup`. Tasks keep their order, and are restored after the other items. */
-  async restore(items: readonly BackupItem[]): Promise<RestoreBackupResponse> {
+  async restore(items: readonly BackupItem[], withErasedData = false): Promise<RestoreBackupResponse> {
+    const first = withErasedData ? undefined : items.find(({ item }) => item.case === 'startedAtMs');
+    const undone = first ? this.#sources.erasures.undoneBy(startOf(first).getTime()) : [];
+    if (undone.length > 0) throw erasedDataRefusal(undone);
     const refused: Refusal[] = [];
     const batch: Batch = { items, writes: new Map(), warnings: new Set() };
     await Promise.all(

@@ -15,7 +15,7 @@ export interface BackupSources {
   readonly bulk: BulkOperations;
   readonly controls: MailboxControls;
   readonly payloads: Payloads;
-  readonly erasures: Pick<Erasures, 'unfinished' | 'markRestored'>;
+  readonly erasures: Pick<Erasures, 'unfinished' | 'undoneBy' | 'markRestored'>;
   readonly cards: CardStore;
   readonly taskTokenKeys: SigningKeys;
   readonly webhookKeys: SigningKeys;

@@ -20,7 +20,7 @@ import { withCaveats } from './caveats.ts';
 import { ErasureDocuments } from './erasure-documents.ts';
 import { FindingBlobs } from './finding-blobs.ts';
 import { DUE_MS } from './limits.ts';
-import { readRestores, recordRestore } from './restores.ts';
+import { mayUndo, readRestores, recordRestore } from './restores.ts';
 import type { RunnerOptions } from './runner.ts';
 import { ErasureRunner } from './runner.ts';
 import { ShardErasure } from './shard-erasure.ts';
@@ -164,6 +164,11 @@ export class Erasures {
   /** Adds a warning to the erasures that a restore of a backup from that time may undo, and resolves with them. */
   markRestored(backupAtMs: number): Promise<ErasureDocument[]> {
     return recordRestore(this.#options.store, backupAtMs, this.#documents.all());
+  }
+
+  /** The erasures whose data a backup that has begun at this time may have. */
+  undoneBy(backupAtMs: number): ErasureDocument[] {
+    return this.#documents.all().filter((erasure) => mayUndo({ backupAtMs, untilMs: Infinity }, erasure));
   }
 
   /** Counts in all namespaces, without the dry runs. */

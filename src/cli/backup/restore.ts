@@ -24,12 +24,16 @@ export class Restore {
   refused: { count: number; readonly first: HubError } | undefined;
   /** What the user must know about erasures and revoked tokens. Each is printed at once, because the restore may fail later. */
   readonly warnings = new Set<string>();
+  /** Whether an erasure has started during the restore, and so may have missed some items. */
+  overlapsErasure = false;
   readonly #options: RestoreOptions;
+  #withErasedData: boolean;
   readonly #batch: BackupItem[] = [];
   #batchBytes = 0;
 
   constructor(options: RestoreOptions) {
     this.#options = options;
+    this.#withErasedData = options.withErasedData;
   }
 
   /** Restores the items. If `frames` throws, the items before that point have been restored. */
@@ -57,9 +61,12 @@ export class Restore {
       await this.#flush();
     }
     if (!start) return;
-    // An erasure that has started during the restore may have missed the later items.
+    // The broker must record such an erasure instead of refusing, because the items have been restored.
+    this.#withErasedData = true;
+    const warned = this.warnings.size;
     await this.#add(start, 0);
     await this.#flush();
+    this.overlapsErasure = this.warnings.size > warned;
   }
 
   async #add(item: BackupItem, bytes: number): Promise<void> {
@@ -99,7 +106,10 @@ export class Restore {
 
   async #send(items: BackupItem[]): Promise<RestoreBackupResponse> {
     const { target, screen } = this.#options;
-    const response = await target.call(Admin.method.restoreBackup, { items });
+    const response = await target.call(Admin.method.restoreBackup, {
+      items,
+      withErasedData: this.#withErasedData,
+    });
     for (const warning of response.warnings) {
       if (!this.warnings.has(warning)) warn(screen, warning);
       this.warnings.add(warning);
@@ -114,6 +124,8 @@ export interface RestoreOptions {
   readonly retries: Retries;
   readonly buffer: PartBuffer;
   readonly tally: Tally;
+  /** See `RestoreBackupRequest.with_erased_data`. */
+  readonly withErasedData: boolean;
   /** For warnings. */
   readonly screen: Screen;
 }

@@ -21,6 +21,7 @@ import { count } from '../output/format.ts';
 
 interface Flags extends StorageFlags {
   readonly once?: boolean;
+  readonly withErasedData?: boolean;
 }
 
 /** What the steps of one restore share. */
@@ -31,6 +32,7 @@ interface Run {
   readonly target: Caller;
   readonly retries: Retries;
   readonly signal: AbortSignal;
+  readonly withErasedData: boolean;
 }
 
 /** `agenthub restore` */
@@ -44,6 +46,7 @@ export function addRestore(program: Command, cli: Cli): void {
     .argument('[file]', 'file or s3://bucket/key to read, or - for standard input')
     .option('--dir <folder>', 'restore the newest backup in this folder or s3://bucket/prefix')
     .option('--once', 'restore only into a new cluster, and do nothing if that has been done')
+    .option('--with-erased-data', 'restore even if the cluster has erased data since the backup')
     .option(...VIRTUAL_HOSTS_OPTION)
     .examples(
       ['agenthub restore hub.backup', 'read one file'],
@@ -67,7 +70,15 @@ async function execute(cli: Cli, command: Command, file: string | undefined, fla
   using storage = await openStorage(cli, file ?? flags.dir!, flags, signal);
   using target = cli.caller(command);
   const retries = new Retries(cli.clock, cli.terminal.stderr, signal);
-  const run = { cli, command, storage, target, retries, signal };
+  const run = {
+    cli,
+    command,
+    storage,
+    target,
+    retries,
+    signal,
+    withErasedData: flags.withErasedData ?? false,
+  };
   if (!flags.once) return await restoreFrom(run, file ?? (await choose(run, flags.dir!)));
   const before = await recordInitialRestore(target, retries, {});
   if (before.complete && file !== undefined && basename(file) !== basename(before.source))
@@ -106,7 +117,7 @@ async function choose({ storage }: Run, folder: string, begun = ''): Promise<str
 
 /** @param begin called after the backup was verified, before anything is sent */
 async function restoreFrom(
-  { cli, command, storage, target, retries, signal }: Run,
+  { cli, command, storage, target, retries, signal, withErasedData }: Run,
   path: string,
   begin?: () => Promise<void>,
 ): Promise<void> {
@@ -131,7 +142,7 @@ async function restoreFrom(
   await begin?.();
   using tally = new Tally(screen, clock, 'restoring');
   await using buffer = new PartBuffer(size === undefined ? undefined : file);
-  const restore = new Restore({ target, retries, buffer, tally, screen });
+  const restore = new Restore({ target, retries, buffer, tally, screen, withErasedData });
   await restore.run(readFrames(chunks(tally), file ? path : 'the input'));
   tally.report(cli.output(command), path, [...restore.warnings]);
   const { refused } = restore;
@@ -139,6 +150,8 @@ async function restoreFrom(
     throw new BadOutcome(
       `the broker has refused ${count(refused.count)} of the items, and restored the others: ${refused.first.message}`,
     );
+  if (restore.overlapsErasure)
+    throw new BadOutcome('an erasure has started during the restore, and may have missed data; repeat it');
   const { damaged } = tally.counts;
   if (damaged > 0)
     throw new BadOutcome(

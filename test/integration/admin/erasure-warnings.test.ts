@@ -33,8 +33,8 @@ const statusOf = async ({ embedded }: TestBroker, link: string) =>
   (await new HttpClient(embedded.httpPort).get(link)).status;
 
 /** Restores a backup, and resolves with the warnings, which standard error and the JSON must both have. */
-async function restore(bytes: Buffer, target: TestBroker): Promise<string[]> {
-  const { code, stdout, stderr } = await restoreFromPipe(bytes, [...at(target), '--json']);
+async function restore(bytes: Buffer, target: TestBroker, ...flags: string[]): Promise<string[]> {
+  const { code, stdout, stderr } = await restoreFromPipe(bytes, [...at(target), '--json', ...flags]);
   const { warnings, startedAt } = JSON.parse(stdout);
   expect([code, stderr.match(/(?<=^warning: ).*/gm)]).toEqual([0, warnings]);
   expect(warnings[0]).toContain(startedAt);
@@ -58,11 +58,9 @@ test('the command says that the bytes are gone only if a task has matched', asyn
     'one --mailbox advice',
     '--header user=Ann --dry-run',
   ];
-  for (const result of await Promise.all(
-    typos.map((typo) => erase(broker, ...typo.split(' '), '--until', 'done')),
-  ))
-    expect(result).toEqual({
-      code: 0,
+  for (const typo of typos)
+    expect(await erase(broker, ...typo.split(' '), '--until', 'done')).toEqual({
+      code: typo.includes('--dry-run') ? 0 : 3,
       stdout: expect.not.stringContaining('gone'),
       stderr: expect.stringContaining('warning: no task matched'),
     });
@@ -73,7 +71,7 @@ test('the command says that the bytes are gone only if a task has matched', asyn
   });
 });
 
-test("a restore names and marks a tenant's erasure after the backup, but no earlier one, dry run or repetition", async () => {
+test("a restore needs a flag for, names and marks a tenant's erasure after the backup, but no earlier one, dry run or repetition", async () => {
   const broker = await start();
   await using hub = await hubOf(broker, 'acme');
   await hub.publishBatch([
@@ -87,7 +85,14 @@ test("a restore names and marks a tenant's erasure after the backup, but no earl
   await hub.erase(ANN, { dryRun: true });
   const { id } = await hub.erase(ANN, { until: 'done' });
 
-  expect(await restore(bytes, broker)).toEqual([
+  expect(await restoreFromPipe(bytes, at(broker))).toMatchObject({
+    code: 5,
+    stderr: expect.stringContaining(`has erased since (${id} in acme); restore it with --with-erased-data`),
+  });
+  expect(await hub.erase(ANN, { dryRun: true })).toMatchObject({ tasks: 0 });
+  expect((await hub.getErasure(id))!.warnings).toEqual([]);
+
+  expect(await restore(bytes, broker, '--with-erased-data')).toEqual([
     REMINDER,
     expect.stringMatching(`namespace acme, .*: ${id}$`),
   ]);
@@ -119,7 +124,7 @@ test('a restore names an erasure that has started while it ran', async () => {
   await until(() => terminal.stderr.text.includes('repeat every erasure'));
   const { id } = await hub.erase(ANN, { until: 'started' });
   input.push(null);
-  expect(await ended).toMatchObject({ code: 0, stderr: expect.stringContaining(id) });
+  expect(await ended).toMatchObject({ code: 3, stderr: expect.stringContaining(id) });
 });
 
 test('task tokens that a single broker has revoked stay revoked', async () => {

@@ -4,6 +4,7 @@ import { HubError } from '../../../std/errors.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { erasureClient, showErasure, STAGES_HELP } from '../../erasures.ts';
+import { BadOutcome } from '../../failure.ts';
 import { agrees } from '../../input/confirmation.ts';
 import { collectValues, headerOf, invalidFlag } from '../../options.ts';
 import { count } from '../../output/format.ts';
@@ -24,7 +25,7 @@ export function addTaskErase(task: Command, cli: Cli): void {
     .command('erase')
     .summary('Erase a task, a conversation or all tasks with a header, with their descendants')
     .description(
-      "Erase a task, a conversation or all tasks with a header, with their descendants, from the mailboxes and the history. Unfinished tasks are cancelled. This can't be undone, so the command counts the tasks and asks first. The erasure continues if the command is interrupted.",
+      "Erase a task, a conversation or all tasks with a header, with their descendants, from the mailboxes and the history. Unfinished tasks are cancelled. This can't be undone, so the command counts the tasks and asks first. The erasure continues if the command is interrupted. If it finds no task, the exit code is 3.",
     )
     .argument('[id]', 'id of the task')
     .option('--mailbox <mailbox>', 'the mailbox that the task was sent to')
@@ -47,7 +48,10 @@ export function addTaskErase(task: Command, cli: Cli): void {
       using broker = cli.caller(command);
       const erasures = erasureClient(cli, broker);
       if (!dryRun && !yes) await confirm(cli, erasures, selector);
-      showErasure(cli, command, await erasures.erase(selector, { dryRun, until }));
+      const erasure = await erasures.erase(selector, { dryRun, until });
+      showErasure(cli, command, erasure);
+      if (!dryRun && erasure.state !== 'deleting' && erasure.tasks === 0)
+        throw new BadOutcome('the erasure has found no task');
     });
 }
 
