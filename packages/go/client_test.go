@@ -689,6 +689,26 @@ func TestTraceGoesFromRequestToHandlerAndBack(t *testing.T) {
 	}
 }
 
+func TestEqualScheduleChangesNothingWhateverTheOrderOfItsHeaders(t *testing.T) {
+	client := connectAgent(t, address, "calendar")
+	headers := map[string]string{"tenant": "acme", "user": "ann", "locale": "de", "plan": "pro"}
+	task := TaskInput{To: "calendar", ID: "leap", Headers: headers, Repeat: &Repeat{Cron: "0 7 29 2 *"}}
+	accepted := map[int64]bool{}
+	for range 20 {
+		if _, err := client.Publish(t.Context(), task); err != nil {
+			t.Fatal(err)
+		}
+		info, err := client.GetTask(t.Context(), "calendar", "leap", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		accepted[info.AcceptedAt.UnixMilli()] = true
+	}
+	if len(accepted) != 1 {
+		t.Errorf("the schedule was accepted at %v", accepted)
+	}
+}
+
 func TestTaskRepeats(t *testing.T) {
 	client := connectAgent(t, address, "clock")
 	ids := make(chan string, 10)

@@ -11,6 +11,8 @@ export interface Repeat {
 const MAX_CRON_LENGTH = 256;
 /** An expression with no occurrence within this many years is a mistake, such as 30 February. */
 const SEARCH_YEARS = 10;
+/** `Intl` reads `BST` as Bangladesh and not as British Summer Time, and `EST` as a zone without daylight saving time. */
+const ZONE_ABBREVIATION = /^(?!utc$|uct$|gmt$)[a-z]{3}$/i;
 
 /**
  * The occurrences of a {@link Repeat}, in Unix milliseconds. A time that is skipped when daylight saving time begins
@@ -41,6 +43,16 @@ export class CronSchedule {
  * @throws HubError `invalid` if it is malformed or has no occurrence in the next ten years, naming the part of `field`.
  */
 export function checkRepeat(repeat: Repeat, now: number, field: string): number {
+  if (ZONE_ABBREVIATION.test(repeat.timeZone))
+    throw invalid(
+      `${field}.time_zone`,
+      `must be UTC or an IANA name, such as Europe/London or America/New_York; the abbreviation ${repeat.timeZone} is ambiguous`,
+    );
+  return checkStoredRepeat(repeat, now, field);
+}
+
+/** Like {@link checkRepeat}, for a schedule that was accepted earlier, and may have an abbreviated time zone. */
+export function checkStoredRepeat(repeat: Repeat, now: number, field: string): number {
   const { cron, timeZone } = repeat;
   try {
     new Intl.DateTimeFormat('en', { timeZone: timeZone || 'UTC' });
@@ -61,17 +73,13 @@ export function checkRepeat(repeat: Repeat, now: number, field: string): number 
   return next.getTime();
 }
 
-/**
- * The warning for a time zone of three letters that is not UTC. Such an abbreviation is accepted, but stands for several
- * zones: `BST` is Bangladesh and not British Summer Time, and `EST` has no daylight saving time.
- */
-export function timeZoneWarning(timeZone: string): string | undefined {
-  if (!/^(?!utc|uct|gmt)[a-z]{3}$/i.test(timeZone)) return undefined;
+/** The first occurrence between a schedule's last run and its next due time, or 0. All times are Unix milliseconds. */
+export function firstSkipped(repeat: Repeat, last: number, due: number): number {
   try {
-    const zone = new Intl.DateTimeFormat('en', { timeZone }).resolvedOptions().timeZone;
-    return `the time zone ${timeZone} is an ambiguous abbreviation, and is read as ${zone}; use an IANA name, such as Europe/London`;
+    const first = new CronSchedule(repeat).next(last);
+    return first < due ? first : 0;
   } catch {
-    return undefined; // `checkRepeat` refuses an unknown zone.
+    return 0; // `Schedules` logs a time zone that this broker does not know.
   }
 }
 

@@ -1,5 +1,5 @@
 import { fromBinary } from '@bufbuild/protobuf';
-import { checkRepeat } from '../../core/cron.ts';
+import { checkStoredRepeat } from '../../core/cron.ts';
 import { checkName, deadMailbox, keptMailbox, replyMailbox } from '../../core/mailbox-name.ts';
 import {
   bareName,
@@ -111,7 +111,7 @@ export class TaskImporter {
     head.originLow = words.low;
     if (isCopy) head.flags |= Flag.once;
     const deadLetter = deadLetterInfoOf(task);
-    if (head.kind === Kind.schedule) checkRepeat(scan.repeat, Number(task.acceptedAtMs), 'task.repeat');
+    if (head.kind === Kind.schedule) checkStoredRepeat(scan.repeat, Number(task.acceptedAtMs), 'task.repeat');
     const kind = head.kind === Kind.schedule ? head.kind : Kind.task;
     if (kind === Kind.task && task.extensions.length > 0) checkExtensions(task);
     const entry = entryOf(task, kind, head, hash, deadLetter, body);
@@ -193,7 +193,7 @@ function entryOf(
     deadLetter,
     extensions,
   };
-  return movedEntry(moved, hash, encodeEntry(head, body));
+  return movedEntry(moved, hash, encodeEntry({ ...head, fingerprint: Number(task.fingerprint) }, body));
 }
 
 /** An export without `started` still shows a failed attempt or a worker's write. */

@@ -96,7 +96,8 @@ export class TaskTraces implements OwnerTraces {
     if (task.length > taskBytes - CONTEXT_BYTES) return task;
     const span = spans.sampleRoot() ? this.begin(task, 0, task.length, undefined)?.span : undefined;
     span?.end(clock.now());
-    return Buffer.concat([task, span ? headersOf(span.context) : NOT_SAMPLED]);
+    // The id must stay the last field, by which `isRun` knows the task.
+    return Buffer.concat([span ? headersOf(span.context) : NOT_SAMPLED, task]);
   }
 
   private publish(ingress: Intake, bytes: Uint8Array, tasks: Ranges, context: PublishContext): void {

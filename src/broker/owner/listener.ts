@@ -82,6 +82,7 @@ export class TaskListener implements StateListener {
     // If the clock was set back since a back-off was written, measure from the log's time, or it would last too long.
     const since = Math.max(now, log.replayer.latest);
     keyScheduler.rebuild();
+    this.tasks.schedules.restore();
     ready.rebuild(now, (slot) => {
       timers.due(slot, since);
       if (this.state.tasks.kind[slot] === Kind.schedule) this.tasks.schedules.queued(slot);
@@ -115,7 +116,6 @@ export class TaskListener implements StateListener {
       metrics.results.add();
       this.delivery.replyQueues.track(tasks.mailbox[slot]!);
     } else if (tasks.kind[slot] === Kind.treeMessage) this.trees.messages.add(slot);
-    else if (tasks.kind[slot] === Kind.schedule) this.tasks.schedules.arrived(slot);
     this.streams.watchBuffer.arrived(slot);
     this.tasks.busyPolicies.add(slot);
     this.queued(slot);

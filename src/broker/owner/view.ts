@@ -75,7 +75,7 @@ export interface OwnerView extends Only<
       'pendingReply' | 'findPendingReply' | 'findReplied' | 'uncommittedOutcome'
     >;
     readonly holds: Only<Holds, 'count'>;
-    readonly schedules: Only<Schedules, 'maybeSkipping' | 'isSkipping'>;
+    readonly schedules: Only<Schedules, 'maybeSkipping' | 'isSkipping' | 'unfinishedRun'>;
     readonly failures: Only<FailureWriter, 'listOf'>;
     readonly migrator: Only<Migrator, 'isBusy' | 'heldBack'>;
   };

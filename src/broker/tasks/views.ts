@@ -1,6 +1,7 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, fromBinary } from '@bufbuild/protobuf';
 import type { Repeat } from '../../core/cron.ts';
+import { firstSkipped } from '../../core/cron.ts';
 import { capabilityMailbox, routingKey, sourceMailbox } from '../../core/mailbox-name.ts';
 import { checkQualified, isIn } from '../../core/namespace.ts';
 import { partition, MAX_SPREAD, withoutPartition } from '../../core/placement/rules.ts';
@@ -24,7 +25,6 @@ import { entryBody, entryHash, entryMaxAttempts } from '../../wire/records/entry
 import { readFailure } from '../../wire/records/failure-text.ts';
 import type { Owner } from '../owner/owner.ts';
 import { openQuestion, questionOfRun } from '../owner/base/open-wait.ts';
-import { firstSkipped, unfinishedRunOf } from '../owner/tasks/schedule-status.ts';
 import {
   addresseeOf,
   currentBodyOf,
@@ -269,11 +269,11 @@ export function viewSlot(
 }
 
 function viewSchedule(
-  { state, log, queues }: OwnerView,
+  { state, tasks }: OwnerView,
   slot: number,
 ): { repeat: Repeat; unfinishedRun?: string; skippedSinceMs?: bigint } {
   const repeat = fieldsOf(state, slot).repeat!;
-  const unfinishedRun = unfinishedRunOf({ state, idKey: log.idKey, leaseTable: queues.leaseTable }, slot);
+  const unfinishedRun = tasks.schedules.unfinishedRun(slot);
   if (unfinishedRun === undefined) return { repeat };
   const skippedSince = firstSkipped(repeat, state.tasks.accepted[slot]!, state.tasks.notBefore[slot]!);
   return { repeat, unfinishedRun, skippedSinceMs: milliseconds(skippedSince) };

@@ -41,6 +41,11 @@ export class Outbox {
     return this.lastIssued[destination] ?? 0;
   }
 
+  /** The number of the last message from the source. */
+  received(source: number): number {
+    return this.lastReceived[source] ?? 0;
+  }
+
   /** The messages for the destination that have not been forwarded yet, in order. */
   pending(destination: number): readonly OutboxMessage[] {
     return this.waiting[destination] ?? [];

@@ -93,6 +93,23 @@ export function testPartitions(fixture: KeysFixture): void {
     }
   });
 
+  test.each([
+    [{}, KEY],
+    [KEY, { serialKey: 'bob' }],
+    [{ affinityKey: 'ada' }, {}],
+  ])('a schedule with %j is not published again with %j, because both would run', async (keys, others) => {
+    const box = await partitioned();
+    const schedule = { id: 'digest', repeat: { cron: '0 0 1 1 *' } };
+    await box.publish({ ...schedule, ...keys });
+    await expect(box.publish({ ...schedule, ...others })).rejects.toMatchObject({
+      code: 'conflict',
+      message: expect.stringContaining('cancel it'),
+    });
+    await box.publish({ ...schedule, ...keys });
+    expect(await Array.fromAsync(box.requester.listTasks({ mailbox: box.name }))).toHaveLength(1);
+    await box.requester.cancel({ mailbox: box.name, id: schedule.id });
+  });
+
   test('a schedule that is cancelled and published with another key exists once', async () => {
     const box = await partitioned();
     const schedule = { id: 'digest', repeat: { cron: '0 0 1 1 *' } };
@@ -172,18 +189,26 @@ export function testPartitions(fixture: KeysFixture): void {
     await box.expectSerial('last');
   });
 
-  test('a schedule whose run is running during a split creates the next run after that one', async () => {
-    const box = await fixture.mailbox();
-    const repeat = { cron: '* * * * * *' };
-    await box.work('worker', { window: 60 });
-    await box.publish({ id: 'slow', repeat });
-    const run = await box.runs.next();
-    await split(box);
-    await box.listed(isInPartition(box, 'slow'));
-    await box.publish({ id: 'quick', repeat });
-    expect(await box.finishNext(2)).toEqual(Array(2).fill(expect.stringMatching(/^quick@/)));
-    run.finish();
-    await until(async () => (await box.finishNext(1))[0]!.startsWith('slow@'));
-    for (const id of ['slow', 'quick']) await box.requester.cancel({ mailbox: box.name, id });
-  });
+  test.each([
+    ['a schedule', {}, {}],
+    ['a schedule with a new key', KEY, { serialKey: 'bob' }],
+  ])(
+    '%s whose run is running during a split creates the next run after that one',
+    async (_, keys, newKeys) => {
+      const box = await fixture.mailbox();
+      const repeat = { cron: '* * * * * *' };
+      await box.work('worker', { window: 60 });
+      await box.publish({ id: 'slow', repeat, ...keys });
+      const run = await box.runs.next();
+      await until(() => Date.now() > Date.parse(run.id.slice('slow@'.length)) + 1000);
+      await box.publish({ id: 'slow', repeat, ...newKeys });
+      await split(box);
+      await box.listed(isInPartition(box, 'slow'));
+      await box.publish({ id: 'quick', repeat });
+      expect(await box.finishNext(2)).toEqual(Array(2).fill(expect.stringMatching(/^quick@/)));
+      run.finish();
+      await until(async () => (await box.finishNext(1))[0]!.startsWith('slow@'));
+      for (const id of ['slow', 'quick']) await box.requester.cancel({ mailbox: box.name, id });
+    },
+  );
 }

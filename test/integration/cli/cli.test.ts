@@ -392,11 +392,10 @@ describe('task', () => {
     expect(stdout).toMatch(/WHY\n.*no workers\n.*delayed by its publisher\n/);
   });
 
-  test('publish accepts an abbreviated time zone, and warns what it means', async () => {
+  test('publish refuses an abbreviated time zone', async () => {
     const when = ['--repeat', '0 7 * * *', '--time-zone', 'BST'];
     const { code, stderr } = await hub('task', 'publish', 'type:tea', '', '--id', 'tea', ...when);
-    expect([code, stderr]).toEqual([0, expect.stringMatching(/warning: the time zone BST .* Asia\/Dhaka/)]);
-    expect(await json('task', 'cancel', 'tea')).toMatchObject({ outcome: 'cancelled' });
+    expect([code, stderr]).toEqual([2, expect.stringMatching(/Europe\/London.* BST is ambiguous/)]);
   });
 
   test('list, get and why show the schedule of a recurring task until it is cancelled', async () => {

@@ -108,6 +108,9 @@ test('repeat_task schedules a task, which another server process can list and ca
   await hub.work('herald', (task) => void done.push(task.text()));
   const task = { agent: 'herald', task: 'the news', task_id: 'news', time_zone: 'Europe/Berlin' };
   expect(await call('repeat_task', { ...task, cron: 'daily' })).toMatch(/^error: .*five fields/);
+  expect(await call('repeat_task', { ...task, cron: '0 7 * * *', time_zone: 'BST' })).toMatch(
+    /BST is ambiguous/,
+  );
   expect(await call('repeat_task', { ...task, cron: '* * * * * *' })).toMatch(/^Task news is scheduled/);
   await until(() => done.length > 1);
   expect(done.slice(0, 2)).toEqual(['the news', 'the news']);

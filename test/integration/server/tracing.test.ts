@@ -302,6 +302,17 @@ describe('a broker with only a trace URL', () => {
     expect(await traceOf((await http.post(`${path}/rerun`)).headers.location!)).not.toBe(traceId);
   });
 
+  test('leaves the unfinished task of a changed schedule recognizable', async () => {
+    const { hub, http } = await setUp();
+    const unfinished = async () => (await http.get('/v1/mailboxes/clerk/tasks/tick')).json.unfinishedRun;
+    await hub.publish({ to: 'clerk', id: 'tick', repeat: { cron: '* * * * * *' } });
+    await until(async () => (await Array.fromAsync(hub.listTasks({ mailbox: 'clerk' }))).length === 2);
+    const run = await unfinished();
+    await until(() => Date.now() > Date.parse(run.slice('tick@'.length)) + 1000);
+    await hub.publish({ to: 'clerk', id: 'tick', repeat: { cron: '0 0 1 1 *' } });
+    expect(await unfinished()).toBe(run);
+  });
+
   test('gives each task of a schedule its own trace', async () => {
     const { hub, traceOf } = await setUp();
     const got: ReceivedTask[] = [];

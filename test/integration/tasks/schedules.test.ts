@@ -83,6 +83,43 @@ test('a run on request overlaps with no other, and leaves the next occurrence, a
   expect((await http.get(SCHEDULE)).json.unfinishedRun).not.toBe(id);
 });
 
+test('a changed schedule names its unfinished task and waits for it, in its namespace and after a restart', async () => {
+  const broker = await start({ data: { log: 'file', sync: 'none' } });
+  const hubOf = (namespace: string) =>
+    connect({ address: `127.0.0.1:${broker.embedded.grpcPort}`, namespace, env: {}, logger: false });
+  const schedule = { to: 'reports', id: 'digest' };
+  const headers = { 'agenthub-namespace': 'acme' };
+  const status = async () => (await new HttpClient(broker.embedded.httpPort, { headers }).get(SCHEDULE)).json;
+  let run = '';
+  {
+    await using hub = await hubOf('acme');
+    await hub.publish({ ...schedule, repeat: OFTEN });
+    await until(async () => (await status()).skippedSince !== undefined);
+    run = (await status()).unfinishedRun;
+    await hub.publish({ ...schedule, serialKey: 'k', repeat: OFTEN });
+  }
+  await broker.restart();
+  await using hub = await hubOf('acme');
+  await publish(broker, { repeat: RARELY });
+  await until(async () => (await status()).skippedSince !== undefined);
+  expect(await cli(broker, 'schedule list --namespace acme')).toContain(run);
+  expect(await cli(broker, 'schedule list')).not.toContain(run);
+  const ids = await Array.fromAsync(hub.listTasks({ mailbox: 'reports' }), ({ id }) => id);
+  expect(ids.sort()).toEqual(['digest', run]);
+  await hub.cancel({ mailbox: 'reports', id: run });
+  await until(async () => ((await status()).unfinishedRun ?? '') > run);
+});
+
+test('an abbreviated time zone is refused, and leaves the schedule as it is', async () => {
+  const broker = await start();
+  await publish(broker, { repeat: RARELY });
+  const { ack } = await broker.call(Broker.method.publish, {
+    tasks: [{ to: 'reports', id: 'digest', repeat: { ...RARELY, timeZone: 'BST' } }],
+  });
+  expect(JSON.stringify(ack?.refused)).toMatch(/Europe\/London.* BST is ambiguous/);
+  expect((await httpOf(broker).get(SCHEDULE)).json).toMatchObject(RARELY);
+});
+
 test('wake and rerun name the command that runs a schedule, which refuses other tasks', async () => {
   const broker = await start();
   await publish(broker, { repeat: RARELY });

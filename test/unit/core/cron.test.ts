@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import type { Repeat } from '../../../src/core/cron.ts';
-import { checkRepeat, CronSchedule, timeZoneWarning } from '../../../src/core/cron.ts';
+import { checkRepeat, CronSchedule } from '../../../src/core/cron.ts';
 
 const berlin = (cron: string): Repeat => ({ cron, timeZone: 'Europe/Berlin' });
 const iso = (time: number): string => new Date(time).toISOString().slice(0, 16);
@@ -64,6 +64,9 @@ test.each([
   ['0 0 30 2 *', 'UTC', 'cron', 'has no occurrence in the next ten years'],
   [`${'1,'.repeat(200)}1 * * * *`, 'UTC', 'cron', 'five fields'],
   ['0 7 * * *', 'Europe/Entenhausen', 'time_zone', 'Europe/Berlin'],
+  ['0 7 * * *', 'BST', 'time_zone', 'Europe/London'],
+  ['0 7 * * *', 'ist', 'time_zone', 'ist is ambiguous'],
+  ['0 7 * * *', 'EST', 'time_zone', 'America/New_York'],
 ])('the cron expression %j in %s is refused with a reason', (cron, timeZone, part, reason) => {
   const refused = expect.objectContaining({
     code: 'invalid',
@@ -75,14 +78,9 @@ test.each([
   );
 });
 
-test.each([
-  ['BST', 'Asia/Dhaka'],
-  ['bst', 'Asia/Dhaka'],
-  ['AST', 'America/Anchorage'],
-])('the warning for the time zone %s names %s', (timeZone, meaning) => {
-  expect(timeZoneWarning(timeZone)).toContain(`is read as ${meaning};`);
-});
-
-test.each(['', 'UTC', 'gmt', 'Europe/London', 'XYZ'])('the time zone "%s" has no warning', (timeZone) => {
-  expect(timeZoneWarning(timeZone)).toBeUndefined();
-});
+test.each(['', 'UTC', 'gmt', 'Europe/London', 'Etc/GMT+5', 'Japan'])(
+  'the time zone "%s" is accepted',
+  (timeZone) => {
+    expect(checkRepeat({ cron: '0 7 * * *', timeZone }, 0, 'task.repeat')).toBeGreaterThan(0);
+  },
+);

@@ -44,6 +44,21 @@ def test_a_batch_may_be_larger_than_a_frame(hub, mailbox):
     assert len(list(hub.list_tasks(mailbox))) == count
 
 
+def test_an_equal_schedule_changes_nothing_whatever_the_order_of_its_headers(hub, address, mailbox):
+    headers = [("tenant", "acme"), ("user", "ann"), ("locale", "de"), ("plan", "pro")]
+    accepted = set()
+    # Each process orders a protobuf map in its own way.
+    for first in range(len(headers)):
+        fields = {"id": "tick", "headers": dict(headers[first:] + headers[:first]), "repeat": {"cron": "0 7 29 2 *"}}
+        program = (
+            f"from agenthub import Hub\nwith Hub({address!r}) as hub: hub.publish({mailbox!r}, **{fields!r}).result()"
+        )
+        subprocess.run([sys.executable, "-c", program], check=True, timeout=TIMEOUT_S)
+        accepted.add(hub.get_task(mailbox, "tick").result(TIMEOUT_S).accepted_at_ms)
+    hub.cancel(mailbox, "tick").result(TIMEOUT_S)
+    assert len(accepted) == 1
+
+
 def test_each_run_of_a_schedule_has_its_own_id(hub, mailbox):
     ids = queue.Queue()
     hub.work(mailbox, lambda task, job: ids.put(task.id))

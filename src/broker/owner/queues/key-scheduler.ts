@@ -8,6 +8,7 @@ import type { AbortedLeases } from './aborted-leases.ts';
 import type { LeaseTable } from './lease-table.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import { hasRunKey } from '../base/serial-key.ts';
+import { RunIndex } from './run-index.ts';
 
 /** Options of {@link KeyScheduler}. */
 export interface KeySchedulerOptions {
@@ -30,12 +31,15 @@ export interface KeySchedulerOptions {
  * finds the same holder, even if the holder's lease has not reached the log.
  */
 export class KeyScheduler {
+  /** Kept here, because every run has a serial key. */
+  readonly runIndex: RunIndex;
   private readonly options: KeySchedulerOptions;
   /** The keys whose earlier tasks are in another shard, each with the function that unlocks it. */
   private readonly awaited = new Map<SerialQueue, () => number>();
 
   constructor(options: KeySchedulerOptions) {
     this.options = options;
+    this.runIndex = new RunIndex(options.state);
   }
 
   /** Assigns the keys after a replay. Call before the ready queues are rebuilt. */
@@ -124,6 +128,7 @@ export class KeyScheduler {
   /** Call when the end of a task is committed. */
   ended(slot: number): void {
     const { serialKeys } = this.options;
+    this.runIndex.remove(slot);
     if (serialKeys.queueOf(slot)) this.reconsider(serialKeys.remove(slot));
   }
 
@@ -154,6 +159,7 @@ export class KeyScheduler {
   private add(slot: number): SerialQueue {
     const { serialKeys, isKeyMoving } = this.options;
     const queue = serialKeys.add(slot);
+    this.runIndex.add(slot);
     if (isKeyMoving(queue.mailbox, queue.key) && !this.awaited.has(queue))
       this.awaited.set(queue, serialKeys.lock(slot));
     return queue;

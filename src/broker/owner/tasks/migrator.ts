@@ -29,7 +29,7 @@ import type { CleanupWriter } from '../streams/cleanup-writer.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
 import { addresseeOf, entryOf, fieldsOf, keysOf, placementOf } from '../base/task-fields.ts';
-import { serialKeyOf } from '../base/serial-key.ts';
+import { runKeyOf, serialKeyOf } from '../base/serial-key.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import { decodeExtensions, encodeExtensions, snapshotOf } from '../../../wire/records/task-snapshot.ts';
 
@@ -211,7 +211,8 @@ export class Migrator {
         serialKeyOf(state, slot),
       ];
       if (serialKey !== '') hashes.add(movingKeyHash(mailbox, serialKey));
-      if (scheduleOf(id) !== id) hashes.add(movingKeyHash(mailbox, id));
+      if (scheduleOf(id) !== id)
+        hashes.add(movingKeyHash(mailbox, id)).add(movingKeyHash(mailbox, runKeyOf(scheduleOf(id))));
       if (hashes.size > MAX_MOVING_KEYS) return this.movingMailboxes();
     }
     return [...hashes];

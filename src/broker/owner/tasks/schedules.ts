@@ -1,8 +1,6 @@
-import type { IdKey } from '../../../std/hash/id-hash.ts';
 import type { IsKeyMoving } from '../../../core/shard/moving-keys.ts';
-import type { ShardState } from '../../../core/shard/state.ts';
 import { Flag, KEY_FLAGS, Kind } from '../../../core/shard/task-table.ts';
-import { runId, CronSchedule, timeZoneWarning } from '../../../core/cron.ts';
+import { runId, CronSchedule, firstSkipped } from '../../../core/cron.ts';
 import { bareName, nameOfNamespace, namespaceOf } from '../../../core/namespace.ts';
 import type { SerialKeys } from '../../../core/shard/serial-keys.ts';
 import type { Metrics } from '../../../obs/metrics.ts';
@@ -20,9 +18,9 @@ import { MAX_DATE_MS, runOf, taskHash } from '../../../wire/native/tasks/task-sc
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import { scheduleCountersOf } from '../base/mailbox-labels.ts';
 import type { OwnerTraces } from '../base/traces.ts';
-import { firstSkipped, unfinishedRunOf } from './schedule-status.ts';
+import { runKeyOf } from '../base/serial-key.ts';
+import { UnfinishedRuns, type UnfinishedRunsOptions } from './unfinished-runs.ts';
 import { fieldsOf, keysOf } from '../base/task-fields.ts';
-import type { LeaseTable } from '../queues/lease-table.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxWriter } from '../log/outbox-writer.ts';
 import type { TaskTimers } from '../queues/task-timers.ts';
@@ -39,14 +37,10 @@ const MOVING_RETRY_MS = 250;
 const MINUTE_MS = 60_000;
 
 /** Options of {@link Schedules}. */
-export interface SchedulesOptions {
-  readonly shard: number;
-  readonly idKey: IdKey;
-  readonly state: ShardState;
+export interface SchedulesOptions extends UnfinishedRunsOptions {
   readonly logWriter: LogWriter;
   readonly outbox: OutboxWriter;
   readonly uncommitted: Uncommitted;
-  readonly leaseTable: LeaseTable;
   readonly serialKeys: SerialKeys;
   readonly metrics: Metrics;
   readonly timers: TaskTimers;
@@ -64,9 +58,16 @@ export interface SchedulesOptions {
 export class Schedules {
   private readonly options: SchedulesOptions;
   private readonly candidates = new Set<number>();
+  private readonly runs: UnfinishedRuns;
 
   constructor(options: SchedulesOptions) {
     this.options = options;
+    this.runs = new UnfinishedRuns(options);
+  }
+
+  /** Call after a replay. */
+  restore(): void {
+    this.runs.restore();
   }
 
   /** The slots of the schedules that may be skipping occurrences. {@link isSkipping} decides. */
@@ -95,13 +96,9 @@ export class Schedules {
     return isSkipping;
   }
 
-  /** Call for a new or changed schedule. */
-  arrived(slot: number): void {
-    const { id, to, repeat } = fieldsOf(this.options.state, slot);
-    const warning = timeZoneWarning(repeat?.timeZone ?? '');
-    if (warning === undefined) return;
-    const namespace = nameOfNamespace(namespaceOf(to));
-    this.options.logger.warn({ namespace, mailbox: bareName(to), task: id }, warning);
+  /** The id of a run of the schedule that has not ended, also one from before a change of the schedule. */
+  unfinishedRun(slot: number): string | undefined {
+    return this.runs.of(slot);
   }
 
   /**
@@ -178,11 +175,8 @@ export class Schedules {
     if (ttlMs > 0) head.deadline = Math.min(MAX_DATE_MS, now + ttlMs);
     const task = runOf(entryBody(record, offset), id);
     const entry = encodeEntry(head, traces?.inNewTrace(task) ?? task);
-    outbox.send({ destination: shard, mailbox, type: types.text(tasks.type[slot]!), entry }, now);
-  }
-
-  private unfinishedRun(slot: number): string | undefined {
-    return unfinishedRunOf(this.options, slot);
+    const message = { destination: shard, mailbox, type: types.text(tasks.type[slot]!), entry };
+    this.runs.sent(mailbox, id, outbox.send(message, now));
   }
 
   /** Whether a run would be rejected, because another task has its serial key. */
@@ -194,11 +188,13 @@ export class Schedules {
     return serialKeys.slotsOf(mailbox, serialKey).some((other) => !leaseTable.hasEnded(other));
   }
 
-  /** Whether the schedule or its last run is still in the former shard of the mailbox. */
+  /** Whether the schedule or one of its runs is still in the former shard of the mailbox. */
   private isMoving(slot: number): boolean {
     const { state, isKeyMoving, isMisplaced } = this.options;
-    const lastRun = runId(fieldsOf(state, slot).id, state.tasks.accepted[slot]!);
-    return isMisplaced(slot) || isKeyMoving(state.mailboxes.name(state.tasks.mailbox[slot]!), lastRun);
+    const { id } = fieldsOf(state, slot);
+    const mailbox = state.mailboxes.name(state.tasks.mailbox[slot]!);
+    const keys = [runKeyOf(id), runId(id, state.tasks.accepted[slot]!)];
+    return isMisplaced(slot) || keys.some((key) => isKeyMoving(mailbox, key));
   }
 
   private setTimes(slot: number, last: number, next: number): void {

@@ -145,6 +145,7 @@ export class TaskGroup implements Lifecycle {
     this.schedules = new Schedules({
       ...options,
       isMisplaced: (slot) => this.migrator.isMisplaced(slot),
+      runIndex: keyScheduler.runIndex,
       idKey,
       state,
       logWriter,

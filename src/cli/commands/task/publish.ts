@@ -3,7 +3,6 @@ import { Option } from 'commander';
 import { TaskFailedError } from '../../../client/tasks/failures.ts';
 import type { Durability, Hub, Payload, TaskInput, TaskProgress, TaskResult } from '../../../client/index.ts';
 import { DURABILITIES } from '../../../client/tasks/messages.ts';
-import { timeZoneWarning } from '../../../core/cron.ts';
 import { withTimeout } from '../../../std/timeout.ts';
 import { HubError } from '../../../std/errors.ts';
 import { systemRandom } from '../../../std/system.ts';
@@ -152,8 +151,6 @@ async function publish(
   if (flags.timeout !== undefined && !flags.wait) throw invalidFlag('--timeout', 'requires --wait');
   if (flags.timeZone !== undefined && flags.repeat === undefined)
     throw invalidFlag('--time-zone', 'requires --repeat');
-  const zoneWarning = timeZoneWarning(flags.timeZone ?? '');
-  if (zoneWarning !== undefined) warn(cli.terminal.stderr, zoneWarning);
   const output = cli.output(command);
   await using hub = await cli.connect(command, flags.requester);
   // Awaited, because the connection closes when this function returns.

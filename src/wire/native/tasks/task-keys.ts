@@ -70,7 +70,10 @@ export function keyFlags({ serialKey, ifBusy, fairnessKey, affinityKey }: TaskKe
 }
 
 /** The key that selects the partition of a task; '' if its id does. */
-export function partitionKey({ serialKey, affinityKey }: TaskKeys): string {
+export function partitionKey({
+  serialKey,
+  affinityKey,
+}: Pick<TaskKeys, 'serialKey' | 'affinityKey'>): string {
   return serialKey || affinityKey;
 }
 

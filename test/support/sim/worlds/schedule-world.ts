@@ -57,8 +57,6 @@ interface ScheduleState {
   /** `asked` means that a publish or cancellation has not been acknowledged yet. */
   phase: 'asked' | 'lives' | 'gone';
   wanted: boolean;
-  /** Since when it has had these times, if that is known. Older runs continue. */
-  since: number;
   /** The latest occurrence that was checked, and whether its run is missing. */
   due: number;
   missing: boolean;
@@ -138,8 +136,7 @@ export class ScheduleWorld implements Tap {
       const all = live.get(id) ?? [];
       const schedules = all.filter((pick) => pick === id).length;
       const runs = all.length - schedules;
-      const recent = all.filter((pick) => Date.parse(pick.split('@')[1] ?? '') >= schedule.since).length;
-      if (schedules > 1 || recent > 1)
+      if (schedules > 1 || runs > 1)
         throw new InvariantViolation(`duplicate schedules or runs: ${all.join()}`);
       if (schedule.phase === 'lives' && schedules === 0)
         throw new InvariantViolation(`${id} does not repeat any more`);
@@ -179,7 +176,6 @@ export class ScheduleWorld implements Tap {
       fields,
       phase: 'asked',
       wanted: true,
-      since: Infinity,
       due: 0,
       missing: false,
       wasRunning: false,
@@ -189,12 +185,10 @@ export class ScheduleWorld implements Tap {
   /** Cancels a schedule, changes its times, or publishes it again. */
   private change(schedule: ScheduleState): void {
     if (schedule.phase === 'asked') return;
-    const { fields, wanted, since } = schedule;
+    const { fields, wanted } = schedule;
     if (wanted && this.random.chance(0.5))
       return void Object.assign(schedule, { wanted: false, phase: 'asked' });
-    Object.assign(schedule, this.begin(fields.id, fields.to));
-    // Nothing has changed.
-    if (wanted && schedule.fields.repeat.cron === fields.repeat.cron) schedule.since = since;
+    Object.assign(schedule, this.begin(fields.id, fields.to), { wasRunning: schedule.wasRunning });
   }
 
   /** Repeats an unacknowledged publish or cancellation. */
@@ -207,7 +201,6 @@ export class ScheduleWorld implements Tap {
       schedule.phase = phase;
       // The first time is after now.
       schedule.due = this.clock.now();
-      schedule.since = Math.min(schedule.since, schedule.due);
     };
     if (schedule.wanted) return this.publish(schedule.fields, answered('lives'));
     const owner = this.process.broker!.servedHere(to);

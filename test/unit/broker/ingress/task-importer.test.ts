@@ -27,6 +27,11 @@ test('a ledger that an owner could not encode again is refused', () => {
   expect(withCost(MAX_UINT64)).toThrow(expect.objectContaining({ code: 'invalid', field: 'extensions' }));
 });
 
+test('a stored schedule may have an abbreviated time zone', () => {
+  const value = taskBytes({ id: 'tea', to: 'ann', repeat: { cron: '0 17 * * *', timeZone: 'BST' } });
+  expect(importing({ mailbox: 'ann', content: { case: 'task', value } })).not.toThrow();
+});
+
 test('a result with a protobuf group, which an owner could not read, is refused', () => {
   const content = { case: 'result', value: Buffer.of(0xa3, 6, 0xa4, 6) } as const;
   expect(importing({ mailbox: 'reply:ann', resultId: 'a', content })).toThrow(

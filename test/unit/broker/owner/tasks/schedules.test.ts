@@ -1,8 +1,9 @@
 import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { fieldsOf } from '../../../../../src/broker/owner/base/task-fields.ts';
 import { CancelOutcome } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import { runOf } from '../../../../../src/wire/native/tasks/task-scan.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
-import { MaintenanceFixture, NEVER } from '../../../../support/fixtures/maintenance-fixture.ts';
+import { EAGER, MaintenanceFixture } from '../../../../support/fixtures/maintenance-fixture.ts';
 import { PoolsFixture } from '../../../../support/fixtures/pools-fixture.ts';
 
 const HOUR = 3_600_000;
@@ -128,6 +129,90 @@ describe('replayed runs', () => {
   });
 });
 
+describe('a changed schedule', () => {
+  const HOURLY = { ...DAILY, serialKey: 'acme', repeat: { cron: '30 * * * *', timeZone: 'UTC' } };
+  const owner = () => pools.owners[pools.tasks[0]!.shard]!;
+  const slotOf = (id: string): number =>
+    [...owner().state.tasks.slots()].find((slot) => fieldsOf(owner().state, slot).id === id)!;
+  const unfinished = () => owner().tasks.schedules.unfinishedRun(slotOf('daily'));
+  const restart = (): void => pools.start(owner().shard);
+  const migrate = (): void => {
+    pools.applyRules([{ agents: 'planner', pool: 'other' }], true);
+    pools.settle();
+  };
+
+  describe.each([
+    ['its first serial key', {}],
+    ['another serial key', { serialKey: 'former' }],
+  ])('with %s', (_, key) => {
+    test.each([
+      ['at once', () => {}],
+      ['after a restart', restart],
+      ['after a migration', migrate],
+      ['after it was cancelled', () => (pools.cancel('planner', 'daily'), pools.publish(HOURLY))],
+    ])('skips occurrences until its earlier run ends: %s', (_, disturb) => {
+      pools.publish({ ...DAILY, ...key });
+      pools.clock.advance(HOUR);
+      pools.publish(HOURLY);
+      disturb();
+      pools.clock.advance(2 * HOUR);
+      expect(ids()).toEqual(['daily', FIRST]);
+      expect(unfinished()).toBe(FIRST);
+      pools.complete(FIRST!);
+      pools.clock.advance(HOUR);
+      expect(ids()).toEqual(['daily', 'daily@2001-09-09T05:30:00Z']);
+    });
+  });
+
+  test.each([
+    ['the same owner', () => {}],
+    ['a new owner', restart],
+  ])('knows a run that is still in the outbox, under %s', (_, disturb) => {
+    pools.publish(DAILY);
+    jest.spyOn(pools.ingress, 'forward').mockImplementation(() => {});
+    pools.clock.advance(HOUR);
+    pools.publish(HOURLY);
+    disturb();
+    expect([ids(), unfinished()]).toEqual([['daily'], FIRST]);
+  });
+
+  test('knows a run that is not in the log yet', () => {
+    pools.publish(DAILY);
+    using _slow = jest.spyOn(owner().log.logWriter, 'touch').mockImplementation(() => {});
+    pools.clock.advance(HOUR);
+    pools.publish(HOURLY);
+    expect([ids(), unfinished()]).toEqual([['daily'], FIRST]);
+  });
+
+  test('knows its run after a compaction has removed the former schedule', () => {
+    const shard = new MaintenanceFixture(EAGER);
+    shard.publish(DAILY);
+    const { last } = shard.log.extent(0);
+    const bytes = taskRecord(shard.clock.now(), runOf(taskBytes(DAILY), FIRST!));
+    shard.log.append(0, { subject: 'tasks', bytes, id: '' }, () => {});
+    shard.clock.advance(100);
+    shard.publish(HOURLY);
+    shard.maintain(10);
+    expect(shard.log.extent(0).first).toBeGreaterThan(last);
+    shard.restart();
+    shard.clock.advance(2 * HOUR);
+    expect(shard.owner.tasks.schedules.unfinishedRun(shard.tasks.get('daily')!)).toBe(FIRST);
+    expect(shard.forwarding).toEqual([]);
+  });
+
+  test('waits for a replayed run only if their serial keys differ', () => {
+    pools.publish(DAILY);
+    pools.clock.advance(HOUR);
+    pools.deadLetter(FIRST!);
+    pools.publish({ ...DAILY, repeat: HOURLY.repeat });
+    owner().tasks.repairs.redrive(slotOf(FIRST!), pools.clock.now());
+    pools.clock.advance(5);
+    expect(unfinished()).toBeUndefined();
+    pools.publish(HOURLY);
+    expect(unfinished()).toBe(FIRST);
+  });
+});
+
 describe('schedules', () => {
   test('a schedule creates a run at each occurrence, unless the previous run is live', () => {
     pools.publish(DAILY);
@@ -181,7 +266,6 @@ describe('schedules', () => {
       { ...DAILY, headers: { traceparent: 'one' } },
       { ...DAILY, headers: { traceparent: 'two' } },
     );
-    // A replaced schedule would have forgotten its live run.
     pools.clock.advance(24 * HOUR);
     expect(ids()).toEqual(['daily', FIRST]);
   });
@@ -300,10 +384,12 @@ describe('schedules', () => {
   });
 });
 
-test('the owner warns of a schedule with an abbreviated time zone', () => {
-  const shard = new MaintenanceFixture(NEVER);
-  shard.publish(DAILY, { ...DAILY, id: 'tea', repeat: { cron: '0 17 * * *', timeZone: 'BST' } });
-  expect(shard.warnings).toEqual([
-    { namespace: 'default', mailbox: 'planner', task: 'tea', message: expect.stringContaining('Asia/Dhaka') },
-  ]);
+test('a stored schedule with an abbreviated time zone keeps its times', () => {
+  const task = taskBytes({ ...DAILY, repeat: { cron: '0 9 * * *', timeZone: 'BST' } });
+  const bytes = taskRecord(pools.clock.now(), task);
+  pools.log.append(pools.gatewayMap.shardOf('planner'), { subject: 'tasks', bytes, id: '' }, () => {});
+  pools.clock.advance(HOUR);
+  pools.complete('daily@2001-09-08T03:00:00Z');
+  pools.clock.advance(HOUR);
+  expect(ids()).toEqual(['daily', 'daily@2001-09-09T03:00:00Z']);
 });
