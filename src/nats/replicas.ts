@@ -1,12 +1,17 @@
 import type { ClusterInfo, PeerInfo } from 'nats';
 import { nanos } from 'nats';
 
-/** A follower answers its leader each second. After this silence, it counts as disconnected. */
-const CONTACT_NANOS = nanos(3000);
+/** A follower answers its leader each second. After this silence, in milliseconds, it counts as disconnected. */
+export const CONTACT_MS = 3000;
 
 /** Whether the leader of a stream has lost the contact with this follower. */
 export function isDisconnected({ offline, active }: PeerInfo): boolean {
-  return offline === true || active >= CONTACT_NANOS;
+  return offline === true || active >= nanos(CONTACT_MS);
+}
+
+/** Whether a new leader has not heard from this follower yet. NATS then reports the whole log as its lag. */
+export function isUnheard({ active, current }: PeerInfo): boolean {
+  return active === 0 && !current;
 }
 
 /**
@@ -16,7 +21,6 @@ export function isDisconnected({ offline, active }: PeerInfo): boolean {
 export function hasQuorum(cluster: ClusterInfo | undefined): boolean {
   if (cluster === undefined) return true;
   const { leader = '', replicas = [] } = cluster;
-  // `active` is 0 for a follower that a new leader has not heard yet.
-  const inContact = replicas.filter((one) => !isDisconnected(one) && (one.active > 0 || one.current));
+  const inContact = replicas.filter((one) => !isDisconnected(one) && !isUnheard(one));
   return leader !== '' && 2 * (1 + inContact.length) > 1 + replicas.length;
 }

@@ -65,7 +65,8 @@ export class ServerMonitor implements ConnectionMonitor {
   #suspectRounds = 0;
   /** The stream's leader, if the stream has replicas. Without replicas, an answer does not tell where the majority is. */
   #leader: string | undefined;
-  #replicas = 1;
+  /** The servers that store the stream. */
+  #peers: ReadonlySet<string> = new Set();
   /** Whether a majority of the servers is near, but gets late answers from the leader. */
   #isLeaderFar = false;
   #isBusToMove = false;
@@ -177,7 +178,10 @@ export class ServerMonitor implements ConnectionMonitor {
       round.answered.add(server);
       this.#health.heard(server);
       this.#leader = cluster?.replicas?.length ? cluster.leader : undefined;
-      this.#replicas = 1 + (cluster?.replicas?.length ?? 0);
+      this.#peers = new Set([
+        cluster?.leader ?? server,
+        ...(cluster?.replicas ?? []).map(({ name }) => name),
+      ]);
       this.problems.observe(cluster);
     } catch (error) {
       const { code, message } = fromNatsError(error, `requesting ${subject}`);
@@ -219,12 +223,14 @@ export class ServerMonitor implements ConnectionMonitor {
   }
 
   #judgeLeader(connected: readonly Monitored[]): void {
-    const { near, answered } = this.#round;
+    const { probed, near, answered } = this.#round;
     const leader = this.#leader;
     const isLate = (server: string): boolean =>
       server !== leader && this.#health.silentRounds(server) <= SUSPECT_ROUNDS;
+    // A cluster may have more servers than the stream has replicas.
+    const servers = probed.union(this.#peers).size;
     this.#isLeaderFar =
-      leader !== undefined && 2 * [...near.difference(answered)].filter(isLate).length > this.#replicas;
+      leader !== undefined && 2 * [...near.difference(answered)].filter(isLate).length > servers;
     // The other roles log a refusal as a fault.
     const via = connected.find(({ role }) => role === 'writing');
     if (via && leader !== undefined)

@@ -1,7 +1,8 @@
-import type { ClusterInfo } from 'nats';
+import type { ClusterInfo, PeerInfo } from 'nats';
+import { millis } from 'nats';
 import type { Clock } from '../std/clock.ts';
 import type { Logger } from '../std/logger.ts';
-import { hasQuorum, isDisconnected } from './replicas.ts';
+import { CONTACT_MS, hasQuorum, isDisconnected, isUnheard } from './replicas.ts';
 
 /**
  * - `unresponsive`: a broker gets no timely answer from JetStream through the server
@@ -22,6 +23,8 @@ const EXPIRY_MS = 30_000;
 const CURRENT_MS = 5000;
 /** A follower that is so many operations behind is lagging. A broker has at most two appends to a stream in flight. */
 const MAX_LAG = 200;
+/** A server must be heard this long after it fell behind, in milliseconds, because the leader's answer may be old. */
+const ALIVE_MS = 1000;
 
 const WARNINGS: Readonly<Record<NatsProblemKind, string>> = {
   unresponsive:
@@ -36,6 +39,10 @@ export class ServerProblems {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #problems = new Map<string, NatsProblem & { readonly seenAt: number }>();
+  /** When each server fell behind, until it is known whether it runs. */
+  readonly #behindSince = new Map<string, number>();
+  /** Since when a new leader has missed each server, while no other leader has heard it. */
+  readonly #unheardSince = new Map<string, number>();
 
   constructor(clock: Clock, logger: Logger) {
     this.#clock = clock;
@@ -64,6 +71,11 @@ export class ServerProblems {
     this.#problems.set(key, { server, problem, seenAt: this.#clock.elapsed() });
   }
 
+  /** Call when a replica is behind. So is that of a crashed server, so it is `lagging` only once it is heard again. */
+  fellBehind(server: string): void {
+    if (!this.#behindSince.has(server)) this.#behindSince.set(server, this.#clock.elapsed());
+  }
+
   /** Call when the server is seen without the problem. */
   clear(server: string, problem: NatsProblemKind): void {
     if (this.#problems.delete(`${problem} ${server}`))
@@ -77,10 +89,30 @@ export class ServerProblems {
   observe(cluster: ClusterInfo | undefined): void {
     this.#expire();
     if (!hasQuorum(cluster)) return;
-    for (const follower of cluster?.replicas ?? []) {
-      if (isDisconnected(follower)) this.report(follower.name, 'disconnected');
-      else if (follower.lag > MAX_LAG) this.report(follower.name, 'lagging');
+    for (const follower of cluster?.replicas ?? []) this.#observeFollower(follower);
+  }
+
+  #observeFollower(follower: PeerInfo): void {
+    const { name, active, lag } = follower;
+    const now = this.#clock.elapsed();
+    if (isDisconnected(follower)) return this.#reportDisconnected(name);
+    if (isUnheard(follower)) {
+      const since = this.#unheardSince.get(name) ?? now;
+      this.#unheardSince.set(name, since);
+      if (now - since >= CONTACT_MS) this.#reportDisconnected(name);
+      return;
     }
+    this.#unheardSince.delete(name);
+    if (now - millis(active) - (this.#behindSince.get(name) ?? Infinity) >= ALIVE_MS) {
+      this.#behindSince.delete(name);
+      this.report(name, 'lagging');
+    }
+    if (lag > MAX_LAG) this.fellBehind(name);
+  }
+
+  #reportDisconnected(server: string): void {
+    this.#behindSince.delete(server);
+    this.report(server, 'disconnected');
   }
 
   #expire(): void {

@@ -362,7 +362,7 @@ export class JetStreamLog implements Log {
           { shard, server, records: stream.lag },
           'a reader leaves a replica that is behind its leader',
         );
-        this.options.monitor?.problems.report(server, 'lagging');
+        this.options.monitor?.problems.fellBehind(server);
       },
     });
     stream.readers.add(reading);

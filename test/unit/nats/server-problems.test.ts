@@ -10,7 +10,7 @@ const FOLLOWERS = {
   busy: { current: false, active: nanos(2), lag: 3 },
   silent: { current: true, active: nanos(4000) },
   offline: { current: false, active: 0, offline: true },
-  unheard: { current: false, active: 0 },
+  unheard: { current: false, active: 0, lag: 900 },
   behind: { current: false, active: nanos(300), lag: 900 },
 };
 
@@ -27,7 +27,7 @@ test.each([
   [['healthy', 'unheard'], true, []],
   [['healthy', 'silent'], true, [{ server: 'n2', problem: 'disconnected' }]],
   [['offline', 'busy'], true, [{ server: 'n1', problem: 'disconnected' }]],
-  [['healthy', 'behind'], true, [{ server: 'n2', problem: 'lagging' }]],
+  [['healthy', 'behind'], true, []],
   [['silent', 'silent'], false, []],
   [['offline', 'unheard'], false, []],
   [['healthy', 'silent', 'silent', 'offline'], false, []],
@@ -36,6 +36,35 @@ test.each([
   problems.observe(streamWith(...followers));
   expect(hasQuorum(streamWith(...followers))).toBe(isQuorate);
   expect(problems.list()).toEqual(revealed);
+});
+
+test.each([
+  ['behind', 'lagging'],
+  ['unheard', 'disconnected'],
+])('a follower that stays %s is only %s', (follower, problem) => {
+  const clock = new VirtualClock();
+  const problems = new ServerProblems(clock, silent);
+  for (let second = 0; second < 4; second++) {
+    problems.observe(streamWith('healthy', follower));
+    clock.advance(1000);
+  }
+  expect(problems.list()).toEqual([{ server: 'n2', problem }]);
+});
+
+test.each([
+  ['is heard again', () => 400, 'lagging'],
+  ['is not heard again', (second: number) => 400 + 1000 * second, 'disconnected'],
+])('a server whose reader was behind, and that %s, has one problem', (_, silentMs, problem) => {
+  const clock = new VirtualClock();
+  const problems = new ServerProblems(clock, silent);
+  problems.fellBehind('n2');
+  for (let second = 0; second < 5; second++) {
+    const stream = streamWith('healthy', 'healthy');
+    stream.replicas[1].active = nanos(silentMs(second));
+    problems.observe(stream);
+    clock.advance(1000);
+  }
+  expect(problems.list()).toEqual([{ server: 'n2', problem }]);
 });
 
 test('a stream without a leader has no quorum', () => {
@@ -61,7 +90,8 @@ test('a problem is logged once, and ends half a minute after it was last seen', 
 test('a server that has returned is still listed, but is not disconnected now', () => {
   const clock = new VirtualClock();
   const problems = new ServerProblems(clock, silent);
-  problems.observe(streamWith('healthy', 'silent', 'behind'));
+  problems.observe(streamWith('healthy', 'silent'));
+  problems.report('n1', 'lagging');
   expect(problems.disconnectedNow()).toEqual(['n2']);
   clock.advance(6000);
   expect(problems.disconnectedNow()).toEqual([]);
