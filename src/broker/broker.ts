@@ -23,6 +23,7 @@ import type { BrokerLimits, BrokerOptions } from './broker-options.ts';
 import { CapacityTracker } from './ingress/capacity.ts';
 import { Ingress } from './ingress/ingress.ts';
 import { MemoryWatermark } from './ingress/memory-watermark.ts';
+import { UnreadBacklogs } from './ingress/unread-backlogs.ts';
 import { PartitionAdvisor } from './ingress/partition-advisor.ts';
 import type { Intake } from './ingress/tracing.ts';
 import { KeyMigration } from './shards/key-migration.ts';
@@ -63,6 +64,7 @@ import { RejectionCheck } from './tasks/rejection-check.ts';
 import { Reservations } from './tasks/reservations.ts';
 import { WaitEnds } from './tasks/wait-ends.ts';
 import { ScheduleRunner } from './tasks/run-schedule.ts';
+import { ResultReleaser } from './tasks/result-release.ts';
 import { Waker } from './tasks/wake.ts';
 import { BudgetKeeper } from './trees/budget-keeper.ts';
 import { ChildCreator } from './trees/child-creator.ts';
@@ -97,6 +99,7 @@ export class Broker {
   readonly router: Router;
   /** How full the shards are, here and on other brokers. */
   readonly capacity: CapacityTracker;
+  readonly unread: UnreadBacklogs;
   readonly advisor: PartitionAdvisor;
   readonly history: History;
   readonly streamLimits: StreamLimits;
@@ -106,6 +109,7 @@ export class Broker {
   readonly events: EventReader;
   readonly inputs: Inputs;
   readonly waker: Waker;
+  readonly releaser: ResultReleaser;
   readonly scheduleRunner: ScheduleRunner;
   readonly reservations: Reservations;
   readonly waitEnds: WaitEnds;
@@ -177,6 +181,7 @@ export class Broker {
       heap: options.heap,
       mark: options.memoryMark ?? ((): number => options.limits.memoryHighWaterBytes),
     });
+    this.unread = new UnreadBacklogs({ ...parts, memory: this.memory, owners: () => this.owners });
     this.overload = new Overload({
       clock,
       unwrittenBytes: () => this.ingress.waitingBytes + this.cache.excessBytes,
@@ -218,6 +223,7 @@ export class Broker {
       capacity: {
         logFull: (shard, waiting) => this.capacity.logFull(shard, waiting),
         full: (shard, mailbox) => this.capacity.full(shard, mailbox),
+        unreadFull: (mailbox, requester) => this.unread.refusal(mailbox, requester),
         recordsFull: (shard, mailbox) => this.capacity.recordsFull(shard, mailbox),
         duplicateCheck: (shard, hashes, respond) => this.duplicateCheck.check(shard, hashes, respond),
         closed: () => this.closed(),
@@ -286,6 +292,7 @@ export class Broker {
       shards: this.shards,
       limits: options.limits,
       memory: this.memory,
+      unread: this.unread,
     });
     this.advisor = new PartitionAdvisor({
       ...parts,
@@ -303,7 +310,10 @@ export class Broker {
       nearLimit: (shard, namespace) => options.nearQuota?.(namespace) ?? this.capacity.nearLimit(shard),
       compaction: options.compaction,
       everyMs: options.maintenanceMs ?? MAINTENANCE_MS,
-      onStep: () => this.memory.check(),
+      onStep: () => {
+        this.memory.check();
+        this.unread.check();
+      },
     });
     this.relay = new RelayClient({
       ...parts,
@@ -346,6 +356,7 @@ export class Broker {
     this.treeUpdates = new TreeUpdates(this.router, this);
     this.inputs = new Inputs(this.router, this, this.records, this.treeUpdates, random);
     this.waker = new Waker(this.router, this);
+    this.releaser = new ResultReleaser(this.router, this, this.records);
     this.scheduleRunner = new ScheduleRunner(this.router, this);
     this.reservations = new Reservations(this.router);
     this.waitEnds = new WaitEnds(this.router);

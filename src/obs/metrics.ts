@@ -14,11 +14,10 @@ const MAX_LABEL_VALUES = 100;
 /** Default number of namespaces with metrics of their own. */
 const DEFAULT_MAX_NAMESPACES = 100;
 
-/** The limits that delete in any deployment. Others, such as `data.maxBytes`, delete only when room is needed. */
-const DELETING_LIMITS = [
-  ...['deadLetterMs', 'deadPerMailbox', 'resultMs', 'resultsPerMailbox'].map((key) => `retention.${key}`),
-  'limits.shardStreamBytes',
-];
+/** The limits that delete in any deployment. */
+const DELETING_LIMITS = ['deadLetterMs', 'deadPerMailbox', 'resultMs', 'resultsPerMailbox'].map(
+  (key) => `retention.${key}`,
+);
 
 /** Options of {@link Metrics}. */
 export interface MetricsOptions {

@@ -1,4 +1,5 @@
 import type { Capacity } from '../../../src/wire/documents/capacity.ts';
+import { routingKey } from '../../../src/core/mailbox-name.ts';
 import { formatList } from '../format.ts';
 import { MEMORY_FULL } from '../pools/rollout.ts';
 import type { Blocker, ConditionInput } from './input.ts';
@@ -22,7 +23,8 @@ export function memoryLow({ cluster, pools }: ConditionInput): ConditionResult |
         if (capacity === undefined || failure !== undefined) return [];
         const isFull = capacity.memory > fullShare * capacity.memoryHighWater;
         const mailboxes = refusedMailboxes(capacity);
-        return isFull || mailboxes.length > 0 ? [{ pod: name, pool: pool.name, isFull, mailboxes }] : [];
+        const broker = { pod: name, pool: pool.name, isFull, mailboxes, hasUnread: hasUnread(capacity) };
+        return isFull || mailboxes.length > 0 ? [broker] : [];
       }),
     )
     .sort((a, b) => Number(b.isFull) - Number(a.isFull));
@@ -43,18 +45,30 @@ interface LowBroker {
   readonly pool: string;
   readonly isFull: boolean;
   readonly mailboxes: readonly string[];
+  /** Whether results or dead letters are among the refused backlogs. */
+  readonly hasUnread: boolean;
 }
 
-function describe({ pod, pool, isFull, mailboxes }: LowBroker): string {
+function describe(broker: LowBroker): string {
+  const { pod, pool, isFull, mailboxes } = broker;
   const names = formatList(mailboxes);
   const state = isFull
     ? `the memory of ${pod} is full, so it refuses all new tasks`
     : `${pod} is low on memory, so it refuses new tasks for ${names}`;
-  const remedy =
-    mailboxes.length > 0
-      ? `add workers for ${names}, purge the backlog`
-      : 'add workers, read the results that wait';
-  return `${state}: ${remedy}, or raise resources.limits.memory of pool ${pool}`;
+  return `${state}: ${remedyOf(broker, names)}, or raise resources.limits.memory of pool ${pool}`;
+}
+
+function remedyOf(broker: LowBroker, names: string): string {
+  if (broker.hasUnread) return `read, replay or purge what waits in ${names}`;
+  return broker.mailboxes.length > 0
+    ? `add workers for ${names}, purge the backlog`
+    : 'add workers, read the results that wait';
+}
+
+function hasUnread({ shards }: Capacity): boolean {
+  return shards.some(
+    ({ refusedBacklog: { mailbox } = {} }) => mailbox && routingKey(mailbox.name) !== mailbox.name,
+  );
 }
 
 /** The mailboxes with the largest of the refused backlogs, in alphabetical order so that the message is stable. */

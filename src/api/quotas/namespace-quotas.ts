@@ -22,10 +22,7 @@ import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { Ranges } from '../../wire/native/frames/client-frame.ts';
 import { NamespaceMapper } from '../../wire/native/namespace-mapper.ts';
 
-type QuotaBroker = Pick<
-  Broker,
-  'cluster' | 'log' | 'intake' | 'owners' | 'sessions' | 'metrics' | 'maintenance'
->;
+type QuotaBroker = Pick<Broker, 'cluster' | 'log' | 'intake' | 'owners' | 'sessions' | 'metrics'>;
 
 /**
  * Mailbox contents are recounted after `COUNT_MS`, or after `COUNT_TIME_FACTOR` times the duration of the last count if
@@ -40,6 +37,7 @@ const MAX_REPORTED = 1000;
 /** Above this many namespaces, those without sessions on this broker are evicted. */
 const MAX_CACHED = 10_000;
 const RETRY_MS = 1000;
+const CURE = 'add workers, read the results, or purge the dead letters that agenthub mailboxes lists';
 
 interface SessionUsage {
   sessions: number;
@@ -74,8 +72,6 @@ export class NamespaceQuotas {
   private readonly quotas = new Map<string, NamespaceQuota>();
   private readonly defaultQuota: NamespaceQuota;
   private mailboxUsage: ReadonlyMap<string, Stored> = new Map();
-  /** The part of {@link mailboxUsage} that retention deletes when its room is needed. */
-  private surplus: ReadonlyMap<string, Stored> = new Map();
   private mailboxesCountedAt = -Infinity;
   /** How long the last count of the mailboxes stays valid, in milliseconds. */
   private mailboxCountValidMs = 0;
@@ -142,26 +138,12 @@ export class NamespaceQuotas {
     );
   }
 
-  /** Like {@link localUsage}, without the surplus of dead letters, which must never cause a refusal. */
-  private chargedUsage(namespace: string): Usage {
-    const usage = this.localUsage(namespace);
-    usage.queued -= this.surplus.get(namespace)?.queued ?? 0;
-    usage.queuedBytes -= this.surplus.get(namespace)?.queuedBytes ?? 0;
-    return usage;
-  }
-
-  /** The bytes of the surplus of all namespaces on this broker. */
-  surplusBytes(): number {
-    this.countMailboxes();
-    return this.surplus.values().reduce((sum, { queuedBytes }) => sum + queuedBytes, 0);
-  }
-
   /**
    * The usage of a namespace in the whole cluster that counts against its limits. The values of other brokers can be half
    * a second old.
    */
   clusterUsage(namespace: string): Usage {
-    const sum = this.chargedUsage(namespace);
+    const sum = this.localUsage(namespace);
     const { cluster } = this.broker;
     for (const { id } of cluster.members()) {
       if (id === cluster.self) continue;
@@ -179,10 +161,8 @@ export class NamespaceQuotas {
   /** The configuration key of a limit on the stored entries of a namespace that is nearly reached, if there is one. */
   nearLimit(namespace: string): string | undefined {
     const { limits } = this.settingsOf(namespace);
-    const stored = (what: keyof Stored): number =>
-      this.clusterUsage(namespace)[what] + (this.surplus.get(namespace)?.[what] ?? 0);
     const near = (['queued', 'queuedBytes'] as const).find(
-      (what) => limits[what] < Infinity && stored(what) > limits[what] * NEAR_SHARE,
+      (what) => limits[what] < Infinity && this.clusterUsage(namespace)[what] > limits[what] * NEAR_SHARE,
     );
     return near && `namespaces.${near}`;
   }
@@ -193,7 +173,7 @@ export class NamespaceQuotas {
     const namespaces = this.names()
       .slice(0, MAX_REPORTED)
       .map((name): NamespaceLoad => {
-        const { sessions, agents, queued, queuedBytes } = this.chargedUsage(name);
+        const { sessions, agents, queued, queuedBytes } = this.localUsage(name);
         return [name, sessions, agents, queued, queuedBytes];
       });
     return { namespaces };
@@ -215,7 +195,6 @@ export class NamespaceQuotas {
     const began = clock.elapsed();
     if (began - this.mailboxesCountedAt < this.mailboxCountValidMs) return this.mailboxUsage;
     this.mailboxUsage = storedByNamespace(broker.owners);
-    this.surplus = broker.maintenance.surplus();
     for (const quota of [this.defaultQuota, ...this.quotas.values()]) quota.mailboxesCounted();
     this.mailboxesCountedAt = clock.elapsed();
     this.mailboxCountValidMs = Math.max(COUNT_MS, COUNT_TIME_FACTOR * (this.mailboxesCountedAt - began));
@@ -413,11 +392,15 @@ export class NamespaceQuota {
     if (queued === Infinity && queuedBytes === Infinity) return undefined;
     const used = this.quotas.clusterUsage(this.names.namespace);
     if (used.queued + this.moreQueued >= queued)
-      return this.limitError('queued', `has ${queued} tasks waiting already; add workers`, RETRY_MS);
+      return this.limitError(
+        'queued',
+        `has ${queued} tasks, results and dead letters already; ${CURE}`,
+        RETRY_MS,
+      );
     if (used.queuedBytes + this.moreBytes >= queuedBytes)
       return this.limitError(
         'queuedBytes',
-        `has ${queuedBytes} bytes waiting already; add workers`,
+        `has ${queuedBytes} bytes of tasks, results and dead letters already; ${CURE}`,
         RETRY_MS,
       );
     return undefined;
@@ -428,8 +411,7 @@ export class NamespaceQuota {
     const usage = this.crowdedLog();
     if (!usage) return undefined;
     const held = this.quotas.clusterUsage(this.names.namespace).queuedBytes + this.moreBytes;
-    const total = Math.max(0, usage.total - this.quotas.surplusBytes());
-    if (isWithinShare({ limit: usage.limit, total, own: Math.min(held, total) }, 0)) return undefined;
+    if (isWithinShare({ ...usage, own: Math.min(held, usage.total) }, 0)) return undefined;
     const key = limitKeyOf(this.broker.log.usage(0));
     return storeLimitReached(key, `${shareMessage('the log')}, so add workers`, RETRY_MS);
   }

@@ -1,6 +1,7 @@
 import type { Cluster, LoadReport } from '../../cluster/cluster.ts';
 import { parsePartition, withoutPartition } from '../../core/placement/rules.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
+import { routingKey } from '../../core/mailbox-name.ts';
 import { DEFAULT_NAMESPACE, namespaceOf } from '../../core/namespace.ts';
 import type { Log } from '../../log/log.ts';
 import { limitKeyOf, RESERVED_SHARE } from '../../log/log.ts';
@@ -11,6 +12,7 @@ import { storeLimitReached } from '../../core/nats-storage.ts';
 import { NEAR_SHARE } from '../base/near-limit.ts';
 import { backlogRefusal } from './large-backlogs.ts';
 import type { MemoryWatermark } from './memory-watermark.ts';
+import type { UnreadBacklogs } from './unread-backlogs.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { ShardManager } from '../shards/shard-manager.ts';
 import { historyBehind } from '../owner/streams/stream-quota.ts';
@@ -48,6 +50,7 @@ export interface CapacityTrackerOptions {
   readonly shards: ShardManager;
   readonly limits: MailboxLimits;
   readonly memory: MemoryWatermark;
+  readonly unread: Pick<UnreadBacklogs, 'local'>;
 }
 
 /**
@@ -97,7 +100,7 @@ export class CapacityTracker {
     const owner = shards.owner(shard);
     if (!owner) return this.reportedFull(shard, mailbox);
     const { refusedBacklogs } = memory;
-    if (refusedBacklogs.size > 0 && refusedBacklogs.has(withoutPartition(mailbox)))
+    if (refusedBacklogs.size > 0 && refusedBacklogs.has(withoutPartition(mailbox)) && isForTasks(mailbox))
       return backlogRefusal(mailbox);
     const { mailboxes, tasks, bytes } = owner.state;
     const hasRoom = tasks.count < limits.mailboxDepth && bytes < limits.mailboxBytes;
@@ -189,7 +192,7 @@ export class CapacityTracker {
 
   /** The part of the load report that other brokers need to accept tasks for this broker's shards. */
   loadReport(): Pick<LoadReport, 'full' | 'crowded' | 'recipients' | 'recipientsOf'> {
-    const full: (readonly [number, string, string])[] = [];
+    const full = this.options.unread.local.slice(0, MAX_REPORTED_FULL);
     const counts: (readonly [number, number])[] = [];
     const recipientsOf: (readonly [number, string, number])[] = [];
     for (const owner of this.options.shards.owners) {
@@ -256,6 +259,7 @@ export class CapacityTracker {
     const refused = new Set(
       memory.refusedBacklogs
         .keys()
+        .filter(isForTasks)
         .flatMap((mailbox) => shardMap.partitions(mailbox))
         .filter((name) => shardMap.shardOf(name) === shard),
     );
@@ -269,10 +273,15 @@ export class CapacityTracker {
     const claim = cluster.claim(shard);
     const full = claim && cluster.loadReport(claim.broker)?.full;
     const reached = full?.find(([of, name]) => of === shard && name === mailbox);
-    if (mailbox !== '' && reached?.[2] === 'limits.memoryHighWaterBytes') return backlogRefusal(mailbox);
+    if (mailbox !== '' && reached?.[2] === 'limits.memoryHighWaterBytes' && isForTasks(mailbox))
+      return backlogRefusal(mailbox);
     const what = mailbox === '' ? 'the owner of its shard' : `the mailbox ${mailbox}`;
     return reached && storeLimitReached(reached[2], `${what} is full; add workers`, 1000);
   }
+}
+
+function isForTasks(mailbox: string): boolean {
+  return routingKey(mailbox) === mailbox;
 }
 
 function hasManyEvents({ streams }: Owner): boolean {

@@ -2,13 +2,10 @@ import type { Log } from '../../log/log.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import type { ByteWriter } from '../../wire/codec/bytes.ts';
 import { RESERVED_SHARE } from '../../log/log.ts';
-import { NEAR_SHARE } from '../base/near-limit.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { ShardManager } from './shard-manager.ts';
 import type { CompactionPolicy } from '../owner/log/compactor.ts';
 import { Compactor } from '../owner/log/compactor.ts';
-import type { Surplus } from '../owner/tasks/count-limits.ts';
-import { surplusByNamespace } from '../owner/tasks/count-limits.ts';
 import type { Retention } from '../owner/tasks/retention.ts';
 import { RetentionSweeper } from '../owner/tasks/retention.ts';
 import type { SubtaskResultsOptions } from '../owner/tasks/subtask-results.ts';
@@ -68,12 +65,6 @@ export class MaintenanceScheduler {
     return this.jobs.get(owner)!.compactor;
   }
 
-  /** The dead letters of each namespace that stay in the local shards only while there is room. */
-  surplus(): Map<string, Surplus> {
-    const shards = this.jobs.keys().map(({ state }) => state.mailboxes);
-    return surplusByNamespace(shards, this.options.retention);
-  }
-
   start(): void {
     if (this.stopped) return;
     const { clock, shards, everyMs } = this.options;
@@ -121,11 +112,9 @@ export class MaintenanceScheduler {
 
   /** Compacts logs that are filling up at once, and resumes deliveries when there is room again. */
   private checkCapacity(): void {
-    for (const [owner, { compactor, sweeper }] of this.jobs) {
+    for (const [owner, { compactor }] of this.jobs) {
       const { taken, limit } = this.options.log.usage(owner.shard);
-      // A surplus may have been deleted for lack of memory, and an urgent compaction takes much of that.
-      if (taken > limit * (1 - RESERVED_SHARE) * (sweeper.isFreeingRoom ? NEAR_SHARE : 1))
-        compactor.reclaim();
+      if (taken > limit * (1 - RESERVED_SHARE)) compactor.reclaim();
       if (!this.blocked.has(owner.shard) || this.deliveryBlocked(owner.shard)) continue;
       this.blocked.delete(owner.shard);
       owner.delivery.dispatcher.pollAll();

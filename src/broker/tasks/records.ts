@@ -96,7 +96,8 @@ export class RecordReader {
     else this.getStored(task, onValue(done, choose));
   }
 
-  private getStored(task: TaskName, done: Done<RecordParts | undefined>): void {
+  /** Reads the record that the history has stored, if there is one. */
+  getStored(task: TaskName, done: Done<RecordParts | undefined>): void {
     const { records } = this.history;
     if (!records) return done(undefined, undefined);
     if (this.reading === MAX_READS) return void this.waiting.push(() => this.getStored(task, done));

@@ -33,8 +33,6 @@ const UNLIMITED_RETENTION = {
   taskMs: Infinity,
   resultMs: Infinity,
   deadLetterMs: Infinity,
-  deadPerMailbox: Infinity,
-  resultsPerMailbox: Infinity,
   payloadGraceMs: Infinity,
 };
 

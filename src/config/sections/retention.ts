@@ -22,12 +22,11 @@ export function retentionSection() {
     deadLetterMs: key(duration(SECOND, YEAR), '14d', 'Retention of dead letters.'),
     deadPerMailbox: optional(
       count(0, 100_000_000),
-      'Maximum number of dead letters of one mailbox. The oldest are deleted first. Default: those beyond 10,000 are deleted only when their room is needed.',
+      'Maximum number of dead letters of one mailbox. The oldest are deleted first. Default: no limit.',
     ),
-    resultsPerMailbox: key(
+    resultsPerMailbox: optional(
       count(1, 100_000_000),
-      '100000',
-      'Maximum number of waiting results of one agent, and of kept results of one mailbox. The oldest are deleted first.',
+      'Maximum number of waiting results of one agent, and of kept results of one mailbox. The oldest are deleted first. Default: no limit.',
     ),
   });
 }

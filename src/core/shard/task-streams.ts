@@ -48,6 +48,13 @@ export class TaskStreams {
     return this.bySlot.size === 0 ? undefined : this.bySlot.get(slot);
   }
 
+  /** The streams of the tasks in these slots. */
+  *of(slots: ReadonlyMap<number, unknown>): Generator<readonly [slot: number, stream: TaskStream]> {
+    const { bySlot } = this;
+    for (const slot of (slots.size < bySlot.size ? slots : bySlot).keys())
+      if (slots.has(slot) && bySlot.has(slot)) yield [slot, bySlot.get(slot)!];
+  }
+
   /** The part of {@link bytes} that belongs to the namespace of the task in this slot. */
   namespaceBytes(slot: number): number {
     return this.byNamespace.get(this.namespaceOf(slot)) ?? 0;

@@ -4,6 +4,7 @@ import type { Log } from '../../../log/log.ts';
 import type { HubError } from '../../../std/errors.ts';
 import { limitReached } from '../../../std/errors.ts';
 import type { LogWriter } from '../log/log-writer.ts';
+import { DeadEvents } from './dead-events.ts';
 import type { StreamLimits } from './stream-limits.ts';
 
 /** Events may take 1/4 of a log's capacity, so that they never keep plain tasks out. */
@@ -11,8 +12,10 @@ const LOG_SHARE = 4;
 /** A namespace that holds less than 1/16 of a full quota may exceed it by half, so that one tenant can't fail the others. */
 const SMALL_SHARE = 16;
 const OVERDRAFT = 1.5;
-/** Early inputs are refused from this share of the quota. Dead letters alone may use half. */
+/** Early inputs are refused from this share of the quota. */
 const EARLY_SHARE = 0.75;
+/** Below this share of the quota no decision depends on the events of dead letters, so they are not counted. */
+const UNCOUNTED_SHARE = 1 / 8;
 /** Failed attempts may take a quarter as much as events, in addition to them, and at most 16 MiB. */
 const FAILURE_SHARE = 4;
 const MAX_FAILURE_BYTES = 16 * 1024 * 1024;
@@ -32,27 +35,23 @@ export interface StreamQuotaOptions {
 }
 
 /**
- * Bounds the events and pending task records of a shard. They need a quota of their own, because the appends of an
- * owner bypass the size limit of the log.
+ * Bounds the events of a shard's unfinished tasks, and its pending task records. They need a quota of their own, because the
+ * appends of an owner bypass the size limit of the log. The events of dead letters count as a backlog of their mailbox instead.
  */
 export class StreamQuota {
   readonly limits: StreamLimits;
+  readonly deadEvents: DeadEvents;
   private readonly options: StreamQuotaOptions;
 
   constructor(options: StreamQuotaOptions) {
     this.options = options;
     this.limits = options.streamLimits;
+    this.deadEvents = new DeadEvents(options.state);
   }
 
   /** The used share of the quota. */
   get fill(): number {
-    const { streams, records } = this.options.state;
-    return (streams.bytes + records.bytes) / this.bytes;
-  }
-
-  /** How many bytes of events the dead letters of the shard may hold. */
-  get deadLetterBytes(): number {
-    return this.bytes / 2;
+    return (this.liveBytes + this.options.state.records.bytes) / this.bytes;
   }
 
   /** How many bytes of failed attempts the unfinished tasks of the shard may hold. */
@@ -80,7 +79,7 @@ export class StreamQuota {
   /** @throws HubError `exhausted` if a write to the task has to wait for the history or for the log. */
   checkKeepingUp(slot: number): void {
     const { state, logWriter, deliveryBlocked } = this.options;
-    if (state.streams.bytes < this.bytes && this.fill >= 1) {
+    if (this.fill >= 1 && this.liveBytes < this.bytes) {
       const refusal = this.recordsFull(namespaceOf(state.mailboxes.name(state.tasks.mailbox[slot]!)));
       if (refusal) throw refusal;
     }
@@ -89,14 +88,14 @@ export class StreamQuota {
   }
 
   /**
-   * @throws HubError `exhausted`, without a retry delay, if live tasks and dead letters alone use up the quota. Waiting
+   * @throws HubError `exhausted`, without a retry delay, if live tasks alone use up the quota. Waiting
    * would deadlock, because no task could write its way to an end.
    */
   checkNotFull(slot: number): void {
     if (!this.isFull(slot)) return;
     throw limitReached(
       LIMIT,
-      `the tasks and dead letters of this shard hold ${this.bytes} bytes of events already; answer, cancel or purge some, or raise the limit, which is at most a quarter of the shard's share of the log`,
+      `the unfinished tasks of this shard hold ${this.bytes} bytes of events already; answer or cancel some, or raise the limit, which is at most a quarter of the shard's share of the log`,
     );
   }
 
@@ -110,12 +109,19 @@ export class StreamQuota {
       );
   }
 
-  /** Whether live tasks and dead letters alone use up the quota, as far as the namespace of this task may use it. */
+  /** Whether live tasks alone use up the quota, as far as the namespace of this task may use it. */
   isFull(slot: number, share = 1): boolean {
     const bytes = this.bytes * share;
-    const { streams } = this.options.state;
-    if (streams.bytes < bytes) return false;
-    return streams.bytes >= bytes * OVERDRAFT || streams.namespaceBytes(slot) >= bytes / SMALL_SHARE;
+    const { streams, tasks, mailboxes } = this.options.state;
+    if (streams.bytes < bytes || this.liveBytes < bytes) return false;
+    const dead = this.deadEvents.bytes.byNamespace.get(mailboxes.namespace(tasks.mailbox[slot]!)) ?? 0;
+    return this.liveBytes >= bytes * OVERDRAFT || streams.namespaceBytes(slot) - dead >= bytes / SMALL_SHARE;
+  }
+
+  private get liveBytes(): number {
+    const { bytes } = this.options.state.streams;
+    if (bytes === 0 || bytes < this.bytes * UNCOUNTED_SHARE) return bytes;
+    return Math.max(0, bytes - this.deadEvents.bytes.total);
   }
 
   private get bytes(): number {

@@ -1,5 +1,6 @@
 import { isIn, WEBHOOKS_NAMESPACE } from '../../../core/namespace.ts';
 import { Flag, Kind, State } from '../../../core/shard/task-table.ts';
+import { isUnreadResult } from '../../../core/shard/unread-result.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { PendingTransition } from '../log/uncommitted.ts';
 import type { ResultsOwner, SubtaskResultsOptions } from './subtask-results.ts';
@@ -15,16 +16,6 @@ import type { TreeGroup } from '../trees/tree-group.ts';
 
 /** Scanning this many slots takes less than a millisecond. */
 const DEFAULT_SLOTS_PER_SWEEP = 20_000;
-
-/** A larger surplus of a mailbox is deleted in several sweeps, which keeps them short and ends when there is room. */
-const MAX_SURPLUS_PER_SWEEP = 50_000;
-
-/** After a surplus was deleted, a log that is near its limit is compacted urgently for this long, in milliseconds. */
-const RECLAIM_MS = 30_000;
-
-/** Surplus dead letters with events are deleted above this share of the quota, well before inputs are refused. */
-const EVENTS_SHARE = 0.5;
-const EVENTS_LIMIT = 'limits.shardStreamBytes';
 
 /** How long unclaimed tasks, results and dead letters are kept, in milliseconds, and how many per mailbox. */
 export interface Retention extends CountLimits {
@@ -42,7 +33,7 @@ interface SweptOwner extends ResultsOwner, Pick<LedgerOwner, 'afterForwarded'> {
   readonly trees: TreeGroup;
 }
 
-/** Enforces {@link Retention} in a shard: dead-letters old tasks, and deletes old or surplus results and dead letters. */
+/** Enforces {@link Retention} in a shard: dead-letters old tasks, and deletes old or excess results and dead letters. */
 export class RetentionSweeper {
   private readonly owner: SweptOwner;
   private readonly clock: Clock;
@@ -50,9 +41,7 @@ export class RetentionSweeper {
   private readonly slotsPerSweep: number;
   private readonly subtaskResults: SubtaskResults;
   private readonly keptLedgers: KeptLedgers;
-  private readonly nearLimit: SubtaskResultsOptions['nearLimit'];
   private cursor = 0;
-  private freedRoomAt = -Infinity;
   /** When a sweep first saw each task whose requeue has no time in the log, by slot. */
   private readonly firstSeen = new Map<number, { order: number; delivery: number; at: number }>();
 
@@ -69,12 +58,6 @@ export class RetentionSweeper {
     this.slotsPerSweep = slotsPerSweep;
     this.subtaskResults = new SubtaskResults(owner, clock, trees, retention.restoreMs);
     this.keptLedgers = new KeptLedgers(owner, clock, trees, retention.resultMs);
-    this.nearLimit = trees.nearLimit;
-  }
-
-  /** Whether a surplus was deleted lately. Its room in the log is free only after a compaction. */
-  get isFreeingRoom(): boolean {
-    return this.clock.elapsed() - this.freedRoomAt < RECLAIM_MS;
   }
 
   /** Scans the next slots of the task table. Call periodically while the owner serves. */
@@ -91,7 +74,7 @@ export class RetentionSweeper {
     }
     this.cursor = end === tasks.end ? 0 : end;
     this.trim(now);
-    if (state.streams.bytes > 0) this.trimStreams(now);
+    this.owner.streams.quota.deadEvents.expire();
     this.subtaskResults.run();
   }
 
@@ -108,9 +91,9 @@ export class RetentionSweeper {
       const since = isDead ? state.deadLetters.get(slot)!.at : tasks.accepted[slot]!;
       const maxAge = isResult ? 'resultMs' : 'deadLetterMs';
       const isKept = isResult && isDead;
-      // A kept result is a second copy of a result, so its expiry loses nothing.
+      // The history or the requester has another copy of a kept result, so its expiry is routine.
       if (since + this.retention[maxAge] <= now) this.discard(slot, `retention.${maxAge}`, now, isKept);
-      else if (isKept) this.subtaskResults.discardIfShort(slot);
+      else if (isKept && !isUnreadResult(state, slot)) this.subtaskResults.discardIfShort(slot);
     } else if (tasks.kind[slot] !== Kind.schedule && tasks.kind[slot] !== Kind.treeMessage) {
       const what = tasks.state[slot] === State.suspended ? 'got no input' : 'was not delivered';
       // A question with a timeout waits that long, so that its handler can react.
@@ -140,60 +123,22 @@ export class RetentionSweeper {
     return now;
   }
 
-  /** Deletes the oldest dead letters with events if their events take too much of the quota, which would fail new tasks. */
-  private trimStreams(now: number): void {
-    const { state } = this.owner;
-    const { quota } = this.owner.streams;
-    const { repairs } = this.owner.tasks;
-    const { streams, deadLetters } = state;
-    if (streams.bytes <= quota.deadLetterBytes) return;
-    const oldestFirst = [...deadLetters]
-      .filter(([slot]) => (streams.get(slot)?.bytes ?? 0) > 0 && !state.isKept(slot))
-      .sort(([, a], [, b]) => a.at - b.at);
-    let excess = oldestFirst.reduce((sum, [slot]) => sum + streams.get(slot)!.bytes, -quota.deadLetterBytes);
-    for (const [slot] of oldestFirst) {
-      if (excess <= 0) break;
-      excess -= streams.get(slot)!.bytes;
-      repairs.discard(slot, EVENTS_LIMIT, now);
-    }
-  }
-
-  /** The configuration key of the limit for which the excess of a mailbox must be deleted now, if there is one. */
-  private limitOf({ mailbox, setting, isSurplus }: Excess): string | undefined {
-    if (!isSurplus) return `retention.${setting}`;
-    const { state, shard, streams } = this.owner;
-    const near = this.nearLimit(shard, state.mailboxes.namespace(mailbox));
-    // The mailbox remains, so deleting its surplus does not help with the number of mailboxes.
-    if (near !== undefined && near !== 'limits.mailboxes') return near;
-    return streams.quota.fill > EVENTS_SHARE ? EVENTS_LIMIT : undefined;
-  }
-
-  /** Deletes the oldest entries of each mailbox that is above its limit, or whose surplus takes room that is needed. */
+  /** Deletes the oldest entries of each mailbox that is above its limit. */
   private trim(now: number): void {
     const { state } = this.owner;
     const { uncommitted } = this.owner.log;
     const { tasks } = state;
-    const byMailbox = new Map<number, { excess: Excess; limit: string; slots: number[] }>();
-    for (const excess of excessesOf(state.mailboxes, this.retention)) {
-      const limit = this.limitOf(excess);
-      if (limit !== undefined) byMailbox.set(excess.mailbox, { excess, limit, slots: [] });
-    }
+    const byMailbox = new Map<number, Excess & { slots: number[] }>();
+    for (const excess of excessesOf(state.mailboxes, this.retention))
+      byMailbox.set(excess.mailbox, { ...excess, slots: [] });
     if (byMailbox.size === 0) return;
     for (const slot of tasks.slots()) {
       if (tasks.state[slot] !== State.leased && uncommitted.transition[slot] === PendingTransition.none)
         byMailbox.get(tasks.mailbox[slot]!)?.slots.push(slot);
     }
-    for (const { excess, limit, slots } of byMailbox.values()) {
-      const count = Math.min(
-        slots.length - excess.keeps,
-        excess.isSurplus ? MAX_SURPLUS_PER_SWEEP : Infinity,
-      );
-      for (const slot of this.firstToDelete(excess.mailbox, slots, count)) {
-        if (limit === EVENTS_LIMIT && !state.streams.get(slot)?.bytes) continue;
-        this.discard(slot, limit, now);
-        if (excess.isSurplus) this.freedRoomAt = this.clock.elapsed();
-      }
-    }
+    for (const { mailbox, setting, keeps, slots } of byMailbox.values())
+      for (const slot of this.firstToDelete(mailbox, slots, slots.length - keeps))
+        this.discard(slot, `retention.${setting}`, now);
   }
 
   /** The `count` entries of a mailbox that are deleted first, which are usually the oldest. */
@@ -208,7 +153,7 @@ export class RetentionSweeper {
       sortLargestGroupFirst(slots.sort(oldestFirst), (slot) => tasks.type[slot]!);
       return slots.slice(0, count);
     }
-    // A surplus may have millions of entries, and only a typed array sorts that many quickly.
+    // A mailbox may have millions of entries, and only a typed array sorts that many quickly.
     const ages = new Float64Array(slots.map(ageOf));
     const latest = ages.toSorted()[count - 1]!;
     return slots

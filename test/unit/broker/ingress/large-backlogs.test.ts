@@ -27,6 +27,7 @@ function shard(
       offloaded: { bytes: offloadedBytes },
       batches: { retainedBytes },
     } as unknown as StateView,
+    streams: { quota: { deadEvents: { bytes: { total: 0, byNamespace: new Map(), byMailbox: new Map() } } } },
   };
 }
 
@@ -38,7 +39,12 @@ test.each([
   ],
   ['partitions together', [shard(0, { 'type:a~0': [6] }), shard(1, { 'type:a~1': [6] })], ['type:a']],
   ['not running tasks', [shard(0, { a: [1, 50] })], []],
-  ['not results or dead letters', [shard(0, { 'reply:a': [50], 'dead:a': [50] })], []],
+  [
+    'results and dead letters too',
+    [shard(0, { 'reply:a': [50], 'dead:a': [40], 'dead:reply:a': [30] })],
+    ['reply:a', 'dead:a', 'dead:reply:a'],
+  ],
+  ['the reply queues of an agent together', [shard(0, { 'reply:a': [6], 'reply:a#1': [6] })], ['reply:a']],
   ['not payloads that are offloaded', [shard(0, { a: [500], b: [20_000] }, 400 * MIB)], ['b']],
 ])('large backlogs are %s', (_, owners, expected) => {
   expect([...largeBacklogs(owners, { free: (10 * MIB) / 12, released: 0 }).keys()]).toEqual(expected);

@@ -25,8 +25,9 @@ function verdict({
     state: {
       streams,
       records: { bytes: records, byNamespace: new Map([['', records]]) },
+      deadLetters: new Map(),
       tasks: { mailbox: [0] },
-      mailboxes: { name: () => 'planner' },
+      mailboxes: { name: () => 'planner', namespace: () => 'a' },
     },
     logWriter: { isBacklogged },
     streamLimits: { shardStreamBytes: 1600 },

@@ -3,7 +3,7 @@ import { qualified } from '../../../../../src/core/namespace.ts';
 import { Flag } from '../../../../../src/core/shard/task-table.ts';
 import { MaintenanceFixture, NEVER, RETENTION } from '../../../../support/fixtures/maintenance-fixture.ts';
 
-const UNSET = { ...RETENTION, deadPerMailbox: undefined };
+const UNSET = { ...RETENTION, deadPerMailbox: undefined, resultsPerMailbox: undefined };
 
 /** Publishes tasks with the ids 0, 1 and so on, and dead-letters them. */
 function failTasks(shard: MaintenanceFixture, count: number): void {
@@ -13,40 +13,12 @@ function failTasks(shard: MaintenanceFixture, count: number): void {
   shard.clock.advance(100);
 }
 
-describe('dead letters beyond 10,000', () => {
-  test('stay until their room is needed, and then the oldest are deleted', () => {
-    const shard = new MaintenanceFixture(NEVER, 0, UNSET);
-    failTasks(shard, 10_005);
-    shard.maintain(2);
-    shard.nearLimit = 'limits.mailboxes';
-    shard.maintain(2);
-    expect([shard.tasks.size, shard.warnings]).toEqual([10_005, []]);
-    shard.nearLimit = 'data.maxBytes';
-    shard.maintain(2);
-    const ids = [...shard.tasks.keys()];
-    expect([ids.length, ids[0], shard.lostWork]).toEqual([10_000, '5', { 'data.maxBytes': 5 }]);
-    expect(shard.warnings).toMatchObject([{ mailbox: 'dead:planner', limit: 'data.maxBytes', deleted: 5 }]);
-  });
-
-  test('stay while room is short if the configured limit allows them', () => {
-    const shard = new MaintenanceFixture(NEVER, 0, { ...UNSET, deadPerMailbox: 10_003 });
-    failTasks(shard, 10_005);
-    shard.nearLimit = 'data.maxBytes';
-    shard.maintain(2);
-    expect([shard.tasks.size, shard.lostWork]).toEqual([10_003, { 'retention.deadPerMailbox': 2 }]);
-  });
-
-  test('give up the room of their events to live tasks', () => {
-    const shard = new MaintenanceFixture(NEVER, 0, UNSET);
-    failTasks(shard, 10_002);
-    shard.publish({ id: 'live' });
-    const { tasks } = shard;
-    for (const id of ['1', 'live'])
-      shard.owner.state.streams.update(tasks.get(id)!, (stream) => (stream.state = new Uint8Array(300)));
-    shard.maintain(2);
-    expect([shard.tasks.has('0'), shard.tasks.has('1')]).toEqual([true, false]);
-    expect(shard.lostWork).toEqual({ 'limits.shardStreamBytes': 1 });
-  });
+test('without a limit, dead letters stay although room is short', () => {
+  const shard = new MaintenanceFixture(NEVER, 0, UNSET);
+  failTasks(shard, 10_005);
+  shard.nearLimit = 'data.maxBytes';
+  shard.maintain(2);
+  expect([shard.tasks.size, shard.warnings]).toEqual([10_005, []]);
 });
 
 describe('lost work', () => {

@@ -236,21 +236,16 @@ describe('retention', () => {
     expect([...shard.tasks.keys()]).toEqual(['quiet', 'busy-3']);
   });
 
-  test('the oldest dead letters with events are deleted when their events take half of the quota', () => {
+  test('dead letters keep their events, and leave the quota to unfinished tasks', () => {
     const shard = new MaintenanceFixture(NEVER);
     shard.publish({ id: 'a' }, { id: 'b' }, { id: 'live' });
-    for (const slot of shard.tasks.values())
-      shard.owner.state.streams.update(slot, (stream) => (stream.state = new Uint8Array(300)));
-    shard.publish({ id: 'only-cost', to: 'other' });
-    shard.owner.trees.writer.change(shard.tasks.get('only-cost')!, { reportedCost: 5, nodes: [] });
-    shard.deadLetter('only-cost');
-    shard.maintain();
-    shard.deadLetter('b');
-    shard.maintain();
-    expect([...shard.tasks.keys()]).toEqual(['a', 'b', 'live', 'only-cost']);
-    shard.deadLetter('a');
+    const { tasks, owner } = shard;
+    for (const slot of tasks.values())
+      owner.state.streams.update(slot, (stream) => (stream.state = new Uint8Array(600)));
+    const { quota } = owner.streams;
+    expect(quota.isFull(tasks.get('live')!)).toBe(true);
+    for (const id of ['a', 'b']) shard.deadLetter(id);
     shard.maintain(2);
-    expect([...shard.tasks.keys()]).toEqual(['a', 'live', 'only-cost']);
-    expect(shard.discarded).toEqual({ 'limits.shardStreamBytes': 1 });
+    expect([[...shard.tasks.keys()], quota.isFull(tasks.get('live')!)]).toEqual([['a', 'b', 'live'], false]);
   });
 });
