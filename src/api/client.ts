@@ -201,6 +201,14 @@ export class Client {
     });
   }
 
+  /**
+   * Says that the caller has got the whole result of a task, so that a result which was kept until then may be deleted.
+   * Call it only after an authorized read of that result.
+   */
+  releaseResult(task: TaskName): void {
+    this.#services.history.release(task, this.#caller);
+  }
+
   /** Returns a task and its descendants. Authorized like {@link getTask}. */
   getTaskTree(request: pb.GetTaskTreeRequest): Promise<pb.GetTaskTreeResponse> {
     return this.#caller.names.call(request, (qualified) => this.#services.trees.get(qualified, this.#caller));
@@ -407,6 +415,7 @@ export type TaskClient = Pick<
   Client,
   | 'tenant'
   | 'getTask'
+  | 'releaseResult'
   | 'taskActions'
   | 'events'
   | 'readJournal'

@@ -53,7 +53,7 @@ async function readToEnd(task: TaskRef, { cursor, signal, onEvents }: Follower):
   try {
     const { body } = await send('get', '/v1/mailboxes/{mailbox}/tasks/{id}/events', {
       path: task,
-      query: { after: cursor.after },
+      query: { after: cursor.after, peek: true },
       signal: AbortSignal.any([signal, silence.signal]),
     });
     if (!body) return true;

@@ -1925,6 +1925,8 @@ export interface operations {
                 durability?: "memory" | "stored" | "replicated" | "synced";
                 /** @description Time to wait for the result. Accepts a duration from 0 to 1h. */
                 wait?: string;
+                /** @description With `false`, only the history has the result. By default, an unread result stays for `retention.resultMs`. */
+                keepResult?: boolean;
                 /** @description With `Accept: text/event-stream`: include the event `progress`. */
                 progress?: boolean;
                 /** @description A URL to which the broker posts the task when it has ended. `webhooks.allow` must have its origin. */
@@ -2425,6 +2427,8 @@ export interface operations {
                 explain?: boolean;
                 /** @description Include `actions`. */
                 actions?: boolean;
+                /** @description Only look: the result stays unread, so the broker keeps it for the task's client. */
+                peek?: boolean;
             };
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */
@@ -2536,6 +2540,8 @@ export interface operations {
                 after?: number;
                 /** @description Include the event `progress`. */
                 progress?: boolean;
+                /** @description Only look: the result stays unread, so the broker keeps it for the task's client. */
+                peek?: boolean;
             };
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */

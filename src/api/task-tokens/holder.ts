@@ -65,6 +65,10 @@ export class TokenHolder implements TaskClient {
     return response;
   }
 
+  releaseResult(): void {
+    this.#reader().releaseResult({ mailbox: this.#claims.mailbox, id: this.#claims.taskId });
+  }
+
   async downloadPayload(download: Download): Promise<void> {
     this.#require('read', this.#claims);
     const {

@@ -2,6 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Broker } from '../../broker/broker.ts';
 import type { EndSource } from '../../broker/tasks/records.ts';
+import type { TaskName } from '../../core/task-name.ts';
 import { promised } from '../../std/done.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskViewSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -13,7 +14,7 @@ import type { TaskLookup } from './lookup.ts';
 import { mayReadOutput } from './output-access.ts';
 import { readerOf, redactRecord } from './redaction.ts';
 
-type HistoryBroker = Pick<Broker, 'records' | 'shardOf'>;
+type HistoryBroker = Pick<Broker, 'records' | 'releaser' | 'shardOf'>;
 
 /** Reads the history of ended tasks, within the caller's permissions. */
 export class TaskHistory {
@@ -64,6 +65,11 @@ export class TaskHistory {
       shard: view?.shard ?? this.broker.shardOf(mailbox),
     });
     return response;
+  }
+
+  /** See `Client.releaseResult`. */
+  release({ mailbox, id }: TaskName, { names }: Caller): void {
+    this.broker.releaser.release({ mailbox: names.qualify(mailbox, 'mailbox'), id });
   }
 
   /** The latest record or summary of a task, without its events, and without authorization. */

@@ -22,6 +22,7 @@ import { GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { CancelCall } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { CancelOutcome } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { QuestionSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { auditedTask, sendInputAs } from './answers.ts';
 import { mayReadOutput } from './output-access.ts';
 import { readerOf, redactResponse, redactView } from './redaction.ts';
@@ -84,11 +85,7 @@ export class TaskLookup {
         if (response.wait) response.wait.error = '';
       }
       // Workers of a mailbox may see its tasks, but not the results of other workers.
-      if (
-        response.result &&
-        !permissions.may({ verb: 'read', resource: replyMailbox(response.result.requester) })
-      )
-        delete response.result;
+      if (response.result && !mayReadResult(permissions, response.result)) delete response.result;
       done(
         undefined,
         task ? redactResponse(response, readerOf(permissions, task.mailbox, task.requester)) : response,
@@ -211,6 +208,11 @@ export function redact(view: TaskView, permissions: Permissions): TaskView {
 export function maySeeDetails(permissions: Permissions, view: TaskView): boolean {
   if (!permissions.limited) return true;
   return isRequestedBy(permissions, view) || permissions.may({ verb: 'read', resource: view.mailbox });
+}
+
+/** A result without a requester belongs to the readers of its mailbox, like the record of its task. */
+function mayReadResult(permissions: Permissions, { to, requester }: Result): boolean {
+  return permissions.may({ verb: 'read', resource: requester === '' ? to : replyMailbox(requester) });
 }
 
 function maySee(permissions: Permissions, view: TaskView): boolean {

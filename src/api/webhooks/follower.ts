@@ -113,8 +113,10 @@ export class Follower implements Waiter {
         const number = page.firstNumber + index;
         const notifications = notifier(event, number);
         // The end has a lower number than before if the events are no longer stored.
-        if (event.event.case === 'end') await this.#sendAll(notifications, 'end');
-        else if (number > cursor.handled) await this.#sendAll(notifications, number);
+        if (event.event.case === 'end') {
+          await this.#sendAll(notifications, 'end');
+          this.#target.delivered(event.event.value);
+        } else if (number > cursor.handled) await this.#sendAll(notifications, number);
       }
     }
     cursor.endedAt = this.#services.clock.now();

@@ -3,7 +3,9 @@ import { PermanentError } from '../../client/tasks/failures.ts';
 import { HubError, unless } from '../../std/errors.ts';
 import type { GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema, ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { Ended } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { EventPage } from '../../wire/native/streams/event-page.ts';
+import { isInlineSuccess } from '../../wire/native/tasks/task-answer.ts';
 import type { Client } from '../client.ts';
 import { identityOf } from '../task-tokens/task-identity.ts';
 import type { Reader } from '../tasks/redaction.ts';
@@ -55,6 +57,12 @@ export class TargetReader {
     if (!found || isSame === false) throw noLongerStored();
     if (isSame || hasOnlyOutcome(firstPage)) return found;
     throw new HubError('unavailable', 'the history does not have the task yet');
+  }
+
+  /** Call when the receiver has got the end of the target. */
+  delivered({ result }: Ended): void {
+    const { mailbox, taskId: id } = this.#subscription.target;
+    if (isInlineSuccess(result)) this.#client.releaseResult({ mailbox, id });
   }
 
   async #get(): Promise<GetTaskResponse | undefined> {

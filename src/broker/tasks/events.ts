@@ -9,9 +9,11 @@ import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
 import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
+import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { Outcome } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { NO_BYTES } from '../../wire/native/frames/delivery.ts';
 import {
   endedPage,
   EventPage,
@@ -129,11 +131,7 @@ export class EventReader {
       const asksAgain = mayBeMissed || mayBePending;
       const read = ({ record, summary }: EndSource): void => {
         if (record) this.loadRecordPage(record, cursor, done);
-        else if (summary)
-          done(
-            undefined,
-            readRecord(readTaskRecord(toBinary(TaskRecordSchema, summary)), { after: cursor.after }),
-          );
+        else if (summary) done(undefined, readSummary(summary, cursor.after));
         else if (asksAgain) this.fetch(task, cursor, done, { isExpected: true, acceptsEnded: false });
         else done(undefined, response.value);
       };
@@ -257,6 +255,16 @@ function readDeadLetter(
     done(undefined, { page: endedPage(stream, end, after, withResults), requester: failure.requester });
   };
   owner.offload.contents.loadEvents(slot, after, respond, withResults);
+}
+
+/** Reads the end of a task from its summary. An end has no size, so a reader could take a truncated result for the whole. */
+function readSummary(summary: TaskRecord, after: number): EventsRead {
+  const { result, resultBytes } = summary;
+  const isTruncated = result !== undefined && !result.payloadRef && result.payload.length < resultBytes;
+  const told = isTruncated
+    ? { ...summary, result: { ...result, payload: NO_BYTES, contentType: '' } }
+    : summary;
+  return readRecord(readTaskRecord(toBinary(TaskRecordSchema, told)), { after });
 }
 
 /** Reads a page of a task record, after its sealed events. */

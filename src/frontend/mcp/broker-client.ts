@@ -30,6 +30,8 @@ export interface BrokerClient extends UnaryCaller {
   events(task: TaskName, options: { readonly signal: AbortSignal }): AsyncIterable<StreamEvent>;
   /** Follows a task to its end, or until the signal aborts. Without this method, tasks are polled. */
   follow?(task: TaskName, signal: AbortSignal): AsyncIterable<TaskUpdate>;
+  /** Says that the model gets the result of the task, which the broker has kept until now. */
+  releaseResult?(task: TaskName): void;
   answer(task: TaskName, content: Payload, options: AnswerOptions): Promise<AnswerOutcome>;
 }
 

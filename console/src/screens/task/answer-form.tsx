@@ -79,12 +79,13 @@ export function AnswerForm({ task, question, isListedOnly }: AnswerFormProps): R
 
 /** A new task can have the id of an ended one, and then its questions have the same numbers. */
 async function checkSameTask({ mailbox, id, acceptedAt }: Task): Promise<void> {
-  const current = await request('get', '/v1/mailboxes/{mailbox}/tasks/{id}', { path: { mailbox, id } }).catch(
-    (error: unknown) => {
-      // A repeated answer may have ended the task.
-      if (statusOf(error) !== 404) throw error;
-    },
-  );
+  const current = await request('get', '/v1/mailboxes/{mailbox}/tasks/{id}', {
+    path: { mailbox, id },
+    query: { peek: true },
+  }).catch((error: unknown) => {
+    // A repeated answer may have ended the task.
+    if (statusOf(error) !== 404) throw error;
+  });
   if (!current || current.finishedAt || current.acceptedAt === acceptedAt) return;
   refuse('The answer was not sent, because another task has this id now. Read its question.');
 }

@@ -22,7 +22,7 @@ export function InputPreview({ mailbox, id }: TaskRef): ReactNode {
   }, []);
   const { data } = usePolled(
     '/v1/mailboxes/{mailbox}/tasks/{id}',
-    { path: { mailbox, id }, query: { payload: true } },
+    { path: { mailbox, id }, query: { payload: true, peek: true } },
     { frozen: true, enabled: wasSeen },
   );
   const input = previewOf(data?.payload);

@@ -10,7 +10,7 @@ export function useTask(path: TaskRef): { query: UseQueryResult<Task>; transcrip
   // An ended task changes until the history has its payload, and a dead letter can be replayed.
   const query = usePolled(
     '/v1/mailboxes/{mailbox}/tasks/{id}',
-    { path, query: { payload: true, explain: true, actions: true } },
+    { path, query: { payload: true, explain: true, actions: true, peek: true } },
     {
       intervalMs: 2000,
       isFinal: ({ finishedAt, payload, deadLetter }) => Boolean(finishedAt && payload && !deadLetter),

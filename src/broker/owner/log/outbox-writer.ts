@@ -7,6 +7,7 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import { Outcome } from '../../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../../core/shard/task-table.ts';
 import type { TreeLedger } from '../../../core/shard/tree-ledger.ts';
+import { UNREAD } from '../../../core/shard/unread-result.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
 import {
@@ -38,7 +39,7 @@ const PAUSE_US = 1_000_000;
 /** Logs accept records of 8 MiB, and a kept result appears twice in its record. */
 const MAX_KEPT_BYTES = 3 * 1024 * 1024;
 /** A kept result is stored like a dead letter, which needs a reason. */
-const KEPT = { reason: 'retention', error: '' } as const;
+const KEPT_REASON = 'retention';
 
 const REPLY = replyMailbox('');
 
@@ -185,6 +186,21 @@ export class OutboxWriter {
       this.keep(slot, tag[slot]!, resultOutcome, output);
   }
 
+  /** Like {@link keepResult}, for a task that has sent no result. Its result stays until it is read. */
+  keepUnread(slot: number, outcome: ResultOutcome, output: ResultPayload | undefined): void {
+    if (this.keepsUnread(slot, output)) this.keep(slot, this.options.state.tasks.tag[slot]!, outcome, output);
+  }
+
+  /** Whether the task has `keep_result` and `no_reply`, and a result that is neither empty nor too large to keep. */
+  private keepsUnread(slot: number, output: ResultPayload | undefined): boolean {
+    const { tasks, batches } = this.options.state;
+    if (!output || this.wantsResult(slot) || tasks.flags[slot]! & Flag.once) return false;
+    const isEmpty = output.payloadEnd === output.payloadStart && !output.payloadRef;
+    if (isEmpty || outputBytes(output) > MAX_KEPT_BYTES) return false;
+    this.scan(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
+    return this.fields.keepResult;
+  }
+
   /**
    * Like {@link keepResult}, for a root with survivors, whose kept result takes over the ledger. Unless the task has
    * `keep_result`, and `mayKeepResult` is set, that result has only the names and the outcome.
@@ -200,7 +216,8 @@ export class OutboxWriter {
     const { tasks, batches } = state;
     const { cost, budget } = fieldsOf(state, slot);
     this.scan(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
-    const keepsResult = mayKeepResult && this.wantsResult(slot) && this.fields.keepResult;
+    const keepsResult =
+      mayKeepResult && (this.wantsResult(slot) ? this.fields.keepResult : this.keepsUnread(slot, output));
     const change = ledger.afterEnd({ cost, budget, keepsResult });
     const extensions = encodeExtensions({ ledger: encodeLedger(change) });
     const outcome = keepsResult ? ended : { ...ended, error: '', publicError: '' };
@@ -248,7 +265,11 @@ export class OutboxWriter {
         deadline: 0,
         flags: 0,
         session: '',
-        deadLetter: { ...KEPT, at: resultOutcome.finishedAtMs },
+        deadLetter: {
+          reason: KEPT_REASON,
+          error: output && !this.wantsResult(slot) ? UNREAD : '',
+          at: resultOutcome.finishedAtMs,
+        },
         extensions,
       },
       encoded.written(),

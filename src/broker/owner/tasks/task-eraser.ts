@@ -1,6 +1,7 @@
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Outcome } from '../../../core/shard/state.ts';
 import { Kind } from '../../../core/shard/task-table.ts';
+import { isUnreadResult } from '../../../core/shard/unread-result.ts';
 import type { Metrics } from '../../../obs/metrics.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { encodeResult, ERASED, erasedOutcome, readOutcome } from '../../../wire/native/tasks/result.ts';
@@ -93,7 +94,10 @@ export class TaskEraser {
   }
 
   private eraseResult(slot: number, now: number): void {
-    const { state, outbox } = this.options;
+    const { state, outbox, logWriter } = this.options;
+    // Like a result that has been read, it leaves only the outcome.
+    if (isUnreadResult(state, slot) && !state.streams.get(slot))
+      return logWriter.record.drop(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot);
     const { to } = fieldsOf(state, slot);
     this.finish(slot);
     if (state.isOnlyLedger(slot)) return;

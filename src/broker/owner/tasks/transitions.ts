@@ -242,6 +242,7 @@ export class Transitions {
       const ledger = trees.ledgerOfSurvivors(slot);
       if (ended && ledger) outbox.keepTree(slot, ledger, ended, output, true);
       else if (isPosted) outbox.keepResult(slot, ended, output);
+      else if (ended) outbox.keepUnread(slot, ended, output);
     }
     logWriter.touch();
     watchBuffer.record(slot, endedState(outcome), error, executor);

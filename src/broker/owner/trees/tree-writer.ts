@@ -16,7 +16,7 @@ import { SURVIVOR_LEVEL } from '../../../wire/feature-level.ts';
 import type { ResultOutcome } from '../../../wire/native/tasks/result.ts';
 import { neverPublished, readTaskParent } from '../../../wire/native/tasks/task-parent.ts';
 import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
-import { entryBody } from '../../../wire/records/entry.ts';
+import { entryBody, entryFlags } from '../../../wire/records/entry.ts';
 import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
 import type { TaskName } from '../../../core/task-name.ts';
 import type { TaskEnded } from '../../../wire/records/tree-message.ts';
@@ -181,6 +181,7 @@ export class TreeWriter {
     // The parent has ended with the root's earlier run.
     if (replays > 0 && given.replays !== replays) throw parentEnded(child.parent);
     this.fields.read(body, 0, body.length);
+    const keepsResult = this.fields.keepResult && (entryFlags(child.entry, 0) & Flag.wantsResult) !== 0;
     const node = {
       ...child.node,
       number: ledger.nodes.length + 1,
@@ -191,8 +192,8 @@ export class TreeWriter {
       startedAt: 0,
       finishedAt: 0,
       ...(replays > 0 && { replays }),
-      ...(this.fields.keepResult && { keepsResult: true }),
-      ...(this.fields.keepResult && !given.privateId && { isPublished: true }),
+      ...(keepsResult && { keepsResult }),
+      ...(keepsResult && !given.privateId && { isPublished: true }),
       ...(survivor && { isSurvivor: true }),
       ...(given.hasKey && { hasKey: true }),
     };

@@ -52,6 +52,7 @@ export class MailboxAgent implements A2ARequestHandler {
       // The message is durable. After an error the caller would send it again, but with the task it can subscribe.
       if (!retryable(error)) throw error;
     }
+    if (isTerminal(task.state)) this.#reader.delivered();
     return task.bareMessage ?? task.snapshot(historyLength);
   }
 
@@ -59,6 +60,7 @@ export class MailboxAgent implements A2ARequestHandler {
     const task = await this.#sender.send(request, context);
     yield task.asResponse(request.configuration?.historyLength);
     if (!task.isSettled) yield* this.#reader.follow(task);
+    if (isTerminal(task.state)) this.#reader.delivered();
   }
 
   async *resubscribe({ id }: a2a.SubscribeToTaskRequest): Updates {
@@ -67,11 +69,14 @@ export class MailboxAgent implements A2ARequestHandler {
       throw new UnsupportedOperationError(`the task ${id} has ended; get it instead`);
     yield task.asResponse();
     yield* this.#reader.follow(task);
+    if (isTerminal(task.state)) this.#reader.delivered();
   }
 
   async getTask({ id, historyLength }: a2a.GetTaskRequest): Promise<a2a.Task> {
     checkHistoryLength(historyLength, 'historyLength');
-    return (await this.#load(id, 'id')).snapshot(historyLength);
+    const task = await this.#load(id, 'id');
+    this.#reader.delivered();
+    return task.snapshot(historyLength);
   }
 
   listTasks(request: a2a.ListTasksRequest): Promise<a2a.ListTasksResponse> {

@@ -10,6 +10,7 @@ import {
   TaskViewSchema,
 } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { EventPage } from '../../../wire/native/streams/event-page.ts';
+import { isInlineSuccess } from '../../../wire/native/tasks/task-answer.ts';
 import { isTerminal } from '../../../wire/a2a/messages.ts';
 import { TaskFold } from '../../../wire/a2a/task-fold.ts';
 import { originOf } from '../../../wire/a2a/task-origin.ts';
@@ -22,6 +23,8 @@ const RESUBSCRIBE_MS = 100;
 export class TaskReader {
   readonly #options: TaskReaderOptions;
   #heldBytes = 0;
+  /** The task whose whole result has been read. */
+  #readResult: string | undefined;
 
   constructor(options: TaskReaderOptions) {
     this.#options = options;
@@ -30,6 +33,13 @@ export class TaskReader {
   /** The size of the payloads and the events that were read so far. */
   get heldBytes(): number {
     return this.#heldBytes;
+  }
+
+  /** Call when the caller gets the task that was read. If that has a result, the broker need not keep it. */
+  delivered(): void {
+    const { client, mailbox, signal } = this.#options;
+    if (this.#readResult !== undefined && !signal.aborted)
+      client.releaseResult({ mailbox, id: this.#readResult });
   }
 
   /** The task as it is now. Rejects with TaskNotFoundError, also for somebody else's task. */
@@ -53,6 +63,7 @@ export class TaskReader {
     const request = create(ReadEventsRequestSchema, { mailbox, taskId: task.origin.id, after: task.count });
     for await (const page of client.storedEvents(request)) {
       this.#hold(page.bytes.length);
+      this.#noteResult(page);
       for (const event of page.events) task.apply(event);
     }
     if (task.count >= committed || isTerminal(task.state)) return;
@@ -98,6 +109,7 @@ export class TaskReader {
       { signal, after, progress, waitsAtFirst: true },
     )) {
       this.#hold(page.count === 0 ? 0 : page.bytes.length);
+      this.#noteResult(page);
       yield page;
     }
     const message = `this broker stops following the task ${id}; subscribe to it again`;
@@ -110,6 +122,12 @@ export class TaskReader {
     return client.getTask(create(GetTaskRequestSchema, request));
   }
 
+  #noteResult({ events }: EventPage): void {
+    const last = events.at(-1)?.event;
+    if (last?.case === 'end' && isInlineSuccess(last.value.result))
+      this.#readResult = last.value.result.taskId;
+  }
+
   #hold(bytes: number): void {
     this.#heldBytes += bytes;
     this.#options.hold?.(this.#heldBytes);
@@ -118,7 +136,7 @@ export class TaskReader {
 
 /** The call that a {@link TaskReader} serves, and its dependencies. */
 export interface TaskReaderOptions {
-  readonly client: Pick<Client, 'getTask' | 'follow' | 'storedEvents'>;
+  readonly client: Pick<Client, 'getTask' | 'follow' | 'storedEvents' | 'releaseResult'>;
   readonly mailbox: string;
   /** Aborted when the caller has gone, or the broker stops. */
   readonly signal: AbortSignal;

@@ -13,6 +13,7 @@ import type { PayloadRef, Result, Task } from '../../../wire/gen/agenthub/v1/tas
 import { getTaskWithOutput } from '../streamed-result.ts';
 import { authenticateForTask } from '../authentication.ts';
 import type { App, Bindings } from '../context.ts';
+import { releaseAfter } from '../delivered-result.ts';
 import { taskDocument } from '../documents/task.ts';
 import { commonHeaders, taskPath } from '../parameters.ts';
 import { PROBLEMS } from '../responses.ts';
@@ -39,6 +40,7 @@ export function addPayloadRoutes(app: App): void {
       if (!whole) throw new HubError('not_found', MISSING[part]);
       if (whole.payloadRef) await sendLarge(env, client, whole.payloadRef);
       else sendInline(env, whole.payload);
+      if ('outcome' in whole && env.response.statusCode === 200) releaseAfter(env, client, whole);
       return RESPONSE_ALREADY_SENT;
     });
   }

@@ -15,6 +15,7 @@ import { endWithOutput, getTaskWithOutput, outputBeforeQuestion } from '../strea
 import { authenticate } from '../authentication.ts';
 import { CALLBACK_OPERATION } from '../callback.ts';
 import type { App, Bindings } from '../context.ts';
+import { releaseInlineAfter, releasing } from '../delivered-result.ts';
 import { contentSchema } from '../documents/content.ts';
 import { EVENT_SCHEMAS } from '../documents/events.ts';
 import { endedDocument, taskDocument, taskSchema } from '../documents/task.ts';
@@ -58,15 +59,31 @@ export function addPublishRoute(app: App): void {
     try {
       if (wantsEvents) {
         const request = create(ReadEventsRequestSchema, { ...name, withProgress });
-        return await sendEvents(env, client.events(request, env.signal));
+        return await sendEvents(env, releasing(env, client, client.events(request, env.signal)));
       }
       if (query.wait === undefined) return json(context, 202, accepted);
       const end = await waitForEnd(client, name, { ms: query.wait, clock: env.clock, signal: env.signal });
-      if (end) return json(context, 200, endedDocument(await endWithOutput(client, name, end, env.signal)));
+      if (end) {
+        const response = json(
+          context,
+          200,
+          endedDocument(await endWithOutput(client, name, end, env.signal)),
+        );
+        releaseInlineAfter(env, client, end.result);
+        return response;
+      }
       if (env.signal.aborted) return json(context, 202, accepted);
       const request = create(GetTaskRequestSchema, { ...name, includeResult: true, includeHistory: true });
-      const task = taskDocument(await getTaskWithOutput(client, request, env.signal), false);
-      if (task.finishedAt !== undefined) return json(context, 200, task);
+      const found = await getTaskWithOutput(client, request, env.signal);
+      const task = taskDocument(found, false);
+      if (task.finishedAt !== undefined) {
+        const ended = task.result?.truncated
+          ? { ...task, result: undefined, incomplete: true as const }
+          : task;
+        const response = json(context, 200, ended);
+        releaseInlineAfter(env, client, found.result);
+        return response;
+      }
       return json(context, 202, {
         ...task,
         output: task.question && (await outputBeforeQuestion(client, name)),
@@ -103,6 +120,11 @@ const querySchema = z.strictObject({
   ...parentParameters.shape,
   durability: keyOf(DURABILITIES).optional().describe('Refuse the task if the log is less durable.'),
   wait: milliseconds(0, DAY_MS / 24, 'Time to wait for the result.'),
+  keepResult: boolean
+    .optional()
+    .describe(
+      'With `false`, only the history has the result. By default, an unread result stays for `retention.resultMs`.',
+    ),
   progress: boolean.optional().describe('With `Accept: text/event-stream`: include the event `progress`.'),
   callback: text
     .optional()
@@ -182,6 +204,7 @@ function taskOf(
     ...parentOf(query, mailbox),
     retain: true,
     noReply: true,
+    keepResult: query.keepResult ?? true,
   });
 }
 
@@ -204,10 +227,8 @@ function resumeEvents(
   // Many clients read the response only after they have sent the whole body.
   request.resume();
   response.setHeader('location', locationOf({ id, mailbox }));
-  return sendEvents(
-    bindings,
-    client.events(create(ReadEventsRequestSchema, { mailbox, taskId: id, ...options }), signal),
-  );
+  const pages = client.events(create(ReadEventsRequestSchema, { mailbox, taskId: id, ...options }), signal);
+  return sendEvents(bindings, releasing(bindings, client, pages));
 }
 
 /** Publishes the task with the body as its payload. Nothing refers to the body afterwards, so a wait does not hold it. */

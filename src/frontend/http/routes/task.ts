@@ -18,6 +18,7 @@ import { parseJsonBody } from '../../../transport/http/api/json-body.ts';
 import { decodeUtf8 } from '../body.ts';
 import type { App } from '../context.ts';
 import { mediaKind } from '../../../wire/native/tasks/payload-text.ts';
+import { peek, releaseInlineAfter, releasing } from '../delivered-result.ts';
 import { taskDocument, taskSchema } from '../documents/task.ts';
 import { sendEvents } from '../event-stream.ts';
 import { boolean, commonHeaders, eventNumber, idempotencyKey, taskPath, text } from '../parameters.ts';
@@ -45,10 +46,12 @@ export function addTaskRoutes(app: App): void {
       create(GetTaskRequestSchema, request),
       context.env.signal,
     );
-    return json(context, 200, {
+    const document = json(context, 200, {
       ...taskDocument(response, payload),
       ...(actions && { actions: client.taskActions(response) }),
     });
+    if (!context.req.valid('query').peek) releaseInlineAfter(context.env, client, response.result);
+    return document;
   });
 
   app.openapi(eventsRoute, (context) => {
@@ -58,7 +61,9 @@ export function addTaskRoutes(app: App): void {
     const after = req.valid('header')['last-event-id'] ?? req.valid('query').after ?? 0;
     const { progress: withProgress = false } = req.valid('query');
     const request = create(ReadEventsRequestSchema, { mailbox, taskId, after, withProgress });
-    return sendEvents(env, context.var.client.events(request, env.signal));
+    const { client } = context.var;
+    const pages = client.events(request, env.signal);
+    return sendEvents(env, req.valid('query').peek ? pages : releasing(env, client, pages));
   });
 
   app.openapi(inputRoute, async (context) => {
@@ -122,6 +127,7 @@ const getRoute = createRoute({
         .optional()
         .describe('Include `wait`: what an unfinished task waits for. Not with a task token.'),
       actions: boolean.optional().describe('Include `actions`.'),
+      peek,
     }),
     headers: commonHeaders,
   },
@@ -142,6 +148,7 @@ const eventsRoute = createRoute({
     query: tokenQuery.extend({
       after: eventNumber(0).optional().describe('Like `Last-Event-ID`, which overrides it.'),
       progress: boolean.optional().describe('Include the event `progress`.'),
+      peek,
     }),
     headers: commonHeaders.extend({
       'last-event-id': eventNumber(0)

@@ -13,6 +13,11 @@ export function answersWithOutput({ result, incomplete }: Ended): boolean {
   );
 }
 
+/** Whether a reader of this result has all of it: a success with a payload that needs no download. */
+export function isInlineSuccess(result: Result | undefined): result is Result {
+  return result?.outcome === Outcome.SUCCEEDED && result.payload.length > 0;
+}
+
 /** Collects the output of a task event by event, for a reader that does not keep the events. */
 export class OutputFold {
   /** The output before the last question. A retry continues from there, so that output stays valid. */

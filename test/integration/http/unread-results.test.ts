@@ -1,0 +1,153 @@
+/** The only result of a task from HTTP, A2A or MCP stays until its client has read it, whatever fills the history. */
+import { randomBytes } from 'node:crypto';
+import { afterAll, afterEach, expect, jest, test } from '@jest/globals';
+import { RecordReader } from '../../../src/broker/tasks/records.ts';
+import type { Hub } from '../../../src/client/index.ts';
+import { connect } from '../../../src/client/index.ts';
+import type { TestBroker } from '../../support/brokers/broker.ts';
+import { brokers } from '../../support/brokers/broker.ts';
+import { clusters } from '../../support/brokers/cluster.ts';
+import { TestTerminal } from '../../support/brokers/terminal.ts';
+import { eventsIn, HttpClient } from '../../support/clients/http-api.ts';
+import { until } from '../../support/inbox.ts';
+import { NatsServer } from '../../support/nats/server.ts';
+
+const REPORT = randomBytes(15_000).toString('hex');
+const TASKS = '/v1/mailboxes/type:report/tasks';
+const KEY = { 'idempotency-key': 'a' };
+
+const single = brokers();
+const clustered = clusters();
+const hubs: Hub[] = [];
+let server: NatsServer | undefined;
+
+afterEach(async () => {
+  await Promise.all(hubs.splice(0).map((hub) => hub.close({ graceMs: 0 })));
+  jest.restoreAllMocks();
+});
+afterAll(() => server?.remove());
+
+const addressOf = ({ embedded }: TestBroker): string => `127.0.0.1:${embedded.grpcPort}`;
+
+const httpOf = ({ embedded }: TestBroker): HttpClient =>
+  new HttpClient(embedded.httpPort, { headers: { 'agenthub-namespace': 'acme' } });
+
+async function serve(broker: TestBroker, to = 'type:report', result = REPORT): Promise<void> {
+  const hub = await connect({ address: addressOf(broker), namespace: 'acme', env: {}, logger: false });
+  hubs.push(hub);
+  await hub.work(to, () => result, { concurrency: 4 });
+}
+
+function kept(...all: TestBroker[]): number {
+  return all
+    .flatMap(({ broker }) => broker.owners)
+    .flatMap(({ state }) => [...state.deadLetters.keys()].filter((slot) => state.isKept(slot))).length;
+}
+
+const isArchived = ({ broker }: TestBroker): boolean =>
+  broker.owners.every(({ state }) => state.records.bytes === 0);
+
+test('a result outlasts its record and a restart, and stays while nothing else could repeat it', async () => {
+  const broker = await single.start({ data: { log: 'file', sync: 'none' }, history: { maxBytes: '16MiB' } });
+  await serve(broker);
+  await serve(broker, 'type:ocr', '');
+  await httpOf(broker).post(TASKS, '', KEY);
+  const page = randomBytes(2 ** 20);
+  const isWholeInHistory = async (): Promise<boolean> =>
+    (await hubs[0]!.getTask({ mailbox: 'type:report', id: 'a', includeHistory: true }))?.record?.result
+      .size === REPORT.length;
+  await until(isWholeInHistory);
+  await until(async () => {
+    await httpOf(broker).post('/v1/mailboxes/type:ocr/tasks?wait=20s', page);
+    return !(await isWholeInHistory());
+  });
+  await Promise.all(hubs.splice(0).map((hub) => hub.close()));
+  await broker.restart();
+
+  const http = httpOf(broker);
+  expect(await http.get(`${TASKS}/a/result`)).toMatchObject({ status: 200, text: REPORT });
+  expect((await http.get(`${TASKS}/a`)).json.result).toMatchObject({ text: REPORT });
+  expect((await http.post(`${TASKS}?wait=5s`, '', KEY)).json.result).toMatchObject({ text: REPORT });
+  expect((await new HttpClient(broker.embedded.httpPort).get(`${TASKS}/a/result`)).status).toBe(404);
+  expect(kept(broker)).toBe(1);
+}, 120_000);
+
+test.each([
+  ['a wait', (http: HttpClient) => http.post(`${TASKS}?wait=5s`, '', KEY)],
+  ['a lookup', (http: HttpClient) => http.get(`${TASKS}/a`)],
+  ['a download', (http: HttpClient) => http.get(`${TASKS}/a/result`)],
+  ['a stream', (http: HttpClient) => http.get(`${TASKS}/a/events`)],
+])('%s releases the result, unlike a look at it', async (_, read) => {
+  const broker = await single.start();
+  const http = httpOf(broker);
+  await serve(broker);
+  await http.post(TASKS, '', KEY);
+  await until(() => kept(broker) === 1);
+  using release = jest.spyOn(broker.broker.releaser, 'release');
+  for (const path of ['?peek=true', '/events?peek=true'])
+    expect((await http.get(`${TASKS}/a${path}`)).text).toContain(REPORT);
+  await http.get(`${TASKS}/a/result`, { method: 'HEAD' });
+  await http.get(`${TASKS}/a/result`, { headers: { range: 'bytes=0-9' } });
+  expect(release).not.toHaveBeenCalled();
+
+  expect((await read(http)).text).toContain(REPORT);
+  await until(() => kept(broker) === 0);
+  expect((await read(http)).text).toContain(REPORT);
+});
+
+test('an empty result is not kept, nor one that its publisher does not want', async () => {
+  const broker = await single.start();
+  const http = httpOf(broker);
+  await serve(broker);
+  await serve(broker, 'type:ocr', '');
+  const paths = [await http.publish('type:report', '', 'keepResult=false'), await http.publish('type:ocr')];
+  for (const path of paths)
+    await until(async () => (await http.get(`${path}?peek=true`)).json.state === 'succeeded');
+  expect(kept(broker)).toBe(0);
+});
+
+test('no end of a task has the part of its result that the search index keeps', async () => {
+  const broker = await single.start();
+  const http = httpOf(broker);
+  await serve(broker);
+  await http.post(`${TASKS}?keepResult=false&wait=5s`, '', KEY);
+  await until(() => isArchived(broker));
+  jest.spyOn(RecordReader.prototype, 'getStored').mockImplementation((_, done) => done(undefined, undefined));
+  await until(async () => (await http.get(`${TASKS}/a`)).json.result?.truncated === true);
+
+  const { json } = await http.post(`${TASKS}?wait=5s`, '', KEY);
+  const [end] = eventsIn((await http.get(`${TASKS}/a/events`)).text);
+  for (const document of [json, end!.data])
+    expect([document.state, document.incomplete, document.result]).toEqual(['succeeded', true, undefined]);
+  expect((await http.get(`${TASKS}/a/result`)).status).toBe(404);
+});
+
+test('an erasure deletes an unread result', async () => {
+  const broker = await single.start();
+  const http = httpOf(broker);
+  await serve(broker);
+  await http.post(TASKS, '', KEY);
+  await until(() => kept(broker) === 1);
+  const flags = ['--broker', addressOf(broker), '--namespace', 'acme'];
+  const erased = await new TestTerminal().run(
+    ...flags,
+    ...'task erase a --mailbox type:report --yes --until done'.split(' '),
+  );
+  expect(erased).toMatchObject({ code: 0 });
+  expect([kept(broker), (await http.get(`${TASKS}/a/result`)).status]).toEqual([0, 404]);
+}, 60_000);
+
+test('a read at any gateway releases the result', async () => {
+  server = await NatsServer.start();
+  const cluster = await clustered.start(server, 2, { shards: 4 });
+  await until(() => cluster.served.join() === '2,2');
+  await serve(cluster.brokers[0]!);
+  for (const gateway of cluster.brokers) {
+    const http = httpOf(gateway);
+    const path = await http.publish('type:report');
+    await until(() => kept(...cluster.brokers) === 1);
+    await until(
+      async () => (await http.get(`${path}/result`)).text === REPORT && kept(...cluster.brokers) === 0,
+    );
+  }
+}, 120_000);
