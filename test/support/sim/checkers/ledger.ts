@@ -251,7 +251,7 @@ export class Ledger implements Observer {
     string,
     { before: number; at: number; readonly last: Map<string, number> }
   >();
-  /** Mailboxes that have had a listener. A copy to a listener may end a task and then get lost. */
+  /** Mailboxes that have had a consuming listener. A copy to it may end a task and then get lost. */
   private readonly listened = new Set<string>();
   /** Mailboxes in which a task may be overtaken by a later one. */
   readonly unordered = new Set<string>();
@@ -437,7 +437,7 @@ export class Ledger implements Observer {
       case 'attach': {
         const { attachment, mailbox, window, listener, filtered } = op;
         sessionState.mailboxes.set(attachment, mailbox);
-        if (listener) this.listened.add(mailbox);
+        if (op.consume) this.listened.add(mailbox);
         if (sessionState.attachments.has(attachment)) {
           this.resized(sessionState, attachment, window);
           return;
