@@ -141,14 +141,21 @@ func (c *Client) pollEvents(ctx context.Context, request *pb.WatchTasksRequest) 
 	return found.Events, nil
 }
 
-// Listen returns copies of the tasks of a mailbox, in addition to its workers, from the moment it returns. types, if
-// given, filter the tasks. Unread copies are buffered in memory. The channel is closed when ctx is done or the client
-// is closed.
-//
-// In a mailbox without workers, a task ends without a result when its listeners have received it. To observe tasks
-// without affecting them, use [Client.Watch].
+// Listen returns a copy of each task of a mailbox when a worker first gets the task, from the moment it returns. That
+// does not affect the tasks: they wait for a worker. types, if given, filter the tasks. Unread copies are buffered in
+// memory. The channel is closed when ctx is done or the client is closed.
 func (c *Client) Listen(ctx context.Context, mailbox string, types ...string) (<-chan *Task, error) {
-	spec := &pb.Attach{Mailbox: mailbox, Types: types, Listener: true, Agent: c.agent}
+	return c.listen(ctx, mailbox, types, false)
+}
+
+// Consume is like [Client.Listen], but also takes the tasks of the mailbox while it has no worker. They end with
+// [OutcomeDelivered], and their requesters get no result. It needs the permission "work".
+func (c *Client) Consume(ctx context.Context, mailbox string, types ...string) (<-chan *Task, error) {
+	return c.listen(ctx, mailbox, types, true)
+}
+
+func (c *Client) listen(ctx context.Context, mailbox string, types []string, consume bool) (<-chan *Task, error) {
+	spec := &pb.Attach{Mailbox: mailbox, Types: types, Listener: true, Consume: consume, Agent: c.agent}
 	if err := cmp.Or(checkText("mailbox", mailbox), checkText("types", types...)); err != nil {
 		return nil, err
 	}

@@ -144,7 +144,7 @@ export class ScrapeTargets {
       call.write(
         create(ClientFrameSchema, {
           hello: {},
-          attach: [{ attachment: 1, mailbox: 'firehose', listener: true }],
+          attach: [{ attachment: 1, mailbox: 'firehose', listener: true, consume: true }],
         }),
       );
     }

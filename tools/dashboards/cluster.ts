@@ -39,7 +39,7 @@ export const cluster: Dashboard = dashboard({
         stat(
           'Mailboxes without an agent',
           'short',
-          'Mailboxes with tasks but without workers or listeners.',
+          'Mailboxes with tasks but without workers or consuming listeners.',
           { expr: `sum(${series('agenthub_unserved_mailboxes')})`, colors: { 0: 'green', 1: 'orange' } },
         ),
         stat('Unowned shards', 'short', 'Should be 0, except for a few seconds after a broker fails.', {

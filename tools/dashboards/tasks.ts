@@ -76,7 +76,7 @@ export const tasks: Dashboard = dashboard({
         timeSeries(
           'Tasks',
           'short',
-          'Waiting (also delayed or sleeping), leased to workers, and waiting in mailboxes without workers or listeners.',
+          'Waiting (also delayed or sleeping), leased to workers, and waiting in mailboxes without workers or consuming listeners.',
           { expr: `sum(${series('agenthub_queued_tasks')})`, legend: 'waiting' },
           { expr: `sum(${series('agenthub_active_tasks')})`, legend: 'with workers' },
           { expr: `sum(${series('agenthub_unserved_tasks')})`, legend: 'without an agent' },

@@ -139,8 +139,9 @@ type MailboxView struct {
 	Delayed uint64 `protobuf:"varint,4,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	Running uint64 `protobuf:"varint,5,opt,name=running,proto3" json:"running,omitempty"`
 	// Size of all its tasks in bytes, envelopes included.
-	Bytes     uint64 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Workers   uint32 `protobuf:"varint,7,opt,name=workers,proto3" json:"workers,omitempty"`
+	Bytes   uint64 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Workers uint32 `protobuf:"varint,7,opt,name=workers,proto3" json:"workers,omitempty"`
+	// Only those that consume. `ListAgents` has all listeners.
 	Listeners uint32 `protobuf:"varint,8,opt,name=listeners,proto3" json:"listeners,omitempty"`
 	// How many more tasks its workers can accept.
 	Credit uint32 `protobuf:"varint,9,opt,name=credit,proto3" json:"credit,omitempty"`
@@ -2615,8 +2616,10 @@ type ImportedTask struct {
 	Started bool `protobuf:"varint,16,opt,name=started,proto3" json:"started,omitempty"`
 	// For dead letters: see `Result.public_error`.
 	DeadPublicError string `protobuf:"bytes,17,opt,name=dead_public_error,json=deadPublicError,proto3" json:"dead_public_error,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// If the publisher has chosen the id: a hash of the task's payload and requester.
+	Fingerprint   uint64 `protobuf:"varint,18,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ImportedTask) Reset() {
@@ -2777,6 +2780,13 @@ func (x *ImportedTask) GetDeadPublicError() string {
 		return x.DeadPublicError
 	}
 	return ""
+}
+
+func (x *ImportedTask) GetFingerprint() uint64 {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return 0
 }
 
 type isImportedTask_Content interface {
@@ -3358,9 +3368,11 @@ type RestoreBackupRequest struct {
 	Items []*BackupItem          `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
 	// For `agenthub restore --once`, instead of items: records this state. An empty `source` only reads the state.
 	// Fails if the cluster has data but no initial restore, or if its initial restore has another source.
-	Initial       *InitialRestore `protobuf:"bytes,2,opt,name=initial,proto3" json:"initial,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Initial *InitialRestore `protobuf:"bytes,2,opt,name=initial,proto3" json:"initial,omitempty"`
+	// Without this, a call with `started_at_ms` fails with `FAILED_PRECONDITION` if the cluster has erased data since then.
+	WithErasedData bool `protobuf:"varint,3,opt,name=with_erased_data,json=withErasedData,proto3" json:"with_erased_data,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RestoreBackupRequest) Reset() {
@@ -3405,6 +3417,13 @@ func (x *RestoreBackupRequest) GetInitial() *InitialRestore {
 		return x.Initial
 	}
 	return nil
+}
+
+func (x *RestoreBackupRequest) GetWithErasedData() bool {
+	if x != nil {
+		return x.WithErasedData
+	}
+	return false
 }
 
 type RestoreBackupResponse struct {
@@ -5417,7 +5436,7 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\aremoved\x18\x01 \x01(\bR\aremoved\"\x16\n" +
 	"\x14ListThrottlesRequest\"L\n" +
 	"\x15ListThrottlesResponse\x123\n" +
-	"\tthrottles\x18\x01 \x03(\v2\x15.agenthub.v1.ThrottleR\tthrottles\"\xae\x04\n" +
+	"\tthrottles\x18\x01 \x03(\v2\x15.agenthub.v1.ThrottleR\tthrottles\"\xd0\x04\n" +
 	"\fImportedTask\x12\x14\n" +
 	"\x04task\x18\x01 \x01(\fH\x00R\x04task\x12\x18\n" +
 	"\x06result\x18\x02 \x01(\fH\x00R\x06result\x12\x18\n" +
@@ -5444,7 +5463,8 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"extensions\x18\x0f \x01(\fR\n" +
 	"extensions\x12\x18\n" +
 	"\astarted\x18\x10 \x01(\bR\astarted\x12*\n" +
-	"\x11dead_public_error\x18\x11 \x01(\tR\x0fdeadPublicErrorB\t\n" +
+	"\x11dead_public_error\x18\x11 \x01(\tR\x0fdeadPublicError\x12 \n" +
+	"\vfingerprint\x18\x12 \x01(\x04R\vfingerprintB\t\n" +
 	"\acontent\"E\n" +
 	"\x12ImportTasksRequest\x12/\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x19.agenthub.v1.ImportedTaskR\x05tasks\"E\n" +
@@ -5484,10 +5504,11 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"totalTasks\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12*\n" +
-	"\x04loss\x18\x05 \x01(\v2\x16.agenthub.v1.StoreLossR\x04loss\"|\n" +
+	"\x04loss\x18\x05 \x01(\v2\x16.agenthub.v1.StoreLossR\x04loss\"\xa6\x01\n" +
 	"\x14RestoreBackupRequest\x12-\n" +
 	"\x05items\x18\x01 \x03(\v2\x17.agenthub.v1.BackupItemR\x05items\x125\n" +
-	"\ainitial\x18\x02 \x01(\v2\x1b.agenthub.v1.InitialRestoreR\ainitial\"\x9a\x01\n" +
+	"\ainitial\x18\x02 \x01(\v2\x1b.agenthub.v1.InitialRestoreR\ainitial\x12(\n" +
+	"\x10with_erased_data\x18\x03 \x01(\bR\x0ewithErasedData\"\x9a\x01\n" +
 	"\x15RestoreBackupResponse\x12.\n" +
 	"\arefused\x18\x01 \x03(\v2\x14.agenthub.v1.RefusalR\arefused\x125\n" +
 	"\ainitial\x18\x02 \x01(\v2\x1b.agenthub.v1.InitialRestoreR\ainitial\x12\x1a\n" +

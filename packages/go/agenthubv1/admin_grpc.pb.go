@@ -62,7 +62,8 @@ type AdminClient interface {
 	// Replays dead letters from a step: that step, its inner steps, and all later steps and questions run again. A call without
 	// `confirmations` changes nothing, and returns what would run again. Needs the right to replay.
 	ReplayFromStep(ctx context.Context, in *ReplayFromStepRequest, opts ...grpc.CallOption) (*ReplayFromStepResponse, error)
-	// Deletes tasks from a mailbox: dead letters (`dead:<mailbox>`), unclaimed results, or queued work.
+	// Deletes tasks from a mailbox: dead letters (`dead:<mailbox>`), unclaimed results, or waiting tasks. The requester of a
+	// waiting task gets the outcome `CANCELLED`.
 	PurgeMailbox(ctx context.Context, in *PurgeMailboxRequest, opts ...grpc.CallOption) (*PurgeMailboxResponse, error)
 	// Starts to erase tasks with their descendants from all stores, and returns when the erasure is durable. Any broker
 	// continues the erasure; poll `GetErasure` for its state. A repeated call starts another erasure, which is harmless.
@@ -390,7 +391,8 @@ type AdminServer interface {
 	// Replays dead letters from a step: that step, its inner steps, and all later steps and questions run again. A call without
 	// `confirmations` changes nothing, and returns what would run again. Needs the right to replay.
 	ReplayFromStep(context.Context, *ReplayFromStepRequest) (*ReplayFromStepResponse, error)
-	// Deletes tasks from a mailbox: dead letters (`dead:<mailbox>`), unclaimed results, or queued work.
+	// Deletes tasks from a mailbox: dead letters (`dead:<mailbox>`), unclaimed results, or waiting tasks. The requester of a
+	// waiting task gets the outcome `CANCELLED`.
 	PurgeMailbox(context.Context, *PurgeMailboxRequest) (*PurgeMailboxResponse, error)
 	// Starts to erase tasks with their descendants from all stores, and returns when the erasure is durable. Any broker
 	// continues the erasure; poll `GetErasure` for its state. A repeated call starts another erasure, which is harmless.

@@ -430,10 +430,13 @@ type Attach struct {
 	Window uint32 `protobuf:"varint,3,opt,name=window,proto3" json:"window,omitempty"`
 	// Only tasks of these types; others stay in the mailbox. Empty means all.
 	Types []string `protobuf:"bytes,4,rep,name=types,proto3" json:"types,omitempty"`
-	// Receive copies of what is delivered to the workers, without leases to settle.
+	// Receive a copy of each task at its first delivery, without a lease to settle. That does not affect the task.
 	Listener bool `protobuf:"varint,5,opt,name=listener,proto3" json:"listener,omitempty"`
 	// The agent that this attachment works for; results name it as the executor. Empty means the mailbox.
-	Agent         string `protobuf:"bytes,6,opt,name=agent,proto3" json:"agent,omitempty"`
+	Agent string `protobuf:"bytes,6,opt,name=agent,proto3" json:"agent,omitempty"`
+	// For a listener: while the mailbox has no worker, a task ends as `DELIVERED` when this listener gets its copy, and
+	// broadcasts reach the mailbox. Needs the permission `work` instead of `read`.
+	Consume       bool `protobuf:"varint,7,opt,name=consume,proto3" json:"consume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -510,6 +513,13 @@ func (x *Attach) GetAgent() string {
 	return ""
 }
 
+func (x *Attach) GetConsume() bool {
+	if x != nil {
+		return x.Consume
+	}
+	return false
+}
+
 // Removes a subscription. The session keeps the leases that it received through it, and still has to settle them. The
 // number can be used again from the next frame on, because new attachments are handled first.
 type Detach struct {
@@ -566,11 +576,13 @@ type Publish struct {
 	// The weakest durability that is acceptable. A broker that can't provide it refuses the batch.
 	Durability Durability `protobuf:"varint,3,opt,name=durability,proto3,enum=agenthub.v1.Durability" json:"durability,omitempty"`
 	// Indexes of the tasks for which the ack should report whether their id was already in use. The check delays the ack
-	// until the owner of the mailbox has read the task, so list only ids that the caller chose. Leave this empty when
-	// resending a batch, because the first copy may have been accepted.
+	// until the owner of the mailbox has read the task, so list exactly the ids that the caller chose. Use `chosen_ids`
+	// instead when resending a task, because the first copy may have been accepted.
 	CheckDuplicates []uint32 `protobuf:"varint,4,rep,packed,name=check_duplicates,json=checkDuplicates,proto3" json:"check_duplicates,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Indexes of further tasks whose ids the caller chose, see `Task.id`. An id in neither list counts as generated.
+	ChosenIds     []uint32 `protobuf:"varint,5,rep,packed,name=chosen_ids,json=chosenIds,proto3" json:"chosen_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Publish) Reset() {
@@ -627,6 +639,13 @@ func (x *Publish) GetDurability() Durability {
 func (x *Publish) GetCheckDuplicates() []uint32 {
 	if x != nil {
 		return x.CheckDuplicates
+	}
+	return nil
+}
+
+func (x *Publish) GetChosenIds() []uint32 {
+	if x != nil {
+		return x.ChosenIds
 	}
 	return nil
 }
@@ -3329,7 +3348,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x0ereplay_version\x18\b \x01(\rR\rreplayVersion\x12,\n" +
 	"\x12fails_over_quickly\x18\t \x01(\bR\x10failsOverQuickly\x12>\n" +
 	"\x1csettle_acks_may_wait_briefly\x18\v \x01(\bR\x18settleAcksMayWaitBrieflyJ\x04\b\n" +
-	"\x10\vR\x14settle_acks_may_wait\"\xa2\x01\n" +
+	"\x10\vR\x14settle_acks_may_wait\"\xbc\x01\n" +
 	"\x06Attach\x12\x1e\n" +
 	"\n" +
 	"attachment\x18\x01 \x01(\rR\n" +
@@ -3338,18 +3357,21 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x06window\x18\x03 \x01(\rR\x06window\x12\x14\n" +
 	"\x05types\x18\x04 \x03(\tR\x05types\x12\x1a\n" +
 	"\blistener\x18\x05 \x01(\bR\blistener\x12\x14\n" +
-	"\x05agent\x18\x06 \x01(\tR\x05agent\"(\n" +
+	"\x05agent\x18\x06 \x01(\tR\x05agent\x12\x18\n" +
+	"\aconsume\x18\a \x01(\bR\aconsume\"(\n" +
 	"\x06Detach\x12\x1e\n" +
 	"\n" +
 	"attachment\x18\x01 \x01(\rR\n" +
-	"attachment\"\xac\x01\n" +
+	"attachment\"\xcb\x01\n" +
 	"\aPublish\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x12'\n" +
 	"\x05tasks\x18\x02 \x03(\v2\x11.agenthub.v1.TaskR\x05tasks\x127\n" +
 	"\n" +
 	"durability\x18\x03 \x01(\x0e2\x17.agenthub.v1.DurabilityR\n" +
 	"durability\x12)\n" +
-	"\x10check_duplicates\x18\x04 \x03(\rR\x0fcheckDuplicates\"\xb3\x02\n" +
+	"\x10check_duplicates\x18\x04 \x03(\rR\x0fcheckDuplicates\x12\x1d\n" +
+	"\n" +
+	"chosen_ids\x18\x05 \x03(\rR\tchosenIds\"\xb3\x02\n" +
 	"\n" +
 	"PublishAck\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x127\n" +

@@ -213,8 +213,10 @@ func (Outcome) EnumDescriptor() ([]byte, []int) {
 // the bytes of this message exactly as they were published, unknown fields included.
 type Task struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identifies the task within its mailbox; at most 256 bytes. Publishing the same id to the same mailbox again has no
-	// effect, so a publish can be retried. If empty, the broker generates one.
+	// Identifies the task within its mailbox; at most 256 bytes. Publishing the same task again has no effect, so a publish
+	// can be retried. If the caller has chosen the id, a task with another payload or requester is refused with
+	// ALREADY_EXISTS and the field `task.id`, until at least ten minutes after the first has ended. If empty, the broker
+	// generates one.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The mailbox, at most 256 bytes: an agent id (`planner`), a capability that workers compete for (`type:<task
 	// type>`), or `*`, which sends a copy to every agent whose own mailbox has a worker or a listener.
@@ -265,7 +267,8 @@ type Task struct {
 	// output, a question or steps is retained anyway.
 	Retain bool `protobuf:"varint,19,opt,name=retain,proto3" json:"retain,omitempty"`
 	// Sends no result to `reply:<requester>`, because the publisher reads the result with `ReadEvents` or `GetTask`. The
-	// requester then only determines who may do so, and `keep_result` has no effect.
+	// requester then only determines who may do so, and `keep_result` keeps a result that is not empty until it is read
+	// over HTTP, A2A or MCP.
 	NoReply bool `protobuf:"varint,20,opt,name=no_reply,json=noReply,proto3" json:"no_reply,omitempty"`
 	// Added by the broker when it delivers a task that has a saved state, inputs or steps. Publishers must not set it.
 	Continuation *Continuation `protobuf:"bytes,21,opt,name=continuation,proto3" json:"continuation,omitempty"`

@@ -101,11 +101,12 @@ export class Attachments {
   }
 
   /** Whether the same attachment exists under this number, ignoring its window. */
-  has({ attachment, mailbox, listener, agent, types }: Attach): boolean {
+  has({ attachment, mailbox, listener, consume, agent, types }: Attach): boolean {
     const known = this.attachments.get(attachment);
     return (
       known?.mailbox === mailbox &&
       known.spec.listener === listener &&
+      known.spec.consumes === (listener && consume) &&
       known.spec.agent === (agent || mailbox) &&
       new Set(types).symmetricDifference(known.spec.types).size === 0
     );
@@ -158,6 +159,7 @@ export class Attachments {
       sink: this.session,
       number: attachment,
       listener: attach.listener,
+      consumes: attach.listener && attach.consume,
       types: attach.types.length === 0 ? NO_FILTER : new Set(attach.types),
       taskIds: NO_FILTER,
       agent,

@@ -43,14 +43,18 @@ export class SessionAuth {
     mailbox,
     agent,
     listener,
-  }: Pick<Attach, 'mailbox' | 'agent' | 'listener'>): HubError | undefined {
+    consume,
+  }: Pick<Attach, 'mailbox' | 'agent' | 'listener' | 'consume'>): HubError | undefined {
     const { permissions } = this;
     if (!permissions.limited) return undefined;
     if (agent !== '' && agent !== mailbox) {
       const refusal = permissions.refusal({ verb: 'be', resource: agent }, 'agent');
       if (refusal) return refusal;
     }
-    return permissions.refusal({ verb: listener ? 'read' : 'work', resource: mailbox }, 'mailbox');
+    return permissions.refusal(
+      { verb: listener && !consume ? 'read' : 'work', resource: mailbox },
+      'mailbox',
+    );
   }
 
   /**

@@ -371,7 +371,8 @@ export class Session implements LocalSession {
   reauthorize(): void {
     this.auth.reauthorize();
     for (const { number, mailbox, spec } of this.attachments.all()) {
-      const refusal = this.auth.refusal({ mailbox, agent: spec.agent, listener: spec.listener });
+      const { agent, listener, consumes: consume = false } = spec;
+      const refusal = this.auth.refusal({ mailbox, agent, listener, consume });
       if (!refusal) continue;
       this.removeAttachment(number);
       this.sender.send({ attached: [{ attachment: number, refusal: refusalOf(0, refusal) }] });

@@ -140,6 +140,7 @@ export class Subscription implements LocalSession {
       sink: this,
       number: 1,
       listener: true,
+      consumes: true,
       window: 1,
       maxWindow: 1,
     };

@@ -30,7 +30,7 @@ export class Subscriptions {
     checkAgent(request);
     const agent = caller.names.qualify(request.agent, request.agentField);
     const hostsAgent = request.kind === 'tasks';
-    const action = { verb: hostsAgent ? 'read' : 'be', resource: agent } as const;
+    const action = { verb: hostsAgent ? 'work' : 'be', resource: agent } as const;
     const grant = { caller, action, field: request.agentField };
     const subscribe = (closed: () => void): Subscription =>
       this.register({ client: `${request.protocol} ${request.kind}`, grant, hostsAgent, sink, closed });

@@ -128,11 +128,14 @@ export class RemoteGateway implements GatewayVisitor {
     if (listener) remote.readsPayloadRefs = attachment.readsPayloadRefs === true;
     else remote.replayVersion = attachment.replayVersion ?? 0;
     const lender = attachment.borrows ? remote.lenderOf(number) : undefined;
+    // A gateway of the previous release sets no flag for the streams of the event bus, which have no incarnation.
+    const consumes = listener && (attachment.consumes === true || remote.incarnation === 0);
     const spec = {
       sink: remote,
       number,
       agent,
       listener,
+      consumes,
       window,
       maxWindow,
       attachedAt,

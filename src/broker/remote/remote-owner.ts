@@ -92,6 +92,7 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     const settings = {
       agent,
       listener,
+      consumes: spec.consumes === true,
       readsPayloadRefs,
       replayVersion,
       borrows: share !== undefined,

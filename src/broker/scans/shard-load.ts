@@ -84,10 +84,10 @@ export class ShardLoad {
     return this.ready(id) + this.owner.queues.ready.blockedCount(id);
   }
 
-  /** The due tasks, if the mailbox has neither a worker nor a listener. Results normally wait, and don't count. */
+  /** The due tasks, if the mailbox has neither a worker nor a consuming listener. Results don't count. */
   unserved(id: number): number {
     const due = this.due(id);
-    return due > 0 && this.mailboxes.isForTasks(id) && !this.owner.queues.subscriptions.attachedTo(id)
+    return due > 0 && this.mailboxes.isForTasks(id) && !this.owner.queues.subscriptions.isServed(id)
       ? due
       : 0;
   }

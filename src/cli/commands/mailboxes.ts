@@ -42,7 +42,7 @@ export function addMailboxes(program: Command, cli: Cli): void {
   const command = program
     .command('mailboxes')
     .description(
-      'List mailboxes that hold tasks, have workers or listeners, or are paused, the fullest first',
+      'List mailboxes that hold tasks, have workers or listeners, or are paused, the fullest first. LISTENERS counts only those that consume',
     )
     .argument('[prefix]', 'only names with this prefix')
     .option(

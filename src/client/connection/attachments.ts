@@ -22,6 +22,8 @@ export interface AttachmentSpec {
   readonly types: readonly string[];
   /** Receives copies of tasks, and holds no leases. */
   readonly listener: boolean;
+  /** For a listener: ends the tasks of a mailbox without workers. */
+  readonly consume?: boolean;
   /** The agent named in results; empty: the mailbox. */
   readonly agent: string;
 }

@@ -26,7 +26,7 @@ export async function suggestMailbox(broker: UnaryCaller, mailbox: string): Prom
   return `${capability} has workers; did you mean that?`;
 }
 
-/** Whether a worker or listener is attached to the mailbox. */
+/** Whether a worker or a consuming listener is attached to the mailbox. */
 export async function isServed(broker: UnaryCaller, mailbox: string): Promise<boolean> {
   const request = { prefix: mailbox, pageSize: 1 };
   const [first] = (await broker.call(Admin.method.listMailboxes, request)).mailboxes;

@@ -66,7 +66,7 @@ import type { Listener } from '../workers/listener.ts';
 import type { TypedHandler } from '../workers/typed-handler.ts';
 import { TEXT_FIRST } from '../workers/typed-handler.ts';
 import type { Worker, WorkOptions } from '../workers/worker.ts';
-import type { BatchOptions } from '../workers/workers.ts';
+import type { BatchOptions, ListenOptions } from '../workers/workers.ts';
 import { Workers } from '../workers/workers.ts';
 
 /** Options of a {@link Hub}. */
@@ -446,13 +446,13 @@ export class Hub implements AsyncDisposable {
   }
 
   /**
-   * Receives copies of the tasks of a mailbox, in addition to its workers. In a mailbox without workers, a task ends
-   * without a result when its listeners have received it. To observe tasks without affecting them, use {@link watch}.
+   * Receives a copy of each task of a mailbox when a worker first gets the task. Without the option `consume`, that does
+   * not affect the tasks: they wait for a worker.
    */
   listen(
     mailbox: Mailbox,
     handler: (task: ReceivedTask) => unknown,
-    options: Pick<WorkOptions, 'types' | 'agent'> = {},
+    options: ListenOptions = {},
   ): Promise<Listener> {
     return this.workers.listen(mailbox, handler, options);
   }
@@ -506,7 +506,7 @@ export class Hub implements AsyncDisposable {
 
   /** Limits each mailbox that matches a glob. The limits replace those that were set for the same glob. */
   async setThrottle(mailboxes: Mailbox, limits: ThrottleLimit | readonly ThrottleLimit[]): Promise<Throttle> {
-    return setThrottle(this, nameOf(mailboxes), limits, this.options.logger);
+    return setThrottle(this, nameOf(mailboxes), limits);
   }
 
   /** Removes the throttle that was set for exactly this glob, and returns whether there was one. */

@@ -1,7 +1,6 @@
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { invalidField } from '../base/checks.ts';
 import type { UnaryCaller } from '../connection/mailbox-hints.ts';
-import type { Logger } from '../base/logger.ts';
 
 /** A concurrency limit such as `5`, or a rate limit such as `'60/1m'` or `'90000 cost/1m shared openai'`. */
 export type ThrottleLimit = number | string;
@@ -14,19 +13,17 @@ export interface Throttle {
   readonly limits: readonly string[];
 }
 
-/** Sets a throttle, and returns it as the broker has stored it. Logs the broker's warnings about it. */
+/** Sets a throttle, and returns it as the broker has stored it. */
 export async function setThrottle(
   broker: UnaryCaller,
   mailboxes: string,
   given: ThrottleLimit | readonly ThrottleLimit[],
-  logger: Logger,
 ): Promise<Throttle> {
   const limits = [given].flat().map((limit: unknown) => {
     if (typeof limit === 'string' || typeof limit === 'number') return String(limit);
     throw invalidField('limits', "must be numbers such as 5, or strings such as '60/1m'");
   });
   const { throttle } = await broker.call(Admin.method.setThrottle, { mailboxes, limits });
-  for (const warning of throttle!.warnings) logger.warn({}, warning);
   return throttleOf(throttle!);
 }
 

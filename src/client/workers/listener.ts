@@ -39,8 +39,8 @@ export class Listener implements Receiver {
   }
 
   /** Subscribes. Rejects with the broker's refusal. */
-  async attach(types: readonly string[], agent: string): Promise<void> {
-    const spec = { mailbox: this.mailbox, window: 0, types, listener: true, agent };
+  async attach(types: readonly string[], agent: string, consume: boolean): Promise<void> {
+    const spec = { mailbox: this.mailbox, window: 0, types, listener: true, consume, agent };
     const { attachment, attached } = this.session.attachments.attach(spec, this);
     this.attachment = attachment;
     await attached;

@@ -26,8 +26,17 @@ export interface BatchOptions extends Pick<WorkOptions, 'window' | 'types' | 'ag
   readonly largePayloads?: boolean | undefined;
 }
 
+/** Options of `Hub.listen`. */
+export interface ListenOptions extends Pick<WorkOptions, 'types' | 'agent'> {
+  /**
+   * Takes the tasks of the mailbox while it has no worker. They end as `delivered`, and their requesters get no result.
+   * Needs the permission `work`. Default: false.
+   */
+  readonly consume?: boolean | undefined;
+}
+
 const WORK_BATCH = optionNames<BatchOptions>({ window: true, types: true, agent: true, largePayloads: true });
-const LISTEN = optionNames<Pick<WorkOptions, 'types' | 'agent'>>({ types: true, agent: true });
+const LISTEN = optionNames<ListenOptions>({ types: true, agent: true, consume: true });
 const WATCH = optionNames<Pick<WorkOptions, 'types'>>({ types: true });
 /** How many mailboxes of closed workers are remembered. */
 const MAX_FORMER_MAILBOXES = 10_000;
@@ -93,12 +102,12 @@ export class Workers {
   async listen(
     mailbox: Mailbox,
     handler: (task: ReceivedTask) => unknown,
-    options: Pick<WorkOptions, 'types' | 'agent'>,
+    options: ListenOptions,
   ): Promise<Listener> {
     checkHandler(handler);
     checkOptionNames(options, LISTEN);
     const listener = new Listener(this.deps.session, taskMailboxName(mailbox), handler, this.deps);
-    await listener.attach(typesOf(options), this.agentFor(options));
+    await listener.attach(typesOf(options), this.agentFor(options), options.consume === true);
     return listener;
   }
 

@@ -6,6 +6,8 @@ export interface Attachment {
   readonly id: number;
   readonly mailbox: number;
   readonly listener: boolean;
+  /** Whether it is a listener that ends the tasks of a mailbox without workers. */
+  readonly consumes: boolean;
   /** The session's key. */
   readonly session: string;
   /** Whether it accepts only tasks of {@link types}. */
@@ -114,6 +116,16 @@ export class Subscriptions<A extends Attachment> {
 
   listeners(mailbox: number): readonly A[] {
     return this.byMailbox[mailbox]?.listeners ?? EMPTY;
+  }
+
+  /** The listeners of the mailbox that consume. */
+  consumingListeners(mailbox: number): readonly A[] {
+    return this.listeners(mailbox).filter(({ consumes }) => consumes);
+  }
+
+  /** Whether the mailbox has a worker, or a listener that consumes. */
+  isServed(mailbox: number): boolean {
+    return this.hasWorkers(mailbox) || this.listeners(mailbox).some(({ consumes }) => consumes);
   }
 
   /** Whether some receiver of the mailbox accepts only some types. */

@@ -27,8 +27,9 @@ const Op = {
   lend: 15,
 } as const;
 
-/** Set in the `maxWindow` of a listener, which has no window. */
+/** Flags in the `maxWindow` of a listener, which has no window. */
 const READS_PAYLOAD_REFS = 2 ** 31;
+const CONSUMES = 2 ** 30;
 
 /** The roles of an attachment. */
 const Role = { worker: 0, listener: 1, journalWorker: 2 } as const;
@@ -46,6 +47,8 @@ export interface RelayedAttachment {
   readonly listener: boolean;
   /** Only for a listener: whether its client can download large payloads. The gateway checks that for workers. */
   readonly readsPayloadRefs?: boolean;
+  /** Only for a listener: whether it ends the tasks of a mailbox without workers. */
+  readonly consumes?: boolean;
   /** Only for a worker: its highest replay version. */
   readonly replayVersion?: number;
   /** Only for a worker: whether the owner must borrow credit from the gateway for each task. */
@@ -127,7 +130,9 @@ export class GatewayOps extends OpsWriter {
     const role = attachment.listener ? Role.listener : replayVersion > 0 ? Role.journalWorker : Role.worker;
     writer.u8(role + (attachment.borrows ? BORROWS : 0));
     writer.u32(attachment.window);
-    writer.u32(attachment.maxWindow + (attachment.readsPayloadRefs ? READS_PAYLOAD_REFS : 0));
+    const flags =
+      (attachment.readsPayloadRefs ? READS_PAYLOAD_REFS : 0) + (attachment.consumes ? CONSUMES : 0);
+    writer.u32(attachment.maxWindow + flags);
     this.texts(attachment.types);
     // Only listeners filter by task id, so a worker has its replay version in that field.
     this.texts(
@@ -330,10 +335,14 @@ export class GatewayOpsReader extends OpsReader<GatewayVisitor> {
     };
     if (attachment.replayVersion)
       return { ...attachment, replayVersion: Number(attachment.taskIds[0] ?? 1), taskIds: [] };
-    const maxWindow = attachment.maxWindow - READS_PAYLOAD_REFS;
-    return attachment.listener && maxWindow >= 0
-      ? { ...attachment, maxWindow, readsPayloadRefs: true }
-      : attachment;
+    if (!attachment.listener) return attachment;
+    const { maxWindow } = attachment;
+    return {
+      ...attachment,
+      maxWindow: maxWindow % CONSUMES,
+      ...((maxWindow & READS_PAYLOAD_REFS) !== 0 && { readsPayloadRefs: true }),
+      ...((maxWindow & CONSUMES) !== 0 && { consumes: true }),
+    };
   }
 
   private texts(): string[] {

@@ -231,11 +231,11 @@ export function testSerialKeys(fixture: KeysFixture): void {
 
 /** Tests listeners. In a new cluster they would first wait out the grace period of former workers. */
 export function testListeners(fixture: KeysFixture): void {
-  test('in a mailbox without workers, a listener receives the tasks of a key in order', async () => {
+  test('in a mailbox without workers, a consuming listener receives the tasks of a key in order', async () => {
     const box = await fixture.mailbox();
     await box.publish(...tasksWith(KEY, 'a', 'b'), { ...KEY, id: 'c', priority: 'urgent' });
     const heard = new Inbox<string>();
-    await box.requester.listen(box.name, ({ id }) => heard.push(id));
+    await box.requester.listen(box.name, ({ id }) => heard.push(id), { consume: true });
     expect(await heard.take(3)).toEqual(['a', 'b', 'c']);
   });
 }

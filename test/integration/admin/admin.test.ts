@@ -56,7 +56,7 @@ describe('mailboxes', () => {
     const broker = await hub.start();
     const worker = await Agent.connect(broker);
     await worker.attach(1, 'busy', { window: 2 });
-    await worker.attach(2, 'busy', { listener: true });
+    await worker.attach(2, 'busy', { listener: true, consume: true });
     await publish(broker, ...numbered('b', 5).map((id) => ({ id, to: 'busy', payload: Buffer.alloc(100) })));
     await publish(
       broker,

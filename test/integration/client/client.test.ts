@@ -405,7 +405,7 @@ describe('failures and limits', () => {
     const broker = await start();
     const hub = await hubOf(broker, { agent: 'planner' });
     const progressSeen = gate();
-    await hub.listen('diary', () => progressSeen.open());
+    await hub.listen('diary', () => progressSeen.open(), { consume: true });
     const late = hub.request({ to: 'diary' }, { timeoutMs: 2_000 });
     await progressSeen.promise;
     await expect(late).rejects.toMatchObject({

@@ -115,7 +115,7 @@ test(
     const [staying, leaving] = cluster.brokers;
     const received = new Set<string>();
     await using hub = await connect({ address: `127.0.0.1:${leaving.embedded.grpcPort}`, logger: false });
-    for (const agent of AGENTS) await hub.listen(agent, ({ id }) => received.add(id));
+    for (const agent of AGENTS) await hub.listen(agent, ({ id }) => received.add(id), { consume: true });
     const acknowledged = await sendDuring(
       (to, id) => publishTask(staying, to, id),
       async () => {

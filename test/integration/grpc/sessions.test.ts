@@ -562,11 +562,11 @@ describe('tasks', () => {
     expect(await all.ids(others.length)).toEqual(others.map(({ id }) => id));
   });
 
-  test('listeners get copies beside the workers; without workers, the first copy ends the task', async () => {
+  test('consuming listeners get copies beside the workers; without workers, the first copy ends the task', async () => {
     const broker = await hub.start();
     const executor = await worker(broker, 'worker');
     const listener = await Agent.connect(broker);
-    await listener.attach(1, 'worker', { listener: true });
+    await listener.attach(1, 'worker', { listener: true, consume: true });
     await executor.publish(tasks('worker', 'a'));
     const { lease } = await executor.delivery();
     const copy = await listener.delivery();

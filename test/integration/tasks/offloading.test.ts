@@ -132,7 +132,7 @@ test('a text search finds offloaded tasks, and counts once each task that it cou
 
 test('a listener gets offloaded tasks whole', async () => {
   const { agent } = await backlog();
-  await agent.attach(1, MAILBOX, { listener: true });
+  await agent.attach(1, MAILBOX, { listener: true, consume: true });
   const deliveries = await agent.deliveries.take(NUMBERS.length);
   expect(deliveries.map(({ task }) => numberOf(task!.payload))).toEqual(NUMBERS);
 });

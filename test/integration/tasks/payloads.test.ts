@@ -453,7 +453,7 @@ test('in a cluster, any broker serves an upload, old receivers fail through the 
   const payloadRef = await upload(gateway, TASK, DATA);
   const task = { to: 'ocr', requester: 'me', maxAttempts: 1, payloadRef };
   for (const listener of [false, true]) {
-    const old = await attached(gateway, 'ocr', { readsPayloadRefs: false }, { listener });
+    const old = await attached(gateway, 'ocr', { readsPayloadRefs: false }, { listener, consume: listener });
     await requester.publish([task]);
     expect((await requester.delivery()).result!.error).toContain("its worker can't download");
     old.send({ goodbye: true });
@@ -463,7 +463,7 @@ test('in a cluster, any broker serves an upload, old receivers fail through the 
         owner.broker.ownerOf('ocr')!.queues.audience.size('') === 0,
     );
   }
-  const listener = await attached(gateway, 'ocr', READER, { listener: true });
+  const listener = await attached(gateway, 'ocr', READER, { listener: true, consume: true });
   await requester.publish([task]);
   expect((await listener.delivery()).task!.payloadRef!.id).toBe(payloadRef.id);
   const worker = await attached(gateway, 'ocr');

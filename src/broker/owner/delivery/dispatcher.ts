@@ -287,13 +287,13 @@ export class Dispatcher {
     }
   }
 
-  /** Returns `undefined` if the mailbox has neither workers nor listeners. */
+  /** Returns `undefined` if the mailbox has neither workers nor consuming listeners. */
   private receiversOf(source: number): Receivers | undefined {
     const { subscriptions, replyQueues, throttling } = this.options;
     const mailbox = replyQueues.receiversOf(source);
     const hasWorkers = subscriptions.hasWorkers(mailbox);
     const listeners = subscriptions.listeners(mailbox);
-    if (!hasWorkers && listeners.length === 0) return undefined;
+    if (!hasWorkers && !subscriptions.isServed(mailbox)) return undefined;
     const filtered = subscriptions.filtered(mailbox) || listeners.some((one) => one.spec.taskIds.size > 0);
     return { mailbox, hasWorkers, listeners, filtered, gate: throttling.gate(source) };
   }

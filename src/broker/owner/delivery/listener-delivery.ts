@@ -52,7 +52,7 @@ export class ListenerDelivery {
     this.options = options;
   }
 
-  /** Sends copies of a first delivery that a worker is about to get. Skips listeners that are not ready. */
+  /** Sends copies of a first delivery that a worker or a consuming listener gets. Skips listeners that are not ready. */
   copy(slot: number, type: string, listeners: readonly Consumer[]): void {
     const { state, writer, metrics } = this.options;
     if (state.tasks.deliveries[slot]! > 0) return;
@@ -62,9 +62,11 @@ export class ListenerDelivery {
     }
   }
 
-  /** Offers a task to the listeners of a mailbox that has no workers. Their copies finish the task. */
-  offer(slot: number, type: string, { listeners, filtered, gate }: Listeners, now: number): Offer {
+  /** Offers a task to the consuming listeners of a mailbox that has no workers. Their copies finish the task. */
+  offer(slot: number, type: string, { listeners: all, filtered, gate }: Listeners, now: number): Offer {
     const { state, ready, prefetcher } = this.options;
+    const listeners = all.filter(({ consumes }) => consumes);
+    const observers = all.filter(({ consumes }) => !consumes);
     const interested = this.interested(listeners, slot, type);
     const cost = gate === undefined ? 0 : fieldsOf(state, slot).cost;
     if (gate !== undefined && interested.length > 0) {
@@ -72,7 +74,7 @@ export class ListenerDelivery {
       if (!gate.allowsStart(cost, waiting, claimantOf(state, slot))) return 'blocked';
     }
     if (prefetcher.isOffloaded(slot) && interested.some(isReady) && !prefetcher.load(slot)) return 'blocked';
-    if (this.copyToAll(interested, slot, now)) {
+    if (this.copyToAll(interested, observers, slot, type, now)) {
       gate?.start(cost);
       return 'delivered';
     }
@@ -86,17 +88,24 @@ export class ListenerDelivery {
 
   /**
    * Whether workers from before a restart may still reconnect to a mailbox that has only these listeners. A task that
-   * only listeners receive is finished, and no worker would ever get it. On the event bus, the listeners are the
+   * a listener consumes is finished, and no worker would ever get it. On the event bus, the listeners are the
    * workers.
    */
   workersMayReturn(listeners: readonly Consumer[], now: number): boolean {
     const { state, recoveryGraceUntil } = this.options;
     const isFirst = state.epoch.counter <= 1;
-    return !isFirst && recoveryGraceUntil() > now && listeners.every(({ sink }) => sink.incarnation > 0);
+    if (isFirst || recoveryGraceUntil() <= now) return false;
+    return listeners.every(({ consumes, sink }) => !consumes || sink.incarnation > 0);
   }
 
   /** Waits for listeners that are not ready, and skips them after a timeout. Returns false if no copy was sent. */
-  private copyToAll(listeners: readonly Consumer[], slot: number, now: number): boolean {
+  private copyToAll(
+    listeners: readonly Consumer[],
+    observers: readonly Consumer[],
+    slot: number,
+    type: string,
+    now: number,
+  ): boolean {
     const { state, ready, writer, prefetcher, metrics, replies } = this.options;
     const readyListeners: Consumer[] = [];
     const late: Consumer[] = [];
@@ -107,6 +116,7 @@ export class ListenerDelivery {
       listener.delay = undefined;
       writer.copy(slot, listener);
     }
+    this.copy(slot, type, observers);
     metrics.delivered.add(readyListeners.length);
     metrics.copiesDropped.add(late.length);
     metrics.routing.observe((now - state.tasks.accepted[slot]!) / 1000);

@@ -5,8 +5,8 @@ import { acceptsType } from '../../../core/shard/subscription.ts';
 import type { Consumer } from './consumer.ts';
 
 /**
- * The recipients of broadcasts in a shard: the attached agents, indexed by namespace, so that a broadcast costs time
- * only for the agents of its own namespace.
+ * The recipients of broadcasts in a shard: the agents with a worker or a consuming listener. They are indexed by
+ * namespace, so that a broadcast costs time only for the agents of its own namespace.
  */
 export class Audience {
   private readonly state: ShardState;
@@ -27,11 +27,11 @@ export class Audience {
     let agents = byNamespace.get(namespace);
     if (!agents) byNamespace.set(namespace, (agents = { byMailbox: new Map(), snapshot: undefined }));
     agents.snapshot = undefined;
-    if (!subscriptions.attachedTo(mailbox)) agents.byMailbox.delete(mailbox);
+    if (!subscriptions.isServed(mailbox)) agents.byMailbox.delete(mailbox);
     // A worker gets every type, because it may change its types later.
     else if (subscriptions.hasWorkers(mailbox) || !subscriptions.filtered(mailbox))
       agents.byMailbox.set(mailbox, name);
-    else agents.byMailbox.set(mailbox, { name, listeners: subscriptions.listeners(mailbox).slice() });
+    else agents.byMailbox.set(mailbox, { name, listeners: subscriptions.consumingListeners(mailbox) });
     if (agents.byMailbox.size === 0) byNamespace.delete(namespace);
   }
 
@@ -52,7 +52,7 @@ export class Audience {
   }
 }
 
-/** The mailbox of an agent, with its listeners if they accept only some types. */
+/** The mailbox of an agent, with its consuming listeners if they accept only some types. */
 export type Recipient = string | { readonly name: string; readonly listeners: readonly Consumer[] };
 
 interface Agents {

@@ -51,6 +51,8 @@ export interface ConsumerSpec {
   /** The client's number for the attachment. */
   readonly number: number;
   readonly listener: boolean;
+  /** See {@link Attachment.consumes}. Default: false. */
+  readonly consumes?: boolean;
   readonly types: ReadonlySet<string>;
   /** For listeners: the ids of the tasks to receive; empty means all. */
   readonly taskIds: ReadonlySet<string>;
@@ -120,6 +122,10 @@ export class Consumer implements Attachment {
 
   get session(): string {
     return this.sink.id;
+  }
+
+  get consumes(): boolean {
+    return this.spec.consumes === true;
   }
 
   get types(): ReadonlySet<string> {

@@ -16,7 +16,7 @@ export function viewMailbox(load: ShardLoad, mailbox: string, now: number): Mail
     ...load.of(id),
     delayed: BigInt(load.delayed(id)),
     bytes: BigInt(load.mailboxes.bytes[id]!),
-    listeners: subscriptions.listeners(id).length,
+    listeners: subscriptions.consumingListeners(id).length,
     credit: subscriptions.workers(id).reduce((sum, { credit }) => sum + credit, 0),
     oldestMs: BigInt(load.oldestMs(id, now) ?? 0),
   });

@@ -28,7 +28,8 @@ export const file_eventbus_eventbus: GenFile = /*@__PURE__*/
  */
 export type TaskMessage = Message<"eventbus.TaskMessage"> & {
   /**
-   * Required. Publishing the same id to the same responder again has no effect.
+   * Required. Publishing the same id to the same responder again has no effect. With another type, other parameters
+   * or another requester, it fails with ALREADY_EXISTS.
    *
    * @generated from field: string task_id = 1;
    */

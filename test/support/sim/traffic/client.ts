@@ -692,8 +692,10 @@ function withDuplicateChecks(part: Buffer): Buffer {
 
 function attachPart(attachment: number, subscription: Subscription, window: number): [Buffer, ClientOp] {
   const { mailbox, types, listener } = subscription;
+  const consume = listener && attachment % 2 === 0;
+  const filtered = listener && (types.length > 0 || !consume);
   return [
-    encodeFrame({ attach: [{ attachment, mailbox, window, types: [...types], listener }] }),
-    { kind: 'attach', attachment, mailbox, window, listener, filtered: listener && types.length > 0 },
+    encodeFrame({ attach: [{ attachment, mailbox, window, types: [...types], listener, consume }] }),
+    { kind: 'attach', attachment, mailbox, window, listener, consume, filtered },
   ];
 }

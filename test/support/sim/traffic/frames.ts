@@ -56,7 +56,8 @@ export type ClientOp =
       readonly mailbox: string;
       readonly window: number;
       readonly listener: boolean;
-      /** Whether it is a listener with a type filter, which misses broadcasts of other types. */
+      readonly consume: boolean;
+      /** Whether it is a listener that may miss broadcasts, because it has a type filter or does not consume. */
       readonly filtered: boolean;
     }
   | { readonly kind: 'detach'; readonly attachment: number }

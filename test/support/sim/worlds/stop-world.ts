@@ -177,9 +177,12 @@ class StopWorld {
   }
 
   private listen(mailbox: string): void {
-    this.openSession({ attach: [{ attachment: 1, mailbox, listener: true }] }, ({ delivery }) => {
-      for (const { task } of delivery) this.received.add(task!.id);
-    });
+    this.openSession(
+      { attach: [{ attachment: 1, mailbox, listener: true, consume: true }] },
+      ({ delivery }) => {
+        for (const { task } of delivery) this.received.add(task!.id);
+      },
+    );
   }
 
   private publish(): void {

@@ -57,7 +57,7 @@ function ownerOf(log: MemoryLog, clock: VirtualClock, options: Partial<OwnerOpti
 function receiver(session: string, listener: boolean, got: string[]): ConsumerSpec {
   const { sink, ...spec } = worker(session);
   const deliver = (): void => void got.push(session);
-  return { ...spec, listener, sink: { ...sink, ready: () => listener, deliver } };
+  return { ...spec, listener, consumes: listener, sink: { ...sink, ready: () => listener, deliver } };
 }
 
 test('detaching an attachment of an ended session again does not affect other attachments', () => {
@@ -159,7 +159,7 @@ test.each([
   const attach = (name: string, listener: boolean): void => {
     const { sink, ...spec } = worker(name);
     const deliver = (): void => void got.push(name);
-    owner.attach('ann', { ...spec, listener, sink: { ...sink, incarnation, deliver } });
+    owner.attach('ann', { ...spec, listener, consumes: listener, sink: { ...sink, incarnation, deliver } });
   };
   attach('listener', true);
   clock.advance(afterMs);

@@ -26,6 +26,7 @@ class SubscriptionsFixture {
       id: this.subscriptions.nextId(),
       mailbox: MAILBOX,
       listener: false,
+      consumes: false,
       session: 's',
       window: 1000,
       inFlight: 0,

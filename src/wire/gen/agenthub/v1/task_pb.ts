@@ -22,8 +22,10 @@ export const file_agenthub_v1_task: GenFile = /*@__PURE__*/
  */
 export type Task = Message<"agenthub.v1.Task"> & {
   /**
-   * Identifies the task within its mailbox; at most 256 bytes. Publishing the same id to the same mailbox again has no
-   * effect, so a publish can be retried. If empty, the broker generates one.
+   * Identifies the task within its mailbox; at most 256 bytes. Publishing the same task again has no effect, so a publish
+   * can be retried. If the caller has chosen the id, a task with another payload or requester is refused with
+   * ALREADY_EXISTS and the field `task.id`, until at least ten minutes after the first has ended. If empty, the broker
+   * generates one.
    *
    * @generated from field: string id = 1;
    */
@@ -168,7 +170,8 @@ export type Task = Message<"agenthub.v1.Task"> & {
 
   /**
    * Sends no result to `reply:<requester>`, because the publisher reads the result with `ReadEvents` or `GetTask`. The
-   * requester then only determines who may do so, and `keep_result` has no effect.
+   * requester then only determines who may do so, and `keep_result` keeps a result that is not empty until it is read
+   * over HTTP, A2A or MCP.
    *
    * @generated from field: bool no_reply = 20;
    */

@@ -53,7 +53,7 @@ export const GO_SERVICES: readonly Operation[] = [
     on: ['running'],
     changes: 'task',
   }),
-  rpc(bus.subscribeToTasks, 'read', ({ task }) => ({ agentId: task.mailbox }), asWorker),
+  rpc(bus.subscribeToTasks, 'work', ({ task }) => ({ agentId: task.mailbox }), asWorker),
   rpc(
     bus.subscribeToTaskResults,
     'beRequester',

@@ -40,15 +40,20 @@ export const SESSIONS: readonly Operation[] = [
   { ...WORK, call: async (aim) => withJournal(aim, await WORK.call(aim)) },
   {
     ...LISTEN,
-    // Without any worker, a listener would take the task.
+    // A listener gets its copy together with a worker.
     call: async (aim) => (await aim.world.attach(aim.task.mailbox, ['other']), LISTEN.call(aim)),
   },
-  frame('attach, the only listener', 'read', ({ task }) => attach(task.mailbox, { listener: true }), {
-    leases: true,
-    on: ['resumed'],
-    shows: 'payload',
-    endsAt: delivered,
-  }),
+  frame(
+    'attach, consuming listener',
+    'work',
+    ({ task }) => attach(task.mailbox, { listener: true, consume: true }),
+    {
+      leases: true,
+      on: ['resumed'],
+      shows: 'payload',
+      endsAt: delivered,
+    },
+  ),
   frame('attach, results', 'beRequester', ({ task }) => attach(`reply:${task.requester}`), {
     follows: 'mailbox',
     replies: true,

@@ -8,6 +8,7 @@ import { Throttling } from '../../../../../src/broker/owner/queues/throttling.ts
 import { ShardLoad } from '../../../../../src/broker/scans/shard-load.ts';
 import { waitOf } from '../../../../../src/broker/tasks/wait-reason.ts';
 import { demandOf } from '../../../../../src/core/demand.ts';
+import { ShardMap } from '../../../../../src/core/placement/shard-map.ts';
 import { ShardState } from '../../../../../src/core/shard/state.ts';
 import type { Limit } from '../../../../../src/core/throttles.ts';
 import { Throttles } from '../../../../../src/core/throttles.ts';
@@ -222,6 +223,7 @@ test('a rate limit survives the deletion of its mailbox, even with thousands of 
   const abortedLeases = new AbortedLeases({ clock });
   const throttling = new Throttling({
     shard: 0,
+    shardMap: ShardMap.plain(1),
     reportUsage() {},
     state,
     leaseTable,
@@ -263,6 +265,7 @@ test.each(['worker', 'listener'])(
     const owner = shard.begin({
       ...shard.worker(),
       listener: kind === 'listener',
+      consumes: kind === 'listener',
       types: new Set(['wanted']),
     });
     shard.publish(

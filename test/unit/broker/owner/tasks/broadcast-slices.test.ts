@@ -121,7 +121,11 @@ test('each agent gets its copies in the order of the broadcasts', () => {
 test('a broadcast reaches the agents that accepted its type when it arrived', () => {
   const shards = new Shards(1);
   shards.attachMany(0, 5 * SLICE);
-  const listener = (type: string): Partial<ConsumerSpec> => ({ listener: true, types: new Set([type]) });
+  const listener = (type: string): Partial<ConsumerSpec> => ({
+    listener: true,
+    consumes: true,
+    types: new Set([type]),
+  });
   const leaving = [shards.attach(0, 'worker'), shards.attach(0, 'listener', listener('news'))];
   shards.attach(0, 'picky-worker', { types: new Set(['sport']) });
   shards.attach(0, 'picky-listener', listener('sport'));
