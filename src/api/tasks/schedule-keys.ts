@@ -2,9 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import type { TaskFinder } from '../../broker/tasks/finder.ts';
 import { namespaceOf } from '../../core/namespace.ts';
 import type { TaskName } from '../../core/task-name.ts';
-import { promised } from '../../std/done.ts';
-import { HubError, toHubError } from '../../std/errors.ts';
-import type { GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { HubError } from '../../std/errors.ts';
 import { GetTaskRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskKeys } from '../../wire/native/tasks/task-keys.ts';
 import { partitionKey } from '../../wire/native/tasks/task-keys.ts';
@@ -14,20 +12,17 @@ import { partitionKey } from '../../wire/native/tasks/task-keys.ts';
  * partition, and run beside that one instead of replacing it. `done` is called asynchronously.
  */
 export function checkScheduleKey(
-  finder: Pick<TaskFinder, 'find'>,
+  finder: Pick<TaskFinder, 'find' | 'clock'>,
   { mailbox, id }: TaskName,
   keys: TaskKeys,
   done: (error: HubError | undefined) => void,
 ): void {
   const request = create(GetTaskRequestSchema, { mailbox, taskId: id, includeTask: true });
-  promised<GetTaskResponse>((respond) => finder.find(namespaceOf(mailbox), request, undefined, respond)).then(
-    ({ task: view }) => {
-      const stored = view?.repeat && view.task;
-      const isMoved = stored && partitionKey(stored) !== partitionKey(keys);
-      done(isMoved ? refusal(id) : undefined);
-    },
-    (error: unknown) => done(toHubError(error)),
-  );
+  finder.find(namespaceOf(mailbox), request, undefined, (error, response) => {
+    const stored = response?.task?.repeat && response.task.task;
+    const isMoved = stored && partitionKey(stored) !== partitionKey(keys);
+    finder.clock.soon(() => done(isMoved ? refusal(id) : error));
+  });
 }
 
 function refusal(id: string): HubError {
