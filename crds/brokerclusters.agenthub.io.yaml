@@ -170,7 +170,7 @@ spec:
                               minLength: 1
                               maxLength: 256
                             spread:
-                              description: "Number of partitions of each matching task type, so that a busy type can use several brokers. `auto`: one for each shard of the pool. There is no ordering across partitions, and a throttle counts per partition unless it is shared."
+                              description: "Number of partitions of each matching task type, so that a busy type can use several brokers. `auto`: one for each shard of the pool. There is no ordering across partitions."
                               x-kubernetes-int-or-string: true
                               pattern: ^auto$
                               minimum: 1
@@ -2494,7 +2494,7 @@ spec:
                       - desired
                     description: One pool.
                 conditions:
-                  description: Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, ThrottlePerPartition, Draining, DataLost, ShardsServed, StorageLow, MemoryLow, NatsColocated, PowerFailureUnsafe, IndexerUnavailable, BackupFailed.
+                  description: Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, Draining, DataLost, ShardsServed, StorageLow, MemoryLow, NatsColocated, PowerFailureUnsafe, IndexerUnavailable, BackupFailed.
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys:
                     - type

@@ -199,7 +199,7 @@ export const statusSchema = z
       .array(conditionSchema)
       .optional()
       .describe(
-        'Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, ThrottlePerPartition, Draining, DataLost, ShardsServed, StorageLow, MemoryLow, NatsColocated, PowerFailureUnsafe, IndexerUnavailable, BackupFailed.',
+        'Ready, Available, Progressing, Degraded, ScalingActive, CapacityStale, ShardHot, Draining, DataLost, ShardsServed, StorageLow, MemoryLow, NatsColocated, PowerFailureUnsafe, IndexerUnavailable, BackupFailed.',
       )
       .meta({ 'x-kubernetes-list-type': 'map', 'x-kubernetes-list-map-keys': ['type'] }),
   })

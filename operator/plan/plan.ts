@@ -161,7 +161,6 @@ export function plan(observed: Snapshot): Plan {
     restore,
     rotating: rotation?.waits,
     placement,
-    throttleWarnings: snapshot.placement?.warnings ?? [],
     leaving: orphanedPools.map(({ pool }) => pool),
     expanding: smallVolumes(cluster, snapshot.natsVolumes ?? []).map(({ claim }) => claim),
     inEffect: settingsInEffect(context, pools),

@@ -45,9 +45,6 @@ func (c *Client) SetThrottle(ctx context.Context, mailboxes string, limits ...st
 		return Throttle{}, err
 	}
 	response, err := pb.NewAdminClient(c).SetThrottle(ctx, &pb.SetThrottleRequest{Mailboxes: mailboxes, Limits: limits})
-	for _, warning := range response.GetThrottle().GetWarnings() {
-		c.log.Warn(warning)
-	}
 	return throttleOf(response.GetThrottle()), err
 }
 

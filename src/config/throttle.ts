@@ -11,6 +11,8 @@ interface LimitSetting {
   readonly countsCost?: true;
   /** The name under which mailboxes share the limit. */
   readonly shared?: string;
+  /** Set if the broker has chosen that name, which is then not shown. */
+  readonly isImplicit?: true;
 }
 
 /** A throttle for each mailbox that matches, written as `type:gpt-*=5` or `type:crawl=60/1m`. */
@@ -52,9 +54,9 @@ export function parseLimit(text: string): LimitSetting | undefined {
 }
 
 /** The shortest form of a limit; {@link parseLimit} accepts it. */
-export function formatLimit({ max, perMs, countsCost, shared }: LimitSetting): string {
+export function formatLimit({ max, perMs, countsCost, shared, isImplicit }: LimitSetting): string {
   const period = perMs === 0 ? '' : `/${formatDuration(perMs)}`;
-  return `${max}${countsCost ? ' cost' : ''}${period}${shared === undefined ? '' : ` shared ${shared}`}`;
+  return `${max}${countsCost ? ' cost' : ''}${period}${shared === undefined || isImplicit ? '' : ` shared ${shared}`}`;
 }
 
 /** Several throttles: a list, or one comma-separated string. */

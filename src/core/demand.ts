@@ -25,7 +25,7 @@ export interface PartitionLoad {
 
 /** A partition's usage of a concurrency limit or a rate limit. */
 export interface LimitLoad {
-  /** Identifies a shared limit. '' if each partition has the full limit. */
+  /** Identifies a shared limit. '' if the mailbox has the limit to itself. */
   readonly shared: string;
   readonly max: number;
   /** The period of a rate limit in milliseconds, or 0. */

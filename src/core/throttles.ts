@@ -12,7 +12,9 @@ export interface Limit {
   readonly countsCost?: true;
   /** The name under which mailboxes share the limit. Without it, each mailbox has the full limit. */
   readonly shared?: string;
-  /** The namespace in which the limit was set at run time. */
+  /** Set if the limit was written without a name, and {@link shared} is the split capability whose partitions share it. */
+  readonly isImplicit?: true;
+  /** The namespace in which the limit was set at run time, or that of the split capability. */
   readonly namespace?: string;
 }
 
@@ -64,8 +66,6 @@ export class Throttles {
   readonly empty: boolean;
   /** The throttles for all namespaces. */
   readonly configured: readonly Throttle[];
-  /** The configured throttles, and those of each namespace. */
-  readonly all: readonly Throttle[];
   private readonly common: ThrottleIndex;
   private readonly namespaces = new Map<string, { index: ThrottleIndex; paused: ReadonlySet<string> }>();
 
@@ -76,27 +76,31 @@ export class Throttles {
     this.empty = configured.length === 0 && namespaces.size === 0;
     this.configured = configured;
     this.common = new ThrottleIndex(configured);
-    const all = [...configured];
     for (const [namespace, { throttles, paused }] of namespaces) {
       const own = throttles.map((throttle) => ({ ...throttle, namespace }));
       this.namespaces.set(namespace, { index: new ThrottleIndex(own), paused: new Set(paused) });
-      all.push(...own);
     }
-    this.all = all;
   }
 
   /**
    * The limits of a mailbox, or `undefined` if it has none. Replies are never throttled. Mailboxes with the same name
-   * in different namespaces, and the partitions of a capability, each have the full limit, unless it is shared.
+   * in different namespaces each have the full limit, unless it is shared. The partitions of a capability share it.
+   *
+   * @param isSplit whether the mailbox is a capability that now has partitions, and so must count with them
    */
-  of(mailbox: string): MailboxLimits | undefined {
+  of(mailbox: string, isSplit = false): MailboxLimits | undefined {
     const bare = bareName(mailbox);
     if (this.empty || bare.startsWith('reply:')) return undefined;
     const name = withoutPartition(bare);
-    const own = this.namespaces.get(namespaceOf(mailbox));
+    const namespace = namespaceOf(mailbox);
+    const own = this.namespaces.get(namespace);
     const found = [...this.common.matching(name), ...(own?.index.matching(name) ?? [])];
     const paused = own?.paused.has(name) ?? false;
-    return found.length === 0 && !paused ? undefined : { paused, limits: found };
+    if (found.length === 0 && !paused) return undefined;
+    if (name === bare && !isSplit) return { paused, limits: found };
+    // No name that a user chooses has a colon.
+    const sharing = { shared: name, namespace, isImplicit: true } as const;
+    return { paused, limits: found.map((one) => (one.shared === undefined ? { ...one, ...sharing } : one)) };
   }
 
   /** Whether the mailbox has limits or is paused. */

@@ -8,7 +8,6 @@ import { accessWarnings } from '../auth/warnings.ts';
 import type { BrokerDrain, PodOptions } from '../broker/drain/drain.ts';
 import { drainOf } from '../broker/drain/drain.ts';
 import { changePlacement, placementOf } from '../broker/admin/placement.ts';
-import { ThrottleWarningLog } from '../broker/admin/throttle-warnings.ts';
 import { Broker } from '../broker/broker.ts';
 import { BrokerStatus } from '../broker/queries/cluster/status.ts';
 import { Relocator } from '../broker/payloads/relocator.ts';
@@ -356,9 +355,7 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
   const { backend, history, metrics, controls, auth, probe, logger, fail } = parts;
   const throttles = withControls(parts.throttles, controls);
   const { log, clusterHandle, traces } = backend;
-  const warnings = new ThrottleWarningLog(logger);
-  const logWarnings = (): void => warnings.update(throttles.current().all, broker.shardMap.layout.rules);
-  const broker: Broker = new Broker({
+  const broker = new Broker({
     cluster: clusterHandle.cluster,
     links: clusterHandle.links,
     peers: clusterHandle.peers,
@@ -374,7 +371,6 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
     limits: config.limits,
     delivery: config.delivery,
     throttles: throttles.current,
-    layoutChanged: logWarnings,
     // The copy of a single broker is always current.
     refreshThrottles: clusterHandle.peers && ((done) => controls.whenFresh(done)),
     retention: config.retention,
@@ -391,10 +387,7 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
     nearQuota: parts.nearQuota,
     failed: fail,
   });
-  throttles.watch(() => {
-    broker.throttlesChanged();
-    logWarnings();
-  });
+  throttles.watch(() => broker.throttlesChanged());
   auth.watch(() => {
     for (const session of broker.sessions.values()) session.reauthorize();
   });

@@ -1,7 +1,5 @@
 const ANY_RUN = '*';
 const ANY_ONE = '?';
-/** A character that no name contains. */
-const UNUSED = '\0';
 
 /**
  * A pattern that is matched against whole strings. `*` stands for any number of characters, `?` for exactly one. No
@@ -87,35 +85,6 @@ export class Glob {
 /** Whether `text` as a {@link Glob} can match anything but itself. */
 export function hasWildcard(text: string): boolean {
   return text.includes(ANY_RUN) || text.includes(ANY_ONE);
-}
-
-/**
- * A text that both patterns match, or undefined if there is none. It has the character NUL where both patterns allow
- * any text, so that a third pattern matches it only with a wildcard there.
- */
-export function commonMatch(first: string, second: string): string | undefined {
-  const [a, b] = [Array.from(first), Array.from(second)];
-  const visited = new Set<number>();
-  const from = (i: number, j: number): string | undefined => {
-    const [x, y] = [a[i], b[j]];
-    if (x === undefined && y === undefined) return '';
-    const state = i * (b.length + 1) + j;
-    if (visited.has(state)) return undefined;
-    visited.add(state);
-    const after = (text: string, rest: string | undefined) => (rest === undefined ? undefined : text + rest);
-    if (x === ANY_RUN && y === ANY_RUN) return after(UNUSED, from(i + 1, j) ?? from(i, j + 1));
-    const skipped = x === ANY_RUN ? from(i + 1, j) : y === ANY_RUN ? from(i, j + 1) : undefined;
-    if (skipped !== undefined || x === undefined || y === undefined) return skipped;
-    const symbol = commonSymbol(x, y);
-    if (symbol === undefined) return undefined;
-    return after(symbol, from(x === ANY_RUN ? i : i + 1, y === ANY_RUN ? j : j + 1));
-  };
-  return from(0, 0);
-}
-
-function commonSymbol(x: string, y: string): string | undefined {
-  const literals = [x, y].filter((symbol) => !hasWildcard(symbol));
-  return literals.length < 2 || x === y ? (literals[0] ?? UNUSED) : undefined;
 }
 
 function set(bits: Uint32Array, index: number): void {

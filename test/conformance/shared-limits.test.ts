@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
-import { connect, RetryLater } from '../../src/client/index.ts';
+import { Admin, connect, RetryLater } from '../../src/client/index.ts';
 import { until } from '../support/inbox.ts';
 import type { Deployment } from './deployment.ts';
 import { oneBroker, threeBrokers } from './deployment.ts';
@@ -114,5 +114,89 @@ describe.each([
     await hub.resume(mailbox);
     await until(() => started.length === 2);
     expect(started).toEqual(['a', 'b']);
+  });
+});
+
+describe('a split capability on three brokers', () => {
+  let deployment: Deployment;
+  beforeAll(async () => void (deployment = await threeBrokers(SETTINGS)));
+  afterAll(() => deployment.remove());
+
+  /** More than enough ids to reach all partitions. */
+  const IDS = Array.from({ length: 24 }, (_, index) => `t${index}`);
+  const hubOf = (namespace: string): Promise<Hub> =>
+    connect({ address: `127.0.0.1:${deployment.near.embedded.grpcPort}`, namespace, env: {}, logger: false });
+
+  async function split(taskTypes: string): Promise<void> {
+    const { placement } = await deployment.near.call(Admin.method.getPlacement, {});
+    await deployment.near.call(Admin.method.setPlacement, {
+      version: placement!.version,
+      rules: [{ pool: 'default', match: { case: 'taskTypes', value: taskTypes }, spread: 6 }],
+    });
+    await until(() => deployment.brokers.every(({ broker }) => broker.shardMap.isSplit(`type:${taskTypes}`)));
+  }
+
+  /** Starts a worker whose handlers run until their finishers are called. */
+  async function work(on: Hub, mailbox: string): Promise<(() => void)[]> {
+    const finishers: (() => void)[] = [];
+    await on.work(mailbox, () => new Promise<void>((finish) => finishers.push(finish)), { concurrency: 50 });
+    return finishers;
+  }
+
+  /** Waits until the throttle holds up the next task of every partition. */
+  const untilAllWait = (on: Hub, mailbox: string, queued: number): Promise<void> =>
+    until(async () => {
+      const tasks = await Array.fromAsync(on.listTasks({ mailbox, states: ['queued'] }));
+      return tasks.length === queued && tasks.every(({ waitsFor }) => waitsFor === 'throttle');
+    });
+
+  test.each([
+    ['ocr', '2'],
+    ['crawl', '2/1h'],
+    ['draw', '25 cost'],
+    ['embed', '25 cost/1h'],
+  ])('the throttle type:%s=%s counts all partitions together, in each namespace', async (type, limit) => {
+    const to = `type:${type}`;
+    await split(type);
+    await using red = await hubOf('red');
+    await using blue = await hubOf('blue');
+    const started: (() => void)[][] = [];
+    for (const tenant of [red, blue]) {
+      await tenant.setThrottle(to, limit);
+      await tenant.publishBatch(IDS.map((id) => ({ to, id, cost: 10 })));
+      started.push(await work(tenant, to));
+      await untilAllWait(tenant, to, IDS.length - 2);
+    }
+    await until(() => started.every(({ length }) => length === 2));
+    const { mailboxes } = await deployment.near.call(
+      Admin.method.listMailboxes,
+      {},
+      { 'agenthub-namespace': 'red' },
+    );
+    const views = mailboxes.filter(({ mailbox }) => mailbox.startsWith(to));
+    expect(new Set(views.flatMap(({ limits }) => limits))).toEqual(new Set([limit]));
+    for (const { usage } of views)
+      expect(usage[0]!.used).toBeGreaterThanOrEqual(limit.includes('cost') ? 20 : 2);
+    await Promise.all([red, blue].map((tenant) => tenant.close({ graceMs: 0 })));
+  });
+
+  test('tasks from before the split still count, and all partitions are served', async () => {
+    const to = 'type:scan';
+    await using hub = await hubOf('default');
+    await hub.setThrottle(to, 2);
+    await hub.publishBatch(IDS.map((id) => ({ to, id })));
+    const finishers = await work(hub, to);
+    await until(() => finishers.length === 2);
+    await split('scan');
+    await until(async () => {
+      const tasks = await Array.fromAsync(hub.listTasks({ mailbox: to }));
+      return new Set(tasks.map(({ shard }) => shard)).size > 2;
+    });
+    await untilAllWait(hub, to, IDS.length - 2);
+    for (let left = IDS.length; left > 0; left--) {
+      await until(() => finishers.length >= Math.min(2, left));
+      expect(finishers.length).toBeLessThanOrEqual(2);
+      finishers.shift()!();
+    }
   });
 });

@@ -7,7 +7,7 @@ import { namespaceVariable } from './variables.ts';
 
 const HEALTHY = 'Ready|Available|ShardsServed';
 const UNHEALTHY =
-  'Degraded|CapacityStale|ShardHot|ThrottlePerPartition|BackupFailed|DataLost|StorageLow|MemoryLow|NatsColocated|PowerFailureUnsafe|IndexerUnavailable';
+  'Degraded|CapacityStale|ShardHot|BackupFailed|DataLost|StorageLow|MemoryLow|NatsColocated|PowerFailureUnsafe|IndexerUnavailable';
 const PROBLEMS = [`condition=~"${HEALTHY}",status!="True"`, `condition=~"${UNHEALTHY}",status="True"`];
 
 const clusters = scope('namespace=~"$namespace"');

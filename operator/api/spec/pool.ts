@@ -58,7 +58,7 @@ const rule = withRules(
         .union([z.int().min(1).max(MAX_SPREAD), z.literal('auto')])
         .optional()
         .describe(
-          'Number of partitions of each matching task type, so that a busy type can use several brokers. `auto`: one for each shard of the pool. There is no ordering across partitions, and a throttle counts per partition unless it is shared.',
+          'Number of partitions of each matching task type, so that a busy type can use several brokers. `auto`: one for each shard of the pool. There is no ordering across partitions.',
         ),
     })
     .describe('A rule for mailboxes: exactly one of agents, range, region and taskTypes.'),

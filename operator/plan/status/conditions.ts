@@ -2,7 +2,7 @@ import { duringRestore } from '../backup/state.ts';
 import { available } from './available.ts';
 import { dataLost } from './data-loss.ts';
 import { degraded } from './degraded.ts';
-import { capacityStale, scalingActive, shardHot, throttlePerPartition } from './load.ts';
+import { capacityStale, scalingActive, shardHot } from './load.ts';
 import { progressing } from './progressing.ts';
 import type { ConditionInput } from './input.ts';
 import type { ConditionResult } from './merge-conditions.ts';
@@ -66,7 +66,6 @@ export function evaluateConditions(input: ConditionInput): ConditionResults {
     scalingActive,
     capacityStale,
     shardHot,
-    throttlePerPartition,
     draining,
     shardsServed,
   ].map((evaluate) => duringRestore(evaluate(input), input.restore));

@@ -61,7 +61,6 @@ export function eventsOf(input: ConditionInput, next: BrokerClusterStatus): read
         'CapacityStale',
         'ShardHot',
         'DataLost',
-        'ThrottlePerPartition',
         'StorageLow',
         'MemoryLow',
         'NatsColocated',

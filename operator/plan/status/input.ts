@@ -28,8 +28,6 @@ export interface ConditionInput {
     readonly pending: string | undefined;
     readonly status: BrokerClusterStatus['placement'];
   };
-  /** The brokers' warnings about throttles. */
-  readonly throttleWarnings: readonly string[];
   /** Pools that were removed from the spec, but still have brokers. */
   readonly leaving: readonly string[];
   /** The claims whose volumes are smaller than the spec says. */

@@ -10,7 +10,6 @@ import { OUTAGE_AFTER_MS } from './shards-served.ts';
 
 /** The maximum number of hot mailboxes in a message. */
 const MAX_HOT_MAILBOXES = 5;
-const MAX_THROTTLE_WARNINGS = 3;
 
 /** Whether autoscaling decides the number of brokers. */
 export function scalingActive({ cluster, pools, foreignAutoscalers }: ConditionInput): ConditionResult {
@@ -123,14 +122,4 @@ function busiestMailbox({ shard, mailbox }: HotShard): readonly string[] {
   if (mailbox === undefined) return [];
   const namespace = mailbox.namespace === undefined ? '' : ` in namespace ${mailbox.namespace}`;
   return [`the busiest mailbox of shard ${shard} is ${JSON.stringify(mailbox.name)}${namespace}`];
-}
-
-/** Whether a throttle that is not shared matches a split capability. */
-export function throttlePerPartition({ throttleWarnings }: ConditionInput): ConditionResult {
-  const type = 'ThrottlePerPartition';
-  if (throttleWarnings.length === 0) {
-    return { type, status: 'False', reason: 'None', message: 'no throttle is known to count per partition' };
-  }
-  const message = throttleWarnings.slice(0, MAX_THROTTLE_WARNINGS).join('. ');
-  return { type, status: 'True', reason: 'NotShared', message };
 }

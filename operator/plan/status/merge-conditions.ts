@@ -10,7 +10,6 @@ export type ConditionType =
   | 'ScalingActive'
   | 'CapacityStale'
   | 'ShardHot'
-  | 'ThrottlePerPartition'
   | 'Draining'
   | 'DataLost'
   | 'ShardsServed'
@@ -20,6 +19,9 @@ export type ConditionType =
   | 'PowerFailureUnsafe'
   | 'IndexerUnavailable'
   | 'BackupFailed';
+
+/** Conditions that a stored status may still have, and that nothing would update. */
+const RETIRED = ['ThrottlePerPartition'];
 
 /** The current result of a condition, before it is merged with the previous status. */
 export interface ConditionResult {
@@ -45,6 +47,6 @@ export function mergeConditions(
     const since = previous?.status === result.status ? previous.lastTransitionTime : formatTime(now);
     return { ...result, observedGeneration: generation, lastTransitionTime: since };
   });
-  const own = new Set<string>(results.map(({ type }) => type));
+  const own = new Set<string>([...RETIRED, ...results.map(({ type }) => type)]);
   return [...merged, ...before.filter(({ type }) => !own.has(type))];
 }

@@ -2251,9 +2251,7 @@ type Throttle struct {
 	Mailboxes string `protobuf:"bytes,1,opt,name=mailboxes,proto3" json:"mailboxes,omitempty"`
 	// How many tasks may run at a time (`5`), or start per period (`60/1m`). A limit can count cost instead, and be shared
 	// with other mailboxes (`90000 cost/1m shared openai`). All of them apply.
-	Limits []string `protobuf:"bytes,2,rep,name=limits,proto3" json:"limits,omitempty"`
-	// One for each limit that counts per partition, because it is not shared and matches a split capability.
-	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Limits        []string `protobuf:"bytes,2,rep,name=limits,proto3" json:"limits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2298,13 +2296,6 @@ func (x *Throttle) GetMailboxes() string {
 func (x *Throttle) GetLimits() []string {
 	if x != nil {
 		return x.Limits
-	}
-	return nil
-}
-
-func (x *Throttle) GetWarnings() []string {
-	if x != nil {
-		return x.Warnings
 	}
 	return nil
 }
@@ -4445,9 +4436,7 @@ type Placement struct {
 	// The pool for everything that no rule matches.
 	DefaultPool string `protobuf:"bytes,3,opt,name=default_pool,json=defaultPool,proto3" json:"default_pool,omitempty"`
 	// The first matching rule applies.
-	Rules []*PlacementRule `protobuf:"bytes,4,rep,name=rules,proto3" json:"rules,omitempty"`
-	// About throttles that count per partition under these rules: those of the configuration, and of all namespaces.
-	Warnings      []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Rules         []*PlacementRule `protobuf:"bytes,4,rep,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4506,13 +4495,6 @@ func (x *Placement) GetDefaultPool() string {
 func (x *Placement) GetRules() []*PlacementRule {
 	if x != nil {
 		return x.Rules
-	}
-	return nil
-}
-
-func (x *Placement) GetWarnings() []string {
-	if x != nil {
-		return x.Warnings
 	}
 	return nil
 }
@@ -5420,11 +5402,10 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x14ResumeMailboxRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\"1\n" +
 	"\x15ResumeMailboxResponse\x12\x18\n" +
-	"\achanged\x18\x01 \x01(\bR\achanged\"\\\n" +
+	"\achanged\x18\x01 \x01(\bR\achanged\"F\n" +
 	"\bThrottle\x12\x1c\n" +
 	"\tmailboxes\x18\x01 \x01(\tR\tmailboxes\x12\x16\n" +
-	"\x06limits\x18\x02 \x03(\tR\x06limits\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"J\n" +
+	"\x06limits\x18\x02 \x03(\tR\x06limitsJ\x04\b\x03\x10\x04\"J\n" +
 	"\x12SetThrottleRequest\x12\x1c\n" +
 	"\tmailboxes\x18\x01 \x01(\tR\tmailboxes\x12\x16\n" +
 	"\x06limits\x18\x02 \x03(\tR\x06limits\"H\n" +
@@ -5575,13 +5556,12 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x06spread\x18\x06 \x01(\rR\x06spread\x12\x1f\n" +
 	"\vauto_spread\x18\a \x01(\bR\n" +
 	"autoSpreadB\a\n" +
-	"\x05match\"\xbf\x01\n" +
+	"\x05match\"\xa9\x01\n" +
 	"\tPlacement\x12'\n" +
 	"\x05pools\x18\x01 \x03(\v2\x11.agenthub.v1.PoolR\x05pools\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12!\n" +
 	"\fdefault_pool\x18\x03 \x01(\tR\vdefaultPool\x120\n" +
-	"\x05rules\x18\x04 \x03(\v2\x1a.agenthub.v1.PlacementRuleR\x05rules\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x15\n" +
+	"\x05rules\x18\x04 \x03(\v2\x1a.agenthub.v1.PlacementRuleR\x05rulesJ\x04\b\x05\x10\x06\"\x15\n" +
 	"\x13GetPlacementRequest\"L\n" +
 	"\x14GetPlacementResponse\x124\n" +
 	"\tplacement\x18\x01 \x01(\v2\x16.agenthub.v1.PlacementR\tplacement\"\x84\x01\n" +

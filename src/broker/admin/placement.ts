@@ -2,20 +2,16 @@ import type { Cluster } from '../../cluster/cluster.ts';
 import { resolveRules } from '../../core/placement/requested-rules.ts';
 import type { RequestedRules } from '../../core/placement/rules.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
-import { SplitCapabilities } from '../../core/placement/split-capabilities.ts';
-import type { Throttles } from '../../core/throttles.ts';
 import { succeeded } from '../../std/done.ts';
 import type { PlacementDocument } from '../../wire/documents/placement-document.ts';
-import { throttleWarnings } from './throttle-warnings.ts';
 
 interface PlacementBroker {
   readonly cluster: Cluster;
   readonly shardMap: ShardMap;
-  readonly throttles: () => Throttles;
 }
 
-/** The pools with their broker counts, the rules that assign mailboxes to pools, and warnings about them. */
-export function placementOf({ cluster, shardMap, throttles }: PlacementBroker): PlacementDocument {
+/** The pools with their broker counts, and the rules that assign mailboxes to pools. */
+export function placementOf({ cluster, shardMap }: PlacementBroker): PlacementDocument {
   const { pools, rules } = cluster.layout() ?? shardMap.layout;
   const members = cluster.members();
   return {
@@ -26,7 +22,6 @@ export function placementOf({ cluster, shardMap, throttles }: PlacementBroker): 
       shards,
       brokers: members.filter(({ pool }) => pool === name).length,
     })),
-    warnings: throttleWarnings(throttles().all, new SplitCapabilities(rules)),
   };
 }
 

@@ -10,7 +10,6 @@ import {
   SHARES,
   withOwners,
 } from '../../core/placement/suggestion.ts';
-import type { Throttles } from '../../core/throttles.ts';
 import type { Clock, Random } from '../../std/clock.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
 import type { ShardManager } from '../shards/shard-manager.ts';
@@ -29,7 +28,6 @@ export interface PartitionAdvisorOptions {
   readonly shardMap: ShardMap;
   readonly shards: Pick<ShardManager, 'owner'>;
   readonly capacity: Pick<CapacityTracker, 'isCrowded'>;
-  readonly throttles: () => Throttles;
   readonly clock: Clock;
   readonly random: Random;
 }
@@ -99,8 +97,7 @@ export class PartitionAdvisor {
 
   private refresh(advice: Advice, mailbox: string, now: number): void {
     const { cluster, random } = this.options;
-    const owners =
-      this.isThrottledPerPartition(mailbox) || this.isBunched(mailbox) ? [] : this.ownersOf(mailbox);
+    const owners = this.isBunched(mailbox) ? [] : this.ownersOf(mailbox);
     advice.refreshedAt = now;
     advice.distribution = withOwners(advice.distribution, cluster.self, owners);
     if (owners.length > 0 && now - advice.rebalancedAt >= REBALANCE_MS) {
@@ -110,12 +107,6 @@ export class PartitionAdvisor {
     const partitions = partitionsOf(advice.distribution, owners);
     if (partitions.join() !== advice.partitions.join())
       advice.partitions = partitions.length > 0 ? partitions : NONE;
-  }
-
-  /** Each partition has the full limit of a throttle that is not shared, so using fewer partitions would lower the sum. */
-  private isThrottledPerPartition(mailbox: string): boolean {
-    const limits = this.options.throttles().of(mailbox)?.limits ?? [];
-    return limits.some(({ shared }) => shared === undefined);
   }
 
   /**

@@ -73,7 +73,7 @@ export class KeyMigration {
     this.stop();
     for (const [shard, { hashes }] of this.byShard) this.byShard.set(shard, { hashes });
     this.unknownUntil = clock.elapsed() + MAX_UNKNOWN_MS;
-    for (const { queues } of this.shards.owners) queues.keyScheduler.rulesChanged();
+    for (const { queues } of this.shards.owners) queues.rulesChanged();
     this.poll();
   }
 

@@ -12,25 +12,16 @@ const DocumentSchema = z.object({
   defaultPool: z.string(),
   rules: z.array(z.unknown()),
   pools: z.array(PoolSchema).readonly(),
-  warnings: z.array(z.string()).readonly().optional(),
 });
 
 /** The pools and the placement rules, as served at `/placement`. */
 export interface PlacementDocument extends PlacementRules {
   readonly pools: readonly Readonly<z.output<typeof PoolSchema>>[];
-  /** About throttles that count per partition. */
-  readonly warnings?: readonly string[] | undefined;
 }
 
 /** Writes the document as JSON. */
-export function writePlacementDocument({
-  version,
-  defaultPool,
-  rules,
-  pools,
-  warnings,
-}: PlacementDocument): string {
-  return JSON.stringify({ version, defaultPool, rules, pools, warnings });
+export function writePlacementDocument({ version, defaultPool, rules, pools }: PlacementDocument): string {
+  return JSON.stringify({ version, defaultPool, rules, pools });
 }
 
 /**

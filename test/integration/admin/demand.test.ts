@@ -160,14 +160,17 @@ describe('the demand in a cluster', () => {
     await expectDemand(0);
   });
 
-  test('the partitions of a capability add up, within their shared limit', async () => {
-    await place(6);
-    await publish(tasks(30));
-    await expectDemand(30);
-    await untilGaugeIs(30);
-    await hub.setThrottle(MAILBOX, '4 shared gpu');
-    await expectDemand(4);
-  });
+  test.each(['4', '4 shared gpu'])(
+    'the partitions of a capability add up, within the limit %s',
+    async (limit) => {
+      await place(6);
+      await publish(tasks(30));
+      await expectDemand(30);
+      await untilGaugeIs(30);
+      await hub.setThrottle(MAILBOX, limit);
+      await expectDemand(4);
+    },
+  );
 
   test('tasks that still run in a former partition count', async () => {
     await place(6);

@@ -296,7 +296,6 @@ describe('a new cluster', () => {
       ShardsServed: 'Unknown',
       NatsColocated: 'False',
       IndexerUnavailable: 'Unknown',
-      ThrottlePerPartition: 'False',
       Draining: 'False',
     });
   });

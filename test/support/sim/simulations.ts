@@ -191,6 +191,11 @@ export const SIMULATIONS = {
     seeds: { short: 1, nightly: 10 },
     load: async () => (await import('./worlds/shared-limit-worlds.ts')).runSharedOverload,
   },
+  'split-limits': {
+    title: 'a cluster with and without faults, whose throttled capability has partitions',
+    seeds: { short: 2, nightly: 100 },
+    load: async () => (await import('./worlds/shared-limit-worlds.ts')).runSplitLimits,
+  },
   'step-costs': {
     title: 'a cluster whose steps reserve cost in budgets and in shared limits',
     seeds: { short: 1, nightly: 100 },
@@ -376,6 +381,14 @@ export const SIMULATIONS = {
     title: 'a broker with faults that must behave the same when its mailboxes are watched',
     seeds: { short: 2, nightly: 50 },
     load: async () => (await import('./worlds/watched-world.ts')).runWatched,
+  },
+  ids: {
+    title: 'a broker that crashes repeatedly, while publishers reuse the ids that they have chosen',
+    seeds: { short: 2, nightly: 50 },
+    load: async () => {
+      const { IdWorld } = await import('./worlds/id-world.ts');
+      return (seed, trace) => new IdWorld(seed, trace).run();
+    },
   },
   schedules: {
     title: 'a broker with schedules that crashes repeatedly',

@@ -176,20 +176,6 @@ test('a task that waits for the only worker of its type does not starve beside a
   expect(job.worker).toBeDefined();
 });
 
-test('a throttled partition leaves the credit to others', () => {
-  const throttles = new Throttles([{ mailboxes: CAPABILITY, max: 1, perMs: 0 }]);
-  const { world, a, b, c } = setUp({ throttles });
-  const worker = world.addWorker(a, 2);
-  const jobs = world.publish(b, 5);
-  world.pass(50);
-  const [other] = world.publish(c, 1);
-  world.pass(50);
-  expect([...worker.held.values()].map(({ id }) => id)).toEqual([jobs[0].id, other.id]);
-  worker.finish(1);
-  world.pass(50);
-  expect([...worker.held.values()].map(({ id }) => id)).toEqual([other.id, jobs[1].id]);
-});
-
 test('a partition keeps its turn while it asks for a shared limit', () => {
   const throttles = new Throttles([{ mailboxes: CAPABILITY, max: 100, perMs: 0, shared: 'api' }]);
   const { world, a, c } = setUp({ throttles });
@@ -201,18 +187,21 @@ test('a partition keeps its turn while it asks for a shared limit', () => {
   expect(earlier.filter(({ worker }) => !worker)).toEqual([]);
 });
 
-test('a shared limit below the window lets the tasks of all partitions run one by one', () => {
-  const throttles = new Throttles([{ mailboxes: CAPABILITY, max: 1, perMs: 0, shared: 'api' }]);
-  const { world, a, b, c, held } = setUp({ throttles });
-  const worker = world.addWorker(a, 3);
-  const jobs = [b, c].flatMap((owner) => world.publish(owner, 2));
-  for (let left = jobs.length; left > 0; left--) {
-    world.pass(200);
-    expect(held()).toEqual([1]);
-    worker.finish();
-  }
-  expect(jobs.filter(({ isDone }) => !isDone)).toEqual([]);
-});
+test.each([{}, { shared: 'api' }])(
+  'a limit %j below the window lets the tasks of all partitions run one by one',
+  (name) => {
+    const throttles = new Throttles([{ mailboxes: CAPABILITY, max: 1, perMs: 0, ...name }]);
+    const { world, a, b, c, held } = setUp({ throttles });
+    const worker = world.addWorker(a, 3);
+    const jobs = [b, c].flatMap((owner) => world.publish(owner, 2));
+    for (let left = jobs.length; left > 0; left--) {
+      world.pass(200);
+      expect(held()).toEqual([1]);
+      worker.finish();
+    }
+    expect(jobs.filter(({ isDone }) => !isDone)).toEqual([]);
+  },
+);
 
 test('a changed window applies to all partitions together', () => {
   const { world, a, held } = setUp();

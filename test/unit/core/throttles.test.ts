@@ -1,10 +1,7 @@
-import { describe, expect, test } from '@jest/globals';
-import { ThrottleWarningLog, throttleWarnings } from '../../../src/broker/admin/throttle-warnings.ts';
-import { formatLimit, parseThrottle } from '../../../src/config/throttle.ts';
-import { NO_RULES } from '../../../src/core/placement/pools.ts';
-import { SplitCapabilities } from '../../../src/core/placement/split-capabilities.ts';
+import { expect, test } from '@jest/globals';
+import { formatLimit } from '../../../src/config/throttle.ts';
+import { qualified } from '../../../src/core/namespace.ts';
 import { sharedName, Throttles } from '../../../src/core/throttles.ts';
-import { silent } from '../../../src/std/logger.ts';
 
 const throttles = new Throttles(
   [
@@ -51,40 +48,17 @@ test('a shared limit that is set at run time is not shared with other namespaces
   expect([a === b, a === other]).toEqual([true, false]);
 });
 
-describe('warnings about limits that count per partition', () => {
-  const rules = {
-    ...NO_RULES,
-    rules: [
-      { pool: 'default', taskTypes: 'ocr' },
-      { pool: 'default', taskTypes: 'ocr-small-*', spread: 1 },
-      { pool: 'default', taskTypes: 'ocr*', spread: 16 },
-      { pool: 'default', agents: '*' },
-    ],
-  };
-
-  test.each([
-    ['type:ocr-large=5', true],
-    ['type:ocr*=60/1m', true],
-    ['*-large=900 cost/1m', true],
-    ['*=5', true],
-    ['type:ocr=5', false],
-    ['type:ocr-small-?=5', false],
-    ['type:draw*=5', false],
-    ['ocr*=5', false],
-    ['type:ocr*=0', false],
-    ['type:ocr*=5 shared ocr', false],
-  ])('%s: %s', (text, warns) => {
-    expect(throttleWarnings([parseThrottle(text)!], new SplitCapabilities(rules))).toHaveLength(
-      Number(warns),
-    );
-  });
-
-  test('each is logged once, with its namespace, and again if it returns', () => {
-    const logged: string[] = [];
-    const log = new ThrottleWarningLog({ ...silent, warn: (_, text) => logged.push(text) });
-    const own = { throttles: [parseThrottle('type:ocr-large=5')!], paused: [] };
-    const { all } = new Throttles([], new Map([['acme', own]]));
-    for (const each of [NO_RULES, rules, rules, NO_RULES, rules]) log.update(all, each);
-    expect(logged).toEqual(Array(2).fill(expect.stringContaining('type:ocr-large=5 in namespace acme')));
-  });
+test('the partitions of a capability share each limit that has no name, within their namespace', () => {
+  const all = new Throttles([{ mailboxes: 'type:*', max: 5, perMs: 0 }]);
+  const nameOf = (mailbox: string, isSplit?: boolean): string =>
+    sharedName(all.of(mailbox, isSplit)!.limits[0]!);
+  const names = [
+    nameOf('type:ocr~0'),
+    nameOf('type:ocr~1'),
+    nameOf('type:ocr', true),
+    nameOf('type:sum~0'),
+    nameOf(qualified('red', 'type:ocr~0')),
+  ];
+  expect(names.map((name) => names.indexOf(name))).toEqual([0, 0, 0, 3, 4]);
+  expect(all.of('type:ocr')!.limits[0]!.shared).toBeUndefined();
 });

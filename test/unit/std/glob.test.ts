@@ -1,5 +1,5 @@
 import { describe, expect, test } from '@jest/globals';
-import { commonMatch, Glob } from '../../../src/std/glob.ts';
+import { Glob } from '../../../src/std/glob.ts';
 import fc from '../../support/fast-check.ts';
 
 describe('a glob', () => {
@@ -76,19 +76,4 @@ describe('a glob', () => {
     expect(new Glob(pattern).matches('a'.repeat(100_000))).toBe(false);
     expect(new Glob(pattern).matches('a'.repeat(100_000) + 'b')).toBe(true);
   });
-});
-
-test('two patterns have a common match exactly if some text matches both', () => {
-  const pattern = fc.string({ unit: fc.constantFrom('a', 'b', '?', '*'), maxLength: 4 });
-  const texts = [''];
-  for (const text of texts) if (text.length < 6) texts.push(`${text}a`, `${text}b`);
-  fc.assert(
-    fc.property(pattern, pattern, (first, second) => {
-      const globs = [new Glob(first), new Glob(second)];
-      const both = (text: string) => globs.every((glob) => glob.matches(text));
-      const found = commonMatch(first, second);
-      expect(found !== undefined && both(found)).toBe(texts.some(both));
-    }),
-    { numRuns: 500 },
-  );
 });

@@ -6,11 +6,9 @@ import { request } from '../../api/request.ts';
 import { ConfirmDialog } from '../../components/action.tsx';
 import { openDialog } from '../../components/dialog.tsx';
 import { Loaded } from '../../components/loaded.tsx';
-import { Notice } from '../../components/notice.tsx';
 import { Panel } from '../../components/page.tsx';
 import { Table } from '../../components/table.tsx';
 import { UserText } from '../../components/user-text.tsx';
-import { visibleText } from '../../components/visible-text.ts';
 
 /** The throttles that were set at run time. Nothing is shown if there are none. */
 export function Throttles(): ReactNode {
@@ -32,18 +30,7 @@ export function Throttles(): ReactNode {
               { label: 'Mailboxes', kind: 'main', cell: ({ mailboxes }) => <UserText text={mailboxes} /> },
               {
                 label: 'Limits',
-                cell: ({ limits, warnings = [] }) => (
-                  <>
-                    {limits.map((limit) => (
-                      <div key={limit}>{limit}</div>
-                    ))}
-                    {warnings.map((warning) => (
-                      <Notice key={warning} tone="warning">
-                        Warning: {visibleText(warning)}.
-                      </Notice>
-                    ))}
-                  </>
-                ),
+                cell: ({ limits }) => limits.map((limit) => <div key={limit}>{limit}</div>),
               },
               mayEdit && {
                 label: 'Actions',
@@ -76,12 +63,11 @@ function ThrottleDialog({ mailboxes }: { readonly mailboxes: string }): ReactNod
         ? `Removed the throttle of ${mailboxes}.`
         : `No throttle was set for ${mailboxes} at run time.`;
     }
-    const { limits, warnings = [] } = await request('put', '/v1/throttles/{mailboxes}', {
+    const { limits } = await request('put', '/v1/throttles/{mailboxes}', {
       path: { mailboxes },
       query: { limit },
     });
-    const notes = warnings.map((warning) => ` Warning: ${warning}.`);
-    return `Throttled ${mailboxes} to ${limits.join(', ')}.${notes.join('')}`;
+    return `Throttled ${mailboxes} to ${limits.join(', ')}.`;
   };
   const removes = limit.length === 0 && (current.length > 0 || !enabled);
   return (

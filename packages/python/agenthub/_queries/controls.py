@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 
 from agenthub._base.arguments import checked_text
-from agenthub._base.logs import log
 from agenthub._connection.link import Link
 from agenthub.v1 import admin_pb2
 
@@ -34,11 +33,8 @@ def resume(link: Link, request: admin_pb2.ResumeMailboxRequest) -> bool:
 
 
 def set_throttle(link: Link, request: admin_pb2.SetThrottleRequest) -> Throttle:
-    """Returns the throttle as the broker has stored it, and logs the broker's warnings about it."""
-    throttle = link.call(lambda: link.admin.SetThrottle, request).throttle
-    for warning in throttle.warnings:
-        log.warning("%s", warning)
-    return throttle_of(throttle)
+    """Returns the throttle as the broker has stored it."""
+    return throttle_of(link.call(lambda: link.admin.SetThrottle, request).throttle)
 
 
 def remove_throttle(link: Link, request: admin_pb2.RemoveThrottleRequest) -> bool:

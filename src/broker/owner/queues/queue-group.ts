@@ -142,6 +142,12 @@ export class QueueGroup implements Lifecycle {
     this.leaseSlots = new LeaseSlots({ state, leaseTable, throttling: this.throttling, mark });
   }
 
+  /** Call when the placement rules have changed. */
+  rulesChanged(): void {
+    this.keyScheduler.rulesChanged();
+    this.throttling.refresh();
+  }
+
   housekeep(): void {
     this.partitions.repayAll();
     this.outages.prune();

@@ -1,6 +1,8 @@
 import type { CircuitBreaker } from '../../../core/circuit-breaker.ts';
 import type { Run } from '../../../core/cost/run.ts';
 import { runOf } from '../../../core/cost/run.ts';
+import type { Layout } from '../../../core/placement/pools.ts';
+import type { ShardMap } from '../../../core/placement/shard-map.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Grant, UsageReport } from '../../../core/shared-limit.ts';
 import type { Limit, MailboxLimits } from '../../../core/throttles.ts';
@@ -28,6 +30,7 @@ export type ReportUsage = (name: string, report: UsageReport, done: Done<Grant>)
 /** Options of {@link Throttling}. */
 export interface ThrottlingOptions {
   readonly shard: number;
+  readonly shardMap: ShardMap;
   readonly state: ShardState;
   readonly leaseTable: LeaseTable;
   readonly abortedLeases: AbortedLeases;
@@ -49,6 +52,7 @@ export interface ThrottlingOptions {
 export class Throttling {
   private readonly options: ThrottlingOptions;
   private throttles = Throttles.none;
+  private layout: Layout | undefined;
   private readonly gates = new Map<string, Gate>();
   /** The aborted leases that count as running, by {@link leaseKey}. */
   private readonly abortedRuns = new Map<string, { readonly mailbox: string; readonly run: Run }>();
@@ -74,13 +78,15 @@ export class Throttling {
     return this.gates.get(name);
   }
 
-  /** Applies the current throttles, if they have changed. Running tasks count against the new ones. */
+  /** Applies the current throttles and placement rules, if they have changed. Running tasks count against the new ones. */
   refresh(): void {
     const throttles = this.options.throttles();
-    if (throttles === this.throttles) return;
+    const { layout } = this.options.shardMap;
+    if (throttles === this.throttles && layout === this.layout) return;
     this.throttles = throttles;
+    this.layout = layout;
     for (const [name, gate] of this.gates) {
-      gate.configure(throttles.of(name) ?? NO_LIMITS);
+      gate.configure(this.limitsOf(name) ?? NO_LIMITS);
       this.deleteIfUnlimited(name);
     }
     if (throttles.empty) return;
@@ -201,8 +207,13 @@ export class Throttling {
   private gateOf(name: string): Gate | undefined {
     const gate = this.gates.get(name);
     if (gate !== undefined) return gate;
-    const limits = this.throttles.of(name);
+    const limits = this.limitsOf(name);
     return limits && this.createGate(name, limits);
+  }
+
+  private limitsOf(name: string): MailboxLimits | undefined {
+    const { throttles } = this;
+    return throttles.applyTo(name) ? throttles.of(name, this.options.shardMap.isSplit(name)) : undefined;
   }
 
   private createGate(name: string, limits: MailboxLimits): Gate {

@@ -17,7 +17,6 @@ export function addPlacementGet(placement: Command, cli: Cli): void {
     .action(async () => {
       using broker = cli.caller(command);
       const current = (await broker.call(Admin.method.getPlacement, {})).placement!;
-      for (const warning of current.warnings) cli.warnOnce(warning);
       const view = placementView(current);
       const output = cli.output(command);
       if (output.json) return output.document(view);

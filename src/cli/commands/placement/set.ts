@@ -37,7 +37,6 @@ export function addPlacementSet(placement: Command, cli: Cli): void {
       const { version = (await current()).version } = document;
       const rules = readRequestedRules(JSON.stringify({ ...document, version: Number(version) }));
       const changed = (await broker.call(Admin.method.setPlacement, writeRules(rules))).placement!;
-      for (const warning of changed.warnings) cli.warnOnce(warning);
       const view = placementView(changed);
       const fields = { version: view.version, rules: view.rules.length, 'default pool': view.defaultPool };
       cli.output(command).item(view, fields);

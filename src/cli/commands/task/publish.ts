@@ -65,7 +65,7 @@ export function addTaskPublish(task: Command, cli: Cli): void {
     .option('--type <type>', 'type of the task (default: its capability)')
     .option(
       '--id <id>',
-      'id of the task, and its idempotency key: publishing it again has no effect, and is reported as a duplicate (default: generated)',
+      'id of the task, and its idempotency key: a repeat is reported as a duplicate, and another payload is refused (default: generated)',
     )
     .option('--requester <agent>', 'agent that receives the result');
   addOptionFlags(command, {
@@ -176,10 +176,7 @@ async function publishAndWait(
   const { stdout, stderr } = cli.terminal;
   const isDuplicate = await isIdInUse(cli, hub, task);
   if (isDuplicate && !output.json)
-    note(
-      stderr,
-      `The id ${task.id} is already in use, so this task is a duplicate: the result is that of the earlier task.`,
-    );
+    note(stderr, `The id ${task.id} is already in use: a repeat of that task gets its result.`);
   using interruption = cli.terminal.untilInterrupted();
   const named = { ...task, id: task.id || systemRandom.token(8) };
   using watch = output.json ? undefined : new WaitReporter(hub, named, cli);

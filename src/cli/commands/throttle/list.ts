@@ -19,7 +19,6 @@ export function addThrottleList(throttle: Command, cli: Cli): void {
     .action(async () => {
       using broker = cli.caller(command);
       const { throttles } = await broker.call(Admin.method.listThrottles, {});
-      for (const warning of throttles.flatMap(({ warnings }) => warnings)) cli.warnOnce(warning);
       const rows = throttles.map(({ mailboxes, limits }) => ({ mailboxes, limits }));
       cli.output(command).list(rows, COLUMNS, 'No throttles were set at run time.');
     });

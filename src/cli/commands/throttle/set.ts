@@ -22,8 +22,7 @@ export function addThrottleSet(throttle: Command, cli: Cli): void {
     .action(async (target: string, written: string[]) => {
       using broker = cli.caller(command);
       const response = await broker.call(Admin.method.setThrottle, requestOf(target, written));
-      const { mailboxes, limits, warnings } = response.throttle!;
-      for (const warning of warnings) cli.warnOnce(warning);
+      const { mailboxes, limits } = response.throttle!;
       cli.output(command).item({ mailboxes, limits }, { mailboxes, limits: limits.join(', ') });
       await warnOfMissingPrefix(cli, broker, mailboxes);
     });

@@ -47,8 +47,8 @@ export function addControlRoutes(app: App): void {
   });
 }
 
-function throttleDocument({ mailboxes, limits, warnings }: Throttle): z.infer<typeof throttleSchema> {
-  return { mailboxes, limits, ...(warnings.length > 0 && { warnings }) };
+function throttleDocument({ mailboxes, limits }: Throttle): z.infer<typeof throttleSchema> {
+  return { mailboxes, limits };
 }
 
 const throttleSchema = z
@@ -57,12 +57,6 @@ const throttleSchema = z
       .string()
       .describe('A mailbox or a glob. Each mailbox that matches has the limits to itself.'),
     limits: z.array(z.string()).describe('Concurrency limits such as `5`, and rate limits such as `60/1m`.'),
-    warnings: z
-      .array(z.string())
-      .optional()
-      .describe(
-        'One for each limit that counts per partition, because it is not shared and matches a split capability.',
-      ),
   })
   .openapi('Throttle');
 

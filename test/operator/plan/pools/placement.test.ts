@@ -114,15 +114,6 @@ describe('the placement rules', () => {
     expect(then.status).toMatchObject({ phase: 'Ready', placement: { version: 7, rules: 4 } });
   });
 
-  test('cause a condition and an Event if a throttle counts per partition, and the cluster stays ready', () => {
-    const placement = { ...known(DESIRED_RULES), warnings: ['the throttle counts per partition'] };
-    const planned = plan(snapshot(SPEC, { children: INITIAL_PLAN.apply, pods: PODS, placement }));
-    const [message] = placement.warnings;
-    expect(condition(planned, 'ThrottlePerPartition')).toMatchObject({ status: 'True', message });
-    expect(planned.events).toContainEqual({ type: 'Warning', reason: 'ThrottlePerPartition', message });
-    expect(condition(planned, 'Ready')).toMatchObject({ status: 'True' });
-  });
-
   test('are not awaited while the cluster is scaled to zero', () => {
     const pools = [{ name: 'default', rules: [{ taskTypes: 'ocr', spread: 'auto' }] }];
     const planned = plan(snapshot({ ...SPEC, replicas: 0, pools }));

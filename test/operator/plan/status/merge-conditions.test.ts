@@ -29,4 +29,9 @@ describe('mergeConditions', () => {
     } as const;
     expect(mergeConditions([foreign], [condition], 1, START)).toContainEqual(foreign);
   });
+
+  test('drops a condition of its own that no longer exists', () => {
+    const retired = { ...condition, type: 'ThrottlePerPartition', lastTransitionTime: formatTime(START) };
+    expect(mergeConditions([retired], [], 1, START)).toEqual([]);
+  });
 });

@@ -1,9 +1,11 @@
 import { Gate } from '../../../../src/broker/owner/queues/gate.ts';
 import { CostWriter } from '../../../../src/broker/owner/trees/cost-writer.ts';
+import { withoutPartition } from '../../../../src/core/placement/rules.ts';
 import type { LedgerChange } from '../../../../src/core/shard/tree-ledger.ts';
 import { TreeLedger } from '../../../../src/core/shard/tree-ledger.ts';
 import type { UsageReport } from '../../../../src/core/shared-limit.ts';
 import { SharedLimit } from '../../../../src/core/shared-limit.ts';
+import { Throttles } from '../../../../src/core/throttles.ts';
 import type { PlantedBug } from './planted-bug.ts';
 import { replace } from './planted.ts';
 
@@ -20,6 +22,15 @@ export const SHARED_LIMIT_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'shared-overload',
     hint: 2,
     symptom: /only \d+ of the rate limit/,
+  },
+  'each partition has the full limit of its capability': {
+    plant: () =>
+      replace<Throttles, [string]>(Throttles, 'of', (_, original, [mailbox]) =>
+        original(withoutPartition(mailbox)),
+      ),
+    simulation: 'split-limits',
+    hint: 1,
+    symptom: /limit of \d+ is exceeded/,
   },
   'the reservation of a step is never returned to its throttles': {
     plant: () => replace(Gate, 'endSteps', () => {}),

@@ -32,6 +32,7 @@ export interface SharedLimitCheckerOptions {
 /** A lease that an owner has granted. */
 export interface Start {
   readonly owner: Owner;
+  /** The mailbox or the partition. */
   readonly mailbox: string;
   readonly estimate: number;
   readonly at: number;
@@ -107,7 +108,11 @@ export class SharedLimitChecker {
   }
 
   private granted(owner: Owner, slot: number): void {
-    const { to: mailbox, cost: estimate } = fieldsOf(owner.state, slot);
+    const { state } = owner;
+    const [mailbox, estimate] = [
+      state.mailboxes.name(state.tasks.mailbox[slot]!),
+      fieldsOf(state, slot).cost,
+    ];
     const start = { owner, mailbox, estimate, at: this.options.clock.now() };
     this.leased.get(owner.queues.leaseTable)!.set(slot, start);
     this.checkRate(start);

@@ -1,4 +1,4 @@
-import type { Throttle } from '../../../../src/core/throttles.ts';
+import type { Limit, Throttle } from '../../../../src/core/throttles.ts';
 import { Throttles } from '../../../../src/core/throttles.ts';
 import { SeededRandom } from '../../random.ts';
 import { taskFields } from '../../tasks.ts';
@@ -17,6 +17,7 @@ type Trace = (line: string) => void;
 /** The period is longer than a new divider waits, so that it must learn of earlier usage. */
 const RATE: Throttle = { mailboxes: '*', max: 1000, perMs: 5000, countsCost: true, shared: 'model' };
 const WORKERS = 3;
+const CAPABILITY = 'type:ocr';
 /** When the cluster has formed and its dividers grant credit, in milliseconds. */
 export const WARM_UP_MS = 6000;
 /** For how many periods there is more work than the rate limit allows. */
@@ -49,6 +50,8 @@ export function faultsWithin(random: SeededRandom): Partial<ClusterPlan> {
 /** What happens in one run. */
 interface Scenario {
   readonly plan: Partial<ClusterPlan>;
+  /** If set, the limits have no name, and all tasks go to one capability with this many partitions. */
+  readonly spread: number | undefined;
   readonly concurrency: number;
   /** The longest time that a task takes, in milliseconds. */
   readonly workMs: number;
@@ -57,9 +60,10 @@ interface Scenario {
 }
 
 /** Runs a seed of a cluster with faults, whose mailboxes share limits. @throws InvariantViolation */
-export function runSharedLimits(seed: number, trace?: Trace): void {
+export function runSharedLimits(seed: number, trace?: Trace, spread?: number): void {
   const random = new SeededRandom(~seed);
   run(seed, trace, {
+    spread,
     plan: faultsWithin(random),
     concurrency: 1 + random.below(4),
     workMs: [20, 200, 1000][random.below(3)]!,
@@ -72,10 +76,11 @@ export function runSharedLimits(seed: number, trace?: Trace): void {
  * Runs a seed of an overloaded cluster without faults, which must use its shared rate limit and give every mailbox a part.
  * With an even seed, tasks cost half of their estimates, so twice as many must start. @throws InvariantViolation
  */
-export function runSharedOverload(seed: number, trace?: Trace): void {
+export function runSharedOverload(seed: number, trace?: Trace, spread?: number): void {
   const random = new SeededRandom(~seed);
   const realCost = (estimate: number): number => (seed % 2 === 0 ? Math.ceil(estimate / 2) : estimate);
   const starts = run(seed, trace, {
+    spread,
     plan: WITHOUT_FAULTS,
     concurrency: 3 + random.below(4),
     workMs: 40,
@@ -84,6 +89,13 @@ export function runSharedOverload(seed: number, trace?: Trace): void {
   });
   for (let period = 0; period < PERIODS; period++)
     checkPeriod(starts, starts[0]!.at + period * RATE.perMs, realCost);
+}
+
+/** Runs a seed of both simulations above, for the partitions of a capability with limits. @throws InvariantViolation */
+export function runSplitLimits(seed: number, trace?: Trace): void {
+  const spread = 2 + new SeededRandom(seed).below(15);
+  runSharedOverload(seed, trace, spread);
+  runSharedLimits(seed, trace, spread);
 }
 
 function checkPeriod(all: readonly Start[], from: number, realCost: Scenario['realCost']): void {
@@ -103,20 +115,30 @@ function weightsOf(weight: (fault: Fault) => number): ClusterPlan['weights'] {
 /** Runs until all tasks have ended, and returns their starts. */
 function run(seed: number, trace: Trace | undefined, scenario: Scenario): readonly Start[] {
   const concurrency: Throttle = { mailboxes: '*', max: scenario.concurrency, perMs: 0, shared: 'model' };
+  const { spread, realCost } = scenario;
+  const configured = ({ shared, ...own }: Throttle): Throttle =>
+    spread || !shared ? own : { ...own, shared };
+  const divided = (limit: Throttle): Limit => (spread ? { ...limit, shared: CAPABILITY } : limit);
   const plan = {
     clients: 0,
     faultPhaseMs: WARM_UP_MS + PERIODS * RATE.perMs,
-    throttles: new Throttles([RATE, concurrency]),
+    throttles: new Throttles([RATE, concurrency].map(configured)),
     dedupCapacity: MANY_IDS,
     ...scenario.plan,
   };
-  const world = new ClusterWorld(seed, { plan, ...(trace && { trace }) });
+  const world = new ClusterWorld(seed, { plan, ...(spread && { spread }), ...(trace && { trace }) });
   const { clock, ledger } = world;
   for (let index = 0; index < WORKERS; index++) new ReportingWorker(`worker ${index}`, world, scenario);
   clock.after(WARM_UP_MS, () => publishBacklog(world, scenario));
-  const { realCost } = scenario;
   const { shards } = world.plan;
-  const checker = new SharedLimitChecker({ clock, ledger, shards, rate: RATE, concurrency, realCost });
+  const checker = new SharedLimitChecker({
+    clock,
+    ledger,
+    shards,
+    rate: divided(RATE),
+    concurrency: divided(concurrency),
+    realCost,
+  });
   const stopWatching = checker.watch();
   try {
     world.run();
@@ -127,11 +149,11 @@ function run(seed: number, trace: Trace | undefined, scenario: Scenario): readon
 }
 
 /** Publishes more than the rate limit allows in all periods, evenly to all mailboxes. */
-function publishBacklog(world: ClusterWorld, { estimate, realCost }: Scenario): void {
+function publishBacklog(world: ClusterWorld, { estimate, realCost, spread }: Scenario): void {
   for (let index = 0, total = 0; total < (PERIODS + 1.5) * RATE.max; index++) {
     const nonce = `n${index}`;
     const cost = estimate();
-    const to = MAILBOXES[index % MAILBOXES.length]!;
+    const to = spread ? CAPABILITY : MAILBOXES[index % MAILBOXES.length]!;
     const fields = taskFields({ id: `t${index}`, to, cost, payload: `${nonce} ${realCost(cost)}` });
     total += Math.min(realCost(cost), RATE.max);
     world.ledger.publishing(fields, nonce);

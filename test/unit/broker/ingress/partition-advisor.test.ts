@@ -126,8 +126,8 @@ describe('a generated id', () => {
 
 describe('a sub-task', () => {
   /** A root that a worker at `a` holds. Its sub-tasks go to the same capability, and wait there. */
-  function startTree(options = {}) {
-    const world = start(options);
+  function startTree() {
+    const world = start();
     const { cluster, a, connect } = world;
     const publisher = connect(a);
     const number = [0, 1, 2, 3].find((at) => cluster.ownerOf(`${OCR}~${at}`) === a)!;
@@ -210,16 +210,9 @@ describe('a sub-task', () => {
     expect(counts.reduce((sum, [, count]) => sum + count, 0)).toBe(9);
   });
 
-  test.each([
-    ['in a wide tree', 60, {}],
-    [
-      'with a throttle for each partition',
-      15,
-      { throttles: new Throttles([{ mailboxes: '*', max: 5, perMs: 0 }]) },
-    ],
-  ])('is hashed %s', (_, count, options) => {
-    const { queued, publisher, children } = startTree(options);
-    publisher.publish(children(count));
+  test('is hashed in a wide tree', () => {
+    const { queued, publisher, children } = startTree();
+    publisher.publish(children(60));
     expect(Object.keys(queued()).length).toBeGreaterThan(2);
   });
 
@@ -305,13 +298,11 @@ describe('a gateway', () => {
     expect([suggestedBy(a), suggestedBy(b)]).toEqual([['a'], ['b']]);
   });
 
-  test.each([
-    ['for each partition', {}, []],
-    ['that is shared', { shared: 'model' }, ['a']],
-  ])('with a throttle %s', (_, limit, suggested) => {
-    const throttles = new Throttles([{ mailboxes: 'type:*', max: 5, perMs: 0, ...limit }]);
-    const { a, suggestedBy } = start({ throttles });
-    expect(suggestedBy(a)).toEqual(suggested);
+  test('with a throttle', () => {
+    const { a, suggestedBy } = start({
+      throttles: new Throttles([{ mailboxes: 'type:*', max: 5, perMs: 0 }]),
+    });
+    expect(suggestedBy(a)).toEqual(['a']);
   });
 
   test('lets a backlog use the depth of all partitions', () => {
