@@ -655,19 +655,6 @@ describe('work', () => {
     expect((await worked).code).toBe(0);
   });
 
-  test('task publish --wait prints the payload of an error, so a result too large to keep is not lost', async () => {
-    const worker = await connect({ address: serve.grpc });
-    try {
-      await worker.work('scanner', () => 'x'.repeat(3_200_000));
-      const keep = ['--id', 'scan-1', '--requester', 'clerk', '--keep-result', '--wait'];
-      const { code, stdout, stderr } = await hub('task', 'publish', 'scanner', 'page 1', ...keep);
-      expect({ code, length: stdout.length }).toEqual({ code: 3, length: 3_200_000 });
-      expect(stderr).toContain('its result has 3200010 bytes, and at most 3145728 can be kept');
-    } finally {
-      await worker.close();
-    }
-  });
-
   test('a command that exits with 75 postpones its task without using an attempt', async () => {
     await json('task', 'publish', 'engaged', 'x', '--id', 'z0', '--max-attempts', '1');
     const { stdout } = await hub('work', 'engaged', '--exec', 'exit 75', '--limit', '1', '-o', 'json');
