@@ -39,6 +39,7 @@ export class Borrower<Worker extends Attachment> implements Attachment, Debtor {
   readonly share: Share | undefined;
   readonly mailbox = GROUP_MAILBOX;
   readonly listener = false;
+  readonly consumes = false;
   index = 0;
   next: this | undefined;
   previous: this | undefined;

@@ -25,6 +25,7 @@ import { ReadyQueues } from '../../../../src/core/shard/ready-queues.ts';
 import type { Uncommitted } from '../../../../src/broker/owner/log/uncommitted.ts';
 import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';
 import { Flag, NONE } from '../../../../src/core/shard/task-table.ts';
+import { Attachments } from '../../../../src/api/sessions/attachments.ts';
 import { Session } from '../../../../src/api/sessions/session.ts';
 import { FileLog } from '../../../../src/log/file/file-log.ts';
 import type { Append, LogReader } from '../../../../src/log/log.ts';
@@ -347,6 +348,15 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
       }),
     simulation: 'worlds',
     hint: 2,
+  },
+  'a listener consumes tasks without having asked to': {
+    plant: () =>
+      replace(Attachments, 'add', (_, original, args: [{ consume: boolean }]) => {
+        args[0].consume = true;
+        return original(...args);
+      }),
+    simulation: 'worlds',
+    hint: 19,
   },
   'a pending broadcast is dropped after a restart': {
     plant: () =>
