@@ -757,7 +757,8 @@ func (x *OpenSubtaskQuestion) GetQuestion() *SubtaskQuestion {
 type GetTaskRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	// Its mailbox. If empty, all unfinished tasks are searched, which is slow when many are queued.
+	// Its mailbox. If empty, all unfinished tasks are searched, which is slow when many are queued. An id that
+	// matches several tasks is refused with `INVALID_ARGUMENT`, which names the mailboxes of those that the caller may see.
 	Mailbox string `protobuf:"bytes,2,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	// Return the task itself, including its payload.
 	IncludeTask bool `protobuf:"varint,3,opt,name=include_task,json=includeTask,proto3" json:"include_task,omitempty"`
@@ -973,7 +974,7 @@ func (x *GetTaskResponse) GetAnswerRefusal() string {
 type GetTaskTreeRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	// Its mailbox. If empty, all unfinished tasks are searched.
+	// Its mailbox. If empty, all unfinished tasks are searched, as for `GetTaskRequest`.
 	Mailbox       string `protobuf:"bytes,2,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1508,7 +1509,7 @@ func (x *WaitStep) GetCause() WaitCause {
 type CancelTaskRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	// Its mailbox. If empty, all unfinished tasks are searched.
+	// Its mailbox. If empty, all unfinished tasks are searched, as for `GetTaskRequest`.
 	Mailbox       string `protobuf:"bytes,2,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -6,12 +6,14 @@ import { NamespaceCache } from './namespace-cache.ts';
 
 const CAPACITY = 65_536;
 const CLAIMS = 8192;
+const MAX_MAILBOXES_PER_ID = 8;
 
 /**
  * The mailboxes of the latest tasks, by id. An ended task is found only by mailbox and id, or in the search index, which
  * lags behind and may be absent.
  */
 export class RecentTasks {
+  /** The mailboxes of each id, one per line. */
   readonly #mailboxes = new NamespaceCache<string>(CAPACITY);
   readonly #claims = new NamespaceCache<true>(CLAIMS);
   readonly #rpc: BrokerRpc<string, string>;
@@ -24,7 +26,9 @@ export class RecentTasks {
   }
 
   add(namespace: string, taskId: string, mailbox: string): void {
-    this.#mailboxes.set(namespace, taskId, mailbox);
+    const known = this.#mailboxes.get(namespace, taskId)?.split('\n') ?? [];
+    const latest = [...new Set([mailbox, ...known])].slice(0, MAX_MAILBOXES_PER_ID);
+    this.#mailboxes.set(namespace, taskId, latest.join('\n'));
   }
 
   /** See `NoticeClient.claim`. */
@@ -37,6 +41,6 @@ export class RecentTasks {
   /** Asks all brokers. */
   async find(namespace: string, taskId: string): Promise<string[]> {
     const responses = await callAll(this.#rpc, `${namespace}/${taskId}`);
-    return [...new Set(responses.flatMap(({ response }) => response || []))];
+    return [...new Set(responses.flatMap(({ response }) => (response ? response.split('\n') : [])))];
   }
 }

@@ -1,9 +1,11 @@
 import { create } from '@bufbuild/protobuf';
-import { isIn } from '../../core/namespace.ts';
+import { bareName, isIn } from '../../core/namespace.ts';
+import { checkUnambiguous } from '../../core/task-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
 import type { HubError } from '../../std/errors.ts';
+import { toHubError } from '../../std/errors.ts';
 import { runSliced } from '../../std/slices.ts';
 import type {
   GetTaskRequest,
@@ -19,6 +21,7 @@ import {
   TaskViewSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import { loadOpenQuestions } from './open-questions.ts';
@@ -28,7 +31,7 @@ import { protobufEnvelope } from './task-envelope.ts';
 import type { MailboxLocator, TaskCall, TaskResponse } from './task-rpc.ts';
 import { Presence, TaskRpc } from './task-rpc.ts';
 import type { Found, ViewContext } from './views.ts';
-import { searchTasks, viewTask } from './views.ts';
+import { baseOf, searchTasks, viewTask } from './views.ts';
 import { waitOf } from './wait-reason.ts';
 
 /** How many tasks with the same id a broker returns, so that unwanted tasks don't hide the wanted one. */
@@ -49,7 +52,7 @@ export interface FinderBroker extends MailboxLocator, ViewContext {
 /** Describes single tasks, whichever broker owns them. */
 export class TaskFinder {
   private readonly broker: FinderBroker;
-  private readonly clock: Clock;
+  readonly clock: Clock;
   private readonly first: TaskRpc<GetTaskRequest, GetTaskResponse>;
   private readonly sameId: TaskRpc<GetTaskRequest, ListTasksResponse>;
 
@@ -66,7 +69,8 @@ export class TaskFinder {
 
   /**
    * Finds the task of the request. The response is empty if there is none, or if `isWanted` rejects its view. A request
-   * without a mailbox searches the unfinished tasks and dead letters of the namespace.
+   * without a mailbox searches the unfinished tasks and dead letters of the namespace, and fails with `invalid` if several
+   * are wanted.
    */
   find(
     namespace: string,
@@ -82,14 +86,21 @@ export class TaskFinder {
       ),
     );
     if (mailbox !== '') return this.first.call({ mailbox, id }, request, respond);
-    if (!isWanted) return this.first.callAnywhere({ namespace, id }, request, () => true, respond);
     // The payload and the result are fetched only for the task that is wanted.
-    this.sameId.callAnywhere(
+    this.sameId.collect(
       { namespace, id },
       create(GetTaskRequestSchema),
-      ({ tasks }) => tasks.some(isWanted),
-      onValue(done, ({ value }) => {
-        const view = value?.tasks.find(isWanted);
+      ({ tasks }) => (isWanted ? tasks.filter(isWanted) : tasks),
+      onValue(done, (views) => {
+        try {
+          checkUnambiguous(
+            id,
+            views.map((view) => bareName(baseOf(view.mailbox))),
+          );
+        } catch (error) {
+          return done(toHubError(error), undefined);
+        }
+        const [view] = views;
         if (view) this.first.call({ mailbox: view.mailbox, id }, request, respond);
         else done(undefined, create(GetTaskResponseSchema));
       }),
@@ -135,7 +146,10 @@ export class TaskFinder {
       const value = create(ListTasksResponseSchema, { tasks });
       done(undefined, { presence: presenceIn(value), value });
     };
-    this.findLocally(call, MAX_SAME_ID, onValue(done, list));
+    // Another task with the id may be acknowledged, but not yet applied from the log.
+    waitForAllEnds(call.owners, (error) =>
+      error ? done(error, undefined) : this.findLocally(call, MAX_SAME_ID, onValue(done, list)),
+    );
   }
 
   private findLocally(call: TaskCall<unknown>, limit: number, done: Done<readonly Found[]>): void {

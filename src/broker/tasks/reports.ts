@@ -1,4 +1,6 @@
+import { bareName } from '../../core/namespace.ts';
 import { Outcome } from '../../core/shard/state.ts';
+import { checkUnambiguous, USE_UNIQUE_IDS } from '../../core/task-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue, promised } from '../../std/done.ts';
@@ -23,9 +25,17 @@ import type { Router } from '../rpc/router.ts';
 import type { ShardRpc } from '../rpc/shard-rpc.ts';
 import type { ProgressFanout } from '../sessions/progress.ts';
 import type { DeliveryLocation } from './settle-by-id.ts';
-import { settleById, findTarget, endsTask, findDelivery, requesterOf } from './settle-by-id.ts';
+import {
+  settleById,
+  findTarget,
+  endsTask,
+  findDeliveries,
+  isCapability,
+  requesterOf,
+} from './settle-by-id.ts';
 import type { MailboxLocator, TaskCall, TaskResponse } from './task-rpc.ts';
 import { Presence, TaskRpc } from './task-rpc.ts';
+import { baseOf } from './views.ts';
 
 type Report = ResultReport | ProgressReport;
 
@@ -63,7 +73,8 @@ export interface ReportsBroker extends MailboxLocator {
  * Passes results and progress that name a task id instead of a lease to the owner of the task.
  *
  * A report refers to the task with that id in the executor's own mailbox. If there is none, the report refers to a task
- * in any mailbox that was delivered without a lease, preferably one without a result.
+ * in any mailbox that was delivered without a lease, preferably one without a result. It is refused if several
+ * capabilities await a result with that id.
  */
 export class TaskReports {
   private readonly broker: ReportsBroker;
@@ -71,7 +82,7 @@ export class TaskReports {
   private readonly resultRpc: ShardRpc<Addressed<ResultReport>, ReportStatus>;
   private readonly movedResultRpc: TaskRpc<ResultReport, ReportStatus>;
   private readonly progressRpc: ShardRpc<Addressed<ProgressReport>, ReportStatus>;
-  private readonly locateRpc: ShardRpc<Scoped<string>, DeliveryLocation | undefined>;
+  private readonly locateRpc: ShardRpc<Scoped<string>, DeliveryLocation[]>;
 
   constructor(broker: ReportsBroker, clock: Clock) {
     const { router } = broker;
@@ -101,7 +112,7 @@ export class TaskReports {
     this.locateRpc = router.defineShardRpc(
       { name: 'AwaitedIn', request: scoped(text), response: locationCodec },
       true,
-      ({ namespace, request: id }, owners, done) => done(undefined, findDelivery(owners, namespace, id)),
+      ({ namespace, request: id }, owners, done) => done(undefined, findDeliveries(owners, namespace, id)),
     );
   }
 
@@ -131,17 +142,40 @@ export class TaskReports {
       const reportStatus = await callOwner(ownMailbox);
       if (reportStatus !== ReportStatus.unknown) return reportStatus;
     }
-    const awaits = (one: DeliveryLocation | undefined): boolean =>
-      one?.hasResult === false && owns(one.mailbox);
-    const scopedId = { namespace, request: id };
-    const locations = await promised<readonly (DeliveryLocation | undefined)[]>((done) =>
-      this.locateRpc.callAll(scopedId, done, awaits),
-    );
-    const found = locations.find(awaits) ?? locations.find((one) => one && owns(one.mailbox));
+    const found = await this.locate(id, namespace, owns);
     const reportStatus = found ? await callOwner(found.mailbox) : ReportStatus.unknown;
     const mailbox = found?.mailbox ?? ownMailbox;
     if (reportStatus !== ReportStatus.unknown || mailbox === undefined || !follow) return reportStatus;
     return follow(mailbox);
+  }
+
+  /** Finds the task that a report refers to, among those that were delivered without a lease. */
+  private async locate(
+    id: string,
+    namespace: string,
+    owns: Reporter['owns'],
+  ): Promise<DeliveryLocation | undefined> {
+    const awaits = ({ mailbox, hasResult }: DeliveryLocation): boolean => !hasResult && owns(mailbox);
+    const early: DeliveryLocation[] = [];
+    const isEnough = (response: DeliveryLocation[]): boolean => {
+      early.push(...response);
+      return response.some((one) => awaits(one) && !isCapability(one.mailbox));
+    };
+    const responses = await promised<readonly DeliveryLocation[][]>((done) =>
+      this.locateRpc.callAll({ namespace, request: id }, done, isEnough),
+    ).catch((error: unknown) => {
+      // An unavailable shard must not refuse the results of all other shards.
+      if (early.some(awaits)) return [early];
+      throw error;
+    });
+    const locations = responses.flat();
+    const capabilities = locations.filter((one) => awaits(one) && isCapability(one.mailbox));
+    checkUnambiguous(
+      id,
+      capabilities.map(({ mailbox }) => bareName(baseOf(mailbox))),
+      USE_UNIQUE_IDS,
+    );
+    return locations.find(awaits) ?? locations.find(({ mailbox }) => owns(mailbox));
   }
 
   /** After a change of the placement rules, a task or its pending reply may be outside the shard of its mailbox. */
@@ -241,12 +275,12 @@ const statusCodec: Codec<ReportStatus> = {
   read: ([value]) =>
     value === ReportStatus.accepted || value === ReportStatus.late ? value : ReportStatus.unknown,
 };
-/** The mailbox, preceded by a line feed if the task already has a result. Mailbox names can't contain line feeds. */
-const locationCodec: Codec<DeliveryLocation | undefined> = {
-  write: (one) => Buffer.from(one ? `${one.hasResult ? '\n' : ''}${one.mailbox}` : ''),
+/** One mailbox per line, after an empty line if the task already has a result. Mailbox names can't contain line feeds. */
+const locationCodec: Codec<DeliveryLocation[]> = {
+  write: (all) =>
+    Buffer.from(all.map(({ mailbox, hasResult }) => `${hasResult ? '\n' : ''}${mailbox}`).join('\n')),
   read(written) {
-    const decoded = written.toString();
-    const hasResult = decoded.startsWith('\n');
-    return decoded === '' ? undefined : { mailbox: hasResult ? decoded.slice(1) : decoded, hasResult };
+    const lines = written.toString().split('\n');
+    return lines.filter(Boolean).map((mailbox) => ({ mailbox, hasResult: lines[0] === '' }));
   },
 };

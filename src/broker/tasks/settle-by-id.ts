@@ -1,3 +1,4 @@
+import { capabilityMailbox } from '../../core/mailbox-name.ts';
 import type { PendingReply } from '../../core/shard/pending-replies.ts';
 import { bareName, broadcastMailboxFor, isIn } from '../../core/namespace.ts';
 import { Outcome } from '../../core/shard/state.ts';
@@ -84,24 +85,33 @@ export interface DeliveryLocation {
 }
 
 /**
- * Finds where a task with this id was delivered without a lease, in this namespace. Prefers one whose result is
- * pending.
+ * Finds where tasks with this id were delivered without a lease, in this namespace: all capabilities that await a result, or
+ * else one mailbox, preferably one that awaits a result.
  */
-export function findDelivery(
-  owners: readonly Owner[],
-  namespace: string,
-  id: string,
-): DeliveryLocation | undefined {
+export function findDeliveries(owners: readonly Owner[], namespace: string, id: string): DeliveryLocation[] {
   const matches = (mailbox: string): boolean => isIn(namespace, mailbox);
+  const capabilities = new Set<string>();
+  const isFurther = (mailbox: string): boolean =>
+    matches(mailbox) && isCapability(mailbox) && !capabilities.has(mailbox);
+  for (const { tasks } of owners) {
+    for (let awaited; (awaited = tasks.replies.findPendingReply(id, isFurther));)
+      capabilities.add(awaited.mailbox);
+  }
+  if (capabilities.size > 0) return [...capabilities].map((mailbox) => ({ mailbox, hasResult: false }));
   for (const { tasks } of owners) {
     const awaited = tasks.replies.findPendingReply(id, matches);
-    if (awaited) return { mailbox: awaited.mailbox, hasResult: false };
+    if (awaited) return [{ mailbox: awaited.mailbox, hasResult: false }];
   }
   for (const { tasks } of owners) {
     const replied = tasks.replies.findReplied(id, matches);
-    if (replied) return { mailbox: replied.mailbox, hasResult: true };
+    if (replied) return [{ mailbox: replied.mailbox, hasResult: true }];
   }
-  return undefined;
+  return [];
+}
+
+/** Whether the mailbox is a capability, which never has copies of a broadcast. */
+export function isCapability(mailbox: string): boolean {
+  return mailbox.startsWith(capabilityMailbox(''));
 }
 
 /** The reply address of the task, unless it has ended. */

@@ -125,19 +125,31 @@ export class TaskRpc<Argument, Value> {
         broker.recentPartitions.set(task, found.foundIn);
         done(undefined, found);
       };
-      this.search({ ...request, hasRules: true }, () => true, onValue(done, remember));
+      this.search({ ...request, hasRules: true }, onValue(done, remember));
     });
   }
 
-  /** Calls all owners, for a task in any mailbox of the namespace. A value that is not wanted counts as `unknown`. */
-  callAnywhere(
+  /** Calls all owners, for the tasks with this id in any mailbox of the namespace. `done` gets the `wanted` parts of all values. */
+  collect<Part>(
     { namespace, id }: Pick<TaskRequest<Argument>, 'namespace' | 'id'>,
     argument: Argument,
-    isWanted: (value: Value) => boolean,
-    done: Done<TaskResponse<Value>>,
+    wanted: (value: Value) => readonly Part[],
+    done: Done<Part[]>,
   ): void {
     const hasRules = !this.broker.shardMap.neverHadRules;
-    this.search({ mailbox: '', id, partition: '', namespace, hasRules, argument }, isWanted, done);
+    const request = { mailbox: '', id, partition: '', namespace, hasRules, argument };
+    const ask = (leftMs: number, isFirstRound: boolean): void => {
+      const onResponses = (responses: readonly TaskResponse<Value>[]): void => {
+        if (responses.some(({ presence }) => presence === Presence.moving))
+          return this.retryMoving(leftMs, ask, done);
+        const parts = responses.flatMap(({ value }) => (value === undefined ? [] : wanted(value)));
+        const mayHaveMoved = responses.some((one) => this.mayHaveMoved(one));
+        if (parts.length === 0 && isFirstRound && mayHaveMoved) ask(leftMs, false);
+        else done(undefined, parts);
+      };
+      this.rpc.callAll(request, onValue(done, onResponses));
+    };
+    ask(TIMEOUT_MS, true);
   }
 
   /**
@@ -154,27 +166,17 @@ export class TaskRpc<Argument, Value> {
   }
 
   /** Asks all shards. They respond at different times, so a task that moves in between takes a second round. */
-  private search(
-    request: TaskRequest<Argument>,
-    isWanted: (value: Value) => boolean,
-    done: Done<TaskResponse<Value>>,
-  ): void {
-    const judged = (response: TaskResponse<Value>): TaskResponse<Value> =>
-      response.presence === Presence.here && response.value !== undefined && !isWanted(response.value)
-        ? { presence: Presence.unknown }
-        : response;
+  private search(request: TaskRequest<Argument>, done: Done<TaskResponse<Value>>): void {
     const ask = (leftMs: number, isFirstRound: boolean): void => {
       const onResponses = (responses: readonly TaskResponse<Value>[]): void => {
-        const best = responses.map(judged).reduce((a, b) => (b.presence > a.presence ? b : a));
-        const mayHaveMoved = request.hasRules || responses.some((one) => this.mayHaveMoved(one));
-        if (best.presence === Presence.unknown && isFirstRound && mayHaveMoved) ask(leftMs, false);
+        const best = responses.reduce((a, b) => (b.presence > a.presence ? b : a));
+        if (best.presence === Presence.unknown && isFirstRound) ask(leftMs, false);
         else if (best.presence !== Presence.moving) done(undefined, best);
-        else if (leftMs <= 0) done(stillMoving(), undefined);
-        else this.router.options.clock.after(RETRY_MS, () => ask(leftMs - RETRY_MS, true));
+        else this.retryMoving(leftMs, ask, done);
       };
       let found: TaskResponse<Value> | undefined;
       const isEnough = (response: TaskResponse<Value>): boolean => {
-        if (judged(response).presence === Presence.here) found = response;
+        if (response.presence === Presence.here) found = response;
         // A change that is still on its way to another broker could hit the next task with this id.
         return found !== undefined && this.idempotent;
       };
@@ -185,6 +187,15 @@ export class TaskRpc<Argument, Value> {
       );
     };
     ask(TIMEOUT_MS, true);
+  }
+
+  private retryMoving(
+    leftMs: number,
+    ask: (leftMs: number, isFirstRound: boolean) => void,
+    done: Done<never>,
+  ): void {
+    if (leftMs <= 0) done(stillMoving(), undefined);
+    else this.router.options.clock.after(RETRY_MS, () => ask(leftMs - RETRY_MS, true));
   }
 
   private mayHaveMoved({ hasRules = false }: Pick<TaskResponse<Value>, 'hasRules'>): boolean {

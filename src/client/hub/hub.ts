@@ -286,7 +286,7 @@ export class Hub implements AsyncDisposable {
     return progress;
   }
 
-  /** Cancels a task, and aborts its handler if it is running, or its upload. Without its mailbox, all shards are searched. */
+  /** Cancels a task, and aborts its handler if it is running, or its upload. Without a mailbox, the id must match only one task. */
   cancel(
     task: TaskSelector & {
       readonly reason?: string | undefined;
@@ -295,7 +295,7 @@ export class Hub implements AsyncDisposable {
     return this.guard('cancel', this.sender.cancel(task));
   }
 
-  /** Looks a task up; undefined if it is unknown. Without its mailbox, all shards are searched. */
+  /** Looks a task up; undefined if it is unknown. Without a mailbox, the id must match only one unfinished task. */
   getTask(
     task: TaskSelector & {
       readonly includeTask?: boolean | undefined;

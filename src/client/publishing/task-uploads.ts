@@ -39,6 +39,12 @@ export class TaskUploads {
     );
   }
 
+  /** The mailboxes of the tasks with this id that are being uploaded. */
+  mailboxesOf(id: string): string[] {
+    const tasks = [...this.pending.values()].flatMap((upload) => upload.tasks);
+    return tasks.filter((task) => task.id === id).map(({ to }) => to);
+  }
+
   /**
    * Stops the uploads of a task, or waits for those of its batch. Resolves when their callers have continued, with whether
    * a task was left unpublished. Returns `undefined` if the task is not being uploaded.

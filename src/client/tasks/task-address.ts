@@ -7,7 +7,7 @@ export type TaskAddress =
   | { readonly to: string; readonly id: string }
   | { readonly capability: string; readonly id: string };
 
-/** Like {@link TaskAddress}, but without a mailbox, a task with that id is searched in all of them. */
+/** Like {@link TaskAddress}, but without a mailbox, all mailboxes are searched. Several matches are refused as `invalid`. */
 export interface TaskSelector {
   readonly id: string;
   readonly mailbox?: string | undefined;

@@ -165,6 +165,18 @@ describe('tasks', () => {
     ]);
   });
 
+  test('an id that matches the tasks of two agents is refused', async () => {
+    const [[requester, first], [, second]] = [pair(), pair()];
+    for (const { id } of [first, second]) await requester.request(id, 'twice', 'one');
+    const refusal = { code: 3, details: expect.stringContaining([first.id, second.id].sort().join(', ')) };
+    await expect(requester.get('twice')).rejects.toMatchObject(refusal);
+    await expect(requester.call('cancelTask', { taskId: 'twice' })).rejects.toMatchObject(refusal);
+    expect([await nativeState(first, 'twice'), await nativeState(second, 'twice')]).toEqual([
+      'queued',
+      'queued',
+    ]);
+  });
+
   test('a further message comes with the history, and answers a task that has asked for input', async () => {
     const [requester, worker] = pair();
     const stream = await worker.tasks({ states: [TaskState.SUBMITTED] });

@@ -337,6 +337,20 @@ describe.each(['memory', 'file'])('the event bus over a %s log', (log) => {
       expect((await results.take(2)).map(({ taskId }) => taskId).sort()).toEqual(['t1', 't2']);
     });
 
+    test('a result is refused if its id matches the tasks of two capabilities', async () => {
+      const { broker, program } = await start();
+      for (const to of ['type:ocr', 'type:tts']) {
+        const stream = await program.tasks(to);
+        await program.publish(task('a', to));
+        await stream.take(1);
+      }
+      const result = { taskId: 'a', executorAgentId: 'worker', status: TaskStatus.COMPLETED };
+      expect(await failure(broker.call(EventBus.method.publishTaskResult, { result }))).toEqual({
+        code: 3,
+        details: 'the id a matches tasks in several mailboxes: type:ocr, type:tts; give each task its own id',
+      });
+    });
+
     test('each recipient of a broadcast can send a result', async () => {
       const { program } = await start();
       const names = ['w1', 'w2', 'w3', 'w4', 'w5', 'w6', 'w7', 'w8'];

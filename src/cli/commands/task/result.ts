@@ -1,3 +1,4 @@
+import { checkUnambiguous } from '../../../core/task-name.ts';
 import { HubError } from '../../../std/errors.ts';
 import { TaskFailedError } from '../../../client/tasks/failures.ts';
 import type { BatchWorker, Delivery, Hub, TaskRef, TaskResult } from '../../../client/index.ts';
@@ -33,7 +34,7 @@ export function addTaskResult(task: Command, cli: Cli): void {
     .argument('[id]', 'consume only the result of this task')
     .option(
       '--mailbox <mailbox>',
-      'mailbox of that task: if its result does not arrive, print it from the history',
+      'mailbox of that task: take only its result, and print it from the history if it does not arrive',
     )
     .option(
       '--raw',
@@ -82,11 +83,20 @@ async function consumeResults(
       throw new TaskFailedError(result);
   };
   const consume = async (deliveries: readonly Delivery[], worker: BatchWorker): Promise<void> => {
-    for (const delivery of deliveries) {
+    // Results that are not taken return to the mailbox when the session ends.
+    const selected = deliveries
+      .map((delivery) => ({ delivery, result: worker.resultOf(delivery) }))
+      .filter(
+        ({ result }) =>
+          result.taskId === (id ?? result.taskId) && result.mailbox === (mailbox ?? result.mailbox),
+      );
+    if (id !== undefined && limit === 1 && consumed === 0)
+      checkUnambiguous(
+        id,
+        selected.map(({ result }) => result.mailbox),
+      );
+    for (const { delivery, result } of selected) {
       if (consumed >= limit || hasEnded) break;
-      const result = worker.resultOf(delivery);
-      // Results that are not taken return to the mailbox when the session ends.
-      if (id !== undefined && result.taskId !== id) continue;
       consumed++;
       await print(result, () => worker.complete(delivery));
     }

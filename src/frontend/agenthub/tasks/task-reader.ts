@@ -2,6 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import type { Client } from '../../../api/client.ts';
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import { withoutPartition } from '../../../core/placement/rules.ts';
+import { checkUnambiguous, USE_UNIQUE_IDS } from '../../../core/task-name.ts';
 import { HubError, toHubError, unless } from '../../../std/errors.ts';
 import type { GetTaskResponse, TaskView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
@@ -25,11 +26,23 @@ export interface FoundTask {
   readonly runs: readonly TaskView[];
 }
 
-/** Finds a task by its id alone. Rejects with `not_found` if there is none that the caller may see. */
+/** Finds a task by its id alone. Rejects with `not_found` if there is none that the caller may see, and with `invalid` if there are several. */
 export async function findTask(client: Client, id: string): Promise<FoundTask> {
-  for await (const mailbox of isTaskId(id) ? mailboxesFor(client, id) : []) {
-    const found = await joinRuns(client, mailbox, await runsOf(client, mailbox, id, client.defaultRequester));
-    if (found) return found;
+  const self = client.defaultRequester;
+  for await (const mailboxes of isTaskId(id) ? mailboxesFor(client, id) : []) {
+    const all: FoundTask[] = [];
+    for (const mailbox of new Set(mailboxes)) {
+      const found = await joinRuns(client, mailbox, await runsOf(client, mailbox, id, self));
+      if (found) all.push(found);
+    }
+    const own = all.filter(({ runs }) => self !== '' && runs[0]!.requester === self);
+    const candidates = own.length > 0 ? own : all;
+    checkUnambiguous(
+      id,
+      candidates.map(({ mailbox }) => mailbox),
+      USE_UNIQUE_IDS,
+    );
+    if (candidates[0]) return candidates[0];
   }
   throw new HubError('not_found', 'task not found');
 }
@@ -166,18 +179,19 @@ async function isHidden(client: Client, mailbox: string, taskId: string): Promis
 }
 
 /** The mailboxes that may have the task, from the cheapest source to the most expensive one. */
-async function* mailboxesFor(client: Client, id: string): AsyncGenerator<string> {
-  yield* await client.notices.recall(id);
+async function* mailboxesFor(client: Client, id: string): AsyncGenerator<string[]> {
+  yield await client.notices.recall(id);
   const unfinished = await viewRun(client, '', id);
-  if (unfinished) yield mailboxOf(unfinished);
+  if (unfinished) yield [mailboxOf(unfinished)];
   const self = client.defaultRequester;
   for (const scope of self === '' ? [{}] : [{ requester: self }, { mailbox: self }]) {
     const request = { ...scope, idPrefix: id, pageSize: 1000, pageToken: '' };
     for (let pages = 0; pages < MAX_SEARCH_PAGES; pages++) {
       const search = client.searchTasks(create(SearchTasksRequestSchema, request));
       const page = await unless(['permission', 'precondition', 'unavailable'], search);
-      for (const { result } of page?.records ?? [])
-        if (result && taskIdOf(result.taskId) === id) yield result.to;
+      yield (page?.records ?? []).flatMap(({ result }) =>
+        result && taskIdOf(result.taskId) === id ? [result.to] : [],
+      );
       request.pageToken = page?.nextPageToken ?? '';
       if (request.pageToken === '') break;
     }

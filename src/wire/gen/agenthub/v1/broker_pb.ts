@@ -347,7 +347,8 @@ export type GetTaskRequest = Message<"agenthub.v1.GetTaskRequest"> & {
   taskId: string;
 
   /**
-   * Its mailbox. If empty, all unfinished tasks are searched, which is slow when many are queued.
+   * Its mailbox. If empty, all unfinished tasks are searched, which is slow when many are queued. An id that
+   * matches several tasks is refused with `INVALID_ARGUMENT`, which names the mailboxes of those that the caller may see.
    *
    * @generated from field: string mailbox = 2;
    */
@@ -481,7 +482,7 @@ export type GetTaskTreeRequest = Message<"agenthub.v1.GetTaskTreeRequest"> & {
   taskId: string;
 
   /**
-   * Its mailbox. If empty, all unfinished tasks are searched.
+   * Its mailbox. If empty, all unfinished tasks are searched, as for `GetTaskRequest`.
    *
    * @generated from field: string mailbox = 2;
    */
@@ -804,7 +805,7 @@ export type CancelTaskRequest = Message<"agenthub.v1.CancelTaskRequest"> & {
   taskId: string;
 
   /**
-   * Its mailbox. If empty, all unfinished tasks are searched.
+   * Its mailbox. If empty, all unfinished tasks are searched, as for `GetTaskRequest`.
    *
    * @generated from field: string mailbox = 2;
    */
