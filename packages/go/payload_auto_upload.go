@@ -9,15 +9,17 @@ import (
 )
 
 const (
-	// Marks a result that the SDK has uploaded, and that the parent expects in memory.
+	// Marks a result that the SDK has uploaded, and that the requester expects in memory.
 	autoUploadHeader = "agenthub-auto-upload"
 	// The broker keeps a result of up to 3 MiB, including its names and headers.
 	maxKeptPayloadBytes = 3<<20 - 64<<10
 )
 
-// needsAutoUpload reports whether the result of a sub-task is too large to be sent or kept.
+// needsAutoUpload reports whether a kept result, or that of a sub-task, is too large to be sent or kept. With NoReply,
+// the reader is no SDK that would download the result.
 func needsAutoUpload(task *pb.Task, size, taskBytes int) bool {
-	return task.Parent != nil && (size > taskBytes || (task.KeepResult && size > maxKeptPayloadBytes))
+	isDownloaded := task.Parent != nil || (task.KeepResult && !task.NoReply)
+	return isDownloaded && (size > taskBytes || (task.KeepResult && size > maxKeptPayloadBytes))
 }
 
 func (r *Result) isAutoUpload() bool {

@@ -123,7 +123,7 @@ export interface TaskInput extends TaskKeys {
   readonly contextId?: string | undefined;
   /**
    * Keeps the result at the broker, for 24 hours by default, so that each `request` with the same `id` gets it again,
-   * even after a crash. A result above 3 MiB fails the task, unless it is an `upload`.
+   * even after a crash.
    */
   readonly keepResult?: boolean | undefined;
   /**

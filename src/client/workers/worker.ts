@@ -472,7 +472,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
   private mustUpload(delivery: Delivery, { payload }: TaskOutput): boolean {
     const { settler, transfers } = this.session;
     const limits = { taskBytes: settler.taskBytes, payloadBytes: transfers.payloadBytes };
-    return needsUpload(payload.length, limits) && this.jobs.get(delivery)?.task?.parent !== undefined;
+    return needsUpload(delivery, payload.length, limits);
   }
 
   /** The task keeps its lease and its slot during the upload, which an abort stops. */

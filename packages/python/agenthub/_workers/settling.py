@@ -38,7 +38,7 @@ from agenthub.v1 import session_pb2
 
 HandlerTask = asyncio.Task[object]
 
-# The largest result that the broker keeps for a parent, and the room for what surrounds its payload.
+# The largest result that the broker keeps, and the room for what surrounds its payload.
 KEPT_BYTES = 3 * 1024 * 1024
 RESULT_OVERHEAD_BYTES = 4096
 
@@ -74,7 +74,7 @@ def settlement_of(
         else:
             payload, content_type, headers = result_of(value)
             headers |= span.headers()
-            if not is_too_large_for_parent(session.link, delivery, payload):
+            if not needs_auto_upload(session.link, delivery, payload):
                 fill_result(settlement.completed, payload, content_type, headers, session.link.limits.task_bytes)
             elif ended:
                 raise NeedsThread
@@ -92,9 +92,13 @@ def settlement_of(
     return settlement
 
 
-def is_too_large_for_parent(link: Link, delivery: session_pb2.Delivery, payload: bytes) -> bool:
-    """Whether the result of a sub-task must be uploaded, and can be."""
-    if len(payload) < RESULT_OVERHEAD_BYTES or not delivery.task.HasField("parent"):
+def needs_auto_upload(link: Link, delivery: session_pb2.Delivery, payload: bytes) -> bool:
+    """Whether a kept result, or that of a sub-task, must be uploaded, and can be."""
+    if len(payload) < RESULT_OVERHEAD_BYTES:
+        return False
+    task = delivery.task
+    # With `no_reply`, the reader is no SDK that would download the result.
+    if not task.HasField("parent") and (task.no_reply or not task.keep_result):
         return False
     return min(link.limits.task_bytes, KEPT_BYTES) - RESULT_OVERHEAD_BYTES < len(payload) <= link.limits.payload_bytes
 
