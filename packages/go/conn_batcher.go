@@ -36,6 +36,9 @@ func (s *session) batch(l *link, c *call) {
 		for _, index := range c.publish.CheckDuplicates {
 			publish.CheckDuplicates = append(publish.CheckDuplicates, uint32(len(publish.Tasks))+index)
 		}
+		for _, index := range c.publish.ChosenIds {
+			publish.ChosenIds = append(publish.ChosenIds, uint32(len(publish.Tasks))+index)
+		}
 		publish.Tasks = append(publish.Tasks, c.publish.Tasks...)
 		number = publish.Batch
 	} else {

@@ -88,6 +88,7 @@ func (s *session) send(number uint64) {
 	}
 	if c.sends++; c.sends > 1 && c.publish != nil {
 		// The broker may have stored the first copy, and would report the tasks as duplicates of themselves.
+		c.publish.ChosenIds = append(c.publish.ChosenIds, c.publish.CheckDuplicates...)
 		c.publish.CheckDuplicates = nil
 	}
 	if c.cancel != nil {

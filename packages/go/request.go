@@ -9,6 +9,7 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc/codes"
 
 	pb "agenthub/agenthubv1"
 )
@@ -65,9 +66,13 @@ func (c *Client) RequestWithOptions(ctx context.Context, input TaskInput, option
 		caller.countRequests(1)
 		defer caller.countRequests(-1)
 	}
-	return c.request(ctx, task, chosen, options, func(ctx, ackCtx context.Context, task *pb.Task) Receipt {
+	result, err := c.request(ctx, task, chosen, options, func(ctx, ackCtx context.Context, task *pb.Task) Receipt {
 		return c.publishWithRetry(ctx, ackCtx, []*pb.Task{task}, []bool{chosen}, nil)[0]
 	})
+	if result.isAutoUpload() {
+		return result.downloaded(ctx)
+	}
+	return result, err
 }
 
 // checkRequester warns that a request replaces the Requester of its task.
@@ -96,7 +101,7 @@ func (c *Client) request(
 		span.End()
 	}()
 	start := time.Now()
-	w, err := c.inbox.expect(ctx, taskKey{task.To, task.Id})
+	w, err := c.inbox.expect(ctx, taskKey{task.To, task.Id}, chosen && task.Parent == nil)
 	if err != nil {
 		return nil, err
 	}
@@ -143,13 +148,15 @@ func (c *Client) request(
 			return c.end(result)
 		case receipt := <-waiting:
 			if receipt.Err != nil {
-				if ctx.Err() != nil && !task.KeepResult {
+				w.conflicts = isConflict(receipt.Err)
+				if ctx.Err() != nil && !task.KeepResult && !w.conflicts {
 					// The last refusal may have left open whether the broker has the task.
 					c.abandon(task, nil)
 				}
 				return nil, receipt.Err
 			}
 			waiting = nil
+			c.inbox.confirm(w)
 			poll = poller{c, task, chosen, receipt.Duplicate, time.Now(), options.OnQuestion != nil}
 			firstPoll = time.After(poll.firstPause())
 			if options.OnQuestion != nil {
@@ -208,6 +215,12 @@ func (c *Client) end(result *Result) (*Result, error) {
 	return nil, &TaskFailedError{Result: result}
 }
 
+// isConflict reports whether a publish was refused because another task has its ID or its serial key.
+func isConflict(err error) bool {
+	var refusal *Error
+	return errors.As(err, &refusal) && refusal.Code == codes.AlreadyExists
+}
+
 // abandon cancels a task once its publish has been answered. Even after a failed publish, the broker may have the task.
 func (c *Client) abandon(task *pb.Task, accepted <-chan Receipt) {
 	s := c.session
@@ -222,11 +235,13 @@ func (c *Client) abandon(task *pb.Task, accepted <-chan Receipt) {
 	}
 	s.abandoned++
 	go func() {
-		<-accepted
+		receipt := <-accepted
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.abandoned--
-		cancel()
+		if !isConflict(receipt.Err) {
+			cancel()
+		}
 		s.changed.Broadcast()
 	}()
 }

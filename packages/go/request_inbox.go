@@ -36,6 +36,8 @@ type inbox struct {
 	// The rest is guarded by the lock of the session.
 	replies *attachment
 	waiting map[taskKey][]*waiter
+	// Results that wait for the answer to the publish of a tentative request.
+	undecided map[taskKey][]heldResult
 	// The most recently ended requests, each with the end time of its task, if known.
 	ended map[taskKey]int64
 	order []taskKey
@@ -45,6 +47,11 @@ type inbox struct {
 
 type taskKey struct{ mailbox, id string }
 
+type heldResult struct {
+	delivery *pb.Delivery
+	lease    *lease
+}
+
 // waiter is a pending request.
 type waiter struct {
 	key      taskKey
@@ -53,6 +60,10 @@ type waiter struct {
 	progress chan *pb.Progress
 	// Closed when the caller's ctx is done, and the request is about to cancel its task.
 	done <-chan struct{}
+	// Until the broker has accepted the task, a result with its ID may be that of another task.
+	tentative bool
+	// The task was refused with a conflict, so a result with its ID is that of another task.
+	conflicts bool
 }
 
 // drainProgress reports the progress that has been pushed so far.
@@ -74,6 +85,7 @@ func newInbox(session *session, agent string, log *slog.Logger) *inbox {
 		lookups:    make(chan struct{}, maxLookups),
 		followTurn: make(chan struct{}, 1),
 		waiting:    map[taskKey][]*waiter{},
+		undecided:  map[taskKey][]heldResult{},
 		ended:      map[taskKey]int64{},
 		warned:     map[waitWarning]bool{},
 	}
@@ -81,7 +93,7 @@ func newInbox(session *session, agent string, log *slog.Logger) *inbox {
 
 // expect registers a request for the result of a task. It may come before the task is published, if it was published
 // before.
-func (b *inbox) expect(ctx context.Context, key taskKey) (*waiter, error) {
+func (b *inbox) expect(ctx context.Context, key taskKey, tentative bool) (*waiter, error) {
 	b.session.mu.Lock()
 	defer b.session.mu.Unlock()
 	if b.replies == nil || b.replies.err != nil {
@@ -93,14 +105,35 @@ func (b *inbox) expect(ctx context.Context, key taskKey) (*waiter, error) {
 		b.replies = replies
 	}
 	w := &waiter{
-		key:      key,
-		replies:  b.replies,
-		result:   make(chan *Result, 1),
-		progress: make(chan *pb.Progress, maxBufferedProgress),
-		done:     ctx.Done(),
+		key:       key,
+		replies:   b.replies,
+		result:    make(chan *Result, 1),
+		progress:  make(chan *pb.Progress, maxBufferedProgress),
+		done:      ctx.Done(),
+		tentative: tentative,
 	}
 	b.waiting[key] = append(b.waiting[key], w)
 	return w, nil
+}
+
+// confirm notes that the broker has accepted the task of a request.
+func (b *inbox) confirm(w *waiter) {
+	if !w.tentative {
+		return
+	}
+	b.session.mu.Lock()
+	defer b.session.mu.Unlock()
+	w.tentative = false
+	b.decide(w.key)
+}
+
+// decide passes on the results that have waited for a tentative request.
+func (b *inbox) decide(key taskKey) {
+	results := b.undecided[key]
+	delete(b.undecided, key)
+	for _, each := range results {
+		b.deliver(each.delivery, each.lease)
+	}
 }
 
 // expectAgain registers a request that has read and ignored a result.
@@ -119,8 +152,11 @@ func (b *inbox) forget(w *waiter) {
 	others := slices.DeleteFunc(b.waiting[w.key], func(each *waiter) bool { return each == w })
 	if b.waiting[w.key] = others; len(others) == 0 {
 		delete(b.waiting, w.key)
-		b.remember(w.key, 0)
+		if !w.conflicts {
+			b.remember(w.key, 0)
+		}
 	}
+	b.decide(w.key)
 	if b.session.closing {
 		b.session.changed.Broadcast()
 	}
@@ -162,6 +198,9 @@ func (b *inbox) deliver(delivery *pb.Delivery, held *lease) {
 	switch {
 	case result.GetOutcome() == pb.Outcome_OUTCOME_UNSPECIFIED && (len(waiters) > 0 || known):
 		// An interim status from an event bus agent.
+	case slices.ContainsFunc(waiters, func(each *waiter) bool { return each.tentative }):
+		b.undecided[key] = append(b.undecided[key], heldResult{delivery, held})
+		return
 	case len(waiters) > 0:
 		for _, each := range waiters {
 			each.result <- b.session.resultOf(result)

@@ -138,7 +138,7 @@ func (c *Client) publishWithRetry(ctx, ackCtx context.Context, tasks []*pb.Task,
 	// A task that an earlier try may have stored is not checked, because it would be a duplicate of itself.
 	check := slices.Clone(chosen)
 	for {
-		batches := c.send(ackCtx, tasks, check, remaining)
+		batches := c.send(ackCtx, tasks, chosen, check, remaining)
 		remaining = nil
 		pause := defaultRetryDelay
 		for _, batch := range batches {
@@ -221,8 +221,9 @@ func (b batch) answer(ackCtx context.Context) answer {
 }
 
 // send publishes the tasks at the given indexes, in as few batches as the limits allow. It blocks while too many bytes
-// are unacknowledged. check marks the tasks that the broker should check for duplicates.
-func (c *Client) send(ackCtx context.Context, tasks []*pb.Task, check []bool, indexes []int) []batch {
+// are unacknowledged. chosen marks the IDs that the caller chose, and check those that the broker should report as
+// duplicates.
+func (c *Client) send(ackCtx context.Context, tasks []*pb.Task, chosen, check []bool, indexes []int) []batch {
 	s := c.session
 	s.mu.Lock()
 	maxTasks, maxBytes := int(s.limits.GetBatchTasks()), s.maxBatchBytes()
@@ -238,6 +239,8 @@ func (c *Client) send(ackCtx context.Context, tasks []*pb.Task, check []bool, in
 			}
 			if check[at] {
 				publish.CheckDuplicates = append(publish.CheckDuplicates, uint32(len(publish.Tasks)))
+			} else if chosen[at] {
+				publish.ChosenIds = append(publish.ChosenIds, uint32(len(publish.Tasks)))
 			}
 			publish.Tasks = append(publish.Tasks, tasks[at])
 		}

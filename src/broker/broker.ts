@@ -55,6 +55,7 @@ import { Cancellations } from './tasks/cancel.ts';
 import { CleanupRegistrar } from './trees/cleanup-registrar.ts';
 import { DuplicateCheck } from './tasks/duplicate-check.ts';
 import { DuplicateReporter } from './tasks/duplicate-report.ts';
+import { IdCheck } from './tasks/id-check.ts';
 import { EventReader } from './tasks/events.ts';
 import { TaskFinder } from './tasks/finder.ts';
 import { Inputs } from './inputs/inputs.ts';
@@ -141,6 +142,7 @@ export class Broker {
   private readonly budgetKeeper: BudgetKeeper;
   private readonly duplicateCheck: DuplicateCheck;
   private readonly duplicateReporter: DuplicateReporter;
+  private readonly idCheck: IdCheck;
   private readonly rejectionCheck: RejectionCheck;
   readonly sharedLimits: SharedLimits;
   readonly maintenance: MaintenanceScheduler;
@@ -219,6 +221,7 @@ export class Broker {
           ? this.cleanupRegistrar.register(child, done)
           : this.childCreator.create(child, done),
       checkDuplicates: (shard, entries, done) => this.duplicateReporter.check(shard, entries, done),
+      idChecks: () => this.idCheck,
       checkRejections: (shard, tasks, done) => this.rejectionCheck.check(shard, tasks, done),
       capacity: {
         logFull: (shard, waiting) => this.capacity.logFull(shard, waiting),
@@ -345,6 +348,7 @@ export class Broker {
     }
     this.duplicateCheck = new DuplicateCheck(this.router);
     this.duplicateReporter = new DuplicateReporter(this.router);
+    this.idCheck = new IdCheck(this.router, log, () => this.memory.mark);
     this.sharedLimits = new SharedLimits(this.router, this.shardMap);
     this.keyMigration = new KeyMigration(this.router, this.shardMap, shards);
     this.rejectionCheck = new RejectionCheck(this.router);

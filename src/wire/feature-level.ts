@@ -15,3 +15,6 @@ export const CONVERSION_LEVEL = 7;
 
 /** The feature level from which published sub-tasks outlive the success of their parent. */
 export const SURVIVOR_LEVEL = 7;
+
+/** The feature level from which entries have fingerprints, and checkpoints have the ended ids that callers have chosen. */
+export const FINGERPRINT_LEVEL = 7;

@@ -364,7 +364,7 @@ export class NamespaceQuota {
       if (accepted > 0) ack.done(accepted);
     });
     if (indexes.length > 0) {
-      const { assigned, recipients, duplicates, idCheckOf } = context;
+      const { assigned, recipients, duplicates, idCheckOf, isChosen } = context;
       broker.intake.publish(qualifiedBytes, ranges, {
         ...context,
         // A sub-task may exceed the limits of `full`, but not the rate.
@@ -372,6 +372,7 @@ export class NamespaceQuota {
           isSubtask && full && refusals[index] === full ? (this.takeToken() ?? full) : refusals[index],
         ack: inner,
         idCheckOf: idCheckOf && ((index) => idCheckOf(indexes[index]!)),
+        isChosen: isChosen && ((index) => isChosen(indexes[index]!)),
         assigned: (index, id) => assigned(indexes[index]!, id),
         recipients: (index, count) => recipients(indexes[index]!, count),
         duplicates: duplicates && {

@@ -99,8 +99,9 @@ export class SessionFrames implements ClientFrameVisitor {
     bytes: Uint8Array,
     tasks: Ranges,
     checked?: ReadonlySet<number>,
+    chosen?: ReadonlySet<number>,
   ): void {
-    this.parts.publishes.publish(batch, { bytes, tasks, durability, checked });
+    this.parts.publishes.publish(batch, { bytes, tasks, durability, checked, chosen });
   }
 
   settle(batch: number, bytes: Uint8Array, settlements: Ranges): void {

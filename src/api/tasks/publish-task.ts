@@ -9,14 +9,14 @@ import type { Batch, PublishOutcome } from './publisher.ts';
 export async function publishTask(
   publish: (batch: Batch, done: (outcome: PublishOutcome) => void) => void,
   task: Task,
-  { checkDuplicate = false, durability = Durability.UNSPECIFIED }: PublishTaskOptions,
+  { checkDuplicate = false, hasGeneratedId = false, durability = Durability.UNSPECIFIED }: PublishTaskOptions,
 ): Promise<PublishedTask> {
   const bytes = toBinary(TaskSchema, task);
   const tasks = new Ranges();
   tasks.add(0, bytes.length);
   const checked = checkDuplicate ? new Set([0]) : undefined;
   const { refused, details } = await new Promise<PublishOutcome>((resolve) =>
-    publish({ bytes, tasks, durability, checked }, resolve),
+    publish({ bytes, tasks, durability, checked, hasGeneratedIds: hasGeneratedId }, resolve),
   );
   if (refused[0]) throw refused[0].error;
   return { id: details?.assigned?.[0]?.id ?? task.id, isDuplicate: details?.duplicates !== undefined };
@@ -26,6 +26,8 @@ export async function publishTask(
 export interface PublishTaskOptions {
   /** Waits until the owner of the mailbox knows whether the id was in use. */
   readonly checkDuplicate?: boolean;
+  /** The broker has generated the id of the task, so no other task can have it. */
+  readonly hasGeneratedId?: boolean;
   /** The weakest acceptable durability. Default: any. */
   readonly durability?: Durability;
 }

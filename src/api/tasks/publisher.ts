@@ -12,17 +12,18 @@ import type { Payloads } from '../payloads/payloads.ts';
 import type { Quotas } from '../quotas/quotas.ts';
 import type { TaskLookup } from './lookup.ts';
 import { withOwnRequesterMark } from './own-requester-mark.ts';
+import { checkScheduleKey } from './schedule-keys.ts';
 
 /** Publishes batches for all front ends, with the caller's permissions, namespace and quotas. */
 export class Publisher {
-  private readonly broker: Pick<Broker, 'log' | 'advisor'>;
+  private readonly broker: Pick<Broker, 'log' | 'advisor' | 'finder'>;
   private readonly quotas: Quotas;
   private readonly payloads: Pick<Payloads, 'claim'>;
   private readonly lookup: Pick<TaskLookup, 'checkScheduleChange'>;
   private readonly idCheck: IdCheck | undefined;
 
   constructor(
-    broker: Pick<Broker, 'log' | 'advisor'>,
+    broker: Pick<Broker, 'log' | 'advisor' | 'finder'>,
     quotas: Quotas,
     payloads: Pick<Payloads, 'claim'>,
     lookup: Pick<TaskLookup, 'checkScheduleChange'>,
@@ -104,6 +105,8 @@ export class Publisher {
     let details: AckDetails | undefined;
     const ack = new BatchAck(tasks.count, ({ refused }) => {
       reservation.release();
+      if (details?.duplicates && refused.length > 0)
+        details.duplicates = withoutRefused(details.duplicates, refused);
       done({
         durability: durabilityOf(this.broker.log.durability),
         refused: refused.map(({ index, error }) => ({ index, error: names.error(error) })),
@@ -121,7 +124,11 @@ export class Publisher {
               this.lookup.checkScheduleChange(schedule, caller, checked),
           }
         : undefined,
+      isChosen: chosenIn(batch, origin !== ''),
+      content: batch.content,
       idCheckOf: wrapped?.idCheckOf,
+      checkScheduleKey: (schedule, keys, keyChecked) =>
+        checkScheduleKey(this.broker.finder, schedule, keys, keyChecked),
       claimPayload: (ref, to, claimed) => this.payloads.claim(ref, to, caller, claimed),
       refusal: reservation.refusal,
       metadata,
@@ -141,6 +148,20 @@ export class Publisher {
     };
     return () => this.quotas.namespaceOf(caller).intake.publish(bytes, tasks, context);
   }
+}
+
+/** A session lists the ids that its caller has chosen, because the SDKs generate all others. */
+function chosenIn(
+  { checked, chosen, hasGeneratedIds }: Batch,
+  isInSession: boolean,
+): PublishContext['isChosen'] {
+  if (!isInSession) return hasGeneratedIds ? undefined : () => true;
+  if (!checked && !chosen) return undefined;
+  return (index) => checked?.has(index) === true || chosen?.has(index) === true;
+}
+
+function withoutRefused(indexes: readonly number[], refused: readonly Refused[]): number[] {
+  return [...new Set(indexes).difference(new Set(refused.map(({ index }) => index)))];
 }
 
 /** Checks the ids of a caller that has its own requester. */
@@ -166,6 +187,12 @@ export interface Batch {
   readonly durability: number;
   /** The indexes of the tasks for which the publisher wants to know whether they are duplicates. */
   readonly checked?: ReadonlySet<number> | undefined;
+  /** In a session: the indexes of the tasks whose ids the caller has chosen, besides those in `checked`. */
+  readonly chosen?: ReadonlySet<number> | undefined;
+  /** Outside a session: whether the broker has generated the ids that the tasks have. */
+  readonly hasGeneratedIds?: boolean | undefined;
+  /** See `PublishContext.content`. */
+  readonly content?: Uint8Array | undefined;
   /** The headers of the call, which may carry a trace context. */
   readonly metadata?: CallMetadata | undefined;
 }

@@ -81,7 +81,9 @@ export async function rerunTask(
   const id = request.newId || publisher.namePartition(caller, task.to, random.token(12));
   const copy = copyOf(task, id, clock.now());
   const publish = (): Promise<unknown> =>
-    publishTask((batch, done) => publisher.publishAuthorized(caller, batch, done), copy, {});
+    publishTask((batch, done) => publisher.publishAuthorized(caller, batch, done), copy, {
+      hasGeneratedId: request.newId === '',
+    });
   const original = { mailbox: caller.names.qualify(task.to, 'mailbox'), id: request.taskId };
   const needsMark = known.task?.state === TaskState.DEAD;
   await (needsMark ? publishMarked(rerunMarks, original, id, publish) : publish());

@@ -48,7 +48,7 @@ export class Registrar implements WebhookClient {
   async publish(
     task: Task,
     webhook: Webhook,
-    options: Pick<PublishTaskOptions, 'durability'> = {},
+    options: Pick<PublishTaskOptions, 'durability' | 'hasGeneratedId'> = {},
   ): Promise<PublishedTask> {
     const { store, random } = this.#enabled();
     const name = {
@@ -69,14 +69,18 @@ export class Registrar implements WebhookClient {
       );
     } catch (error) {
       // As without a webhook, a retry is acknowledged although a limit has been reached since.
-      if (task.id !== '' && (await this.#isInUse(name))) return { id: task.id, isDuplicate: true };
+      if (task.id !== '' && (await this.#isInUse(name)))
+        return this.#client.publishTask(task, { ...options, checkDuplicate: true });
       throw error;
     }
     const discard = (): Promise<void> =>
       store.remove(subscription, 'its task was not published').catch(() => {});
     const headers = { ...task.headers, [SUBSCRIPTION_HEADER]: subscription.id };
     const published = await this.#client
-      .publishTask({ ...task, id: name.taskId, headers }, { ...options, checkDuplicate: task.id !== '' })
+      .publishTask(
+        { ...task, id: name.taskId, headers },
+        { hasGeneratedId: task.id === '', ...options, checkDuplicate: task.id !== '' },
+      )
       .catch(async (error: unknown) => {
         if (DEFINITE_REFUSALS.has(toHubError(error).code)) await discard();
         throw error;

@@ -62,6 +62,7 @@ export class SubscriptionStore {
     // The check waits until the owner has read the task, so that a list at any broker includes it.
     await this.#client.publishTask(source ? derivedFrom(task, source) : task, {
       checkDuplicate: isListed,
+      hasGeneratedId: true,
       ...(durability ? { durability } : {}),
     });
   }

@@ -15,7 +15,7 @@ import {
   PurgeMailboxResponseSchema,
   ReplayDeadLettersResponseSchema,
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { SURVIVOR_LEVEL } from '../../wire/feature-level.ts';
+import { FINGERPRINT_LEVEL, SURVIVOR_LEVEL } from '../../wire/feature-level.ts';
 import { requireFeature } from '../base/feature-gate.ts';
 import { BatchAck } from '../ingress/batch-ack.ts';
 import { hasSurvivors } from '../ingress/extension-check.ts';
@@ -153,7 +153,9 @@ export class BulkOperations {
       });
       for (const [index, task] of tasks.entries()) {
         try {
-          const entry = importer.convert(task);
+          const entry = importer.convert(
+            broker.cluster.level < FINGERPRINT_LEVEL ? { ...task, fingerprint: 0n } : task,
+          );
           if (broker.cluster.level < SURVIVOR_LEVEL && hasSurvivors(task))
             requireFeature(broker.cluster.level, SURVIVOR_LEVEL, 'extensions');
           broker.ingress.import(entry, index, ack);

@@ -15,8 +15,10 @@ import { TasksRecordWriter } from '../../wire/records/tasks-record.ts';
 import type { StoredTasks } from '../../core/shard/admission.ts';
 import { Admission } from '../../core/shard/admission.ts';
 import type { BatchAck, BatchItem, DuplicateReports } from './batch-ack.ts';
+import type { IdChecks, NamedId } from './id-checks.ts';
+import { idRefusal } from './id-checks.ts';
 import type { ImportedEntry } from './task-importer.ts';
-import type { Refusals } from './refusals.ts';
+import type { PublishedItem, Refusals } from './refusals.ts';
 
 /** How long an append is retried while the log is unavailable, in milliseconds. */
 const RETRY_TIMEOUT_MS = 15_000;
@@ -35,16 +37,24 @@ export interface TaskAppenderOptions {
   ) => void;
   /** Asks the owner for the `Admission` of tasks with the busy policy `reject`. */
   readonly checkRejections: (shard: number, tasks: StoredTasks, done: Done<readonly number[]>) => void;
+  readonly idChecks: () => IdChecks;
+}
+
+/** A task of a record. `entry` is its index there. */
+interface RecordItem extends BatchItem {
+  readonly entry: number;
 }
 
 /** The callers that wait for the outcome of one record. */
 interface Waiters {
   /** The tasks of the record in order, grouped by batch. */
   readonly batches: { readonly ack: BatchAck; readonly indexes: number[] }[];
-  /** The tasks whose publishers want to know whether they are duplicates. `entry` is the index in the record. */
-  readonly checks: (BatchItem & { readonly entry: number; readonly duplicates: DuplicateReports })[];
+  /** The tasks whose publishers want to know whether they are duplicates. */
+  readonly checks: (RecordItem & { readonly duplicates: DuplicateReports })[];
   /** The tasks that are refused if their serial keys are busy. */
-  readonly rejectable: (BatchItem & { readonly hash: Uint32Array })[];
+  readonly rejectable: (RecordItem & { readonly hash: Uint32Array })[];
+  /** The tasks that are refused if other tasks have their ids. */
+  readonly chosen: (RecordItem & { readonly id: NamedId; readonly isBroadcast: boolean })[];
   readonly forwards: ((error: HubError | undefined) => void)[];
   /** See {@link TaskAppender.afterPending}. */
   readonly followers: (() => void)[];
@@ -105,12 +115,22 @@ export class TaskAppender {
     index: number,
     ack: BatchAck,
     duplicates?: DuplicateReports,
+    chosen?: NamedId,
   ): void {
     const queue = this.reserve(shard, end - start);
     queue.writer.add(scan.mailbox, scan.type, scan.head, bytes, start, end);
-    if (duplicates) queue.waiters.checks.push({ ack, index, entry: queue.writer.count - 1, duplicates });
+    const entry = queue.writer.count - 1;
+    if (duplicates) queue.waiters.checks.push({ ack, index, entry, duplicates });
+    if (chosen)
+      queue.waiters.chosen.push({
+        ack,
+        index,
+        entry,
+        id: chosen,
+        isBroadcast: scan.head.kind === Kind.broadcast,
+      });
     if (scan.keys.ifBusy === BusyPolicy.REJECT && scan.head.kind === Kind.task)
-      queue.waiters.rejectable.push({ ack, index, hash: scan.head.hash.slice() });
+      queue.waiters.rejectable.push({ ack, index, entry, hash: scan.head.hash.slice() });
     this.track(queue, index, ack);
   }
 
@@ -217,7 +237,7 @@ export class TaskAppender {
       if (!error) metrics.appendBytes.add(bytes.length);
       // A retried append may have stored the record twice, and the second copy would be all duplicates.
       if (!error && attempt === 0) this.reportDuplicates(queue.shard, sequence, record);
-      if (!error) this.refuseRejected(queue.shard, sequence, record);
+      if (!error) this.refuseConflicts(queue.shard, sequence, record.waiters);
       this.notify(queue.shard, record, error);
       this.flush(queue, isUnavailable ? since : undefined);
     });
@@ -242,8 +262,36 @@ export class TaskAppender {
     });
   }
 
+  /**
+   * Delays the acknowledgement of the chosen ids in a stored record until the owner has compared their fingerprints. The
+   * busy policies of the remaining tasks are checked afterwards, so that no task is refused twice.
+   */
+  private refuseConflicts(shard: number, sequence: number, waiters: Waiters): void {
+    const { rejectable } = waiters;
+    // A broadcast must not depend on a shard without an owner, which has no recipients.
+    const chosen = waiters.chosen.filter(
+      ({ isBroadcast }) => !isBroadcast || this.options.idChecks().isServed(shard),
+    );
+    if (chosen.length === 0) return this.refuseRejected(shard, sequence, rejectable);
+    for (const { ack } of [...chosen, ...rejectable]) ack.expectOneMore();
+    const ids = chosen.map(({ id }) => id);
+    this.options.idChecks().check(shard, sequence, ids, (error, verdicts) => {
+      const refused = new Set<number>();
+      for (const [at, { ack, index, entry, id }] of chosen.entries()) {
+        const refusal = idRefusal(id, verdicts?.[at], error);
+        if (refusal) {
+          refused.add(entry);
+          this.refusals.refuse(ack, index, refusal);
+        } else ack.done(1);
+      }
+      const remaining = rejectable.filter(({ entry }) => !refused.has(entry));
+      this.refuseRejected(shard, sequence, remaining);
+      for (const { ack } of rejectable) ack.done(1);
+    });
+  }
+
   /** Delays the acknowledgement of the rejectable tasks in a stored record until the owner has decided. */
-  private refuseRejected(shard: number, sequence: number, { waiters: { rejectable } }: SealedRecord): void {
+  private refuseRejected(shard: number, sequence: number, rejectable: Waiters['rejectable']): void {
     if (rejectable.length === 0) return;
     for (const { ack } of rejectable) ack.expectOneMore();
     const hashes = rejectable.map(({ hash }) => hash);
@@ -259,16 +307,26 @@ export class TaskAppender {
 
   private notify(shard: number, { bytes, waiters }: SealedRecord, error: HubError | undefined): void {
     if (error) {
-      const items = waiters.batches.flatMap(({ ack, indexes }) => indexes.map((index) => ({ ack, index })));
-      this.refusals.refuseRecord(shard, bytes, items, error);
+      this.refusals.refuseRecord(shard, bytes, itemsOf(waiters), error);
     } else for (const { ack, indexes } of waiters.batches) ack.done(indexes.length);
     for (const done of waiters.forwards) done(error);
     for (const follower of waiters.followers) follower();
   }
 }
 
+/** The tasks of a record, in order. */
+function itemsOf({ batches, chosen }: Waiters): PublishedItem[] {
+  let next = 0;
+  return batches.flatMap(({ ack, indexes }) =>
+    indexes.map((index) => {
+      const isChosen = chosen[next]?.ack === ack && chosen[next]?.index === index;
+      return { ack, index, chosen: isChosen ? chosen[next++]?.id : undefined };
+    }),
+  );
+}
+
 function noWaiters(): Waiters {
-  return { batches: [], checks: [], rejectable: [], forwards: [], followers: [] };
+  return { batches: [], checks: [], rejectable: [], chosen: [], forwards: [], followers: [] };
 }
 
 function keyBusy(): HubError {

@@ -1,7 +1,7 @@
 import { checkRepeat } from '../../core/cron.ts';
 import { DEFAULT_NAMESPACE, isIn, qualified } from '../../core/namespace.ts';
 import { namedPartition } from '../../core/placement/partition-id.ts';
-import { parsePartition } from '../../core/placement/rules.ts';
+import { parsePartition, withoutPartition } from '../../core/placement/rules.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { OutboxMessage } from '../../core/shard/outbox.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
@@ -26,6 +26,7 @@ import {
   withId,
   taskHash,
 } from '../../wire/native/tasks/task-scan.ts';
+import type { TaskKeys } from '../../wire/native/tasks/task-keys.ts';
 import { partitionKey } from '../../wire/native/tasks/task-keys.ts';
 import { partitionOfTask } from '../../wire/native/tasks/task-partition.ts';
 import type { ReadTaskFields } from '../../wire/native/tasks/task.ts';
@@ -36,7 +37,10 @@ import { TaskAppender } from './appender.ts';
 import type { BatchItem, DuplicateReports } from './batch-ack.ts';
 import { BatchAck } from './batch-ack.ts';
 import { isBacklogLimit } from './backlog-limits.ts';
+import { fingerprintOf } from './fingerprint.ts';
 import { HeldTasks } from './held-tasks.ts';
+import type { NamedId } from './id-checks.ts';
+import { idRefusal } from './id-checks.ts';
 import type { ImportedEntry } from './task-importer.ts';
 import type { KnownIdsQuery } from './refusals.ts';
 import { Refusals } from './refusals.ts';
@@ -59,6 +63,8 @@ export interface Capacity {
   logFull(shard: number, waiting: number): HubError | undefined;
   /** The error if the mailbox has reached a limit. */
   full(shard: number, mailbox: string): HubError | undefined;
+  /** The error if the mailbox's dead letters or kept results, or the requester's results, take too much room. */
+  unreadFull(mailbox: string, requester: string): HubError | undefined;
   /** The error if the shard has no room for retained tasks. */
   recordsFull(shard: number, mailbox: string): HubError | undefined;
   /** Tasks with known ids need no room. */
@@ -147,6 +153,14 @@ export interface PublishContext {
   readonly restrictions?: PublisherRestrictions | undefined;
   /** The check that must precede the append of a task, if any. It resolves with an error if the id is not free. */
   readonly idCheckOf?: ((index: number) => (() => Promise<HubError | undefined>) | undefined) | undefined;
+  /** Whether the publisher has chosen the id of a task. Default: all ids are generated. */
+  readonly isChosen?: ((index: number) => boolean) | undefined;
+  /** For a single task whose payload has several encodings: the canonical one, by which a repeat is recognized. */
+  readonly content?: Uint8Array | undefined;
+  /** Checks that a schedule for a split capability stays in its partition. `done` is called asynchronously. */
+  readonly checkScheduleKey?:
+    | ((schedule: TaskName, keys: TaskKeys, done: (error: HubError | undefined) => void) => void)
+    | undefined;
   /** Checks the upload of a task for that mailbox. `done` is called asynchronously. */
   readonly claimPayload: (ref: PayloadRef, to: string, done: (error: HubError | undefined) => void) => void;
   /**
@@ -164,6 +178,17 @@ export interface PublishContext {
   readonly recipients: (index: number, count: number) => void;
   /** Default: no task is checked. */
   readonly duplicates?: DuplicateReports | undefined;
+}
+
+interface ChildId extends NamedId {
+  readonly shard: number;
+}
+
+/** What has to be checked about a held task, besides its upload. */
+interface PendingChecks {
+  readonly schedule: NewSchedule | undefined;
+  readonly split: TaskName | undefined;
+  readonly child: ChildId | undefined;
 }
 
 /** Accepts tasks: validates and authorizes them, finds their shard, checks its capacity, and has them appended. */
@@ -197,7 +222,7 @@ export class Ingress {
     this.key = idKey(options.log.generation);
     this.scan = this.bareScan = new TaskScan(this.key, options.textCache);
     this.idPrefix = options.random.token(6);
-    this.refusals = new Refusals(options.metrics, options.capacity.duplicateCheck);
+    this.refusals = new Refusals(options.metrics, options.capacity.duplicateCheck, options.idChecks);
     this.appender = new TaskAppender(options, this.refusals, this.idPrefix);
   }
 
@@ -281,17 +306,30 @@ export class Ingress {
       this.read(bytes, start, end, context);
       const limit = context.refusal?.(index, Boolean(scan.parent)) ?? closed;
       const schedule = this.restrictedSchedule(bytes, context);
+      const split = this.splitSchedule(bytes, context);
+      const child = scan.parent && this.hasChosenId(index, context) ? this.childId(bytes) : undefined;
       if (
         scan.payloadRef ||
         schedule ||
+        split ||
+        child ||
         context.idCheckOf?.(index) ||
         this.held.has(context.origin, scan.mailbox)
       )
-        this.hold(Buffer.from(bytes.subarray(start, end)), schedule, index, context, limit);
+        this.hold(Buffer.from(bytes.subarray(start, end)), { schedule, split, child }, index, context, limit);
       else this.admit(bytes, start, end, index, context, limit);
     } catch (error) {
       this.refusals.refuse(context.ack, index, toHubError(error));
     }
+  }
+
+  /** The current task, if it is a schedule whose id another partition could have. */
+  private splitSchedule(bytes: Uint8Array, { checkScheduleKey }: PublishContext): TaskName | undefined {
+    const { head, mailbox, idStart, idEnd } = this.scan;
+    if (head.kind !== Kind.schedule || idEnd === idStart || !checkScheduleKey) return undefined;
+    return this.options.shardMap.isSplit(mailbox)
+      ? { mailbox, id: textOf(bytes, idStart, idEnd) }
+      : undefined;
   }
 
   /** The current task, if it is a schedule that could replace one that its publisher may not cancel. */
@@ -308,12 +346,12 @@ export class Ingress {
    */
   private hold(
     task: Buffer,
-    schedule: NewSchedule | undefined,
+    { schedule, split, child }: PendingChecks,
     index: number,
     context: PublishContext,
     limit: HubError | undefined,
   ): void {
-    const { payloadRef, mailbox } = this.scan;
+    const { payloadRef, mailbox, keys } = this.scan;
     const checked = this.held.hold(context.origin, mailbox, task.length, (refusal) => {
       try {
         const closed = this.options.capacity.closed();
@@ -328,13 +366,41 @@ export class Ingress {
     });
     const claimPayload = (error: HubError | undefined): void =>
       payloadRef && !error ? context.claimPayload(payloadRef, mailbox, checked) : checked(error);
+    const checkKey = (error: HubError | undefined): void =>
+      split && !error ? context.checkScheduleKey?.(split, keys, claimPayload) : claimPayload(error);
     const checkSchedule = (error: HubError | undefined): void =>
-      schedule && !error
-        ? context.restrictions?.checkScheduleChange(schedule, claimPayload)
-        : claimPayload(error);
+      schedule && !error ? context.restrictions?.checkScheduleChange(schedule, checkKey) : checkKey(error);
+    if (child) return this.checkChildId(child, checkSchedule);
     const checkId = context.idCheckOf?.(index);
     if (checkId) void checkId().then(checkSchedule);
     else checkSchedule(undefined);
+  }
+
+  /** Whether the current task gets a fingerprint. The tree alone decides about an id that a parent has derived. */
+  private hasChosenId(index: number, { isChosen }: PublishContext): boolean {
+    if (!isChosen?.(index)) return false;
+    const { parent, idStart, idEnd } = this.scan;
+    const isDerived = parent !== undefined && Boolean(parent.privateId || parent.hasKey || parent.cleanupOn);
+    return idEnd > idStart && !isDerived && this.options.idChecks().isSupported;
+  }
+
+  /** The id of the current sub-task in its partition. */
+  private childId(bytes: Uint8Array): ChildId {
+    const { scan, key } = this;
+    const { shardMap } = this.options;
+    const name = { mailbox: scan.mailbox, id: textOf(bytes, scan.idStart, scan.idEnd) };
+    const partition = partitionOfTask(shardMap, key, { ...name, keys: scan.keys });
+    const hash = taskHash(key, partition, name.id);
+    return { ...name, hash, fingerprint: fingerprintOf(scan, bytes), shard: shardMap.shardOf(partition) };
+  }
+
+  /** Checks the id of a sub-task before its tree has it. After a refusal, the sub-task is only looked up there. */
+  private checkChildId(child: ChildId, checked: (error: HubError | undefined) => void): void {
+    const { idChecks, clock } = this.options;
+    idChecks().check(child.shard, 0, [child], (error, verdicts) =>
+      // The release of a held task must not interrupt its batch.
+      clock.soon(() => checked(idRefusal(child, verdicts?.[0], error))),
+    );
   }
 
   /** Routes the current task, with the fields that the broker adds: a missing id, and the limit of its busy policy. */
@@ -357,12 +423,20 @@ export class Ingress {
     if (id !== undefined) {
       task = task ? withId(task, 0, task.length, id) : withId(bytes, start, end, id);
       context.assigned(index, id);
-    }
+    } else if (this.hasChosenId(index, context))
+      scan.head.fingerprint = fingerprintOf(scan, bytes, context.content);
     if (this.options.shardMap.isSplit(scan.mailbox))
       this.readdress(id ?? textOf(asBuffer(bytes), scan.idStart, scan.idEnd), end - start, context);
     else if (scan.head.kind !== Kind.broadcast) context.traffic?.record(this.shard);
-    if (task) this.route(task, 0, task.length, index, context, limit);
-    else this.route(bytes, start, end, index, context, limit);
+    const chosen = scan.head.fingerprint === 0 ? undefined : this.chosenId(bytes);
+    if (task) this.route(task, 0, task.length, index, chosen, context, limit);
+    else this.route(bytes, start, end, index, chosen, context, limit);
+  }
+
+  private chosenId(bytes: Uint8Array): NamedId {
+    const { head, mailbox, idStart, idEnd } = this.scan;
+    const name = { mailbox: withoutPartition(mailbox), id: textOf(bytes, idStart, idEnd) };
+    return { ...name, hash: head.hash.slice(), fingerprint: head.fingerprint };
   }
 
   /** Reads a task into {@link scan}. Throws if it is invalid, or if the publisher may not publish it. */
@@ -412,14 +486,21 @@ export class Ingress {
     start: number,
     end: number,
     index: number,
+    chosen: NamedId | undefined,
     context: PublishContext,
     limit: HubError | undefined,
   ): void {
     const { scan } = this;
-    if (scan.head.kind === Kind.broadcast) return this.broadcast(bytes, start, end, index, context, limit);
+    if (scan.head.kind === Kind.broadcast)
+      return this.broadcast(bytes, start, end, index, chosen, context, limit);
     const { shard } = this;
     const full =
-      this.confinementRefusal(shard) ?? limit ?? this.full(shard, scan.mailbox) ?? this.recordsFull(shard);
+      this.confinementRefusal(shard) ??
+      this.unreadFull(limit) ??
+      limit ??
+      this.full(shard, scan.mailbox) ??
+      this.recordsFull(shard) ??
+      this.idsFull(shard);
     if (!full && (scan.head.flags & (Flag.wantsResult | Flag.shared)) === Flag.wantsResult)
       context.awaitsResult?.(scan.requester, shard);
     // A republished schedule may have changed, so don't acknowledge it as a duplicate.
@@ -427,9 +508,10 @@ export class Ingress {
     const duplicates = context.duplicates?.isChecked(index) ? context.duplicates : undefined;
     if (scan.parent)
       return this.addChild(shard, bytes.subarray(start, end), { ack: context.ack, index }, full, duplicates);
-    if (!full) return this.appender.addTask(shard, scan, bytes, start, end, index, context.ack, duplicates);
+    if (!full)
+      return this.appender.addTask(shard, scan, bytes, start, end, index, context.ack, duplicates, chosen);
     const hash = Uint32Array.from(scan.head.hash);
-    const items = [{ ack: context.ack, index }];
+    const items = [{ ack: context.ack, index, chosen }];
     // An earlier copy of the task may still be in flight.
     this.appender.afterPending(shard, () =>
       this.refusals.refuseUnknown(shard, hash, items, full, duplicates),
@@ -494,6 +576,7 @@ export class Ingress {
     start: number,
     end: number,
     index: number,
+    chosen: NamedId | undefined,
     context: PublishContext,
     limit: HubError | undefined,
   ): void {
@@ -503,11 +586,12 @@ export class Ingress {
     let count = 0;
     for (let shard = 0; shard < log.shards; shard++) {
       const recipients = capacity.recipients(shard, context.namespace);
-      if (recipients > 0 || !capacity.isExact(shard)) shards.push(shard);
+      // Every shard learns a chosen id, or one could deliver a broadcast that the others refuse.
+      if (chosen || recipients > 0 || !capacity.isExact(shard)) shards.push(shard);
       count += recipients;
     }
     const full = shards.reduce(
-      (error, shard) => error ?? this.logFull(shard) ?? this.recordsFull(shard),
+      (error, shard) => error ?? this.logFull(shard) ?? this.recordsFull(shard) ?? this.idsFull(shard),
       limit,
     );
     if (full && shards.length === 0) throw full;
@@ -520,8 +604,11 @@ export class Ingress {
     if (full) {
       const hash = Uint32Array.from(scan.head.hash);
       for (const shard of shards)
-        appender.afterPending(shard, () => refusals.refuseUnknownBroadcast(shard, hash, all, full));
-    } else for (const shard of shards) appender.addTask(shard, scan, bytes, start, end, 0, all);
+        appender.afterPending(shard, () =>
+          refusals.refuseUnknownBroadcast(shard, hash, { ack: all, index: 0, chosen }, full),
+        );
+    } else
+      for (const shard of shards) appender.addTask(shard, scan, bytes, start, end, 0, all, undefined, chosen);
   }
 
   /** Checks the capacity once for consecutive tasks to the same mailbox, because it does not change within a batch. */
@@ -538,8 +625,20 @@ export class Ingress {
       : undefined;
   }
 
+  /** Takes the place of another limit on the backlog, because it names the cause. */
+  private unreadFull(limit: HubError | undefined): HubError | undefined {
+    if (limit && !isBacklogLimit(limit)) return undefined;
+    const { head, mailbox, requester } = this.scan;
+    return this.options.capacity.unreadFull(mailbox, head.flags & Flag.wantsResult ? requester : '');
+  }
+
   private recordsFull(shard: number): HubError | undefined {
     return this.scan.retain ? this.options.capacity.recordsFull(shard, this.scan.mailbox) : undefined;
+  }
+
+  private idsFull(shard: number): HubError | undefined {
+    const { fingerprint, kind } = this.scan.head;
+    return fingerprint === 0 || kind === Kind.schedule ? undefined : this.options.idChecks().full(shard);
   }
 
   /** Checks the capacity of a log once per batch, so that all tasks of the batch are treated alike. */

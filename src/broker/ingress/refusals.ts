@@ -6,6 +6,13 @@ import { TextCache } from '../../wire/codec/text-cache.ts';
 import { Entry } from '../../wire/records/entry.ts';
 import { readTasks } from '../../wire/records/tasks-record.ts';
 import type { BatchAck, BatchItem, DuplicateReports } from './batch-ack.ts';
+import type { IdChecks, NamedId } from './id-checks.ts';
+import { idRefusal } from './id-checks.ts';
+
+/** A task of a batch, with its id if its publisher has chosen that. */
+export interface PublishedItem extends BatchItem {
+  readonly chosen?: NamedId | undefined;
+}
 
 /**
  * Asks the owner of a shard whether it knows these ids. Each hash has four words. `done` is called once, with an error
@@ -20,8 +27,10 @@ export type KnownIdsQuery = (shard: number, hashes: Uint32Array, done: Done<read
 export class Refusals {
   private readonly metrics: Metrics;
   private readonly queryKnown: KnownIdsQuery;
+  private readonly idChecks: () => IdChecks;
 
-  constructor(metrics: Metrics, queryKnown: KnownIdsQuery) {
+  constructor(metrics: Metrics, queryKnown: KnownIdsQuery, idChecks: () => IdChecks) {
+    this.idChecks = idChecks;
     this.metrics = metrics;
     this.queryKnown = queryKnown;
   }
@@ -34,11 +43,11 @@ export class Refusals {
     ack.refuse(index, error);
   }
 
-  /** Refuses the tasks whose ids the shard does not know, and acknowledges the others as duplicates. */
+  /** Refuses the tasks whose ids the shard does not know, and acknowledges the repeats among the others. */
   refuseUnknown(
     shard: number,
     hashes: Uint32Array,
-    items: readonly BatchItem[],
+    items: readonly PublishedItem[],
     error: HubError,
     duplicates?: DuplicateReports,
   ): void {
@@ -46,17 +55,32 @@ export class Refusals {
     this.queryKnown(shard, hashes, (queryError, known) => {
       // An owner can't answer without its log, whose error names the cause.
       const refusal = error.code === 'unavailable' ? error : (queryError ?? error);
-      for (const [at, { ack, index }] of items.entries()) {
-        if (known?.[at] === true) {
-          duplicates?.report(index, true);
-          ack.done(1);
-        } else this.refuse(ack, index, refusal);
+      for (const [at, item] of items.entries()) {
+        if (known?.[at] === true) this.acknowledgeRepeat(shard, item, duplicates);
+        else this.refuse(item.ack, item.index, refusal);
       }
     });
   }
 
+  /** Acknowledges a task whose id the shard knows, unless that id is another task's. */
+  private acknowledgeRepeat(
+    shard: number,
+    { ack, index, chosen }: PublishedItem,
+    duplicates?: DuplicateReports,
+  ): void {
+    const settle = (refusal: HubError | undefined): void => {
+      if (refusal) return this.refuse(ack, index, refusal);
+      duplicates?.report(index, true);
+      ack.done(1);
+    };
+    if (!chosen) return settle(undefined);
+    this.idChecks().check(shard, 0, [chosen], (error, verdicts) =>
+      settle(idRefusal(chosen, verdicts?.[0], error)),
+    );
+  }
+
   /** Like {@link refuseUnknown}, for a record that the log did not store. `items` are its tasks, in order. */
-  refuseRecord(shard: number, record: Buffer, items: readonly BatchItem[], error: HubError): void {
+  refuseRecord(shard: number, record: Buffer, items: readonly PublishedItem[], error: HubError): void {
     const words: number[] = [];
     readTasks(record, new Entry(), new TextCache(2), {
       begin() {},
@@ -71,10 +95,11 @@ export class Refusals {
     this.refuseUnknown(shard, Uint32Array.from(words), items, error);
   }
 
-  /** Like {@link refuseUnknown}, for one shard of a broadcast. `ack` has one item for each of its shards. */
-  refuseUnknownBroadcast(shard: number, hash: Uint32Array, ack: BatchAck, error: HubError): void {
+  /** Like {@link refuseUnknown}, for one shard of a broadcast. The item's `ack` has one item for each of its shards. */
+  refuseUnknownBroadcast(shard: number, hash: Uint32Array, item: PublishedItem, error: HubError): void {
+    const { ack } = item;
     this.queryKnown(shard, hash, (queryError, known) => {
-      if (known?.[0] === true) ack.done(1);
+      if (known?.[0] === true) this.acknowledgeRepeat(shard, item);
       // Count the broadcast once, however many shards refuse it.
       else if (ack.refused.length > 0) ack.refuse(0, error);
       else this.refuse(ack, 0, queryError ?? error);

@@ -3,6 +3,7 @@ import { CHAT_USER_HEADER, USER_HEADER } from '../../core/chat-turn.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Hub } from '../hub/hub.ts';
 import type { UiMessage } from './parts/message.ts';
+import { wasIdInUse } from './id-in-use.ts';
 
 /** Whose chat a note belongs to. */
 export interface Owner {
@@ -83,7 +84,7 @@ export class ChatNotes {
   /** Returns whether the note is new. */
   private async add({ user, conversation }: Owner, id: string, value: unknown): Promise<boolean> {
     const { mailbox } = this;
-    const { duplicate } = await this.hub.publish({
+    const published = this.hub.publish({
       ...UNDELIVERED,
       to: mailbox,
       id,
@@ -94,6 +95,7 @@ export class ChatNotes {
       headers: headersOf(user),
       retain: true,
     });
+    const duplicate = await wasIdInUse(published);
     await this.hub.cancel({ mailbox, id });
     return duplicate !== true;
   }

@@ -11,6 +11,7 @@ import type { Decision } from './decision.ts';
 import { decisionIn, recordedName } from './decision.ts';
 import type { NewTurn } from './request.ts';
 import { isTurnOf } from './request.ts';
+import { wasIdInUse } from './id-in-use.ts';
 
 /** Has the Unix milliseconds at which the request of a turn has arrived. */
 export const ARRIVAL_HEADER = 'agenthub-chat-arrival';
@@ -49,7 +50,7 @@ export class ChatTasks {
       serialKey: conversation,
       retain: true,
     };
-    const { duplicate } = await this.hub.publish({ ...task, id: taskId });
+    const duplicate = await wasIdInUse(this.hub.publish({ ...task, id: taskId }));
     if (unusedId === undefined || duplicate !== true) return taskId;
     // An edit is a repeated request only if no other turn has followed.
     const latest = await (isAmbiguous ? this.lastUnfinished(conversation) : this.latest(conversation));

@@ -45,6 +45,8 @@ export interface Expectation {
   readonly reject: (error: HubError) => void;
   /** Must not throw. */
   readonly onProgress: (progress: TaskProgress) => void;
+  /** Until {@link Inbox.confirm}, a result with the request's id may be that of another task. */
+  isTentative?: boolean;
 }
 
 /**
@@ -60,6 +62,8 @@ export class Inbox implements Receiver {
   /** Requests that were resolved or abandoned, by key. */
   private readonly settled = new BoundedCache<Settled>(MAX_ENDED_REQUESTS);
   private readonly waiting: { readonly delivery: Delivery; readonly result: TaskResult }[] = [];
+  /** Results that wait for the answer to the publish of a tentative request, by key. */
+  private readonly undecided = new ChurnMap<string, readonly Delivery[]>();
   private readonly handedOut = new ChurnMap<TaskResult, Delivery>();
   private readonly resultReaders = new Set<Channel<TaskResult>>();
   private readonly progressReaders = new Set<ProgressReader>();
@@ -100,6 +104,12 @@ export class Inbox implements Receiver {
     this.makeRoom();
   }
 
+  /** Call when the broker has accepted the task of a tentative request. */
+  confirm(mailbox: string, taskId: string, expectation: Expectation): void {
+    expectation.isTentative = false;
+    this.decide(keyOf(mailbox, taskId));
+  }
+
   /** Gives the task's results that have arrived before its request to that request. */
   claim(mailbox: string, taskId: string): void {
     for (const delivery of this.unreadOf(mailbox, taskId)) {
@@ -127,19 +137,31 @@ export class Inbox implements Receiver {
    * arrived and been dropped; otherwise `undefined`.
    */
   forget(mailbox: string, taskId: string, expectation: Expectation): Promise<void> | undefined {
-    if (!this.withdraw(mailbox, taskId, expectation)) return undefined;
     const key = keyOf(mailbox, taskId);
-    const dropped = this.settled.get(key)?.dropped ?? Promise.withResolvers();
-    this.settled.set(key, { dropped });
-    return dropped.promise;
+    const isLast = this.unexpect(key, expectation);
+    const dropped = isLast ? (this.settled.get(key)?.dropped ?? Promise.withResolvers<void>()) : undefined;
+    if (dropped) this.settled.set(key, { dropped });
+    this.decide(key);
+    return dropped?.promise;
   }
 
-  /**
-   * Removes a request, and does not drop a later result with its id. Returns whether it was the last request for that
-   * result.
-   */
-  withdraw(mailbox: string, taskId: string, expectation: Expectation): boolean {
+  /** Removes a request, and does not drop a later result with its id. */
+  withdraw(mailbox: string, taskId: string, expectation: Expectation): void {
     const key = keyOf(mailbox, taskId);
+    this.unexpect(key, expectation);
+    this.decide(key);
+  }
+
+  /** Passes on the results that have waited for a tentative request. */
+  private decide(key: string): void {
+    const deliveries = this.undecided.get(key);
+    if (deliveries === undefined) return;
+    this.undecided.delete(key);
+    this.deliver([...deliveries]);
+  }
+
+  /** Returns whether the request was the last one for its result. */
+  private unexpect(key: string, expectation: Expectation): boolean {
     if (!this.waitingFor(key).includes(expectation)) return false;
     const others = this.waitingFor(key).filter((one) => one !== expectation);
     if (others.length > 0) this.expected.set(key, others);
@@ -150,8 +172,12 @@ export class Inbox implements Receiver {
   /** Gives a kept result to the requests that wait for it. If it is also delivered here, that one is dropped. */
   resolveKept(result: TaskResult): void {
     const key = keyOf(result.mailbox, result.taskId);
-    for (const { resolve } of this.waitingFor(key)) resolve(result, true);
-    if (this.expected.delete(key)) this.settled.set(key, {});
+    for (const expectation of this.waitingFor(key)) {
+      if (expectation.isTentative) continue;
+      expectation.resolve(result, true);
+      this.unexpect(key, expectation);
+      this.settled.set(key, {});
+    }
   }
 
   /** Results that no request waits for. If there are several readers, each result goes to one of them. */
@@ -206,6 +232,7 @@ export class Inbox implements Receiver {
       this.settled.set(key, {});
     }
     this.expected.clear();
+    this.undecided.clear();
     // If the program closed the connection itself, the loop just ends.
     const why = error.code === 'cancelled' ? undefined : error;
     for (const reader of [...this.resultReaders, ...this.progressReaders]) reader.stop(why);
@@ -226,6 +253,8 @@ export class Inbox implements Receiver {
     // Agents on the event bus may send messages before the final result, which is what a request waits for.
     if (result.outcome === 'unknown' && (this.expected.has(key) || this.settled.get(key)))
       return settler.completed(delivery);
+    if (this.waitingFor(key).some(({ isTentative }) => isTentative))
+      return void this.undecided.set(key, [...(this.undecided.get(key) ?? []), delivery]);
     const { finishedAtMs } = result;
     const before = this.settled.get(key);
     for (const { resolve } of this.waitingFor(key)) resolve(result);

@@ -1,3 +1,4 @@
+import { GENERATED_NAME_PREFIX } from '../../core/generated-name.ts';
 import type { Clock, Timer } from '../../std/clock.ts';
 import { HubError, messageOf } from '../../std/errors.ts';
 import type { TaskInfo } from '../queries/task-query.ts';
@@ -16,8 +17,7 @@ import type { TaskPoller } from '../events/task-poller.ts';
 import type { Semaphore } from '../async/semaphore.ts';
 import { LostResultDetector } from './lost-result-detector.ts';
 
-/** The prefix of generated requester names. */
-export const GENERATED_NAME_PREFIX = 'client-';
+export { GENERATED_NAME_PREFIX };
 
 /** Options of `Hub.request`. */
 export interface RequestOptions extends PublishOptions {
@@ -109,6 +109,7 @@ export class Request {
       resolve: (result, isKept) => (isKept ? this.completion.resolve(result) : this.arrived(result)),
       reject: this.completion.reject,
       onProgress: (progress) => this.pushed(progress),
+      isTentative: task.hasChosenId && task.parent === undefined,
     };
     this.lostResultDetector = new LostResultDetector(
       clock,
@@ -166,6 +167,7 @@ export class Request {
     this.refusal = undefined;
     this.awaitsPush = duplicate === false;
     this.mayBeKept ||= duplicate === true;
+    if (this.expectation.isTentative) this.deps.inbox.confirm(this.task.to, this.task.id, this.expectation);
     this.deps.responder?.run().catch((error: unknown) => this.answeringFailed(error));
     if (duplicate === false && this.task.hasChosenId) {
       // A sub-task is reported as new if its tree lacks it, although another task in its mailbox may have its id.
@@ -200,7 +202,7 @@ export class Request {
   }
 
   private refused(error: HubError): void {
-    // A busy serial key leaves the id free, so a later result with that id belongs to another task.
+    // After a conflict of the id or the serial key, a result with that id belongs to another task.
     if (error.code === 'conflict') this.deps.inbox.withdraw(this.task.to, this.task.id, this.expectation);
     void this.fail(error);
   }
@@ -275,9 +277,15 @@ export class Request {
     return this.deps.inbox.forget(to, id, this.expectation);
   }
 
-  /** Waits for the publish to settle first. Even after a failed publish, the task may have been accepted. */
+  /**
+   * Waits for the publish to settle first. Even after a failed publish, the task may have been accepted. After a
+   * conflict, the id is another task's.
+   */
   private cancel(why: string): Promise<Cancellation> {
-    return this.published.catch(() => {}).then(() => this.deps.cancel(why));
+    return this.published.then(
+      () => this.deps.cancel(why),
+      (error: HubError) => (error.code === 'conflict' ? 'not_found' : this.deps.cancel(why)),
+    );
   }
 }
 

@@ -1,4 +1,7 @@
 import type { Context } from '@opentelemetry/api';
+import { sourceMailbox } from '../../core/mailbox-name.ts';
+import { withoutPartition } from '../../core/placement/rules.ts';
+import { checkUnambiguous } from '../../core/task-name.ts';
 import { HubError } from '../../std/errors.ts';
 import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { checkHandler, checkIsTask, checkSignal, checkTimeout, name } from '../base/checks.ts';
@@ -146,6 +149,12 @@ export class TaskSender {
     const mailbox = selectedMailbox(task);
     const { reason = '' } = task;
     const id = name(task.id, 'id');
+    const candidates = mailbox === undefined ? this.uploads.mailboxesOf(id) : [];
+    if (candidates.length > 0) {
+      const published = await this.deps.lookups.get({ id });
+      if (published) candidates.push(withoutPartition(sourceMailbox(published.mailbox)));
+      checkUnambiguous(id, candidates);
+    }
     const stopping = this.uploads.cancel(mailbox, id);
     const wasUploading = stopping !== undefined && (await stopping);
     const outcome = await this.cancelAtBroker(mailbox, id, reason);

@@ -90,6 +90,8 @@ interface Batch {
   readonly deadline: number;
   /** Indexes of the tasks that the broker checks for duplicates, when the batch is sent for the first time. */
   readonly checks: readonly number[];
+  /** Indexes of the other tasks with chosen ids. */
+  readonly unchecked?: readonly number[];
   readonly acknowledged: (ack: PublishAck, wasResent: boolean) => void;
   readonly failed: (error: HubError) => void;
 }
@@ -298,13 +300,15 @@ export class Publisher {
     const part = this.writer.take();
     if (singles.length === 0) return;
     const checks: number[] = [];
+    const unchecked: number[] = [];
     singles.forEach(({ task, mayBeStored }, index) => {
-      if (task.hasChosenId && !mayBeStored) checks.push(index);
+      if (task.hasChosenId) (mayBeStored ? unchecked : checks).push(index);
     });
     this.send({
       part,
       deadline: this.deadline,
       checks,
+      unchecked,
       acknowledged: (ack, wasResent) => this.settleSingles(singles, ack, wasResent),
       failed: (error) => {
         for (const single of singles)
@@ -397,9 +401,11 @@ export class Publisher {
 
   /** Only the first copy asks for duplicate checks: a later one may be a duplicate of the first. */
   private transmit(batch: PendingBatch): void {
-    const { part, checks } = batch;
+    const { part, checks, unchecked = [] } = batch;
     const isFirst = batch.timesSent++ === 0;
-    this.sendBuffer.add(isFirst && checks.length > 0 ? withDuplicateChecks(part, checks) : part);
+    if (checks.length + unchecked.length === 0) this.sendBuffer.add(part);
+    else if (isFirst) this.sendBuffer.add(withDuplicateChecks(part, checks, unchecked));
+    else this.sendBuffer.add(withDuplicateChecks(part, [], [...checks, ...unchecked]));
   }
 
   private forget(number: number): PendingBatch | undefined {

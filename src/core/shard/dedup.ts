@@ -1,5 +1,6 @@
 import { grown } from '../../std/collections/typed-array.ts';
 import { HubError } from '../../std/errors.ts';
+import { ChosenIds } from './chosen-ids.ts';
 
 /** The slot of an id that is known but not live. */
 export const NOT_LIVE = 0xffffffff;
@@ -7,20 +8,25 @@ export const NOT_LIVE = 0xffffffff;
 const MIN_ENTRIES = 64;
 const ENTRY_GROWTH = 1.25;
 const ID_BYTES = 16;
+/** This many ended chosen ids stay after their time. Each checkpoint has them, so more would crowd a small log. */
+const LASTING_CHOSEN_IDS = 8192;
 /** The size of an id with its outcome in an exported ring. */
 export const RING_RECORD_BYTES = ID_BYTES + 1;
+/** The size of an ended chosen id in an export, and of the head of that export. */
+export const CHOSEN_RECORD_BYTES = RING_RECORD_BYTES + 12;
+export const CHOSEN_HEAD_BYTES = 8;
 
 /**
- * The deduplication window of a shard: the ids of its live tasks, and the last `capacity` accepted ids.
+ * The deduplication window of a shard: the ids of its live tasks, the last `capacity` accepted ids, and the ended ids that
+ * callers have chosen. One of those leaves only when its time is up and {@link LASTING_CHOSEN_IDS} others follow it.
  *
  * An id is a 128-bit hash, given as four unsigned 32-bit words. It is referred to by its *entry*, a small integer that
  * is stable while the id is known. A live id has a slot (the row of its task in the caller's tables). A finished id has
- * an outcome, a byte that the caller defines. An id that is neither live nor among the last `capacity` is evicted, and
- * its entry is reused.
+ * an outcome, a byte that the caller defines. Any other id is evicted, and its entry is reused.
  *
  * Everything is in typed arrays, which grow with use and never shrink. Each id takes 22 bytes for its entry (28 right
  * after growing), 11 to 21 in the hash table and 4 to 8 in the ring: at most 60 bytes per id, at the peak number of
- * known ids.
+ * known ids. Chosen ids add 21 to 26.
  */
 export class Dedup {
   /** How many accepted ids are remembered, whether they are live or not. */
@@ -51,6 +57,8 @@ export class Dedup {
   private oldest = 0;
   private ringSize = 0;
 
+  private readonly chosen = new ChosenIds();
+
   constructor(capacity = 65_536) {
     if (!Number.isInteger(capacity) || capacity < 1) {
       throw new HubError('invalid', 'capacity: must be a positive integer', { field: 'capacity' });
@@ -62,6 +70,11 @@ export class Dedup {
   /** The number of known ids. */
   get size(): number {
     return this.count;
+  }
+
+  /** The number of ended chosen ids that only their time keeps here. */
+  get surplus(): number {
+    return Math.max(0, this.chosen.size - Math.min(this.capacity, LASTING_CHOSEN_IDS));
   }
 
   /** The entry of an id, or -1 if it is not known. */
@@ -78,17 +91,19 @@ export class Dedup {
    * Appends an unknown id to the ring, evicting the oldest id if the ring is full, and returns its entry, which
    * {@link move} then makes live. If the id is known, returns -1 and changes nothing.
    */
-  admit(a: number, b: number, c: number, d: number): number {
+  admit(a: number, b: number, c: number, d: number, fingerprint = 0): number {
     const before = this.count;
     const entry = this.intern(a, b, c, d);
     if (this.count === before) return -1;
+    this.chosen.set(entry, fingerprint);
     this.pushRing(entry);
     return entry;
   }
 
   /** Makes an id live with `slot`, without adding it to the ring. */
-  adopt(a: number, b: number, c: number, d: number, slot: number): number {
+  adopt(a: number, b: number, c: number, d: number, slot: number, fingerprint = 0): number {
     const entry = this.intern(a, b, c, d);
+    this.chosen.set(entry, fingerprint);
     this.slots[entry] = slot;
     return entry;
   }
@@ -104,8 +119,8 @@ export class Dedup {
   }
 
   /**
-   * Marks an id as finished with an outcome. If the id is no longer in the ring, it is evicted and its entry becomes
-   * invalid.
+   * Marks an id as finished with an outcome. A generated id that is no longer in the ring is evicted, and its entry
+   * becomes invalid.
    */
   finish(entry: number, outcome: number): void {
     this.outcomes[entry] = outcome;
@@ -115,7 +130,29 @@ export class Dedup {
   /** Like {@link finish}, but keeps the previous outcome. */
   detach(entry: number): void {
     this.slots[entry] = NOT_LIVE;
-    if (this.inRing[entry] === 0) this.evict(entry);
+    this.chosen.end(entry);
+    this.evictIfUnused(entry);
+  }
+
+  /** The fingerprint of a known id; 0 if it is not a chosen one. */
+  fingerprint(entry: number): number {
+    return this.chosen.fingerprint(entry);
+  }
+
+  /** Whether {@link advance} would release ids. */
+  hasDueIds(now: number): boolean {
+    return this.surplus > 0 && this.chosen.due(now) !== NOT_LIVE;
+  }
+
+  /** Takes the time of an owner record, in Unix milliseconds, and releases the chosen ids whose time is up. */
+  advance(now: number): void {
+    const { chosen } = this;
+    chosen.advance(now);
+    while (this.hasDueIds(now)) {
+      const entry = chosen.due(now);
+      chosen.set(entry, 0);
+      this.evictIfUnused(entry);
+    }
   }
 
   /** The last outcome of a known id, as set by {@link finish}, or 0. */
@@ -177,6 +214,47 @@ export class Dedup {
     }
   }
 
+  /** The length of the exported chosen ids in bytes; 0 if none has ended. */
+  get chosenBytes(): number {
+    const { size } = this.chosen;
+    return size === 0 ? 0 : CHOSEN_HEAD_BYTES + size * CHOSEN_RECORD_BYTES;
+  }
+
+  /**
+   * Writes the ended chosen ids to `target`, which it returns: `f64 time`, then oldest first `4 × u32 id | u8 outcome |
+   * f64 fingerprint | u32 age`. Times are in seconds.
+   */
+  exportChosen(target: Uint8Array = new Uint8Array(this.chosenBytes)): Uint8Array {
+    const { chosen, ids, outcomes } = this;
+    if (chosen.size === 0) return target;
+    const view = new DataView(target.buffer, target.byteOffset, target.length);
+    view.setFloat64(0, chosen.time, true);
+    let at = CHOSEN_HEAD_BYTES;
+    chosen.forEach((entry) => {
+      for (let word = 0; word < 4; word++) view.setUint32(at + 4 * word, ids[4 * entry + word]!, true);
+      view.setUint8(at + 16, outcomes[entry]!);
+      view.setFloat64(at + 17, chosen.fingerprint(entry), true);
+      view.setUint32(at + 25, chosen.age(entry), true);
+      at += CHOSEN_RECORD_BYTES;
+    });
+    return target;
+  }
+
+  /** Adds what {@link exportChosen} has written. */
+  importChosen(bytes: Uint8Array): void {
+    if (bytes.length === 0) return;
+    const { chosen } = this;
+    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+    const word = (at: number): number => view.getUint32(at, true);
+    chosen.time = view.getFloat64(0, true);
+    for (let at = CHOSEN_HEAD_BYTES; at < bytes.length; at += CHOSEN_RECORD_BYTES) {
+      const entry = this.intern(word(at), word(at + 4), word(at + 8), word(at + 12));
+      this.outcomes[entry] = view.getUint8(at + 16);
+      chosen.set(entry, view.getFloat64(at + 17, true));
+      chosen.end(entry, word(at + 25));
+    }
+  }
+
   private pushRing(entry: number): void {
     if (this.ringSize === this.capacity) this.shiftRing();
     else if (this.ringSize === this.ring.length) {
@@ -195,7 +273,12 @@ export class Dedup {
     this.oldest = this.oldest + 1 === this.ring.length ? 0 : this.oldest + 1;
     this.ringSize--;
     this.inRing[entry] = 0;
-    if (this.slots[entry] === NOT_LIVE) this.evict(entry);
+    this.evictIfUnused(entry);
+  }
+
+  private evictIfUnused(entry: number): void {
+    if (this.inRing[entry] === 1 || this.slots[entry] !== NOT_LIVE || this.chosen.holds(entry)) return;
+    this.evict(entry);
   }
 
   /** The entry of an id, created if the id is not known. */
@@ -252,6 +335,7 @@ export class Dedup {
       hole = cell;
     }
     table[2 * hole] = 0;
+    this.chosen.set(entry, 0);
     this.slots[entry] = this.free;
     this.free = entry;
     this.count--;

@@ -74,6 +74,8 @@ export interface IncomingTask {
   b: number;
   c: number;
   d: number;
+  /** 0 unless the publisher has chosen the id. */
+  fingerprint: number;
   accepted: number;
   notBefore: number;
   deadline: number;
@@ -81,6 +83,8 @@ export interface IncomingTask {
   offset: number;
   length: number;
 }
+
+type IdField = 'a' | 'b' | 'c' | 'd' | 'fingerprint';
 
 /** Identifies one period of ownership: the revision of the assignment, then a counter within it. */
 export interface Epoch {
@@ -271,7 +275,7 @@ export class ShardState {
     if (!this.dedupRestored) return this.insert(incoming);
     // A schedule stays out of the ring, so that its id is free when it ends and can be published with other times.
     if (incoming.kind === Kind.schedule) return this.isKnown(incoming) ? NONE : this.adopt(incoming);
-    const entry = this.dedup.admit(incoming.a, incoming.b, incoming.c, incoming.d);
+    const entry = this.dedup.admit(incoming.a, incoming.b, incoming.c, incoming.d, incoming.fingerprint);
     if (entry < 0) return this.hasEndedAs(incoming, Outcome.rejected) ? this.adopt(incoming) : NONE;
     const slot = this.insert(incoming);
     this.tasks.entry[slot] = entry;
@@ -293,13 +297,13 @@ export class ShardState {
   /** Adds a copy or a direct entry that the owner wrote, without checking for a duplicate. */
   adopt(incoming: IncomingTask): number {
     const slot = this.insert(incoming);
-    if (this.dedupRestored) this.registerId(slot, incoming.a, incoming.b, incoming.c, incoming.d);
+    if (this.dedupRestored) this.registerId(slot, incoming);
     return slot;
   }
 
   /** Registers the id of a live task, which may have been inserted before {@link dedupRestored}. */
-  registerId(slot: number, a: number, b: number, c: number, d: number): void {
-    this.tasks.entry[slot] = this.dedup.adopt(a, b, c, d, slot);
+  registerId(slot: number, { a, b, c, d, fingerprint }: Pick<IncomingTask, IdField>): void {
+    this.tasks.entry[slot] = this.dedup.adopt(a, b, c, d, slot, fingerprint);
   }
 
   private isKnown({ a, b, c, d }: IncomingTask): boolean {
@@ -422,11 +426,15 @@ export class ShardState {
     this.remove(slot);
   }
 
-  /** Removes a duplicate: a task whose id was already known. */
-  drop(slot: number): void {
+  /**
+   * Removes a duplicate, or deletes a task. A chosen id gets `outcome`, because a replay may not know its previous one.
+   */
+  drop(slot: number, outcome = 0): void {
+    const { dedup } = this;
     const entry = this.tasks.entry[slot]!;
     // A copy of the first task with that id may have arrived since, and is live.
-    if (entry !== NONE && this.dedup.slot(entry) === slot) this.dedup.detach(entry);
+    if (entry !== NONE && dedup.slot(entry) === slot)
+      dedup.finish(entry, dedup.fingerprint(entry) === 0 ? dedup.outcome(entry) : outcome);
     this.remove(slot);
   }
 

@@ -12,6 +12,7 @@ import { asBuffer } from '../../wire/codec/bytes.ts';
 import { decode } from '../../wire/codec/decode.ts';
 import { readProgress, readResult } from '../../wire/eventbus/reports.ts';
 import { empty } from '../../wire/eventbus/request.ts';
+import { taskContentOf } from '../../wire/eventbus/task-content.ts';
 import {
   EventBus,
   PublishResponseSchema,
@@ -51,8 +52,9 @@ export function eventBusService(api: Api): Service {
       const bytes = reader.read(request);
       const tasks = new Ranges();
       tasks.add(0, bytes.length);
+      const content = taskContentOf(request);
       return new Promise((resolve, reject) => {
-        client.publish({ bytes, tasks, durability: 0, metadata }, ({ refused: [refused] }) =>
+        client.publish({ bytes, tasks, content, durability: 0, metadata }, ({ refused: [refused] }) =>
           refused ? reject(toEventBusError(refused.error)) : resolve(SUCCESS),
         );
       });

@@ -30,6 +30,11 @@ If a task takes long, you get its id, and get_result waits for the result. If an
 answer_question continues its task. Only the user decides about approvals. Lines that start with ">" quote an agent. \
 You can run several tasks concurrently.`;
 
+const AGENT_OF_TASK = z
+  .string()
+  .optional()
+  .describe('The agent of the task; only needed if ask_agent did not start it');
+
 /** Options of {@link mcpServer}. */
 export interface McpOptions<Broker extends BrokerClient> extends ApprovalOptions<Broker> {
   /** Resolves with the connection to the broker. Called for each tool call, which fails if this rejects. */
@@ -116,10 +121,7 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
           .min(0)
           .optional()
           .describe('Byte offset at which to continue a truncated result'),
-        agent: z
-          .string()
-          .optional()
-          .describe('The agent of the task; only needed if ask_agent did not start it'),
+        agent: AGENT_OF_TASK,
       }),
       annotations: { readOnlyHint: true },
     },
@@ -149,12 +151,14 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
           .describe(
             "The number that came with the question. Always pass it: only a task's first question is answered without it",
           ),
+        agent: AGENT_OF_TASK,
       }),
     },
-    async ({ task_id: id, answer, question }, context) => {
+    async ({ task_id: id, answer, question, agent }, context) => {
       const broker = await connection();
       return reply(broker, context, async () => {
-        const mailbox = tasks.mailboxOf(id) ?? (await broker.getTask({ id, mailbox: undefined }))?.mailbox;
+        const mailbox =
+          tasks.mailboxOf(id) ?? agent ?? (await broker.getTask({ id, mailbox: undefined }))?.mailbox;
         if (mailbox === undefined) throw notOpen(id, 'not_found');
         return approvals.answer(broker, context, { mailbox, id }, answer, question);
       });
@@ -200,10 +204,10 @@ export function mcpServer<Broker extends BrokerClient>(options: McpOptions<Broke
     'cancel_task',
     {
       description: 'Cancel a task whose result is no longer needed, or end a recurring task.',
-      inputSchema: z.object({ task_id: z.string() }),
+      inputSchema: z.object({ task_id: z.string(), agent: AGENT_OF_TASK }),
     },
-    async ({ task_id: id }) => {
-      await tasks.cancel(await connection(), id);
+    async ({ task_id: id, agent }) => {
+      await tasks.cancel(await connection(), id, agent);
       return message(`Task ${id} is cancelled.`);
     },
   );

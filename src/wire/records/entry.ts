@@ -15,16 +15,21 @@ const PRIORITY_MASK = 0x07;
 const CHILD_BIT = 0x08;
 const HIGH_FLAGS_MASK = 0xf0;
 const HIGH_FLAGS_SHIFT = 4;
+/** Marks an entry with a fingerprint. It is the bit of `Flag.lost`, which no task has when it is published. */
+const FINGERPRINT_BIT = 0x40;
 
 /**
  * The size of an entry's header. An entry is one task in a record of the log, little-endian, with these byte offsets:
  * ```
  * 0 u32 length of the entry | 4 u16 mailbox (a name) | 6 u16 type (a name) | 8 u8 kind | 9 u3 priority, u5 flags |
  * 10 u8 flags | 11 u8 max attempts (0: default) | 12 16 bytes id hash | 28 8 bytes origin session |
- * 36 f64 deadline (if Flag.deadline) | f64 not before (if Flag.delay) | the envelope, untouched
+ * 36 f64 deadline (if Flag.deadline) | f64 not before (if Flag.delay) | f64 fingerprint (if its bit is set) |
+ * the envelope, untouched
  * ```
  */
 export const ENTRY_HEADER = 36;
+/** The size of a header with all optional fields. */
+export const MAX_ENTRY_HEADER = ENTRY_HEADER + 24;
 
 /** The properties of an entry that the broker uses. They are followed by the envelope as it was received. */
 export interface EntryHead {
@@ -40,6 +45,8 @@ export interface EntryHead {
   /** Unix milliseconds, or 0 if there is none. */
   deadline: number;
   notBefore: number;
+  /** See `fingerprintOf`. 0 unless the publisher has chosen the id. */
+  fingerprint: number;
 }
 
 /** An entry head with defaults for all other fields. */
@@ -54,6 +61,7 @@ export function entryHead(kind: number, priority: number, hash: Uint32Array = ne
     originLow: 0,
     deadline: 0,
     notBefore: 0,
+    fingerprint: 0,
   };
 }
 
@@ -64,7 +72,7 @@ export function resultHead(hash?: Uint32Array): EntryHead {
 
 /** Encodes an entry without its name indexes, which the enclosing record fills in. */
 export function encodeEntry(head: EntryHead, body: Uint8Array): Buffer {
-  const writer = new ByteWriter(ENTRY_HEADER + 16 + body.length);
+  const writer = new ByteWriter(MAX_ENTRY_HEADER + body.length);
   writeEntry(writer, 0, 0, head, body, 0, body.length);
   return writer.take();
 }
@@ -74,10 +82,11 @@ export function readEntryHead(entry: Uint8Array): EntryHead {
   const reader = new ByteReader(entry);
   const fields = new Entry();
   fields.read(reader, 0);
-  const { kind, priority, flags, deadline, notBefore } = fields;
+  const { kind, priority, flags, deadline, notBefore, fingerprint } = fields;
   const origin = { originHigh: reader.u32At(28), originLow: reader.u32At(32) };
   const maxAttempts = entryMaxAttempts(entry, 0);
-  return { kind, priority, flags, maxAttempts, hash: entryHash(entry, 0), ...origin, deadline, notBefore };
+  const hash = entryHash(entry, 0);
+  return { kind, priority, flags, maxAttempts, hash, ...origin, deadline, notBefore, fingerprint };
 }
 
 /** Writes an entry with the given name indexes, and with the envelope in `body[start, end)`. */
@@ -99,7 +108,8 @@ export function writeEntry(
 export function beginEntry(writer: ByteWriter, mailbox: number, type: number, head: EntryHead): number {
   const at = writer.length;
   const flags =
-    (head.flags & ~(Flag.deadline | Flag.delay)) |
+    (head.flags & ~(Flag.deadline | Flag.delay | FINGERPRINT_BIT)) |
+    (head.fingerprint > 0 ? FINGERPRINT_BIT : 0) |
     (head.deadline > 0 ? Flag.deadline : 0) |
     (head.notBefore > 0 ? Flag.delay : 0);
   // One capacity check for all fields.
@@ -121,6 +131,7 @@ export function beginEntry(writer: ByteWriter, mailbox: number, type: number, he
   view.setUint32(at + 32, head.originLow, true);
   if (head.deadline > 0) writer.f64(head.deadline);
   if (head.notBefore > 0) writer.f64(head.notBefore);
+  if (head.fingerprint > 0) writer.f64(head.fingerprint);
   return at;
 }
 
@@ -130,7 +141,14 @@ export function endEntry(writer: ByteWriter, at: number): void {
 }
 
 function bodyOffset(flags: number): number {
-  return ENTRY_HEADER + (flags & Flag.deadline ? 8 : 0) + (flags & Flag.delay ? 8 : 0);
+  const times = (flags & Flag.deadline ? 8 : 0) + (flags & Flag.delay ? 8 : 0);
+  return ENTRY_HEADER + times + (flags & FINGERPRINT_BIT ? 8 : 0);
+}
+
+/** The fingerprint of the entry at `offset`, or 0. */
+export function entryFingerprint(record: Uint8Array, offset: number): number {
+  if ((record[offset + 10]! & FINGERPRINT_BIT) === 0) return 0;
+  return asBuffer(record).readDoubleLE(entryBodyStart(record, offset) - 8);
 }
 
 /** The two 32-bit words of a session id, which is 16 hexadecimal digits or ''. */
@@ -199,7 +217,7 @@ export function entryPriority(record: Uint8Array, offset: number): number {
 export function entryFlags(record: Uint8Array, offset: number): number {
   const high = record[offset + 9]!;
   return (
-    record[offset + 10]! |
+    (record[offset + 10]! & ~FINGERPRINT_BIT) |
     ((high & HIGH_FLAGS_MASK) << HIGH_FLAGS_SHIFT) |
     (high & CHILD_BIT ? Flag.child : 0)
   );
@@ -246,6 +264,7 @@ export class Entry {
   d = 0;
   deadline = 0;
   notBefore = 0;
+  fingerprint = 0;
 
   read(reader: ByteReader, offset: number): void {
     this.offset = offset;
@@ -270,6 +289,7 @@ export class Entry {
       at += 8;
     }
     if (this.flags & Flag.delay) this.notBefore = reader.f64At(at);
+    this.fingerprint = entryFingerprint(bytes, offset);
   }
 }
 

@@ -73,6 +73,15 @@ export function removedPayloadBytes(removedBytes: number): number {
   return bytes;
 }
 
+/** The outcome of a serialized result, whose payload may be offloaded. */
+export function resultOutcome(result: Uint8Array): number {
+  const scanner = new Scanner();
+  let outcome = 0;
+  scanner.open(result, 0, result.length);
+  while (scanner.next()) if (scanner.field === ResultField.outcome) outcome = scanner.value;
+  return outcome;
+}
+
 /** Turns the entry of a result into a failure. In protobuf, the last value of a field wins. */
 export function asFailedResult(entry: Uint8Array, error: string): Buffer {
   const writer = new ByteWriter(entry.length + 256);

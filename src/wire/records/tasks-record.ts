@@ -1,7 +1,7 @@
 import { MAX_RECORD_TASKS } from '../../core/shard/task-table.ts';
 import { ByteReader, ByteWriter } from '../codec/bytes.ts';
 import type { Entry, EntryHead } from './entry.ts';
-import { ENTRY_HEADER, isReadable, RECORD_VERSION, unreadable, writeEntry } from './entry.ts';
+import { isReadable, MAX_ENTRY_HEADER, RECORD_VERSION, unreadable, writeEntry } from './entry.ts';
 import type { TextCache } from '../codec/text-cache.ts';
 
 /**
@@ -39,7 +39,7 @@ export class TasksRecordWriter {
   fits(bytes: number): boolean {
     return (
       this.count === 0 ||
-      (this.count < MAX_RECORD_TASKS && this.writer.length + bytes + ENTRY_HEADER + 16 <= RECORD_BYTES)
+      (this.count < MAX_RECORD_TASKS && this.writer.length + bytes + MAX_ENTRY_HEADER <= RECORD_BYTES)
     );
   }
 

@@ -175,6 +175,36 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
       expect(await requester.publishBatch({ tasks })).toEqual([false, true, false, true]);
     });
 
+    test("a request with another payload is refused, and never gets the other task's result", async () => {
+      const task = { mailbox, id: 'order', keepResult: true };
+      const steps = [progress('paying'), awaitGate(own('pay')), answer('Ann')];
+      const other = { task: { ...task, steps: [answer('Bob')] } };
+      const refusal = /task order in \S+ has another payload/;
+      const first = requester.request({ task: { ...task, steps } });
+      await driver.event(`${requester.name}: paying`);
+      await expect(requester.request(other)).rejects.toThrow(refusal);
+      await worker.openGate({ name: own('pay') });
+      expect(await first).toMatchObject({ value: 'Ann' });
+      await expect(requester.request(other)).rejects.toThrow(refusal);
+      await expect(requester.publish(other)).rejects.toThrow(refusal);
+    });
+
+    test('a refused request leaves the unread result of the other task', async () => {
+      const task = { mailbox, id: 'unread', steps: [answer('Ann')] };
+      const unread = async () =>
+        (await broker.call(Broker.method.listTasks, { mailbox: `reply:${requester.name}` })).tasks.length;
+      const payload = Buffer.from(JSON.stringify(task.steps));
+      const tasks = [
+        { to: mailbox, id: task.id, requester: requester.name, payload, contentType: 'application/json' },
+      ];
+      await broker.call(Broker.method.publish, { tasks });
+      await until(async () => (await unread()) === 1);
+      const other = { task: { ...task, steps: [answer('Bob')] } };
+      await expect(requester.request(other)).rejects.toThrow(/has another payload/);
+      await requester.request({ task: { mailbox } });
+      await until(async () => (await unread()) === 1);
+    });
+
     test('the answer for a broadcast with a chosen id is unknown', async () => {
       expect(await requester.publish({ task: { mailbox: '*', id: own('broadcast') } })).toBeNull();
     });

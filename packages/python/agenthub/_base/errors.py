@@ -63,7 +63,7 @@ class HubError(RuntimeError):
         # Pass all arguments, because unpickling recreates the exception from them.
         super().__init__(message, code, field, limit)
         self.code = code
-        """Such as PERMISSION_DENIED, INVALID_ARGUMENT, RESOURCE_EXHAUSTED, or ALREADY_EXISTS for a busy serial key."""
+        """Such as PERMISSION_DENIED, INVALID_ARGUMENT, RESOURCE_EXHAUSTED, or ALREADY_EXISTS for a taken id or key."""
         self.field = field
         """The invalid field, such as task.id, or ''."""
         self.limit = limit

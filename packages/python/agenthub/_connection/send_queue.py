@@ -39,6 +39,8 @@ class Item:
     """The lease of a settlement."""
     checks_duplicate: bool = False
     """Whether to ask the broker if the id of the task is in use."""
+    has_chosen_id: bool = False
+    """Whether the caller has chosen the id of the task."""
     group: object = None
     """Shared by the tasks that form a batch of their own."""
     on_retry: Callable[[], None] | None = None
@@ -132,7 +134,10 @@ class SendQueue:
         self.batches[number] = batch
         if kind == "publish":
             checked = [index for index, item in enumerate(batch) if item.checks_duplicate]
-            publish = session_pb2.Publish(batch=number, durability=self._durability, check_duplicates=checked)
+            chosen = [index for index, item in enumerate(batch) if item.has_chosen_id and not item.checks_duplicate]
+            publish = session_pb2.Publish(
+                batch=number, durability=self._durability, check_duplicates=checked, chosen_ids=chosen
+            )
             return publish.SerializeToString()
         return (session_pb2.Settle if kind == "settle" else session_pb2.WriteBatch)(batch=number).SerializeToString()
 

@@ -215,7 +215,8 @@ def item_of(
     if headers:
         task.headers.update(headers)
     item = Item("publish", task.SerializeToString(), on_answer)
-    item.checks_duplicate, item.duplicate = not id_is_generated, False if id_is_generated else None
+    item.has_chosen_id = item.checks_duplicate = not id_is_generated
+    item.duplicate = False if id_is_generated else None
     return item
 
 

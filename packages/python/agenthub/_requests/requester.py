@@ -1,16 +1,17 @@
 """Matches results and progress to the requests that wait for them."""
 
+import hashlib
 import threading
 import time
 from collections import deque
-from concurrent.futures import CancelledError, Future
+from concurrent.futures import CancelledError, Future, wait
 from dataclasses import dataclass, field
 from functools import partial
 
 import grpc
 
 from agenthub._base.abort import current_abort
-from agenthub._base.errors import RetryLater
+from agenthub._base.errors import HubError, RetryLater
 from agenthub._base.futures import HubFuture, on_done, running_future
 from agenthub._base.polling import Polled, Poller
 from agenthub._connection.send_queue import Item
@@ -52,7 +53,9 @@ class Pending:
     # The requests that wait for it, each with its span. Empty if all were cancelled. The key is the request's `id()`,
     # because hashing the request of a sub-task shows that its handler awaits it.
     requests: dict[int, tuple[OpenRequest, Span]] = field(default_factory=dict)
-    # Done when the publish is answered. It is created on demand, because only `on_question` needs it.
+    # The checksum of the payload, if the caller has chosen the id. Empty for a sub-task, whose payload may vary.
+    checksum: bytes = b""
+    # Done when the publish is answered. It is created on demand, because few requests need it.
     published: HubFuture[None] | None = None
     # Why the publish has failed.
     refusal: Exception | None = None
@@ -67,6 +70,11 @@ class Pending:
     check_interval_s: float = field(default_factory=lambda: GRACE_S / 6)
     # Why no result will arrive, according to the last check. An import may bring back a missing task, which then ends.
     why_missing: str = ""
+
+    @property
+    def is_tentative(self) -> bool:
+        """Until the broker has accepted the task, a result with its id may be that of another task."""
+        return bool(self.checksum) and not self.accepted
 
     def may_be_outdated(self, result: task_pb2.Result) -> bool:
         """A failure may have waited in the reply mailbox while its dead letter was replayed."""
@@ -110,9 +118,14 @@ class Requester:
         key = task.to, task.id
         span = self._traces.request(task)
         request.sent_over(self._link)
+        checksum = b"" if id_is_generated or task.HasField("parent") else checksum_of(task)
         with self._link.mutex:
             pending = self._pending.get(key)
-            if pending and pending.requests:
+            if pending and pending.requests and checksum and pending.checksum not in (checksum, b""):
+                pending = Pending(key, task.keep_result, requests={id(request): (request, span)})
+                pending.refusal = id_conflict(task)
+                self._end(pending, pending.refusal)
+            elif pending and pending.requests:
                 pending.requests[id(request)] = request, span
                 if pending.accepted:
                     request.accept(duplicate=True)
@@ -120,7 +133,8 @@ class Requester:
                     request.report(Progress(pending.progress.report))
             else:
                 requests = {id(request): (request, span)}
-                pending = self._pending[key] = Pending(key, task.keep_result, task.HasField("parent"), requests)
+                pending = Pending(key, task.keep_result, task.HasField("parent"), requests, checksum)
+                self._pending[key] = pending
                 with span.activate():
                     self._publisher.send(task, partial(self._published, pending), id_is_generated)
         on_done(request, partial(self._forget, pending))
@@ -145,7 +159,7 @@ class Requester:
         pending = self._pending.get((result.to, result.task_id))
         if not pending or not result.outcome or self._traces.records_spans or pending.may_be_outdated(result):
             return False
-        if any(request.may_block for request, _ in pending.requests.values()):
+        if pending.is_tentative or any(request.may_block for request, _ in pending.requests.values()):
             return False
         self._end(pending, Result(result, self._link))
         return True
@@ -153,7 +167,9 @@ class Requester:
     def answered(self, result: Result, attempt: int) -> None:
         """Handles a delivery of the agent's reply mailbox."""
         key = result.to, result.task_id
-        pending = self._pending.get(key)
+        while (pending := self._pending.get(key)) and pending.is_tentative:
+            if wait([self.when_published(pending)], GRACE_S / 2).not_done:
+                raise RetryLater(1, "the request for the result is not acknowledged yet")
         if pending is None and key not in self._kept:
             # Another program of this agent may wait for the result, or this one may request it again. In that case it
             # must be redelivered before `_detect_lost_results` fails the request.
@@ -323,6 +339,17 @@ class Requester:
         except ValueError:  # There is no connection now.
             return grpc.StatusCode.UNAVAILABLE
         return found
+
+
+def checksum_of(task: task_pb2.Task) -> bytes:
+    return task.payload_ref.sha256 or hashlib.sha256(task.payload).digest()
+
+
+def id_conflict(task: task_pb2.Task) -> HubError:
+    message = (
+        f"task {task.id} in {task.to} has another payload, so nothing was published; give this task an id of its own"
+    )
+    return HubError(message, grpc.StatusCode.ALREADY_EXISTS, "task.id")
 
 
 def resolve(future: HubFuture[None], error: Exception | None) -> None:

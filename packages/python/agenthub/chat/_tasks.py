@@ -169,6 +169,11 @@ async def publish_task(hub: Hub, mailbox: str, id: str, payload: object, fields:
             return (await hub.publish(mailbox, payload, **(fields | TaskFields(id=id)))).duplicate
     except TimeoutError:
         raise HubError("the broker has not acknowledged the task", StatusCode.DEADLINE_EXCEEDED) from None
+    except HubError as error:
+        # A chat derives its ids from what makes a repeat, so the payload may differ.
+        if (error.code, error.field) == (StatusCode.ALREADY_EXISTS, "task.id"):
+            return True
+        raise
 
 
 @contextmanager

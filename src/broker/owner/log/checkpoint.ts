@@ -1,4 +1,4 @@
-import { RING_RECORD_BYTES } from '../../../core/shard/dedup.ts';
+import { CHOSEN_HEAD_BYTES, CHOSEN_RECORD_BYTES, RING_RECORD_BYTES } from '../../../core/shard/dedup.ts';
 import type { PendingReply } from '../../../core/shard/pending-replies.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { ByteReader, ByteWriter } from '../../../wire/codec/bytes.ts';
@@ -13,6 +13,8 @@ export interface Checkpoint {
   /** The tasks that were live at `sequence` are in this record or later ones. */
   readonly floor: number;
   readonly ring: Uint8Array;
+  /** See `Dedup.exportChosen`. */
+  readonly chosenIds: Uint8Array;
   /** Order and tag of the duplicates that have no `drop` operation yet. */
   readonly undropped: readonly (readonly [number, number])[];
   readonly forwarded: readonly number[];
@@ -23,14 +25,16 @@ export interface Checkpoint {
 
 /** The approximate size of a checkpoint of the current state, in bytes. */
 export function checkpointBytes({ dedup, pendingReplies, repliedTasks }: ShardState): number {
-  return dedup.size * 17 + (pendingReplies.size + repliedTasks.size) * 100;
+  const ringBytes = (dedup.size - dedup.surplus) * RING_RECORD_BYTES;
+  return ringBytes + dedup.chosenBytes + (pendingReplies.size + repliedTasks.size) * 100;
 }
 
 /**
  * Writes a checkpoint of the current state to an empty writer. The returned bytes are valid until the next write:
  * `f64 sequence | f64 floor | u32 length, ring | u32 count, (f64 order, u32 tag) of each duplicate |
  * u16 shards, f64 forwarded, f64 received of each | u32 count, (id, mailbox, type, requester) of each pending reply`.
- * Tasks that already have their result are in the last list too, without a requester.
+ * Tasks that already have their result are in the last list too, without a requester. If chosen ids have ended, which
+ * needs feature level 7, `u32 length | ids` follows.
  */
 export function writeCheckpoint(state: ShardState, writer = new ByteWriter()): Uint8Array {
   const { dedup } = state;
@@ -57,6 +61,11 @@ export function writeCheckpoint(state: ShardState, writer = new ByteWriter()): U
     writer.text(mailbox);
     writer.text(type);
     writer.text(requester);
+  }
+  if (dedup.chosenBytes > 0) {
+    writer.u32(dedup.chosenBytes);
+    const start = writer.claim(dedup.chosenBytes);
+    dedup.exportChosen(writer.target.subarray(start, writer.length));
   }
   return writer.written();
 }
@@ -86,7 +95,10 @@ export function readCheckpoint(bytes: Uint8Array): Checkpoint {
     const reply = { mailbox: reader.text(), type: reader.text(), requester: reader.text() };
     (reply.requester === '' ? repliedTasks : pendingReplies).push([id, reply]);
   }
-  return { sequence, floor, ring, undropped, forwarded, received, pendingReplies, repliedTasks };
+  const chosenIds = reader.take(reader.done ? 0 : reader.u32());
+  if (chosenIds.length > 0 && chosenIds.length % CHOSEN_RECORD_BYTES !== CHOSEN_HEAD_BYTES)
+    throw new RangeError('the list of chosen ids is truncated');
+  return { sequence, floor, ring, chosenIds, undropped, forwarded, received, pendingReplies, repliedTasks };
 }
 
 /**

@@ -14,6 +14,7 @@ import {
   beginEntry,
   endEntry,
   entryBodyStart,
+  entryFingerprint,
   entryHead,
   entryHash,
   entryLength,
@@ -244,6 +245,7 @@ export class OutboxWriter {
     const record = batches.bytes(tasks.batch[slot]!);
     const { keptEntry: encoded } = this;
     const head = entryHead(Kind.result, tasks.priority[slot]!, entryHash(record, tasks.offset[slot]!));
+    head.fingerprint = entryFingerprint(record, tasks.offset[slot]!);
     encoded.clear();
     const at = beginEntry(encoded, 0, 0, head);
     this.writeResult(encoded, slot, resultOutcome, output);

@@ -115,6 +115,7 @@ export class Replayer {
     this.applyBuffered(checkpoint ? checkpoint.sequence : Infinity);
     if (checkpoint) {
       state.dedup.importRing(checkpoint.ring);
+      state.dedup.importChosen(checkpoint.chosenIds);
       state.outbox.restore(checkpoint);
       state.pendingReplies.clear();
       state.repliedTasks.clear();

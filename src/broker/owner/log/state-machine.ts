@@ -18,7 +18,14 @@ import { ByteReader } from '../../../wire/codec/bytes.ts';
 import { isDecodeError } from '../../../wire/codec/decode.ts';
 import { withoutLabels } from '../../../wire/native/tasks/task-labels.ts';
 import { isSameSchedule, rehashed, taskHash } from '../../../wire/native/tasks/task-scan.ts';
-import { Entry, entryBody, entryHash, entryKind, entryLength } from '../../../wire/records/entry.ts';
+import {
+  Entry,
+  entryBody,
+  entryFingerprint,
+  entryHash,
+  entryKind,
+  entryLength,
+} from '../../../wire/records/entry.ts';
 import type { MovedTask } from '../../../wire/records/moved-entry.ts';
 import { readMoved } from '../../../wire/records/moved-entry.ts';
 import type {
@@ -43,7 +50,7 @@ import {
   restoreSnapshot,
 } from '../../../wire/records/task-snapshot.ts';
 import { rangesOf } from '../../../core/shard/packs.ts';
-import { splitRecord } from '../../../wire/records/offloaded.ts';
+import { resultOutcome, splitRecord } from '../../../wire/records/offloaded.ts';
 import { decodeLedger } from '../../../wire/records/tree-ledger.ts';
 import { readTreeMessage } from '../../../wire/records/tree-message.ts';
 import { bodyOf, buildRecord, parentOf } from '../base/task-fields.ts';
@@ -129,6 +136,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     b: 0,
     c: 0,
     d: 0,
+    fingerprint: 0,
     accepted: 0,
     notBefore: 0,
     deadline: 0,
@@ -215,6 +223,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     // A copy of a broadcast stores the entry of the broadcast, with the broadcast's hash.
     const copy = (tasks.flags[slot]! & Flag.once) !== 0;
     const first = copy ? copyHash(a, mailboxes.name(tasks.mailbox[slot]!)) : a;
+    const fingerprint = copy ? 0 : this.scratch.fingerprint;
     const other = this.slotOf(first, b, c, d);
     const isNewer =
       other !== NONE &&
@@ -223,7 +232,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
         : this.isContinuedBy(other, tasks.flags[slot]!, bodyOf(this.state, slot)));
     // Without a checkpoint, no record has decided yet which of the two to drop.
     if (isNewer) this.dropDuplicate(other);
-    if (isNewer || other === NONE) this.state.registerId(slot, first, b, c, d);
+    if (isNewer || other === NONE) this.state.registerId(slot, { a: first, b, c, d, fingerprint });
     else this.dropDuplicate(slot);
   }
 
@@ -257,6 +266,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     this.tag = head.tag;
     this.now = head.now;
     this.latest = Math.max(this.latest, head.now);
+    state.dedup.advance(head.now);
     this.fanoutCount = 0;
     this.directCount = 0;
     readOwner(this.bytes, this.textCache, this);
@@ -351,6 +361,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     incoming.deadline = task.deadline;
     incoming.offset = start;
     incoming.length = entryLength(this.bytes, start);
+    incoming.fingerprint = task.flags & Flag.once ? 0 : entryFingerprint(this.bytes, start);
     const earlier = this.slotOf(incoming.a, incoming.b, incoming.c, incoming.d);
     const continues = this.isContinuedBy(earlier, task.flags, entryBody(this.bytes, start));
     if (continues) this.dropDuplicate(earlier);
@@ -385,11 +396,12 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
   }
 
   drop(order: number, tag: number, hint: number): void {
-    this.state.undropped.delete(order);
-    const slot = this.state.find(order, tag, hint);
+    const { state } = this;
+    state.undropped.delete(order);
+    const slot = state.find(order, tag, hint);
     if (slot === NONE) return;
     this.listener.removing(slot);
-    this.state.drop(slot);
+    state.drop(slot, state.isKept(slot) ? resultOutcome(bodyOf(state, slot)) : 0);
   }
 
   release(
@@ -447,6 +459,8 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     if (!state.dedupRestored || this.broadcastSequence(hash) < Infinity)
       state.partialBroadcasts.add(hash, this.sequence, mailboxes);
     incoming.kind = Kind.task;
+    // The id of the broadcast stands for those of its copies.
+    incoming.fingerprint = 0;
     incoming.tag = this.tag;
     incoming.batch = this.batch;
     const typeId = state.types.acquire(type);
@@ -496,6 +510,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
       // A copy of a broadcast stores the entry of the broadcast.
       incoming.kind = Kind.task;
       incoming.a = copyHash(incoming.a, task.mailbox);
+      incoming.fingerprint = 0;
     }
     incoming.batch = this.batch;
     incoming.mailbox = state.mailboxes.acquire(task.mailbox);
@@ -671,6 +686,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     incoming.b = entry.b;
     incoming.c = entry.c;
     incoming.d = entry.d;
+    incoming.fingerprint = entry.fingerprint;
     incoming.notBefore = entry.notBefore;
     incoming.deadline = entry.deadline;
     incoming.offset = entry.offset;

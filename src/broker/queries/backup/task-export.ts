@@ -9,7 +9,7 @@ import { milliseconds } from '../../../wire/codec/milliseconds.ts';
 import type { ImportedTask } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { ImportedTaskSchema } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { payloadRefIn } from '../../../wire/native/tasks/payload-ref.ts';
-import { entryBody, entryHash } from '../../../wire/records/entry.ts';
+import { entryBody, entryFingerprint, entryHash } from '../../../wire/records/entry.ts';
 import { readFailure } from '../../../wire/records/failure-text.ts';
 import { snapshotOf } from '../../../wire/records/task-snapshot.ts';
 import { fieldsOf, originOf } from '../../owner/base/task-fields.ts';
@@ -99,6 +99,7 @@ function exportFields(
     deadExecutor: failure.executor,
     deadStack: failure.stack,
     deadPublicError: failure.publicError ?? '',
+    fingerprint: BigInt(entryFingerprint(record, offset)),
     deadAtMs: milliseconds(deadLetter?.at ?? 0),
   });
 }

@@ -38,7 +38,9 @@ export class PushConfigs {
     config: TaskPushNotificationConfig,
     context: Versioned,
   ): Promise<PublishedTask> {
-    return this.#webhooks.publish(task, webhookOf({ ...config, taskId: task.id }, context));
+    return this.#webhooks.publish(task, webhookOf({ ...config, taskId: task.id }, context), {
+      hasGeneratedId: true,
+    });
   }
 
   /** Adds a configuration to a task, in place of any with the same id. */

@@ -76,11 +76,14 @@ export class MessageSender {
       },
       retain: true,
       noReply: true,
+      keepResult: true,
       noReplay: true,
     });
     const acceptedAtMs = milliseconds(clock.now());
     const config = request.configuration?.taskPushNotificationConfig;
-    await (config ? this.#push.publishWith(task, config, context) : client.publishTask(task));
+    await (config
+      ? this.#push.publishWith(task, config, context)
+      : client.publishTask(task, { hasGeneratedId: true }));
     const speaksA2a = body.contentType === A2A_MEDIA_TYPE;
     return new TaskFold({ id, contextId, speaksA2a, message, acceptedAtMs });
   }

@@ -64,16 +64,23 @@ export class ApiBroker implements BrokerClient {
     const fields = fieldsOf(task, { next: () => task.id }, this.#requester);
     if (task.retain) client.requireOutputAccess(fields.to, fields.requester);
     const writer = new ByteWriter();
-    writeTask(writer, { ...fields, noReply: true });
+    writeTask(writer, { ...fields, noReply: true, keepResult: task.retain === true });
     const bytes = writer.written();
     const tasks = new Ranges();
     tasks.add(0, bytes.length);
     const checked = task.repeat && new Set([0]);
     const { refused, details } = await new Promise<PublishOutcome>((resolve) =>
-      client.publish({ bytes, tasks, checked, durability: Durability.UNSPECIFIED }, resolve),
+      client.publish(
+        { bytes, tasks, checked, hasGeneratedIds: !task.repeat, durability: Durability.UNSPECIFIED },
+        resolve,
+      ),
     );
     if (refused[0]) throw refused[0].error;
     return { duplicate: details?.duplicates?.includes(0) };
+  }
+
+  releaseResult(task: TaskName): void {
+    if (!this.#exchange.signal.aborted) this.#client.releaseResult(task);
   }
 
   namePartition(mailbox: string, generatedId: string): string {

@@ -145,21 +145,31 @@ export class PublishWriter extends BatchWriter {
 }
 
 /**
- * A copy of a batch from a {@link PublishWriter} with `Publish.check_duplicates` set. The original is unchanged, so
- * that it can be resent.
+ * A copy of a batch from a {@link PublishWriter} with `Publish.check_duplicates` and `chosen_ids` set. The original is
+ * unchanged, so that it can be resent.
  */
-export function withDuplicateChecks(batch: Buffer, indexes: readonly number[]): Buffer {
-  const writer = new ByteWriter(batch.length + 3 * indexes.length + 16);
+export function withDuplicateChecks(
+  batch: Buffer,
+  checked: readonly number[],
+  chosen: readonly number[] = [],
+): Buffer {
+  const writer = new ByteWriter(batch.length + 3 * (checked.length + chosen.length) + 24);
   writer.u8(batch[0]!);
   const length = writer.reserveLength();
   // Both batches have a key and a length of the same size.
   writer.bytes(batch, writer.length, batch.length);
-  writer.u8(0x22);
-  const listLength = writer.reserveLength();
-  for (const index of indexes) writer.varint(index);
-  writer.setLength(listLength);
+  writeIndexes(writer, 0x22, checked);
+  writeIndexes(writer, 0x2a, chosen);
   writer.setLength(length);
   return writer.written();
+}
+
+function writeIndexes(writer: ByteWriter, key: number, indexes: readonly number[]): void {
+  if (indexes.length === 0) return;
+  writer.u8(key);
+  const length = writer.reserveLength();
+  for (const index of indexes) writer.varint(index);
+  writer.setLength(length);
 }
 
 /**

@@ -102,13 +102,14 @@ export interface ClientFrameVisitor {
   hello(hello: Hello): void;
   attach(attach: Attach): void;
   detach(detach: Detach): void;
-  /** `tasks` are the positions of serialized tasks in `bytes`; `checked` is `check_duplicates`, if not empty. */
+  /** `tasks` are the positions of serialized tasks in `bytes`; the sets are `check_duplicates` and `chosen_ids`, if not empty. */
   publish(
     batch: number,
     durability: number,
     bytes: Uint8Array,
     tasks: Ranges,
     checked?: ReadonlySet<number>,
+    chosen?: ReadonlySet<number>,
   ): void;
   /** `settlements` are the positions of serialized settlements in `bytes`, to be read with {@link SettlementScan}. */
   settle(batch: number, bytes: Uint8Array, settlements: Ranges): void;
@@ -179,18 +180,20 @@ export class ClientFrameReader {
     let batch = 0;
     let durability = 0;
     let checked: Set<number> | undefined;
+    let chosen: Set<number> | undefined;
     ranges.clear();
     inner.open(bytes, start, end);
     while (inner.next()) {
       if (inner.field === 1) batch = batchIn(inner);
       else if (inner.field === 3) durability = inner.value;
       else if (inner.field === 4) checked = addIndexes(inner, checked);
+      else if (inner.field === 5) chosen = addIndexes(inner, chosen, 'chosen_ids');
       else if (inner.field === 2) {
         inner.expectBytes('publish.tasks');
         ranges.add(inner.start, inner.stop);
       }
     }
-    visitor.publish(batch, durability, bytes, ranges, checked);
+    visitor.publish(batch, durability, bytes, ranges, checked, chosen);
     ranges.clear();
   }
 
@@ -212,13 +215,17 @@ export class ClientFrameReader {
 }
 
 /**
- * Adds the values of the scanner's current field, `check_duplicates`, to a set, and returns the set.
+ * Adds the values of the scanner's current field, a list of indexes, to a set, and returns the set.
  *
  * @throws HubError `invalid` if the field is malformed, or no batch can have such an index.
  */
-export function addIndexes(scanner: Scanner, indexes = new Set<number>()): Set<number> {
-  scanner.forEachVarint('check_duplicates', (index) => {
-    if (index >= MAX_ITEMS) throw malformed(`check_duplicates has the index ${index}`, 'check_duplicates');
+export function addIndexes(
+  scanner: Scanner,
+  indexes = new Set<number>(),
+  field = 'check_duplicates',
+): Set<number> {
+  scanner.forEachVarint(field, (index) => {
+    if (index >= MAX_ITEMS) throw malformed(`${field} has the index ${index}`, field);
     indexes.add(index);
   });
   return indexes;

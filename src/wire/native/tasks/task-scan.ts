@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { fnv1aText } from '../../../std/hash/fnv1a.ts';
 import type { IdKey } from '../../../std/hash/id-hash.ts';
 import { hashId } from '../../../std/hash/id-hash.ts';
@@ -6,7 +7,7 @@ import { BROADCAST, checkAgentId, checkMailbox, checkName } from '../../../core/
 import { Flag, Kind } from '../../../core/shard/task-table.ts';
 import type { Repeat } from '../../../core/cron.ts';
 import { HubError } from '../../../std/errors.ts';
-import { ByteWriter, textOf } from '../../codec/bytes.ts';
+import { asBuffer, ByteWriter, textOf } from '../../codec/bytes.ts';
 import type { PayloadRef, Priority } from '../../gen/agenthub/v1/task_pb.ts';
 import { BusyPolicy } from '../../gen/agenthub/v1/task_pb.ts';
 import { entryHead } from '../../records/entry.ts';
@@ -84,6 +85,7 @@ export class TaskScan {
   /** Milliseconds from acceptance until the task expires; 0: the deadline in {@link head} applies. */
   ttl = 0;
   retain = false;
+  keepResult = false;
   keys: TaskKeys = NO_KEYS;
   parent: ParentFields | undefined;
   payloadRef: PayloadRef | undefined;
@@ -94,6 +96,9 @@ export class TaskScan {
   /** The position of the id. Empty if there is none. */
   idStart = 0;
   idEnd = 0;
+  /** The position of the payload. Empty if there is none, or if it was uploaded. */
+  payloadStart = 0;
+  payloadEnd = 0;
   private hasBudget = false;
   private readonly key: IdKey;
   private readonly scanner = new Scanner();
@@ -138,11 +143,12 @@ export class TaskScan {
     head.maxAttempts = 0;
     head.deadline = 0;
     head.notBefore = 0;
+    head.fingerprint = 0;
     this.delay = 0;
     this.ttl = 0;
-    this.retain = this.hasBudget = false;
+    this.retain = this.keepResult = this.hasBudget = false;
     this.payloadRef = undefined;
-    let hasPayload = false;
+    this.payloadStart = this.payloadEnd = 0;
     let hasParent = false;
     let repeats = false;
     let noReply = false;
@@ -195,6 +201,9 @@ export class TaskScan {
         case TaskField.retain:
           this.retain = options.number(scanner) !== 0;
           break;
+        case TaskField.keepResult:
+          this.keepResult = options.number(scanner) !== 0;
+          break;
         case TaskField.noReply:
           scanner.expectVarint('task.no_reply');
           noReply = scanner.value !== 0;
@@ -243,7 +252,8 @@ export class TaskScan {
           break;
         case TaskField.payload:
           scanner.expectBytes('task.payload');
-          hasPayload = scanner.stop > scanner.start;
+          this.payloadStart = scanner.start;
+          this.payloadEnd = scanner.stop;
           break;
         case TaskField.payloadRef:
           // Receivers would merge two references into one that was never checked.
@@ -254,7 +264,7 @@ export class TaskScan {
           options.check(scanner);
       }
     }
-    if (hasPayload && this.payloadRef)
+    if (this.payloadEnd > this.payloadStart && this.payloadRef)
       throw invalidField('task.payload_ref', 'is not possible with a payload');
     if (toEnd === toStart)
       throw invalidField('task.to', 'must not be empty; name an agent, a capability (type:…), or *');
@@ -373,9 +383,31 @@ export function runOf(schedule: Uint8Array, id: string): Buffer {
   return withId(...whole(without(schedule, [TaskField.id, TaskField.repeat])), id);
 }
 
-/** Whether two schedules are equal, ignoring their trace context. */
+/** Whether two schedules are equal, ignoring their trace context and the order of their fields and headers. */
 export function isSameSchedule(one: Uint8Array, other: Uint8Array): boolean {
-  return without(one, []).equals(without(other, []));
+  return isDeepStrictEqual(contentOf(one), contentOf(other));
+}
+
+/** The encoded values of a task's fields by number, and its headers by name, without its trace context. */
+function contentOf(task: Uint8Array): Map<number | string, string> {
+  const content = new Map<number | string, string>();
+  const [scanner, entry] = [new Scanner(), new Scanner()];
+  scanner.open(task, 0, task.length);
+  for (let from = 0; scanner.next(); from = scanner.at) {
+    const { field } = scanner;
+    if (field !== TaskField.headers) {
+      content.set(field, (content.get(field) ?? '') + asBuffer(task).toString('latin1', from, scanner.at));
+      continue;
+    }
+    let [name, value] = ['', ''];
+    entry.open(task, scanner.start, scanner.stop);
+    while (entry.next()) {
+      if (entry.field === 1) name = textOf(task, entry.start, entry.stop);
+      else if (entry.field === 2) value = textOf(task, entry.start, entry.stop);
+    }
+    if (name !== TRACEPARENT && name !== TRACESTATE) content.set(name, value);
+  }
+  return content;
 }
 
 /** The task without the given fields, and without its trace context. */

@@ -5,6 +5,7 @@ import { CUT_OFF_BUGS } from './cut-off-bugs.ts';
 import { ERASURE_BUGS } from './erasure-bugs.ts';
 import { HANDLER_BUGS } from './handler-bugs.ts';
 import { HOLD_BUGS } from './hold-bugs.ts';
+import { ID_BUGS } from './id-bugs.ts';
 import { KEY_BUGS } from './key-bugs.ts';
 import { LOAD_BUGS } from './load-bugs.ts';
 import { MIXED_BUGS } from './mixed-bugs.ts';
@@ -35,6 +36,7 @@ export const BUGS = {
   'planned stops': STOP_BUGS,
   upgrades: UPGRADE_BUGS,
   'failing owners': OWNER_FAILURE_BUGS,
+  'chosen ids': ID_BUGS,
   results: RESULT_BUGS,
   streams: STREAM_BUGS,
   keys: KEY_BUGS,

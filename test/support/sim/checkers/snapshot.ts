@@ -77,6 +77,7 @@ export function snapshot(state: ShardState): string[] {
   lines.push(`forwarded ${forwarded.join(' ')}`, `received ${received.join(' ')}`);
   const ring = dedup.exportRing();
   lines.push(`ids ${dedup.size} ${ring.length} ${crc32(ring)}`);
+  lines.push(`chosen ids ${dedup.chosenBytes} ${crc32(dedup.exportChosen())}`);
   for (const [order, tag] of state.undropped) lines.push(`undropped ${order} ${tag}`);
   for (const [id, { mailbox, type, requester }] of pendingReplies.entries())
     lines.push(`awaited ${id} ${mailbox} ${type} ${requester}`);

@@ -55,6 +55,7 @@ class IngressHarness {
     checkDuplicates: (_shard, { indexes }, answer) => this.checks.push({ indexes, answer }),
     capacity: {
       logFull: () => undefined,
+      unreadFull: () => undefined,
       full: (_shard, mailbox) => (mailbox === (this.fullMailbox ?? mailbox) ? this.full : undefined),
       duplicateCheck: (_shard, hashes, answer) => {
         if (this.defersQueries) this.queries.push(answer);

@@ -25,6 +25,7 @@ describe('checkpoints', () => {
       undropped: [[2 ** 50, 2 ** 31]],
       forwarded: [0, 0, 7],
       received: [0, 2 ** 35, 0],
+      chosenIds: bytes.subarray(0, 0),
       pendingReplies: [...state.pendingReplies.entries()],
       repliedTasks: [...state.repliedTasks.entries()],
     } satisfies Checkpoint);
