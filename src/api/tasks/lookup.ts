@@ -156,10 +156,12 @@ export class TaskLookup {
     const permissions = caller.currentPermissions();
     const request = create(GetTaskRequestSchema, { taskId, mailbox });
     const isAllowed = (view: TaskView): boolean =>
-      mayChangeTask(permissions, view) || isKnownEnd(permissions, view);
-    this.find(request, caller, isAllowed, (error, response) => {
+      !permissions.limited || mayChangeTask(permissions, view) || isKnownEnd(permissions, view);
+    // With a bare id, the caller may mean a task that it may only see.
+    const isCandidate = (view: TaskView): boolean => isAllowed(view) || maySeeDetails(permissions, view);
+    this.find(request, caller, isCandidate, (error, response) => {
       if (error) return done(error, undefined);
-      if (response.task) return done(undefined, response.task);
+      if (response.task && isAllowed(response.task)) return done(undefined, response.task);
       if (mailbox === '' || permissions.mayPublishTo(mailbox)) return done(undefined, undefined);
       respondIfAllowed(
         () =>

@@ -82,8 +82,8 @@ export class TaskRunner<Broker extends BrokerClient = BrokerClient> {
   }
 
   /** Cancels a task or a schedule. @throws HubError `not_found` if it is unknown or has ended. */
-  async cancel(broker: Broker, id: string): Promise<void> {
-    const outcome = await broker.cancel({ id, mailbox: this.mailboxOf(id) });
+  async cancel(broker: Broker, id: string, mailbox?: string): Promise<void> {
+    const outcome = await broker.cancel({ id, mailbox: this.mailboxOf(id) ?? mailbox });
     if (outcome !== 'cancelled') throw notOpen(id, outcome);
   }
 
