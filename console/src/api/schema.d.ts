@@ -1935,7 +1935,7 @@ export interface operations {
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */
                 "agenthub-namespace"?: string;
-                /** @description The id of the task. Sending it again attaches to the existing task. */
+                /** @description The id of the task. Sending it again attaches to the existing task, or is a 409 if the body or the requester differs. */
                 "idempotency-key"?: string;
                 /** @description Resumes the events of the task that `Idempotency-Key` names, and publishes nothing. */
                 "last-event-id"?: number;

@@ -135,7 +135,7 @@ const querySchema = z.strictObject({
 
 const headersSchema = commonHeaders.extend({
   'idempotency-key': idempotencyKey.describe(
-    'The id of the task. Sending it again attaches to the existing task.',
+    'The id of the task. Sending it again attaches to the existing task, or is a 409 if the body or the requester differs.',
   ),
   'last-event-id': eventNumber(0)
     .optional()
