@@ -181,7 +181,9 @@ export class TreeWriter {
     // The parent has ended with the root's earlier run.
     if (replays > 0 && given.replays !== replays) throw parentEnded(child.parent);
     this.fields.read(body, 0, body.length);
-    const keepsResult = this.fields.keepResult && (entryFlags(child.entry, 0) & Flag.wantsResult) !== 0;
+    // A task with `no_reply` keeps its result for its own client, and not for its parent.
+    const isForParent = given.privateId || (entryFlags(child.entry, 0) & Flag.wantsResult) !== 0;
+    const keepsResult = this.fields.keepResult && isForParent;
     const node = {
       ...child.node,
       number: ledger.nodes.length + 1,
