@@ -64,8 +64,6 @@ export function smallBroker(graceMs: number, keptMs: number) {
         taskMs: keptMs,
         resultMs: keptMs,
         deadLetterMs: keptMs,
-        deadPerMailbox: 10_000,
-        resultsPerMailbox: 10_000,
       },
       graceMs,
       tickMs: 2,

@@ -1,14 +1,18 @@
 import { ResultWindows } from '../../../../src/api/sessions/result-windows.ts';
+import type { Owner } from '../../../../src/broker/owner/owner.ts';
 import { PendingTransition } from '../../../../src/broker/owner/log/uncommitted.ts';
 import { AwaitedResults } from '../../../../src/broker/owner/tasks/awaited-results.ts';
 import type { MigratorOptions } from '../../../../src/broker/owner/tasks/migrator.ts';
 import { Migrator } from '../../../../src/broker/owner/tasks/migrator.ts';
+import { RetentionSweeper } from '../../../../src/broker/owner/tasks/retention.ts';
 import { Transitions } from '../../../../src/broker/owner/tasks/transitions.ts';
 import { Outcome } from '../../../../src/core/shard/state.ts';
+import { Kind, State } from '../../../../src/core/shard/task-table.ts';
 import type { PlantedBug } from './planted-bug.ts';
+import type { Remove } from './planted.ts';
 import { replace, together } from './planted.ts';
 
-/** Bugs in the path of direct results. */
+/** Bugs in the path of direct results, and in the retention of results and dead letters. */
 export const RESULT_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a direct result waits for a session that has ended': {
     plant: () => replace(AwaitedResults, 'isAwaited', () => true),
@@ -46,6 +50,18 @@ export const RESULT_BUGS: Readonly<Record<string, PlantedBug>> = {
     hint: 1,
     symptom: /an assertion has failed .* follows transition/,
   },
+  'a result is deleted before its time': {
+    plant: () => deleteEarly(Kind.result),
+    simulation: 'worlds',
+    hint: 3,
+    symptom: /its requester got no result|the kept result of .* is gone/,
+  },
+  'a dead letter is deleted before its time': {
+    plant: () => deleteEarly(Kind.task),
+    simulation: 'worlds',
+    hint: 3,
+    symptom: /its dead letter is gone/,
+  },
   'each shard delivers a whole window of results': {
     plant: () => replace(ResultWindows, 'admit', () => true),
     simulation: 'worlds',
@@ -53,3 +69,19 @@ export const RESULT_BUGS: Readonly<Record<string, PlantedBug>> = {
     symptom: /with a window of/,
   },
 };
+
+/** Makes each sweep delete the results, or the dead letters, without a trace. */
+function deleteEarly(kind: number): Remove {
+  return replace<{ owner: Owner }, [number, number]>(
+    RetentionSweeper,
+    'expire',
+    ({ owner }, original, [slot, now]) => {
+      const { tasks } = owner.state;
+      if (tasks.kind[slot] !== kind || (kind === Kind.task && tasks.state[slot] !== State.dead))
+        return original(slot, now);
+      owner.log.logWriter.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, Outcome.failed);
+      owner.log.logWriter.touch();
+      return owner.tasks.transitions.markPending(slot, PendingTransition.ending, now);
+    },
+  );
+}

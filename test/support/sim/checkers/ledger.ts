@@ -317,7 +317,9 @@ export class Ledger implements Observer {
         history.receipts > history.tries &&
         refusal.code === Number(status.FAILED_PRECONDITION);
       if (isDefinite(refusal) && !isLateRepeat) history.refusals++;
-      if (refusal.code === Number(status.ALREADY_EXISTS)) this.checkRejection(history, nonce);
+      if (refusal.code !== Number(status.ALREADY_EXISTS)) return;
+      if (refusal.field !== 'task.id') this.checkRejection(history, nonce);
+      else if (history.tries < 2) throw new InvariantViolation(`${history.id} conflicts with itself`);
     } else this.acknowledged(history);
   }
 
@@ -1079,6 +1081,14 @@ export class Ledger implements Observer {
     } else if (history.refused) throw new InvariantViolation(`${what} was refused, and is there`);
     else if (!this.mayBe(history, state))
       throw new InvariantViolation(`${what} is ${nameOf(state)}, and nothing has led to it`);
+    else if ((state === TaskState.FAILED || state === TaskState.EXPIRED) && this.keepsDeadLetter(history))
+      throw new InvariantViolation(`${what} is ${nameOf(state)}, and its dead letter is gone`);
+  }
+
+  /** Whether the task must be a dead letter if it has failed or expired. */
+  private keepsDeadLetter({ fields, purgeRequested, scattered, copy }: TaskHistory): boolean {
+    const mayLeaveNone = copy || Boolean(fields.parent) || this.listened.has(fields.to);
+    return !mayLeaveNone && !purgeRequested && !scattered && !this.options.shortRetention;
   }
 
   /** Whether the task has certainly ended, and its kept result must still be available. */

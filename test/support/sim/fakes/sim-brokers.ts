@@ -215,8 +215,6 @@ export class SimBroker {
         taskMs: 1e9,
         resultMs: 1e9,
         deadLetterMs: 1e9,
-        deadPerMailbox: 1000,
-        resultsPerMailbox: 1000,
       },
       graceMs: GRACE_MS,
       tickMs: 2,

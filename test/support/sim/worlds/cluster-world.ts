@@ -412,8 +412,6 @@ export class ClusterWorld implements StreamEnvironment {
           taskMs: LONG_MS,
           resultMs: LONG_MS,
           deadLetterMs: LONG_MS,
-          deadPerMailbox: 10_000,
-          resultsPerMailbox: 10_000,
         },
         graceMs: plan.graceMs,
         tickMs: plan.tickMs,

@@ -307,8 +307,6 @@ export class World implements StreamEnvironment, Tap {
           taskMs: kept,
           resultMs: kept,
           deadLetterMs: kept,
-          deadPerMailbox: 10_000,
-          resultsPerMailbox: 10_000,
           restoreMs: kept,
         },
         graceMs: plan.graceMs,
