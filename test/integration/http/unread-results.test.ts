@@ -95,6 +95,47 @@ test.each([
   expect((await read(http)).text).toContain(REPORT);
 });
 
+const rpc = async (http: HttpClient, path: string, method: string, params: object): Promise<string> => {
+  const headers = { 'content-type': 'application/json', 'a2a-version': '1.0' };
+  return (await http.post(path, JSON.stringify({ jsonrpc: '2.0', id: 1, method, params }), headers)).text;
+};
+
+test('A2A keeps a result until a call has returned it', async () => {
+  const broker = await single.start();
+  const call = (method: string, params: object) => rpc(httpOf(broker), '/a2a/type%3Areport/', method, params);
+  await serve(broker);
+  const message = { messageId: 'm', role: 'ROLE_USER', parts: [{ text: 'report' }] };
+  const { id } = JSON.parse(
+    await call('SendMessage', { message, configuration: { returnImmediately: true } }),
+  ).result.task;
+  await until(() => kept(broker) === 1);
+  expect(await call('GetTask', { id })).toContain(REPORT);
+  await until(() => kept(broker) === 0);
+});
+
+test('MCP keeps a result until the model has got it', async () => {
+  const broker = await single.start();
+  const call = (name: string, args: object) =>
+    rpc(httpOf(broker), '/mcp?wait=1ms', 'tools/call', { name, arguments: args });
+  await serve(broker, 'type:other');
+  await call('ask_agent', { agent: 'type:report', task: 'report' });
+  const [task] = await Array.fromAsync(hubs[0]!.listTasks({ mailbox: 'type:report' }));
+  await serve(broker, 'type:report', 'the report');
+  await until(() => kept(broker) === 1);
+  expect(await call('get_result', { task_id: task!.id })).toContain('the report');
+  await until(() => kept(broker) === 0);
+});
+
+test('a purge deletes the unread results of a mailbox', async () => {
+  const broker = await single.start();
+  await serve(broker);
+  await httpOf(broker).publish('type:report');
+  await until(() => kept(broker) === 1);
+  const flags = ['--broker', addressOf(broker), '--namespace', 'acme'];
+  await new TestTerminal().run(...flags, 'task', 'purge', 'dead:reply:type:report', '--all');
+  expect(kept(broker)).toBe(0);
+});
+
 test('an empty result is not kept, nor one that its publisher does not want', async () => {
   const broker = await single.start();
   const http = httpOf(broker);

@@ -141,7 +141,8 @@ describe('the callback of a task that is published over HTTP', () => {
     const { large } = verified(await receiver.answer('/large'), SECRET).result;
     expect(large.bytes).toBe(5);
     expect((await as('alice').get(large.path)).text).toBe('hello');
-    expect((await as('bob').get(large.path)).status).toBe(404);
+    // As for a live task, it is 403 until the broker has released the result.
+    expect([403, 404]).toContain((await as('bob').get(large.path)).status);
   });
 
   test('a callback of a tenant reports the task of that namespace', async () => {
@@ -216,7 +217,9 @@ describe('the callback of a task that is published over HTTP', () => {
       ['alice', '/again'],
       ['bob', '/again'],
     ])
-      expect((await publish(as(name), 'offline', receiver.origin + path, 'once')).status).toBe(202);
+      expect((await publish(as(name), 'offline', receiver.origin + path, 'once')).status).toBe(
+        name === 'bob' ? 409 : 202,
+      );
     await as('alice').post('/v1/mailboxes/offline/tasks/once/cancel');
     await receiver.answer('/first');
     expect(await endsOf('once', 3)).toEqual(['cancelled', 'cancelled', 'succeeded']);

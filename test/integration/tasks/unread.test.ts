@@ -174,7 +174,7 @@ test('a quota counts all dead letters, and deletes none', async () => {
   const hub = await hubOf(broker);
   const task = { to: 'type:ocr', requester: '' };
   await hub.workBatch('type:ocr', (deliveries, batch) => {
-    for (const delivery of deliveries) batch.fail(delivery, new PermanentError('a typo'));
+    for (const delivery of deliveries) batch.fail(delivery, 'a typo', false);
   });
   await until(async () => (await refusals(hub, task, 1000), held('dead:', broker) >= 11_000));
   await until(async () =>
