@@ -49,7 +49,7 @@ packages: install console-packages .tools/wheels/built ## Build the npm packages
 	@ls *.whl
 
 ##@ Test and measure
-.PHONY: test $(AREAS) test-all e2e remaining check sim chaos operator-test operator-test-oldest operator-test-newest obs-test bench bench-baseline
+.PHONY: test $(AREAS) test-all e2e remaining check sim chaos chaos-disks operator-test operator-test-oldest operator-test-newest obs-test bench bench-baseline
 
 test: prerequisites ## Run the tests of the core, or some of them: make test TESTS=test/unit/core
 	@$(INSTALL_ALL) install $(if $(ONLY_UNIT_TESTS),,any-nats-server)
@@ -87,7 +87,10 @@ sim: install ## Simulate brokers and clusters with faults: make sim SEEDS=100000
 
 chaos: install nats-server releases ## Kill real brokers and NATS servers under load and count what is lost: make chaos DURATION=1h SEED=3
 	@$(OWN) MOMENTS=$${MOMENTS:-100} CLUSTER_MOMENTS=$${CLUSTER_MOMENTS:-15} STREAMS=$${STREAMS:-100} \
-	  exec $(JEST) --testPathIgnorePatterns=/node_modules/ --runInBand -- test/chaos
+	  exec $(JEST) --testPathIgnorePatterns=test/chaos/disks/ --runInBand -- test/chaos
+
+chaos-disks: install nats-server ## Cut the power of NATS servers and slow down their disks, as root
+	@$(OWN) exec $(JEST) --testPathIgnorePatterns=/node_modules/ --runInBand -- test/chaos/disks
 
 adapters-oldest: $(OLDEST_ADAPTERS) ## Test the Python adapters on the oldest supported releases of their frameworks
 adapters-newest: $(NEWEST_ADAPTERS) adapter-ai-sdk-newest ## Test the adapters on the newest releases of their frameworks

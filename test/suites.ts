@@ -61,12 +61,14 @@ export const SUITES = {
     'test/release/held-level.test.ts',
     'test/release/python-sdk.test.ts',
   ],
-  'kube-test': ['test/kube/'],
+  // Suites that need root.
+  'kube-test': ['test/kube/', 'test/chaos/disks/'],
 } as const;
 
 /** CI runs a short form of these files, and `make e2e` the full form: see support/full-form.ts. */
 export const TWO_FORMS = [
   'test/chaos/overload.test.ts',
+  'test/chaos/unread-results.test.ts',
   'test/conformance/sdk/answerers.test.ts',
   'test/conformance/sdk/outages.test.ts',
   'test/conformance/values.test.ts',

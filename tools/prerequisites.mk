@@ -17,6 +17,7 @@ NEEDS.test-tools := python go
 NEEDS.test := $(if $(ONLY_UNIT_TESTS),,git nats)
 NEEDS.releases := git history
 NEEDS.chaos := $(NEEDS.releases) go
+NEEDS.chaos-disks := nats root disk-faults
 NEEDS.bench := git python go
 NEEDS.bench-baseline := $(NEEDS.releases) python go
 NEEDS.runtimes := micromamba
@@ -43,7 +44,7 @@ NEEDS.kube-tools := go micromamba
 NEEDS.kube-images := $(NEEDS.kube-tools) root kubernetes-node
 NEEDS.kube-up := $(NEEDS.kube-images)
 NEEDS.kube-figures := $(NEEDS.kube-images) python
-NEEDS.kube-test := $(NEEDS.kube-images) $(NEEDS.releases) python buildah
+NEEDS.kube-test := $(NEEDS.kube-images) $(NEEDS.releases) python buildah disk-faults
 
 # With `make -j`, installations would start before the check has ended. Sub-makes still run their jobs in parallel.
 ifeq ($(MAKELEVEL),0)

@@ -88,6 +88,10 @@ for name in "$@"; do
     chrome) tools/find-chrome.sh >/dev/null || lacks 'Chrome or Chromium, or its path in CHROME_BIN' chromium google-chrome ;;
     micromamba) has micromamba || lacks micromamba '' micromamba 'bash <(curl -fL https://micro.mamba.pm/install.sh)' ;;
     nginx) has nginx || has /usr/sbin/nginx || lacks nginx nginx nginx ;;
+    disk-faults)
+      has strace || lacks strace strace
+      has mkfs.ext4 || lacks mkfs.ext4 e2fsprogs
+      ;;
     root) ((EUID == 0)) || lacks 'root privileges: run make with sudo' ;;
     *) echo "require.sh knows no prerequisite \"$name\"." >&2; exit 2 ;;
   esac
