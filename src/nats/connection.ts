@@ -11,6 +11,7 @@ import { fromNatsError } from './errors.ts';
 import { patchClient, resolveOption } from './client-patches.ts';
 import { HostResolver } from './host-resolver.ts';
 import type { ServerProblems } from './server-problems.ts';
+import type { SlowDisks } from './slow-disks.ts';
 import type { NatsTls } from './tls.ts';
 import { tlsOptions } from './tls.ts';
 
@@ -25,6 +26,7 @@ export interface ConnectionRegistry {
 /** Is notified of new connections, to keep them at servers that work. */
 export interface ConnectionMonitor extends ConnectionRegistry {
   readonly problems: ServerProblems;
+  readonly disks: SlowDisks;
   /** Whether the connection's server is known to be cut off or slow, while another one works. */
   isAtBadServer(nats: NatsConnection): boolean;
   /** Call with a request that was just sent. Replaces the stream's leader if it keeps answering late. Never rejects. */

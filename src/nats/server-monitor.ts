@@ -7,6 +7,7 @@ import { ProbeConnections } from './probe-connections.ts';
 import { hasQuorum } from './replicas.ts';
 import { ServerHealth } from './server-health.ts';
 import { ServerProblems } from './server-problems.ts';
+import { SlowDisks } from './slow-disks.ts';
 import { SlowLeaders } from './slow-leaders.ts';
 
 /** The interval of the probes, and the time in which an answer is timely, in milliseconds. */
@@ -54,6 +55,7 @@ interface ProbeResponse {
  */
 export class ServerMonitor implements ConnectionMonitor {
   readonly problems: ServerProblems;
+  readonly disks: SlowDisks;
   readonly #options: ServerMonitorOptions;
   readonly #health = new ServerHealth();
   readonly #connections = new Set<Monitored>();
@@ -75,6 +77,7 @@ export class ServerMonitor implements ConnectionMonitor {
   constructor(options: ServerMonitorOptions) {
     this.#options = options;
     this.problems = new ServerProblems(options.clock, options.logger);
+    this.disks = new SlowDisks(options.clock, options.logger);
     this.#probes = new ProbeConnections(options);
     this.#slowLeaders = new SlowLeaders(options.logger);
     this.#round = this.#beginRound();
@@ -103,7 +106,7 @@ export class ServerMonitor implements ConnectionMonitor {
         nats.flush().then(() => clock.elapsed()),
       ]);
       if (!cluster?.leader || this.#isBusy || this.#isLeaderFar || !this.isHealthy) return;
-      this.#slowLeaders.observe(nats, config.name, cluster.leader, clock.elapsed() - pongAt > ROUND_MS);
+      this.#observeAnswer(nats, config.name, cluster.leader, clock.elapsed() - pongAt > ROUND_MS);
     } catch {
       // NATS itself replaces a leader that does not answer at all.
     }
@@ -234,7 +237,12 @@ export class ServerMonitor implements ConnectionMonitor {
     // The other roles log a refusal as a fault.
     const via = connected.find(({ role }) => role === 'writing');
     if (via && leader !== undefined)
-      this.#slowLeaders.observe(via.nats, this.#options.stream, leader, this.#isLeaderFar);
+      this.#observeAnswer(via.nats, this.#options.stream, leader, this.#isLeaderFar);
+  }
+
+  /** A late leader stays if its successor would be no faster. */
+  #observeAnswer(nats: NatsConnection, stream: string, leader: string, isLate: boolean): void {
+    this.#slowLeaders.observe(nats, stream, leader, isLate && this.disks.commitMs === 0);
   }
 
   #reportProblems(): void {

@@ -27,10 +27,13 @@ export interface AppenderOptions {
   readonly clock: Clock;
   /** The prefix of the inbox for PubAcks. */
   readonly inboxes: string;
+  /** Called with the time after which a new record was acknowledged, or its PubAck was given up. */
+  readonly measured?: (stream: string, ms: number) => void;
 }
 
 interface PubAck {
   readonly seq?: number;
+  readonly duplicate?: boolean;
   readonly error?: { readonly err_code?: number; readonly description?: string };
 }
 
@@ -55,11 +58,13 @@ export class Appender {
   private readonly jsm: JetStreamManager;
   private readonly clock: Clock;
   private readonly inbox: string;
+  private readonly measured: AppenderOptions['measured'];
   private readonly pending = new ChurnMap<number, Pending>();
   private sent = 0;
   private whenIdle: (() => void)[] = [];
 
-  constructor({ nats, jsm, clock, inboxes }: AppenderOptions) {
+  constructor({ nats, jsm, clock, inboxes, measured }: AppenderOptions) {
+    this.measured = measured;
     this.inbox = createInbox(inboxes);
     this.nats = nats;
     this.jsm = jsm;
@@ -87,6 +92,7 @@ export class Appender {
   expireOverdue(now: number): void {
     for (const [token, pending] of this.pending) {
       if (now - pending.sentAt < ACK_TIMEOUT_MS) return;
+      this.measured?.(pending.stream.name, now - pending.sentAt);
       this.settle(token, unknownOutcome(`NATS has not responded for ${ACK_TIMEOUT_MS} ms`), 0);
     }
   }
@@ -142,8 +148,10 @@ export class Appender {
     // The append has already failed. A retry gets its own PubAck.
     if (pending === undefined) return;
     if (message.data.length === 0) return this.settle(token, unknownOutcome('the stream has no leader'), 0);
-    const { seq = 0, error } = message.json<PubAck>();
+    const { seq = 0, duplicate, error } = message.json<PubAck>();
     if (error === undefined) {
+      if (seq > 0 && duplicate !== true)
+        this.measured?.(pending.stream.name, this.clock.elapsed() - pending.sentAt);
       // Success with sequence 0 proves no commit. A server that was down during the check of the versions may report it.
       return seq > 0 ? this.settle(token, undefined, seq) : this.resend(token, pending);
     }

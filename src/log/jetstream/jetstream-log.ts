@@ -211,6 +211,7 @@ export class JetStreamLog implements Log {
       ...writing,
       clock: options.clock,
       inboxes: inboxOf(options.prefix),
+      measured: (stream, ms) => options.monitor?.disks.committed(stream, ms),
     });
     this.purger = new Purger({
       clock: options.clock,
@@ -357,6 +358,7 @@ export class JetStreamLog implements Log {
       },
       advanced: () => stream.release(),
       stopped: (ended) => stream.readers.delete(ended),
+      slowCommitMs: () => this.options.monitor?.disks.commitMs ?? 0,
       lagging: (server) => {
         this.logger.info(
           { shard, server, records: stream.lag },
@@ -557,8 +559,10 @@ export class JetStreamLog implements Log {
 
   private async refresh(stream: StreamView): Promise<StreamInfo> {
     const { jsm } = this.writing;
+    const askedAt = this.clock.elapsed();
     const info = await stream.refresh((name) => jsm.streams.info(name), this.copies);
     this.options.monitor?.problems.observe(info.cluster);
+    this.options.monitor?.disks.answered(stream.name, info.cluster, this.clock.elapsed() - askedAt);
     if (this.maxBytes < Infinity) await restoreLimit(jsm, info, this.maxBytes);
     return info;
   }

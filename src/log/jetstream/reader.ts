@@ -16,6 +16,8 @@ const RETRY_MS = 200;
 const CREATION_CHECKS = 3;
 /** How many round trips to the meta leader a repeated creation may take, because that leader may be far away. */
 const CREATION_ROUND_TRIPS = 3;
+/** How long a creation may take on slow disks, as a multiple of a commit. About two were measured. */
+const CREATION_COMMITS = 4;
 /** How many bytes the server may have in flight to a consumer with flow control. */
 export const WINDOW_BYTES = 32 * 2 ** 20;
 
@@ -69,6 +71,8 @@ export interface StreamReaderOptions {
   /** Called after records were delivered, and when reading has ended. */
   readonly advanced: () => void;
   readonly stopped: (reader: StreamReader) => void;
+  /** How long a commit takes if it is slow on all servers, in milliseconds; otherwise 0. */
+  readonly slowCommitMs: () => number;
   /** Called when a consumer is replaced because the replica on this server is behind. */
   readonly lagging: (server: string) => void;
 }
@@ -141,10 +145,13 @@ export class StreamReader implements ReadHandle {
 
   /** Replaces the consumer if it has been silent for too long, or stays behind `last`, the leader's last known record. */
   check(now: number, last: number): void {
-    const { beganAt, expectedMs } = this.creation;
+    const { beganAt } = this.creation;
+    // The creation of a consumer is committed too.
+    const flushesMs = CREATION_COMMITS * this.options.slowCommitMs();
+    const expectedMs = Math.max(this.creation.expectedMs, flushesMs);
     // A short lag costs less than a slow replacement.
     if (this.lag.observe(this, last, now) && this.behindMs(now) > expectedMs) void this.replaceIfLagging();
-    if (this.consumer !== undefined && now - this.lastMessageAt > SILENCE_MS) this.renew();
+    if (this.consumer !== undefined && now - this.lastMessageAt > SILENCE_MS + flushesMs) this.renew();
     if (this.consumer !== undefined || this.delivered > 0 || --this.checksLeft > 0) return;
     if (now - beganAt < expectedMs) return;
     this.abandoned++;

@@ -213,7 +213,9 @@ export class Dispatcher {
 
   /** Delivers what it can from the marked mailboxes, at once or in the rounds of their namespaces. */
   run(now: number): void {
-    if (!this.canDeliver(now) || this.dirty.empty || this.running) return;
+    if (!this.isOpen || this.isPaused || this.dirty.empty || this.running) return;
+    // A slow log always has an overdue record in flight, except at the moment of a commit.
+    if (!this.options.ownership.isLogResponsive(now)) return this.options.ownership.confirm(this.onCommit);
     this.isConfirmed = this.options.ownership.confirmed;
     this.running = true;
     this.now = now;
@@ -386,14 +388,15 @@ export class Dispatcher {
 
   /** The owner may have been replaced without noticing. A shard with nothing to deliver appends no confirmation. */
   private pollAfterConfirmation(mailbox: number): void {
-    const { ownership, clock } = this.options;
     this.unconfirmed.add(mailbox);
-    ownership.confirm(() => {
-      for (const waiting of this.unconfirmed) this.mark(waiting);
-      this.unconfirmed.clear();
-      this.run(clock.now());
-    });
+    this.options.ownership.confirm(this.onCommit);
   }
+
+  private readonly onCommit = (): void => {
+    for (const waiting of this.unconfirmed) this.mark(waiting);
+    this.unconfirmed.clear();
+    this.run(this.options.clock.now());
+  };
 
   private pollAfterCongestion(mailbox: number): void {
     const { clock } = this.options;

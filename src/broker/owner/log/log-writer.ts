@@ -62,6 +62,8 @@ export class LogWriter {
   /** The approximate number of transitions since the last record was sent, and whether that record had many. */
   private transitionCount = 0;
   private isBusy = false;
+  /** The waiters of the record in flight. */
+  private inFlightWaiters: Waiter[] = [];
   /** The `onFenced` callbacks of the record in flight. */
   private inFlightOnFenced: readonly Waiter[] = [];
   private closed = false;
@@ -126,7 +128,8 @@ export class LogWriter {
 
   /** Begins an epoch: appends its first record unconditionally, and then the pending transitions. */
   open(epoch: Epoch, done: Waiter): void {
-    this.appends.begin(epoch, new OwnerRecordWriter(), () => this.onCommitted([done]));
+    this.inFlightWaiters = [done];
+    this.appends.begin(epoch, new OwnerRecordWriter(), () => this.onCommitted());
   }
 
   /** Queues a lease, which is written after {@link LEASE_MS} if it is still valid. */
@@ -163,6 +166,12 @@ export class LogWriter {
   confirm(done: Waiter): void {
     this.confirming = true;
     this.after(done);
+  }
+
+  /** Like {@link confirm}, but the record in flight is enough. */
+  atNextCommit(done: Waiter): void {
+    if (this.appends.inFlight) this.inFlightWaiters.push(done);
+    else this.confirm(done);
   }
 
   /**
@@ -278,7 +287,8 @@ export class LogWriter {
       return;
     }
     this.confirming = false;
-    this.appends.append(head, () => this.onCommitted(waiters));
+    this.inFlightWaiters = waiters;
+    this.appends.append(head, () => this.onCommitted());
     this.isBusy = this.options.groupCommit.written(this.transitionCount);
     this.transitionCount = 0;
     this.recycle(head);
@@ -332,7 +342,9 @@ export class LogWriter {
   }
 
   /** Called when the log has acknowledged the record in flight. */
-  private onCommitted(waiters: readonly Waiter[]): void {
+  private onCommitted(): void {
+    const waiters = this.inFlightWaiters;
+    this.inFlightWaiters = [];
     this.inFlightOnFenced = [];
     for (const waiter of waiters) waiter();
     // Flush at once, so that a log with group commit adds this record to the next group. Prologues must wait until the

@@ -45,11 +45,14 @@ export class OwnershipCheck {
     return age <= LEASE_MS || (age <= LEASE_MS + logWriter.usualCommitMs && !cluster.isCutOff);
   }
 
-  /** Calls `done` when the log has confirmed the ownership. Does nothing while another confirmation is in flight. */
+  /**
+   * Calls `done` at the next commit, which confirms the ownership unless it comes too late. Does nothing while another
+   * confirmation is awaited.
+   */
   confirm(done: () => void): void {
     if (this.confirming) return;
     this.confirming = true;
-    this.options.logWriter.confirm(() => {
+    this.options.logWriter.atNextCommit(() => {
       this.confirming = false;
       done();
     });

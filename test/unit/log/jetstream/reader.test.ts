@@ -19,6 +19,7 @@ class Stream {
   /** The stream or cluster that is electing a leader, and drops its requests meanwhile. */
   electing: 'stream' | 'cluster' | undefined;
   readonly clock = new VirtualClock();
+  slowCommitMs = 0;
   /** Delivered records have been replaced by others. */
   lost = false;
   /** Called when the reader looks for a record. */
@@ -84,6 +85,7 @@ class Stream {
       beforeDelivery() {},
       advanced() {},
       stopped() {},
+      slowCommitMs: () => this.slowCommitMs,
     });
     await this.settle();
   }
@@ -200,6 +202,22 @@ test('a silent consumer is replaced, even if the clock was set back', async () =
   await stream.settle();
   expect(stream.given).toEqual(['caught up', 'from 1', 'from 1']);
 });
+
+test.each([
+  [0, true],
+  [1400, false],
+])(
+  'if all commits take %i ms, a consumer that is 3 s late is replaced: %s',
+  async (slowCommitMs, isReplaced) => {
+    const stream = new Stream();
+    stream.slowCommitMs = slowCommitMs;
+    await stream.read(1);
+    stream.clock.advance(3000);
+    stream.reader.check(stream.clock.elapsed(), 0);
+    await stream.settle();
+    expect(stream.given).toEqual(['caught up', 'from 1', ...(isReplaced ? ['from 1'] : [])]);
+  },
+);
 
 test('a reader catches up even if the stream has lost its tail since reading began', async () => {
   const stream = new Stream();

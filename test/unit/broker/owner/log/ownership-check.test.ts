@@ -147,3 +147,24 @@ test.each([
   clock.advance(60_000);
   expect(fixture.delivered).toEqual(delivered);
 });
+
+test('a task that arrives during a slow commit is delivered at that commit', () => {
+  const commitMs = 1400;
+  const log = new MemoryLog({ clock, shards: 1 });
+  const fixture = new OwnerFixture(log);
+  fixture.attach('000000000000000a');
+  const append = fixture.log.append.bind(fixture.log);
+  // As on JetStream, the owner reads its record before the acknowledgement.
+  fixture.log.append = (shard, record, done) =>
+    void clock.after(commitMs, () =>
+      append(shard, record, (...outcome) => clock.after(1, () => done(...outcome))),
+    );
+  const writeForEver = (): void => fixture.owner.log.logWriter.confirm(writeForEver);
+  writeForEver();
+  clock.advance(3.5 * commitMs);
+  publish(log, 'task-1');
+  expect(fixture.delivered).toEqual([]);
+  clock.advance(0.6 * commitMs);
+  expect(fixture.delivered).toEqual(['task-1']);
+  fixture.owner.log.logWriter.close();
+});
