@@ -153,7 +153,15 @@ describe('three brokers, with each request sent to the next one', () => {
     expect(await app.call('repeat_task', { ...schedule, task_id: 'yearly' })).toMatch(/is scheduled/);
     expect(await app.call('cancel_task', { task_id: 'yearly' })).toMatch(/is cancelled/);
     await hub.publish({ to: 'nobody', id: 'taken' });
-    expect(await app.call('repeat_task', { ...schedule, task_id: 'taken' })).toMatch(/nothing was scheduled/);
+    expect(await app.call('repeat_task', { ...schedule, task_id: 'taken' })).toMatch(/has another payload/);
+  });
+
+  test('cancel_task needs the agent if several have a task with the id', async () => {
+    await using app = await clientOf(cluster.brokers);
+    for (const to of ['east', 'west']) await hub.publish({ to, id: 'survey' });
+    expect(await app.call('cancel_task', { task_id: 'survey' })).toMatch(/several mailboxes: east, west/);
+    expect(await app.call('cancel_task', { task_id: 'survey', agent: 'west' })).toMatch(/is cancelled/);
+    expect(await hub.getTask({ id: 'survey' })).toMatchObject({ mailbox: 'east', state: 'queued' });
   });
 
   test('failures, long results and missing results are reported as on stdio', async () => {
