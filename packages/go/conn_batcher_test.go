@@ -169,7 +169,7 @@ func TestRefusedAndOversizedTasksDoNotAffectTheOthersOfTheirBatch(t *testing.T) 
 		return []TaskInput{{To: "shared", ID: t.Name() + client.session.id + id, Payload: make([]byte, size)}}
 	}
 	calls := [][]TaskInput{
-		task("1", 1), {{To: "dead:shared"}}, task("1", 2), task("2", limits.FrameBytes), task("3", 3),
+		task("1", 1), {{To: "dead:shared"}}, task("1", 1), task("2", limits.FrameBytes), task("3", 3),
 		task("4", limits.TaskBytes+1), task("5", 4),
 	}
 	receipts := slices.Concat(publishTogether(t, client, calls...)()...)

@@ -113,7 +113,7 @@ func TestUploadIsNeverAnEmptyPayloadForAClientWithoutLargePayloads(t *testing.T)
 		t.Fatalf("Request: %v", err)
 	}
 	expectBytes(t, result.Open(t.Context()), []byte("abc"))
-	kept := mustRequest(t, connectForUploads(t, address), TaskInput{To: t.Name(), ID: result.TaskID, KeepResult: true})
+	kept := mustRequest(t, connectForUploads(t, address), TaskInput{To: t.Name(), Payload: "abc", ID: result.TaskID, KeepResult: true})
 	expectBytes(t, kept.Open(t.Context()), []byte("abc"))
 	if _, err := client.GetTask(t.Context(), t.Name(), result.TaskID, &GetTaskOptions{IncludeResult: true}); err != ErrLargePayload {
 		t.Errorf("GetTask: %v", err)

@@ -113,6 +113,9 @@ func errorOfTask(err error, index, count int) error {
 	return err
 }
 
+// A publish that has been refused for this long causes a warning.
+const warnOfRefusalAfter = 5 * time.Second
+
 // publishWithRetry publishes tasks, and retries temporary refusals until ctx is done. It waits for acknowledgements
 // until ackCtx is done. chosen marks the tasks whose IDs the caller chose.
 //
@@ -137,6 +140,7 @@ func (c *Client) publishWithRetry(ctx, ackCtx context.Context, tasks []*pb.Task,
 	}
 	// A task that an earlier try may have stored is not checked, because it would be a duplicate of itself.
 	check := slices.Clone(chosen)
+	hasWarned := false
 	for {
 		batches := c.send(ackCtx, tasks, chosen, check, remaining)
 		remaining = nil
@@ -176,6 +180,11 @@ func (c *Client) publishWithRetry(ctx, ackCtx context.Context, tasks []*pb.Task,
 		}
 		if len(remaining) == 0 {
 			return receipts
+		}
+		// Without a deadline, the caller would never see the reason.
+		if !hasWarned && time.Since(start) > warnOfRefusalAfter {
+			hasWarned = true
+			c.log.Warn("published tasks wait, because the broker refuses them", "error", receipts[remaining[0]].Err)
 		}
 		if onRetry != nil {
 			onRetry()

@@ -54,8 +54,6 @@ export interface BrokerOptions {
    * always up to date.
    */
   readonly refreshThrottles?: ((done: () => void) => void) | undefined;
-  /** Called when the broker has applied new pools or placement rules. */
-  readonly layoutChanged?: (() => void) | undefined;
   /** How long an aborted handler counts against a throttle at most, in milliseconds. Default: 10 s. */
   readonly abortGraceMs?: number;
   readonly retention: Retention;

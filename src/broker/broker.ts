@@ -301,7 +301,6 @@ export class Broker {
       ...parts,
       shards: this.shards,
       capacity: this.capacity,
-      throttles: this.throttles,
     });
     this.maintenance = new MaintenanceScheduler({
       ...parts,
@@ -436,7 +435,6 @@ export class Broker {
     // The other owners scan when they start delivering.
     for (const owner of this.owners) if (owner.isDelivering) owner.tasks.migrator.scanAll();
     this.keyMigration.layoutChanged();
-    this.options.layoutChanged?.();
     this.becomeReady();
   }
 

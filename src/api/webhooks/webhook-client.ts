@@ -18,7 +18,7 @@ export interface WebhookClient {
   publish(
     task: Task,
     webhook: Webhook,
-    options?: Pick<PublishTaskOptions, 'durability'>,
+    options?: Pick<PublishTaskOptions, 'durability' | 'hasGeneratedId'>,
   ): Promise<PublishedTask>;
   /**
    * Adds a webhook to an existing task, in place of any with the same name. An equal webhook continues instead, unless it

@@ -352,12 +352,13 @@ export class Ingress {
     limit: HubError | undefined,
   ): void {
     const { payloadRef, mailbox, keys } = this.scan;
+    const arrivedAt = this.options.clock.now();
     const checked = this.held.hold(context.origin, mailbox, task.length, (refusal) => {
       try {
         const closed = this.options.capacity.closed();
         if (closed?.code === 'unavailable') throw closed;
         this.beginBatch(context);
-        this.read(task, 0, task.length, context);
+        this.read(task, 0, task.length, context, arrivedAt);
         // The refusal acts like a limit, because a duplicate is acknowledged even if its upload is gone.
         this.admit(task, 0, task.length, index, context, refusal ?? limit);
       } catch (error) {
@@ -440,7 +441,13 @@ export class Ingress {
   }
 
   /** Reads a task into {@link scan}. Throws if it is invalid, or if the publisher may not publish it. */
-  private read(bytes: Uint8Array, start: number, end: number, context: PublishContext): void {
+  private read(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    context: PublishContext,
+    arrivedAt?: number,
+  ): void {
     const { scan } = this;
     const { taskBytes, clock } = this.options;
     const { namespace } = context;
@@ -451,7 +458,7 @@ export class Ingress {
     scan.read(bytes, start, end);
     if (scan.head.kind === Kind.schedule) scan.head.notBefore = this.firstDueTime();
     else if (scan.delay > 0 || scan.ttl > 0) {
-      const now = clock.now();
+      const now = arrivedAt ?? clock.now();
       if (scan.delay > 0) scan.head.notBefore = Math.min(MAX_DATE_MS, now + scan.delay);
       if (scan.ttl > 0) scan.head.deadline = Math.min(MAX_DATE_MS, now + scan.ttl);
     }

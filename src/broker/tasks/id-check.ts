@@ -105,9 +105,10 @@ export class IdCheck {
     if (dedup.surplus === 0) return '';
     const usage = this.log.usage(owner.shard);
     const room = (this.memoryMark() * MEMORY_SHARE) / ID_BYTES;
-    const total = shards.owners.reduce((sum, { state }) => sum + state.dedup.surplus, 0);
+    const owners = Array.from({ length: shards.count }, (_, shard) => shards.owner(shard) ?? []).flat();
+    const total = owners.reduce((sum, { state }) => sum + state.dedup.surplus, 0);
     // A shard with few ids is not refused because of the others.
-    const lacksMemory = total > room && dedup.surplus * shards.owners.length >= room;
+    const lacksMemory = total > room && dedup.surplus * owners.length >= room;
     if (!lacksMemory && dedup.surplus * CHOSEN_RECORD_BYTES <= usage.limit * LOG_SHARE) return '';
     // Only a record releases ids, and a shard that refuses its tasks may write none.
     if (owner.serving && dedup.hasDueIds(clock.now())) owner.log.logWriter.confirm(() => {});

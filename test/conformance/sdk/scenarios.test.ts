@@ -164,7 +164,11 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
       const waiting = { mailbox: own('idle'), id: 'order' };
       expect(await requester.publish({ task: waiting })).toBe(false);
       expect(await requester.publish({ task: waiting })).toBe(true);
-      await requester.request({ task: { mailbox, id: 'order' } });
+      await requester.publish({ task: { mailbox, id: 'order' } });
+      await until(async () => {
+        const { task } = await broker.call(Broker.method.getTask, { mailbox, taskId: 'order' });
+        return task?.state === TaskState.SUCCEEDED;
+      });
       expect(await requester.publish({ task: { mailbox, id: 'order' } })).toBe(true);
     });
 
@@ -177,14 +181,14 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
 
     test("a request with another payload is refused, and never gets the other task's result", async () => {
       const task = { mailbox, id: 'order', keepResult: true };
-      const steps = [progress('paying'), awaitGate(own('pay')), answer('Ann')];
+      const steps = [progress('paying'), awaitGate(own('pay')), answer({ by: 'Ann' })];
       const other = { task: { ...task, steps: [answer('Bob')] } };
       const refusal = /task order in \S+ has another payload/;
       const first = requester.request({ task: { ...task, steps } });
       await driver.event(`${requester.name}: paying`);
       await expect(requester.request(other)).rejects.toThrow(refusal);
       await worker.openGate({ name: own('pay') });
-      expect(await first).toMatchObject({ value: 'Ann' });
+      expect(await first).toMatchObject({ value: { by: 'Ann' } });
       await expect(requester.request(other)).rejects.toThrow(refusal);
       await expect(requester.publish(other)).rejects.toThrow(refusal);
     });
@@ -220,14 +224,14 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
   test.each(['is queued', 'has succeeded'])(
     'a repeated request ignores the unread failure of a replayed task that %s',
     async (state) => {
-      const task = { mailbox: own('repaired'), id: 'kept', keepResult: true };
+      const task = { mailbox: own('repaired'), id: 'kept', keepResult: true, steps: [] };
       await using hub = await connectHub({ address: addressOf(broker), env: {}, logger: false });
       const unread = async () =>
         (await hub.call(Broker.method.listTasks, { mailbox: `reply:${requester.name}` })).tasks.length;
       const repair = () => hub.work(task.mailbox, () => ({ paid: 40 }));
       const faulty = await hub.work(task.mailbox, () => Promise.reject(new PermanentError('bad prompt')));
       await broker.call(Broker.method.publish, {
-        tasks: [{ ...task, to: task.mailbox, requester: requester.name }],
+        tasks: [{ ...task, to: task.mailbox, requester: requester.name, payload: Buffer.from('[]') }],
       });
       await until(async () => (await unread()) === 1);
       await faulty.close();

@@ -144,7 +144,7 @@ describe("be: ['#caller']", () => {
     );
     await expect(bob.publish(task)).rejects.toMatchObject({
       code: 'conflict',
-      message: expect.stringContaining('requester is not known'),
+      message: expect.stringContaining('another requester'),
     });
     expect(await ann.publish(task)).toMatchObject({ duplicate: true });
   });

@@ -308,7 +308,7 @@ describe('duplicates and failures', () => {
       context.progress(60, 'most of it');
       return gate.promise;
     });
-    await hub.publish({ to: 'shared', id: 's1', requester: 'first', keepResult: true });
+    await hub.publish({ to: 'shared', id: 's1', payload: 'x', requester: 'first', keepResult: true });
     const publishArgs = ['task', 'publish', 'shared', 'x', '--id', 's1', '--keep-result', '--wait'];
     const second = terminal();
     const pending = second.run(...publishArgs);
@@ -317,7 +317,7 @@ describe('duplicates and failures', () => {
     expect(await pending).toEqual({
       code: 0,
       stdout: 'for both',
-      stderr: expect.stringContaining('duplicate'),
+      stderr: expect.stringContaining('already in use'),
     });
     expect(JSON.parse((await cli(...publishArgs, '-o', 'json')).stdout)).toMatchObject({
       payload: 'for both',

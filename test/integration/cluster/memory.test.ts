@@ -158,7 +158,7 @@ test("every gateway refuses a capability whose partitions fill their owners' mem
     );
     expect(await refusals(hub, OTHERS)).toEqual([]);
     // A publisher that has lost its acknowledgement needs no room.
-    expect((await hub.publishBatch(tasks('old0', 8))).outcomes.filter(({ error }) => error)).toEqual([]);
+    expect((await hub.publishBatch(tasks('old0', 8, 800))).outcomes.filter(({ error }) => error)).toEqual([]);
   }
 
   memory = 0;

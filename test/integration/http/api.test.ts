@@ -107,8 +107,8 @@ describe('publishing', () => {
   test('a repeated Idempotency-Key attaches to the existing task', async () => {
     const key = { 'idempotency-key': 'once' };
     const first = await http.post('/v1/mailboxes/upper/tasks?wait=1m', 'first', key);
-    const again = await http.post('/v1/mailboxes/upper/tasks?wait=1m', 'second', key);
-    const streamed = await http.post('/v1/mailboxes/upper/tasks', 'third', { ...key, ...EVENTS });
+    const again = await http.post('/v1/mailboxes/upper/tasks?wait=1m', 'first', key);
+    const streamed = await http.post('/v1/mailboxes/upper/tasks', 'first', { ...key, ...EVENTS });
     expect(again.json).toEqual(first.json);
     expect(eventsIn(streamed.text)).toMatchObject([{ event: 'end', data: { result: { text: 'FIRST' } } }]);
   });

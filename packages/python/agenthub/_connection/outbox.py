@@ -1,6 +1,7 @@
 """Keeps tasks, settlements, writes and cancel calls until the broker has answered them."""
 
 import itertools
+import time
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 
@@ -12,6 +13,9 @@ from agenthub._connection.send_queue import ENVELOPE_BYTES, Ack, Item, SendQueue
 from agenthub.v1 import session_pb2
 
 RESOURCE_EXHAUSTED = grpc.StatusCode.RESOURCE_EXHAUSTED.value[0]
+# Tasks that a limit has refused for this long cause a warning, and another one after each `REPEAT_WARNING_S`.
+WARN_AFTER_S = 5
+REPEAT_WARNING_S = 60
 
 
 class Outbox:
@@ -29,6 +33,8 @@ class Outbox:
         self._items: dict[Item, None] = {}
         # None until the welcome, which has the broker's limits.
         self._queue: SendQueue | None = None
+        # For each limit: when it has last refused a task, and when that causes a warning.
+        self._limits: dict[str, tuple[float, float]] = {}
 
     def __len__(self) -> int:
         return len(self._items)
@@ -96,12 +102,25 @@ class Outbox:
                 # After any other refusal, such as UNAVAILABLE, the task may have been stored.
                 item.may_be_stored = refusal.code != RESOURCE_EXHAUSTED
                 retries.setdefault(0 if item.group else refusal.retry_after_ms, []).append(item)
+                if item.kind == "publish" and refusal.limit:
+                    self._warn_if_lasting(refusal)
                 if item.on_retry:
                     item.on_retry()
         for ms, items in retries.items():
             # The tasks of a group wait for the longest delay, to keep their order.
             wait_ms = ms or max(each.retry_after_ms for each in refusal_at.values())
             self._later(wait_ms, partial(self._retry, items, queue))
+
+    def _warn_if_lasting(self, refusal: session_pb2.Refusal) -> None:
+        """A publish waits without a time limit, so its caller would never see the reason."""
+        now = time.monotonic()
+        last, warns_at = self._limits.get(refusal.limit, (now, now + WARN_AFTER_S))
+        if now - last > WARN_AFTER_S + refusal.retry_after_ms / 1000:
+            warns_at = now + WARN_AFTER_S
+        elif now >= warns_at:
+            warns_at = now + REPEAT_WARNING_S
+            log.warning("published tasks wait, because the broker refuses them: %s", refusal.message)
+        self._limits[refusal.limit] = (now, warns_at)
 
     def _retry(self, items: list[Item], queue: SendQueue) -> None:
         # A newer connection sends the items by itself.

@@ -372,7 +372,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'an owner forgets which tasks it has dropped as duplicates': {
     plant: () => replace(RecentDuplicates, 'add', () => undefined),
     simulation: 'clusters',
-    hint: 1,
+    hint: 2,
     plan: { checksDuplicates: true },
   },
   'the status of a task is that of its neighbor in the record': {
