@@ -215,11 +215,11 @@ type Task struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Identifies the task within its mailbox; at most 256 bytes. Publishing the same task again has no effect, so a publish
 	// can be retried. If the caller has chosen the id, a task with another payload or requester is refused with
-	// ALREADY_EXISTS and the field `task.id`, until at least ten minutes after the first has ended. If empty, the broker
-	// generates one.
+	// ALREADY_EXISTS and the field `task.id`, until at least ten minutes after the first has ended. Any requester may
+	// repeat a task with `keep_result`. If empty, the broker generates one.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The mailbox, at most 256 bytes: an agent id (`planner`), a capability that workers compete for (`type:<task
-	// type>`), or `*`, which sends a copy to every agent whose own mailbox has a worker or a listener.
+	// type>`), or `*`, which sends a copy to every agent whose own mailbox has a worker or a consuming listener.
 	To string `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
 	// The kind of work, at most 256 bytes. Filters, metrics and placement rules refer to it.
 	Type string `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
@@ -255,7 +255,8 @@ type Task struct {
 	TtlMs int64 `protobuf:"varint,16,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// Also stores the result under the task's id for the retention time of results, so that a client that publishes the
 	// id again, for example after a crash, can get the same result from `GetTask`. Requires a requester. A result of more
-	// than 3 MiB can't be kept: the task fails, and the requester gets the payload with the error.
+	// than 3 MiB must be an upload, which the SDKs make by themselves. Otherwise the task fails, and the requester gets
+	// the payload with the error.
 	KeepResult bool `protobuf:"varint,17,opt,name=keep_result,json=keepResult,proto3" json:"keep_result,omitempty"`
 	// Makes the task a schedule. The schedule stays in its mailbox, delayed until its next occurrence, and is never
 	// delivered. Each occurrence creates an ordinary task with the same content, whose id is the schedule's id, `@`, and

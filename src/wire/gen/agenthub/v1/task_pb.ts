@@ -24,8 +24,8 @@ export type Task = Message<"agenthub.v1.Task"> & {
   /**
    * Identifies the task within its mailbox; at most 256 bytes. Publishing the same task again has no effect, so a publish
    * can be retried. If the caller has chosen the id, a task with another payload or requester is refused with
-   * ALREADY_EXISTS and the field `task.id`, until at least ten minutes after the first has ended. If empty, the broker
-   * generates one.
+   * ALREADY_EXISTS and the field `task.id`, until at least ten minutes after the first has ended. Any requester may
+   * repeat a task with `keep_result`. If empty, the broker generates one.
    *
    * @generated from field: string id = 1;
    */
@@ -33,7 +33,7 @@ export type Task = Message<"agenthub.v1.Task"> & {
 
   /**
    * The mailbox, at most 256 bytes: an agent id (`planner`), a capability that workers compete for (`type:<task
-   * type>`), or `*`, which sends a copy to every agent whose own mailbox has a worker or a listener.
+   * type>`), or `*`, which sends a copy to every agent whose own mailbox has a worker or a consuming listener.
    *
    * @generated from field: string to = 2;
    */
@@ -143,7 +143,8 @@ export type Task = Message<"agenthub.v1.Task"> & {
   /**
    * Also stores the result under the task's id for the retention time of results, so that a client that publishes the
    * id again, for example after a crash, can get the same result from `GetTask`. Requires a requester. A result of more
-   * than 3 MiB can't be kept: the task fails, and the requester gets the payload with the error.
+   * than 3 MiB must be an upload, which the SDKs make by themselves. Otherwise the task fails, and the requester gets
+   * the payload with the error.
    *
    * @generated from field: bool keep_result = 17;
    */
