@@ -69,8 +69,7 @@ export class TaskRunner<Broker extends BrokerClient = BrokerClient> {
             ? await this.storedResult(broker, { id, mailbox }, info)
             : ((await observe(broker, info, waiter)) ??
               (await follow(broker, { id, mailbox }, { ...waiter, signal }))));
-        if (reached && 'outcome' in reached && reached.payload.length > 0)
-          broker.releaseResult?.({ id, mailbox });
+        if (reached && 'outcome' in reached && !reached.uploaded) broker.releaseResult?.({ id, mailbox });
         if (reached !== undefined) return reached;
       } catch (error) {
         // The task is published, and an error that invites a retry would make the model publish it again.
