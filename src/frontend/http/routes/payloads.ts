@@ -35,7 +35,8 @@ export function addPayloadRoutes(app: App): void {
       const found = await (part === 'result'
         ? getTaskWithOutput(client, query, env.signal)
         : client.getTask(query));
-      if (part === 'result') requireSuccess(found);
+      // A caller that may not read the result gets none of these.
+      if (part === 'result' && (found.result ?? found.record)) requireSuccess(found);
       const whole = wholeOf(found, part);
       if (!whole) throw new HubError('not_found', MISSING[part]);
       if (whole.payloadRef) await sendLarge(env, client, whole.payloadRef);
