@@ -16,7 +16,8 @@ import { SURVIVOR_LEVEL } from '../../../wire/feature-level.ts';
 import type { ResultOutcome } from '../../../wire/native/tasks/result.ts';
 import { neverPublished, readTaskParent } from '../../../wire/native/tasks/task-parent.ts';
 import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
-import { entryBody, entryFlags } from '../../../wire/records/entry.ts';
+import { hasNoReply } from '../../../wire/native/tasks/no-reply.ts';
+import { entryBody } from '../../../wire/records/entry.ts';
 import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
 import type { TaskName } from '../../../core/task-name.ts';
 import type { TaskEnded } from '../../../wire/records/tree-message.ts';
@@ -182,8 +183,7 @@ export class TreeWriter {
     if (replays > 0 && given.replays !== replays) throw parentEnded(child.parent);
     this.fields.read(body, 0, body.length);
     // A task with `no_reply` keeps its result for its own client, and not for its parent.
-    const isForParent = given.privateId || (entryFlags(child.entry, 0) & Flag.wantsResult) !== 0;
-    const keepsResult = this.fields.keepResult && isForParent;
+    const keepsResult = this.fields.keepResult && !hasNoReply(body);
     const node = {
       ...child.node,
       number: ledger.nodes.length + 1,
