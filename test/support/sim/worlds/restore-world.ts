@@ -106,6 +106,8 @@ function restore(world: World, { exported, source }: BackupEntry): void {
   history.acked = true;
   // The requester of a dead letter may have taken the result before the backup.
   history.purgeRequested = exported.deadReason !== '';
+  // An ancestor may fail after the restore, which cancels its sub-tasks.
+  history.cancelRequested ||= history.fields.parent?.detached === false;
   // No model of the restored trees says when a root keeps the failure of a sub-task from its requester.
   history.mayLoseFailure = history.fields.keepResult && history.fields.parent !== undefined;
 }
