@@ -1,5 +1,6 @@
 import type { Call } from '../call.ts';
 import { ENDED, ENDINGS, STATES } from '../life.ts';
+import { mark } from '../markers.ts';
 import type { Aim, Operation, Options } from '../operation.ts';
 import { http, webhook } from '../transports.ts';
 import { ANSWERERS, answering, EVENTS, searching, sendingEarly } from './rows.ts';
@@ -28,12 +29,18 @@ export const HTTP: readonly Operation[] = [
     headers: streamed,
     shows: `${own.shows} output stepError`,
   }),
-  route(`POST ${MAILBOX}/tasks?wait=5s`, 'events', {
-    variant: 'a known id',
-    on: [...ENDED, 'asking'],
-    headers: keyed,
-    except: { peer: '?', clerk: '-', operator: '-', tenant: 'skip' },
-  }),
+  {
+    ...route(`POST ${MAILBOX}/tasks?wait=5s`, 'events', {
+      variant: 'a known id',
+      on: [...ENDED, 'asking'],
+      except: { peer: '?', clerk: '-', operator: '-', tenant: 'skip' },
+    }),
+    call: (aim) =>
+      send(aim, `POST ${MAILBOX}/tasks?wait=5s&requester={requester}`, {
+        headers: keyed,
+        body: mark('payload', aim.task),
+      }),
+  },
   route(`POST ${MAILBOX}/tasks`, 'events', {
     variant: 'the events of a known id',
     on: ENDED,
