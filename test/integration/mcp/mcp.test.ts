@@ -128,7 +128,9 @@ test('repeat_task accepts the same schedule twice, but not the id of an ordinary
   await call('repeat_task', { ...task, task_id: 'yearly' });
   expect(await call('repeat_task', { ...task, task_id: 'yearly' })).toMatch(/^Task yearly is scheduled/);
   await hub.publish({ to: 'crier', id: 'taken' });
-  expect(await call('repeat_task', { ...task, task_id: 'taken' })).toMatch(/^error: nothing was scheduled/);
+  expect(await call('repeat_task', { ...task, task_id: 'taken' })).toMatch(
+    /^error: task taken in crier has another payload/,
+  );
 });
 
 test('get_result returns the result of a slow task, any number of times', async () => {

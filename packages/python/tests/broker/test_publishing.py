@@ -19,7 +19,7 @@ def test_the_ack_says_whether_an_id_was_in_use(hub, mailbox):
 
 
 def test_the_ack_of_a_split_batch_reports_duplicates_for_each_task(hub, mailbox):
-    hub.publish(mailbox, id="used").result(TIMEOUT_S)
+    hub.publish(mailbox, bytes(FRAME_BYTES // 3), id="used").result(TIMEOUT_S)
     tasks = [task(mailbox, bytes(FRAME_BYTES // 3), id=name) for name in ("new", "", "", "used")]
     ack = hub.publish_batch([*tasks, task("*", id="broadcast")]).result(TIMEOUT_S)
     assert [ack.is_duplicate(index) for index in range(5)] == [False, False, False, True, None]
