@@ -25,6 +25,9 @@ const SEVERAL_SERVERS: [string, object][] = [
 const JWT = { issuer: 'https://id.example.org', jwksUrl: 'https://id.example.org/keys' };
 const POLICY = { secretName: 'policy' };
 
+/** The API server has stored the default of the release's CRD. */
+const stored = (spec) => ({ ...spec, durability: { sync: 'interval', ...spec.durability } });
+
 function revisionsOf({ children }: Snapshot): Record<string, string | undefined> {
   const sets = children.filter(({ kind }) => kind === 'StatefulSet') as StatefulSetObject[];
   return Object.fromEntries(sets.map((set) => [set.metadata.name, templateRevision(set)]));
@@ -47,7 +50,7 @@ describe(`a cluster of ${release.name}`, () => {
     const released = (await import(release.path('test/operator/plan/running-cluster.ts'))) as typeof Running;
     const { children, pods, natsPods } = released.runningCluster(spec);
     // The release's fixture omits a field that its brokers report.
-    return withBrokers({ ...runningCluster(spec), children, pods, natsPods }, ({ reports }) => ({
+    return withBrokers({ ...runningCluster(stored(spec)), children, pods, natsPods }, ({ reports }) => ({
       reports: { ...reports, capacity: { ...reports.capacity!, liveBrokers: [] } },
     }));
   }
@@ -79,7 +82,7 @@ describe(`a cluster of ${release.name}`, () => {
   );
 
   test('with an issuer that new brokers refuse is reported and scaled, and gets no other image', async () => {
-    const spec = { auth: { jwt: JWT }, autoscaling: { mode: 'Manual' } };
+    const spec = stored({ auth: { jwt: JWT }, autoscaling: { mode: 'Manual' } });
     const released = await releasedCluster(spec);
     const before = withBrokers(released, () => ({ configMaps: [brokerConfigOf(released)] }));
     const brokersOf = (changes: object) =>

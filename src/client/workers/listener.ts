@@ -39,7 +39,7 @@ export class Listener implements Receiver {
   }
 
   /** Subscribes. Rejects with the broker's refusal. */
-  async attach(types: readonly string[], agent: string, consume: boolean): Promise<void> {
+  async attach(types: readonly string[], agent: string, consume = false): Promise<void> {
     const spec = { mailbox: this.mailbox, window: 0, types, listener: true, consume, agent };
     const { attachment, attached } = this.session.attachments.attach(spec, this);
     this.attachment = attachment;
