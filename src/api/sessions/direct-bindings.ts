@@ -110,7 +110,8 @@ export class DirectBindings {
 
   private bind(reader: Reader, agent: string, shard: number): void {
     const { broker, session, table } = this;
-    if (this.count === MAX_BINDINGS) return;
+    // A held task may be routed after its session has ended, and a resumed session has the same id.
+    if (this.count === MAX_BINDINGS || broker.sessions.getLocal(session.id) !== session) return;
     const { attachment } = reader;
     const number = table.assignNumber(attachment.number);
     const spec = { ...attachment.spec, number, window: attachment.window };
