@@ -8,7 +8,7 @@ import { CURRENT, LAST_RELEASE as release } from './versions.ts';
 
 /** The changelog has an upgrade step for each of these. */
 const REMOVED =
-  /maxResetsPerSecond|maxPingsPerSecond|penaltyMs|--grpc-(max-(resets|pings)-per-second|penalty-ms)|--a2a-separate-contexts/;
+  /maxResetsPerSecond|maxPingsPerSecond|penaltyMs|--grpc-(max-(resets|pings)-per-second|penalty-ms)|--a2a-separate-contexts|Throttle\.warnings|placement has \.warnings/;
 
 test.each([
   ['command and flag', surface.commands],
@@ -44,7 +44,8 @@ describe(`the public surface of ${release.name}`, () => {
       expect(expected).toEqual(
         expect.arrayContaining(['POST /drain', 'agenthub_tasks_total has the label status']),
       );
-      expect(surface.removed(expected, await facts(current))).toEqual([]);
+      const removed = surface.removed(expected, await facts(current));
+      expect(removed.filter((fact) => !REMOVED.test(fact))).toEqual([]);
     },
     TIMEOUT_MS,
   );

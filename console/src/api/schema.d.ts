@@ -3421,6 +3421,8 @@ export interface operations {
             query?: {
                 /** @description A task token, for clients that can send no header, such as `EventSource`. */
                 token?: string;
+                /** @description With `false`, a task that has not succeeded returns the payload of its failure. Default: 409. */
+                ifSucceeded?: boolean;
             };
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */

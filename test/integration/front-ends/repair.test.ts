@@ -165,6 +165,7 @@ test('the result of a failed task downloads as an error, until a replay has succ
   const result = `${base}/tasks/a/result`;
   const detail = expect.stringMatching(/has failed: .*not a number/);
   expect((await http.get(result)).json).toMatchObject({ status: 409, detail });
+  expect(await http.get(`${result}?ifSucceeded=false`)).toMatchObject({ status: 200, text: '' });
   const printed = await cli('task get a --mailbox download --raw result');
   expect(printed).toMatchObject({ code: 3, stdout: '', stderr: expect.stringContaining('not a number') });
   await cli('dead replay download a --from model --confirm');

@@ -15,7 +15,7 @@ import { authenticateForTask } from '../authentication.ts';
 import type { App, Bindings } from '../context.ts';
 import { releaseAfter } from '../delivered-result.ts';
 import { taskDocument } from '../documents/task.ts';
-import { commonHeaders, taskPath } from '../parameters.ts';
+import { boolean, commonHeaders, taskPath } from '../parameters.ts';
 import { PROBLEMS } from '../responses.ts';
 import { tokenQuery } from './task.ts';
 
@@ -35,8 +35,10 @@ export function addPayloadRoutes(app: App): void {
       const found = await (part === 'result'
         ? getTaskWithOutput(client, query, env.signal)
         : client.getTask(query));
+      const options = req.valid('query');
+      const acceptsFailure = 'ifSucceeded' in options && options.ifSucceeded === false;
       // A caller that may not read the result gets none of these.
-      if (part === 'result' && (found.result ?? found.record)) requireSuccess(found);
+      if (part === 'result' && !acceptsFailure && (found.result ?? found.record)) requireSuccess(found);
       const whole = wholeOf(found, part);
       if (!whole) throw new HubError('not_found', MISSING[part]);
       if (whole.payloadRef) await sendLarge(env, client, whole.payloadRef);
@@ -137,6 +139,14 @@ const bytesHeaders = z.object({
 
 const BYTES = { 'application/octet-stream': { schema: { type: 'string', format: 'binary' } } } as const;
 
+const resultQuery = tokenQuery.extend({
+  ifSucceeded: boolean
+    .optional()
+    .describe(
+      'With `false`, a task that has not succeeded returns the payload of its failure. Default: 409.',
+    ),
+});
+
 function routeOf(part: Part) {
   return createRoute({
     method: 'get',
@@ -146,7 +156,7 @@ function routeOf(part: Part) {
     summary: `Download the ${part} of a task`,
     description: 'A response that is shorter than its `Content-Length` has failed.',
     middleware: [authenticateForTask] as const,
-    request: { params: taskPath, query: tokenQuery, headers: rangeHeaders },
+    request: { params: taskPath, query: part === 'result' ? resultQuery : tokenQuery, headers: rangeHeaders },
     responses: {
       200: {
         description: 'The bytes. The task has their content type.',
