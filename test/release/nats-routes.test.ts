@@ -8,7 +8,11 @@ import { LocalCluster, SERVERS } from '../support/operator/local-cluster.ts';
 import { OPEN_ROUTES_RELEASE } from './versions.ts';
 
 test(`the servers of ${OPEN_ROUTES_RELEASE.name} get a password under load, and a foreign server loses its routes`, async () => {
-  await using hub = new LocalCluster({ shards: 4, pools: [{ name: 'default', maxReplicas: 2 }] });
+  await using hub = new LocalCluster({
+    shards: 4,
+    pools: [{ name: 'default', maxReplicas: 2 }],
+    durability: { sync: 'interval' },
+  });
   hub.planner = (await import(OPEN_ROUTES_RELEASE.path('operator/plan/plan.ts'))).plan;
   hub.reconcile();
   await hub.start(...SERVERS);

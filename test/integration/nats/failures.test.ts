@@ -255,6 +255,7 @@ test.each([
     const cluster = await startCluster(full, 2, {
       shards: 2,
       nats: { servers: full.url, streamPrefix: 'full', ...nats },
+      history: { enabled: false },
     });
     await until(() => cluster.served.join() === '1,1');
     const [one, two] = cluster.brokers as [TestBroker, TestBroker];
@@ -298,7 +299,11 @@ test.each([
 );
 
 test('a full server is reported, although its account has no limit', async () => {
-  const broker = await start({ ...on(await serve({ maxStore: 4 * 2 ** 20 }), 'n'), shards: 1 });
+  const broker = await start({
+    ...on(await serve({ maxStore: 4 * 2 ** 20 }), 'n'),
+    shards: 1,
+    history: { enabled: false },
+  });
   const hub = await hubOf(broker);
   const refusal = async () => (await hub.publishBatch([{ to: 'absent', payload: LARGE }])).outcomes[0]!.error;
   expect([await refusal(), await logFillOf(broker)]).toEqual([undefined, undefined]);
@@ -531,7 +536,7 @@ describe('a NATS that cannot hold a cluster', () => {
       code: 'precondition',
       message: expect.stringContaining('a stream for each shard, and five more'),
     });
-    await strict.reload(account('max_streams: 5'));
+    await strict.reload(account('max_streams: 7'));
     await expectWorking(await start(on(strict, 'p', asUser)), 'allowed');
   });
 });

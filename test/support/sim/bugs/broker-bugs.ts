@@ -169,7 +169,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(slot, deliveries, 0, counts),
       ),
     simulation: 'worlds',
-    hint: 4,
+    hint: 12,
   },
   'a delay is ignored': {
     plant: () =>
@@ -242,7 +242,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         Object.assign(self, { options: { ...self.options, forward } });
       }),
     simulation: 'worlds',
-    hint: 15,
+    hint: 11,
   },
   'a task that is copied forward loses its attempts': {
     plant: () =>
@@ -336,7 +336,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(mailboxes.slice(1), ...rest),
       ),
     simulation: 'worlds',
-    hint: 4,
+    hint: 7,
   },
   'redriven dead letters keep their attempts': {
     plant: () =>
@@ -408,7 +408,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         self.tasks.flags[args[0]]! |= Flag.lost;
       }),
     simulation: 'worlds',
-    hint: 20,
+    hint: 22,
   },
   'a worker gets all suspects at once': {
     plant: () => replace(PoisonDetector, 'accepts', () => true),

@@ -73,7 +73,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(bytes, undefined, ...rest),
       ),
     simulation: 'clusters',
-    hint: 3,
+    hint: 1,
     plan: only({ pause: 3, isolation: 1, partition: 1 }, { logMs: 20 }),
   },
   'copies of old tasks are not fenced': {
@@ -91,7 +91,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
       );
     },
     simulation: 'clusters',
-    hint: 4,
+    hint: 10,
     plan: only(
       { pause: 3, isolation: 1, partition: 1 },
       { logMs: 20, garbageBytes: 256, maintenanceMs: 100 },
@@ -103,7 +103,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         passed(),
       ),
     simulation: 'clusters',
-    hint: 44,
+    hint: 53,
     plan: only(
       { crash: 1 },
       {
@@ -176,7 +176,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         replace(RelayClient, 'reintroduce', () => undefined),
       ),
     simulation: 'clusters',
-    hint: 1,
+    hint: 3,
     plan: only(
       { cut: 3, partition: 2, noise: 1 },
       { faultPhaseMs: 6000, faultMs: 100, latencyMs: 20, affinity: 'stay' },
@@ -256,7 +256,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
       );
     },
     simulation: 'clusters',
-    hint: 9,
+    hint: 5,
   },
   'a publish is acknowledged before the log has stored it': {
     plant: () =>
@@ -325,7 +325,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 8,
+    hint: 67,
     plan: only({ 'stale reads': 3, 'lost answers': 1, crash: 1, move: 3 }, { faultPhaseMs: 3000 }),
   },
   'a broker keeps outdated placement rules': {
@@ -372,7 +372,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'an owner forgets which tasks it has dropped as duplicates': {
     plant: () => replace(RecentDuplicates, 'add', () => undefined),
     simulation: 'clusters',
-    hint: 2,
+    hint: 3,
     plan: { checksDuplicates: true },
   },
   'the status of a task is that of its neighbor in the record': {

@@ -22,7 +22,7 @@ export const KEY_BUGS: Readonly<Record<string, PlantedBug>> = {
         ({ options }, original, [slot]) => options.state.tasks.state[slot] !== State.leased && original(slot),
       ),
     simulation: 'cluster-keys',
-    hint: 2,
+    hint: 8,
     symptom: /is delivered while \S+ is held/,
   },
   'a key is never freed after an abort': {
@@ -32,13 +32,13 @@ export const KEY_BUGS: Readonly<Record<string, PlantedBug>> = {
         return () => NONE;
       }),
     simulation: 'keys',
-    hint: 5,
+    hint: 4,
     symptom: /timed out waiting until all is done/,
   },
   'a key is freed while its aborted handler is running': {
     plant: () => replace(KeyScheduler, 'aborted', () => {}),
     simulation: 'keys',
-    hint: 8,
+    hint: 4,
     symptom: /is delivered while the aborted/,
   },
   'a fairness key is starved, because a delivery does not use up a turn': {

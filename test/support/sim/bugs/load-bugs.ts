@@ -14,7 +14,7 @@ export const LOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a pinned shard moves because of load': {
     plant: () => replace(ShardBalancer, 'isPinned', () => false),
     simulation: 'load-moves',
-    hint: 1,
+    hint: 2,
     symptom: /a pinned shard moves/,
   },
   'the coordinator ignores load': {

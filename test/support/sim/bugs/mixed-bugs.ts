@@ -49,7 +49,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a new task does not wait for the migrating tasks of its key': {
     plant: () => replace(KeyMigration, 'isMoving', () => false),
     simulation: 'cluster-mixed',
-    hint: 3,
+    hint: 33,
     symptom: /is delivered before the end of .*, which/,
   },
   'a restore forgets the attempts': {
@@ -58,7 +58,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
         original({ ...task, attempts: 0 }),
       ),
     simulation: 'mixed',
-    hint: 12,
+    hint: 14,
     symptom: /arrives changed: attempts/,
   },
   'a migration loses the ledger of a root': {
@@ -70,7 +70,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
         }),
       ),
     simulation: 'cluster-mixed',
-    hint: 21,
+    hint: 33,
     symptom: /arrives changed: stream/,
   },
   'a replayed root keeps its former tree': {

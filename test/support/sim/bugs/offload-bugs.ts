@@ -50,7 +50,7 @@ export const OFFLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'offloading',
-    hint: 6,
+    hint: 1,
     symptom: /is delivered after one that was accepted later/,
   },
   'events are lost if they arrive while a pack is being written': {
@@ -125,7 +125,7 @@ export const OFFLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
         store.unpin();
       }),
     simulation: 'offloading',
-    hint: 38,
+    hint: 14,
     symptom: MISSING_PACK,
   },
   'a pack is deleted although a pending task record needs it': {
@@ -142,7 +142,7 @@ export const OFFLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
         original();
       }),
     simulation: 'cluster-offloading',
-    hint: 3,
+    hint: 18,
     symptom: MISSING_PACK,
   },
   'the packs of a former process are never found': {

@@ -32,7 +32,7 @@ export const RESULT_BUGS: Readonly<Record<string, PlantedBug>> = {
         (self, _, [slot, , , now]) => self.finishSilently(slot, Outcome.moved, now),
       ),
     simulation: 'worlds',
-    hint: 28,
+    hint: 7,
     symptom: /its requester got no result/,
   },
   'a direct result migrates while its session holds it': {

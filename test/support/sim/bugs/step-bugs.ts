@@ -123,7 +123,7 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(...args.with(3, journal.attemptsAtProgress)),
       ),
     simulation: 'steps',
-    hint: 4,
+    hint: 1,
     symptom: /is a dead letter after/,
   },
   'a task with steps goes to an old worker': {
@@ -147,7 +147,7 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a root does not show the question of a descendant': {
     plant: () => replace(QuestionWriter, 'asked', () => undefined),
     simulation: 'steps',
-    hint: 4,
+    hint: 1,
     symptom: NEVER_ENDS,
   },
   'a root shows the question of a descendant twice': {

@@ -109,7 +109,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'streams',
-    hint: 6,
+    hint: 5,
     symptom: /does not find the task|is incomplete/,
   },
 };

@@ -229,7 +229,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a replayed task registers its published cleanup again': {
     plant: () => replace(CleanupWriter, 'has', () => false),
     simulation: 'waits',
-    hint: 2,
+    hint: 1,
     symptom: /is published twice|is registered again/,
   },
   'waits are lost in a migration': inMigration(withoutLaterWaits, 15),
