@@ -85,10 +85,12 @@ export function testHosting(fixture: ConsoleFixture): void {
     expect(json.tasks).toMatchObject([{ payload: { text: 'from the console' } }]);
   });
 
-  test('a search says that the index has a gap after the history was lost', async () => {
+  test('a search says that the index has a gap after a crash', async () => {
     const broker = await start({ data: { log: 'file' } });
+    const files = ['', '-wal'].map((suffix) => join(broker.dir, HISTORY_FILE + suffix));
+    const running = files.map((file) => readFileSync(file));
     await broker.stop();
-    writeFileSync(join(broker.dir, HISTORY_FILE), 'not a database');
+    for (const [index, file] of files.entries()) writeFileSync(file, running[index]);
     await broker.start();
     const page = await fixture.load(`http://127.0.0.1:${broker.embedded.httpPort}/#/tasks`);
     await expectText(
