@@ -1377,8 +1377,8 @@ test('task list omits undelivered results', async () => {
 test('list and ls are synonyms, as are get and show', async () => {
   for (const noun of ['task', 'dead', 'shards'])
     for (const verb of ['ls', 'list']) expect((await hub(noun, verb)).code).toBe(0);
-  expect(await json('task', 'publish', 'fay', 'hello', '--id', 'f1')).toMatchObject({ id: 'f1' });
-  expect(await json('task', 'show', 'f1')).toMatchObject({ id: 'f1', payload: 'hello' });
+  expect(await json('task', 'publish', 'fay', 'hello', '--id', 'shown')).toMatchObject({ id: 'shown' });
+  expect(await json('task', 'show', 'shown')).toMatchObject({ id: 'shown', payload: 'hello' });
   const { stdout } = await hub('task', 'ls', '--help');
   expect(stdout).toMatch(/^Usage: agenthub task list \[options\]/);
 });

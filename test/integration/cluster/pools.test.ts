@@ -499,7 +499,7 @@ describe('two pools', () => {
       expect(stdout).toMatch(/planner/);
       expect(stderr).toMatch(/^warning: the pool eu-west has no broker; .* Its contents are not shown\n$/);
     }
-    expect((await run('task', 'get', 'here')).code).toBe(0);
+    expect((await run('task', 'get', 'here', '--mailbox', 'planner')).code).toBe(0);
     expect((await run('task', 'get', 'there')).stderr).toMatch(/the pool eu-west has no broker; start one/);
   });
 });

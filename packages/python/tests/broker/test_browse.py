@@ -11,7 +11,7 @@ from agenthub import Hub, HubError, task
 def test_get_task_returns_state_cause_payload_and_kept_result(hub, mailbox):
     assert hub.get_task(mailbox, "a").result(TIMEOUT_S) is None
     request = hub.request(mailbox, "text", id="a", keep_result=True, priority="high")
-    hub.publish(mailbox, id="a").result(TIMEOUT_S)
+    hub.publish(mailbox, "text", id="a").result(TIMEOUT_S)
     queued = hub.get_task(mailbox, "a", include_task=True).result(TIMEOUT_S)
     assert (queued.state, queued.waits_for, queued.priority) == ("queued", "no_worker", "high")
     assert (queued.task.text(), queued.result, queued.deadline_ms) == ("text", None, None)
