@@ -1,5 +1,6 @@
 """Delays the new calls and the return of a scope until it has repeated its recorded calls."""
 
+import itertools
 import time
 from collections import Counter
 from collections.abc import Callable
@@ -79,9 +80,11 @@ class CatchUp:
         if call.entry or not call.is_concurrent or not call.record_number:
             return None
         waits = self._journal.wait_records.by_id
-        for due in self.due.by_id.values():
-            if (wait := waits.get(due.id)) and wait.input_numbers and wait.end_number < call.record_number:
-                return due
+        # Another thread may have asked, and not yet have offered the answer to the order.
+        unoffered = (each.id for each in self._turns.order.pending.values() if each.rank is None)
+        for call_id in itertools.chain(self.due.by_id, unoffered):
+            if (wait := waits.get(call_id)) and wait.input_numbers and wait.end_number < call.record_number:
+                return self.due.by_id.get(call_id) or RecordedCall(call_id, "ask", "", "", None)
         return None
 
     def may_be_swapped(self, call: Call) -> bool:

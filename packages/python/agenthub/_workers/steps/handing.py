@@ -55,6 +55,8 @@ async def take_turn(scope: Scope, call: Call, runner: Runner) -> None:
         with lock:
             rank = CANCELLED if call.rank == CANCELLED else call.record_number or LIVE
             scope.turns.offer(call, rank, partial(turn.set_result, None))
+            if call.kind == "wait":
+                scope.catch_up.note_progress()
         try:
             if not turn.done():
                 await runner.wait(turn)
