@@ -1,7 +1,7 @@
 import type { JetStreamManager } from 'nats';
 import { DEFAULT_POOL } from '../../core/placement/pools.ts';
 import { findStream } from '../../nats/requests.ts';
-import type { Logger } from '../../std/logger.ts';
+import { HubError } from '../../std/errors.ts';
 import { streamName } from './provision.ts';
 import type { JetStreamConnection } from './reader.ts';
 import type { OwnPool } from './shard-streams.ts';
@@ -13,12 +13,13 @@ const CLUSTERED_REPLICAS = 3;
 export interface DefaultReplicasOptions {
   readonly prefix: string;
   readonly ownPool?: OwnPool;
-  readonly logger: Logger;
 }
 
 /**
- * The number of replicas if none is configured. An existing log keeps its own: the servers may have no room for more, and
- * a broker that is configured with fewer could not start again.
+ * The number of replicas if none is configured.
+ *
+ * @throws HubError `invalid` if existing streams on a cluster have too few. They are not copied unasked: the servers may
+ * have no room, and a broker that is configured with fewer could not start again.
  */
 export async function defaultReplicas(
   { nats, jsm }: JetStreamConnection,
@@ -26,12 +27,13 @@ export async function defaultReplicas(
 ): Promise<number> {
   if (nats.info?.cluster === undefined) return 1;
   const replicas = (await storedReplicas(jsm, options)) ?? CLUSTERED_REPLICAS;
-  if (replicas < CLUSTERED_REPLICAS)
-    options.logger.warn(
-      { replicas },
-      'the loss of one NATS server can lose or stop the existing streams; set nats.replicas to 3, and they are copied',
-    );
-  return replicas;
+  if (replicas >= CLUSTERED_REPLICAS) return replicas;
+  throw new HubError(
+    'invalid',
+    `NATS is clustered, but stores the log ${options.prefix} on only ${replicas} of its servers, so the loss of one can ` +
+      `lose or stop it; set nats.replicas to ${CLUSTERED_REPLICAS} on all brokers to copy the log, or to ${replicas} to keep that risk`,
+    { field: 'nats.replicas' },
+  );
 }
 
 async function storedReplicas(

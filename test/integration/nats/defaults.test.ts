@@ -2,7 +2,7 @@ import { expect, test } from '@jest/globals';
 import { connect } from '../../../src/client/index.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { TestTerminal } from '../../support/brokers/terminal.ts';
-import { eventually, NatsFixtures, recordingLogger } from '../../support/nats/fixtures.ts';
+import { eventually, NatsFixtures } from '../../support/nats/fixtures.ts';
 import { streamsOf } from '../../support/nats/streams.ts';
 
 const fixtures = new NatsFixtures();
@@ -16,13 +16,11 @@ async function natsCluster() {
     replicaCounts: async () =>
       new Set((await eventually(() => streamsOf(jsm))).map(({ config }) => config.num_replicas)),
     async start(settings: object = {}) {
-      const { logger, lines } = recordingLogger();
       const nats = { servers: urls.join(), ...settings };
-      const broker = new TestBroker({ shards: 2, data: { log: 'jetstream' }, nats }, logger);
+      const broker = new TestBroker({ shards: 2, data: { log: 'jetstream' }, nats });
       fixtures.defer(() => broker.remove());
       await broker.start();
-      const address = `127.0.0.1:${broker.embedded.grpcPort}`;
-      return { broker, address, warnings: lines.filter((line) => line.includes('set nats.replicas to 3')) };
+      return { broker, address: `127.0.0.1:${broker.embedded.grpcPort}` };
     },
   };
 }
@@ -37,12 +35,11 @@ test('serve refuses NATS without nats.sync, and names the cure', async () => {
 
 test('on clustered NATS, all new streams have three replicas', async () => {
   const cluster = await natsCluster();
-  const { warnings } = await cluster.start();
+  await cluster.start();
   expect(await cluster.replicaCounts()).toEqual(new Set([3]));
-  expect(warnings).toEqual([]);
 }, 120_000);
 
-test('streams with one replica keep it until nats.replicas is set, and then keep three', async () => {
+test('streams with one replica are refused until nats.replicas is set, and then keep three', async () => {
   const cluster = await natsCluster();
   const first = await cluster.start({ replicas: 1 });
   {
@@ -51,15 +48,13 @@ test('streams with one replica keep it until nats.replicas is set, and then keep
   }
   await first.broker.stop();
 
-  const unset = await cluster.start();
+  await expect(cluster.start()).rejects.toThrow(/on only 1 of its servers.*set nats.replicas to 3/);
+  await (await cluster.start({ replicas: 1 })).broker.stop();
   expect(await cluster.replicaCounts()).toEqual(new Set([1]));
-  expect(unset.warnings).toHaveLength(1);
-  await unset.broker.stop();
 
   await (await cluster.start({ replicas: 3 })).broker.stop();
-  const { address, warnings } = await cluster.start();
+  const { address } = await cluster.start();
   expect(await cluster.replicaCounts()).toEqual(new Set([3]));
-  expect(warnings).toEqual([]);
   await using hub = await connect({ address });
   const delivered = Promise.withResolvers<string>();
   await hub.work('billing', (task) => delivered.resolve(task.text()));
