@@ -56,6 +56,14 @@ export const ROWS: Readonly<Record<string, BaselineRow>> = {
     figures: ['unary publishes/s', 'broker CPU, µs/call'],
     measure: (rig, version) => saturate(rig, version, (port) => busLoad(port, spanOf(rig, 3500, 3000))),
   },
+  http: {
+    figures: ['requests of 1 KB/s', 'broker CPU, µs/request'],
+    measure: (rig, version) =>
+      saturate(rig, version, (port, httpPort) => {
+        const load = { ...spanOf(rig, 6000, 4000), sdk: version.sdk, port, httpPort };
+        return rig.load((child) => child.call('httpLoad', load));
+      }),
+  },
   relayed: {
     figures: ['relayed tasks/s', 'CPU of three brokers and NATS, µs/task'],
     async measure(rig, version) {
@@ -108,12 +116,12 @@ function spanOf({ quick }: Rig, warmMs: number, measureMs: number): Span {
 function saturate(
   rig: Rig,
   version: Version,
-  load: (port: number) => Promise<LoadResult>,
+  load: (port: number, httpPort: number) => Promise<LoadResult>,
 ): Promise<number[]> {
-  return withVersion(rig, version, {}, async (port, { daemon }) => {
+  return withVersion(rig, version, {}, async (port, { daemon, httpPort }) => {
     const { perSecond, serversUs } = await measured(
       () => daemon.usage().cpuUs,
-      () => load(port),
+      () => load(port, httpPort),
     );
     return [perSecond, serversUs];
   });

@@ -3,6 +3,7 @@ import { nativeLoad } from './batches.ts';
 import type { Recipients } from './broadcast.ts';
 import { Broadcaster } from './broadcast.ts';
 import { attachLoad, fillLoad } from './crowd.ts';
+import { httpLoad } from './http.ts';
 import { Probe } from './probe.ts';
 
 const broadcaster = new Broadcaster();
@@ -11,6 +12,7 @@ const probe = new Probe();
 /** The load generator process. */
 const calls = {
   nativeLoad,
+  httpLoad,
   fillLoad,
   attachLoad,
   attachRecipients: (recipients: Recipients) => broadcaster.attach(recipients),

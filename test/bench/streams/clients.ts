@@ -51,7 +51,8 @@ export function askOverHttp(port: number): Ask {
   };
 }
 
-async function connectTo({ sdk, port }: SdkTarget): Promise<Sdk.Hub> {
+/** Connects with that SDK. */
+export async function connectTo({ sdk, port }: SdkTarget): Promise<Sdk.Hub> {
   const { connect } = (await import(sdk)) as typeof Sdk;
   return connect({ address: `127.0.0.1:${port}`, env: {} });
 }
