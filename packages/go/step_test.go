@@ -338,7 +338,7 @@ func TestStepWithAKeyWarnsIfItsResultCannotBeStored(t *testing.T) {
 
 func TestEarlyInputOfTheWrongTypeIsSkipped(t *testing.T) {
 	m := newKeyedMailbox(t)
-	m.publish(TaskInput{To: m.name, ID: "task", Requester: m.client.agent, Retain: true})
+	m.publish(TaskInput{To: m.name, ID: "task", Retain: true})
 	for _, input := range []any{"many", 40} {
 		if _, err := m.client.Answer(t.Context(), m.name, "task", input, &AnswerOptions{Name: "paid"}); err != nil {
 			t.Fatal(err)

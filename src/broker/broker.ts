@@ -347,7 +347,12 @@ export class Broker {
     }
     this.duplicateCheck = new DuplicateCheck(this.router);
     this.duplicateReporter = new DuplicateReporter(this.router);
-    this.idCheck = new IdCheck(this.router, log, () => this.memory.mark);
+    this.idCheck = new IdCheck(
+      this.router,
+      log,
+      () => this.memory.mark,
+      (mailbox, key) => this.keyMigration.isMoving(mailbox, key),
+    );
     this.sharedLimits = new SharedLimits(this.router, this.shardMap);
     this.keyMigration = new KeyMigration(this.router, this.shardMap, shards);
     this.rejectionCheck = new RejectionCheck(this.router);
@@ -433,7 +438,7 @@ export class Broker {
     this.shards.sync();
     for (const session of this.sessions.values()) session.rebind();
     // The other owners scan when they start delivering.
-    for (const owner of this.owners) if (owner.isDelivering) owner.tasks.migrator.scanAll();
+    for (const owner of this.owners) if (owner.isDelivering) owner.tasks.rulesChanged();
     this.keyMigration.layoutChanged();
     this.becomeReady();
   }

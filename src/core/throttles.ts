@@ -12,9 +12,9 @@ export interface Limit {
   readonly countsCost?: true;
   /** The name under which mailboxes share the limit. Without it, each mailbox has the full limit. */
   readonly shared?: string;
-  /** Set if the limit was written without a name, and {@link shared} is the split capability whose partitions share it. */
+  /** Set if the limit was written without a name, and {@link shared} names the mailbox whose partitions or shards share it. */
   readonly isImplicit?: true;
-  /** The namespace in which the limit was set at run time, or that of the split capability. */
+  /** The namespace in which the limit was set at run time, or that of such a mailbox. */
   readonly namespace?: string;
 }
 
@@ -86,9 +86,9 @@ export class Throttles {
    * The limits of a mailbox, or `undefined` if it has none. Replies are never throttled. Mailboxes with the same name
    * in different namespaces each have the full limit, unless it is shared. The partitions of a capability share it.
    *
-   * @param isSplit whether the mailbox is a capability that now has partitions, and so must count with them
+   * @param isSpread whether the mailbox must count with its partitions, or with itself in another shard
    */
-  of(mailbox: string, isSplit = false): MailboxLimits | undefined {
+  of(mailbox: string, isSpread = false): MailboxLimits | undefined {
     const bare = bareName(mailbox);
     if (this.empty || bare.startsWith('reply:')) return undefined;
     const name = withoutPartition(bare);
@@ -97,9 +97,10 @@ export class Throttles {
     const found = [...this.common.matching(name), ...(own?.index.matching(name) ?? [])];
     const paused = own?.paused.has(name) ?? false;
     if (found.length === 0 && !paused) return undefined;
-    if (name === bare && !isSplit) return { paused, limits: found };
+    if (name === bare && !isSpread) return { paused, limits: found };
     // No name that a user chooses has a colon.
-    const sharing = { shared: name, namespace, isImplicit: true } as const;
+    const shared = name.includes(':') ? name : `agent:${name}`;
+    const sharing = { shared, namespace, isImplicit: true } as const;
     return { paused, limits: found.map((one) => (one.shared === undefined ? { ...one, ...sharing } : one)) };
   }
 

@@ -7,7 +7,7 @@ import { exportTask } from '../../src/broker/queries/backup/task-export.ts';
 import type { CompactionPolicy } from '../../src/broker/owner/log/compactor.ts';
 import { Compactor } from '../../src/broker/owner/log/compactor.ts';
 import { Replayer } from '../../src/broker/owner/log/replay.ts';
-import { NO_LISTENER } from '../../src/broker/owner/log/state-machine.ts';
+import { NO_LISTENER } from '../../src/broker/owner/log/state-listener.ts';
 import { fieldsOf } from '../../src/broker/owner/base/task-fields.ts';
 import { DEFAULT_POOL } from '../../src/core/placement/pools.ts';
 import { ShardState } from '../../src/core/shard/state.ts';
@@ -111,7 +111,7 @@ test.each(CASES)(
     const source = new RandomTasks(options);
     const target = new RandomTasks({ ...options, count: 0 });
     const { ingress, shardMap, log } = target.broker;
-    const importer = new TaskImporter(idKey(log.generation), shardMap);
+    const importer = new TaskImporter(log.generation, shardMap);
     const { state } = source.owner;
     const now = source.cluster.clock.now();
     for (const slot of taskSlots(state)) {

@@ -2899,6 +2899,7 @@ type BackupItem struct {
 	//	*BackupItem_Record
 	//	*BackupItem_Payload
 	//	*BackupItem_Damage
+	//	*BackupItem_EndedIds
 	Item isBackupItem_Item `protobuf_oneof:"item"`
 	// With the secret keys: see `ExportBackupResponse.cluster_id`.
 	ClusterId string `protobuf:"bytes,10,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -3026,6 +3027,15 @@ func (x *BackupItem) GetDamage() string {
 	return ""
 }
 
+func (x *BackupItem) GetEndedIds() []byte {
+	if x != nil {
+		if x, ok := x.Item.(*BackupItem_EndedIds); ok {
+			return x.EndedIds
+		}
+	}
+	return nil
+}
+
 func (x *BackupItem) GetClusterId() string {
 	if x != nil {
 		return x.ClusterId
@@ -3087,6 +3097,11 @@ type BackupItem_Damage struct {
 	Damage string `protobuf:"bytes,9,opt,name=damage,proto3,oneof"`
 }
 
+type BackupItem_EndedIds struct {
+	// Hashes of the ids that publishers have chosen for recently ended tasks of one mailbox. Only at feature level 7.
+	EndedIds []byte `protobuf:"bytes,12,opt,name=ended_ids,json=endedIds,proto3,oneof"`
+}
+
 func (*BackupItem_StartedAtMs) isBackupItem_Item() {}
 
 func (*BackupItem_TaskTokenKeys) isBackupItem_Item() {}
@@ -3104,6 +3119,8 @@ func (*BackupItem_Record) isBackupItem_Item() {}
 func (*BackupItem_Payload) isBackupItem_Item() {}
 
 func (*BackupItem_Damage) isBackupItem_Item() {}
+
+func (*BackupItem_EndedIds) isBackupItem_Item() {}
 
 type UnfinishedErasure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3425,7 +3442,9 @@ type RestoreBackupResponse struct {
 	Initial *InitialRestore `protobuf:"bytes,2,opt,name=initial,proto3" json:"initial,omitempty"`
 	// For `started_at_ms` and `task_token_keys`: which erasures and revocations the user must repeat, and which keys were
 	// left out.
-	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The indexes of the tasks, results, task records and cards that were ignored, because the cluster has or had them.
+	Known         []uint32 `protobuf:"varint,4,rep,packed,name=known,proto3" json:"known,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3477,6 +3496,13 @@ func (x *RestoreBackupResponse) GetInitial() *InitialRestore {
 func (x *RestoreBackupResponse) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *RestoreBackupResponse) GetKnown() []uint32 {
+	if x != nil {
+		return x.Known
 	}
 	return nil
 }
@@ -5450,7 +5476,7 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x12ImportTasksRequest\x12/\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x19.agenthub.v1.ImportedTaskR\x05tasks\"E\n" +
 	"\x13ImportTasksResponse\x12.\n" +
-	"\arefused\x18\x01 \x03(\v2\x14.agenthub.v1.RefusalR\arefused\"\xc8\x03\n" +
+	"\arefused\x18\x01 \x03(\v2\x14.agenthub.v1.RefusalR\arefused\"\xe7\x03\n" +
 	"\n" +
 	"BackupItem\x12$\n" +
 	"\rstarted_at_ms\x18\x01 \x01(\x03H\x00R\vstartedAtMs\x12(\n" +
@@ -5462,6 +5488,7 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x06record\x18\a \x01(\fH\x00R\x06record\x124\n" +
 	"\apayload\x18\b \x01(\v2\x18.agenthub.v1.PayloadPartH\x00R\apayload\x12\x18\n" +
 	"\x06damage\x18\t \x01(\tH\x00R\x06damage\x12\x1d\n" +
+	"\tended_ids\x18\f \x01(\fH\x00R\bendedIds\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\n" +
 	" \x01(\tR\tclusterId\x12O\n" +
@@ -5489,11 +5516,12 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x14RestoreBackupRequest\x12-\n" +
 	"\x05items\x18\x01 \x03(\v2\x17.agenthub.v1.BackupItemR\x05items\x125\n" +
 	"\ainitial\x18\x02 \x01(\v2\x1b.agenthub.v1.InitialRestoreR\ainitial\x12(\n" +
-	"\x10with_erased_data\x18\x03 \x01(\bR\x0ewithErasedData\"\x9a\x01\n" +
+	"\x10with_erased_data\x18\x03 \x01(\bR\x0ewithErasedData\"\xb0\x01\n" +
 	"\x15RestoreBackupResponse\x12.\n" +
 	"\arefused\x18\x01 \x03(\v2\x14.agenthub.v1.RefusalR\arefused\x125\n" +
 	"\ainitial\x18\x02 \x01(\v2\x1b.agenthub.v1.InitialRestoreR\ainitial\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"D\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12\x14\n" +
+	"\x05known\x18\x04 \x03(\rR\x05known\"D\n" +
 	"\x0eInitialRestore\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\"Y\n" +
@@ -5893,6 +5921,7 @@ func file_agenthub_v1_admin_proto_init() {
 		(*BackupItem_Record)(nil),
 		(*BackupItem_Payload)(nil),
 		(*BackupItem_Damage)(nil),
+		(*BackupItem_EndedIds)(nil),
 	}
 	file_agenthub_v1_admin_proto_msgTypes[60].OneofWrappers = []any{
 		(*PlacementRule_Range)(nil),

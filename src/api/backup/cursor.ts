@@ -15,6 +15,7 @@ export const CURSOR = z.discriminatedUnion('stage', [
     shard: natural,
     position: SHARD_POSITION.optional(),
   }),
+  z.object({ stage: z.literal('ids'), shard: natural, position: SHARD_POSITION.optional() }),
   z.object({ stage: z.literal('pending'), shard: natural, position: SHARD_POSITION.optional() }),
   z.object({ stage: z.literal('history'), range: z.object({ after: natural, until: natural }).optional() }),
 ]);

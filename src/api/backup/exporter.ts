@@ -6,6 +6,7 @@ import { json } from '../../broker/rpc/method.ts';
 import { HubError, invalid } from '../../std/errors.ts';
 import { writeCard } from '../../wire/documents/card-document.ts';
 import { writeControls } from '../../wire/documents/controls-document.ts';
+import { FINGERPRINT_LEVEL } from '../../wire/feature-level.ts';
 import type { BackupItem, ExportBackupResponse } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { BackupItemSchema, ExportBackupResponseSchema } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { lossField } from '../../wire/native/store-loss.ts';
@@ -111,6 +112,8 @@ export class Exporter {
         return this.#cards(cursor);
       case 'tasks':
         return this.#tasks(cursor);
+      case 'ids':
+        return this.#ids(cursor);
       case 'pending':
         return this.#pending(cursor);
       case 'history':
@@ -132,12 +135,13 @@ export class Exporter {
 
   async #tasks(cursor: Stage<'tasks'>): Promise<Page> {
     const { shard, passesLeft } = cursor;
-    const { log, shardMap } = this.#sources.broker;
+    const { log, shardMap, cluster } = this.#sources.broker;
     const rulesVersion = shardMap.layout.rules.version;
     // New rules may move any task once more, so as many whole passes must follow this one.
     if (rulesVersion > cursor.rulesVersion)
       return { items: [], next: { ...cursor, rulesVersion, passesLeft: PASSES + 1 } };
-    if (passesLeft === 0) return { items: [], next: { stage: 'pending', shard: 0 } };
+    if (passesLeft === 0)
+      return { items: [], next: { stage: cluster.level < FINGERPRINT_LEVEL ? 'pending' : 'ids', shard: 0 } };
     if (shard === log.shards) return { items: [], next: { ...cursor, shard: 0, passesLeft: passesLeft - 1 } };
     // A root in the last pass is newer than the backup. It would wait forever for sub-tasks that no pass has seen.
     const start = { step: 'tasks', after: cursor.scanned[shard] ?? 0, omitsRoots: passesLeft === 1 } as const;
@@ -145,6 +149,16 @@ export class Exporter {
     if (next.step !== 'scanned') return { items, next: { ...cursor, position: next } };
     const scanned = cursor.scanned.toSpliced(shard, 1, next.until);
     return { items, next: { ...cursor, scanned, shard: shard + 1, position: undefined } };
+  }
+
+  /** The ids follow the tasks, so that they include those of the tasks that have ended before a pass could read them. */
+  async #ids({ stage, shard, position }: Stage<'ids'>): Promise<Page> {
+    if (shard === this.#sources.broker.log.shards) return { items: [], next: { stage: 'pending', shard: 0 } };
+    const { items, next } = await this.#shards.page(shard, position ?? { step: 'ids', part: 0 });
+    return {
+      items,
+      next: next.step === 'scanned' ? { stage, shard: shard + 1 } : { stage, shard, position: next },
+    };
   }
 
   async #pending({ stage, shard, position }: Stage<'pending'>): Promise<Page> {

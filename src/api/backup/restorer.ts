@@ -30,7 +30,9 @@ import type { BackupSources } from './sources.ts';
 /** What the items of one call share. */
 interface Batch {
   readonly items: readonly BackupItem[];
-  readonly writes: Map<string, Promise<void>>;
+  readonly writes: Map<string, Promise<boolean>>;
+  /** The items that were ignored. */
+  readonly known: Set<BackupItem>;
   readonly warnings: Set<string>;
 }
 
@@ -48,7 +50,7 @@ export class Restorer {
     const undone = first ? this.#sources.erasures.undoneBy(startOf(first).getTime()) : [];
     if (undone.length > 0) throw erasedDataRefusal(undone);
     const refused: Refusal[] = [];
-    const batch: Batch = { items, writes: new Map(), warnings: new Set() };
+    const batch: Batch = { items, writes: new Map(), known: new Set(), warnings: new Set() };
     await Promise.all(
       items.map((item, index) =>
         this.#restore(item, batch).catch((error: unknown) =>
@@ -60,11 +62,18 @@ export class Restorer {
     const tasks = items.flatMap(({ item }, index) =>
       item.case === 'task' && !failed.has(index) ? [{ index, task: item.value }] : [],
     );
-    const imported = await this.#sources.bulk.import({ tasks: tasks.map(({ task }) => task) });
+    const imported = await this.#sources.bulk.import(
+      { tasks: tasks.map(({ task }) => task) },
+      {
+        isChecked: () => true,
+        report: (at, isDuplicate) => void (isDuplicate && batch.known.add(items[tasks[at]!.index]!)),
+      },
+    );
     for (const refusal of imported.refused) refused.push({ ...refusal, index: tasks[refusal.index]!.index });
     return create(RestoreBackupResponseSchema, {
       refused: refused.sort((a, b) => a.index - b.index),
       warnings: [...batch.warnings],
+      known: items.flatMap((item, index) => (batch.known.has(item) ? index : [])),
     });
   }
 
@@ -82,9 +91,13 @@ export class Restorer {
       case 'controls':
         return await this.#controls(item.value);
       case 'card':
-        return await this.#card(item.value);
+        if (!(await this.#card(item.value))) batch.known.add(whole);
+        return;
       case 'record':
-        return await this.#record(item.value, batch.writes);
+        if (!(await this.#record(item.value, batch.writes))) batch.known.add(whole);
+        return;
+      case 'endedIds':
+        return await this.#sources.bulk.importIds(item.value);
       case 'task':
       case 'damage':
         return;
@@ -126,18 +139,20 @@ export class Restorer {
     return this.#sources.controls.restore(controls);
   }
 
-  /** A card that the cluster has is newer than the backup. */
-  async #card(document: string): Promise<void> {
+  /** A card that the cluster has is newer than the backup. Resolves with whether the card was added. */
+  async #card(document: string): Promise<boolean> {
     const { cards } = this.#sources;
     const stored = readCard(document);
     if (!stored) throw invalid('card', 'is not the document of a card');
     checkCardMailbox(bareName(stored.mailbox));
     checkCard(stored.card);
-    if (!(await cards.get(stored.mailbox))) await cards.put(stored.mailbox, stored.card);
+    if (await cards.get(stored.mailbox)) return false;
+    await cards.put(stored.mailbox, stored.card);
+    return true;
   }
 
   /** @param writes the last write of this call for each task, which the next one must follow */
-  #record(record: Uint8Array, writes: Map<string, Promise<void>>): Promise<void> {
+  #record(record: Uint8Array, writes: Map<string, Promise<boolean>>): Promise<boolean> {
     const { history } = this.#sources.broker;
     const store = history.records;
     if (!store) throw new HubError('precondition', 'task records need history.enabled');
@@ -146,7 +161,7 @@ export class Restorer {
     if (to === '' || taskId === '') throw invalid('record', 'must have a result with a mailbox and an id');
     checkSealed(readTaskRecord(record).sealed ?? [], to, 'record');
     const key = taskKey({ mailbox: to, id: taskId });
-    const put = (): Promise<void> => putIfNewer(store, to, taskId, storableRecord(history, to, record));
+    const put = (): Promise<boolean> => putIfNewer(store, to, taskId, storableRecord(history, to, record));
     const write = writes.get(key)?.then(put) ?? put();
     writes.set(key, write);
     return write;
@@ -158,8 +173,9 @@ async function putIfNewer(
   mailbox: string,
   id: string,
   record: Uint8Array,
-): Promise<void> {
+): Promise<boolean> {
   const stored = await promised<Uint8Array | undefined>((done) => store.get(mailbox, id, done));
-  if (stored && readTaskRecord(stored).finishedAt >= readTaskRecord(record).finishedAt) return;
+  if (stored && readTaskRecord(stored).finishedAt >= readTaskRecord(record).finishedAt) return false;
   await succeeded((done) => store.put(mailbox, id, record, done));
+  return true;
 }

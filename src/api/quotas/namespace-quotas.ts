@@ -3,7 +3,7 @@ import { Namespaces } from '../../auth/policy/namespaces.ts';
 import { NEAR_SHARE } from '../../broker/base/near-limit.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { BatchAck } from '../../broker/ingress/batch-ack.ts';
-import type { PublishContext } from '../../broker/ingress/ingress.ts';
+import type { PublishContext } from '../../broker/ingress/publish-context.ts';
 import type { Intake } from '../../broker/ingress/tracing.ts';
 import type { Stored } from '../../broker/queries/mailboxes/totals.ts';
 import { storedByNamespace } from '../../broker/queries/mailboxes/totals.ts';

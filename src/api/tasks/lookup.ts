@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../auth/access-control.ts';
 import type { Permissions } from '../../auth/policy/permissions.ts';
 import type { Broker } from '../../broker/broker.ts';
-import type { NewSchedule } from '../../broker/ingress/ingress.ts';
+import type { NewSchedule } from '../../broker/ingress/publish-context.ts';
 import { checkTaskId, taskNotFound } from '../../broker/tasks/views.ts';
 import type { Standing } from '../../core/answerers.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';

@@ -4,7 +4,7 @@ import type { Broker } from '../../broker/broker.ts';
 import type { Refused } from '../../broker/ingress/batch-ack.ts';
 import { BatchAck } from '../../broker/ingress/batch-ack.ts';
 import { durabilityOf, durabilityRefusal } from '../../broker/ingress/durability.ts';
-import type { CallMetadata, PublishContext } from '../../broker/ingress/ingress.ts';
+import type { CallMetadata, PublishContext } from '../../broker/ingress/publish-context.ts';
 import type { Durability } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Ranges } from '../../wire/native/frames/client-frame.ts';
 import { checkAddress } from '../../wire/native/tasks/task-scan.ts';

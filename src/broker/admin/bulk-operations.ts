@@ -1,13 +1,13 @@
 import { create } from '@bufbuild/protobuf';
 import { checkGroupKey } from '../../core/dead-letter-group.ts';
 import { deadMailbox, replyMailbox } from '../../core/mailbox-name.ts';
+import { isBroadcast } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { Log } from '../../log/log.ts';
 import { refusalOf } from '../../obs/internal-errors.ts';
 import type { Clock } from '../../std/clock.ts';
-import { promised } from '../../std/done.ts';
+import { promised, succeeded } from '../../std/done.ts';
 import { HubError, invalid, toHubError } from '../../std/errors.ts';
-import { idKey } from '../../std/hash/id-hash.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import {
   Admin,
@@ -16,11 +16,13 @@ import {
   ReplayDeadLettersResponseSchema,
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import { FINGERPRINT_LEVEL, SURVIVOR_LEVEL } from '../../wire/feature-level.ts';
+import { byPartition, idGroupEntry } from '../../wire/records/id-group.ts';
 import { requireFeature } from '../base/feature-gate.ts';
+import type { DuplicateReports } from '../ingress/batch-ack.ts';
 import { BatchAck } from '../ingress/batch-ack.ts';
 import { hasSurvivors } from '../ingress/extension-check.ts';
 import type { Ingress } from '../ingress/ingress.ts';
-import { TaskImporter } from '../ingress/task-importer.ts';
+import { importedIds, TaskImporter } from '../ingress/task-importer.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { Migrations } from '../queries/migrations.ts';
 import { checkStepReplay, merged } from '../repair/step-replay-messages.ts';
@@ -143,9 +145,12 @@ export class BulkOperations {
   }
 
   /** Appends tasks that were exported from another cluster. */
-  import({ tasks }: Pick<pb.ImportTasksRequest, 'tasks'>): Promise<pb.ImportTasksResponse> {
+  import(
+    { tasks }: Pick<pb.ImportTasksRequest, 'tasks'>,
+    duplicates?: DuplicateReports,
+  ): Promise<pb.ImportTasksResponse> {
     const { broker } = this;
-    const importer = new TaskImporter(idKey(broker.log.generation), broker.shardMap);
+    const importer = new TaskImporter(broker.log.generation, broker.shardMap);
     return new Promise((resolve) => {
       const ack = new BatchAck(tasks.length, ({ refused }) => {
         const refusals = refused.map(({ index, error }) => refusalOf(index, error));
@@ -158,11 +163,28 @@ export class BulkOperations {
           );
           if (broker.cluster.level < SURVIVOR_LEVEL && hasSurvivors(task))
             requireFeature(broker.cluster.level, SURVIVOR_LEVEL, 'extensions');
-          broker.ingress.import(entry, index, ack);
+          broker.ingress.import(entry, index, ack, duplicates);
         } catch (error) {
           ack.refuse(index, toHubError(error));
         }
       }
+    });
+  }
+
+  /** Adds `BackupItem.ended_ids`. At feature level 6, no shard keeps chosen ids. */
+  async importIds(encoded: Uint8Array): Promise<void> {
+    const { cluster, log, shardMap, ingress } = this.broker;
+    if (cluster.level < FINGERPRINT_LEVEL) return;
+    const group = importedIds(encoded, log.generation);
+    const parts = [...byPartition(shardMap, group)].flatMap(([mailbox, part]) => {
+      const imported = { mailbox, type: '', entry: idGroupEntry(part) };
+      const shards = isBroadcast(mailbox) ? [...Array(log.shards).keys()] : [shardMap.shardOf(mailbox)];
+      return shards.map((shard) => ({ shard, imported }));
+    });
+    await succeeded((done) => {
+      const ack = new BatchAck(parts.length, ({ refused }) => done(refused[0]?.error));
+      for (const [index, { shard, imported }] of parts.entries())
+        ingress.importIds(shard, imported, index, ack);
     });
   }
 

@@ -135,9 +135,16 @@ export class TaskAppender {
   }
 
   /** Adds an entry from another cluster. Its outcome goes to item `index` of `ack`. */
-  addImported(shard: number, imported: ImportedEntry, index: number, ack: BatchAck): void {
+  addImported(
+    shard: number,
+    imported: ImportedEntry,
+    index: number,
+    ack: BatchAck,
+    duplicates?: DuplicateReports,
+  ): void {
     const queue = this.reserve(shard, imported.entry.length);
     queue.writer.put(imported);
+    if (duplicates) queue.waiters.checks.push({ ack, index, entry: queue.writer.count - 1, duplicates });
     this.track(queue, index, ack);
   }
 

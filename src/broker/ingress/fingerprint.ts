@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import { GENERATED_NAME_PREFIX } from '../../core/generated-name.ts';
+import { isGeneratedName } from '../../core/generated-name.ts';
 import { bareName } from '../../core/namespace.ts';
 import { SCHEDULE_FINGERPRINT } from '../../core/shard/chosen-ids.ts';
 import { packFingerprint } from '../../core/shard/id-verdict.ts';
@@ -21,7 +21,7 @@ export function fingerprintOf(scan: TaskScan, bytes: Uint8Array, content?: Uint8
     scan.payloadRef?.sha256 ??
     hash('sha256', content ?? bytes.subarray(scan.payloadStart, scan.payloadEnd), 'buffer');
   const requester = bareName(scan.requester);
-  const name = fnv1aText(requester.startsWith(GENERATED_NAME_PREFIX) ? '' : requester);
+  const name = fnv1aText(isGeneratedName(requester) ? '' : requester);
   // A reference that has not been checked yet may have a shorter checksum.
   const [a = 0, b = 0, c = 0, d = 0] = digest;
   const payload = ((a << 24) | (b << 16) | (c << 8) | d) >>> 0;

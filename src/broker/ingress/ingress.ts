@@ -12,9 +12,7 @@ import { HubError, limitReached, toHubError } from '../../std/errors.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
 import { asBuffer, textOf } from '../../wire/codec/bytes.ts';
-import type { PayloadRef } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { BusyPolicy } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import type { EntryHead } from '../../wire/records/entry.ts';
 import type { TextCache } from '../../wire/codec/text-cache.ts';
 import type { Ranges } from '../../wire/native/frames/client-frame.ts';
 import { lineageBytes } from '../../wire/native/tasks/task-lineage.ts';
@@ -26,10 +24,8 @@ import {
   withId,
   taskHash,
 } from '../../wire/native/tasks/task-scan.ts';
-import type { TaskKeys } from '../../wire/native/tasks/task-keys.ts';
 import { partitionKey } from '../../wire/native/tasks/task-keys.ts';
 import { partitionOfTask } from '../../wire/native/tasks/task-partition.ts';
-import type { ReadTaskFields } from '../../wire/native/tasks/task.ts';
 import { TaskReader } from '../../wire/native/tasks/task.ts';
 import { hasTaskState, sessionWords } from '../../wire/records/entry.ts';
 import type { TaskAppenderOptions } from './appender.ts';
@@ -40,7 +36,10 @@ import { isBacklogLimit } from './backlog-limits.ts';
 import { fingerprintOf } from './fingerprint.ts';
 import { HeldTasks } from './held-tasks.ts';
 import type { NamedId } from './id-checks.ts';
-import { idRefusal } from './id-checks.ts';
+import { afterMove, idRefusal } from './id-checks.ts';
+import type { NewSchedule, PublishContext } from './publish-context.ts';
+import type { ChildStatus, PublishedChild } from './published-child.ts';
+import { Room } from './published-child.ts';
 import type { ImportedEntry } from './task-importer.ts';
 import type { KnownIdsQuery } from './refusals.ts';
 import { Refusals } from './refusals.ts';
@@ -77,28 +76,6 @@ export interface Capacity {
   isExact(shard: number): boolean;
 }
 
-/** A valid and authorized sub-task. */
-export interface PublishedChild {
-  /** The serialized task, as it was published. */
-  readonly task: Buffer;
-  readonly fields: ReadTaskFields;
-  readonly head: EntryHead;
-  /** The mailbox or partition that it goes to, and the shard of that. */
-  readonly partition: string;
-  readonly shard: number;
-  readonly room: Room;
-}
-
-/**
- * Whether a sub-task is within all limits. With `overdraft` it is not, but it may exceed them, see `Overdraft`. With
- * `none` it is only looked up in its tree. The numbers are part of an RPC.
- */
-export const Room = { none: 0, enough: 1, overdraft: 2 } as const;
-export type Room = (typeof Room)[keyof typeof Room];
-
-/** `unknown` means that a sub-task has found no room, and is not in its tree. */
-export type ChildStatus = 'created' | 'duplicate' | 'unknown';
-
 /** Options of {@link Ingress}. */
 export interface IngressOptions extends TaskAppenderOptions {
   /** Shared with the owners. */
@@ -115,71 +92,6 @@ export interface IngressOptions extends TaskAppenderOptions {
   readonly createChild: (child: PublishedChild, done: Done<ChildStatus>) => void;
 }
 
-/** The gRPC metadata of a call. */
-export interface CallMetadata {
-  get(name: string): readonly unknown[];
-}
-
-/** A published schedule, which replaces one with the same id. */
-export interface NewSchedule extends TaskName {
-  readonly requester: string;
-}
-
-/** Keeps a publisher from ending the tasks of other requesters with a busy policy or a schedule. */
-export interface PublisherRestrictions {
-  /** Whether the publisher may cancel the tasks of all requesters in this mailbox. */
-  mayManage(mailbox: string): boolean;
-  /** Calls `done` asynchronously, with an error if the schedule must not replace the one with its id. */
-  checkScheduleChange(schedule: NewSchedule, done: (error: HubError | undefined) => void): void;
-}
-
-/** The publisher of a batch: its identity, its permissions and the receivers of the outcomes. */
-export interface PublishContext {
-  /** The metadata of a unary call. Used only for tracing. */
-  readonly metadata?: CallMetadata | undefined;
-  /** The id of the publishing session, or ''. */
-  readonly origin: string;
-  /** Whether the session reads the results of this agent. Default: true. */
-  readonly reads?: ((requester: string) => boolean) | undefined;
-  /** Called with the shard of each task whose result goes to the session. */
-  readonly awaitsResult?: ((requester: string, shard: number) => void) | undefined;
-  /** The namespace that all names in the tasks must belong to. */
-  readonly namespace: string;
-  /** Authorizes each task. Returns an error if the publisher may not publish the task. */
-  readonly guard: (mailbox: string, type: string, requester: string) => HubError | undefined;
-  /** Throws unless the publisher may create sub-tasks of the tasks in this mailbox. */
-  readonly requireParent: (mailbox: string) => void;
-  /** Default: the publisher may manage all mailboxes. */
-  readonly restrictions?: PublisherRestrictions | undefined;
-  /** The check that must precede the append of a task, if any. It resolves with an error if the id is not free. */
-  readonly idCheckOf?: ((index: number) => (() => Promise<HubError | undefined>) | undefined) | undefined;
-  /** Whether the publisher has chosen the id of a task. Default: all ids are generated. */
-  readonly isChosen?: ((index: number) => boolean) | undefined;
-  /** For a single task whose payload has several encodings: the canonical one, by which a repeat is recognized. */
-  readonly content?: Uint8Array | undefined;
-  /** Checks that a schedule for a split capability stays in its partition. `done` is called asynchronously. */
-  readonly checkScheduleKey?:
-    | ((schedule: TaskName, keys: TaskKeys, done: (error: HubError | undefined) => void) => void)
-    | undefined;
-  /** Checks the upload of a task for that mailbox. `done` is called asynchronously. */
-  readonly claimPayload: (ref: PayloadRef, to: string, done: (error: HubError | undefined) => void) => void;
-  /**
-   * Returns an error if the publisher has reached a limit. A task that is already in the log is acknowledged anyway.
-   */
-  readonly refusal?: ((index: number, isSubtask?: boolean) => HubError | undefined) | undefined;
-  readonly ack: BatchAck;
-  /** Counts each task for the session balancer. */
-  readonly traffic?: { record(shard: number): void; recordSplit(): void } | undefined;
-  /** Is told of each task for a split capability. */
-  readonly suggestions?: { record(mailbox: string, taskBytes: number): void } | undefined;
-  /** Called for each task without an id, with the id that it was assigned. */
-  readonly assigned: (index: number, id: string) => void;
-  /** Called for each broadcast, with the number of recipients. */
-  readonly recipients: (index: number, count: number) => void;
-  /** Default: no task is checked. */
-  readonly duplicates?: DuplicateReports | undefined;
-}
-
 interface ChildId extends NamedId {
   readonly shard: number;
 }
@@ -189,6 +101,8 @@ interface PendingChecks {
   readonly schedule: NewSchedule | undefined;
   readonly split: TaskName | undefined;
   readonly child: ChildId | undefined;
+  /** Whether it has a chosen id that its shard may not have got yet from another one. */
+  readonly awaitsIds: boolean;
 }
 
 /** Accepts tasks: validates and authorizes them, finds their shard, checks its capacity, and has them appended. */
@@ -265,7 +179,7 @@ export class Ingress {
   }
 
   /** Appends an entry from another cluster, if there is room. Its outcome goes to item `index` of `ack`. */
-  import(imported: ImportedEntry, index: number, ack: BatchAck): void {
+  import(imported: ImportedEntry, index: number, ack: BatchAck, duplicates?: DuplicateReports): void {
     const { capacity, shardMap, taskBytes } = this.options;
     const { mailbox, entry } = imported;
     const maxBytes = hasTaskState(entry) ? MAX_TASK_WITH_EVENTS_BYTES : taskBytes;
@@ -277,7 +191,22 @@ export class Ingress {
       capacity.logFull(shard, this.appender.waitingBytesOf(shard)) ??
       capacity.full(shard, mailbox);
     if (full) this.refusals.refuse(ack, index, full);
-    else this.appender.addImported(shard, imported, index, ack);
+    else this.appender.addImported(shard, imported, index, ack, duplicates);
+  }
+
+  /** Like {@link import}, for the ids of ended tasks. */
+  importIds(shard: number, imported: ImportedEntry, index: number, ack: BatchAck): void {
+    const { capacity, idChecks } = this.options;
+    // The answer says whether the shard has room.
+    idChecks().check(shard, 0, [], (error, _verdicts) => {
+      const full =
+        error ??
+        capacity.closed() ??
+        capacity.logFull(shard, this.appender.waitingBytesOf(shard)) ??
+        idChecks().full(shard);
+      if (full) this.refusals.refuse(ack, index, full);
+      else this.appender.addImported(shard, imported, index, ack);
+    });
   }
 
   private beginBatch({ namespace, origin }: PublishContext): void {
@@ -308,7 +237,9 @@ export class Ingress {
       const schedule = this.restrictedSchedule(bytes, context);
       const split = this.splitSchedule(bytes, context);
       const child = scan.parent && this.hasChosenId(index, context) ? this.childId(bytes) : undefined;
+      const awaitsIds = this.awaitsIds(index, context);
       if (
+        awaitsIds ||
         scan.payloadRef ||
         schedule ||
         split ||
@@ -316,7 +247,13 @@ export class Ingress {
         context.idCheckOf?.(index) ||
         this.held.has(context.origin, scan.mailbox)
       )
-        this.hold(Buffer.from(bytes.subarray(start, end)), { schedule, split, child }, index, context, limit);
+        this.hold(
+          Buffer.from(bytes.subarray(start, end)),
+          { schedule, split, child, awaitsIds },
+          index,
+          context,
+          limit,
+        );
       else this.admit(bytes, start, end, index, context, limit);
     } catch (error) {
       this.refusals.refuse(context.ack, index, toHubError(error));
@@ -346,7 +283,7 @@ export class Ingress {
    */
   private hold(
     task: Buffer,
-    { schedule, split, child }: PendingChecks,
+    { schedule, split, child, awaitsIds }: PendingChecks,
     index: number,
     context: PublishContext,
     limit: HubError | undefined,
@@ -372,9 +309,19 @@ export class Ingress {
     const checkSchedule = (error: HubError | undefined): void =>
       schedule && !error ? context.restrictions?.checkScheduleChange(schedule, checkKey) : checkKey(error);
     if (child) return this.checkChildId(child, checkSchedule);
-    const checkId = context.idCheckOf?.(index);
-    if (checkId) void checkId().then(checkSchedule);
-    else checkSchedule(undefined);
+    const checkId = (error: HubError | undefined): void => {
+      const check = error ? undefined : context.idCheckOf?.(index);
+      if (check) void check().then(checkSchedule);
+      else checkSchedule(error);
+    };
+    if (awaitsIds) afterMove(this.options.idChecks(), this.options.clock, mailbox, checkId);
+    else checkId(undefined);
+  }
+
+  private awaitsIds(index: number, context: PublishContext): boolean {
+    const { head, parent, mailbox } = this.scan;
+    if (this.options.shardMap.neverHadRules || head.kind !== Kind.task || parent) return false;
+    return this.hasChosenId(index, context) && this.options.idChecks().areMoving(mailbox);
   }
 
   /** Whether the current task gets a fingerprint. The tree alone decides about an id that a parent has derived. */
@@ -392,7 +339,13 @@ export class Ingress {
     const name = { mailbox: scan.mailbox, id: textOf(bytes, scan.idStart, scan.idEnd) };
     const partition = partitionOfTask(shardMap, key, { ...name, keys: scan.keys });
     const hash = taskHash(key, partition, name.id);
-    return { ...name, hash, fingerprint: fingerprintOf(scan, bytes), shard: shardMap.shardOf(partition) };
+    return {
+      ...name,
+      hash,
+      fingerprint: fingerprintOf(scan, bytes),
+      wantsResult: this.wantsResult,
+      shard: shardMap.shardOf(partition),
+    };
   }
 
   /** Checks the id of a sub-task before its tree has it. After a refusal, the sub-task is only looked up there. */
@@ -437,7 +390,11 @@ export class Ingress {
   private chosenId(bytes: Uint8Array): NamedId {
     const { head, mailbox, idStart, idEnd } = this.scan;
     const name = { mailbox: withoutPartition(mailbox), id: textOf(bytes, idStart, idEnd) };
-    return { ...name, hash: head.hash.slice(), fingerprint: head.fingerprint };
+    return { ...name, hash: head.hash.slice(), fingerprint: head.fingerprint, wantsResult: this.wantsResult };
+  }
+
+  private get wantsResult(): boolean {
+    return (this.scan.head.flags & Flag.wantsResult) !== 0;
   }
 
   /** Reads a task into {@link scan}. Throws if it is invalid, or if the publisher may not publish it. */
@@ -626,17 +583,14 @@ export class Ingress {
   }
 
   private confinementRefusal(shard: number): HubError | undefined {
-    const { head, requester } = this.scan;
-    return head.flags & Flag.wantsResult
-      ? requesterRefusal(this.options.shardMap, shard, requester)
-      : undefined;
+    return this.wantsResult ? requesterRefusal(this.options.shardMap, shard, this.scan.requester) : undefined;
   }
 
   /** Takes the place of another limit on the backlog, because it names the cause. */
   private unreadFull(limit: HubError | undefined): HubError | undefined {
     if (limit && !isBacklogLimit(limit)) return undefined;
-    const { head, mailbox, requester } = this.scan;
-    return this.options.capacity.unreadFull(mailbox, head.flags & Flag.wantsResult ? requester : '');
+    const { mailbox, requester } = this.scan;
+    return this.options.capacity.unreadFull(mailbox, this.wantsResult ? requester : '');
   }
 
   private recordsFull(shard: number): HubError | undefined {

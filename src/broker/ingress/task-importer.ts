@@ -12,13 +12,14 @@ import {
   WEBHOOKS_NAMESPACE,
 } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
+import { SCHEDULE_FINGERPRINT } from '../../core/shard/chosen-ids.ts';
 import { cleanupBytes, MAX_CLEANUP_BYTES } from '../../core/shard/cleanups.ts';
 import type { DeadLetterInfo, DeadLetterReason } from '../../core/shard/state.ts';
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import { Flag, Kind } from '../../core/shard/task-table.ts';
 import { HubError, invalid } from '../../std/errors.ts';
 import type { IdKey } from '../../std/hash/id-hash.ts';
-import { hashId } from '../../std/hash/id-hash.ts';
+import { hashId, idKey } from '../../std/hash/id-hash.ts';
 import { asBuffer, textOf } from '../../wire/codec/bytes.ts';
 import { TextCache } from '../../wire/codec/text-cache.ts';
 import type { ImportedTask } from '../../wire/gen/agenthub/v1/admin_pb.ts';
@@ -38,13 +39,18 @@ import {
 import type { EntryHead } from '../../wire/records/entry.ts';
 import { encodeEntry, resultHead, sessionWords } from '../../wire/records/entry.ts';
 import { writeFailure } from '../../wire/records/failure-text.ts';
+import type { IdGroup } from '../../wire/records/id-group.ts';
+import { decodeIdGroup } from '../../wire/records/id-group.ts';
 import { movedEntry } from '../../wire/records/moved-entry.ts';
 import { decodeExtensions } from '../../wire/records/task-snapshot.ts';
+import { decodeOrError } from '../owner/log/record-check.ts';
 import { checkExtensions, checkKeptLedger } from './extension-check.ts';
 
 const DEAD = deadMailbox('');
 const REPLY = replyMailbox('');
 const SESSION = /^([0-9a-f]{16})?$/;
+/** See `exportTask`. */
+const RESULT_ID = /^(.*)\/(\d+(?:-\d+){3})$/;
 
 /** The log entry for a task, dead letter or result that is imported from another cluster. */
 export interface ImportedEntry {
@@ -55,15 +61,17 @@ export interface ImportedEntry {
 
 /** Validates exported tasks and converts them into entries for this cluster's log. */
 export class TaskImporter {
+  private readonly generation: string;
   private readonly key: IdKey;
   private readonly shardMap: ShardMap;
   private readonly scan: TaskScan;
 
-  /** @param key the log's key for id hashes */
-  constructor(key: IdKey, shardMap: ShardMap) {
-    this.key = key;
+  /** @param generation that of this cluster's log */
+  constructor(generation: string, shardMap: ShardMap) {
+    this.generation = generation;
+    this.key = idKey(generation);
     this.shardMap = shardMap;
-    this.scan = new TaskScan(key, new TextCache(1024), true);
+    this.scan = new TaskScan(this.key, new TextCache(1024), true);
   }
 
   /** @throws HubError `invalid` for input that {@link exportTask} can't have produced. */
@@ -146,11 +154,18 @@ export class TaskImporter {
     const { mailbox, resultId } = task;
     if (!mailbox.startsWith(REPLY)) throw invalid('mailbox', 'must be a reply mailbox');
     if (resultId === '') throw invalid('result_id', 'must not be empty');
-    const hash = new Uint32Array(4);
-    const name = Buffer.from(resultId);
-    hashId(name, 0, name.length, this.key, hash);
+    const hash = this.resultHash(resultId);
     const entry = entryOf(task, Kind.result, resultHead(hash), hash, undefined, body);
     return { mailbox, type: readResult(body).type, entry };
+  }
+
+  /** A result of this cluster keeps its hash, so that its shard recognizes it, even if it was read or erased since. */
+  private resultHash(resultId: string): Uint32Array {
+    const [, generation, words] = RESULT_ID.exec(resultId) ?? [];
+    if (generation === this.generation) return Uint32Array.from(words!.split('-'), Number);
+    const [name, hash] = [Buffer.from(resultId), new Uint32Array(4)];
+    hashId(name, 0, name.length, this.key, hash);
+    return hash;
   }
 
   /** Converts a kept result. */
@@ -167,6 +182,21 @@ export class TaskImporter {
     const entry = entryOf(task, Kind.result, resultHead(hash), hash, deadLetterInfoOf(task), body);
     return { mailbox: keptMailbox(mailbox), type, entry };
   }
+}
+
+/** Validates `BackupItem.ended_ids` for the log with this generation. @throws HubError `invalid` */
+export function importedIds(encoded: Uint8Array, generation: string): IdGroup {
+  const group = decodeOrError(() => decodeIdGroup(encoded));
+  const isValid =
+    !(group instanceof HubError) &&
+    group.generation !== '' &&
+    group.ids.every(
+      ({ fingerprint }) => Number.isSafeInteger(fingerprint) && fingerprint > SCHEDULE_FINGERPRINT,
+    );
+  if (!isValid) throw invalid('ended_ids', 'is not a list of ids');
+  checkQualified(group.to, 'ended_ids');
+  checkAddress(bareName(group.to), 'ended_ids');
+  return group.generation === generation ? { ...group, generation: '' } : group;
 }
 
 function entryOf(

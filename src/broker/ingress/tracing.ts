@@ -15,7 +15,8 @@ import {
   writeContext,
 } from '../../wire/native/tasks/trace-context.ts';
 import type { DeliveryInfo, OwnerTraces } from '../owner/base/traces.ts';
-import type { CallMetadata, Ingress, PublishContext } from './ingress.ts';
+import type { Ingress } from './ingress.ts';
+import type { CallMetadata, PublishContext } from './publish-context.ts';
 import { hasParent } from '../../wire/native/tasks/task-parent.ts';
 import { BatchAck } from './batch-ack.ts';
 

@@ -6,7 +6,7 @@ import type { Metrics } from '../../obs/metrics.ts';
 import type { Assert } from './base/assert.ts';
 import type { DeliveryGroup } from './delivery/delivery-group.ts';
 import type { LogGroup } from './log/log-group.ts';
-import type { StateListener } from './log/state-machine.ts';
+import type { StateListener } from './log/state-listener.ts';
 import { PendingTransition } from './log/uncommitted.ts';
 import type { OffloadGroup } from './offload/offload-group.ts';
 import type { QueueGroup } from './queues/queue-group.ts';
@@ -245,6 +245,11 @@ export class TaskListener implements StateListener {
     this.delivery.health.clear(slot);
     this.trees.writer.clear(slot);
     this.queues.keyScheduler.ended(slot);
+    this.tasks.idMover.removing(slot);
+  }
+
+  idArrived(entry: number): void {
+    this.tasks.idMover.consider(entry);
   }
 
   /** A new task has got the slot, of whose last task nothing may be left. */

@@ -87,6 +87,7 @@ function* scan(owners: readonly OwnerView[]): Sliced<string[]> {
 
 function refOfEntry(record: Uint8Array, offset: number): PayloadRef | undefined {
   const kind = entryKind(record, offset);
+  if (kind === Kind.ids) return undefined;
   if (kind === Kind.moved) return refOfEntry(record, readMoved(record, offset).start);
   if (kind === Kind.treeMessage) return payloadRefIn(readTreeMessage(entryBody(record, offset)).result);
   return payloadRefIn(record, entryBodyStart(record, offset), offset + entryLength(record, offset));

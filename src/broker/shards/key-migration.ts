@@ -30,7 +30,7 @@ const FIND_MOVING_KEYS = {
 /**
  * Keeps the tasks of a serial key in order while placement rules move them to another shard. After a change of the rules,
  * it polls all shards for the keys whose tasks have not left yet. The new tasks of those keys wait.
- * The id of a schedule's run counts as a key, so that the next run waits, too.
+ * The id of a schedule's run counts as a key, so that the next run waits, too. So do the chosen ids of a mailbox, and what it has used of its limits.
  */
 export class KeyMigration {
   private readonly router: Router;
@@ -116,7 +116,7 @@ export class KeyMigration {
     }
     this.moving = new Set(this.byShard.values().flatMap(({ hashes }) => hashes));
     if (isKnown || clock.elapsed() >= (this.unknownUntil ?? 0)) this.unknownUntil = undefined;
-    for (const { queues } of this.shards.owners) queues.keyScheduler.movesChanged();
+    for (const { queues } of this.shards.owners) queues.movesChanged();
     if (this.unknownUntil !== undefined) this.timer = clock.after(FIRST_POLL_MS, () => this.poll());
     else if (this.moving.size > 0) this.timer = clock.after(POLL_MS, () => this.poll());
   }
@@ -124,11 +124,15 @@ export class KeyMigration {
   /** The report is complete when the tasks that have left the shard are in the logs of their new shards. */
   private report(version: number, owner: Owner, done: Done<Report>): void {
     const { readBarrier } = owner.log;
-    const { migrator } = owner.tasks;
+    const { migrator, idMover } = owner.tasks;
     readBarrier.waitForEnd((error) => {
       if (error) return done(error, undefined);
       const isComplete = this.shardMap.layout.rules.version >= version && owner.isDelivering;
-      const hashes = migrator.movingKeys();
+      const hashes = [
+        ...migrator.movingKeys(),
+        ...idMover.movingKeys(),
+        ...owner.queues.throttling.movingKeys(),
+      ];
       // The router ignores the second response.
       const timer = this.router.options.clock.after(FORWARD_MS, () =>
         done(undefined, { isComplete: false, hashes }),

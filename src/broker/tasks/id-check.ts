@@ -1,5 +1,7 @@
 import { CHOSEN_ID_MS } from '../../core/shard/chosen-ids.ts';
 import { CHOSEN_RECORD_BYTES } from '../../core/shard/dedup.ts';
+import type { IsKeyMoving } from '../../core/shard/moving-keys.ts';
+import { CHOSEN_IDS_KEY } from '../../core/shard/moving-keys.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import { NONE } from '../../core/shard/task-table.ts';
 import type { Log } from '../../log/log.ts';
@@ -10,12 +12,13 @@ import { limitReached } from '../../std/errors.ts';
 import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import { FINGERPRINT_LEVEL } from '../../wire/feature-level.ts';
+import { HOME_BYTES } from '../owner/log/checkpoint.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { Codec } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { ShardRpc } from '../rpc/shard-rpc.ts';
 import type { ChosenId } from '../../core/shard/id-verdict.ts';
-import { IdVerdict, repeats } from '../../core/shard/id-verdict.ts';
+import { compare, IdVerdict } from '../../core/shard/id-verdict.ts';
 
 /** The memory that an ended chosen id takes, with its part of a checkpoint, in bytes. */
 const ID_BYTES = 128;
@@ -46,11 +49,13 @@ export class IdCheck {
   private readonly router: Router;
   private readonly log: Log;
   private readonly memoryMark: () => number;
+  private readonly isKeyMoving: IsKeyMoving;
   private readonly rpc: ShardRpc<Query, Answer>;
   private readonly fullShards = new Map<number, { error: HubError; at: number; isAsking: boolean }>();
 
   /** `memoryMark` returns the current value of `limits.memoryHighWaterBytes`. */
-  constructor(router: Router, log: Log, memoryMark: () => number) {
+  constructor(router: Router, log: Log, memoryMark: () => number, isKeyMoving: IsKeyMoving) {
+    this.isKeyMoving = isKeyMoving;
     this.router = router;
     this.log = log;
     this.memoryMark = memoryMark;
@@ -78,6 +83,11 @@ export class IdCheck {
       else this.fullShards.set(shard, { error: tooManyIds(answer.limit), at, isAsking: false });
       done(undefined, answer.verdicts);
     });
+  }
+
+  /** Whether ids of the mailbox may be on their way to another shard. */
+  areMoving(mailbox: string): boolean {
+    return this.isKeyMoving(mailbox, CHOSEN_IDS_KEY);
   }
 
   /** Whether a live broker serves the shard. */
@@ -109,19 +119,21 @@ export class IdCheck {
     const total = owners.reduce((sum, { state }) => sum + state.dedup.surplus, 0);
     // A shard with few ids is not refused because of the others.
     const lacksMemory = total > room && dedup.surplus * owners.length >= room;
-    if (!lacksMemory && dedup.surplus * CHOSEN_RECORD_BYTES <= usage.limit * LOG_SHARE) return '';
+    if (!lacksMemory && dedup.surplus * (CHOSEN_RECORD_BYTES + HOME_BYTES) <= usage.limit * LOG_SHARE)
+      return '';
     // Only a record releases ids, and a shard that refuses its tasks may write none.
     if (owner.serving && dedup.hasDueIds(clock.now())) owner.log.logWriter.confirm(() => {});
     return lacksMemory ? 'limits.memoryHighWaterBytes' : limitKeyOf(usage);
   }
 }
 
-function verdictOf({ state: { dedup } }: Owner, { hash, fingerprint }: ChosenId): number {
-  const entry = dedup.findHash(hash);
+function verdictOf({ state: { dedup } }: Owner, id: ChosenId): number {
+  const entry = dedup.findHash(id.hash);
   const known = entry < 0 ? 0 : dedup.fingerprint(entry);
-  if (known === 0 || repeats(known, fingerprint)) return IdVerdict.own;
+  const verdict = known === 0 ? IdVerdict.own : compare(known, id);
+  if (verdict === IdVerdict.own) return verdict;
   const isFree = dedup.slot(entry) === NONE && dedup.outcome(entry) === Outcome.rejected;
-  return isFree ? IdVerdict.undecided : IdVerdict.conflict;
+  return isFree ? IdVerdict.undecided : verdict;
 }
 
 function tooManyIds(limit: string): HubError {
@@ -129,14 +141,15 @@ function tooManyIds(limit: string): HubError {
   return limitReached(limit, message, 1000);
 }
 
-/** `f64 sequence | (4 × u32 hash, f64 fingerprint) …` */
+/** `f64 sequence | (4 × u32 hash, f64 fingerprint, u8 wants result) …` */
 const queries: Codec<Query> = {
   write({ sequence, ids }) {
-    const writer = new ByteWriter(8 + 24 * ids.length);
+    const writer = new ByteWriter(8 + 25 * ids.length);
     writer.f64(sequence);
-    for (const { hash, fingerprint } of ids) {
+    for (const { hash, fingerprint, wantsResult } of ids) {
       for (const word of hash) writer.u32(word);
       writer.f64(fingerprint);
+      writer.u8(Number(wantsResult));
     }
     return writer.take();
   },
@@ -145,7 +158,11 @@ const queries: Codec<Query> = {
     const sequence = reader.f64();
     const ids: ChosenId[] = [];
     while (!reader.done)
-      ids.push({ hash: Uint32Array.from({ length: 4 }, () => reader.u32()), fingerprint: reader.f64() });
+      ids.push({
+        hash: Uint32Array.from({ length: 4 }, () => reader.u32()),
+        fingerprint: reader.f64(),
+        wantsResult: reader.u8() === 1,
+      });
     return { sequence, ids };
   },
 };

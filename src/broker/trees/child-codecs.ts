@@ -3,7 +3,7 @@ import { ByteReader, ByteWriter } from '../../wire/codec/bytes.ts';
 import { TaskReader } from '../../wire/native/tasks/task.ts';
 import { entryBody, ENTRY_HEADER, readEntryHead, writeEntry } from '../../wire/records/entry.ts';
 import { readTaskName, writeTaskName } from '../../wire/records/tree-message.ts';
-import type { ChildStatus, PublishedChild, Room } from '../ingress/ingress.ts';
+import type { ChildStatus, PublishedChild, Room } from '../ingress/published-child.ts';
 import type { NewChild } from '../owner/trees/tree-writer.ts';
 import type { Codec } from '../rpc/method.ts';
 

@@ -8,7 +8,7 @@ import { partitionKey } from '../../wire/native/tasks/task-keys.ts';
 import { readTaskParent } from '../../wire/native/tasks/task-parent.ts';
 import { entryBody, entryFlags } from '../../wire/records/entry.ts';
 import type { Ingress } from '../ingress/ingress.ts';
-import { Room } from '../ingress/ingress.ts';
+import { Room } from '../ingress/published-child.ts';
 import type { PartitionAdvisor } from '../ingress/partition-advisor.ts';
 import type { Owner } from '../owner/owner.ts';
 import { keysOf } from '../owner/base/task-fields.ts';

@@ -14,7 +14,7 @@ import type { ReadTaskFields } from '../../wire/native/tasks/task.ts';
 import { TaskReader, writeHeaders } from '../../wire/native/tasks/task.ts';
 import { TRACEPARENT, TRACESTATE } from '../../wire/native/tasks/trace-context.ts';
 import { beginEntry, endEntry, entryBody, readEntryHead } from '../../wire/records/entry.ts';
-import type { PublishedChild } from '../ingress/ingress.ts';
+import type { PublishedChild } from '../ingress/published-child.ts';
 import { addresseeOf, bodyOf } from '../owner/base/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
 import type { Codec } from '../rpc/method.ts';

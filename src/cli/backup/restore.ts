@@ -29,6 +29,7 @@ export class Restore {
   readonly #options: RestoreOptions;
   #withErasedData: boolean;
   readonly #batch: BackupItem[] = [];
+  readonly #known = new WeakSet<BackupItem>();
   #batchBytes = 0;
 
   constructor(options: RestoreOptions) {
@@ -97,7 +98,8 @@ export class Restore {
     const refused = await retries.send(batch, (items) => this.#send(items));
     for (const [index, item] of batch.entries()) {
       const error = refused.get(index);
-      if (!error) tally.add(item);
+      if (this.#known.has(item)) tally.known++;
+      else if (!error) tally.add(item);
       // The tasks of paused mailboxes would run.
       else if (item.item.case === 'controls') throw error;
       else (this.refused ??= { count: 0, first: error }).count++;
@@ -110,6 +112,7 @@ export class Restore {
       items,
       withErasedData: this.#withErasedData,
     });
+    for (const index of response.known) this.#known.add(items[index]!);
     for (const warning of response.warnings) {
       if (!this.warnings.has(warning)) warn(screen, warning);
       this.warnings.add(warning);

@@ -15,6 +15,8 @@ const LINE_MS = 5000;
 export class Tally implements Disposable {
   readonly counts = { tasks: 0, results: 0, deadLetters: 0, records: 0, cards: 0, payloads: 0, damaged: 0 };
   bytes = 0;
+  /** The items that a restore has ignored, because the target has or had them. They are in no other count. */
+  known = 0;
   #startedAt = '';
   readonly #screen: Terminal['stderr'];
   readonly #clock: Clock;
@@ -63,9 +65,16 @@ export class Tally implements Disposable {
   /** Ends the progress, and prints the totals. Only JSON repeats the warnings. */
   report(output: Output, file: string, warnings: readonly string[]): void {
     this[Symbol.dispose]();
-    const { counts } = this;
+    const { counts, known } = this;
     output.item(
-      { file, startedAt: this.#startedAt, bytes: this.bytes, ...counts, warnings },
+      {
+        file,
+        startedAt: this.#startedAt,
+        bytes: this.bytes,
+        ...counts,
+        ...(known > 0 && { known }),
+        warnings,
+      },
       {
         file,
         'backup began': this.#startedAt,
@@ -76,6 +85,7 @@ export class Tally implements Disposable {
         'task records': count(counts.records),
         cards: count(counts.cards),
         'large payloads': count(counts.payloads),
+        'already known': known > 0 ? count(known) : '',
         damaged: counts.damaged > 0 ? count(counts.damaged) : '',
       },
     );

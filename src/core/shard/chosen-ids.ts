@@ -1,10 +1,12 @@
 import { grown } from '../../std/collections/typed-array.ts';
+import { IdHomes } from './id-homes.ts';
 import { NONE } from './task-table.ts';
 
 /** How long a chosen id is promised to stay in use after its task has ended, in milliseconds. */
 export const CHOSEN_ID_MS = 600_000;
 /** The extra minute allows for the clocks of different owners. */
 const HOLD_SECONDS = CHOSEN_ID_MS / 1000 + 60;
+const SKEW_SECONDS = 20;
 
 /** The fingerprint of all schedules, because a schedule may be replaced. Its id is free as soon as it ends. */
 export const SCHEDULE_FINGERPRINT = 1;
@@ -18,6 +20,7 @@ export class ChosenIds {
   size = 0;
   /** The time of the last owner record, in Unix seconds. */
   time = 0;
+  readonly homes = new IdHomes();
   /** Counts seconds, modulo 2^32. Unlike {@link time}, it never goes back. */
   private clock = 0;
   private fingerprints = new Float64Array(0);
@@ -45,6 +48,7 @@ export class ChosenIds {
       this.grow(Math.ceil(entry * 1.25) + 64);
     }
     this.fingerprints[entry] = fingerprint;
+    this.homes.delete(entry);
     if (this.isListed[entry] === 1) this.unlink(entry);
   }
 
@@ -70,7 +74,17 @@ export class ChosenIds {
 
   /** The oldest ended entry, if its time is up at `now`; otherwise `NONE`. */
   due(now: number): number {
-    return this.size > 0 && this.age(this.first) + this.secondsUntil(now) > HOLD_SECONDS ? this.first : NONE;
+    return this.size > 0 && this.isDue(this.first, now) ? this.first : NONE;
+  }
+
+  /** Whether the time of an ended entry is up at `now`. */
+  isDue(entry: number, now: number): boolean {
+    return this.age(entry) + this.secondsUntil(now) > HOLD_SECONDS;
+  }
+
+  /** Like {@link advance}, for a time from another broker. It ignores what may be the difference of their clocks. */
+  catchUp(now: number): void {
+    if (this.secondsUntil(now) > SKEW_SECONDS) this.advance(now);
   }
 
   /** The seconds since an entry has ended. */

@@ -1,6 +1,7 @@
 import { grown } from '../../std/collections/typed-array.ts';
 import { HubError } from '../../std/errors.ts';
 import { ChosenIds } from './chosen-ids.ts';
+import type { IdHome } from './id-homes.ts';
 
 /** The slot of an id that is known but not live. */
 export const NOT_LIVE = 0xffffffff;
@@ -16,6 +17,14 @@ export const RING_RECORD_BYTES = ID_BYTES + 1;
 export const CHOSEN_RECORD_BYTES = RING_RECORD_BYTES + 12;
 export const CHOSEN_HEAD_BYTES = 8;
 
+/** A chosen id without its task. `word` selects its partition. */
+export interface KnownId {
+  readonly hash: Uint32Array;
+  readonly outcome: number;
+  readonly fingerprint: number;
+  readonly word: number;
+}
+
 /**
  * The deduplication window of a shard: the ids of its live tasks, the last `capacity` accepted ids, and the ended ids that
  * callers have chosen. One of those leaves only when its time is up and {@link LASTING_CHOSEN_IDS} others follow it.
@@ -26,7 +35,7 @@ export const CHOSEN_HEAD_BYTES = 8;
  *
  * Everything is in typed arrays, which grow with use and never shrink. Each id takes 22 bytes for its entry (28 right
  * after growing), 11 to 21 in the hash table and 4 to 8 in the ring: at most 60 bytes per id, at the peak number of
- * known ids. Chosen ids add 21 to 26.
+ * known ids. Chosen ids add 29 to 36.
  */
 export class Dedup {
   /** How many accepted ids are remembered, whether they are live or not. */
@@ -58,6 +67,7 @@ export class Dedup {
   private ringSize = 0;
 
   private readonly chosen = new ChosenIds();
+  readonly homes = this.chosen.homes;
 
   constructor(capacity = 65_536) {
     if (!Number.isInteger(capacity) || capacity < 1) {
@@ -137,6 +147,39 @@ export class Dedup {
   /** The fingerprint of a known id; 0 if it is not a chosen one. */
   fingerprint(entry: number): number {
     return this.chosen.fingerprint(entry);
+  }
+
+  /** A copy of the four words of a known id. */
+  hash(entry: number): Uint32Array {
+    return this.ids.slice(4 * entry, 4 * entry + 4);
+  }
+
+  /** One of those words. */
+  hashWord(entry: number, word: number): number {
+    return this.ids[4 * entry + word]!;
+  }
+
+  /** Adds a chosen id that is not live as one that has just ended, and returns its entry. */
+  remember({ hash, outcome, fingerprint, word }: KnownId, home: IdHome): number {
+    const entry = this.intern(hash[0]!, hash[1]!, hash[2]!, hash[3]!);
+    this.chosen.set(entry, fingerprint);
+    this.homes.set(entry, home, word);
+    this.finish(entry, outcome);
+    return entry;
+  }
+
+  /** Call before {@link remember}, with the time of its record, because an idle shard has no recent owner record. */
+  catchUp(now: number): void {
+    this.chosen.catchUp(now);
+  }
+
+  /** The entries of the ended chosen ids whose time is not up at `now`, oldest first. Default: of all. */
+  recentChosen(now?: number): number[] {
+    const entries: number[] = [];
+    this.chosen.forEach((entry) => {
+      if (now === undefined || !this.chosen.isDue(entry, now)) entries.push(entry);
+    });
+    return entries;
   }
 
   /** Whether {@link advance} would release ids. */

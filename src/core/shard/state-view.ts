@@ -40,7 +40,10 @@ export interface StateView extends Only<
   readonly packs: Only<ShardState['packs'], 'bytes'>;
   readonly offloaded: Only<ShardState['offloaded'], 'get' | 'lengthOf' | 'bytes'>;
   readonly failures: Only<ShardState['failures'], 'get'>;
-  readonly dedup: Only<ShardState['dedup'], 'findHash' | 'slot' | 'outcome' | 'size'>;
+  readonly dedup: Only<
+    ShardState['dedup'],
+    'findHash' | 'slot' | 'outcome' | 'size' | 'fingerprint' | 'hash' | 'hashWord' | 'recentChosen'
+  > & { readonly homes: Only<ShardState['dedup']['homes'], 'get' | 'word'> };
   readonly outbox: Only<ShardState['outbox'], 'has' | 'pending' | 'oldest' | 'size' | 'bytes' | 'shards'>;
   readonly pendingReplies: Only<ShardState['pendingReplies'], 'find'>;
   readonly repliedTasks: Only<ShardState['repliedTasks'], 'find'>;

@@ -21,9 +21,17 @@ export const State = { free: 0, queued: 1, leased: 2, dead: 3, suspended: 4 } as
 /**
  * The kinds of entries in mailboxes. `moved` wraps an entry of another kind, see `wire/records/moved-entry.ts`. A
  * `schedule` is a repeating task: it stays in its mailbox and creates runs. A `treeMessage` is for the owner itself, see
- * `wire/records/tree-message.ts`.
+ * `wire/records/tree-message.ts`. An entry of `ids` gets no slot, see `wire/records/id-group.ts`.
  */
-export const Kind = { task: 0, result: 1, broadcast: 2, moved: 3, schedule: 4, treeMessage: 5 } as const;
+export const Kind = {
+  task: 0,
+  result: 1,
+  broadcast: 2,
+  moved: 3,
+  schedule: 4,
+  treeMessage: 5,
+  ids: 6,
+} as const;
 
 /** Properties that most tasks don't have. A single test of the flags is enough for the common case. */
 export const Flag = {

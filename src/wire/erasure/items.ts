@@ -106,6 +106,7 @@ export function itemOfName(task: TaskName, atMs = 0): Item {
 /** Describes an entry that arrives in this mailbox at that time, unless it has no data of a task. */
 export function itemOfEntry(entry: Uint8Array, mailbox: string, arrivalMs: number): Item | undefined {
   const kind = entryKind(entry, 0);
+  if (kind === Kind.ids) return undefined;
   if (kind === Kind.treeMessage) return itemOfTreeMessage(entryBody(entry, 0));
   const moved = kind === Kind.moved ? readMoved(entry, 0) : undefined;
   const body = entryBody(entry, moved?.start ?? 0);

@@ -128,8 +128,8 @@ test('all namespaces are restored from files to JetStream and back, with other s
   const counts = { tasks: 10, results: 4, deadLetters: 2, records: 2, cards: 2, payloads: 4, damaged: 0 };
   expect(JSON.parse((await cli(cluster, 'backup', file)).stdout)).toMatchObject(counts);
   expect(statSync(file).mode & 0o777).toBe(0o600);
-  for (let round = 0; round < 2; round++)
-    expect(JSON.parse((await cli(target, 'restore', file)).stdout)).toMatchObject(counts);
+  for (const report of [counts, { tasks: 0, results: 0, deadLetters: 0, records: 0, cards: 0, known: 20 }])
+    expect(JSON.parse((await cli(target, 'restore', file)).stdout)).toMatchObject(report);
   await target.restart();
   expect(sizeOf(target)).toBe(16);
   for (const token of [NOBODY, ACME])

@@ -102,6 +102,28 @@ test("a restore needs a flag for, names and marks a tenant's erasure after the b
   expect((await hub.listErasures()).map(({ warnings }) => warnings)).toEqual([[], UNDONE, []]);
 });
 
+test('a restore after an erasure gives no task a second result, and counts only what it adds', async () => {
+  const broker = await start();
+  await using hub = await hubOf(broker);
+  await hub.work(TASK.to, () => 'advice');
+  await hub.publishBatch([
+    { ...TASK, requester: 'shop' },
+    { ...TASK, to: 'inbox', id: 'two', requester: 'shop' },
+  ]);
+  await until(async () => (await hub.getTask({ mailbox: TASK.to, id: TASK.id }))?.state === 'succeeded');
+  const { bytes } = await backUpToPipe(at(broker));
+  await hub.erase(ANN, { until: 'done' });
+  const { stdout } = await restoreFromPipe(bytes, [...at(broker), '--json', '--with-erased-data']);
+  await hub.publish({ to: TASK.to, id: 'last', requester: 'shop' });
+  const ids: string[] = [];
+  for await (const { taskId } of hub.results('shop')) {
+    if (taskId === 'last') break;
+    ids.push(taskId);
+  }
+  expect(ids.sort()).toEqual(['one', 'two']);
+  expect(JSON.parse(stdout)).toMatchObject({ tasks: 0, results: 0, known: 2 });
+});
+
 test('an empty target names an erasure that was in progress during the backup', async () => {
   const [source, target] = [await start(), await start()];
   await using hub = await hubOf(source);

@@ -1,5 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from '@jest/globals';
 import { RelayClient } from '../../../src/broker/remote/relay-client.ts';
 import type { Hub } from '../../../src/client/index.ts';
@@ -134,6 +135,31 @@ describe('two pools', () => {
       const results = await Promise.all(all.map((to) => requester.request({ to, payload: 'it' })));
       expect(results.map((result) => result.text())).toEqual(all.map((name) => `${name} did it`));
     }
+  });
+
+  test('a mailbox takes its chosen ids and the usage of its throttles to another pool', async () => {
+    const cluster = await twoPools();
+    const hub = await hubOf(cluster.brokers[0]!);
+    const order = { to: 'till', id: 'order-17', payload: 'Ann 10' };
+    await hub.work('till', () => 'paid');
+    await hub.request(order);
+    await hub.setThrottle('running', 2);
+    await hub.setThrottle('hourly', '2/1h');
+    await until(() => cluster.brokers.every(({ broker }) => broker.throttles().applyTo('hourly')));
+    const started: string[] = [];
+    const finish = Promise.withResolvers<void>();
+    for (const to of ['running', 'hourly']) {
+      await hub.work(to, () => (started.push(to), finish.promise), { concurrency: 10 });
+      await hub.publishBatch(Array.from({ length: 5 }, () => ({ to })));
+    }
+    await until(() => started.length === 4);
+    await applyRules(cluster, { agents: '*', pool: 'eu-west' });
+    const repeat = await hub.publish(order);
+    await setTimeout(1500);
+    expect([repeat.duplicate, started.length]).toEqual([true, 4]);
+    finish.resolve();
+    await until(() => started.length === 7);
+    expect(started.slice(4)).toEqual(['running', 'running', 'running']);
   });
 
   test('a rule change migrates queued tasks in order, and running tasks complete exactly once', async () => {

@@ -153,7 +153,7 @@ describe('three brokers, with each request sent to the next one', () => {
     expect(await app.call('repeat_task', { ...schedule, task_id: 'yearly' })).toMatch(/is scheduled/);
     expect(await app.call('cancel_task', { task_id: 'yearly' })).toMatch(/is cancelled/);
     await hub.publish({ to: 'nobody', id: 'taken' });
-    expect(await app.call('repeat_task', { ...schedule, task_id: 'taken' })).toMatch(/has another payload/);
+    expect(await app.call('repeat_task', { ...schedule, task_id: 'taken' })).toMatch(/is not a schedule/);
   });
 
   test('cancel_task needs the agent if several have a task with the id', async () => {

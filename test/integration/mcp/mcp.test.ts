@@ -129,7 +129,7 @@ test('repeat_task accepts the same schedule twice, but not the id of an ordinary
   expect(await call('repeat_task', { ...task, task_id: 'yearly' })).toMatch(/^Task yearly is scheduled/);
   await hub.publish({ to: 'crier', id: 'taken' });
   expect(await call('repeat_task', { ...task, task_id: 'taken' })).toMatch(
-    /^error: task taken in crier has another payload/,
+    /^error: task taken in crier is not a schedule/,
   );
 });
 

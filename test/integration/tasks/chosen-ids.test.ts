@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, describe, expect, test } from '@jest/globals';
+import { changePlacement } from '../../../src/broker/admin/placement.ts';
 import type { Hub } from '../../../src/client/index.ts';
 import { Admin, connect, upload } from '../../../src/client/index.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
@@ -32,8 +33,9 @@ writeFileSync(tokensFile, TOKENS.lines);
 const ALREADY_EXISTS = 6;
 const TIMEOUT_MS = 120_000;
 const MESSAGE =
-  'task order-17 in type:pay has another payload or another requester, so nothing was published; give this task an id of its own';
+  'task order-17 in type:pay has another payload (the bytes differ, even if they encode the same value), so nothing was published; give this task an id of its own';
 const CONFLICT = { code: 'conflict', field: 'task.id', message: MESSAGE };
+const clash = (text: string) => ({ ...CONFLICT, message: expect.stringContaining(text) });
 const ORDER = { to: 'type:pay', id: 'order-17', payload: 'Ann 10' };
 const OTHER = { ...ORDER, payload: 'Bob 99' };
 
@@ -51,6 +53,17 @@ async function pay(hub: Hub): Promise<string[]> {
   return paid;
 }
 
+/** Gives all capabilities this many partitions. */
+async function split({ broker }: TestBroker, spread: number): Promise<void> {
+  const { version, defaultPool } = broker.shardMap.layout.rules;
+  await changePlacement(broker, {
+    version,
+    defaultPool,
+    rules: [{ pool: defaultPool, taskTypes: '*', spread }],
+  });
+  await until(() => broker.shardMap.layout.rules.version > version);
+}
+
 /** Publishes tasks with generated ids, which replace the shard's window of recent ids. */
 async function flood(hub: Hub): Promise<void> {
   const batch = Array.from({ length: 7000 }, () => ({ to: 'type:pay', requester: '', delay: 3_600_000 }));
@@ -63,12 +76,28 @@ describe('an id with another payload or requester', () => {
     await hub.publish(ORDER);
     await expect(hub.publish(OTHER)).rejects.toMatchObject(CONFLICT);
     await expect(hub.publish({ ...ORDER, payload: undefined })).rejects.toMatchObject(CONFLICT);
-    await expect(hub.publish({ ...ORDER, requester: 'till' })).rejects.toMatchObject(CONFLICT);
+    await expect(hub.publish({ ...ORDER, requester: 'till' })).rejects.toMatchObject(
+      clash('another requester'),
+    );
+    await expect(hub.publish({ ...OTHER, requester: 'till' })).rejects.toMatchObject(
+      clash('another requester'),
+    );
     const paid = await pay(hub);
     await until(async () => (await hub.getTask({ mailbox: ORDER.to, id: ORDER.id }))?.state === 'succeeded');
     const { outcomes } = await hub.publishBatch([OTHER, { ...ORDER, headers: { try: '2' } }]);
     expect(outcomes).toMatchObject([{ error: CONFLICT }, { error: undefined, duplicate: true }]);
     expect(paid).toEqual(['Ann 10']);
+  });
+
+  test('tells apart requesters whose names only begin like generated ones', async () => {
+    const hub = await hubOf(await own.start());
+    await hub.publish({ ...ORDER, requester: 'client-ann' });
+    await expect(hub.publish({ ...ORDER, requester: 'client-bob' })).rejects.toMatchObject(
+      clash('another requester'),
+    );
+    await hub.publish({ ...ORDER, id: 'b', requester: 'client-0123456789abcdef' });
+    const repeat = await hub.publish({ ...ORDER, id: 'b', requester: 'client-web-1-fedcba9876543210' });
+    expect(repeat).toMatchObject({ duplicate: true });
   });
 
   test('is refused when a session sends its batch again', async () => {
@@ -150,10 +179,10 @@ describe('an id with another payload or requester', () => {
     const repeat = { cron: '0 6 1 1 *' };
     await hub.publish({ ...ORDER, repeat });
     expect(await hub.publish({ ...OTHER, repeat })).toMatchObject({ duplicate: false });
-    await expect(hub.publish(OTHER)).rejects.toMatchObject(CONFLICT);
+    await expect(hub.publish(OTHER)).rejects.toMatchObject(clash('is a schedule, which only'));
     await hub.cancel({ mailbox: ORDER.to, id: ORDER.id });
     await hub.publish(ORDER);
-    await expect(hub.publish({ ...ORDER, repeat })).rejects.toMatchObject(CONFLICT);
+    await expect(hub.publish({ ...ORDER, repeat })).rejects.toMatchObject(clash('is not a schedule'));
   });
 
   test("does not get or consume the other task's unread result", async () => {
@@ -223,6 +252,58 @@ describe('a true repeat', () => {
     }
   });
 
+  test('may stream a task without a requester under a name, but not wait for a reply that never comes', async () => {
+    const broker = await own.start();
+    const [nameless, shop] = [await hubOf(broker), await hubOf(broker, { agent: 'shop' })];
+    await nameless.publish({ ...ORDER, retain: true });
+    await expect(shop.publish(ORDER)).rejects.toMatchObject(clash('another requester'));
+    await pay(nameless);
+    await expect(Array.fromAsync(shop.stream(OTHER))).rejects.toMatchObject(CONFLICT);
+    const end = (await Array.fromAsync(shop.stream(ORDER))).at(-1)!;
+    expect(end.kind === 'end' && end.result.text()).toBe('paid Ann 10');
+  });
+
+  test.each([1, 3])(
+    'is recognized after a restore into %i partitions, a restart and a second restore',
+    async (spread) => {
+      const [source, server] = [await own.start({ shards: 2 }), await nats.server()];
+      const first = await hubOf(source);
+      await pay(first);
+      const orders = ['', '', '', 'ann', 'bob'].map((serialKey, at) => ({
+        ...ORDER,
+        id: `order-${at}`,
+        serialKey,
+      }));
+      for (const order of orders) await first.request(order);
+      const news = { ...ORDER, to: '*' };
+      await first.publish(news);
+      const restore = async (from: TestBroker): Promise<TestBroker> => {
+        const { bytes } = await backUpToPipe(['--broker', addressOf(from)]);
+        const target = (await startCluster(server, 1, { shards: 3 })).brokers[0]!;
+        await split(target, spread);
+        expect(await restoreFromPipe(bytes, ['--broker', addressOf(target)])).toMatchObject({ code: 0 });
+        return target;
+      };
+      const restored = await restore(source);
+      await restored.restart();
+      for (const broker of [await restore(restored), restored]) {
+        const hub = await hubOf(broker);
+        const heard: string[] = [];
+        await hub.work('late', (task) => void heard.push(task.text()));
+        const { outcomes } = await hub.publishBatch([{ ...OTHER, id: 'order-0' }, ...orders, OTHER]);
+        expect(outcomes).toMatchObject([
+          { error: { code: 'conflict' } },
+          ...orders.map(() => ({ duplicate: true })),
+          { duplicate: false },
+        ]);
+        expect(await hub.getTask({ mailbox: ORDER.to, id: 'order-1' })).toMatchObject({ state: 'succeeded' });
+        await hub.publishBatch([news, { to: '*', payload: 'last' }]);
+        await until(() => heard.length > 0);
+        expect(heard).toEqual(['last']);
+      }
+    },
+  );
+
   test('may upload its payload again, or send it directly', async () => {
     const hub = await hubOf(await own.start());
     const uploaded = (text: string) => hub.publish({ ...ORDER, payload: upload(Buffer.from(text)) });
@@ -257,6 +338,51 @@ test(
     await check(successor);
     const globex = await hubOf(successor, { token: TOKENS.GLOBEX });
     expect(await globex.publish(OTHER)).toMatchObject({ duplicate: false });
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  'the ids of ended and running tasks follow changes of the placement, also after a handover',
+  async () => {
+    const cluster = await startCluster(await nats.server(), 2, { shards: 4 });
+    await until(() => cluster.served.every((shards) => shards === 2));
+    const hub = await hubOf(cluster.brokers[0]!);
+    const orders = Array.from({ length: 24 }, (_, at) => ({
+      ...ORDER,
+      id: `order-${at}`,
+      serialKey: at % 2 === 0 ? '' : `key-${at}`,
+    }));
+    const [ended, running] = [orders.slice(0, 16), orders.slice(16)];
+    const runs: string[] = [];
+    const finish = Promise.withResolvers<void>();
+    const handler = async ({ id }: { id: string }): Promise<void> => {
+      runs.push(id);
+      if (running.some((order) => order.id === id)) await finish.promise;
+    };
+    await hub.work(ORDER.to, handler, { concurrency: 32 });
+    await Promise.all(ended.map((order) => hub.request(order)));
+    await hub.publishBatch(running);
+    await until(() => runs.length === orders.length);
+    const repeatAfterSplit = async (broker: TestBroker, spread: number): Promise<Hub> => {
+      const publisher = await hubOf(broker);
+      await split(broker, spread);
+      const others = orders.map((order) => ({ ...order, payload: OTHER.payload }));
+      expect((await publisher.publishBatch([...others, ...orders])).outcomes).toMatchObject([
+        ...others.map(() => ({ error: { code: 'conflict' } })),
+        ...orders.map(() => ({ duplicate: true })),
+      ]);
+      return publisher;
+    };
+    const publisher = await repeatAfterSplit(cluster.brokers[1]!, 4);
+    finish.resolve();
+    for (const { to, id } of orders)
+      await until(async () => (await publisher.getTask({ mailbox: to, id }))?.state === 'succeeded');
+    await Promise.all([hub.close(), publisher.close()]);
+    const successor = await cluster.add();
+    for (const broker of cluster.brokers.slice(0, 2)) await broker.stop();
+    for (const spread of [3, 1]) await repeatAfterSplit(successor, spread);
+    expect(runs).toHaveLength(orders.length);
   },
   TIMEOUT_MS,
 );

@@ -1,6 +1,6 @@
 import { equals, fromBinary } from '@bufbuild/protobuf';
 import { blobOf, packOf } from '../../../src/broker/owner/offload/pack-name.ts';
-import { NO_LISTENER } from '../../../src/broker/owner/log/state-machine.ts';
+import { NO_LISTENER } from '../../../src/broker/owner/log/state-listener.ts';
 import { entryOf, fieldsOf } from '../../../src/broker/owner/base/task-fields.ts';
 import { payloadIn, storedPosition } from '../../../src/broker/payloads/upload-format.ts';
 import { loadResult } from '../../../src/broker/tasks/task-content.ts';

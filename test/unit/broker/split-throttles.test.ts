@@ -16,11 +16,13 @@ function setUp(perMs: number) {
 }
 
 test.each([
-  ['concurrency', 1, 0],
-  ['rate', 1, 3_600_000],
-  ['concurrency', 2, 0],
-  ['rate', 2, 3_600_000],
-])('a %s limit holds while the spread of its capability goes from %i to 6', (_, spread, perMs) => {
+  ['concurrency', 1, 6, 0],
+  ['rate', 1, 6, 3_600_000],
+  ['concurrency', 2, 6, 0],
+  ['rate', 2, 6, 3_600_000],
+  ['concurrency', 6, 1, 0],
+  ['rate', 6, 1, 3_600_000],
+])('a %s limit holds while the spread of its capability goes from %i to %i', (_, spread, next, perMs) => {
   const { world, a, setSpread } = setUp(perMs);
   setSpread(spread);
   const worker = world.addWorker(a, 20);
@@ -31,7 +33,7 @@ test.each([
   );
   world.pass(5000);
   expect(worker.held.size).toBe(2);
-  setSpread(6);
+  setSpread(next);
   expect(worker.held.size).toBe(2);
   worker.finish();
   world.pass(2000);

@@ -1,8 +1,13 @@
+import type { Dedup } from '../../../core/shard/dedup.ts';
 import { CHOSEN_HEAD_BYTES, CHOSEN_RECORD_BYTES, RING_RECORD_BYTES } from '../../../core/shard/dedup.ts';
+import type { IdHome } from '../../../core/shard/id-homes.ts';
 import type { PendingReply } from '../../../core/shard/pending-replies.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { ByteReader, ByteWriter } from '../../../wire/codec/bytes.ts';
 import type { CheckpointPart } from '../../../wire/records/owner-record-reader.ts';
+
+/** What the home of an ended chosen id adds to a checkpoint, in bytes. */
+export const HOME_BYTES = 8;
 
 /**
  * The state that truncation would lose, as of a sequence number: the deduplication window, undropped duplicates, the
@@ -15,6 +20,8 @@ export interface Checkpoint {
   readonly ring: Uint8Array;
   /** See `Dedup.exportChosen`. */
   readonly chosenIds: Uint8Array;
+  /** The homes of those ids, and `u32 index of its home plus 1, or 0 | u32 word` for each id. */
+  readonly idHomes?: { readonly homes: readonly IdHome[]; readonly places: Uint8Array } | undefined;
   /** Order and tag of the duplicates that have no `drop` operation yet. */
   readonly undropped: readonly (readonly [number, number])[];
   readonly forwarded: readonly number[];
@@ -26,7 +33,8 @@ export interface Checkpoint {
 /** The approximate size of a checkpoint of the current state, in bytes. */
 export function checkpointBytes({ dedup, pendingReplies, repliedTasks }: ShardState): number {
   const ringBytes = (dedup.size - dedup.surplus) * RING_RECORD_BYTES;
-  return ringBytes + dedup.chosenBytes + (pendingReplies.size + repliedTasks.size) * 100;
+  const chosenBytes = Math.ceil(dedup.chosenBytes * (1 + HOME_BYTES / CHOSEN_RECORD_BYTES));
+  return ringBytes + chosenBytes + (pendingReplies.size + repliedTasks.size + dedup.homes.size) * 100;
 }
 
 /**
@@ -34,7 +42,7 @@ export function checkpointBytes({ dedup, pendingReplies, repliedTasks }: ShardSt
  * `f64 sequence | f64 floor | u32 length, ring | u32 count, (f64 order, u32 tag) of each duplicate |
  * u16 shards, f64 forwarded, f64 received of each | u32 count, (id, mailbox, type, requester) of each pending reply`.
  * Tasks that already have their result are in the last list too, without a requester. If chosen ids have ended, which
- * needs feature level 7, `u32 length | ids` follows.
+ * needs feature level 7, `u32 length, ids | u32 count, (mailbox, to, generation) of each home | places` follows.
  */
 export function writeCheckpoint(state: ShardState, writer = new ByteWriter()): Uint8Array {
   const { dedup } = state;
@@ -66,8 +74,40 @@ export function writeCheckpoint(state: ShardState, writer = new ByteWriter()): U
     writer.u32(dedup.chosenBytes);
     const start = writer.claim(dedup.chosenBytes);
     dedup.exportChosen(writer.target.subarray(start, writer.length));
+    writeHomes(dedup, writer);
   }
   return writer.written();
+}
+
+function writeHomes(dedup: Dedup, writer: ByteWriter): void {
+  const { homes } = dedup;
+  const numbers = new Map(homes.all().map((home, index) => [home, index + 1]));
+  writer.u32(numbers.size);
+  for (const { mailbox, to, generation } of numbers.keys())
+    for (const text of [mailbox, to, generation]) writer.text(text);
+  for (const entry of dedup.recentChosen()) {
+    const home = homes.get(entry);
+    writer.u32(home ? numbers.get(home)! : 0);
+    writer.u32(home ? homes.word(entry) : 0);
+  }
+}
+
+function readHomes(reader: ByteReader, ids: number): Checkpoint['idHomes'] {
+  const homes: IdHome[] = [];
+  for (let left = reader.u32(); left > 0; left--)
+    homes.push({ mailbox: reader.text(), to: reader.text(), generation: reader.text() });
+  return { homes, places: reader.take(ids * HOME_BYTES) };
+}
+
+/** Adds the ended chosen ids of a checkpoint to a window that has none. */
+export function restoreChosenIds(dedup: Dedup, { chosenIds, idHomes }: Checkpoint): void {
+  dedup.importChosen(chosenIds);
+  if (!idHomes) return;
+  const reader = new ByteReader(idHomes.places);
+  for (const entry of dedup.recentChosen()) {
+    const [home, word] = [idHomes.homes[reader.u32() - 1], reader.u32()];
+    if (home) dedup.homes.set(entry, home, word);
+  }
 }
 
 /** Reads the head of a checkpoint from its first part. Throws a RangeError if `bytes` is too short. */
@@ -98,7 +138,21 @@ export function readCheckpoint(bytes: Uint8Array): Checkpoint {
   const chosenIds = reader.take(reader.done ? 0 : reader.u32());
   if (chosenIds.length > 0 && chosenIds.length % CHOSEN_RECORD_BYTES !== CHOSEN_HEAD_BYTES)
     throw new RangeError('the list of chosen ids is truncated');
-  return { sequence, floor, ring, chosenIds, undropped, forwarded, received, pendingReplies, repliedTasks };
+  const idHomes = reader.done
+    ? undefined
+    : readHomes(reader, Math.floor(chosenIds.length / CHOSEN_RECORD_BYTES));
+  return {
+    sequence,
+    floor,
+    ring,
+    chosenIds,
+    idHomes,
+    undropped,
+    forwarded,
+    received,
+    pendingReplies,
+    repliedTasks,
+  };
 }
 
 /**

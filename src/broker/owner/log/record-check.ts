@@ -6,8 +6,9 @@ import { ByteReader } from '../../../wire/codec/bytes.ts';
 import { isDecodeError } from '../../../wire/codec/decode.ts';
 import type { TextCache } from '../../../wire/codec/text-cache.ts';
 import { appendEvents } from '../../../wire/native/streams/stream-events.ts';
-import { Entry } from '../../../wire/records/entry.ts';
+import { Entry, entryBody } from '../../../wire/records/entry.ts';
 import { joinFailures } from '../../../wire/records/failure-list.ts';
+import { decodeIdGroup } from '../../../wire/records/id-group.ts';
 import { readMoved } from '../../../wire/records/moved-entry.ts';
 import { splitRecord } from '../../../wire/records/offloaded.ts';
 import type { OwnerOperations } from '../../../wire/records/owner-record.ts';
@@ -52,6 +53,7 @@ function checkTasks(bytes: Uint8Array, cache: TextCache): void {
     },
     entry({ mailbox, type, kind, offset }) {
       if (Math.max(mailbox, type) >= nameCount) throw new RangeError('an entry has an unknown name');
+      if (kind === Kind.ids) decodeIdGroup(entryBody(bytes, offset));
       if (kind !== Kind.moved) return;
       const { task, start } = readMoved(bytes, offset);
       checkSnapshot(task, bytes.subarray(start));

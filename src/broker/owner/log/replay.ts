@@ -6,9 +6,9 @@ import { HubError } from '../../../std/errors.ts';
 import { checkpointOf, readOwnerHead } from '../../../wire/records/owner-record-reader.ts';
 import type { TextCache } from '../../../wire/codec/text-cache.ts';
 import type { Checkpoint } from './checkpoint.ts';
-import { CheckpointParts, readCheckpoint } from './checkpoint.ts';
+import { CheckpointParts, readCheckpoint, restoreChosenIds } from './checkpoint.ts';
 import { decodeOrError } from './record-check.ts';
-import type { StateListener } from './state-machine.ts';
+import type { StateListener } from './state-listener.ts';
 import { StateMachine } from './state-machine.ts';
 
 /**
@@ -115,7 +115,7 @@ export class Replayer {
     this.applyBuffered(checkpoint ? checkpoint.sequence : Infinity);
     if (checkpoint) {
       state.dedup.importRing(checkpoint.ring);
-      state.dedup.importChosen(checkpoint.chosenIds);
+      restoreChosenIds(state.dedup, checkpoint);
       state.outbox.restore(checkpoint);
       state.pendingReplies.clear();
       state.repliedTasks.clear();

@@ -17,7 +17,8 @@ import type { HubError } from '../../../std/errors.ts';
 import { ByteReader } from '../../../wire/codec/bytes.ts';
 import { isDecodeError } from '../../../wire/codec/decode.ts';
 import { withoutLabels } from '../../../wire/native/tasks/task-labels.ts';
-import { isSameSchedule, rehashed, taskHash } from '../../../wire/native/tasks/task-scan.ts';
+import { isSameSchedule } from '../../../wire/native/tasks/schedule.ts';
+import { rehashed, taskHash } from '../../../wire/native/tasks/task-scan.ts';
 import {
   Entry,
   entryBody,
@@ -40,7 +41,13 @@ import type { TasksVisitor } from '../../../wire/records/tasks-record.ts';
 import { readTasks } from '../../../wire/records/tasks-record.ts';
 import type { TextCache } from '../../../wire/codec/text-cache.ts';
 import { CheckpointParts, readCheckpointHead } from './checkpoint.ts';
+import { addIds, matchRestoredId } from './foreign-ids.ts';
 import { checkRecord } from './record-check.ts';
+import type { StateListener } from './state-listener.ts';
+import { NO_LISTENER } from './state-listener.ts';
+import { SCHEDULE_FINGERPRINT } from '../../../core/shard/chosen-ids.ts';
+import { decodeIdGroup } from '../../../wire/records/id-group.ts';
+import { placedIdOf } from '../base/id-groups.ts';
 import type { EndedRecord } from '../../../core/shard/pending-records.ts';
 import type { Extensions } from '../../../wire/records/task-snapshot.ts';
 import {
@@ -55,65 +62,6 @@ import { decodeLedger } from '../../../wire/records/tree-ledger.ts';
 import { readTreeMessage } from '../../../wire/records/tree-message.ts';
 import { bodyOf, buildRecord, parentOf } from '../base/task-fields.ts';
 import { isEarlierRun } from '../base/membership.ts';
-
-/** Notifies the serving owner of the changes that each record makes. A replay has no listener. */
-export interface StateListener {
-  /** A new task or result has arrived in its mailbox. */
-  arrived(slot: number): void;
-  /** A task or result has been migrated here from another shard. */
-  migratedIn(slot: number): void;
-  /** A task is back in its mailbox, because it was released, resumed or redriven. */
-  queued(slot: number): void;
-  /** A broadcast waits to be fanned out. */
-  broadcast(slot: number): void;
-  /** The lease of the task is committed. */
-  leased(slot: number): void;
-  /** The log records that the task's busy policy was applied, so a replay skips the policy. */
-  admitted(slot: number): void;
-  /** The task has new events. */
-  eventsAdded(slot: number): void;
-  /** The ledger of the task has changed. */
-  ledgerChanged(slot: number): void;
-  /** The cleanups of the task have changed. */
-  cleanupsChanged(slot: number): void;
-  /** The task has a new failed attempt. */
-  failureAdded(slot: number): void;
-  /** The task waits for input. */
-  suspended(slot: number): void;
-  /** A retained task has ended, and its record has to be stored. */
-  recordAdded(record: EndedRecord): void;
-  /** The task has become a dead letter, or has been replaced by its kept result. */
-  deadLettered(slot: number): void;
-  /** The slot is about to be freed. */
-  removing(slot: number): void;
-  /** A task with a known id has arrived. The owner must write a `drop` for it. */
-  duplicate(order: number, tag: number): void;
-  /** The outbox has a new message for that shard. */
-  posted(destination: number): void;
-  /** An owner has begun a later epoch: this one, or another. */
-  epochBegan(): void;
-}
-
-/** The listener during a replay. */
-export const NO_LISTENER: StateListener = {
-  arrived() {},
-  migratedIn() {},
-  queued() {},
-  broadcast() {},
-  leased() {},
-  admitted() {},
-  eventsAdded() {},
-  ledgerChanged() {},
-  cleanupsChanged() {},
-  failureAdded() {},
-  suspended() {},
-  recordAdded() {},
-  deadLettered() {},
-  removing() {},
-  duplicate() {},
-  posted() {},
-  epochBegan() {},
-};
 
 /** Applies the records of a shard's log to its state. Pure: the same records always give the same state. */
 export class StateMachine implements TasksVisitor, OwnerOperations {
@@ -288,6 +236,9 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
       this.duplicate();
       return;
     }
+    if (entry.kind === Kind.ids) return this.addIds(entry);
+    if (entry.fingerprint > SCHEDULE_FINGERPRINT && state.dedup.homes.generations.size > 0)
+      matchRestoredId(state.dedup, this.name(entry.mailbox), entry, entryBody(this.bytes, entry.offset));
     incoming.batch = this.batch;
     incoming.mailbox = this.mailboxIds[entry.mailbox] ??= state.mailboxes.acquire(this.name(entry.mailbox));
     incoming.type = this.typeIds[entry.type] ??= state.types.acquire(this.name(entry.type));
@@ -300,6 +251,22 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     }
     if (incoming.kind === Kind.broadcast) this.listener.broadcast(slot);
     else this.listener.arrived(slot);
+  }
+
+  /** Before the window is restored, the ids are part of a later checkpoint. */
+  private addIds({ mailbox, offset }: Entry): void {
+    const { dedup, dedupRestored } = this.state;
+    if (!dedupRestored) return;
+    const group = decodeIdGroup(entryBody(this.bytes, offset));
+    dedup.catchUp(this.incoming.accepted);
+    for (const entry of addIds(dedup, this.name(mailbox), group)) this.listener.idArrived(entry);
+  }
+
+  /** Call before a task leaves its slot. */
+  private keepHome(slot: number): void {
+    const { dedup, tasks } = this.state;
+    const placed = placedIdOf(this.state, slot);
+    if (placed) dedup.homes.set(tasks.entry[slot]!, placed.home, placed.word);
   }
 
   /** Drops the existing schedule with the same id, if the new one differs from it. */
@@ -392,6 +359,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     if (slot === NONE) return;
     this.listener.removing(slot);
     this.forgetSlices(slot);
+    this.keepHome(slot);
     this.state.finish(slot, outcome);
   }
 
@@ -401,6 +369,7 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     const slot = state.find(order, tag, hint);
     if (slot === NONE) return;
     this.listener.removing(slot);
+    this.keepHome(slot);
     state.drop(slot, state.isKept(slot) ? resultOutcome(bodyOf(state, slot)) : 0);
   }
 

@@ -83,13 +83,23 @@ export class Gate {
 
   /** How much this mailbox uses of one of its limits. */
   usageOf(limit: Limit): number {
-    return this.meters.get(meterName(limit))?.used() ?? 0;
+    const isSpread = ({ limit: { isImplicit, perMs, countsCost } }: Meter): boolean =>
+      limit.shared === undefined &&
+      isImplicit === true &&
+      perMs === limit.perMs &&
+      countsCost === limit.countsCost;
+    return (this.meters.get(meterName(limit)) ?? this.meters.values().find(isSpread))?.used() ?? 0;
   }
 
   /** Whether the gate has no state worth keeping. */
   get isIdle(): boolean {
     if (this.runs.size > 0 || this.isBackingOff || this.breaker) return false;
-    return this.meters.values().every((meter) => meter.used() === 0);
+    return !this.hasUsage;
+  }
+
+  /** Whether anything counts against its limits. */
+  get hasUsage(): boolean {
+    return this.meters.values().some((meter) => meter.used() !== 0);
   }
 
   /** Lets no task start for at least this long, and returns the milliseconds until all holds have ended. */

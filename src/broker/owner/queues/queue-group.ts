@@ -145,7 +145,13 @@ export class QueueGroup implements Lifecycle {
   /** Call when the placement rules have changed. */
   rulesChanged(): void {
     this.keyScheduler.rulesChanged();
-    this.throttling.refresh();
+    this.throttling.rulesChanged();
+  }
+
+  /** Call when keys or mailboxes may have stopped moving. */
+  movesChanged(): void {
+    this.keyScheduler.movesChanged();
+    this.throttling.movesChanged();
   }
 
   housekeep(): void {

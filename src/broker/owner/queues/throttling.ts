@@ -2,7 +2,10 @@ import type { CircuitBreaker } from '../../../core/circuit-breaker.ts';
 import type { Run } from '../../../core/cost/run.ts';
 import { runOf } from '../../../core/cost/run.ts';
 import type { Layout } from '../../../core/placement/pools.ts';
+import { withoutPartition } from '../../../core/placement/rules.ts';
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
+import type { IsKeyMoving } from '../../../core/shard/moving-keys.ts';
+import { areMovesUnknown, movingKeyHash, USAGE_KEY } from '../../../core/shard/moving-keys.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import type { Grant, UsageReport } from '../../../core/shared-limit.ts';
 import type { Limit, MailboxLimits } from '../../../core/throttles.ts';
@@ -37,6 +40,7 @@ export interface ThrottlingOptions {
   /** Returns the current throttles. Each change yields a new object. */
   readonly throttles: () => Throttles;
   readonly reportUsage: ReportUsage;
+  readonly isKeyMoving: IsKeyMoving;
   /** Dispatches the mailbox. */
   readonly poll: (mailbox: number) => void;
   readonly clock: Clock;
@@ -45,7 +49,8 @@ export interface ThrottlingOptions {
 /**
  * Keeps a {@link Gate} for each throttled, paused or held mailbox of a shard. A mailbox's own limits are exact across the
  * cluster, because only one broker delivers its tasks. When another broker takes over the shard, holds and the usage of
- * the current period are forgotten. Running tasks still count.
+ * the current period are forgotten. Running tasks still count. When placement rules move a mailbox, both shards share its
+ * limits for as long as the former one has any usage.
  *
  * An aborted task counts as running for as long as its lease is in {@link AbortedLeases}.
  */
@@ -56,6 +61,8 @@ export class Throttling {
   private readonly gates = new Map<string, Gate>();
   /** The aborted leases that count as running, by {@link leaseKey}. */
   private readonly abortedRuns = new Map<string, { readonly mailbox: string; readonly run: Run }>();
+  /** The mailboxes whose limits depend on a move that has yet to end. */
+  private readonly moving = new Set<string>();
   /** The timers that remove the gates of held mailboxes, by name. */
   private readonly holdTimers = new Map<string, Timer>();
   private pruneAt = MIN_PRUNE_SIZE;
@@ -85,13 +92,34 @@ export class Throttling {
     if (throttles === this.throttles && layout === this.layout) return;
     this.throttles = throttles;
     this.layout = layout;
-    for (const [name, gate] of this.gates) {
-      gate.configure(this.limitsOf(name) ?? NO_LIMITS);
-      this.deleteIfUnlimited(name);
-    }
+    for (const name of this.gates.keys()) this.configure(name);
     if (throttles.empty) return;
     this.options.leaseTable.forEach((slot) => this.reclaimed(slot));
     for (const [key, { mailbox, run }] of this.abortedRuns) this.gateOf(mailbox)?.addRunning(key, run);
+  }
+
+  /** Call when the rules have changed, and their moves are unknown. */
+  rulesChanged(): void {
+    this.layout = undefined;
+    this.refresh();
+  }
+
+  /** Call when mailboxes may have stopped moving. */
+  movesChanged(): void {
+    for (const name of [...this.moving]) {
+      this.configure(name);
+      this.options.clock.soon(() => this.poll(name));
+    }
+  }
+
+  /** The mailboxes that have left, and still use some of their limits here, as `movingKeyHash` values. */
+  movingKeys(): number[] {
+    const { shardMap, shard } = this.options;
+    const hasLeft = (name: string): boolean =>
+      shardMap.shardOf(name) !== shard ||
+      (withoutPartition(name) !== name && !shardMap.isSplit(withoutPartition(name)));
+    const left = [...this.gates].filter(([name, gate]) => hasLeft(name) && gate.hasUsage);
+    return left.map(([name]) => movingKeyHash(name, USAGE_KEY));
   }
 
   /** Whether the mailbox is paused. */
@@ -213,7 +241,23 @@ export class Throttling {
 
   private limitsOf(name: string): MailboxLimits | undefined {
     const { throttles } = this;
-    return throttles.applyTo(name) ? throttles.of(name, this.options.shardMap.isSplit(name)) : undefined;
+    const { shardMap, shard, isKeyMoving } = this.options;
+    this.moving.delete(name);
+    if (!throttles.applyTo(name)) return undefined;
+    const hasLeft = shardMap.shardOf(name) !== shard;
+    const isUnknown = areMovesUnknown(isKeyMoving);
+    const isArriving = !isUnknown && isKeyMoving(name, USAGE_KEY);
+    if (isUnknown || isArriving) this.moving.add(name);
+    const { paused, limits } = throttles.of(name, hasLeft || isArriving || shardMap.isSplit(name))!;
+    // Until the former shard has reported its usage, a start could exceed a limit that was not shared.
+    const mustWait = hasLeft || (isUnknown && limits.some(({ shared, isImplicit }) => !shared || isImplicit));
+    return { paused: paused || mustWait, limits };
+  }
+
+  private configure(name: string): void {
+    const limits = this.limitsOf(name);
+    this.gates.get(name)?.configure(limits ?? NO_LIMITS);
+    this.deleteIfUnlimited(name);
   }
 
   private createGate(name: string, limits: MailboxLimits): Gate {

@@ -218,12 +218,14 @@ export class Migrator {
     return [...hashes];
   }
 
-  /** The shards for which the outbox has migrating tasks. */
+  /** The shards for which the outbox has migrating tasks or ids. */
   destinations(): number[] {
     const { outbox } = this.options.state;
     const shards = Array.from({ length: outbox.shards }, (_, shard) => shard);
     return shards.filter((shard) =>
-      outbox.pending(shard).some(({ entry }) => entryKind(entry, 0) === Kind.moved),
+      outbox
+        .pending(shard)
+        .some(({ entry }) => [Kind.moved, Kind.ids].some((kind) => kind === entryKind(entry, 0))),
     );
   }
 

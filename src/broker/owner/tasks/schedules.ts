@@ -14,7 +14,8 @@ import {
   entryHead,
   entryMaxAttempts,
 } from '../../../wire/records/entry.ts';
-import { MAX_DATE_MS, runOf, taskHash } from '../../../wire/native/tasks/task-scan.ts';
+import { runOf } from '../../../wire/native/tasks/schedule.ts';
+import { MAX_DATE_MS, taskHash } from '../../../wire/native/tasks/task-scan.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import { scheduleCountersOf } from '../base/mailbox-labels.ts';
 import type { OwnerTraces } from '../base/traces.ts';

@@ -19,6 +19,7 @@ import { Expiry } from './expiry.ts';
 import { FailureWriter } from './failure-writer.ts';
 import type { FanOutPacer } from './fan-out-pacer.ts';
 import { Holds } from './holds.ts';
+import { IdMover } from './id-mover.ts';
 import { LostWork, PENDING_REPLIES } from './lost-work.ts';
 import { Migrator } from './migrator.ts';
 import { Repairs } from './repairs.ts';
@@ -66,6 +67,7 @@ export class TaskGroup implements Lifecycle {
   readonly broadcasts: Broadcasts;
   readonly awaitedResults: AwaitedResults;
   readonly migrator: Migrator;
+  readonly idMover: IdMover;
   readonly lostWork: LostWork;
   readonly requeues: Requeues;
   /** Number of tasks and results that have arrived. */
@@ -190,6 +192,7 @@ export class TaskGroup implements Lifecycle {
       serialKeys,
       awaitedResults: this.awaitedResults,
     });
+    this.idMover = new IdMover({ ...options, state, logWriter, outbox });
     this.endedTasks = endedTasks;
     this.summaries = summaries;
     this.state = state;
@@ -207,11 +210,18 @@ export class TaskGroup implements Lifecycle {
   deliver(): void {
     this.broadcasts.open();
     this.timers.open();
-    this.migrator.scanAll();
+    this.rulesChanged();
     this.busyPolicies.open(this.clock.now());
   }
 
+  /** Moves what belongs in other shards under the current placement rules. */
+  rulesChanged(): void {
+    this.idMover.scanAll();
+    this.migrator.scanAll();
+  }
+
   housekeep(): void {
+    this.idMover.housekeep();
     this.migrator.reconsider();
     this.awaitedResults.reconsider();
     this.lostWork.log();
@@ -220,6 +230,7 @@ export class TaskGroup implements Lifecycle {
 
   leave(): void {
     this.migrator.close();
+    this.idMover.close();
     this.timers.close();
   }
 

@@ -9,6 +9,8 @@ export const SHARD_POSITION = z.discriminatedUnion('step', [
   // Waits until the messages up to the record `sequence` have been forwarded.
   z.object({ step: z.literal('outbox'), sequence: natural, until: natural }),
   z.object({ step: z.literal('scanned'), until: natural }),
+  // The ids are divided into `parts` by their hashes.
+  z.object({ step: z.literal('ids'), part: natural, parts: natural.min(1).optional() }),
   // `after` is the key of a pending record, and `until` a sequence number.
   z.object({ step: z.literal('records'), after: z.string(), until: natural.optional() }),
 ]);

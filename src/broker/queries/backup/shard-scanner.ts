@@ -1,3 +1,4 @@
+import { isBroadcast } from '../../../core/namespace.ts';
 import type { EndedRecord } from '../../../core/shard/pending-records.ts';
 import type { StateView } from '../../../core/shard/state-view.ts';
 import { Kind, NONE, orderOf, State } from '../../../core/shard/task-table.ts';
@@ -10,11 +11,16 @@ import { HubError, toHubError } from '../../../std/errors.ts';
 import { waitFor } from '../../../std/wait-for.ts';
 import type { BackupItem, ImportedTask } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { storableRecord } from '../../../wire/native/streams/storable-record.ts';
+import { encodeIdGroup } from '../../../wire/records/id-group.ts';
+import { groupIds } from '../../owner/base/id-groups.ts';
 import { truncateTranscript } from '../../owner/streams/transcripts.ts';
 import type { OwnerView } from '../../owner/view.ts';
 import { firstPage, itemOf, PAGE_BYTES } from './page.ts';
 import type { ShardPosition } from './position.ts';
 import { damaged, exportedBytes, exportTask } from './task-export.ts';
+
+/** The average number of ids in a page. Each may have its own mailbox. */
+const PAGE_IDS = 5000;
 
 /** Items of a shard, and the position after them. */
 export interface ShardPage {
@@ -51,6 +57,8 @@ export class ShardScanner {
         return { items: [], next: { step: 'scanned', until: position.until } };
       case 'records':
         return this.#records(owner, position);
+      case 'ids':
+        return this.#ids(owner, position);
       case 'scanned':
         return { items: [], next: position };
     }
@@ -95,6 +103,22 @@ export class ShardScanner {
       const slot = state.at(order);
       if (slot !== NONE) yield slot;
     }
+  }
+
+  #ids({ state, shard }: OwnerView, position: Step<'ids'>): ShardPage {
+    const { dedup } = state;
+    const recent = dedup.recentChosen(this.#clock.now());
+    const { part, parts = Math.max(1, Math.ceil(recent.length / PAGE_IDS)) } = position;
+    const entries = recent.filter((entry) => dedup.hashWord(entry, 2) % parts === part);
+    // Every shard has the id of a broadcast.
+    const items = groupIds(state, entries, ({ to }) => shard === 0 || !isBroadcast(to)).map((group) => {
+      const generation = group.generation || this.#broker.log.generation;
+      return itemOf({ case: 'endedIds', value: encodeIdGroup({ ...group, generation }) });
+    });
+    return {
+      items,
+      next: part + 1 < parts ? { ...position, part: part + 1, parts } : { step: 'scanned', until: 0 },
+    };
   }
 
   async #records(

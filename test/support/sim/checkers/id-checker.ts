@@ -1,6 +1,6 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import { bodyOf } from '../../../../src/broker/owner/base/task-fields.ts';
-import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
+import { NO_LISTENER } from '../../../../src/broker/owner/log/state-listener.ts';
 import { Kind } from '../../../../src/core/shard/task-table.ts';
 import type { Clock } from '../../../../src/std/clock.ts';
 import type { HubError } from '../../../../src/std/errors.ts';

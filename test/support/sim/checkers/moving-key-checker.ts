@@ -1,7 +1,7 @@
 import { fromBinary } from '@bufbuild/protobuf';
 import type { LeaseTableOptions } from '../../../../src/broker/owner/queues/lease-table.ts';
 import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
-import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
+import { NO_LISTENER } from '../../../../src/broker/owner/log/state-listener.ts';
 import { entryOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import type { ShardState } from '../../../../src/core/shard/state.ts';
 import { Kind, State } from '../../../../src/core/shard/task-table.ts';

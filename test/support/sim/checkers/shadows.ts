@@ -1,6 +1,6 @@
 import { Replayer } from '../../../../src/broker/owner/log/replay.ts';
-import type { StateListener } from '../../../../src/broker/owner/log/state-machine.ts';
-import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
+import type { StateListener } from '../../../../src/broker/owner/log/state-listener.ts';
+import { NO_LISTENER } from '../../../../src/broker/owner/log/state-listener.ts';
 import type { IdKey } from '../../../../src/std/hash/id-hash.ts';
 import { idKey } from '../../../../src/std/hash/id-hash.ts';
 import { ShardState } from '../../../../src/core/shard/state.ts';

@@ -78,6 +78,10 @@ export function snapshot(state: ShardState): string[] {
   const ring = dedup.exportRing();
   lines.push(`ids ${dedup.size} ${ring.length} ${crc32(ring)}`);
   lines.push(`chosen ids ${dedup.chosenBytes} ${crc32(dedup.exportChosen())}`);
+  const homes = dedup
+    .recentChosen()
+    .map((entry) => [dedup.homes.get(entry), dedup.homes.get(entry) && dedup.homes.word(entry)]);
+  lines.push(`homes of ids ${dedup.homes.size} ${crc32(JSON.stringify(homes))}`);
   for (const [order, tag] of state.undropped) lines.push(`undropped ${order} ${tag}`);
   for (const [id, { mailbox, type, requester }] of pendingReplies.entries())
     lines.push(`awaited ${id} ${mailbox} ${type} ${requester}`);

@@ -1,6 +1,6 @@
 import { fromBinary } from '@bufbuild/protobuf';
-import type { StateListener } from '../../../../src/broker/owner/log/state-machine.ts';
-import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
+import type { StateListener } from '../../../../src/broker/owner/log/state-listener.ts';
+import { NO_LISTENER } from '../../../../src/broker/owner/log/state-listener.ts';
 import type { LeaseTableOptions } from '../../../../src/broker/owner/queues/lease-table.ts';
 import { LeaseTable } from '../../../../src/broker/owner/queues/lease-table.ts';
 import {
@@ -88,7 +88,7 @@ export class TreeChecker {
         continue;
       }
       if (outcome === 0) throw task.violation('has vanished without an end');
-      const isSilent = outcome === Outcome.delivered || outcome === Outcome.rejected || task.mayBeObsolete;
+      const isSilent = outcome === Outcome.rejected || task.mayBeObsolete;
       if (history.fields.requester !== '' && !isSilent && task.results <= task.replays)
         throw task.violation('has ended, and its result is in no log');
       if (parent && !possibleCosts(task, node!).includes(node!.cost))

@@ -1,4 +1,4 @@
-import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
+import { NO_LISTENER } from '../../../../src/broker/owner/log/state-listener.ts';
 import type { Owner } from '../../../../src/broker/owner/owner.ts';
 import { fieldsOf, parentOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { Kind, NONE, State } from '../../../../src/core/shard/task-table.ts';

@@ -3,7 +3,7 @@ import type { Consumer, Sink } from '../../../../src/broker/owner/queues/consume
 import { FanOutPacer } from '../../../../src/broker/owner/tasks/fan-out-pacer.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { Replayer } from '../../../../src/broker/owner/log/replay.ts';
-import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
+import { NO_LISTENER } from '../../../../src/broker/owner/log/state-listener.ts';
 import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { ShardState } from '../../../../src/core/shard/state.ts';
 import { Flag, Kind } from '../../../../src/core/shard/task-table.ts';

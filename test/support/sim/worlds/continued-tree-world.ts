@@ -1,5 +1,5 @@
-import type { StateListener } from '../../../../src/broker/owner/log/state-machine.ts';
-import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
+import type { StateListener } from '../../../../src/broker/owner/log/state-listener.ts';
+import { NO_LISTENER } from '../../../../src/broker/owner/log/state-listener.ts';
 import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { replay } from '../../../../src/broker/repair/bulk.ts';
 import { Outcome, ShardState } from '../../../../src/core/shard/state.ts';

@@ -1,4 +1,4 @@
-import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
+import { NO_LISTENER } from '../../../../src/broker/owner/log/state-listener.ts';
 import { replay } from '../../../../src/broker/repair/bulk.ts';
 import type { Throttle } from '../../../../src/core/throttles.ts';
 import { Throttles } from '../../../../src/core/throttles.ts';

@@ -1,7 +1,7 @@
 import type { Broker } from '../../../../src/broker/broker.ts';
 import { ShardScrubs } from '../../../../src/broker/erasure/shard-scrubs.ts';
 import { ShardSweeps } from '../../../../src/broker/erasure/shard-sweeps.ts';
-import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
+import { NO_LISTENER } from '../../../../src/broker/owner/log/state-listener.ts';
 import { blobOf } from '../../../../src/broker/owner/offload/pack-name.ts';
 import { bodyOf, entryOf, fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { digestList } from '../../../../src/core/erasure/digest.ts';

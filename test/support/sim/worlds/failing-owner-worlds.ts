@@ -1,4 +1,4 @@
-import { NO_LISTENER } from '../../../../src/broker/owner/log/state-machine.ts';
+import { NO_LISTENER } from '../../../../src/broker/owner/log/state-listener.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { SeededRandom } from '../../random.ts';

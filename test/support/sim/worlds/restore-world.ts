@@ -4,7 +4,6 @@ import { TaskImporter } from '../../../../src/broker/ingress/task-importer.ts';
 import { addresseeOf, fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { State } from '../../../../src/core/shard/task-table.ts';
 import { Throttles } from '../../../../src/core/throttles.ts';
-import { idKey } from '../../../../src/std/hash/id-hash.ts';
 import type { ImportedTask } from '../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { SendInputRequestSchema } from '../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { isSchedule } from '../../../../src/wire/native/tasks/schedule.ts';
@@ -92,7 +91,7 @@ function restore(world: World, { exported, source }: BackupEntry): void {
   const send = (): void => {
     const [broker] = world.brokers;
     if (!broker) return void world.clock.after(5, send);
-    const importer = new TaskImporter(idKey(broker.log.generation), broker.shardMap);
+    const importer = new TaskImporter(broker.log.generation, broker.shardMap);
     const ack = new BatchAck(1, ({ refused }) => {
       if (refused.length > 0) world.clock.after(5, send);
       else isAccepted = true;

@@ -8,7 +8,6 @@ import { idOf } from '../../../../src/client/subtasks/subtask-ids.ts';
 import { namedPartition } from '../../../../src/core/placement/partition-id.ts';
 import { DEFAULT_POOL } from '../../../../src/core/placement/pools.ts';
 import { Throttles } from '../../../../src/core/throttles.ts';
-import { idKey } from '../../../../src/std/hash/id-hash.ts';
 import { ImportedTaskSchema } from '../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { CancelOutcome } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { ResultSchema, TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
@@ -109,7 +108,7 @@ describe('a generated id', () => {
       setSpread(spread);
       expect(connect(b).publish([{ id }]).ack.duplicates).toEqual([0]);
       expect(queued()).toEqual({ [mailbox]: 1 });
-      const importer = new TaskImporter(idKey('another log'), a.broker.shardMap);
+      const importer = new TaskImporter('another log', a.broker.shardMap);
       const task = {
         case: 'task',
         value: toBinary(TaskSchema, create(TaskSchema, { id, to: OCR })),

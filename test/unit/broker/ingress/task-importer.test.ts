@@ -3,7 +3,6 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import { TaskImporter } from '../../../../src/broker/ingress/task-importer.ts';
 import { ShardMap } from '../../../../src/core/placement/shard-map.ts';
-import { idKey } from '../../../../src/std/hash/id-hash.ts';
 import { ImportedTaskSchema } from '../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { TreeLedgerSchema } from '../../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { TaskSchema } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
@@ -14,7 +13,7 @@ import { taskBytes } from '../../../support/tasks.ts';
 const MAX_UINT64 = 2n ** 64n - 1n;
 
 function importing(task: MessageInitShape<typeof ImportedTaskSchema>): () => unknown {
-  return () => new TaskImporter(idKey(''), ShardMap.plain(1)).convert(create(ImportedTaskSchema, task));
+  return () => new TaskImporter('', ShardMap.plain(1)).convert(create(ImportedTaskSchema, task));
 }
 
 test('a ledger that an owner could not encode again is refused', () => {

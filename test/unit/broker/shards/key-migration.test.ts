@@ -5,7 +5,6 @@ import { TaskImporter } from '../../../../src/broker/ingress/task-importer.ts';
 import { fieldsOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { DEFAULT_POOL } from '../../../../src/core/placement/pools.ts';
 import { Flag } from '../../../../src/core/shard/task-table.ts';
-import { idKey } from '../../../../src/std/hash/id-hash.ts';
 import { ImportedTaskSchema } from '../../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { BusyPolicy } from '../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { encodeExtensions } from '../../../../src/wire/records/task-snapshot.ts';
@@ -53,10 +52,38 @@ test.each([
     acceptedAtMs: BigInt(Math.floor(cluster.clock.now() + laterMs)),
     extensions: encodeExtensions({ serialFlags: Flag.migrated }),
   });
-  const importer = new TaskImporter(idKey(broker.log.generation), broker.shardMap);
+  const importer = new TaskImporter(broker.log.generation, broker.shardMap);
   broker.ingress.import(importer.convert(migrated), 0, new BatchAck(1, () => {}));
   const replacing = { id: 'replacing', to: MAILBOX, serialKey: 'talk', ifBusy: BusyPolicy.REPLACE };
   client.send({ publish: [{ batch: 1n, tasks: [replacing] }] });
   cluster.clock.advance(100);
   expect(held()).toEqual(left);
+});
+
+test('the chosen id of a task that runs for long in its former shard stays in use through further changes', () => {
+  const { cluster, broker, client } = start();
+  const ids = ['a', 'b', 'c', 'd', 'e', 'f'];
+  const tasks = ids.map((id) => ({ id, to: MAILBOX }));
+  const publish = (batch: bigint) => client.send({ publish: [{ batch, tasks, chosenIds: [...ids.keys()] }] });
+  const pass = (minutes: number): void => {
+    for (let ms = 0; ms < minutes * 60_000; ms += 4000) {
+      client.send({});
+      cluster.clock.advance(4000);
+    }
+  };
+  client.send({ attach: [{ attachment: 1, mailbox: MAILBOX, window: 20 }] });
+  publish(1n);
+  cluster.until(() => client.deliveries.length === ids.length);
+  broker.cluster.place({ version: 0, defaultPool: DEFAULT_POOL, rules: SPREAD }, () => {});
+  pass(15);
+  const recent = broker.owners.flatMap(({ state }) => state.dedup.recentChosen(cluster.clock.now()));
+  expect(recent).toHaveLength(ids.length);
+  broker.cluster.place(
+    { version: 1, defaultPool: DEFAULT_POOL, rules: [{ ...SPREAD[0]!, spread: 3 }] },
+    () => {},
+  );
+  cluster.until(() => broker.shardMap.layout.rules.version === 2);
+  publish(2n);
+  pass(0.1);
+  expect(client.deliveries).toHaveLength(ids.length);
 });

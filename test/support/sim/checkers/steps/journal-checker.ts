@@ -1,5 +1,5 @@
 import { fromBinary } from '@bufbuild/protobuf';
-import { NO_LISTENER } from '../../../../../src/broker/owner/log/state-machine.ts';
+import { NO_LISTENER } from '../../../../../src/broker/owner/log/state-listener.ts';
 import { bodyOf, fieldsOf } from '../../../../../src/broker/owner/base/task-fields.ts';
 import { Outcome, ShardState } from '../../../../../src/core/shard/state.ts';
 import { Kind } from '../../../../../src/core/shard/task-table.ts';

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { Replayer } from '../../../../../src/broker/owner/log/replay.ts';
-import type { StateListener } from '../../../../../src/broker/owner/log/state-machine.ts';
+import type { StateListener } from '../../../../../src/broker/owner/log/state-listener.ts';
 import { idKey } from '../../../../../src/std/hash/id-hash.ts';
 import { Outcome, ShardState } from '../../../../../src/core/shard/state.ts';
 import { Flag, Kind, orderOf } from '../../../../../src/core/shard/task-table.ts';

@@ -225,6 +225,7 @@ test('a rate limit survives the deletion of its mailbox, even with thousands of 
     shard: 0,
     shardMap: ShardMap.plain(1),
     reportUsage() {},
+    isKeyMoving: () => false,
     state,
     leaseTable,
     abortedLeases,

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { fieldsOf } from '../../../../../src/broker/owner/base/task-fields.ts';
 import { CancelOutcome } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
-import { runOf } from '../../../../../src/wire/native/tasks/task-scan.ts';
+import { runOf } from '../../../../../src/wire/native/tasks/schedule.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
 import { EAGER, MaintenanceFixture } from '../../../../support/fixtures/maintenance-fixture.ts';
 import { PoolsFixture } from '../../../../support/fixtures/pools-fixture.ts';

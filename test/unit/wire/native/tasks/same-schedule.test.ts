@@ -2,7 +2,7 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { expect, test } from '@jest/globals';
 import { TaskSchema } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
-import { isSameSchedule } from '../../../../../src/wire/native/tasks/task-scan.ts';
+import { isSameSchedule } from '../../../../../src/wire/native/tasks/schedule.ts';
 
 /** A task whose fields are encoded in the order of its parts. */
 function encoded(...parts: MessageInitShape<typeof TaskSchema>[]): Buffer {
