@@ -58,18 +58,18 @@ export function largeBacklogs(owners: readonly BacklogOwner[], room: Room): Read
   return new Map(large.sort((a, b) => b.bytes - a.bytes).map((backlog) => [backlog.mailbox, backlog]));
 }
 
-/** The results and dead letters that must stop growing, because the log of these owners has only `free` bytes for tasks. */
-export function largeInLog(owners: readonly BacklogOwner[], free: number): Backlog[] {
-  return backlogsOf(owners, loggedBytes).filter(
+/** The size of the mailbox with this id. */
+export type BytesOf = (owner: BacklogOwner, id: number) => number;
+
+/** The results and dead letters that must stop growing, because the store that has them has only `free` bytes for tasks. */
+export function largeInLog(owners: readonly BacklogOwner[], free: number, bytesOf: BytesOf): Backlog[] {
+  return backlogsOf(owners, bytesOf).filter(
     ({ bytes }) => bytes > MIN_BACKLOG_BYTES && free < bytes * LOG_RESERVE_SHARE,
   );
 }
 
 /** The partitions of a capability count together, and so do the reply queues of an agent. */
-function backlogsOf(
-  owners: readonly BacklogOwner[],
-  bytesOf: (owner: BacklogOwner, id: number) => number,
-): Backlog[] {
+function backlogsOf(owners: readonly BacklogOwner[], bytesOf: BytesOf): Backlog[] {
   const backlogs = new Map<string, { mailbox: string; bytes: number; shards: Set<number> }>();
   for (const owner of owners) {
     const { mailboxes } = owner.state;
@@ -110,7 +110,8 @@ function residentBytes({ state, streams }: BacklogOwner, id: number): number {
   return bytes + queued * DEAD_BYTES + (streams.quota.deadEvents.bytes.byMailbox.get(id)?.resident ?? 0);
 }
 
-function loggedBytes({ state: { mailboxes }, streams }: BacklogOwner, id: number): number {
+/** The size of a mailbox for results or dead letters in the log, without uploads. 0 for any other mailbox. */
+export function loggedBytes({ state: { mailboxes }, streams }: BacklogOwner, id: number): number {
   if (!mailboxes.isForResults(id) && !mailboxes.isForDeadLetters(id)) return 0;
   return mailboxes.bytes[id]! + (streams.quota.deadEvents.bytes.byMailbox.get(id)?.stored ?? 0);
 }

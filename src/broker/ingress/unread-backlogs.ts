@@ -13,9 +13,10 @@ import { limitKeyOf, RESERVED_SHARE } from '../../log/log.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { HubError } from '../../std/errors.ts';
 import { NEAR_SHARE } from '../base/near-limit.ts';
-import type { Backlog, BacklogOwner } from './large-backlogs.ts';
-import { largeInLog } from './large-backlogs.ts';
+import type { Backlog, BacklogOwner, BytesOf } from './large-backlogs.ts';
+import { largeInLog, loggedBytes } from './large-backlogs.ts';
 import type { MemoryWatermark } from './memory-watermark.ts';
+import { UnreadUploads } from './unread-uploads.ts';
 
 /** The interval of checks, in milliseconds. */
 const CHECK_MS = 100;
@@ -42,12 +43,14 @@ export class UnreadBacklogs {
   /** Those of this broker. */
   local: readonly Full[] = [];
   readonly #options: UnreadBacklogsOptions;
+  readonly #uploads: UnreadUploads;
   /** By the mailbox that has the results or dead letters. */
   #refusals = new Map<string, HubError>();
   #checkedAt = -Infinity;
 
   constructor(options: UnreadBacklogsOptions) {
     this.#options = options;
+    this.#uploads = new UnreadUploads(options.clock);
   }
 
   /** The error for a task to this mailbox, whose result goes to `requester` unless that is ''. */
@@ -82,13 +85,27 @@ export class UnreadBacklogs {
   }
 
   *#inLogs(): Generator<Full> {
-    const { log, owners } = this.#options;
-    for (const group of Map.groupBy(owners(), ({ shard }) => (log.shared ? 0 : shard)).values()) {
-      const usage = log.usage(group[0]!.shard);
-      const room = usage.limit * (1 - RESERVED_SHARE);
-      if (usage.taken <= room * NEAR_SHARE) continue;
-      for (const backlog of largeInLog(group, room - usage.taken)) yield fullOf(backlog, limitKeyOf(usage));
-    }
+    const { log } = this.#options;
+    const owners = this.#options.owners();
+    const uploadedBytes: BytesOf = (owner, id) => this.#uploads.bytesOf(owner, id);
+    if (log.shared)
+      return yield* this.#inStore(owners, (owner, id) => loggedBytes(owner, id) + uploadedBytes(owner, id));
+    for (const owner of owners) yield* this.#inStore([owner], loggedBytes);
+    yield* this.#inStore(owners, uploadedBytes);
+  }
+
+  /** The usage of a shard includes that of the stores which it shares, so the lowest one is that of the shared store. */
+  #inStore(owners: readonly BacklogOwner[], bytesOf: BytesOf): Full[] {
+    const { log } = this.#options;
+    const [usage] = (log.shared ? owners.slice(0, 1) : owners)
+      .map(({ shard }) => log.usage(shard))
+      .sort((a, b) => a.taken / a.limit - b.taken / b.limit);
+    if (!usage) return [];
+    const room = usage.limit * (1 - RESERVED_SHARE);
+    if (usage.taken <= room * NEAR_SHARE) return [];
+    return largeInLog(owners, room - usage.taken, bytesOf).map((backlog) =>
+      fullOf(backlog, limitKeyOf(usage)),
+    );
   }
 }
 

@@ -1,14 +1,17 @@
 /** Unread results and dead letters stay. If they fill a broker, it refuses the tasks that would add to them. */
+import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
+import { setTimeout } from 'node:timers/promises';
 import { afterAll, afterEach, expect, jest, test } from '@jest/globals';
 import type { Hub, TaskInput } from '../../../src/client/index.ts';
-import { connect, PermanentError } from '../../../src/client/index.ts';
+import { connect, PermanentError, upload } from '../../../src/client/index.ts';
 import { NodeProcess } from '../../../src/obs/process.ts';
 import type { TestBroker } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { clusters } from '../../support/brokers/cluster.ts';
 import { TestTerminal } from '../../support/brokers/terminal.ts';
+import { HttpClient } from '../../support/clients/http-api.ts';
 import { until } from '../../support/inbox.ts';
 import { NatsServer } from '../../support/nats/server.ts';
 import { replacedFile } from '../../support/replaced-file.ts';
@@ -164,6 +167,50 @@ test.each(KINDS)(
 
     memory.bytes = 0;
     for (const hub of gateways) await until(async () => (await refusals(hub, kind.task)).length === 0);
+  },
+  120_000,
+);
+
+const UPLOADED = [
+  { what: 'unread results of the requester job', prefix: 'reply:', task: { requester: 'job' } },
+  { what: 'kept results of the mailbox type:ocr', prefix: 'dead:reply:', task: undefined },
+];
+const STORES = {
+  files: () => single.start({ data: { log: 'file', sync: 'none', maxBytes: '64MiB' } }),
+  async NATS() {
+    server ??= await NatsServer.start();
+    const nats = {
+      servers: server.url,
+      streamPrefix: `u${randomBytes(4).toString('hex')}`,
+      maxBytesPerShard: '64MiB',
+    };
+    return (await clustered.start(server, 1, { shards: 4, nats })).brokers[0]!;
+  },
+};
+
+test.each(UPLOADED.flatMap((kind) => (['files', 'NATS'] as const).map((store) => ({ ...kind, store }))))(
+  'the $what that fill $store with uploads stop only their own tasks',
+  async ({ what, prefix, task, store }) => {
+    const broker = await STORES[store]();
+    const hub = await hubOf(broker);
+    await hub.work('type:ocr', () => upload(Buffer.alloc(2 * MIB)));
+    await hub.work('type:other', () => 'served');
+    const publish = async (): Promise<string | undefined> => {
+      if (task) return (await refusals(hub, { to: 'type:ocr', ...task }))[0];
+      const response = await new HttpClient(broker.embedded.httpPort).post(
+        '/v1/mailboxes/type:ocr/tasks',
+        '',
+      );
+      return response.status === 202 ? undefined : response.text;
+    };
+    let refusal: string | undefined;
+    for (let count = 1; count < 40 && !(refusal = await publish()); count++) {
+      await until(() => held(prefix, broker) === count);
+      await setTimeout(100);
+    }
+    expect(refusal).toContain(`the ${what} take too much of a broker's log; read or purge them`);
+    const other = { to: 'type:other', requester: 'other', payload: upload(Buffer.alloc(MIB)) };
+    expect((await hub.request(other)).text()).toBe('served');
   },
   120_000,
 );
