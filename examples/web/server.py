@@ -2,6 +2,7 @@
 
 import uuid
 from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Annotated
 
 from contract import REPORT, Order
@@ -10,12 +11,26 @@ from fastapi.responses import JSONResponse
 from fastapi.sse import EventSourceResponse, ServerSentEvent
 from pydantic import BaseModel, StrictBool
 
-from agenthub import App, HubError, StreamEvent, TaskInfo
+from agenthub import App, HubError, Job, Result, StreamEvent, TaskInfo
 
 STATUSES = {"INVALID_ARGUMENT": 400, "NOT_FOUND": 404, "FAILED_PRECONDITION": 409, "ALREADY_EXISTS": 409}
 
 app = App(agent="web")
-api = FastAPI(lifespan=app.lifespan)
+
+
+def collect(result: Result, _job: Job) -> None:
+    # A real back end stores the result with the job's id here.
+    print(f"report {result.task_id}: {result.outcome}", flush=True)
+
+
+@asynccontextmanager
+async def lifespan(_api: FastAPI) -> AsyncIterator[None]:
+    async with app:
+        app.hub.results("web", collect)
+        yield
+
+
+api = FastAPI(lifespan=lifespan)
 
 
 class Approval(BaseModel):

@@ -99,3 +99,8 @@ process.once('SIGTERM', () => {
   // This also ends the event streams, which browsers resume at another server.
   void hub.close();
 });
+
+for await (const result of hub.results()) {
+  // A real back end stores the result with the job's id here.
+  console.log(`report ${result.taskId}: ${result.outcome}`);
+}

@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { Hub, TaskInput } from '../../../src/client/index.ts';
+import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
 import { Role } from '../../../src/wire/gen/compat/a2a_pb.ts';
 import { AgentHub } from '../../../src/wire/gen/compat/agenthub_pb.ts';
@@ -28,8 +28,7 @@ type Publisher = (run: Run) => Promise<string>;
 
 /** The publishers that send batches. */
 export const SDKS: Record<string, Publisher> = {
-  TypeScript: (run) => inBatches(run, { requester: 'job' }),
-  'the recipe for a web back end': (run) => inBatches(run, { requester: 'web', retain: true }, 'web'),
+  TypeScript: inBatches,
   async Python({ broker, count }) {
     const python = await preparePython();
     return python.run('test/support/unread/publisher.py', broker.grpc, MAILBOX, TEXT, `${count}`);
@@ -43,6 +42,7 @@ export const SDKS: Record<string, Publisher> = {
 
 /** The publishers that make a call for each task. */
 export const PROTOCOLS: Record<string, Publisher> = {
+  'the recipe for a web back end': webBackEnd,
   HTTP: (run) => posting(run, `/v1/mailboxes/${MAILBOX}/tasks`, () => TEXT),
   A2A: (run) =>
     posting(run, `/a2a/${MAILBOX}/`, (number) => {
@@ -69,13 +69,25 @@ export const PROTOCOLS: Record<string, Publisher> = {
     }),
 };
 
-async function inBatches(
-  { broker, count }: Run,
-  options: Partial<TaskInput>,
-  agent?: string,
-): Promise<string> {
-  await using hub = await connect({ address: broker.grpc, agent, env: {}, logger: false });
-  const batch = Array.from({ length: 1000 }, () => ({ ...options, to: MAILBOX, payload: TEXT }));
+/** Publishes and collects like examples/web. Nothing piles up, so a refusal is an error. */
+async function webBackEnd({ broker, count }: Run): Promise<string> {
+  await using hub = await connect({ address: broker.grpc, agent: 'web', env: {}, logger: false });
+  const collect = async (): Promise<void> => {
+    let left = count;
+    for await (const _ of hub.results()) if (--left === 0) return;
+  };
+  const publish = async (): Promise<void> => {
+    const task = { to: MAILBOX, payload: TEXT, requester: 'web', retain: true };
+    const refusal = await concurrently(count, () => hub.publish(task));
+    if (refusal !== '') throw new Error(refusal);
+  };
+  await Promise.all([collect(), publish()]);
+  return '';
+}
+
+async function inBatches({ broker, count }: Run): Promise<string> {
+  await using hub = await connect({ address: broker.grpc, env: {}, logger: false });
+  const batch = Array.from({ length: 1000 }, () => ({ requester: 'job', to: MAILBOX, payload: TEXT }));
   for (let done = 0; done < count; done += batch.length) {
     const error = (await hub.publishBatch(batch)).outcomes.find((outcome) => outcome.error)?.error;
     if (error) return error.message;

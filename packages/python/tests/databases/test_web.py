@@ -139,6 +139,16 @@ hub.wait()
     assert ("progress", {"percent": 50}) in api.events(api.call("POST", "", {"topic": "tea"})["id"])
 
 
+@pytest.mark.parametrize("language", SERVERS)
+def test_a_server_collects_its_results(start, language, capfd):
+    api = Api()
+    start(SERVERS[language], "web", PORT=str(api.port), UVICORN_PORT=str(api.port))
+    until(api.is_up)
+    id = api.call("POST", "", {"topic": "tea"})["id"]
+    api.call("DELETE", f"/{id}")
+    until(lambda: f"report {id}: cancelled" in capfd.readouterr().out)
+
+
 @pytest.mark.parametrize("language", UNIT_TESTS)
 def test_the_unit_test_passes(reports, language):
     subprocess.run(UNIT_TESTS[language], cwd=FOLDER, check=True, timeout=3 * TIMEOUT_S)
