@@ -355,6 +355,23 @@ func TestUnavailableDurabilityIsRefused(t *testing.T) {
 	}
 }
 
+func TestLastingRefusalIsLoggedWithItsCure(t *testing.T) {
+	b := startBroker(t, "--limits-mailbox-depth", "20")
+	client, logged := connectWithLog(t, b.address, "hasty")
+	ctx, cancel := context.WithTimeout(t.Context(), warnOfRefusalAfter+3*time.Second)
+	defer cancel()
+	for err := error(nil); err == nil; {
+		_, err = client.Publish(ctx, TaskInput{To: "notebook"})
+	}
+	var text string
+	for len(logged) > 0 {
+		text += <-logged
+	}
+	if !strings.Contains(text, "retried until their context ends") || !strings.Contains(text, "add workers") {
+		t.Error(text)
+	}
+}
+
 func TestTemporaryRefusalIsRetried(t *testing.T) {
 	b := startBroker(t, "--limits-mailbox-depth", "20")
 	client := connectAgent(t, b.address, "hasty")
@@ -529,7 +546,7 @@ func TestRequestFailsIfItsResultIsLost(t *testing.T) {
 	client := connectAgent(t, address, "forgetful")
 	startWorker(t, client, "forgetful", echo, nil)
 	mustRequest(t, client, TaskInput{To: "forgetful", ID: "order-17"})
-	if _, err := client.Request(t.Context(), TaskInput{To: "forgetful", ID: "order-17"}, nil); err == nil || !strings.Contains(err.Error(), "already delivered") {
+	if _, err := client.Request(t.Context(), TaskInput{To: "forgetful", ID: "order-17"}, nil); err == nil || !strings.Contains(err.Error(), "set KeepResult on requests that you may repeat") {
 		t.Error(err)
 	}
 

@@ -205,7 +205,11 @@ func (p poller) whyMissing(view *pb.TaskView, err error) string {
 		return "is lost: request it again"
 	// Only this request knows a generated ID, so no other can have consumed the result.
 	case p.chosen && finalStates[view.GetState()]:
-		return "has ended, and its result was already delivered: choose another ID"
+		advice := "set KeepResult on requests that you may repeat, because a new ID runs the task again"
+		if p.task.KeepResult {
+			advice = "use a new ID only if the task may run again"
+		}
+		return "has ended, and its result is not kept: " + advice
 	}
 	return ""
 }

@@ -184,7 +184,7 @@ func (c *Client) publishWithRetry(ctx, ackCtx context.Context, tasks []*pb.Task,
 		// Without a deadline, the caller would never see the reason.
 		if !hasWarned && time.Since(start) > warnOfRefusalAfter {
 			hasWarned = true
-			c.log.Warn("published tasks wait, because the broker refuses them", "error", receipts[remaining[0]].Err)
+			c.log.Warn("published tasks are retried until their context ends, because the broker refuses them: " + receipts[remaining[0]].Err.Error())
 		}
 		if onRetry != nil {
 			onRetry()

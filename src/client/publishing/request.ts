@@ -323,10 +323,14 @@ function lostResultError({ id, to, keepResult }: OutgoingTask, state: string | u
       `task ${id} for ${to} is lost: the broker no longer knows it; request it again`,
     );
   }
-  const why = keepResult
-    ? 'its result is not kept: it was deleted, came over the event bus, or was first requested without keepResult; choose another id'
-    : 'its result went to the first requester; choose another id, and set keepResult to make the request repeatable';
-  return new HubError('conflict', `task ${id} for ${to} has ended (${state}), and ${why}`, {
-    field: 'task.id',
-  });
+  const advice = keepResult
+    ? 'use a new id only if the task may run again'
+    : 'set keepResult on requests that you may repeat, because a new id runs the task again';
+  return new HubError(
+    'conflict',
+    `task ${id} for ${to} has ended (${state}), and its result is not kept; ${advice}`,
+    {
+      field: 'task.id',
+    },
+  );
 }

@@ -119,7 +119,9 @@ class Outbox:
             warns_at = now + WARN_AFTER_S
         elif now >= warns_at:
             warns_at = now + REPEAT_WARNING_S
-            log.warning("published tasks wait, because the broker refuses them: %s", refusal.message)
+            log.warning(
+                "published tasks are retried until the hub closes, because the broker refuses them: %s", refusal.message
+            )
         self._limits[refusal.limit] = (now, warns_at)
 
     def _retry(self, items: list[Item], queue: SendQueue) -> None:

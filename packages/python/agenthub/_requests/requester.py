@@ -302,9 +302,14 @@ class Requester:
         mailbox, _ = pending.key
         if pending.requests:
             self._warnings.report("request", mailbox, found, pending.answers_questions)
-        return (
-            "has ended, and its result was already delivered: choose another id" if found.state in FINAL_STATES else ""
+        if found.state not in FINAL_STATES:
+            return ""
+        advice = (
+            "use a new id only if the task may run again"
+            if pending.keep_result
+            else "set keep_result on requests that you may repeat, because a new id runs the task again"
         )
+        return f"has ended, and its result is not kept: {advice}"
 
     def _look_up(self, pending: Pending) -> broker_pb2.TaskView | grpc.StatusCode:
         """Passes on the task's progress and kept result. Returns the task, or why it could not be read."""

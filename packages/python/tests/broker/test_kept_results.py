@@ -16,7 +16,10 @@ def test_a_request_fails_if_its_result_was_already_delivered(hub, mailbox, monke
     monkeypatch.setattr(requester, "GRACE_S", 0.5)
     assert hub.request(mailbox, id="a").result(TIMEOUT_S).text() == "done"
     error = hub.request(mailbox, id="a").exception(TIMEOUT_S)
-    assert str(error) == f"task a for {mailbox} has ended, and its result was already delivered: choose another id"
+    assert str(error) == (
+        f"task a for {mailbox} has ended, and its result is not kept: "
+        "set keep_result on requests that you may repeat, because a new id runs the task again"
+    )
 
 
 def test_a_request_gets_a_result_that_arrived_long_before(hub, mailbox, monkeypatch):

@@ -46,4 +46,4 @@ def test_a_missing_task_that_returns_and_ends_gets_a_new_grace_period():
     requester._check(pending)
     assert not request.done()
     requester._check(pending)
-    assert "already delivered" in str(request.exception(0))
+    assert "its result is not kept" in str(request.exception(0))

@@ -409,7 +409,7 @@ describe('Hub.request', () => {
     broker.link.answer = { task: { taskId: 'a', state: TaskState.SUCCEEDED } };
     await broker.pass(60_000);
     await expect(request).rejects.toThrow(
-      /has ended \(succeeded\), and its result is not kept: it was deleted/,
+      /has ended \(succeeded\), and its result is not kept; use a new id only if/,
     );
     await broker.close(hub);
   });
