@@ -47,7 +47,7 @@ import type { FollowOptions } from './tasks/follow.ts';
 import { resuming } from './tasks/follow.ts';
 import type { TaskHistory } from './tasks/history.ts';
 import type { TaskLookup } from './tasks/lookup.ts';
-import { requireOutputAccess } from './tasks/output-access.ts';
+import { mayReadOutput, requireOutputAccess } from './tasks/output-access.ts';
 import type { PublishedTask, PublishTaskOptions } from './tasks/publish-task.ts';
 import { publishTask } from './tasks/publish-task.ts';
 import type { Batch, Publisher, PublishOutcome } from './tasks/publisher.ts';
@@ -333,6 +333,16 @@ export class Client {
     );
   }
 
+  /** Whether the caller may read the events and the result of a task with this requester. */
+  mayReadOutput(mailbox: string, requester: string): boolean {
+    const { names } = this.#caller;
+    return mayReadOutput(
+      this.#caller.currentPermissions(),
+      names.qualify(mailbox, 'mailbox'),
+      names.qualify(requester, 'requester'),
+    );
+  }
+
   /**
    * Answers the question of a task, or sends it an input with a name. Authorized like {@link cancelTask}, and then by the
    * answerers of the wait.
@@ -416,6 +426,7 @@ export type TaskClient = Pick<
   | 'tenant'
   | 'getTask'
   | 'releaseResult'
+  | 'mayReadOutput'
   | 'taskActions'
   | 'events'
   | 'readJournal'

@@ -16,5 +16,8 @@ export const CONVERSION_LEVEL = 7;
 /** The feature level from which published sub-tasks outlive the success of their parent. */
 export const SURVIVOR_LEVEL = 7;
 
-/** The feature level from which entries have fingerprints, and checkpoints have the ended ids that callers have chosen. */
+/** The feature level from which entries have fingerprints, and checkpoints, entries and backups have the ended ids that callers have chosen. */
 export const FINGERPRINT_LEVEL = 7;
+
+/** The feature level from which a task record can share the bytes of its result with a kept result. */
+export const SHARED_RESULT_LEVEL = 7;

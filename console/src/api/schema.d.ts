@@ -1129,19 +1129,6 @@ export interface components {
         };
         /** @description A record that only later runs of the handler need. Ignore the event. */
         JournalEvent: Record<string, never>;
-        /** @enum {string} */
-        WaitCause: "unknown" | "turn" | "delay" | "backoff" | "no-worker" | "type" | "credit" | "work" | "log" | "owner" | "ending" | "throttle" | "suspect" | "input" | "serial-key" | "paused" | "subtasks" | "sleep" | "old-workers" | "step-cost" | "outage" | "held";
-        Failure: {
-            /** @description From 1. Repeats after a lost worker that did not count as an attempt. */
-            attempt: number;
-            executor?: string;
-            /** Format: date-time */
-            at?: string;
-            /** @description At most 1 KiB. */
-            error: string;
-            /** @description At most 2 KiB. */
-            stack?: string;
-        };
         Task: {
             id: string;
             mailbox: string;
@@ -1157,6 +1144,11 @@ export interface components {
             attempts: number;
             /** Format: date-time */
             finishedAt?: string;
+            /**
+             * @description The response lacks the result or the streamed output of the ended task.
+             * @enum {boolean}
+             */
+            incomplete?: true;
             type?: string;
             requester?: string;
             context?: string;
@@ -1372,6 +1364,19 @@ export interface components {
             deadline?: string;
             /** Format: date-time */
             startedAt?: string;
+        };
+        /** @enum {string} */
+        WaitCause: "unknown" | "turn" | "delay" | "backoff" | "no-worker" | "type" | "credit" | "work" | "log" | "owner" | "ending" | "throttle" | "suspect" | "input" | "serial-key" | "paused" | "subtasks" | "sleep" | "old-workers" | "step-cost" | "outage" | "held";
+        Failure: {
+            /** @description From 1. Repeats after a lost worker that did not count as an attempt. */
+            attempt: number;
+            executor?: string;
+            /** Format: date-time */
+            at?: string;
+            /** @description At most 1 KiB. */
+            error: string;
+            /** @description At most 2 KiB. */
+            stack?: string;
         };
         Problem: {
             title: string;
@@ -1965,10 +1970,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["Task"] & {
-                        /** @description The broker does not store the result, or some of the events. */
-                        incomplete?: boolean;
-                    };
+                    "application/json": components["schemas"]["Task"];
                     "text/event-stream": {
                         /** @description The number of the event, from 1. */
                         id?: string;
@@ -2005,6 +2007,11 @@ export interface operations {
                         attempts?: number;
                         /** Format: date-time */
                         finishedAt?: string;
+                        /**
+                         * @description The response lacks the result or the streamed output of the ended task.
+                         * @enum {boolean}
+                         */
+                        incomplete?: true;
                         type?: string;
                         requester?: string;
                         context?: string;

@@ -69,6 +69,10 @@ export class TokenHolder implements TaskClient {
     this.#reader().releaseResult({ mailbox: this.#claims.mailbox, id: this.#claims.taskId });
   }
 
+  mayReadOutput(): boolean {
+    return this.#claims.allow.includes('read');
+  }
+
   async downloadPayload(download: Download): Promise<void> {
     this.#require('read', this.#claims);
     const {

@@ -2,6 +2,7 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import { partAfter } from '../../core/shard/sealed-parts.ts';
 import type { TaskStream } from '../../core/shard/task-streams.ts';
 import { State } from '../../core/shard/task-table.ts';
+import { isErasedAfterEnd } from '../../core/shard/unread-result.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import type { History } from '../../history/history.ts';
 import { ChurnMap } from '../../std/collections/churn-map.ts';
@@ -11,8 +12,7 @@ import { peerReader } from '../../wire/codec/bounded-reader.ts';
 import { ByteWriter } from '../../wire/codec/bytes.ts';
 import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
-import type { Outcome } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { Outcome, ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { NO_BYTES } from '../../wire/native/frames/delivery.ts';
 import {
   endedPage,
@@ -213,8 +213,10 @@ export class EventReader {
     const { after } = argument;
     if ('slot' in found) return readDeadLetter(found, argument, done);
     if (after > 0) return done(undefined, undefined);
+    const isErased = found.kept !== undefined && isErasedAfterEnd(found.owner.state, found.kept);
     loadResult(found, (error, kept) => {
       if (error) return done(error, undefined);
+      if (kept && isErased) kept.outcome = Outcome.UNSPECIFIED;
       const outcome = found.outcome as Outcome;
       const result = toBinary(
         ResultSchema,

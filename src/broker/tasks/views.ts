@@ -9,6 +9,7 @@ import type { StateView } from '../../core/shard/state-view.ts';
 import type { DeadLetterInfo } from '../../core/shard/state.ts';
 import { Outcome } from '../../core/shard/state.ts';
 import { Flag, Kind, NONE, State } from '../../core/shard/task-table.ts';
+import { isErasedAfterEnd } from '../../core/shard/unread-result.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import { HubError } from '../../std/errors.ts';
 import { fnv1aText } from '../../std/hash/fnv1a.ts';
@@ -302,6 +303,7 @@ export function stateOf(owner: OwnerView, slot: number, now: number): TaskState 
   switch (tasks.state[slot] as (typeof State)[keyof typeof State]) {
     case State.dead:
       if (owner.state.isCutOff(slot)) return TaskState.CANCELLED;
+      if (isErasedAfterEnd(owner.state, slot)) return TaskState.FINISHED;
       return owner.state.isKept(slot) ? endedState(keptResult(owner.state, slot).outcome) : TaskState.DEAD;
     case State.leased:
       return TaskState.RUNNING;

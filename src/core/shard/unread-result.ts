@@ -7,3 +7,11 @@ export const UNREAD = 'unread';
 export function isUnreadResult(state: StateView, slot: number): boolean {
   return state.isKept(slot) && state.deadLetters.get(slot)?.error === UNREAD;
 }
+
+/** Marks the cancellation that has replaced an erased kept result. It ends a request, but the task was not cancelled. */
+export const ERASED_AFTER_END = 'erased';
+
+/** Whether the slot has what is left of a kept result that was erased. */
+export function isErasedAfterEnd(state: StateView, slot: number): boolean {
+  return state.isKept(slot) && state.deadLetters.get(slot)?.error === ERASED_AFTER_END;
+}

@@ -4,7 +4,7 @@ import type { Client, TaskClient } from '../../api/client.ts';
 import type { TaskAddress } from '../../core/task-name.ts';
 import { HubError } from '../../std/errors.ts';
 import type { GetTaskRequest, GetTaskResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import { ReadEventsRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { ReadEventsRequestSchema, TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Ended } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { EndedSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { ResultSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
@@ -14,16 +14,26 @@ import type { ContentDocument } from './documents/content.ts';
 import { payloadDocument } from './documents/content.ts';
 import { journalOf } from './journal.ts';
 
+/** A task with its answer. */
+export interface TaskWithOutput extends GetTaskResponse {
+  /** Set if the task has succeeded, and its answer is missing, so that nobody takes that for an empty one. */
+  readonly incomplete?: true;
+}
+
 /** Gets a task. If its record has an empty result, the task's output takes the place of that result. */
 export async function getTaskWithOutput(
   client: TaskClient,
   request: GetTaskRequest,
   signal: AbortSignal,
-): Promise<GetTaskResponse> {
-  const response = await client.getTask(request);
+): Promise<TaskWithOutput> {
+  // The call qualifies the names in its request.
+  const response = await client.getTask({ ...request });
   const { record } = response;
+  if (response.task?.state === TaskState.SUCCEEDED && !record && !response.result)
+    return { ...response, incomplete: true };
   if (!record?.result || record.eventCount === 0 || record.resultBytes > 0) return response;
   const end = await endWithOutput(client, request, create(EndedSchema, { result: record.result }), signal);
+  if (end.incomplete) return { ...response, incomplete: true };
   const result = end.result!;
   return { ...response, record: { ...record, result, resultBytes: result.payload.length } };
 }

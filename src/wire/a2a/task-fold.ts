@@ -24,6 +24,11 @@ import { inlineResult } from '../native/tasks/payload-ref.ts';
 const { TASK_STATE_SUBMITTED: SUBMITTED, TASK_STATE_WORKING: WORKING } = TaskState;
 const { TASK_STATE_COMPLETED: COMPLETED, TASK_STATE_INPUT_REQUIRED: INPUT_REQUIRED } = TaskState;
 
+const ANSWER_MISSING = {
+  state: COMPLETED,
+  text: 'The task has succeeded, but the broker no longer stores its whole answer.',
+};
+
 /** An open question, with the status that shows it. */
 interface QuestionStatus extends OpenQuestion {
   readonly state: TaskState;
@@ -236,7 +241,9 @@ export class TaskFold {
   #end({ result: stored, incomplete }: Ended): void {
     const result = stored && inlineResult(stored);
     if (incomplete) this.#metadata = mergeInto(this.#metadata, { 'agenthub.incomplete': true });
-    const { state, text } = outcomeOf(result);
+    const isAnswerMissing =
+      incomplete && result?.outcome === Outcome.SUCCEEDED && result.payload.length === 0;
+    const { state, text } = isAnswerMissing ? ANSWER_MISSING : outcomeOf(result);
     const response = result?.outcome === Outcome.SUCCEEDED ? this.#result(result) : undefined;
     if (!response) this.#closeOutput();
     const final = response?.status && isTerminal(response.status.state) ? response : this.#announced;

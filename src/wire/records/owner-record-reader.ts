@@ -1,7 +1,8 @@
 import { DEAD_LETTER_REASONS } from '../../core/shard/state.ts';
 import { orderOf } from '../../core/shard/task-table.ts';
 import { ByteReader } from '../codec/bytes.ts';
-import { isReadable, sessionOf, tooNew, unreadable } from './entry.ts';
+import { withoutLabels } from '../native/tasks/task-labels.ts';
+import { entryBody, isReadable, sessionOf, tooNew, unreadable } from './entry.ts';
 import type { TextCache } from '../codec/text-cache.ts';
 import { decodeExtensions, readSnapshotTail } from './task-snapshot.ts';
 import type { OwnerOperations } from './owner-record.ts';
@@ -181,6 +182,13 @@ export function readOwner(bytes: Uint8Array, cache: TextCache, visitor: OwnerOpe
           startedAt,
           result: result.length > 0 ? result : undefined,
         });
+        break;
+      }
+      case Op.retainKept: {
+        const [taskOrder, tag, slot] = [order(), reader.u32(), reader.u32()];
+        const [mailbox, id, startedAt, length] = [name(), reader.text(), reader.f64(), reader.u32()];
+        const result = withoutLabels(entryBody(bytes, reader.at + reader.u32())).subarray(0, length);
+        visitor.retain(taskOrder, tag, slot, { mailbox, id, startedAt, result });
         break;
       }
       case Op.copyRecord:

@@ -32,6 +32,8 @@ export class OwnerRecordWriter implements OwnerOperations {
   private runCount = 0;
   /** The position of the entry of the outbox message that is being written. */
   private outboxEntryAt = 0;
+  /** Where {@link retainKept} has left room for the distance to the entry of the next copy, or 0. */
+  private distanceAt = 0;
 
   constructor() {
     this.reset();
@@ -152,6 +154,8 @@ export class OwnerRecordWriter implements OwnerOperations {
     writer.u8(task.flags);
     writeSession(writer, task.session);
     writeSnapshotTail(writer, task);
+    if (this.distanceAt > 0) writer.setU32(this.distanceAt, writer.length - this.distanceAt);
+    this.distanceAt = 0;
     writer.bytes(entry);
   }
 
@@ -242,15 +246,31 @@ export class OwnerRecordWriter implements OwnerOperations {
     this.name(order, tag, slot);
   }
 
-  retain(order: number, tag: number, slot: number, { mailbox, id, startedAt, result }: TaskEnding): void {
+  retain(order: number, tag: number, slot: number, ending: TaskEnding): void {
+    this.retainHead(Op.retain, order, tag, slot, ending);
+    if (ending.result) this.writer.bytes(ending.result);
+  }
+
+  /** Like {@link retain}, without the bytes of the result. The next {@link copy} must be the task's kept result. */
+  retainKept(order: number, tag: number, slot: number, ending: TaskEnding): void {
+    this.retainHead(Op.retainKept, order, tag, slot, ending);
+    this.distanceAt = this.writer.claim(4);
+  }
+
+  private retainHead(
+    code: number,
+    order: number,
+    tag: number,
+    slot: number,
+    { mailbox, id, startedAt, result }: TaskEnding,
+  ): void {
     const { writer } = this;
-    this.op(Op.retain);
+    this.op(code);
     this.name(order, tag, slot);
     writer.text(mailbox);
     writer.text(id);
     writer.f64(startedAt);
     writer.u32(result?.length ?? 0);
-    if (result) writer.bytes(result);
   }
 
   copyRecord({ mailbox, id, sequence, bytes }: EndedRecord): void {

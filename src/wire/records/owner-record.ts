@@ -155,4 +155,6 @@ export const Op = {
   copyRecord: 20,
   archived: 21,
   admit: 22,
+  /** A `retain` whose result is in the entry of the next `copy`. */
+  retainKept: 23,
 } as const;

@@ -4,6 +4,7 @@ import { afterAll, afterEach, expect, jest, test } from '@jest/globals';
 import { RecordReader } from '../../../src/broker/tasks/records.ts';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
+import { qualified } from '../../../src/core/namespace.ts';
 import type { TestBroker } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { clusters } from '../../support/brokers/cluster.ts';
@@ -47,30 +48,48 @@ function kept(...all: TestBroker[]): number {
 const isArchived = ({ broker }: TestBroker): boolean =>
   broker.owners.every(({ state }) => state.records.bytes === 0);
 
-test('a result outlasts its record and a restart, and stays while nothing else could repeat it', async () => {
-  const broker = await single.start({ data: { log: 'file', sync: 'none' }, history: { maxBytes: '16MiB' } });
-  await serve(broker);
+/** Publishes other tasks until the history has evicted the record of the task `a`. */
+async function evict(broker: TestBroker): Promise<void> {
+  const isStored = (): Promise<boolean> =>
+    new Promise((resolve) =>
+      broker.broker.records.getStored({ mailbox: qualified('acme', 'type:report'), id: 'a' }, (_, record) =>
+        resolve(record?.isResultComplete === true),
+      ),
+    );
   await serve(broker, 'type:ocr', '');
-  await httpOf(broker).post(TASKS, '', KEY);
-  const page = randomBytes(2 ** 20);
-  const isWholeInHistory = async (): Promise<boolean> =>
-    (await hubs[0]!.getTask({ mailbox: 'type:report', id: 'a', includeHistory: true }))?.record?.result
-      .size === REPORT.length;
-  await until(isWholeInHistory);
+  await until(isStored);
   await until(async () => {
-    await httpOf(broker).post('/v1/mailboxes/type:ocr/tasks?wait=20s', page);
-    return !(await isWholeInHistory());
+    await httpOf(broker).post('/v1/mailboxes/type:ocr/tasks?wait=20s', randomBytes(2 ** 20));
+    return !(await isStored());
   });
-  await Promise.all(hubs.splice(0).map((hub) => hub.close()));
-  await broker.restart();
+}
 
-  const http = httpOf(broker);
-  expect(await http.get(`${TASKS}/a/result`)).toMatchObject({ status: 200, text: REPORT });
-  expect((await http.get(`${TASKS}/a`)).json.result).toMatchObject({ text: REPORT });
-  expect((await http.post(`${TASKS}?wait=5s`, '', KEY)).json.result).toMatchObject({ text: REPORT });
-  expect((await new HttpClient(broker.embedded.httpPort).get(`${TASKS}/a/result`)).status).toBe(404);
-  expect(kept(broker)).toBe(1);
-}, 120_000);
+test.each([REPORT.length, 4 * 2 ** 20 - 100])(
+  'a result of %d bytes outlasts its record and a restart, and stays while nothing else could repeat it',
+  async (bytes) => {
+    const broker = await single.start({
+      data: { log: 'file', sync: 'none' },
+      history: { maxBytes: '16MiB' },
+    });
+    const report = randomBytes(bytes / 2).toString('hex');
+    await serve(broker, 'type:report', report);
+    await httpOf(broker).post(`${TASKS}?header=user=ann&serialKey=ann`, '', KEY);
+    await evict(broker);
+    await Promise.all(hubs.splice(0).map((hub) => hub.close()));
+    await broker.restart();
+
+    const http = httpOf(broker);
+    const texts = [
+      (await http.get(`${TASKS}/a/result`)).text,
+      (await http.get(`${TASKS}/a`)).json.result.text,
+      (await http.post(`${TASKS}?wait=5s&header=user=ann&serialKey=ann`, '', KEY)).json.result?.text,
+    ];
+    expect(texts.map((text) => text === report)).toEqual([true, true, true]);
+    expect((await new HttpClient(broker.embedded.httpPort).get(`${TASKS}/a/result`)).status).toBe(404);
+    expect(kept(broker)).toBe(1);
+  },
+  120_000,
+);
 
 test.each([
   ['a wait', (http: HttpClient) => http.post(`${TASKS}?wait=5s`, '', KEY)],
@@ -126,6 +145,68 @@ test('MCP keeps a result until the model has got it', async () => {
   await until(() => kept(broker) === 0);
 });
 
+test('the history has the whole of a large result that was read', async () => {
+  const broker = await single.start();
+  const report = 'x'.repeat(3.5 * 2 ** 20);
+  await serve(broker, 'type:report', report);
+  await httpOf(broker).post(`${TASKS}?header=user=ann&serialKey=ann`, '', KEY);
+  await until(() => kept(broker) === 1 && isArchived(broker));
+  for (let read = 0; read < 2; read++) {
+    expect((await httpOf(broker).get(`${TASKS}/a/result`)).text === report).toBe(true);
+    await until(() => kept(broker) === 0);
+  }
+});
+
+test('no response passes evicted output off as an empty answer', async () => {
+  const broker = await single.start({ history: { maxBytes: '16MiB' } });
+  const http = httpOf(broker);
+  await serve(broker, 'type:other');
+  await hubs[0]!.work('type:report', async (_task, { emit }) => void (await emit(REPORT)));
+  expect((await http.post(`${TASKS}?wait=5s`, '', KEY)).json.result).toMatchObject({ text: REPORT });
+  const whole = (await http.get(`${TASKS}/a`)).json;
+  expect([whole.result?.text === REPORT, whole.incomplete]).toEqual([true, undefined]);
+  await evict(broker);
+
+  const download = await http.get(`${TASKS}/a/result`);
+  expect([download.status, download.text]).toEqual([
+    404,
+    expect.stringContaining('no longer stores its output'),
+  ]);
+  for (const { json } of [await http.get(`${TASKS}/a`), await http.post(`${TASKS}?wait=5s`, '', KEY)])
+    expect([json.state, json.incomplete, json.result]).toEqual(['succeeded', true, undefined]);
+  const { status } = JSON.parse(await rpc(http, '/a2a/type%3Areport/', 'GetTask', { id: 'a' })).result;
+  expect(status.message.parts).toMatchObject([{ text: expect.stringContaining('no longer stores') }]);
+  const args = { name: 'get_result', arguments: { task_id: 'a', agent: 'type:report' } };
+  expect(await rpc(http, '/mcp', 'tools/call', args)).toContain('that is not stored');
+}, 120_000);
+
+test('a download says that a task has not ended', async () => {
+  const http = httpOf(await single.start());
+  await http.post(TASKS, '', KEY);
+  const { status, text } = await http.get(`${TASKS}/a/result`);
+  expect([status, text]).toEqual([
+    404,
+    expect.stringContaining('the task a is queued, and has no result yet'),
+  ]);
+});
+
+test('a task whose kept result was erased is not shown as cancelled', async () => {
+  const broker = await single.start();
+  const http = httpOf(broker);
+  await serve(broker);
+  await hubs[0]!.request({ to: 'type:report', id: 'a', requester: 'app', keepResult: true });
+  const cli = (command: string) =>
+    new TestTerminal().run('--broker', addressOf(broker), '--namespace', 'acme', ...command.split(' '));
+  expect(await cli('task erase a --mailbox type:report --yes --until done')).toMatchObject({ code: 0 });
+
+  const erased = { state: 'finished', error: 'the task was erased' };
+  expect((await http.get(`${TASKS}/a`)).json).toMatchObject(erased);
+  expect(eventsIn((await http.get(`${TASKS}/a/events`)).text)).toMatchObject([{ data: erased }]);
+  const { status, text } = await http.get(`${TASKS}/a/result`);
+  expect([status, text]).toEqual([404, expect.stringContaining('the result of the task a was erased')]);
+  expect((await cli('task get a --mailbox type:report')).stdout).not.toContain('cancelled');
+}, 60_000);
+
 test('a purge deletes the unread results of a mailbox', async () => {
   const broker = await single.start();
   await serve(broker);
@@ -160,7 +241,8 @@ test('no end of a task has the part of its result that the search index keeps', 
   const [end] = eventsIn((await http.get(`${TASKS}/a/events`)).text);
   for (const document of [json, end!.data])
     expect([document.state, document.incomplete, document.result]).toEqual(['succeeded', true, undefined]);
-  expect((await http.get(`${TASKS}/a/result`)).status).toBe(404);
+  const { status, text } = await http.get(`${TASKS}/a/result`);
+  expect([status, text]).toEqual([404, expect.stringContaining('stores only 16384 of the 30000 bytes')]);
 });
 
 test('an erasure deletes an unread result', async () => {

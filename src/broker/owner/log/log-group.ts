@@ -17,7 +17,7 @@ import { Replayer } from './replay.ts';
 import { Uncommitted } from './uncommitted.ts';
 
 /** Options of {@link LogGroup}. */
-export interface LogGroupOptions extends Environment {
+export interface LogGroupOptions extends Environment, Pick<OutboxWriterOptions, 'featureLevel'> {
   /** Shared by all owners of a broker. */
   readonly groupCommit: GroupCommitWindow;
   readonly forward: Forward;

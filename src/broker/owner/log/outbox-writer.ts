@@ -7,9 +7,10 @@ import type { ShardState } from '../../../core/shard/state.ts';
 import { Outcome } from '../../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../../core/shard/task-table.ts';
 import type { TreeLedger } from '../../../core/shard/tree-ledger.ts';
-import { UNREAD } from '../../../core/shard/unread-result.ts';
+import { ERASED_AFTER_END, UNREAD } from '../../../core/shard/unread-result.ts';
+import { SHARED_RESULT_LEVEL } from '../../../wire/feature-level.ts';
 import { ByteWriter } from '../../../wire/codec/bytes.ts';
-import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
+import { ResultFieldsScan } from '../../../wire/native/tasks/result-fields.ts';
 import {
   beginEntry,
   endEntry,
@@ -37,7 +38,7 @@ import { bodyOf, fieldsOf, keysOf, treeOf } from '../base/task-fields.ts';
 
 /** The minimum silence of an owner before its shard can be taken over, in microseconds. */
 const PAUSE_US = 1_000_000;
-/** Logs accept records of 8 MiB, and a kept result appears twice in its record. */
+/** Logs accept records of 8 MiB, and a result that is both sent and kept appears twice in its record. */
 const MAX_KEPT_BYTES = 3 * 1024 * 1024;
 /** A kept result is stored like a dead letter, which needs a reason. */
 const KEPT_REASON = 'retention';
@@ -59,6 +60,7 @@ export interface OutboxWriterOptions {
   /** Caches decoded names. */
   readonly textCache: TextCache;
   readonly random: Random;
+  readonly featureLevel: () => number;
   /** Whether a session can take results from the reply queue with this name in this shard. */
   readonly isServed: (queue: string) => boolean;
 }
@@ -192,12 +194,19 @@ export class OutboxWriter {
     if (this.keepsUnread(slot, output)) this.keep(slot, this.options.state.tasks.tag[slot]!, outcome, output);
   }
 
-  /** Whether the task has `keep_result` and `no_reply`, and a result that is neither empty nor too large to keep. */
+  /** Whether {@link keepUnread} keeps a result that is too large for a second copy in the same record. */
+  keepsOnlyCopy(slot: number, output: ResultPayload | undefined): boolean {
+    return output !== undefined && outputBytes(output) > MAX_KEPT_BYTES && this.keepsUnread(slot, output);
+  }
+
+  /** Whether the task has `keep_result` and `no_reply`, and a result that is not empty and can be kept. */
   private keepsUnread(slot: number, output: ResultPayload | undefined): boolean {
-    const { tasks, batches } = this.options.state;
+    const { state, featureLevel } = this.options;
+    const { tasks, batches } = state;
     if (!output || this.wantsResult(slot) || tasks.flags[slot]! & Flag.once) return false;
     const isEmpty = output.payloadEnd === output.payloadStart && !output.payloadRef;
-    if (isEmpty || outputBytes(output) > MAX_KEPT_BYTES) return false;
+    if (isEmpty || (outputBytes(output) > MAX_KEPT_BYTES && featureLevel() < SHARED_RESULT_LEVEL))
+      return false;
     this.scan(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
     return this.fields.keepResult;
   }
@@ -225,12 +234,12 @@ export class OutboxWriter {
     this.keep(slot, tasks.tag[slot]!, outcome, keepsResult ? output : undefined, extensions);
   }
 
-  /** Replaces a kept result. Its `finish` must precede it in the same record. */
+  /** Replaces a kept result with an erased one. Its `finish` must precede it in the same record. */
   replaceKept(slot: number, outcome: ResultOutcome): void {
     const { tasks, batches } = this.options.state;
     this.scan(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
     // With the same tag, a pack that is being written would give the new result the contents of the former one.
-    this.keep(slot, (tasks.tag[slot]! + 1) >>> 0, outcome, undefined);
+    this.keep(slot, (tasks.tag[slot]! + 1) >>> 0, outcome, undefined, undefined, ERASED_AFTER_END);
   }
 
   private keep(
@@ -239,6 +248,7 @@ export class OutboxWriter {
     resultOutcome: ResultOutcome,
     output: ResultPayload | undefined,
     extensions?: Uint8Array,
+    mark = output && !this.wantsResult(slot) ? UNREAD : '',
   ): void {
     const { state, logWriter } = this.options;
     const { tasks, mailboxes, types, batches } = state;
@@ -269,7 +279,7 @@ export class OutboxWriter {
         session: '',
         deadLetter: {
           reason: KEPT_REASON,
-          error: output && !this.wantsResult(slot) ? UNREAD : '',
+          error: mark,
           at: resultOutcome.finishedAtMs,
         },
         extensions,

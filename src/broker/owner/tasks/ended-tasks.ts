@@ -7,7 +7,7 @@ import { NO_BYTES } from '../../../wire/native/frames/delivery.ts';
 import type { ResultOutcome, ResultPayload } from '../../../wire/native/tasks/result.ts';
 import { writeResult } from '../../../wire/native/tasks/result.ts';
 import type { RecordSource } from '../../../wire/native/streams/task-record.ts';
-import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
+import { ResultFieldsScan } from '../../../wire/native/tasks/result-fields.ts';
 import type { FailedAttempt } from '../../../wire/records/failure-list.ts';
 import { storableErrors } from '../../../wire/native/streams/storable-record.ts';
 import type { EventWaiters } from '../streams/event-waiters.ts';
@@ -60,6 +60,7 @@ export class EndedTasks {
   /**
    * Call before the operation that ends the task is written, and while its lease still exists. `isPosted` says that the
    * preceding operation has sent the result to the requester. `failure` is the attempt that ends the task, if it failed.
+   * `isOnlyKept` says that the record has room for the result only in the kept result, which must follow.
    */
   add(
     slot: number,
@@ -67,8 +68,9 @@ export class EndedTasks {
     output: ResultPayload | undefined,
     isPosted: boolean,
     failure?: FailedAttempt,
+    isOnlyKept = false,
   ): void {
-    this.record(slot, outcome, output, isPosted, failure);
+    this.record(slot, outcome, output, isPosted, failure, isOnlyKept);
     // Last, because a task record takes its result from the preceding outbox message.
     this.options.cleanups.publish(slot, outcome.outcome, outcome.finishedAtMs);
   }
@@ -79,6 +81,7 @@ export class EndedTasks {
     output: ResultPayload | undefined,
     isPosted: boolean,
     failure: FailedAttempt | undefined,
+    isOnlyKept: boolean,
   ): void {
     const { state, logWriter, leaseTable, events, waiters, summaries, trees, history } = this.options;
     const { tasks } = state;
@@ -104,7 +107,8 @@ export class EndedTasks {
     if (isRetained) {
       const id = textOf(task, fields.idStart, fields.idEnd);
       const ending = { mailbox: outcome.to, id, startedAt, result: isPosted ? undefined : result };
-      logWriter.record.retain(tasks.order[slot]!, tasks.tag[slot]!, slot, ending);
+      if (isOnlyKept) logWriter.record.retainKept(tasks.order[slot]!, tasks.tag[slot]!, slot, ending);
+      else logWriter.record.retain(tasks.order[slot]!, tasks.tag[slot]!, slot, ending);
     } else if (waiters.has(slot)) waiters.ending(slot, Buffer.from(result));
     if (!isIndexed) return;
     const summary = {

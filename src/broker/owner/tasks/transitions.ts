@@ -68,6 +68,14 @@ export class Transitions {
     this.finish(slot, Outcome.succeeded, executor, '', output, now);
   }
 
+  /** Ends a task that only the listeners of sessions have received. They can't respond, so its result is empty. */
+  consume(slot: number, executor: string, now: number): void {
+    const { kind, flags } = this.options.state.tasks;
+    if (kind[slot] === Kind.task && flags[slot]! & Flag.wantsResult)
+      this.finish(slot, Outcome.delivered, executor, '', undefined, now);
+    else this.finishSilently(slot, Outcome.delivered, now);
+  }
+
   /** Cancels a task, and notifies its requester and its holder. Returns false if the task has already ended. */
   cancel(slot: number, reason: string, now: number): boolean {
     const { leaseTable } = this.options;
@@ -223,7 +231,7 @@ export class Transitions {
         ? this.outcomeOf(slot, outcome, executor, error, now, leaseTable.attempts(slot) + (isWaiting ? 0 : 1))
         : undefined;
     const isPosted = ended !== undefined && outbox.sendResult(slot, ended, output, trees.end(slot, ended));
-    if (ended) endedTasks.add(slot, ended, output, isPosted, failure);
+    if (ended) endedTasks.add(slot, ended, output, isPosted, failure, outbox.keepsOnlyCopy(slot, output));
     if (outcome === Outcome.cancelled && error !== PURGED && trees.mayContinue(slot)) {
       this.options.events.endHold(slot);
       const text = writeFailure({ error: truncateMessage(error), executor, stack: '' });

@@ -48,6 +48,10 @@ export const taskSchema = z
       .describe(
         '`suspended` waits for input. `finished` has ended in a way that the broker no longer knows.',
       ),
+    incomplete: z
+      .literal(true)
+      .optional()
+      .describe('The response lacks the result or the streamed output of the ended task.'),
     type: z.string().optional(),
     requester: z.string().optional(),
     context: z.string().optional(),
@@ -135,10 +139,16 @@ export function taskDocument(
     maxAttempts: live.maxAttempts ?? stored.maxAttempts,
     replayWarnings: live.replayWarnings ?? stored.replayWarnings,
     ...(isKeptWhole ? endDocument(result) : {}),
+    ...(isErased({ task: view, result }) && { state: live.state }),
     payload: withPayload ? (live.payload ?? payload) : undefined,
     wait: wait && waitDocument(wait),
     failures: failuresDocument(record?.failures.length ? record.failures : failures),
   };
+}
+
+/** Whether the kept result of the task was erased. What is left of it is a cancellation, although the task had ended. */
+export function isErased({ task: view, result }: Pick<GetTaskResponse, 'task' | 'result'>): boolean {
+  return view?.state === TaskState.FINISHED && result !== undefined;
 }
 
 /** The document for a task in its shard. */
@@ -207,10 +217,7 @@ export function recordDocument(record: TaskRecord): TaskDocument {
 }
 
 /** The document for the end event of a task. */
-export function endedDocument({
-  result,
-  incomplete,
-}: Ended): TaskDocument & { incomplete: true | undefined } {
+export function endedDocument({ result, incomplete }: Ended): TaskDocument {
   return { ...resultDocument(result!), incomplete: incomplete || undefined };
 }
 

@@ -4,17 +4,20 @@ import { create } from '@bufbuild/protobuf';
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
 import { createRoute, z } from '@hono/zod-openapi';
 import type { TaskClient } from '../../../api/client.ts';
+import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import { HubError } from '../../../std/errors.ts';
 import { beginDownload, requestedRange } from '../../../transport/http/api/byte-range.ts';
 import { asBuffer } from '../../../wire/codec/bytes.ts';
 import type { GetTaskResponse } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { PayloadRef, Result, Task } from '../../../wire/gen/agenthub/v1/task_pb.ts';
+import { isUnfinished } from '../../../wire/native/tasks/task-state.ts';
+import type { TaskWithOutput } from '../streamed-result.ts';
 import { getTaskWithOutput } from '../streamed-result.ts';
 import { authenticateForTask } from '../authentication.ts';
 import type { App, Bindings } from '../context.ts';
 import { releaseAfter } from '../delivered-result.ts';
-import { taskDocument } from '../documents/task.ts';
+import { isErased, stateName, taskDocument } from '../documents/task.ts';
 import { boolean, commonHeaders, taskPath } from '../parameters.ts';
 import { PROBLEMS } from '../responses.ts';
 import { tokenQuery } from './task.ts';
@@ -32,7 +35,7 @@ export function addPayloadRoutes(app: App): void {
         includeHistory: true,
       };
       const query = create(GetTaskRequestSchema, request);
-      const found = await (part === 'result'
+      const found: TaskWithOutput = await (part === 'result'
         ? getTaskWithOutput(client, query, env.signal)
         : client.getTask(query));
       const options = req.valid('query');
@@ -40,7 +43,8 @@ export function addPayloadRoutes(app: App): void {
       // A caller that may not read the result gets none of these.
       if (part === 'result' && !acceptsFailure && (found.result ?? found.record)) requireSuccess(found);
       const whole = wholeOf(found, part);
-      if (!whole) throw new HubError('not_found', MISSING[part]);
+      if (!whole || found.incomplete || isErased(found))
+        throw new HubError('not_found', part === 'payload' ? NO_PAYLOAD : whyNoResult(found, client));
       if (whole.payloadRef) await sendLarge(env, client, whole.payloadRef);
       else sendInline(env, whole.payload);
       if ('outcome' in whole && env.response.statusCode === 200) releaseAfter(env, client, whole);
@@ -51,12 +55,24 @@ export function addPayloadRoutes(app: App): void {
 
 type Part = 'payload' | 'result';
 
-const MISSING = {
-  payload:
-    'the broker no longer stores the whole payload of this task; unless the task was erased, see history.omitPayloads and cluster.poolPayloads',
-  result:
-    'the task has not ended or was erased, the broker does not store its whole result (see history.omitPayloads and cluster.poolPayloads), or the caller may not read it',
-};
+const NO_PAYLOAD =
+  'the broker no longer stores the whole payload of this task; unless the task was erased, see history.omitPayloads and cluster.poolPayloads';
+
+function whyNoResult(found: TaskWithOutput, client: TaskClient): string {
+  const { id, mailbox, requester, state } = found.task!;
+  const { record } = found;
+  if (isUnfinished(found.task))
+    return `the task ${id} is ${stateName(state)}, and has no result yet; read its events to wait for its end`;
+  if (isErased(found)) return `the result of the task ${id} was erased`;
+  if (!record && !client.mayReadOutput(sourceMailbox(mailbox), requester))
+    return `the task ${id} has no result that this caller may read; use the credentials of its requester`;
+  const what = !record
+    ? 'does not store its result'
+    : found.incomplete
+      ? 'no longer stores its output'
+      : `stores only ${record.result?.payload.length ?? 0} of the ${record.resultBytes} bytes of its result`;
+  return `the task ${id} has ended, and the broker ${what}; to run it again, publish it under a new id`;
+}
 
 /** The publisher's content type is not repeated, because a browser would run a script that comes with its own type. */
 const DOWNLOAD_HEADERS = new Map([

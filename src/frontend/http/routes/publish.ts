@@ -17,7 +17,6 @@ import { CALLBACK_OPERATION } from '../callback.ts';
 import type { App, Bindings } from '../context.ts';
 import { releaseInlineAfter, releasing } from '../delivered-result.ts';
 import { contentSchema } from '../documents/content.ts';
-import { EVENT_SCHEMAS } from '../documents/events.ts';
 import { endedDocument, taskDocument, taskSchema } from '../documents/task.ts';
 import { sendEvents } from '../event-stream.ts';
 import { checkNewTaskId, locationHeader, locationOf } from '../location.ts';
@@ -79,7 +78,7 @@ export function addPublishRoute(app: App): void {
       if (task.finishedAt !== undefined) {
         const ended = task.result?.truncated
           ? { ...task, result: undefined, incomplete: true as const }
-          : task;
+          : { ...task, incomplete: found.incomplete };
         const response = json(context, 200, ended);
         releaseInlineAfter(env, client, found.result);
         return response;
@@ -144,8 +143,6 @@ const headersSchema = commonHeaders.extend({
   tracestate: z.string().optional(),
 });
 
-const endedSchema = taskSchema.extend({ incomplete: EVENT_SCHEMAS.end.shape.incomplete });
-
 const acceptedSchema = z
   .object({ ...taskSchema.shape, output: contentSchema })
   .partial()
@@ -166,7 +163,7 @@ const route = createRoute({
       description: 'The task has ended within `wait`, in any state; or its events.',
       headers: locationHeader,
       content: {
-        'application/json': { schema: endedSchema },
+        'application/json': { schema: taskSchema },
         ...EVENT_STREAM_CONTENT,
       },
     },

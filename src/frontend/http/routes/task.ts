@@ -48,6 +48,7 @@ export function addTaskRoutes(app: App): void {
     );
     const document = json(context, 200, {
       ...taskDocument(response, payload),
+      ...(response.incomplete && { incomplete: response.incomplete }),
       ...(actions && { actions: client.taskActions(response) }),
     });
     if (!context.req.valid('query').peek) releaseInlineAfter(context.env, client, response.result);

@@ -21,6 +21,7 @@ import { Subscriptions } from '../../../../../src/core/shard/subscription.ts';
 import { Metrics } from '../../../../../src/obs/metrics.ts';
 import { idKey } from '../../../../../src/std/hash/id-hash.ts';
 import { silent } from '../../../../../src/std/logger.ts';
+import { FEATURE_LEVEL } from '../../../../../src/wire/feature-level.ts';
 import { TextCache } from '../../../../../src/wire/codec/text-cache.ts';
 import { ResultSchema, type Result } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import type { TaskFields } from '../../../../../src/wire/native/tasks/task.ts';
@@ -87,6 +88,7 @@ export class TransitionsFixture {
   });
   readonly outbox = new OutboxWriter({
     isServed: () => false,
+    featureLevel: () => FEATURE_LEVEL,
     shard: 0,
     shardMap: ShardMap.plain(SHARDS),
     state: this.state,
