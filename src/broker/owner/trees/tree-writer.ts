@@ -15,7 +15,7 @@ import type { Logger } from '../../../std/logger.ts';
 import { SURVIVOR_LEVEL } from '../../../wire/feature-level.ts';
 import type { ResultOutcome } from '../../../wire/native/tasks/result.ts';
 import { neverPublished, readTaskParent } from '../../../wire/native/tasks/task-parent.ts';
-import { ResultFieldsScan } from '../../../wire/native/tasks/task-scan.ts';
+import { ResultFieldsScan } from '../../../wire/native/tasks/result-fields.ts';
 import { hasNoReply } from '../../../wire/native/tasks/no-reply.ts';
 import { entryBody } from '../../../wire/records/entry.ts';
 import { encodeLedger } from '../../../wire/records/tree-ledger.ts';

@@ -3,7 +3,7 @@ import { asBuffer, ByteWriter, textOf } from '../../codec/bytes.ts';
 import { Scanner } from '../../codec/scanner.ts';
 import type { Ranges } from '../frames/client-frame.ts';
 import { varintSize } from '../frames/client-frame.ts';
-import type { ResultFieldsScan } from './task-scan.ts';
+import type { ResultFieldsScan } from './result-fields.ts';
 import type { PayloadRef } from '../../gen/agenthub/v1/task_pb.ts';
 import { Outcome } from '../../gen/agenthub/v1/task_pb.ts';
 import { writePayloadRef } from './payload-ref.ts';

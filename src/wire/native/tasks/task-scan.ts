@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from 'node:util';
 import { fnv1aText } from '../../../std/hash/fnv1a.ts';
 import type { IdKey } from '../../../std/hash/id-hash.ts';
 import { hashId } from '../../../std/hash/id-hash.ts';
@@ -7,7 +6,7 @@ import { BROADCAST, checkAgentId, checkMailbox, checkName } from '../../../core/
 import { Flag, Kind } from '../../../core/shard/task-table.ts';
 import type { Repeat } from '../../../core/cron.ts';
 import { HubError } from '../../../std/errors.ts';
-import { asBuffer, ByteWriter, textOf } from '../../codec/bytes.ts';
+import { ByteWriter, textOf } from '../../codec/bytes.ts';
 import type { PayloadRef, Priority } from '../../gen/agenthub/v1/task_pb.ts';
 import { BusyPolicy } from '../../gen/agenthub/v1/task_pb.ts';
 import { entryHead } from '../../records/entry.ts';
@@ -18,10 +17,9 @@ import { KeyField, keyFlags, NO_KEYS, readTaskKeys } from './task-keys.ts';
 import { MAX_COST } from './task-options.ts';
 import type { ParentFields } from './task-parent.ts';
 import { readTaskParent, TreeField } from './task-parent.ts';
-import { TRACEPARENT, TRACESTATE } from './trace-context.ts';
 import type { TextCache } from '../../codec/text-cache.ts';
 import { isAscii } from '../../codec/text-cache.ts';
-import { PAYLOAD_REF_FIELD, payloadRefIn, readPayloadRef } from './payload-ref.ts';
+import { PAYLOAD_REF_FIELD, readPayloadRef } from './payload-ref.ts';
 
 /** Field numbers of `agenthub.v1.Task`. */
 export const TaskField = {
@@ -378,58 +376,6 @@ function readRepeat(
 /** Leaves room for the timestamp that is appended to the id of each run. */
 const MAX_SCHEDULE_ID_BYTES = 200;
 
-/** The task for one run of a schedule: a copy with the given id, and without `repeat`. */
-export function runOf(schedule: Uint8Array, id: string): Buffer {
-  return withId(...whole(without(schedule, [TaskField.id, TaskField.repeat])), id);
-}
-
-/** Whether two schedules are equal, ignoring their trace context and the order of their fields and headers. */
-export function isSameSchedule(one: Uint8Array, other: Uint8Array): boolean {
-  return isDeepStrictEqual(contentOf(one), contentOf(other));
-}
-
-/** The encoded values of a task's fields by number, and its headers by name, without its trace context. */
-function contentOf(task: Uint8Array): Map<number | string, string> {
-  const content = new Map<number | string, string>();
-  const [scanner, entry] = [new Scanner(), new Scanner()];
-  scanner.open(task, 0, task.length);
-  for (let from = 0; scanner.next(); from = scanner.at) {
-    const { field } = scanner;
-    if (field !== TaskField.headers) {
-      content.set(field, (content.get(field) ?? '') + asBuffer(task).toString('latin1', from, scanner.at));
-      continue;
-    }
-    let [name, value] = ['', ''];
-    entry.open(task, scanner.start, scanner.stop);
-    while (entry.next()) {
-      if (entry.field === 1) name = textOf(task, entry.start, entry.stop);
-      else if (entry.field === 2) value = textOf(task, entry.start, entry.stop);
-    }
-    if (name !== TRACEPARENT && name !== TRACESTATE) content.set(name, value);
-  }
-  return content;
-}
-
-/** The task without the given fields, and without its trace context. */
-function without(task: Uint8Array, fields: readonly number[]): Buffer {
-  const scanner = new Scanner();
-  const writer = new ByteWriter(task.length);
-  scanner.open(task, 0, task.length);
-  for (let from = 0; scanner.next(); from = scanner.at) {
-    const { field, start, stop } = scanner;
-    // The name of a header comes first, after its tag and length.
-    const nameEnd = Math.min(stop, start + 2 + task[start + 1]!);
-    const header = field === TaskField.headers ? textOf(task, start + 2, nameEnd) : '';
-    const isLeftOut = header === TRACEPARENT || header === TRACESTATE || fields.includes(field);
-    if (!isLeftOut) writer.bytes(task, from, scanner.at);
-  }
-  return writer.take();
-}
-
-function whole(bytes: Uint8Array): [Uint8Array, number, number] {
-  return [bytes, 0, bytes.length];
-}
-
 /** The maximum length of a task id, in bytes of UTF-8. */
 export const MAX_ID_BYTES = 256;
 
@@ -510,72 +456,6 @@ export function readTaskFields(bytes: Uint8Array): TaskFields {
       fields.repeat = readRepeat(new Scanner(), bytes, start, stop, fields.repeat);
   }
   return fields;
-}
-
-/** Finds the fields of a serialized task that matter for its result. A single object is reused for all tasks. */
-export class ResultFieldsScan {
-  idStart = 0;
-  idEnd = 0;
-  typeStart = 0;
-  typeEnd = 0;
-  requesterStart = 0;
-  requesterEnd = 0;
-  contextStart = 0;
-  contextEnd = 0;
-  /** Whether the result is to be kept. */
-  keepResult = false;
-  retain = false;
-  hasHeaders = false;
-  payloadBytes = 0;
-  private readonly scanner = new Scanner();
-
-  /** Reads the task in `bytes[start, end)`, which was checked when it was accepted. */
-  read(bytes: Uint8Array, start: number, end: number): void {
-    const { scanner } = this;
-    this.idStart = this.idEnd = 0;
-    this.typeStart = this.typeEnd = 0;
-    this.requesterStart = this.requesterEnd = 0;
-    this.contextStart = this.contextEnd = 0;
-    this.keepResult = this.retain = this.hasHeaders = false;
-    this.payloadBytes = 0;
-    scanner.open(bytes, start, end);
-    while (scanner.next()) {
-      switch (scanner.field) {
-        case TaskField.id:
-          this.idStart = scanner.start;
-          this.idEnd = scanner.stop;
-          break;
-        case TaskField.type:
-          this.typeStart = scanner.start;
-          this.typeEnd = scanner.stop;
-          break;
-        case TaskField.requester:
-          this.requesterStart = scanner.start;
-          this.requesterEnd = scanner.stop;
-          break;
-        case TaskField.context:
-          this.contextStart = scanner.start;
-          this.contextEnd = scanner.stop;
-          break;
-        case TaskField.keepResult:
-          this.keepResult = scanner.value !== 0;
-          break;
-        case TaskField.retain:
-          this.retain = scanner.value !== 0;
-          break;
-        case TaskField.headers:
-          this.hasHeaders = true;
-          break;
-        case TaskField.payload:
-          this.payloadBytes = scanner.stop - scanner.start;
-          break;
-        case TaskField.payloadRef:
-          this.payloadBytes = Number(payloadRefIn(bytes, start, end)?.size ?? this.payloadBytes);
-          break;
-        default:
-      }
-    }
-  }
 }
 
 /** Appends an id to a task that was published without one. In protobuf, the last value of a field wins. */
