@@ -149,7 +149,7 @@ func (c *Client) Listen(ctx context.Context, mailbox string, types ...string) (<
 }
 
 // Consume is like [Client.Listen], but also takes the tasks of the mailbox while it has no worker. They end with
-// [OutcomeDelivered], and their requesters get no result. It needs the permission "work".
+// [OutcomeDelivered], and their requesters get an empty result. It needs the permission "work".
 func (c *Client) Consume(ctx context.Context, mailbox string, types ...string) (<-chan *Task, error) {
 	return c.listen(ctx, mailbox, types, true)
 }

@@ -33,7 +33,7 @@ const (
 	OutcomeFailed    = Outcome(pb.Outcome_OUTCOME_FAILED)
 	OutcomeCancelled = Outcome(pb.Outcome_OUTCOME_CANCELLED)
 	OutcomeExpired   = Outcome(pb.Outcome_OUTCOME_EXPIRED)
-	// OutcomeDelivered is the outcome of tasks for listeners and event bus agents, which send no result.
+	// OutcomeDelivered is the outcome of tasks that a consuming listener or an event bus agent has taken.
 	OutcomeDelivered = Outcome(pb.Outcome_OUTCOME_DELIVERED)
 )
 

@@ -72,6 +72,16 @@ describe.each([0, 1])('a listener at broker %i', (broker) => {
     expect(foreign.pending).toEqual([]);
   });
 
+  test('answers a request with an empty result if it consumes', async () => {
+    await using hub = await open();
+    const to = `minutes-${broker}`;
+    await listen(hub, to, { consume: true });
+    const result = await hub.request({ to, payload: 'entry' }, { timeoutMs: 4000 });
+    expect([result.outcome, result.text()]).toEqual(['delivered', '']);
+    await hub.work(`${to}-parent`, async (_task, context) => (await context.request({ to })).outcome);
+    expect((await hub.request({ to: `${to}-parent` })).text()).toBe('delivered');
+  });
+
   test('gets no second copy of a task that a worker has left to a consuming listener', async () => {
     await using hub = await open();
     const observed = await listen(hub, 'notes');

@@ -95,7 +95,7 @@ export class ListenerDelivery {
     const { state, recoveryGraceUntil } = this.options;
     const isFirst = state.epoch.counter <= 1;
     if (isFirst || recoveryGraceUntil() <= now) return false;
-    return listeners.every(({ consumes, sink }) => !consumes || sink.incarnation > 0);
+    return listeners.every((listener) => !listener.consumes || !mayRespond(listener));
   }
 
   /** Waits for listeners that are not ready, and skips them after a timeout. Returns false if no copy was sent. */
@@ -106,7 +106,7 @@ export class ListenerDelivery {
     type: string,
     now: number,
   ): boolean {
-    const { state, ready, writer, prefetcher, metrics, replies } = this.options;
+    const { state, ready, writer, prefetcher, metrics, replies, transitions } = this.options;
     const readyListeners: Consumer[] = [];
     const late: Consumer[] = [];
     for (const listener of listeners) (isReady(listener) ? readyListeners : late).push(listener);
@@ -122,7 +122,8 @@ export class ListenerDelivery {
     metrics.routing.observe((now - state.tasks.accepted[slot]!) / 1000);
     prefetcher.clear(slot);
     ready.remove(slot, true);
-    replies.delivered(slot, now);
+    if (readyListeners.some(mayRespond)) replies.delivered(slot, now);
+    else transitions.consume(slot, readyListeners[0]!.spec.agent, now);
     return true;
   }
 
@@ -161,6 +162,11 @@ export class ListenerDelivery {
       return taskIds.size === 0 || taskIds.has((id ??= fieldsOf(this.options.state, slot).id));
     });
   }
+}
+
+/** Whether it is a stream of the event bus or of the AgentHub service, whose agent sends its result in a later call. */
+function mayRespond({ sink }: Consumer): boolean {
+  return sink.incarnation === 0;
 }
 
 function isReady(listener: Consumer): boolean {

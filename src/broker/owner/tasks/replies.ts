@@ -18,7 +18,7 @@ export interface RepliesOptions {
   readonly metrics: Metrics;
 }
 
-/** Ends the tasks that only listeners have received, and sends the results that listeners report for them later. */
+/** Ends the tasks that streams without leases have received, and sends the results that their agents report for them later. */
 export class Replies {
   private readonly options: RepliesOptions;
   /** The uncommitted pending replies, and the outcomes of uncommitted results for pending replies. */
@@ -29,7 +29,7 @@ export class Replies {
     this.options = options;
   }
 
-  /** Finishes a task that only listeners received. If its requester wants a result, records a pending reply. */
+  /** Finishes a task that such a stream has received. If its requester wants a result, records a pending reply. */
   delivered(slot: number, now: number): void {
     const { state, logWriter } = this.options;
     if (state.tasks.flags[slot]! & Flag.wantsResult && state.tasks.kind[slot] === Kind.task) {

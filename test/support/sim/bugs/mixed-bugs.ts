@@ -49,7 +49,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a new task does not wait for the migrating tasks of its key': {
     plant: () => replace(KeyMigration, 'isMoving', () => false),
     simulation: 'cluster-mixed',
-    hint: 33,
+    hint: 84,
     symptom: /is delivered before the end of .*, which/,
   },
   'a restore forgets the attempts': {

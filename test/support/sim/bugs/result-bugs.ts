@@ -22,7 +22,7 @@ export const RESULT_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a new owner does not look for direct results': {
     plant: () => replace(Migrator, 'scanAll', () => undefined),
     simulation: 'worlds',
-    hint: 16,
+    hint: 18,
   },
   'a direct result that its session does not take is dropped': {
     plant: () =>

@@ -1046,6 +1046,9 @@ export class Ledger implements Observer {
     } else if (outcome === Number(Outcome.cancelled)) {
       if (!history.cancelRequested)
         throw new InvariantViolation(`${what} says that it was cancelled, which nobody asked for`);
+    } else if (outcome === Number(Outcome.delivered)) {
+      if (!this.listened.has(fields.to))
+        throw new InvariantViolation(`${what} says that a listener has consumed it, and none has asked to`);
     } else if (!this.mayBeDeadLettered(history))
       throw new InvariantViolation(`${what} has outcome ${outcome} without a reason for dead-lettering`);
     return seen;
@@ -1160,11 +1163,8 @@ export class Ledger implements Observer {
       return;
     }
     if (fields.requester === '' || this.options.shortRetention || history.purgeRequested) return;
-    // A broker may forget how a task ended, and a result may have been copied to a listener that is gone.
-    const copied =
-      this.listened.has(`reply:${fields.requester}`) ||
-      state === TaskState.DELIVERED ||
-      (state === TaskState.FINISHED && this.listened.has(fields.to));
+    // A result may have been copied to a listener that is gone.
+    const copied = this.listened.has(`reply:${fields.requester}`);
     if (!copied && !history.mayLoseFailure && results.size === 0)
       throw new InvariantViolation(`${what} is ${nameOf(state)}, but its requester got no result`);
   }
@@ -1261,6 +1261,7 @@ export class Ledger implements Observer {
    */
   restoring(source: Ledger): void {
     const restored = new Map<TaskHistory, TaskHistory>();
+    for (const mailbox of source.listened) this.listened.add(mailbox);
     for (const [key, history] of source.histories) {
       const { fields, copy, scattered, broadcast, deliveries, redrives, cancelRequested, damagedPacks } =
         history;
