@@ -160,6 +160,7 @@ export class Attachments {
       number: attachment,
       listener: attach.listener,
       consumes: attach.listener && attach.consume,
+      isInSession: attach.listener,
       types: attach.types.length === 0 ? NO_FILTER : new Set(attach.types),
       taskIds: NO_FILTER,
       agent,

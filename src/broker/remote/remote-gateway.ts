@@ -129,13 +129,15 @@ export class RemoteGateway implements GatewayVisitor {
     else remote.replayVersion = attachment.replayVersion ?? 0;
     const lender = attachment.borrows ? remote.lenderOf(number) : undefined;
     // A gateway of the previous release sets no flag for the streams of the event bus, which have no incarnation.
-    const consumes = listener && (attachment.consumes === true || remote.incarnation === 0);
+    const isInSession = attachment.isInSession === true;
+    const consumes = listener && (attachment.consumes === true || (!isInSession && remote.incarnation === 0));
     const spec = {
       sink: remote,
       number,
       agent,
       listener,
       consumes,
+      isInSession,
       window,
       maxWindow,
       attachedAt,

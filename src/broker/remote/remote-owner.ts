@@ -93,6 +93,7 @@ export class RemoteOwner implements OwnerVisitor, Settler {
       agent,
       listener,
       consumes: spec.consumes === true,
+      isInSession: spec.isInSession === true,
       readsPayloadRefs,
       replayVersion,
       borrows: share !== undefined,

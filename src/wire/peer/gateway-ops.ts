@@ -30,6 +30,7 @@ const Op = {
 /** Flags in the `maxWindow` of a listener, which has no window. */
 const READS_PAYLOAD_REFS = 2 ** 31;
 const CONSUMES = 2 ** 30;
+const IN_SESSION = 2 ** 29;
 
 /** The roles of an attachment. */
 const Role = { worker: 0, listener: 1, journalWorker: 2 } as const;
@@ -49,6 +50,8 @@ export interface RelayedAttachment {
   readonly readsPayloadRefs?: boolean;
   /** Only for a listener: whether it ends the tasks of a mailbox without workers. */
   readonly consumes?: boolean;
+  /** Only for a listener: whether it belongs to a native session. The previous release does not set that. */
+  readonly isInSession?: boolean;
   /** Only for a worker: its highest replay version. */
   readonly replayVersion?: number;
   /** Only for a worker: whether the owner must borrow credit from the gateway for each task. */
@@ -131,7 +134,9 @@ export class GatewayOps extends OpsWriter {
     writer.u8(role + (attachment.borrows ? BORROWS : 0));
     writer.u32(attachment.window);
     const flags =
-      (attachment.readsPayloadRefs ? READS_PAYLOAD_REFS : 0) + (attachment.consumes ? CONSUMES : 0);
+      (attachment.readsPayloadRefs ? READS_PAYLOAD_REFS : 0) +
+      (attachment.consumes ? CONSUMES : 0) +
+      (attachment.isInSession ? IN_SESSION : 0);
     writer.u32(attachment.maxWindow + flags);
     this.texts(attachment.types);
     // Only listeners filter by task id, so a worker has its replay version in that field.
@@ -339,9 +344,10 @@ export class GatewayOpsReader extends OpsReader<GatewayVisitor> {
     const { maxWindow } = attachment;
     return {
       ...attachment,
-      maxWindow: maxWindow % CONSUMES,
+      maxWindow: maxWindow % IN_SESSION,
       ...((maxWindow & READS_PAYLOAD_REFS) !== 0 && { readsPayloadRefs: true }),
       ...((maxWindow & CONSUMES) !== 0 && { consumes: true }),
+      ...((maxWindow & IN_SESSION) !== 0 && { isInSession: true }),
     };
   }
 

@@ -4,6 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { ConnectOptions, Hub, ReceivedTask, TaskContext } from '../../../src/client/index.ts';
 import { connect, PermanentError, RetryLater } from '../../../src/client/index.ts';
+import { EventBus } from '../../../src/wire/gen/eventbus/eventbus_pb.ts';
 import type { TestBroker } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { CERTIFICATE, KEY } from '../../support/access/certificate.ts';
@@ -404,10 +405,10 @@ describe('failures and limits', () => {
   test('the timeout of a request says that only listeners have received its task', async () => {
     const broker = await start();
     const hub = await hubOf(broker, { agent: 'planner' });
-    const progressSeen = gate();
-    await hub.listen('diary', () => progressSeen.open(), { consume: true });
+    const stream = broker.subscribe(EventBus.method.subscribeToTasks, { agentId: 'diary' });
     const late = hub.request({ to: 'diary' }, { timeoutMs: 2_000 });
-    await progressSeen.promise;
+    await stream.next();
+    stream.cancel();
     await expect(late).rejects.toMatchObject({
       code: 'deadline',
       message: expect.stringContaining(': only listeners to diary have received it;'),

@@ -3,6 +3,7 @@ import type { Hub } from '../../../src/client/index.ts';
 import { connect, RetryLater } from '../../../src/client/index.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
 import { TestCluster } from '../../support/brokers/cluster.ts';
+import { Agent } from '../../support/clients/agent.ts';
 import { Inbox, until } from '../../support/inbox.ts';
 import { NatsServer } from '../../support/nats/server.ts';
 
@@ -80,6 +81,25 @@ describe.each([0, 1])('a listener at broker %i', (broker) => {
     expect([result.outcome, result.text()]).toEqual(['delivered', '']);
     await hub.work(`${to}-parent`, async (_task, context) => (await context.request({ to })).outcome);
     expect((await hub.request({ to: `${to}-parent` })).text()).toBe('delivered');
+  });
+
+  test('is no stream of the event bus, even if its session has the incarnation 0', async () => {
+    await using hub = await open('default');
+    const agent = await Agent.connect(cluster.brokers[broker]!, { incarnation: 0 });
+    const [observed, consumed] = [`watched-${broker}`, `taken-${broker}`];
+    const mailboxes = ['a', 'b'].flatMap((suffix) => [observed + suffix, consumed + suffix]);
+    agent.send({
+      attach: mailboxes.map((mailbox, at) => ({
+        attachment: at + 1,
+        mailbox,
+        listener: true,
+        consume: at % 2 === 1,
+      })),
+    });
+    for (const suffix of ['a', 'b']) {
+      expect((await hub.request({ to: consumed + suffix }, { timeoutMs: 4000 })).outcome).toBe('delivered');
+      expect(await (await publishAndWait(hub, observed + suffix, 'entry'))()).toBe('queued');
+    }
   });
 
   test('gets no second copy of a task that a worker has left to a consuming listener', async () => {

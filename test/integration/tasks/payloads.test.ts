@@ -466,6 +466,9 @@ test('in a cluster, any broker serves an upload, old receivers fail through the 
   const listener = await attached(gateway, 'ocr', READER, { listener: true, consume: true });
   await requester.publish([task]);
   expect((await listener.delivery()).task!.payloadRef!.id).toBe(payloadRef.id);
+  const consumed = await requester.delivery();
+  requester.complete(consumed.lease);
+  await requester.settled();
   const worker = await attached(gateway, 'ocr');
   await requester.publish([task]);
   await completeLarge(gateway, worker, 'ocr', DATA);

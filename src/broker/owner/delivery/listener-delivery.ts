@@ -165,8 +165,8 @@ export class ListenerDelivery {
 }
 
 /** Whether it is a stream of the event bus or of the AgentHub service, whose agent sends its result in a later call. */
-function mayRespond({ sink }: Consumer): boolean {
-  return sink.incarnation === 0;
+function mayRespond({ sink, spec }: Consumer): boolean {
+  return sink.incarnation === 0 && spec.isInSession !== true;
 }
 
 function isReady(listener: Consumer): boolean {

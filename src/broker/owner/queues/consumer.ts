@@ -53,6 +53,8 @@ export interface ConsumerSpec {
   readonly listener: boolean;
   /** See {@link Attachment.consumes}. Default: false. */
   readonly consumes?: boolean;
+  /** For listeners: whether it belongs to a native session, whose incarnation may be 0 like that of a stream. */
+  readonly isInSession?: boolean;
   readonly types: ReadonlySet<string>;
   /** For listeners: the ids of the tasks to receive; empty means all. */
   readonly taskIds: ReadonlySet<string>;

@@ -109,7 +109,13 @@ const gatewayOperations = fc.array(
     op(
       'attach',
       uint32,
-      attachment.map((one) => ({ ...one, listener: true, readsPayloadRefs: true, consumes: true })),
+      attachment.map((one) => ({
+        ...one,
+        listener: true,
+        readsPayloadRefs: true,
+        consumes: true,
+        isInSession: true,
+      })),
     ),
     op('detach', uint32, uint32),
     op('window', uint32, uint32, uint32),
