@@ -1,4 +1,4 @@
-import { randomBytes, randomFillSync } from 'node:crypto';
+import { randomFillSync } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import type { Clock, Random, Timer } from './clock.ts';
 
@@ -110,6 +110,10 @@ function createSystemRandom(): Random {
   return {
     uint32,
     float: () => ((uint32() >>> 5) * 0x400_0000 + (uint32() >>> 6)) / 0x20_0000_0000_0000,
-    token: (bytes) => randomBytes(bytes).toString('hex'),
+    token(bytes) {
+      let digits = '';
+      while (digits.length < 2 * bytes) digits += (uint32() >>> 16).toString(16).padStart(4, '0');
+      return digits.slice(0, 2 * bytes);
+    },
   };
 }

@@ -19,6 +19,7 @@ import type { TaskView as ViewMessage, TaskViewSchema } from '../../wire/gen/age
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
+import { readOutcome } from '../../wire/native/tasks/result.ts';
 import { withoutLabels } from '../../wire/native/tasks/task-labels.ts';
 import { MAX_ID_BYTES, priorityOf, taskHash } from '../../wire/native/tasks/task-scan.ts';
 import { endedState } from '../../wire/native/tasks/task-state.ts';
@@ -90,7 +91,7 @@ function foundKept(owner: Owner, slot: number): Found {
   const { state } = owner;
   return {
     owner,
-    outcome: keptResult(state, slot).outcome,
+    outcome: readOutcome(keptBytes(state, slot)),
     ...(!state.isOnlyLedger(slot) && { kept: slot }),
     ...(state.streams.get(slot)?.ledger && { ledger: slot }),
   };
@@ -189,7 +190,8 @@ export function viewTask(
 /** The failure of a dead letter, or the kept result of a task without an offloaded payload, see `loadResult`. */
 export function resultOf(found: Found): Result | undefined {
   const { state } = found.owner;
-  if (!('slot' in found)) return found.kept === undefined ? undefined : keptResult(state, found.kept);
+  if (!('slot' in found))
+    return found.kept === undefined ? undefined : fromBinary(ResultSchema, keptBytes(state, found.kept));
   const failure = deadLetterOutcome(state, found.slot);
   if (failure === undefined) return undefined;
   const { id, type, requester, contextId } = fieldsOf(state, found.slot);
@@ -205,11 +207,9 @@ export function resultOf(found: Found): Result | undefined {
   });
 }
 
-function keptResult({ tasks, batches }: StateView, slot: number): Result {
-  return fromBinary(
-    ResultSchema,
-    withoutLabels(entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!)),
-  );
+/** The serialized result that is kept in the slot. */
+function keptBytes({ tasks, batches }: StateView, slot: number): Uint8Array {
+  return withoutLabels(entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!));
 }
 
 /** The API's view of a live task, a dead letter or a kept result. `withContent` adds the task, see `completeView`. */
@@ -304,7 +304,9 @@ export function stateOf(owner: OwnerView, slot: number, now: number): TaskState 
     case State.dead:
       if (owner.state.isCutOff(slot)) return TaskState.CANCELLED;
       if (isErasedAfterEnd(owner.state, slot)) return TaskState.FINISHED;
-      return owner.state.isKept(slot) ? endedState(keptResult(owner.state, slot).outcome) : TaskState.DEAD;
+      return owner.state.isKept(slot)
+        ? endedState(readOutcome(keptBytes(owner.state, slot)))
+        : TaskState.DEAD;
     case State.leased:
       return TaskState.RUNNING;
     case State.suspended:

@@ -10,12 +10,16 @@ const ADDED_BYTES = 256;
 /** A task without its payload is smaller than this, because it comes from the headers of its request. */
 const MAX_ENVELOPE_BYTES = 128 * 1024;
 
-/** Adds the body of a request to a task: as its payload if it fits, and otherwise as an upload, without buffering it. */
-export async function withBody(task: Task, client: Client, bindings: Bindings): Promise<Task> {
+/** The body of a request as a field of its task: the payload if it fits, and otherwise an upload, which is not buffered. */
+export async function bodyOf(
+  task: Task,
+  client: Client,
+  bindings: Bindings,
+): Promise<Pick<Task, 'payload'> | Pick<Task, 'payloadRef'>> {
   const { request, buffer, taskBytes, payloadBytes } = bindings;
   const size = bodySize(request);
   if (payloadBytes <= taskBytes || (size ?? Infinity) <= taskBytes - MAX_ENVELOPE_BYTES)
-    return { ...task, payload: await readBody(bindings) };
+    return { payload: await readBody(bindings) };
   const maxInline = Math.max(0, taskBytes - toBinary(TaskSchema, task).length - ADDED_BYTES);
   const rest = bodyChunks(request);
   const first: Buffer[] = [];
@@ -27,13 +31,13 @@ export async function withBody(task: Task, client: Client, bindings: Bindings): 
   try {
     for (let received = 0; (size ?? received) <= maxInline;) {
       const { value: chunk } = await rest.next();
-      if (!chunk) return { ...task, payload: Buffer.concat(first) };
+      if (!chunk) return { payload: Buffer.concat(first) };
       received += chunk.length;
       buffer.resize(received);
       first.push(chunk);
     }
     const upload = { mailbox: task.to, isResult: false, parentMailbox: task.parent?.mailbox, size };
-    return { ...task, payloadRef: await client.uploadPayload({ ...upload, chunks: all() }) };
+    return { payloadRef: await client.uploadPayload({ ...upload, chunks: all() }) };
   } finally {
     void rest.return();
   }

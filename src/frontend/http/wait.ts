@@ -20,9 +20,13 @@ export async function waitForEnd(
   task: TaskAddress,
   { ms, clock, signal: closed }: WaitOptions,
 ): Promise<Ended | undefined> {
-  const timeout = new AbortController();
-  const timer = clock.after(ms, () => timeout.abort());
-  const options = { signal: AbortSignal.any([closed, timeout.signal]), waitsForRoom: true };
+  // `AbortSignal.any` is slow, because it needs weak references.
+  const ended = new AbortController();
+  const end = (): void => ended.abort();
+  const timer = clock.after(ms, end);
+  if (closed.aborted) end();
+  closed.addEventListener('abort', end);
+  const options = { signal: ended.signal, waitsForRoom: true };
   try {
     const questions = new OpenQuestions();
     for await (const { events, firstNumber } of client.follow(
@@ -37,6 +41,7 @@ export async function waitForEnd(
     return undefined;
   } finally {
     timer.cancel();
+    closed.removeEventListener('abort', end);
   }
 }
 

@@ -32,7 +32,7 @@ import {
   text,
 } from '../parameters.ts';
 import { BODY_OF_ANY_TYPE, EVENT_STREAM_CONTENT, json, jsonResponse, PROBLEMS } from '../responses.ts';
-import { withBody } from '../task-body.ts';
+import { bodyOf } from '../task-body.ts';
 import { optionParameters, optionsOf } from '../task-options.ts';
 import { parentOf, parentParameters } from '../task-parent.ts';
 import { waitForEnd } from '../wait.ts';
@@ -99,6 +99,7 @@ export function addPublishRoute(app: App): void {
 }
 
 const DAY_MS = 86_400_000;
+const NO_BYTES = new Uint8Array();
 
 const DURABILITIES = {
   memory: Durability.MEMORY,
@@ -235,13 +236,14 @@ async function publish(
   task: Task,
   { durability: level, callback }: z.output<typeof querySchema>,
 ): Promise<TaskAddress> {
-  const contentType = bindings.request.headers['content-type'] ?? '';
-  const whole = await withBody({ ...task, contentType }, client, bindings);
+  task.contentType = bindings.request.headers['content-type'] ?? '';
+  Object.assign(task, await bodyOf(task, client, bindings));
   const durability = level === undefined ? Durability.UNSPECIFIED : DURABILITIES[level];
   const published =
     callback === undefined
-      ? client.publishTask(whole, { durability })
-      : client.webhooks.publish(whole, { url: callback, format: 'task' }, { durability });
+      ? client.publishTask(task, { durability })
+      : client.webhooks.publish(task, { url: callback, format: 'task' }, { durability });
   const { id } = await published.finally(() => bindings.buffer.resize(0));
+  task.payload = NO_BYTES;
   return { mailbox: task.to, taskId: id };
 }

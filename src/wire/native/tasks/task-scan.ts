@@ -460,10 +460,10 @@ export function readTaskFields(bytes: Uint8Array): TaskFields {
 
 /** Appends an id to a task that was published without one. In protobuf, the last value of a field wins. */
 export function withId(task: Uint8Array, start: number, end: number, id: string): Buffer {
-  const writer = new ByteWriter(end - start + id.length + 4);
+  const writer = new ByteWriter(end - start + 3 * id.length + 4);
   writer.bytes(task, start, end);
   writeId(writer, id);
-  return writer.take();
+  return writer.written();
 }
 
 /** Appends `cancels_own_only` to a task. */
