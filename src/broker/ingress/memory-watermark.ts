@@ -11,6 +11,8 @@ import { largeBacklogs, TASK_BYTES } from './large-backlogs.ts';
 const CHECK_MS = 100;
 /** The interval of forced garbage collections while tasks are refused, in milliseconds. */
 const COLLECT_MS = 5000;
+/** If a collection leaves at most this share of the watermark, the next one need not wait for that interval. */
+const ROOMY_FILL = 0.9;
 /** No backlog is refused below this share of the watermark, so the mailboxes need no scan. */
 const BACKLOG_FILL = 0.8;
 /** Small mailboxes get at most this much of the memory that the heap has released, in bytes. */
@@ -65,6 +67,8 @@ export class MemoryWatermark {
   private checkedAt = -Infinity;
   /** The last collection for each kind of refusal. One for a backlog must not delay one that reopens the broker. */
   private readonly collectedAt = { all: -Infinity, backlogs: -Infinity };
+  /** Whether the last collection has left room. Otherwise, collections would follow each other and free little. */
+  private hadRoom = false;
   /** The size of the heap before it was shrunk; 0 if it was not. */
   private heapBytesBefore = 0;
 
@@ -86,8 +90,8 @@ export class MemoryWatermark {
     const refused = this.needed > this.mark ? 'all' : 'backlogs';
     const hasBacklog = this.refusedBacklogs.size > 0;
     const shrinks = refused === 'all' && hasBacklog && heap !== undefined && heap.bytes() <= MAX_HEAP_BYTES;
-    // Small mailboxes must not be refused until the next periodic collection.
-    const isUrgent = shrinks && wasOpen;
+    // Garbage must not get small mailboxes refused until the next periodic collection.
+    const isUrgent = wasOpen && (shrinks || (refused === 'all' && this.hadRoom));
     if (!isUrgent && now - this.collectedAt[refused] < COLLECT_MS) return;
     this.collectedAt[refused] = now;
     collect();
@@ -96,6 +100,7 @@ export class MemoryWatermark {
       heap.shrink();
     }
     this.measure();
+    this.hadRoom = this.fill <= ROOMY_FILL;
   }
 
   /** The memory that is needed, as a share of the watermark. */

@@ -209,3 +209,11 @@ test('the reserve covers the index, and the payloads and events that are not off
   mark.check();
   expect(mark.needed).toBe(3100 + 2 * 200 + 50);
 });
+
+test.each([
+  { live: 300, second: 'none' },
+  { live: 330, second: 'all' },
+])('beside $live MiB of live data, garbage that returns at once refuses $second', ({ live, second }) => {
+  const { refused } = smallBroker(0, 50);
+  expect([refused({ other: live, garbage: 100 }), refused({ garbage: 100 })]).toEqual(['none', second]);
+});
