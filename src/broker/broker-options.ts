@@ -11,6 +11,7 @@ import type { Metrics } from '../obs/metrics.ts';
 import type { Clock, Random } from '../std/clock.ts';
 import type { HubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
+import type { GroupCommitOptions } from './base/group-commit.ts';
 import type { MailboxLimits } from './ingress/capacity.ts';
 import type { Heap } from './ingress/memory-watermark.ts';
 import type { TaskTraces } from './ingress/tracing.ts';
@@ -28,7 +29,7 @@ export interface BrokerLimits extends MailboxLimits, StreamSettings, Partial<Tre
 }
 
 /** Options of `Broker`. */
-export interface BrokerOptions {
+export interface BrokerOptions extends GroupCommitOptions {
   readonly cluster: Cluster;
   /** Default: there are no other brokers. */
   readonly peers?: Peers | undefined;
@@ -68,13 +69,6 @@ export interface BrokerOptions {
    * In a cluster: creates the links to other brokers, with listeners for this broker's roles as gateway and as owner.
    */
   readonly links?: ((gateway: LinkListener, owner: LinkListener) => Links) | undefined;
-  /** The group commit window of owners under load, in milliseconds. */
-  readonly tickMs: number;
-  /**
-   * The number of transitions per record at which an owner counts as under load. Default: see
-   * `GroupCommitWindow`.
-   */
-  readonly tickTransitions?: number;
   /** The number of copies in a slice of a broadcast. Default: see `FanOutPacer`. */
   readonly sliceCopies?: number | undefined;
   /** The interval of each shard's retention and compaction, in milliseconds. Default: 1000. */

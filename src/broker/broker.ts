@@ -32,7 +32,7 @@ import { MaintenanceScheduler } from './shards/maintenance-scheduler.ts';
 import { FanOutPacer } from './owner/tasks/fan-out-pacer.ts';
 import { NamespaceScheduler } from './owner/delivery/namespace-scheduler.ts';
 import { PoisonDetector } from './owner/queues/poison-detector.ts';
-import { GroupCommitWindow } from './owner/log/group-commit.ts';
+import { GroupCommitWindow } from './base/group-commit.ts';
 import { ContentCache } from './owner/offload/content-cache.ts';
 import { Owner } from './owner/owner.ts';
 import type { StreamLimits } from './owner/streams/stream-limits.ts';
@@ -209,8 +209,10 @@ export class Broker {
       this.failover,
     );
     this.progress = new ProgressFanout(this.sessions, (mailbox) => this.ownerOf(mailbox), clock, metrics);
+    const groupCommit = new GroupCommitWindow(options);
     this.ingress = new Ingress({
       ...parts,
+      groupCommit,
       textCache,
       recentPartitions: this.recentPartitions,
       taskBytes: options.limits.taskBytes,
@@ -235,7 +237,6 @@ export class Broker {
       },
     });
     this.intake = options.traces?.wrap(this.ingress) ?? this.ingress;
-    const groupCommit = new GroupCommitWindow(clock, options.tickMs, options.tickTransitions);
     const poisonDetector = new PoisonDetector(options.graceMs);
     const scheduler = new NamespaceScheduler(clock, options.weightOf ?? (() => 1));
     const pacer = new FanOutPacer(clock, options.sliceCopies);

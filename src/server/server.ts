@@ -19,6 +19,8 @@ import type { History } from '../history/history.ts';
 import { Exposition } from '../obs/exposition.ts';
 import { logInternalErrors } from '../obs/internal-errors.ts';
 import { Metrics } from '../obs/metrics.ts';
+import { CommitPacer } from '../core/overload/commit-pacer.ts';
+import { JetStreamLog } from '../log/jetstream/jetstream-log.ts';
 import { NodeProcess } from '../obs/process.ts';
 import { RecentLatencies } from '../obs/sliding-histogram.ts';
 import type { Timer } from '../std/clock.ts';
@@ -351,6 +353,12 @@ interface BrokerParts {
   readonly nearQuota: (namespace: string) => string | undefined;
 }
 
+function commitPace(log: JetStreamLog): () => number {
+  const busyMs = (): number => performance.eventLoopUtilization().active;
+  const pacer = new CommitPacer({ clock, busyMs, appendsInFlight: () => log.appendsInFlight });
+  return () => pacer.next();
+}
+
 function createBroker(config: Config, parts: BrokerParts): Broker {
   const { backend, history, metrics, controls, auth, probe, logger, fail } = parts;
   const throttles = withControls(parts.throttles, controls);
@@ -383,6 +391,7 @@ function createBroker(config: Config, parts: BrokerParts): Broker {
     failoverMs: failoverTimes(config.session, config.cluster.deadAfterMs),
     traces,
     tickMs: GROUP_COMMIT_MS,
+    paceMs: log instanceof JetStreamLog ? commitPace(log) : undefined,
     weightOf: (namespace) => auth.namespaces().settingsOf(namespace).weight,
     nearQuota: parts.nearQuota,
     failed: fail,

@@ -83,6 +83,11 @@ export class FrameSender {
     return this.frame?.controlBytes ?? 0;
   }
 
+  /** Whether the client has allowed late acks of settlements on this connection. */
+  get acksMayWait(): boolean {
+    return this.heldAcks !== undefined;
+  }
+
   /** Switches to a new connection, and drops what was not sent on the previous one. */
   connect(transport: Transport, acksMayWait = false): void {
     this.transport?.end(new HubError('aborted', RESUMED));

@@ -49,11 +49,20 @@ export class SessionClosing {
     return this.hold !== undefined;
   }
 
+  /** Acknowledges all settlements of this connection as soon as possible from now on. */
+  flushAcks(): void {
+    const { sender, broker, session } = this.parts;
+    if (!sender.acksMayWait) return;
+    sender.flushAcks();
+    broker.shards.flushDeferred();
+    broker.relay.acksFlushed(session.id);
+  }
+
   /** Asks the client to reconnect: to `address`, or to any broker if that is empty. */
   goAway(reason: string, deadlineMs: number, draining: boolean, address: string): void {
     const { sender, clock } = this.parts;
     // The client may wait for its acks before it leaves.
-    sender.flushAcks();
+    this.flushAcks();
     const send = (): void =>
       sender.send({ goAway: { reason, address, deadlineMs: Math.ceil(deadlineMs), draining } });
     if (!draining || !this.listens) {

@@ -194,7 +194,7 @@ export class SessionFrames implements ClientFrameVisitor {
   }
 
   flushAcks(): void {
-    this.parts.sender.flushAcks();
+    this.parts.closing.flushAcks();
   }
 
   goodbye(): void {

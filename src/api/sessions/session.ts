@@ -463,6 +463,10 @@ export class Session implements LocalSession {
     for (const lease of leases) this.settlements.release(this.leases.bytesOf(lease));
   }
 
+  get acksMayWait(): boolean {
+    return this.sender.acksMayWait;
+  }
+
   get acceptsDeliveries(): boolean {
     return !this.frames.opening && !this.closing.isHolding && this.sender.hasRoom;
   }

@@ -60,7 +60,7 @@ export class SessionSettlements {
    */
   process(bytes: Uint8Array, settlements: Ranges, ack: BatchAck, isClaimed = false): void {
     const { scan } = SessionSettlements;
-    const { clock } = this.options;
+    const { clock, session } = this.options;
     const now = clock.now();
     const accepted: Accepted[] = [];
     // Consecutive settlements usually have the same owner.
@@ -92,6 +92,7 @@ export class SessionSettlements {
           for (let at = 0; at < parts.length; at += 3)
             this.relay(owner.shard, bytes, parts[at + 1]!, parts[at + 2]!, parts[at]!, ack);
         },
+        session.acksMayWait,
       );
     }
   }

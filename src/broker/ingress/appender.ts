@@ -14,6 +14,7 @@ import type { TaskScan } from '../../wire/native/tasks/task-scan.ts';
 import { TasksRecordWriter } from '../../wire/records/tasks-record.ts';
 import type { StoredTasks } from '../../core/shard/admission.ts';
 import { Admission } from '../../core/shard/admission.ts';
+import type { GroupCommitWindow } from '../base/group-commit.ts';
 import type { BatchAck, BatchItem, DuplicateReports } from './batch-ack.ts';
 import type { IdChecks, NamedId } from './id-checks.ts';
 import { idRefusal } from './id-checks.ts';
@@ -29,6 +30,7 @@ export interface TaskAppenderOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly metrics: Metrics;
+  readonly groupCommit: GroupCommitWindow;
   /** Asks the owner which entries are duplicates. `done` is called once, with an empty list if there is no response. */
   readonly checkDuplicates: (
     shard: number,
@@ -197,10 +199,17 @@ export class TaskAppender {
   private schedule(queue: ShardQueue): void {
     if (queue.inFlight || queue.scheduled) return;
     queue.scheduled = true;
-    this.options.clock.soon(() => {
+    const flush = (): void => {
       queue.scheduled = false;
       this.flush(queue);
-    });
+    };
+    if (this.lingers(queue)) this.options.groupCommit.atEnd(flush);
+    else this.options.clock.soon(flush);
+  }
+
+  /** Whether the open record waits for more entries. */
+  private lingers({ writer, sealed }: ShardQueue): boolean {
+    return writer.count > 0 && sealed.length === 0 && this.options.groupCommit.delays();
   }
 
   private seal(queue: ShardQueue): void {
@@ -223,6 +232,7 @@ export class TaskAppender {
     if (!record) return;
     queue.inFlight = record;
     this.append(queue, record, `t${this.idPrefix}-${this.appendCount++}`, since, 0);
+    this.options.groupCommit.written();
   }
 
   private append(queue: ShardQueue, record: SealedRecord, id: string, since: number, attempt: number): void {
@@ -246,7 +256,8 @@ export class TaskAppender {
       if (!error && attempt === 0) this.reportDuplicates(queue.shard, sequence, record);
       if (!error) this.refuseConflicts(queue.shard, sequence, record.waiters);
       this.notify(queue.shard, record, error);
-      this.flush(queue, isUnavailable ? since : undefined);
+      if (!isUnavailable && this.lingers(queue)) this.schedule(queue);
+      else this.flush(queue, isUnavailable ? since : undefined);
     });
   }
 

@@ -401,9 +401,11 @@ export class Owner {
   /**
    * Call after `settle` or `applyWrite`. `durable` is called when the settlements are committed. If this owner is fenced
    * first, `lost` is called instead, and the settlements must be sent to the next owner.
+   *
+   * @param mayWait whether the settlements of results may wait for the shard's next record
    */
-  settled(durable: Waiter, lost?: Waiter): void {
-    this.log.logWriter.after(durable, lost);
+  settled(durable: Waiter, lost?: Waiter, mayWait = false): void {
+    this.log.logWriter.after(durable, lost, mayWait);
     this.guard(this.dispatch);
   }
 

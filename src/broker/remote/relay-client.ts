@@ -89,8 +89,14 @@ export class RelayClient implements LinkListener, OwnerHandler {
     const relayed = this.sessions.get(session);
     if (!relayed || relayed.paused === paused) return;
     relayed.paused = paused;
-    for (const { ops } of this.ownersOf(relayed)) ops.pause(relayed.ref, paused);
+    for (const owner of this.ownersOf(relayed)) owner.describeFlow(relayed);
     if (!paused) relayed.ackCopies();
+  }
+
+  /** Call when the session's acks may no longer wait. */
+  acksFlushed(session: string): void {
+    const relayed = this.sessions.get(session);
+    if (relayed) for (const owner of this.ownersOf(relayed)) owner.describeFlow(relayed);
   }
 
   /** Pauses deliveries to the session, and calls `done` when those that were on their way have arrived. */

@@ -6,7 +6,7 @@ import type { Clock } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { SettlementScan } from '../../wire/native/frames/client-frame.ts';
 import type { GatewayVisitor, RelayedAttachment, RelayedSession } from '../../wire/peer/gateway-ops.ts';
-import { GatewayOpsReader } from '../../wire/peer/gateway-ops.ts';
+import { Flow, GatewayOpsReader } from '../../wire/peer/gateway-ops.ts';
 import { ProgressUpdateSchema } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { LeaseId } from '../../wire/native/frames/lease.ts';
 import { Lease } from '../../wire/native/frames/lease.ts';
@@ -46,6 +46,8 @@ export class RemoteGateway implements GatewayVisitor {
   private readonly lease = new Lease();
   /** The settlements and writes accepted from the current message, by owner. They are acknowledged once committed. */
   private readonly accepted = new ChurnMap<Owner, number[]>();
+  /** Whether the acks of all those settlements may wait. */
+  private acksMayWait = true;
   /** When the current message arrived. */
   private now = 0;
 
@@ -72,8 +74,10 @@ export class RemoteGateway implements GatewayVisitor {
         owner.settled(
           () => this.acknowledge(calls),
           () => this.settlements.forget(calls),
+          this.acksMayWait,
         );
       this.accepted.clear();
+      this.acksMayWait = true;
     }
   }
 
@@ -167,8 +171,12 @@ export class RemoteGateway implements GatewayVisitor {
     this.remote(ref)?.bindings.get(number)?.consumers[0]?.borrower?.lend(count, isQueued);
   }
 
-  pause(ref: number, paused: boolean): void {
-    this.remote(ref)?.pause(paused);
+  flow(ref: number, flow: number): void {
+    const remote = this.remote(ref);
+    if (!remote) return;
+    if (remote.acksMayWait && flow !== Flow.acksMayWait) this.options.shards.flushDeferred();
+    remote.acksMayWait = flow === Flow.acksMayWait;
+    remote.pause(flow === Flow.paused);
   }
 
   taken(ref: number, number: number, count: number): void {
@@ -193,6 +201,7 @@ export class RemoteGateway implements GatewayVisitor {
         this.settlements.add(call, { epoch: owner.currentEpoch, order, tag, delivery, isExhausted });
       }
       if (this.settlements.get(call)!.isExhausted) this.ops.exhausted(call);
+      this.acksMayWait &&= remote.acksMayWait;
       this.accept(owner, call);
     } catch (error) {
       this.ops.refused(call, toHubError(error));

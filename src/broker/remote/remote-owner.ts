@@ -6,7 +6,7 @@ import type { Share, Usage } from '../../core/lending/shared-window.ts';
 import type { Epoch } from '../../core/shard/state.ts';
 import type { HubError } from '../../std/errors.ts';
 import type { Delivery } from '../../wire/native/frames/delivery.ts';
-import { GatewayOps } from '../../wire/peer/gateway-ops.ts';
+import { Flow, GatewayOps } from '../../wire/peer/gateway-ops.ts';
 import { ProgressSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Lease, LeaseId } from '../../wire/native/frames/lease.ts';
 import { SUSPECT_SLOT } from '../../wire/native/frames/lease.ts';
@@ -75,7 +75,12 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     if (this.sessions.has(relayed)) return;
     this.sessions.add(relayed);
     this.describe(relayed);
-    if (relayed.paused) this.ops.pause(relayed.ref, true);
+    this.describeFlow(relayed);
+  }
+
+  /** Sends whether deliveries to the session are paused, or else whether its acks may wait. */
+  describeFlow({ ref, paused, session }: RelayedSession): void {
+    this.ops.flow(ref, paused ? Flow.paused : session.acksMayWait ? Flow.acksMayWait : Flow.open);
   }
 
   /** Sends the id and the current incarnation of the session. */

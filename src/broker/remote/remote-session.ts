@@ -30,6 +30,7 @@ export class RemoteSession implements RegisteredSession {
   /** Known once the session has attached a listener. */
   readsPayloadRefs = false;
   replayVersion = 0;
+  acksMayWait = false;
   readonly bindings = new Map<number, Binding>();
   /** Its reference number on the link. */
   private readonly ref: number;

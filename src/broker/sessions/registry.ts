@@ -24,6 +24,8 @@ export interface RegisteredSession extends Sink {
   readonly connected: boolean;
   /** Whether the session is connected and has reported its attachments. */
   readonly isOpen: boolean;
+  /** Whether nothing waits for the acks of its settlements. Default: false. */
+  readonly acksMayWait?: boolean;
   /** Called when a later incarnation has appeared, here or at another broker. The session keeps its leases. */
   replaced(by: number): void;
 }

@@ -134,6 +134,11 @@ export class ShardManager {
     else clock.after(REACQUIRE_MS, () => this.sync());
   }
 
+  /** Has all owners write the operations that wait for another record. */
+  flushDeferred(): void {
+    for (const { log } of this.owners) log.logWriter.flushDeferred();
+  }
+
   /** Stops all owners at once. */
   stop(): void {
     this.stopped = true;

@@ -41,9 +41,7 @@ export class ResultReleaser {
       const { logWriter, uncommitted } = owner.log;
       if (!owner.serving || state.find(order, tag) !== slot) return;
       if (uncommitted.transition[slot] !== PendingTransition.none) return;
-      logWriter.record.drop(order, tag, slot);
-      // A commit of its own would delay the client's next request.
-      logWriter.touchLater();
+      logWriter.defer().drop(order, tag, slot);
       owner.tasks.transitions.markPending(slot, PendingTransition.ending, this.clock.now());
     };
     if (state.records.get(call.mailbox, call.id)) return drop();

@@ -76,6 +76,11 @@ export class Appender {
     });
   }
 
+  /** The number of appends that wait for their PubAcks. */
+  get inFlight(): number {
+    return this.pending.size;
+  }
+
   /** Calls `done` once, asynchronously, within a few seconds. */
   append(stream: StreamView, append: Append, done: Appended): void {
     if (!this.connected) {

@@ -229,6 +229,11 @@ export class JetStreamLog implements Log {
     return this.streams.length;
   }
 
+  /** The number of appends that NATS has not acknowledged. */
+  get appendsInFlight(): number {
+    return this.appender.inFlight;
+  }
+
   /** Reserves the storage for blobs, if NATS requires that. Call once the streams that a broker needs to start exist. */
   async reserveBlobs(): Promise<void> {
     if (this.blobs) await reserveBlobStream(this.replaying.jsm, this.options, this.logger);

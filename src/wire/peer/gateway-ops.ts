@@ -14,7 +14,7 @@ const Op = {
   attach: 2,
   detach: 3,
   window: 4,
-  pause: 5,
+  flow: 5,
   reported: 6,
   settle: 7,
   extend: 8,
@@ -65,6 +65,12 @@ export interface RelayedAttachment {
   readonly attachedAt: number;
 }
 
+/**
+ * Whether a session takes deliveries. With `acksMayWait`, it does, and nothing waits for the acks of its settlements. An
+ * owner takes a value that it does not know as `open`.
+ */
+export const Flow = { open: 0, paused: 1, acksMayWait: 2 } as const;
+
 /** A session at a gateway broker. */
 export interface RelayedSession {
   /** 16 hexadecimal digits. */
@@ -87,8 +93,8 @@ export interface GatewayVisitor {
   window(ref: number, number: number, window: number): void;
   /** Responds to `OwnerVisitor.ask`, with credit for `count` tasks. `isQueued`: the request stays in force. */
   lend(ref: number, number: number, count: number, isQueued: boolean): void;
-  /** Pauses deliveries to the session, or resumes them. */
-  pause(ref: number, paused: boolean): void;
+  /** Sets the {@link Flow} of the session, which begins as `open`. */
+  flow(ref: number, flow: number): void;
   /** The gateway broker has reported all its attachments and leases in the shard to the owner of that epoch. */
   reported(shard: number, revision: number, counter: number): void;
   /** A serialized `agenthub.v1.Settlement` in `bytes[start, end)`. The response repeats `call`. */
@@ -168,9 +174,9 @@ export class GatewayOps extends OpsWriter {
     this.end();
   }
 
-  pause(ref: number, paused: boolean): void {
-    this.op(Op.pause, ref);
-    this.writer.u8(paused ? 1 : 0);
+  flow(ref: number, flow: number): void {
+    this.op(Op.flow, ref);
+    this.writer.u8(flow);
     this.end();
   }
 
@@ -299,8 +305,8 @@ export class GatewayOpsReader extends OpsReader<GatewayVisitor> {
         return visitor.window(reader.u32(), reader.u32(), reader.u32());
       case Op.lend:
         return visitor.lend(reader.u32(), reader.u32(), reader.u32(), reader.u8() === 1);
-      case Op.pause:
-        return visitor.pause(reader.u32(), reader.u8() === 1);
+      case Op.flow:
+        return visitor.flow(reader.u32(), reader.u8());
       case Op.reported:
         return visitor.reported(reader.u16(), reader.u48(), reader.u32());
       case Op.extend:

@@ -1,11 +1,11 @@
 import type { Epoch } from '../../../core/shard/state.ts';
 import { FIRST_DIRECT_INDEX } from '../../../core/shard/task-table.ts';
 import type { Timer } from '../../../std/clock.ts';
+import type { GroupCommitWindow } from '../../base/group-commit.ts';
 import type { FencedAppendsOptions } from './fenced-appends.ts';
 import { FencedAppends } from './fenced-appends.ts';
 import type { PendingLease } from './pending-leases.ts';
 import { PendingLeases } from './pending-leases.ts';
-import type { GroupCommitWindow } from './group-commit.ts';
 import { OwnerRecordWriter } from '../../../wire/records/owner-record-writer.ts';
 
 /**
@@ -15,6 +15,8 @@ import { OwnerRecordWriter } from '../../../wire/records/owner-record-writer.ts'
 const RECORD_BYTES = 192 * 1024;
 /** Leases are written when they are this old, in milliseconds. Most tasks have ended by then. */
 const LEASE_MS = 20;
+/** How long deferred operations wait for another record, in milliseconds. A commit of their own would cost as much as any. */
+export const DEFERRED_MS = 500;
 /** Number of writers that are kept for reuse. */
 const MAX_SPARE = 2;
 /**
@@ -70,7 +72,10 @@ export class LogWriter {
   private urgent = false;
   /** Whether the next record is written even if it is empty. */
   private confirming = false;
+  /** If the open record has only deferred operations: when it is written, by `Clock.elapsed`. Otherwise 0. */
+  private deferredUntil = 0;
   private timer: Timer | undefined;
+  private timerEndsAt = Infinity;
   /** Called when nothing is left to write. */
   private onFlushed: Waiter | undefined;
 
@@ -87,7 +92,22 @@ export class LogWriter {
 
   /** The writer for transitions. Call {@link touch} after each complete transition, which may start a new record. */
   get record(): OwnerRecordWriter {
+    this.deferredUntil = 0;
     return this.batch.record;
+  }
+
+  /** The writer for one small operation that joins the next record, or is written after {@link DEFERRED_MS}. */
+  defer(): OwnerRecordWriter {
+    if (this.batch.record.length > RECORD_BYTES) this.touch();
+    const { record, waiters } = this.batch;
+    if (record.empty && waiters.length === 0) this.deferredUntil = this.options.clock.elapsed() + DEFERRED_MS;
+    this.touchIn(DEFERRED_MS);
+    return record;
+  }
+
+  /** Writes the deferred operations now. */
+  flushDeferred(): void {
+    if (this.deferredUntil > 0) this.touch();
   }
 
   /** Whether nothing is being written or waiting to be written. */
@@ -150,11 +170,15 @@ export class LogWriter {
     this.fannedOut += copies;
   }
 
-  /** Calls `waiter` when all transitions so far are committed, or `lost` if the owner is fenced first. */
-  after(waiter: Waiter, lost?: Waiter): void {
+  /**
+   * Calls `waiter` when all transitions so far are committed, or `lost` if the owner is fenced first.
+   *
+   * @param mayWait whether deferred operations stay deferred
+   */
+  after(waiter: Waiter, lost?: Waiter, mayWait = false): void {
     this.batch.waiters.push(waiter);
     if (lost) this.batch.onFenced.push(lost);
-    this.touch();
+    if (!mayWait || !this.isDeferred) this.touch();
   }
 
   /** Like {@link after}, within an operation: the record stays open, and the caller calls {@link touch} at the end. */
@@ -191,10 +215,10 @@ export class LogWriter {
   /** Call after each complete transition, to schedule a write. */
   touch(): void {
     this.transitionCount++;
+    this.deferredUntil = 0;
     if (this.batch.record.length > RECORD_BYTES) this.seal();
     if (this.appends.inFlight || this.closed || this.urgent) return;
-    this.timer?.cancel();
-    this.timer = undefined;
+    this.cancelTimer();
     this.urgent = true;
     if (this.lingers) this.options.groupCommit.atEnd(() => this.flush());
     else this.options.clock.soon(() => this.flush());
@@ -209,15 +233,30 @@ export class LogWriter {
     else this.touchIn(LEASE_MS);
   }
 
-  /** Whether writes wait for the group commit window. A quiet shard never waits, however busy the others are. */
+  /** Whether writes wait for the group commit window. */
   private get lingers(): boolean {
-    return this.isBusy && this.options.groupCommit.isOpen;
+    return this.sealed.length === 0 && this.options.groupCommit.delays(this.isBusy);
+  }
+
+  /** Whether the open record has only deferred operations, which may still wait. */
+  private get isDeferred(): boolean {
+    return this.deferredUntil > 0 && !this.onFlushed && this.options.clock.elapsed() < this.deferredUntil;
   }
 
   /** Schedules a write that is not urgent. */
   private touchIn(ms: number): void {
-    if (this.timer || this.urgent || this.appends.inFlight || this.closed) return;
-    this.timer = this.options.clock.after(ms, () => this.flush());
+    if (this.urgent || this.appends.inFlight || this.closed) return;
+    const { clock } = this.options;
+    const endsAt = clock.elapsed() + ms;
+    if (endsAt >= this.timerEndsAt) return;
+    this.timer?.cancel();
+    this.timerEndsAt = endsAt;
+    this.timer = clock.after(ms, () => (this.lingers ? this.touch() : this.flush()));
+  }
+
+  private cancelTimer(): void {
+    this.timer?.cancel();
+    this.timerEndsAt = Infinity;
   }
 
   /** Flushes everything, including the newest leases. `done` is called when nothing is left. */
@@ -247,14 +286,14 @@ export class LogWriter {
 
   private seal(): void {
     this.fannedOut = 0;
+    this.deferredUntil = 0;
     if (this.batch.record.empty && this.batch.waiters.length === 0) return;
     this.sealed.push(this.batch);
     this.batch = { record: this.spare.pop() ?? new OwnerRecordWriter(), waiters: [], onFenced: [] };
   }
 
   private flush(): void {
-    this.timer?.cancel();
-    this.timer = undefined;
+    this.cancelTimer();
     this.urgent = false;
     if (this.closed || this.appends.inFlight) return;
     const head = this.spare.pop() ?? new OwnerRecordWriter();
@@ -269,7 +308,7 @@ export class LogWriter {
     });
     // Otherwise a timer would wake the broker only to find that these leases have ended.
     this.leases.dropEnded((lease) => this.options.leaseTag(lease) === undefined);
-    if (this.sealed.length === 0) this.seal();
+    if (this.sealed.length === 0 && !(head.empty && this.isDeferred)) this.seal();
     const next = this.sealed[0]?.record.length ?? 0;
     const batch = head.empty || head.length + next <= MAX_COMBINED_BYTES ? this.sealed.shift() : undefined;
     if (batch) {
@@ -314,8 +353,9 @@ export class LogWriter {
 
   private touchAgain(): void {
     if (this.idle) return this.notifyFlushed();
-    if (this.hasUrgentWork) this.touch();
-    else if (this.leases.size > 0) this.touchIn(Math.max(1, this.leases.oldest - this.dueUntil()));
+    if (this.hasUrgentWork) return this.touch();
+    if (this.leases.size > 0) this.touchIn(Math.max(1, this.leases.oldest - this.dueUntil()));
+    if (this.deferredUntil > 0) this.touchIn(this.deferredUntil - this.options.clock.elapsed());
   }
 
   /** Leases granted up to this time are due. All are due when flushing, or if the clock was set back. */
@@ -324,13 +364,12 @@ export class LogWriter {
     return this.onFlushed || this.leases.oldest > now ? Infinity : now - LEASE_MS;
   }
 
-  /** Whether anything more urgent than leases is waiting. */
+  /** Whether anything more urgent than leases and deferred operations is waiting. */
   private get hasUrgentWork(): boolean {
-    const waiting = this.sealed.length + this.batch.waiters.length;
+    const { record, waiters } = this.batch;
+    const isDue = (waiters.length > 0 || !record.empty) && !this.isDeferred;
     const leaving = this.onFlushed !== undefined && this.leases.size > 0;
-    return (
-      waiting > 0 || !this.batch.record.empty || leaving || (this.prologues.length > 0 && this.isCaughtUp)
-    );
+    return isDue || this.sealed.length > 0 || leaving || (this.prologues.length > 0 && this.isCaughtUp);
   }
 
   /**

@@ -173,8 +173,6 @@ export class Archiver {
   }
 
   private release({ mailbox, id, sequence }: RecordId): void {
-    const { logWriter } = this.options;
-    logWriter.record.archived(mailbox, id, sequence);
-    logWriter.touchLater();
+    this.options.logWriter.defer().archived(mailbox, id, sequence);
   }
 }

@@ -63,6 +63,7 @@ export class Transitions {
     const why = outbox.keepError(slot, output);
     if (why !== '')
       return this.deadLetter(slot, 'rejected', why, now, { executor, payload: output, publicError: why });
+    if (state.tasks.kind[slot] === Kind.result) return this.received(slot, now);
     if (state.tasks.kind[slot] === Kind.task)
       countCompleted(metrics, this.typeOf(slot), now, state.tasks.accepted[slot], leaseTable.since(slot));
     this.finish(slot, Outcome.succeeded, executor, '', output, now);
@@ -211,6 +212,13 @@ export class Transitions {
     outbox.send(message, now);
     logWriter.touch();
     this.markPending(slot, PendingTransition.migrating, now);
+  }
+
+  /** Ends a result that has reached its requester. Nothing waits for that, so it needs no commit of its own. */
+  private received(slot: number, now: number): void {
+    const { order, tag } = this.options.state.tasks;
+    this.options.logWriter.defer().finish(order[slot]!, tag[slot]!, slot, Outcome.succeeded);
+    this.markPending(slot, PendingTransition.ending, now);
   }
 
   private finish(

@@ -391,6 +391,22 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'worlds',
     hint: 3,
   },
+  'the settlement of a result is acknowledged while its record is deferred': {
+    plant: () =>
+      replace(
+        LogWriter,
+        'after',
+        (self: { isDeferred: boolean }, original, args: [Waiter, Waiter, boolean]) =>
+          args[2] && self.isDeferred ? args[0]() : original(...args),
+      ),
+    simulation: 'worlds',
+    hint: 1,
+  },
+  'deferred operations are never written': {
+    plant: () => replace(LogWriter, 'defer', () => new OwnerRecordWriter()),
+    simulation: 'worlds',
+    hint: 1,
+  },
   'leases are never written': {
     plant: () => replace(LogWriter, 'lease', () => undefined),
     simulation: 'worlds',

@@ -250,6 +250,7 @@ export class SimClient implements ClientEnd {
       client: this.name,
       inFlight: inFlight.map(leaseBytes),
       attachmentsComplete: true,
+      settleAcksMayWaitBriefly: this.incarnation % 4 !== 2,
       readsJournals: this.behavior.readsJournals === true,
       replayVersion: this.behavior.replayVersion ?? 0,
     };

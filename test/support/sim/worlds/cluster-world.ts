@@ -416,6 +416,7 @@ export class ClusterWorld implements StreamEnvironment {
         graceMs: plan.graceMs,
         tickMs: plan.tickMs,
         tickTransitions: 4,
+        paceMs: () => (plan.tickMs === 3 ? plan.maintenanceMs / 5 : 0),
         sliceCopies: this.options.slices ? 1 : undefined,
         maintenanceMs: plan.maintenanceMs,
         slotsPerSweep: 50,

@@ -1,5 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
 import { MAX_ACK_DELAY_MS, PROMPT_ACKS } from '../../../../src/api/sessions/ack-timer.ts';
+import { DEFERRED_MS } from '../../../../src/broker/owner/log/log-writer.ts';
 import type { SimClient } from '../../../support/sim/fakes/sim-brokers.ts';
 import { SimBrokers } from '../../../support/sim/fakes/sim-brokers.ts';
 
@@ -142,5 +143,57 @@ describe.each(['the owner', 'another broker'])('a worker at %s', (where) => {
     expect(ackedBatches(resumed)).toEqual([0]);
     expect(resumed.settleAcks[0].refused.filter(({ retryAfterMs }) => retryAfterMs > 0)).toEqual([]);
     expect([resumed.lastHeartbeat?.inFlight, resumed.deliveries]).toEqual([19, []]);
+  });
+});
+
+describe.each(['the owner', 'another broker'])('a requester at %s', (where) => {
+  /** The requester has just settled a result. */
+  function setUp(settleAcksMayWaitBriefly = true) {
+    const world = new SimBrokers(4);
+    world.start('a', 'b');
+    const owner = world.ownerOf('clerk');
+    const gateway = where === 'the owner' ? owner : world.otherThan(owner);
+    const worker = owner.connect({ hello: { incarnation: 1 }, attach: ATTACH });
+    const requester = gateway.connect({
+      hello: { incarnation: 1, settleAcksMayWaitBriefly },
+      attach: [{ attachment: 1, mailbox: 'reply:ann', agent: 'ann', window: 10 }],
+    });
+    const settleLast = (client: SimClient, count: number) => {
+      world.until(() => client.deliveries.length === count);
+      const settlements = [{ lease: client.deliveries[count - 1].lease, verdict: COMPLETED }];
+      client.send({ settle: [{ batch: BigInt(count), settlements }] });
+      world.clock.advance(ROUND_TRIP_MS);
+    };
+    world.clock.advance(ROUND_TRIP_MS);
+    requester.send({ publish: [{ batch: 1n, tasks: [{ to: 'clerk', requester: 'ann' }] }] });
+    // The result is a direct one only if the owner has the requester's binding by then.
+    world.clock.advance(ROUND_TRIP_MS);
+    settleLast(worker, 1);
+    settleLast(requester, 1);
+    const session = gateway.broker.sessions.getLocal(requester.welcome!.sessionId)!;
+    return { world, worker, requester, session, settleLast };
+  }
+
+  test('gets the ack at once, unless its hello allows a delay', () => {
+    expect(ackedBatches(setUp(false).requester)).toEqual([1]);
+  });
+
+  test.each<[string, (parts: ReturnType<typeof setUp>) => void]>([
+    ['after 500 ms', ({ world }) => world.clock.advance(DEFERRED_MS - ROUND_TRIP_MS)],
+    ['when it asks for it', ({ requester }) => requester.send({ flushAcks: true })],
+    ['when it is asked to leave', ({ session }) => session.goAway('balancing', 1000, false, '')],
+    [
+      'with the next commit of the shard',
+      ({ worker, settleLast }) => {
+        worker.send({ publish: [{ batch: 1n, tasks: [{ to: 'clerk' }] }] });
+        settleLast(worker, 2);
+      },
+    ],
+  ])('gets a delayed ack %s', (_title, act) => {
+    const parts = setUp();
+    expect(ackedBatches(parts.requester)).toEqual([]);
+    act(parts);
+    parts.world.clock.advance(ROUND_TRIP_MS);
+    expect(ackedBatches(parts.requester)).toEqual([1]);
   });
 });

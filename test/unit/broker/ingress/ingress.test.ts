@@ -5,6 +5,7 @@ import { Kind } from '../../../../src/core/shard/task-table.ts';
 import { Ingress } from '../../../../src/broker/ingress/ingress.ts';
 import type { PublishContext } from '../../../../src/broker/ingress/publish-context.ts';
 import { RecentPartitions } from '../../../../src/broker/shards/recent-partitions.ts';
+import { GroupCommitWindow } from '../../../../src/broker/base/group-commit.ts';
 import { BatchAck } from '../../../../src/broker/ingress/batch-ack.ts';
 import { Metrics } from '../../../../src/obs/metrics.ts';
 import { HubError, limitReached } from '../../../../src/std/errors.ts';
@@ -42,7 +43,9 @@ class IngressHarness {
   guard: PublishContext['guard'] = () => undefined;
   recipients = [0, 0];
   exact = [true, true];
+  paceMs = 0;
   readonly ingress = new Ingress({
+    groupCommit: new GroupCommitWindow({ clock: this.clock, tickMs: 2, paceMs: () => this.paceMs }),
     recentPartitions: new RecentPartitions(),
     log: this.log,
     shardMap: ShardMap.plain(2),
@@ -138,6 +141,19 @@ describe('publishing', () => {
     expect(both.refused).toBeUndefined();
     fixture.log.store();
     expect(both.refused).toEqual([]);
+  });
+
+  test('while commits are paced, the tasks of all shards wait for the end of the window', () => {
+    const fixture = new IngressHarness();
+    fixture.paceMs = 80;
+    fixture.publish({ id: 'a', to: LOCAL_MAILBOX });
+    fixture.publish({ id: 'b', to: LOCAL_MAILBOX });
+    fixture.log.store();
+    fixture.publish({ id: 'c', to: LOCAL_MAILBOX }, { id: 'd', to: REMOTE_MAILBOX });
+    fixture.clock.advance(70);
+    expect(fixture.appended).toHaveLength(1);
+    fixture.clock.advance(10);
+    expect(fixture.appended.map((record) => record.slice(3))).toEqual(['a', 'b c', 'd']);
   });
 
   test('a task is appended at once if no append is in flight, and otherwise batched into the next record', () => {

@@ -11,7 +11,7 @@ import type {
   RelayedSession,
 } from '../../../../src/wire/peer/gateway-ops.ts';
 import { Delivery } from '../../../../src/wire/native/frames/delivery.ts';
-import { GatewayOps, GatewayOpsReader } from '../../../../src/wire/peer/gateway-ops.ts';
+import { Flow, GatewayOps, GatewayOpsReader } from '../../../../src/wire/peer/gateway-ops.ts';
 import type { LeaseId } from '../../../../src/wire/native/frames/lease.ts';
 import { Lease } from '../../../../src/wire/native/frames/lease.ts';
 import type { OwnerVisitor } from '../../../../src/wire/peer/owner-ops.ts';
@@ -120,7 +120,7 @@ const gatewayOperations = fc.array(
     op('detach', uint32, uint32),
     op('window', uint32, uint32, uint32),
     op('lend', uint32, uint32, uint32, flag),
-    op('pause', uint32, flag),
+    op('flow', uint32, fc.constantFrom(...Object.values(Flow))),
     op('reported', uint16, fc.integer({ min: 0, max: 2 ** 48 - 1 }), uint32),
     op('settle', uint32, uint32, bytes),
     op('extend', uint32, leaseName, uint32),

@@ -1,6 +1,6 @@
 import { describe, expect, test } from '@jest/globals';
-import { LogWriter } from '../../../../../src/broker/owner/log/log-writer.ts';
-import { GroupCommitWindow } from '../../../../../src/broker/owner/log/group-commit.ts';
+import { DEFERRED_MS, LogWriter } from '../../../../../src/broker/owner/log/log-writer.ts';
+import { GroupCommitWindow } from '../../../../../src/broker/base/group-commit.ts';
 import type { HubError } from '../../../../../src/std/errors.ts';
 import { silent } from '../../../../../src/std/logger.ts';
 import { readOwnerHead } from '../../../../../src/wire/records/owner-record-reader.ts';
@@ -20,12 +20,15 @@ class LogWriterFixture {
   readonly ended = new Set<number>();
   fenced: HubError | undefined;
   applied = 0;
+  paceMs = 0;
   readonly logWriter: LogWriter;
 
   /** `beside` is another shard of the same broker. */
   constructor(seed = 1, beside?: LogWriterFixture) {
     this.clock = beside?.clock ?? new VirtualClock();
-    this.groupCommit = beside?.groupCommit ?? new GroupCommitWindow(this.clock, 3);
+    this.groupCommit =
+      beside?.groupCommit ??
+      new GroupCommitWindow({ clock: this.clock, tickMs: 3, paceMs: () => this.paceMs });
     this.logWriter = new LogWriter({
       log: this.log,
       clock: this.clock,
@@ -125,7 +128,71 @@ describe('operations that nothing waits for', () => {
   });
 });
 
+describe('deferred operations', () => {
+  const deferring = (fixture = LogWriterFixture.open()): LogWriterFixture => {
+    fixture.logWriter.defer().finish(9, 7, 9, 1);
+    fixture.logWriter.after(fixture.waiter('committed'), undefined, true);
+    return fixture;
+  };
+  const lease = ({ logWriter, clock }: LogWriterFixture): void => {
+    logWriter.lease(1, 1, 1, SESSION, clock.now());
+    clock.advance(20);
+  };
+
+  test.each<[string, (fixture: LogWriterFixture) => void, number[]]>([
+    ['waits', ({ clock }) => clock.advance(DEFERRED_MS - 1), []],
+    ['is written when its time is up', ({ clock }) => clock.advance(DEFERRED_MS), [1]],
+    ['joins the next transition', (fixture) => fixture.finish(1), [2]],
+    ['joins a lease, and does not delay it', lease, [2]],
+    ['is not written for a lease that has ended', (fixture) => (fixture.ended.add(1), lease(fixture)), []],
+    ['is written for a waiter that must not wait', ({ logWriter }) => logWriter.after(() => {}), [1]],
+    ['is written on request', ({ logWriter }) => logWriter.flushDeferred(), [1]],
+    ['is written before a handover', ({ logWriter }) => logWriter.flushAll(() => {}), [1]],
+  ])('a deferred operation %s', (_title, act, expected) => {
+    const fixture = deferring();
+    act(fixture);
+    fixture.clock.advance(0);
+    expect(fixture.written.slice(1).map(({ length }) => length)).toEqual(expected);
+    expect(fixture.notified).toEqual([]);
+  });
+
+  test('it keeps waiting after the record in flight, and its waiter is called at its own commit', () => {
+    const fixture = LogWriterFixture.open();
+    fixture.finish(1);
+    fixture.clock.advance(0);
+    deferring(fixture).store();
+    fixture.clock.advance(DEFERRED_MS - 1);
+    expect([fixture.log.waiting, fixture.notified]).toEqual([0, []]);
+    fixture.clock.advance(1);
+    fixture.store();
+    expect([fixture.notified, fixture.logWriter.idle]).toEqual([['committed'], true]);
+  });
+
+  test('it does not delay an earlier transition', () => {
+    const fixture = LogWriterFixture.open();
+    fixture.finish(1);
+    fixture.clock.advance(0);
+    fixture.finish(2);
+    deferring(fixture).store();
+    expect(fixture.written.at(-1)).toEqual(['finish 2 7 2 1', 'finish 9 7 9 1']);
+  });
+});
+
 describe('transitions', () => {
+  test('while commits are paced, a quiet shard and its leases wait for the window too', () => {
+    const first = LogWriterFixture.open();
+    const [second, third] = [LogWriterFixture.open(first), LogWriterFixture.open(first)];
+    first.paceMs = 80;
+    first.finish(1);
+    first.clock.advance(0);
+    second.finish(1);
+    third.logWriter.lease(1, 1, 1, SESSION, first.clock.now());
+    first.clock.advance(79);
+    expect([second.log.waiting, third.log.waiting]).toEqual([0, 0]);
+    first.clock.advance(1);
+    expect([second.log.waiting, third.log.waiting]).toEqual([1, 1]);
+  });
+
   test('transitions are batched into one record while another record is in flight', () => {
     const fixture = LogWriterFixture.open();
     fixture.finish(1);

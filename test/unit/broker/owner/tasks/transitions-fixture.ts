@@ -1,5 +1,5 @@
 import { fromBinary } from '@bufbuild/protobuf';
-import { GroupCommitWindow } from '../../../../../src/broker/owner/log/group-commit.ts';
+import { GroupCommitWindow } from '../../../../../src/broker/base/group-commit.ts';
 import { LogWriter } from '../../../../../src/broker/owner/log/log-writer.ts';
 import { OutboxWriter } from '../../../../../src/broker/owner/log/outbox-writer.ts';
 import { Replayer } from '../../../../../src/broker/owner/log/replay.ts';
@@ -62,7 +62,7 @@ export class TransitionsFixture {
     random: new SeededRandom(1),
     logger: silent,
     shard: 0,
-    groupCommit: new GroupCommitWindow(this.clock, 1),
+    groupCommit: new GroupCommitWindow({ clock: this.clock, tickMs: 1 }),
     leaseTag: () => undefined,
     applied: () => this.state.ownerSequence,
     fenced: (error) => {
