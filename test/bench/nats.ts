@@ -6,7 +6,7 @@ export async function withNats<T>(
   use: (nats: NatsServer) => Promise<T>,
   options: Pick<NatsServerOptions, 'folder'> = {},
 ): Promise<T> {
-  const nats = await NatsServer.start(options);
+  const nats = await NatsServer.start({ ...options, sync: 'always' });
   return removingAfter([nats], () => use(nats));
 }
 
@@ -15,7 +15,7 @@ export async function withThreeNats<T>(
   use: (servers: readonly NatsServer[]) => Promise<T>,
   options: Pick<NatsServerOptions, 'folder' | 'maxStore'> = {},
 ): Promise<T> {
-  const servers = await NatsServer.cluster(3, options);
+  const servers = await NatsServer.cluster(3, { ...options, sync: 'always' });
   return removingAfter(servers, () => use(servers));
 }
 
@@ -38,6 +38,6 @@ export function onReplicas(servers: readonly NatsServer[]): Readonly<Record<stri
     'data-log': 'jetstream',
     'nats-servers': servers.map(({ url }) => url).join(','),
     'nats-replicas': `${servers.length}`,
-    'nats-sync': 'interval',
+    'nats-sync': 'always',
   };
 }

@@ -52,13 +52,13 @@ export function cpuOfServers({ daemons }: Running): number {
 /** `agenthub serve` with these flags. With `replicas`, its log is on that many NATS servers. */
 export function agentHub(flags: Readonly<Record<string, string>> = {}, replicas = 0): Start {
   return async (dir) => {
-    const below = await natsServers(dir, replicas);
+    const below = await natsServers(dir, replicas, 'always');
     const [port, httpPort] = [await freePort(), await freePort()];
     const overNats = {
       'data-log': 'jetstream',
       'nats-servers': below.map(({ options }) => `127.0.0.1:${options.port}`).join(','),
       'nats-replicas': replicas,
-      'nats-sync': 'interval',
+      'nats-sync': 'always',
     };
     const all = {
       'grpc-port': port,
@@ -79,15 +79,18 @@ export function agentHub(flags: Readonly<Record<string, string>> = {}, replicas 
   };
 }
 
-/** NATS servers with JetStream, configured like those of {@link agentHub}. */
-export function jetStream(count = 1): Start {
+/** The `sync_interval` of NATS servers. */
+export type Sync = 'always' | '1s';
+
+/** NATS servers with JetStream, by default configured like those of {@link agentHub}. */
+export function jetStream(count = 1, sync: Sync = 'always'): Start {
   return async (dir) => {
-    const [first, ...others] = await natsServers(dir, count);
+    const [first, ...others] = await natsServers(dir, count, sync);
     return { daemons: [first!, ...others] };
   };
 }
 
-async function natsServers(dir: string, count: number): Promise<Daemon[]> {
+async function natsServers(dir: string, count: number, sync: Sync): Promise<Daemon[]> {
   if (count === 0) return [];
   const command = join(ROOT, '.tools/bin/nats-server');
   if (!existsSync(command)) throw new Error('nats-server is missing; run: make nats-server');
@@ -102,7 +105,7 @@ async function natsServers(dir: string, count: number): Promise<Daemon[]> {
     writeFileSync(
       file,
       `server_name: n${index}\nlisten: "127.0.0.1:${port}"\nmax_payload: 8388608\n` +
-        `jetstream { store_dir: "${store}", max_file_store: 1024G, max_mem: 2G, sync_interval: 1s }\n` +
+        `jetstream { store_dir: "${store}", max_file_store: 1024G, max_mem: 2G, sync_interval: ${sync} }\n` +
         (count > 1 ? `${cluster}\n` : ''),
     );
     return new Daemon({ name: 'nats-server', command, args: ['-c', file], port, dir: store });

@@ -64,7 +64,7 @@ export function reportOf(rows: readonly Row[], method: Method): Report {
 function methodText({ quick, phases, confirmMs, perDoubling }: Method): string {
   return `
 One machine stands in for a cluster: a cgroup limits each broker to ${LIMIT} cores, in periods of ${PERIOD_US / 1000} ms. NATS and the clients have no
-limit. Brokers have their default settings, and write their history to JetStream (file storage, \`sync_interval: 1s\`). Clusters have
+limit. Brokers have their default settings, and write their history to JetStream (file storage, \`sync_interval: always\`). Clusters have
 [\`spread: auto\`](../reference/placement.md#partitions). A single broker has no partitions, because they would only slow it down.
 
 - An **agent turn** has a prompt of ${SHAPE.promptKb} KB. Its handler runs a step, then ${SHAPE.subtasks} concurrent sub-tasks of a second capability, and then a step
