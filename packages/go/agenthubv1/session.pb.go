@@ -308,6 +308,7 @@ type Hello struct {
 	// So its tasks are redelivered sooner if it fails together with its broker. Only for a new session.
 	FailsOverQuickly bool `protobuf:"varint,9,opt,name=fails_over_quickly,json=failsOverQuickly,proto3" json:"fails_over_quickly,omitempty"`
 	// The broker may hold a `SettleAck` without `refused` and `exhausted` for up to 50 ms, to send it with another frame.
+	// The settlement of a result may also wait up to 500 ms for the next commit of its shard.
 	// That ends with `ClientFrame.flush_acks`, or with a `GoAway`.
 	SettleAcksMayWaitBriefly bool `protobuf:"varint,11,opt,name=settle_acks_may_wait_briefly,json=settleAcksMayWaitBriefly,proto3" json:"settle_acks_may_wait_briefly,omitempty"`
 	unknownFields            protoimpl.UnknownFields

@@ -150,6 +150,7 @@ export type Hello = Message<"agenthub.v1.Hello"> & {
 
   /**
    * The broker may hold a `SettleAck` without `refused` and `exhausted` for up to 50 ms, to send it with another frame.
+   * The settlement of a result may also wait up to 500 ms for the next commit of its shard.
    * That ends with `ClientFrame.flush_acks`, or with a `GoAway`.
    *
    * @generated from field: bool settle_acks_may_wait_briefly = 11;
