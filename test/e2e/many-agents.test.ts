@@ -33,12 +33,14 @@ test(
       raw: ManyAgentsData;
     };
     expect(Object.entries(raw.runs).map(([name, [run]]) => [name, Object.keys(run!)])).toEqual([
-      ['AgentHub', ['saturation', 'steady', 'slow']],
-      ['Redis Streams', ['saturation', 'steady', 'slow']],
-      ['JetStream', ['saturation', 'steady', 'slow']],
-      ['bare grpc-js', ['saturation', 'steady']],
-      ['JetStream, three replicas', ['saturation', 'steady']],
-      ['JetStream, three replicas, unreplicated consumers', ['saturation', 'steady']],
+      ['AgentHub', ['saturation', 'light', 'steady', 'slow']],
+      ['Redis Streams', ['saturation', 'light', 'steady', 'slow']],
+      ['JetStream', ['saturation', 'light', 'steady', 'slow']],
+      ['JetStream, unflushed', ['saturation']],
+      ['bare grpc-js', ['saturation', 'light', 'steady']],
+      ['JetStream, three replicas', ['saturation', 'light', 'steady']],
+      ['JetStream, three replicas, unreplicated consumers', ['saturation', 'light', 'steady']],
+      ['JetStream, three replicas, unflushed', ['saturation']],
     ]);
     for (const figures of Object.values(raw.runs).flatMap(([run]) => Object.values(run!)))
       expect(Math.min(figures.perSecond, figures.cpuUs!, figures.rssMib, figures.p50Ms!)).toBeGreaterThan(0);

@@ -4,7 +4,7 @@ import { COMPILED } from '../../support/brokers/serve.ts';
 import { freePort } from '../../support/network/ports.ts';
 import { Daemon } from '../compare/daemon.ts';
 import { checkQueueMembers, checkStreamReplicas } from '../compare/replicas.ts';
-import type { Start } from '../compare/servers.ts';
+import type { Start, Sync } from '../compare/servers.ts';
 import { agentHub, jetStream, rabbitMq, redis, withServers } from '../compare/servers.ts';
 import type { Client, Figures, Load, Streams } from './agents.ts';
 import { runFleet } from './agents.ts';
@@ -31,6 +31,7 @@ export type Run = Readonly<Partial<Record<LoadName, Figures>>>;
 export const AGENTHUB = 'AgentHub';
 export const REDIS = 'Redis Streams';
 export const JETSTREAM = 'JetStream';
+export const UNFLUSHED_JETSTREAM = `${JETSTREAM}, unflushed`;
 export const BARE = 'bare grpc-js';
 
 /** The rows on three servers have this in their names. */
@@ -38,8 +39,8 @@ export const REPLICATED = 'three replicas';
 export const REPLICATED_AGENTHUB = `${AGENTHUB}, ${REPLICATED}`;
 const REPLICAS = 3;
 
-const ALL_LOADS: readonly LoadName[] = ['saturation', 'steady', 'slow'];
-const REPLICATED_LOADS: readonly LoadName[] = ['saturation', 'steady'];
+const ALL_LOADS: readonly LoadName[] = ['saturation', 'light', 'steady', 'slow'];
+const FAST_HANDLERS: readonly LoadName[] = ['saturation', 'light', 'steady'];
 
 /** The kinds of queues. The server's default is version 2 of classic queues, which have a store each. */
 const QUEUES = {
@@ -102,24 +103,29 @@ export const CONTENDERS: readonly Contender[] = [
   { name: AGENTHUB, start: agentHub(), client: { system: 'agenthub' }, loads: ALL_LOADS, isHeadline: true },
   { name: REDIS, start: redis('always'), client: { system: 'redis' }, loads: ALL_LOADS, isHeadline: true },
   onJetStream(JETSTREAM, STREAMS),
+  { ...onJetStream(UNFLUSHED_JETSTREAM, STREAMS, '1s'), loads: ['saturation'], isHeadline: false },
   onRabbitMq('quorum queues', true),
-  { ...onRabbitMq('quorum queues', false), loads: ['saturation', 'steady'], isHeadline: false },
+  { ...onRabbitMq('quorum queues', false), loads: ['saturation'], isHeadline: false },
   {
     name: BARE,
     start: bareRelay,
     client: { system: 'bare' },
     // Only the requests in flight would limit its rate with slow handlers.
-    loads: ['saturation', 'steady'],
+    loads: FAST_HANDLERS,
     isHeadline: false,
   },
   {
     name: REPLICATED_AGENTHUB,
     start: agentHub({}, REPLICAS),
     client: { system: 'agenthub' },
-    loads: REPLICATED_LOADS,
+    loads: FAST_HANDLERS,
     isHeadline: false,
   },
   ...Object.entries(CLUSTERS).map(([name, cluster]) => onJetStreamCluster(name, cluster)),
+  {
+    ...onJetStreamCluster(`${JETSTREAM}, ${REPLICATED}, unflushed`, REPLICATED_CONSUMERS, '1s'),
+    loads: ['saturation'],
+  },
   onRabbitMqCluster(true),
 ];
 
@@ -169,10 +175,10 @@ export async function runContender(
   });
 }
 
-function onJetStream(name: string, streams: Streams): Contender {
+function onJetStream(name: string, streams: Streams, sync?: Sync): Contender {
   return {
     name,
-    start: jetStream(),
+    start: jetStream(1, sync),
     client: { system: 'jetstream', streams },
     loads: ALL_LOADS,
     isHeadline: true,
@@ -190,12 +196,12 @@ function onRabbitMq(kind: QueueKind, storesAnswers: boolean): Contender {
   };
 }
 
-function onJetStreamCluster(name: string, { spreads = false, ...streams }: Cluster): Contender {
+function onJetStreamCluster(name: string, { spreads = false, ...streams }: Cluster, sync?: Sync): Contender {
   return {
     name,
-    start: jetStream(REPLICAS),
+    start: jetStream(REPLICAS, sync),
     client: { system: 'jetstream', streams, spreads },
-    loads: REPLICATED_LOADS,
+    loads: FAST_HANDLERS,
     isHeadline: false,
     check: (server, agents) => checkStreamReplicas(server, { ...streams, consumers: agents }),
   };
@@ -206,7 +212,7 @@ function onRabbitMqCluster(spreads: boolean): Contender {
     name: `RabbitMQ, ${REPLICATED}${spreads ? '' : ', all leaders on one node'}`,
     start: rabbitMq([], REPLICAS),
     client: { system: 'rabbitmq', queue: QUEUES['quorum queues'].queue, storesAnswers: true, spreads },
-    loads: REPLICATED_LOADS,
+    loads: FAST_HANDLERS,
     isHeadline: false,
     check: (server, agents) => checkQueueMembers(server, { queues: agents, members: REPLICAS }),
   };

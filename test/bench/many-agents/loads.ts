@@ -2,7 +2,8 @@ import type { Daemon } from '../compare/daemon.ts';
 import type { Rig } from '../rig.ts';
 import type { Load, Servers } from './agents.ts';
 
-/** The rate of the open loop, in requests a second. */
+/** The rates of the open loops, in requests a second. On three replicas, the higher one nearly fills two cores. */
+export const LIGHT_RATE = 100;
 export const STEADY_RATE = 500;
 
 /** The time of a slow handler, and the requests that each agent then has in flight. */
@@ -14,17 +15,18 @@ export const MEASURE_MS = 6000;
 const QUICK = { rampMs: 100, warmMs: 100, measureMs: 1000 };
 
 /** The loads that the systems are compared with. */
-export type LoadName = 'saturation' | 'steady' | 'slow';
+export type LoadName = 'saturation' | 'light' | 'steady' | 'slow';
 
 /** The number of agents. */
 export function agentsOf({ quick }: Pick<Rig, 'quick'>): number {
   return quick ? 20 : 1000;
 }
 
-/** The loads, in their order. The first also warms up the server. */
+/** The loads, in their order. The first also warms up the server, which settles during the warm-up of the second. */
 export function loadsOf(agents: number, saturationMs: number): Record<LoadName, Load> {
   return {
     saturation: { inFlight: agents, rampMs: 1000, warmMs: 12_000, measureMs: saturationMs },
+    light: { perSecond: LIGHT_RATE, rampMs: 0, warmMs: 4000, measureMs: 4000 },
     steady: { perSecond: STEADY_RATE, rampMs: 0, warmMs: 2000, measureMs: MEASURE_MS },
     slow: {
       inFlight: agents * SLOW.inFlightPerAgent,

@@ -8,7 +8,7 @@ import type { LoadName } from './loads.ts';
 import { agentsOf, loadsOf, MEASURE_MS } from './loads.ts';
 import { tablesOf } from './page.ts';
 
-const LOADS: readonly LoadName[] = ['saturation', 'steady', 'slow'];
+const LOADS: readonly LoadName[] = ['saturation', 'light', 'steady', 'slow'];
 
 const command = new Command('node test/bench/many-agents/main.ts')
   .description('Measures rows of the many-agents benchmark once, and prints their figures')

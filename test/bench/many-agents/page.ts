@@ -4,10 +4,18 @@ import type { Runs } from '../rounds.ts';
 import { tableOf } from '../rounds.ts';
 import type { Figures } from './agents.ts';
 import type { Run } from './contenders.ts';
-import { AGENTHUB, BARE, JETSTREAM, REDIS, REPLICATED, REPLICATED_AGENTHUB } from './contenders.ts';
+import {
+  AGENTHUB,
+  BARE,
+  JETSTREAM,
+  REDIS,
+  REPLICATED,
+  REPLICATED_AGENTHUB,
+  UNFLUSHED_JETSTREAM,
+} from './contenders.ts';
 import type { Point } from './curve.ts';
 import type { LoadName } from './loads.ts';
-import { SLOW, STEADY_RATE } from './loads.ts';
+import { LIGHT_RATE, SLOW, STEADY_RATE } from './loads.ts';
 
 /** A rate above this share of its bound, or below this share of the offered rate, is reported. */
 const NEAR = 0.9;
@@ -26,6 +34,7 @@ const COMMON: Readonly<Record<string, (figures: Figures) => number | undefined>>
 };
 const TITLES: Readonly<Record<LoadName, string>> = {
   saturation: 'Saturation',
+  light: `${LIGHT_RATE} requests a second`,
   steady: `${STEADY_RATE} requests a second`,
   slow: 'Handlers that take a second',
 };
@@ -99,7 +108,7 @@ function ratiosOf(runs: Runs<Run>, row: string) {
   return (
     name: string,
     load: LoadName,
-    figure: 'cpuUs' | 'perSecond' | 'p99Ms',
+    figure: 'cpuUs' | 'perSecond' | 'p50Ms' | 'p99Ms',
     peer: string,
   ): string[][] => {
     const { [row]: own, [peer]: other } = figuresOf(runs, load);
@@ -113,8 +122,8 @@ function ratioTable(runs: Runs<Run>): Table {
   const rabbits = Object.keys(runs).filter(
     (name) => name.startsWith('RabbitMQ') && !name.includes(REPLICATED),
   );
-  const queues = [REDIS, JETSTREAM, ...rabbits];
-  const flushing = [REDIS, ...rabbits.filter((name) => name.endsWith('stored answers'))];
+  const queues = [REDIS, JETSTREAM, UNFLUSHED_JETSTREAM, ...rabbits];
+  const flushing = [REDIS, JETSTREAM, ...rabbits.filter((name) => name.endsWith('stored answers'))];
   return {
     title: 'Ratios within each round',
     columns: RATIO_COLUMNS,
@@ -137,6 +146,7 @@ function replicatedRatioTable(runs: Runs<Run>): Table {
     rows: [
       ...peers.flatMap((peer) => ratio('requests/s at saturation', 'saturation', 'perSecond', peer)),
       ...peers.flatMap((peer) => ratio('CPU per request at saturation', 'saturation', 'cpuUs', peer)),
+      ...peers.flatMap((peer) => ratio(`p50 at ${TITLES.light}`, 'light', 'p50Ms', peer)),
       ...peers.flatMap((peer) => ratio(`p99 at ${TITLES.steady}`, 'steady', 'p99Ms', peer)),
     ],
   };

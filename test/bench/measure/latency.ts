@@ -33,7 +33,7 @@ pauses, such as a NATS election.
 - **Routing** is the time from the call of \`request\` until the handler starts. The broker stores the task before it delivers it.
 - **End to end** is the time until the requester has the result, which is stored too.
 - **File log**: the broker has its default settings. It flushes every commit, so the disk's flush time is part of every figure.
-- **JetStream**: one NATS server, which flushes once a second. The history's indexer does not run. More replicas add a network round trip to each commit.
+- **JetStream**: one NATS server, which flushes every commit. The history's indexer does not run. More replicas add a network round trip to each commit.
 - **One at a time**: instead of the fixed interval, each request follows the result of the last, so the processes hardly sleep.
 - **Idle**: the broker has no other tasks.
 - **Half load**: a closed loop first saturates the broker with batches of 100 small tasks. Other clients then publish and complete such

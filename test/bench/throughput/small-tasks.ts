@@ -32,7 +32,7 @@ const CONTENDERS: readonly (readonly [Start, Readonly<Record<string, ClientSpec>
   ],
   [redis('everysec'), { BullMQ: { client: 'bullmq' } }],
   [redis('always'), { 'BullMQ, flushed': { client: 'bullmq' } }],
-  [jetStream(), { JetStream: { client: 'jetstream' } }],
+  [jetStream(1, '1s'), { JetStream: { client: 'jetstream' } }],
   [agentHub({}, 3), { 'AgentHub, batches, three replicas': BATCHES }],
 ];
 

@@ -22,7 +22,7 @@ test('the p99 is compared with the peers that flush requests and answers', () =>
   const runs = {
     AgentHub: steady(20),
     'Redis Streams': steady(5),
-    JetStream: steady(1),
+    'JetStream, unflushed': steady(1),
     'RabbitMQ, quorum queues, stored answers': steady(40),
     'RabbitMQ, quorum queues, direct reply-to': steady(1),
   };
