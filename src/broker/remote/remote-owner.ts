@@ -75,7 +75,7 @@ export class RemoteOwner implements OwnerVisitor, Settler {
     if (this.sessions.has(relayed)) return;
     this.sessions.add(relayed);
     this.describe(relayed);
-    this.describeFlow(relayed);
+    if (relayed.paused || relayed.session.acksMayWait) this.describeFlow(relayed);
   }
 
   /** Sends whether deliveries to the session are paused, or else whether its acks may wait. */

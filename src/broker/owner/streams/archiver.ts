@@ -173,6 +173,8 @@ export class Archiver {
   }
 
   private release({ mailbox, id, sequence }: RecordId): void {
-    this.options.logWriter.defer().archived(mailbox, id, sequence);
+    const { logWriter } = this.options;
+    logWriter.record.archived(mailbox, id, sequence);
+    logWriter.touchLater();
   }
 }

@@ -4,11 +4,11 @@ import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { Flag, Kind } from '../../../../../src/core/shard/task-table.ts';
 import { ByteWriter } from '../../../../../src/wire/codec/bytes.ts';
 import { SettlementScan } from '../../../../../src/wire/native/frames/client-frame.ts';
+import { ResultFieldsScan } from '../../../../../src/wire/native/tasks/result-fields.ts';
+import { runOf } from '../../../../../src/wire/native/tasks/schedule.ts';
 import {
-  ResultFieldsScan,
   priorityOf,
   rehashed,
-  runOf,
   readTaskFields,
   taskHash,
   TaskScan,
