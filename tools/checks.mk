@@ -12,7 +12,7 @@ GO_MODULES := packages/go test/bench/load/go test/bench/many-agents/go test/benc
 # Programs without a module of their own, which the tests build in the module of the SDK.
 GO_PROGRAMS := test/support/silence/client.go \
 	test/conformance/sdk/go/main.go test/conformance/shutdown/go/main.go test/support/unread/go/main.go test/release/go/main.go \
-  test/release/journals/go/main.go test/conformance/replay/go/main.go test/conformance/values/go/main.go
+  test/release/journals/go/main.go test/conformance/replay/go/main.go test/conformance/values/go/main.go test/bench/interfaces/go/main.go
 GO_CODE := $(GO_MODULES) $(GO_PROGRAMS) tools/kube
 RUFF := RUFF_CACHE_DIR=$(CACHE)/ruff .tools/python/bin/ruff --config $(PYTHON_RULES)
 

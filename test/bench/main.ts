@@ -11,6 +11,7 @@ import { adapters } from './measure/adapters.ts';
 import { agentsScaleOut } from './measure/agents-scale-out.ts';
 import { capacity } from './measure/capacity.ts';
 import { failover } from './measure/failover.ts';
+import { interfaces } from './measure/interfaces.ts';
 import { latency } from './measure/latency.ts';
 import { manyAgents } from './measure/many-agents.ts';
 import { roundTrips } from './measure/round-trips.ts';
@@ -36,6 +37,11 @@ const MEASUREMENTS: Readonly<Record<string, Topic & { readonly run: (rig: Rig) =
     title: 'Round trips',
     question: 'How fast is a request from my language, against my present queue?',
     run: roundTrips,
+  },
+  interfaces: {
+    title: 'Interfaces',
+    question: 'What does a task cost through each SDK and protocol?',
+    run: interfaces,
   },
   throughput: { title: 'Throughput', question: 'How many small tasks a second?', run: throughput },
   latency: { title: 'Latency', question: 'How long does a task take?', run: latency },
@@ -64,7 +70,7 @@ const { values } = parseArgs({
     out: { type: 'string' },
     /** The folder for the logs of brokers. */
     folder: { type: 'string', default: DEFAULT_FOLDER },
-    /** Measures only the parts whose names contain this; for many-agents, streams and round-trips, a regular expression. By default no pages are written then. */
+    /** Measures only the parts whose names contain this; for many-agents, streams, round-trips and interfaces, a regular expression. By default no pages are written then. */
     match: { type: 'string', default: '' },
     /** The folder for CPU profiles of the brokers. */
     profile: { type: 'string' },

@@ -41,7 +41,8 @@ function filled(kb: number, valueWith: (text: string) => object): string {
   return json(text + '.'.repeat(bytes - json(text).length));
 }
 
-function textOf(chars: number): string {
+/** English prose in ASCII, with quotes and line breaks. */
+export function textOf(chars: number): string {
   const paragraph = `${SENTENCES.join(' ')} `;
   return paragraph.repeat(Math.ceil(chars / paragraph.length)).slice(0, chars);
 }
