@@ -11,7 +11,7 @@ import { readTasks, TasksRecordWriter } from '../../../../src/wire/records/tasks
 import { Entry as EntryReader } from '../../../../src/wire/records/entry.ts';
 import { TextCache } from '../../../../src/wire/codec/text-cache.ts';
 import { ByteWriter } from '../../../../src/wire/codec/bytes.ts';
-import { GatewayOps } from '../../../../src/wire/peer/gateway-ops.ts';
+import { Flow, GatewayOps } from '../../../../src/wire/peer/gateway-ops.ts';
 import type { GatewayVisitor } from '../../../../src/wire/peer/gateway-ops.ts';
 import type { LeaseId } from '../../../../src/wire/native/frames/lease.ts';
 import { OwnerOps } from '../../../../src/wire/peer/owner-ops.ts';
@@ -286,7 +286,7 @@ const GATEWAY: Readonly<Record<Exclude<keyof GatewayVisitor, 'write'>, readonly 
   attach: [1, ATTACHMENT],
   detach: [1, 2],
   window: [1, 2, 3],
-  pause: [1, true],
+  flow: [1, Flow.paused],
   reported: [3, 4, 5],
   settle: [1, 2, ...MESSAGE],
   extend: [1, LEASE, 7],
