@@ -86,12 +86,15 @@ export class TaskRunner<Broker extends BrokerClient = BrokerClient> {
     if (outcome !== 'cancelled') throw notOpen(id, outcome);
   }
 
-  /** Reads the result of an ended task from its events, even if the time to wait is over. */
+  /** Reads the result of an ended task from its record or else its events, even if the time to wait is over. */
   private async storedResult(
     broker: Broker,
     task: TaskName,
     info: TaskInfo,
   ): Promise<TaskResult | undefined> {
+    const { result, resultBytes } = info.record ?? {};
+    const hasSucceeded = info.state === 'succeeded' && result?.outcome === 'succeeded';
+    if (hasSucceeded && result.payload.length === resultBytes) return result;
     try {
       for await (const event of broker.events(task, { signal: this.closing }))
         if (event.kind === 'end') return await resultOf(broker, task, event);
