@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import type { ConnectionOptions, NatsConnection } from 'nats';
 import { DebugEvents, ErrorCode, Events } from 'nats';
+import { StoredMsgImpl } from 'nats/lib/jetstream/jsmstream_api.js';
 import { ProtocolHandler } from 'nats/lib/nats-base-client/protocol.js';
 import { ServerImpl } from 'nats/lib/nats-base-client/servers.js';
 import type { Logger } from '../std/logger.ts';
@@ -45,6 +46,13 @@ const { disconnected } = ProtocolHandler.prototype;
 ProtocolHandler.prototype.disconnected = function (error) {
   this.connectError?.(error ?? new Error('the connection was closed during the handshake'));
   return disconnected.call(this, error);
+};
+
+// The client decodes a stored message byte by byte, which takes most of the time of reading a large one.
+StoredMsgImpl.prototype._parse = (base64) => {
+  const bytes = new Uint8Array(Buffer.byteLength(base64, 'base64'));
+  Buffer.from(bytes.buffer).write(base64, 'base64');
+  return bytes;
 };
 
 /** The option with which a connection resolves host names through this function. */

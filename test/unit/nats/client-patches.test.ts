@@ -2,12 +2,19 @@ import { afterEach, beforeEach, describe, expect, jest, test } from '@jest/globa
 import type { AddressInfo, Server, Socket } from 'node:net';
 import { createServer } from 'node:net';
 import type { NatsConnection } from 'nats';
+import { StoredMsgImpl } from 'nats/lib/jetstream/jsmstream_api.js';
 import { connectNats, watchConnection } from '../../../src/nats/connection.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import { silent } from '../../../src/std/logger.ts';
 import { until } from '../../support/inbox.ts';
 
 const INFO = 'INFO {"version":"2.12.0","proto":1,"headers":true,"max_payload":1048576}\r\n';
+
+test.each([0, 1, 2, 3, 300_000])('a stored message of %i bytes is decoded unchanged', (length) => {
+  const bytes = Buffer.from(Uint8Array.from({ length }, (_, index) => 255 - index * 7));
+  const message = { subject: 's', seq: 1, time: '', hdrs: '', data: bytes.toString('base64') };
+  expect(bytes.equals(new StoredMsgImpl({ type: '', message }).data)).toBe(true);
+});
 
 describe('servers that advertise each other', () => {
   const servers: Server[] = [];
