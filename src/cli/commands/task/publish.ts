@@ -176,7 +176,7 @@ async function publishAndWait(
   const { stdout, stderr } = cli.terminal;
   const isDuplicate = await isIdInUse(cli, hub, task);
   if (isDuplicate && !output.json)
-    note(stderr, `The id ${task.id} is already in use: a repeat of that task gets its result.`);
+    note(stderr, `The id ${task.id} is already in use, so no new task is created.`);
   using interruption = cli.terminal.untilInterrupted();
   const named = { ...task, id: task.id || systemRandom.token(8) };
   using watch = output.json ? undefined : new WaitReporter(hub, named, cli);
