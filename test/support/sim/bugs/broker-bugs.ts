@@ -84,7 +84,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'leases are not released when their session dies': {
     plant: () => replace(Owner, 'endSession', () => undefined),
     simulation: 'worlds',
-    hint: 1,
+    hint: 2,
   },
   'a stale incarnation is accepted': {
     plant: () =>
@@ -169,7 +169,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(slot, deliveries, 0, counts),
       ),
     simulation: 'worlds',
-    hint: 12,
+    hint: 2,
   },
   'a delay is ignored': {
     plant: () =>
@@ -242,7 +242,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         Object.assign(self, { options: { ...self.options, forward } });
       }),
     simulation: 'worlds',
-    hint: 11,
+    hint: 5,
   },
   'a task that is copied forward loses its attempts': {
     plant: () =>
@@ -250,7 +250,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         original({ ...task, attempts: 0 }, entry),
       ),
     simulation: 'worlds',
-    hint: 1,
+    hint: 2,
   },
   'a refused publish is stored': {
     plant: () => {
@@ -347,7 +347,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         if (slot !== NONE) self.state.tasks.attempts[slot] = attempts;
       }),
     simulation: 'worlds',
-    hint: 2,
+    hint: 4,
   },
   'a listener consumes tasks without having asked to': {
     plant: () =>
@@ -367,7 +367,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
           self.options.transitions.finishSilently(slot, Outcome.delivered, 0),
       ),
     simulation: 'worlds',
-    hint: 7,
+    hint: 37,
   },
   'the outcomes of tasks are lost in a truncation': {
     plant: () =>
@@ -389,7 +389,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         return checkpoint && { ...checkpoint, sequence: Infinity };
       }),
     simulation: 'worlds',
-    hint: 3,
+    hint: 4,
   },
   'the settlement of a result is acknowledged while its record is deferred': {
     plant: () =>
@@ -400,7 +400,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
           args[2] && self.isDeferred ? args[0]() : original(...args),
       ),
     simulation: 'worlds',
-    hint: 1,
+    hint: 3,
   },
   'deferred operations are never written': {
     plant: () => replace(LogWriter, 'defer', () => new OwnerRecordWriter()),
@@ -410,12 +410,12 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'leases are never written': {
     plant: () => replace(LogWriter, 'lease', () => undefined),
     simulation: 'worlds',
-    hint: 2,
+    hint: 6,
   },
   'a late resume is logged as a new delivery': {
     plant: () => replace(StateMachine, 'lease', (_, original, args) => original(...args.slice(0, 4), false)),
     simulation: 'worlds',
-    hint: 5,
+    hint: 46,
   },
   'a late resume reclaims a task that its session had released': {
     plant: () =>
@@ -424,12 +424,12 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
         self.tasks.flags[args[0]]! |= Flag.lost;
       }),
     simulation: 'worlds',
-    hint: 22,
+    hint: 16,
   },
   'a worker gets all suspects at once': {
     plant: () => replace(PoisonDetector, 'accepts', () => true),
     simulation: 'poison',
-    hint: 5,
+    hint: 6,
   },
   'the culprit of a crash is never identified': {
     plant: () => replace(PoisonDetector, 'end', () => undefined),

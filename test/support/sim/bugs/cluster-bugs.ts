@@ -73,7 +73,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(bytes, undefined, ...rest),
       ),
     simulation: 'clusters',
-    hint: 1,
+    hint: 3,
     plan: only({ pause: 3, isolation: 1, partition: 1 }, { logMs: 20 }),
   },
   'copies of old tasks are not fenced': {
@@ -91,7 +91,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
       );
     },
     simulation: 'clusters',
-    hint: 10,
+    hint: 1,
     plan: only(
       { pause: 3, isolation: 1, partition: 1 },
       { logMs: 20, garbageBytes: 256, maintenanceMs: 100 },
@@ -103,7 +103,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         passed(),
       ),
     simulation: 'clusters',
-    hint: 53,
+    hint: 15,
     plan: only(
       { crash: 1 },
       {
@@ -176,7 +176,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         replace(RelayClient, 'reintroduce', () => undefined),
       ),
     simulation: 'clusters',
-    hint: 3,
+    hint: 4,
     plan: only(
       { cut: 3, partition: 2, noise: 1 },
       { faultPhaseMs: 6000, faultMs: 100, latencyMs: 20, affinity: 'stay' },
@@ -185,14 +185,14 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a task is identified without its tag after the log has lost its tail': {
     plant: () => replace(ShardState, 'find', (self: ShardState, _, [order]: [number]) => self.at(order)),
     simulation: 'clusters',
-    hint: 3,
+    hint: 4,
     plan: LOST_TAILS,
   },
   'outbox numbers continue from a log that has lost its tail': {
     plant: () =>
       replace(OutboxWriter, 'nextNumber', (_, original, [destination]) => original(destination, 0)),
     simulation: 'clusters',
-    hint: 6,
+    hint: 4,
     plan: LOST_TAILS,
   },
   'the log is truncated before the records that replace it are flushed': {
@@ -240,7 +240,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 5,
+    hint: 9,
   },
   'a settlement is not sent again after its link broke': {
     plant: () => {
@@ -256,7 +256,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
       );
     },
     simulation: 'clusters',
-    hint: 5,
+    hint: 6,
   },
   'a publish is acknowledged before the log has stored it': {
     plant: () =>
@@ -274,7 +274,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 3,
+    hint: 35,
   },
   'a result is in the log before the end of its task': {
     plant: () =>
@@ -325,7 +325,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'clusters',
-    hint: 67,
+    hint: 8,
     plan: only({ 'stale reads': 3, 'lost answers': 1, crash: 1, move: 3 }, { faultPhaseMs: 3000 }),
   },
   'a broker keeps outdated placement rules': {

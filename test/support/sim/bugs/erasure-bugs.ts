@@ -35,7 +35,7 @@ export const ERASURE_BUGS: Readonly<Record<string, PlantedBug>> = {
         logWriter.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, Outcome.rejected),
       ),
     simulation: 'erasure',
-    hint: 4,
+    hint: 3,
     symptom: /has come back/,
   },
   'an erased cleanup leaves a copy with its parent': {
@@ -46,7 +46,7 @@ export const ERASURE_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(slot, cleanup);
       }),
     simulation: 'erasure',
-    hint: 2,
+    hint: 1,
     symptom: /has come back|erased bytes stay/,
   },
   'a pack that other tasks use is not rewritten': {

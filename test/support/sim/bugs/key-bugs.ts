@@ -32,13 +32,13 @@ export const KEY_BUGS: Readonly<Record<string, PlantedBug>> = {
         return () => NONE;
       }),
     simulation: 'keys',
-    hint: 4,
+    hint: 12,
     symptom: /timed out waiting until all is done/,
   },
   'a key is freed while its aborted handler is running': {
     plant: () => replace(KeyScheduler, 'aborted', () => {}),
     simulation: 'keys',
-    hint: 4,
+    hint: 6,
     symptom: /is delivered while the aborted/,
   },
   'a fairness key is starved, because a delivery does not use up a turn': {
@@ -53,7 +53,7 @@ export const KEY_BUGS: Readonly<Record<string, PlantedBug>> = {
         policy === BusyPolicy.INTERRUPT ? undefined : original(slot, policy, now),
       ),
     simulation: 'keys',
-    hint: 3,
+    hint: 11,
     symptom: /should have cancelled it/,
   },
   'a task that replaces also interrupts': {

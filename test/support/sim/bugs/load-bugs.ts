@@ -14,13 +14,13 @@ export const LOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a pinned shard moves because of load': {
     plant: () => replace(ShardBalancer, 'isPinned', () => false),
     simulation: 'load-moves',
-    hint: 2,
+    hint: 1,
     symptom: /a pinned shard moves/,
   },
   'the coordinator ignores load': {
     plant: () => replace(Coordinator, 'balance', () => undefined),
     simulation: 'load-moves',
-    hint: 2,
+    hint: 1,
     symptom: /hot shards are on different brokers/,
   },
 };

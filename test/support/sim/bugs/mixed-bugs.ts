@@ -43,7 +43,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'keys',
-    hint: 25,
+    hint: 74,
     symptom: /is delivered before the end of the earlier/,
   },
   'a new task does not wait for the migrating tasks of its key': {
@@ -58,7 +58,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
         original({ ...task, attempts: 0 }),
       ),
     simulation: 'mixed',
-    hint: 14,
+    hint: 4,
     symptom: /arrives changed: attempts/,
   },
   'a migration loses the ledger of a root': {

@@ -64,7 +64,7 @@ export const OFFLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
         };
       }),
     simulation: 'offloading',
-    hint: 11,
+    hint: 39,
     symptom: /(is|are) lost|should be chunk|event \d+ is "/,
   },
   'a task migrates without its payload': {
@@ -76,7 +76,7 @@ export const OFFLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
           original(slot, { ...task, entry: entryOf(options.state, slot) }),
       ),
     simulation: 'cluster-offloading',
-    hint: 3,
+    hint: 6,
     symptom: /a task that nobody has published|the payload "" has changed/,
   },
   'a task record is stored without its offloaded payload': {
@@ -125,7 +125,7 @@ export const OFFLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
         store.unpin();
       }),
     simulation: 'offloading',
-    hint: 14,
+    hint: 15,
     symptom: MISSING_PACK,
   },
   'a pack is deleted although a pending task record needs it': {

@@ -52,7 +52,7 @@ export const PARTITION_BUGS: Readonly<Record<string, PlantedBug>> = {
         }
       }),
     simulation: 'partitioned-trees',
-    hint: 5,
+    hint: 14,
     symptom: /by mistake/,
   },
   'an id that names a partition takes precedence over the serial key': {

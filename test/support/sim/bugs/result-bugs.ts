@@ -17,12 +17,12 @@ export const RESULT_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a direct result waits for a session that has ended': {
     plant: () => replace(AwaitedResults, 'isAwaited', () => true),
     simulation: 'worlds',
-    hint: 16,
+    hint: 14,
   },
   'a new owner does not look for direct results': {
     plant: () => replace(Migrator, 'scanAll', () => undefined),
     simulation: 'worlds',
-    hint: 18,
+    hint: 14,
   },
   'a direct result that its session does not take is dropped': {
     plant: () =>
@@ -32,7 +32,7 @@ export const RESULT_BUGS: Readonly<Record<string, PlantedBug>> = {
         (self, _, [slot, , , now]) => self.finishSilently(slot, Outcome.moved, now),
       ),
     simulation: 'worlds',
-    hint: 7,
+    hint: 15,
     symptom: /its requester got no result/,
   },
   'a direct result migrates while its session holds it': {
@@ -65,7 +65,7 @@ export const RESULT_BUGS: Readonly<Record<string, PlantedBug>> = {
   'each shard delivers a whole window of results': {
     plant: () => replace(ResultWindows, 'admit', () => true),
     simulation: 'worlds',
-    hint: 2,
+    hint: 6,
     symptom: /with a window of/,
   },
 };

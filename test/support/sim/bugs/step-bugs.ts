@@ -40,13 +40,13 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'steps',
-    hint: 16,
+    hint: 4,
     symptom: /the finished step .* runs again/,
   },
   'a stale worker records a step': {
     plant: () => acceptFormerHolders((request) => request instanceof WriteScan && request.steps.count > 0),
     simulation: 'steps',
-    hint: 1,
+    hint: 12,
     symptom: /the stale run/,
   },
   'a late answer goes to the next question': {
@@ -68,7 +68,7 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'steps',
-    hint: 10,
+    hint: 7,
     symptom: /takes the early input/,
   },
   'readers keep the output of a step that was cut off': {
@@ -147,7 +147,7 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a root does not show the question of a descendant': {
     plant: () => replace(QuestionWriter, 'asked', () => undefined),
     simulation: 'steps',
-    hint: 1,
+    hint: 4,
     symptom: NEVER_ENDS,
   },
   'a root shows the question of a descendant twice': {

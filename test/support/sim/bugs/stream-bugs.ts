@@ -21,7 +21,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a chunk from a stale lease is stored': {
     plant: () => acceptFormerHolders((request) => request instanceof WriteScan),
     simulation: 'streams',
-    hint: 14,
+    hint: 15,
     symptom: /after its lease had ended|from a former lease/,
   },
   'a late completion wins over a suspension or a later attempt': {
@@ -51,7 +51,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a reader continues in the slot of a task that has left it': {
     plant: () => replace(EventReader, 'isCurrent', () => true),
     simulation: 'streams',
-    hint: 24,
+    hint: 1,
   },
   'copy-forward leaves a gap in the events': {
     plant: () => loseFirstEventIn(Compactor, 'copyForward'),
@@ -70,13 +70,13 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(...args);
       }),
     simulation: 'cluster-streams',
-    hint: 3,
+    hint: 1,
     symptom: /the reference state|event \d+ is|lost/,
   },
   'a migration leaves a gap in the events': {
     plant: () => loseFirstEventIn(Migrator, 'step'),
     simulation: 'cluster-streams',
-    hint: 1,
+    hint: 5,
     symptom: /event \d+ is|lost/,
   },
   'an acknowledged input is not stored': {
@@ -95,7 +95,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
   'readers keep the output of an earlier attempt if the last one emits nothing': {
     plant: () => replace(EventWriter, 'supersedeOutput', () => undefined),
     simulation: 'streams',
-    hint: 1,
+    hint: 4,
     symptom: /readers keep/,
   },
   'a record leaves its shard before it is stored': {
@@ -109,7 +109,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'streams',
-    hint: 5,
+    hint: 7,
     symptom: /does not find the task|is incomplete/,
   },
 };

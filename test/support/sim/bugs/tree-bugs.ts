@@ -68,7 +68,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
         remove();
       }),
     simulation: 'continued-trees',
-    hint: 2,
+    hint: 5,
     symptom: /has not succeeded/,
   },
   'a sub-task continues without its journal': {
@@ -107,13 +107,13 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
         return original({ ...task, extensions }, entry);
       }),
     simulation: 'trees',
-    hint: 4,
+    hint: 2,
     symptom: /\+ task .* ledger undefined/,
   },
   'a released slot is forgotten at a takeover': {
     plant: () => replace(LeaseSlots, 'restore', () => {}),
     simulation: 'trees',
-    hint: 12,
+    hint: 17,
     symptom: /timed out waiting until all is done: .* holds [1-9]/,
   },
   'a handler continues without a free slot': {
@@ -123,7 +123,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
         return true;
       }),
     simulation: 'trees',
-    hint: 4,
+    hint: 2,
     symptom: /a handler continues while/,
   },
   'a result is passed on before the ledger has its cost': {
@@ -150,7 +150,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
     plant: forgetWithholding,
     simulation: 'cluster-trees',
     plan: only({ move: 1 }, { faultMs: 50, faultPhaseMs: 4000, shards: 4, busMs: 20, logMs: 5 }),
-    hint: 13,
+    hint: 14,
     symptom: /has a result before the ledger has its cost/,
   },
 };

@@ -72,7 +72,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a task with replay version 2 goes to an old worker': {
     plant: () => replace(WorkerChooser, 'tiers', () => [undefined]),
     simulation: 'waits',
-    hint: 1,
+    hint: 3,
     symptom: /has replay version 2, and goes to an old worker/,
   },
   'readers keep the output of a concurrent step that was cut off': {
@@ -99,7 +99,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'waits',
-    hint: 1,
+    hint: 2,
     symptom: /answers another question/,
   },
   'a withdrawn wait keeps its input': {
@@ -137,7 +137,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
           original(slot, { ...input, sender: { ...CLERK, hasUnknownGroups: false } }, now),
       ),
     simulation: 'answerers',
-    hint: 1,
+    hint: 2,
     symptom: /who is no answerer/,
   },
   "an early input forgets that its sender is only the task's requester": {
@@ -149,7 +149,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
           original(slot, { ...input, sender: { ...input.sender, lacksManage: false } }, now),
       ),
     simulation: 'answerers',
-    hint: 1,
+    hint: 2,
     symptom: /who is no answerer/,
   },
   'an answer without a number counts for a later question': {
@@ -167,7 +167,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
         );
       }),
     simulation: 'waits',
-    hint: 1,
+    hint: 2,
     symptom: /ends too early/,
   },
   'a running handler misses the end of a wait': {
@@ -185,7 +185,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
           ),
       ),
     simulation: 'waits',
-    hint: 1,
+    hint: 2,
     symptom: /a worker reads the end/,
   },
   'the end of a wait does not continue a suspended task': {
@@ -207,7 +207,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
   'the end of a sub-task does not continue its suspended parent': {
     plant: () => replace(SubtaskWaits, 'apply', () => undefined),
     simulation: 'waits',
-    hint: 2,
+    hint: 16,
     symptom: NEVER_ENDS,
   },
   'a cleanup is published after a success that it does not name': {
@@ -223,7 +223,7 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
         if (args[1] !== Outcome.cancelled && args[1] !== Outcome.expired) original(...args);
       }),
     simulation: 'waits',
-    hint: 12,
+    hint: 2,
     symptom: /was never published/,
   },
   'a replayed task registers its published cleanup again': {
