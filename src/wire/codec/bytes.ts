@@ -9,6 +9,8 @@ const MAX_POOLED_BYTES = 1024;
 const INITIAL_BYTES = 4096;
 /** A buffer that has grown beyond this for a large message is not kept for the next ones. */
 const MAX_RETAINED_BYTES = 1024 * 1024;
+/** The spare room after one large field, so that the small fields that follow don't double the buffer. */
+const SPARE_FRACTION = 1 / 64;
 /** Up to this length, encoding text here is faster than calling the runtime: 20 instead of 80 ns. */
 const MAX_INLINE_CHARS = 64;
 
@@ -32,7 +34,14 @@ export class ByteWriter {
   /** Ensures capacity for `bytes` more bytes. */
   private ensureCapacity(bytes: number): void {
     const needed = this.length + bytes;
-    if (needed > this.buffer.length) this.resize(Math.max(needed, this.buffer.length * 2));
+    if (needed > this.buffer.length)
+      this.resize(Math.max(Math.ceil(needed * (1 + SPARE_FRACTION)), this.buffer.length * 2));
+  }
+
+  /** Ensures capacity for a text and `bytes` more bytes. A long text is measured, so that the buffer may still be kept. */
+  private ensureTextCapacity(value: string, bytes: number): void {
+    const maxBytes = value.length * 3;
+    this.ensureCapacity(bytes + (maxBytes > MAX_RETAINED_BYTES ? Buffer.byteLength(value) : maxBytes));
   }
 
   private resize(size: number): void {
@@ -123,7 +132,7 @@ export class ByteWriter {
 
   /** UTF-8 text, preceded by its length in 16 bits. */
   text(value: string): void {
-    this.ensureCapacity(2 + value.length * 3);
+    this.ensureTextCapacity(value, 2);
     const count = this.put(value, this.length + 2);
     this.data.setUint16(this.length, count, true);
     this.length += 2 + count;
@@ -137,7 +146,7 @@ export class ByteWriter {
 
   /** UTF-8 text without its length. Returns the number of bytes. */
   utf8(value: string): number {
-    this.ensureCapacity(value.length * 3);
+    this.ensureTextCapacity(value, 0);
     const count = this.put(value, this.length);
     this.length += count;
     return count;
@@ -160,7 +169,7 @@ export class ByteWriter {
     // A UTF-16 unit takes at most three bytes. The length is padded to the size that this could need.
     const maxBytes = value.length * 3;
     const size = maxBytes < 0x80 ? 1 : maxBytes < 0x4000 ? 2 : LENGTH_BYTES;
-    this.ensureCapacity(size + maxBytes);
+    this.ensureTextCapacity(value, size);
     const at = this.length;
     const count = this.put(value, at + size);
     this.length += size + count;
