@@ -89,8 +89,9 @@ ${roundsNote({ quick })} A load is measured for
 ${durations(load)}, and a load of the search for ${durations(trial)}. The highest load is then measured for
 ${confirmMs / 1000} s, and lowered until it passes.
 
-On a small machine, the highest load is limited by the CPU time of all three processes together. There is no TLS. CPU
-times include the scripted model, but not the readers of HTTP. An overloaded system delivers fewer tokens than are due, and its delay grows
+On a small machine, the highest load is limited by the CPU time of all three processes together, and by pauses, such as a slow flush or a full
+garbage collection in Python. Pauses decide the p99 long before the CPU is full, so the highest load can differ by a factor of two between
+machines with a similar CPU time per token. To compare versions, use that CPU time. There is no TLS. CPU times include the scripted model, but not the readers of HTTP. An overloaded system delivers fewer tokens than are due, and its delay grows
 with the length of the run. A real model's client adds its own CPU time to every system.
 
 Versions: ${versions.join(', ')}.
