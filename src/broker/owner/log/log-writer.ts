@@ -75,7 +75,8 @@ export class LogWriter {
   /** If the open record has only deferred operations: when it is written, by `Clock.elapsed`. Otherwise 0. */
   private deferredUntil = 0;
   private timer: Timer | undefined;
-  private timerEndsAt = Infinity;
+  /** The delay with which the running timer was started. */
+  private timerMs = Infinity;
   /** Called when nothing is left to write. */
   private onFlushed: Waiter | undefined;
 
@@ -245,18 +246,15 @@ export class LogWriter {
 
   /** Schedules a write that is not urgent. */
   private touchIn(ms: number): void {
-    if (this.urgent || this.appends.inFlight || this.closed) return;
-    const { clock } = this.options;
-    const endsAt = clock.elapsed() + ms;
-    if (endsAt >= this.timerEndsAt) return;
+    if (ms >= this.timerMs || this.urgent || this.appends.inFlight || this.closed) return;
     this.timer?.cancel();
-    this.timerEndsAt = endsAt;
-    this.timer = clock.after(ms, () => (this.lingers ? this.touch() : this.flush()));
+    this.timerMs = ms;
+    this.timer = this.options.clock.after(ms, () => (this.lingers ? this.touch() : this.flush()));
   }
 
   private cancelTimer(): void {
     this.timer?.cancel();
-    this.timerEndsAt = Infinity;
+    this.timerMs = Infinity;
   }
 
   /** Flushes everything, including the newest leases. `done` is called when nothing is left. */
