@@ -95,7 +95,7 @@ export class OwnerOps extends OpsWriter {
   ended(ref: number, lease: LeaseId): void {
     this.op(Op.ended, ref);
     this.lease(lease);
-    // No client waits for this, and `settled` usually follows after one commit.
+    // No client waits for this, and another operation usually follows soon.
     this.end(true);
   }
 
