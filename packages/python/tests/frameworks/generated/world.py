@@ -29,7 +29,9 @@ class CaseWorld(differential.World):
     def begin_run(self):
         self._loop, self._is_failing = asyncio.get_running_loop(), False
         # The timeout of an unfinished agent run includes the time between runs.
-        is_timed = self.case.timeout == "run" and not self.has_main_ended
+        # If the agent beside it fails the attempt, a run that has ended with a failed step is unfinished again.
+        may_reopen = (self.case.second_agent, self.case.disturbance) == ("beside", "error")
+        is_timed = self.case.timeout == "run" and (may_reopen or not self.has_main_ended)
         if self._runs and self.case.hour and not is_timed:
             CLOCK.pass_between_runs(3600)
         self._runs += 1
