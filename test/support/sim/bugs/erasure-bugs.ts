@@ -35,7 +35,7 @@ export const ERASURE_BUGS: Readonly<Record<string, PlantedBug>> = {
         logWriter.record.finish(state.tasks.order[slot]!, state.tasks.tag[slot]!, slot, Outcome.rejected),
       ),
     simulation: 'erasure',
-    hint: 3,
+    hint: 6,
     symptom: /has come back/,
   },
   'an erased cleanup leaves a copy with its parent': {

@@ -49,7 +49,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a new task does not wait for the migrating tasks of its key': {
     plant: () => replace(KeyMigration, 'isMoving', () => false),
     simulation: 'cluster-mixed',
-    hint: 84,
+    hint: 99,
     symptom: /is delivered before the end of .*, which/,
   },
   'a restore forgets the attempts': {
@@ -58,7 +58,7 @@ export const MIXED_BUGS: Readonly<Record<string, PlantedBug>> = {
         original({ ...task, attempts: 0 }),
       ),
     simulation: 'mixed',
-    hint: 4,
+    hint: 12,
     symptom: /arrives changed: attempts/,
   },
   'a migration loses the ledger of a root': {

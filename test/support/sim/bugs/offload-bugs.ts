@@ -64,7 +64,7 @@ export const OFFLOAD_BUGS: Readonly<Record<string, PlantedBug>> = {
         };
       }),
     simulation: 'offloading',
-    hint: 39,
+    hint: 41,
     symptom: /(is|are) lost|should be chunk|event \d+ is "/,
   },
   'a task migrates without its payload': {

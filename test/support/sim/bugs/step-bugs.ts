@@ -40,7 +40,7 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'steps',
-    hint: 4,
+    hint: 8,
     symptom: /the finished step .* runs again/,
   },
   'a stale worker records a step': {

@@ -51,7 +51,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
   'a reader continues in the slot of a task that has left it': {
     plant: () => replace(EventReader, 'isCurrent', () => true),
     simulation: 'streams',
-    hint: 1,
+    hint: 2,
   },
   'copy-forward leaves a gap in the events': {
     plant: () => loseFirstEventIn(Compactor, 'copyForward'),
@@ -109,7 +109,7 @@ export const STREAM_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'streams',
-    hint: 7,
+    hint: 3,
     symptom: /does not find the task|is incomplete/,
   },
 };

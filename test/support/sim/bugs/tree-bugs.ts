@@ -57,7 +57,7 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
         original({ ...root, budget: 0 }),
       ),
     simulation: 'trees',
-    hint: 2,
+    hint: 12,
     symptom: /is accepted beyond the budget/,
   },
   'an idle parent misses a child that has ended before the suspension': {
