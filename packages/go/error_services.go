@@ -25,8 +25,11 @@ const (
 
 var (
 	hopelessStatuses = []int{400, 404, 413, 422}
-	spentQuota       = regexp.MustCompile(`insufficient_quota|billing_hard_limit|spend_limit|quotaId\W+\w*PerDay|quotaValue\W+0\b|Too many tokens per day`)
-	outageCode       = regexp.MustCompile(codePrefix + `((internal_)?server_error|api_error|overloaded(_error)?|server_is_overloaded|` +
+	// A timeout, the failure of a model at AWS, and a closed connection: the service may have worked on the request.
+	interruptedStatuses = []int{408, 424, 499}
+	overloadedStatuses  = []int{503, 529}
+	spentQuota          = regexp.MustCompile(`insufficient_quota|billing_hard_limit|spend_limit|quotaId\W+\w*PerDay|quotaValue\W+0\b|Too many tokens per day`)
+	outageCode          = regexp.MustCompile(codePrefix + `((internal_)?server_error|api_error|overloaded(_error)?|server_is_overloaded|` +
 		`service_unavailable(_error)?|rate_limit_(error|exceeded)|timeout_error|UNAVAILABLE|RESOURCE_EXHAUSTED)\b`)
 	hopelessCode = regexp.MustCompile(codePrefix + `(context_length_exceeded|invalid_prompt|request_too_large)\b`)
 	delayInBody  = regexp.MustCompile(`retryDelay\W+(\d+(?:\.\d+)?)s`)
@@ -75,6 +78,27 @@ func diagnose(err error, now time.Time) diagnosis {
 	}
 	found, _ := visit(err)
 	return found
+}
+
+// isServiceRefusal reports whether a service has refused the request without working on it. The outermost HTTP status decides,
+// and all members of a group must be refusals.
+func isServiceRefusal(err error) bool {
+	budget := maxDescribedErrors
+	var visit func(error) bool
+	visit = func(err error) bool {
+		budget--
+		if budget < 0 || err == nil || isNilPointer(err) {
+			return false
+		}
+		if status := httpStatusOf(err); status >= 500 {
+			return slices.Contains(overloadedStatuses, status)
+		} else if status != 0 {
+			return !slices.Contains(interruptedStatuses, status)
+		}
+		causes := describedCausesOf(err)
+		return len(causes) > 0 && !slices.ContainsFunc(causes, func(cause error) bool { return !visit(cause) })
+	}
+	return visit(err)
 }
 
 func ownDiagnosis(err error, status int, now time.Time) (found diagnosis, isKnown bool) {

@@ -24,6 +24,7 @@ type StepOptions struct {
 	Key string
 	// Cost estimates what the step costs. It is reserved before the body runs: the step waits for throttles that count cost,
 	// and fails if the budget of its tree has no room. [Task.ReportCostContext] in the body replaces the estimate.
+	// A try that a service refuses before any output, as with the status 429, costs 0.
 	Cost int64
 	// Retry tries the body again after an error, with the same [StepKey]. Default: that of [StepDefaults], or 5 tries, but no
 	// more than the MaxAttempts of the task. &RetryPolicy{MaxAttempts: -1} turns retry off.

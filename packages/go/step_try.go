@@ -212,7 +212,12 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 	r.body = nil
 	// A step that a wait has cut off counts its estimate when it ends.
 	if body.cost == nil && spec.Cost > 0 && r.interruption == nil {
-		body.addCost(spec.Cost)
+		// After output, the status may be that of an error inside a stream.
+		if body.chunks == 0 && isServiceRefusal(err) {
+			body.addCost(0)
+		} else {
+			body.addCost(spec.Cost)
+		}
 	}
 	switch err = cmp.Or(body.fault, body.postponementAt(err), err); {
 	case r.interruption != nil:

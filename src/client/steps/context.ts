@@ -95,7 +95,7 @@ export interface StepOptions extends StepDefaults {
   readonly key?: string | undefined;
   /**
    * The estimated cost. It is reserved in the budget and in the throttles before the body runs, and counts as reported
-   * unless the body calls `reportCost`.
+   * unless the body calls `reportCost`. A try that a service refuses before any output, as with the status 429, costs 0.
    */
   readonly cost?: number | undefined;
   /** Parses the stored result in every run. A plain JSON Schema has no effect. */

@@ -13,6 +13,9 @@ export interface Diagnosis {
 export const OTHER: Diagnosis = { kind: 'other', retryAfterMs: 0 };
 const HOPELESS: Diagnosis = { kind: 'hopeless', retryAfterMs: 0 };
 const HOPELESS_STATUSES = [400, 404, 413, 422];
+/** A timeout, the failure of a model at AWS, and a closed connection: the service may have worked on the request. */
+const INTERRUPTED_STATUSES = [408, 424, 499];
+const OVERLOADED_STATUSES = [503, 529];
 const MAX_ERRORS = 100;
 
 /** With `Connection: close`, `fetch` reports a cut body as an error of its parser, without a code. */
@@ -72,6 +75,30 @@ export function diagnose(error: unknown, nowMs: number, searchesText = true): Di
   } catch {
     // A getter of the error has thrown.
     return OTHER;
+  }
+}
+
+/**
+ * Whether a service has refused the request without working on it. The outermost HTTP status decides, and all members of a
+ * group must be refusals. Never throws.
+ */
+export function isRefusal(error: unknown): boolean {
+  let budget = MAX_ERRORS;
+  const visit = (one: unknown): boolean => {
+    if (typeof one !== 'object' || one === null || budget-- <= 0) return false;
+    const status = statusOf(one);
+    if (status >= 500) return OVERLOADED_STATUSES.includes(status);
+    if (status > 0) return !INTERRUPTED_STATUSES.includes(status);
+    // Beside `lastError`, `errors` has the earlier tries.
+    const tries = at(one, 'errors');
+    const inner = Array.isArray(tries) && tries.length > 0 ? tries : innerOf(one);
+    return inner.length > 0 && inner.every(visit);
+  };
+  try {
+    return visit(error);
+  } catch {
+    // A getter of the error has thrown.
+    return false;
   }
 }
 

@@ -23,6 +23,7 @@ import type { RetryPolicy } from './retry-policy.ts';
 import { delayAfter } from './retry-policy.ts';
 import type { Run } from './run.ts';
 import { Scope } from './scope.ts';
+import { isRefusal } from './service-errors.ts';
 import { idempotencyKeyOf } from './step-ids.ts';
 import { STOP_DELAY_MS } from './time-limits.ts';
 import type { ResultLimit } from './values.ts';
@@ -165,8 +166,10 @@ export class StepTry {
     this.timer?.cancel();
     this.durationMs = clampMs(clock.elapsed() - start);
     if (step.estimate > 0 && scope.cost === undefined && !(thrown?.error instanceof TaskSuspended)) {
-      scope.addCost(step.estimate);
-      run.host.reportCost(step.estimate);
+      // After output, the status may be that of an error inside a stream.
+      const cost = thrown && scope.chunkCount === 0 && isRefusal(thrown.error) ? 0 : step.estimate;
+      scope.addCost(cost);
+      run.host.reportCost(cost);
     }
     if (this.aborted.length > 0 && !this.isLast && !(await this.haveStopped())) scope.isFinal = true;
     run.checkNotCutOff();

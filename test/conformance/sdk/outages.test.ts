@@ -107,6 +107,16 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
 
   afterAll(() => driver.kill());
 
+  test('a refused try costs nothing, and one that may have been served costs its estimate', async () => {
+    const faults: Fault[] = [429, 503, 529, 429, 'cut', 408, 504];
+    const steps: Step[] = [{ ...call('a', faults), outageMs: 0, cost: 10 }];
+    steps.push({ ...call('streamed', [503], true), outageMs: 0, cost: 1 });
+    const { outcome, error } = await agent.request({ task: { mailbox, id, steps, budget: 42 } });
+    expect({ outcome, error }).toEqual({ outcome: 'succeeded', error: '' });
+    const { tasks } = await broker.call(Broker.method.getTaskTree, { mailbox, taskId: id });
+    expect(Number(tasks[0]!.totalCost)).toBe(42);
+  });
+
   describe.each(Object.entries(sdk === 'Go' ? { waiting } : { waiting, model }))(
     'a %s step',
     (kind, failing) => {

@@ -11,6 +11,9 @@ from agenthub._tasks.failures import Ancestors, inner_errors
 from agenthub._tasks.step_errors import StepError
 
 HOPELESS_STATUSES = 400, 404, 413, 422
+# A timeout, the failure of a model at AWS, and a closed connection: the service may have worked on the request.
+INTERRUPTED_STATUSES = 408, 424, 499
+OVERLOADED_STATUSES = 503, 529
 
 # These match the name of a class, or of one of its bases.
 OUTAGE_CLASS = re.compile(
@@ -63,6 +66,20 @@ def diagnose(error: BaseException, now_s: float) -> Diagnosis:
     with contextlib.suppress(Exception):  # A faulty `__str__` must not hide the error.
         return diagnosis_of(error, now_s, ()) or OTHER
     return OTHER
+
+
+def is_refusal(error: BaseException, ancestors: Ancestors = ()) -> bool:
+    """Whether a service has refused the request without working on it.
+
+    The outermost HTTP status decides, and all members of a group must be refusals.
+    """
+    if any(each.__name__ == "PayloadEncodingError" for each in type(error).__mro__):
+        # aiohttp's parser gives a cut response the code 400.
+        return False
+    if status := status_of(error):
+        return status in OVERLOADED_STATUSES if status >= 500 else status not in INTERRUPTED_STATUSES
+    inner = inner_errors(error, ancestors)
+    return bool(inner) and all(is_refusal(each, (*ancestors, error)) for each in inner)
 
 
 def has_outage_class(error: BaseException) -> bool:

@@ -112,7 +112,8 @@ class StepMethods:
 
         `result` is the type of the result; the default is the function's return annotation. Without a type, the result
         must be text, bytes or plain JSON; `result=object` converts other values to JSON. `cost` is an estimate, which
-        must fit the task's budget and throttles before the function is called.
+        must fit the task's budget and throttles before the function is called. It counts unless the function reports a
+        cost. A try that a service refuses before any output, as with the status 429, costs 0.
 
         An exception of the function is recorded, and raised as `StepError`. With `retry`, which is True, a number of
         attempts or a `Retry`, the handler gets only the last error, and that is final. Without it, the step runs again

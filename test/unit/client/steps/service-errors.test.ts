@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { createOpenAICompatible } from '@ai-sdk/openai-compatible';
 import { expect, test } from '@jest/globals';
-import { diagnose } from '../../../../src/client/steps/service-errors.ts';
+import { diagnose, isRefusal } from '../../../../src/client/steps/service-errors.ts';
 
 interface Vector extends ResponseInit {
   readonly body?: object;
@@ -81,4 +81,17 @@ test.each<[string, unknown]>([
   ['other', null],
 ])('an error without a response is %s (%#)', (kind, error) => {
   expect(diagnose(error, nowMs).kind).toBe(kind);
+});
+
+test('only a status makes a refusal, and a group is one if all its members are', () => {
+  const [limited, timeout] = [429, 504].map((status) => Object.assign(new Error(), { status }));
+  const refusals = [new Error('no plan', { cause: limited }), new AggregateError([limited, limited])];
+  const others = [
+    new Error('429 rate_limit_error'),
+    Object.assign(new Error(), { errors: [timeout, limited], lastError: limited }),
+    Object.assign(new Error('', { cause: limited }), { status: 500 }),
+    new AggregateError([]),
+    cycle,
+  ];
+  expect([...refusals, ...others].filter(isRefusal)).toEqual(refusals);
 });

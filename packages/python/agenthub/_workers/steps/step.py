@@ -24,6 +24,7 @@ from agenthub._steps.outages import Role, diagnose_try, is_within_outage
 from agenthub._steps.progress import KEPT
 from agenthub._steps.retry_policy import Retry, RetryOption, Timeout, delay_ms
 from agenthub._steps.scope_failures import Failure
+from agenthub._steps.service_errors import is_refusal
 from agenthub._steps.stand_ins import stand_in_for
 from agenthub._steps.warnings import describe_call, unstored
 from agenthub._tasks.failures import describe
@@ -265,9 +266,10 @@ class Step:
         try:
             try:
                 returned = await run_body(run, runner, scope, self._function, self._policy.timeout_s)
-            finally:
-                if self._estimate and scope.cost is None:
-                    self._count_estimate(scope, self._estimate)
+            except BaseException as error:
+                self._count_unreported(scope, error)
+                raise
+            self._count_unreported(scope, None)
             if isinstance(returned, Upload):
                 returned = await runner.call_blocking(partial(self._result.read_upload, returned))
         except (Exception, asyncio.CancelledError) as error:
@@ -335,10 +337,14 @@ class Step:
         self._delay_ms = max(self._retry_delay_ms(retry, tries.postponed + 1), requested_ms)
         return True
 
-    def _count_estimate(self, scope: Scope, estimate: int) -> None:
+    def _count_unreported(self, scope: Scope, error: BaseException | None) -> None:
+        if not self._estimate or scope.cost is not None:
+            return
+        # After output, the status may be that of an error inside a stream.
+        cost = 0 if error is not None and not scope.chunk_count and is_refusal(error) else self._estimate
         with self._run.lock:
-            scope.count_cost(estimate)
-            self._run.output.cost.add(estimate)
+            scope.count_cost(cost)
+            self._run.output.cost.add(cost)
 
     async def _record_failure(self, runner: Runner, scope: Scope, started: float, error: stream_pb2.StepError) -> None:
         await runner.wait(self._record(scope, started, b"", error))
