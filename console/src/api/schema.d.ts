@@ -1180,6 +1180,8 @@ export interface components {
             /** @description The publisher's estimate. */
             cost?: number;
             budget?: number;
+            /** @description What the attempts of an ended task have reported, without its sub-tasks. */
+            reportedCost?: number;
             parent?: {
                 mailbox: string;
                 id: string;
@@ -2043,6 +2045,8 @@ export interface operations {
                         /** @description The publisher's estimate. */
                         cost?: number;
                         budget?: number;
+                        /** @description What the attempts of an ended task have reported, without its sub-tasks. */
+                        reportedCost?: number;
                         parent?: {
                             mailbox: string;
                             id: string;

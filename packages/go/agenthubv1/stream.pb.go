@@ -2014,8 +2014,11 @@ type TaskRecord struct {
 	// The first events of a long journal. Unset where `events` is always empty.
 	Sealed         *SealedEvents    `protobuf:"bytes,12,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	ReplayWarnings []*ReplayWarning `protobuf:"bytes,13,rep,name=replay_warnings,json=replayWarnings,proto3" json:"replay_warnings,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The sum of what the task's own deliveries have reported, if any has. Only in the search index and in API responses; a
+	// stored record has it in `ledger`.
+	ReportedCost  *uint64 `protobuf:"varint,14,opt,name=reported_cost,json=reportedCost,proto3,oneof" json:"reported_cost,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskRecord) Reset() {
@@ -2137,6 +2140,13 @@ func (x *TaskRecord) GetReplayWarnings() []*ReplayWarning {
 		return x.ReplayWarnings
 	}
 	return nil
+}
+
+func (x *TaskRecord) GetReportedCost() uint64 {
+	if x != nil && x.ReportedCost != nil {
+		return *x.ReportedCost
+	}
+	return 0
 }
 
 // An attempt that has failed, has exceeded its time limit, or has lost its worker.
@@ -3921,7 +3931,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x06result\x18\x01 \x01(\v2\x13.agenthub.v1.ResultR\x06result\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x02 \x01(\bR\n" +
-	"incomplete\"\xd8\x04\n" +
+	"incomplete\"\x94\x05\n" +
 	"\n" +
 	"TaskRecord\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12%\n" +
@@ -3938,7 +3948,9 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	" \x03(\v2\x1b.agenthub.v1.AttemptFailureR\bfailures\x12)\n" +
 	"\x10metadata_omitted\x18\v \x01(\bR\x0fmetadataOmitted\x121\n" +
 	"\x06sealed\x18\f \x01(\v2\x19.agenthub.v1.SealedEventsR\x06sealed\x12C\n" +
-	"\x0freplay_warnings\x18\r \x03(\v2\x1a.agenthub.v1.ReplayWarningR\x0ereplayWarningsJ\x04\b\x0f\x10\x10\"\x87\x01\n" +
+	"\x0freplay_warnings\x18\r \x03(\v2\x1a.agenthub.v1.ReplayWarningR\x0ereplayWarnings\x12(\n" +
+	"\rreported_cost\x18\x0e \x01(\x04H\x00R\freportedCost\x88\x01\x01B\x10\n" +
+	"\x0e_reported_costJ\x04\b\x0f\x10\x10\"\x87\x01\n" +
 	"\x0eAttemptFailure\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x1a\n" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
@@ -4271,6 +4283,7 @@ func file_agenthub_v1_stream_proto_init() {
 	file_agenthub_v1_stream_proto_msgTypes[6].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[7].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[8].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[19].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[21].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}

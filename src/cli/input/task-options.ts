@@ -43,7 +43,8 @@ export function optionsView(task: ShownOptions): object {
 
 /** The options of a task as human-readable fields. */
 export function optionFields(task: ShownOptions): Fields {
-  return Object.fromEntries(SHOWN_OPTIONS.map((option) => [labelOf(option), task[option.name]]));
+  const label = (option: TaskOption): string => (option.name === 'cost' ? 'estimate' : labelOf(option));
+  return Object.fromEntries(SHOWN_OPTIONS.map((option) => [label(option), task[option.name]]));
 }
 
 function flagName({ name, flag }: TaskOption): string {

@@ -11,7 +11,7 @@ import { contentOf, headerText, payloadView, resultView } from './views.ts';
 
 /** An ended task from the history, as JSON. A kept `result` is whole, where that of the record may be truncated. */
 export function recordView(record: TaskRecord, result: TaskResult = record.result): object {
-  const { task, startedAtMs } = record;
+  const { task, startedAtMs, reportedCost } = record;
   return {
     id: result.taskId,
     mailbox: result.mailbox,
@@ -26,6 +26,7 @@ export function recordView(record: TaskRecord, result: TaskResult = record.resul
     finishedAt: time(result.finishedAtMs),
     events: record.eventCount,
     ...optionsView(task),
+    ...(reportedCost === undefined ? {} : { reportedCost }),
     ...(task.parent && { parent: task.parent }),
     headers: task.headers,
     contextId: task.contextId,
@@ -52,6 +53,7 @@ export function recordFields(record: TaskRecord, now: number, result: TaskResult
     error: result.error,
     events: record.eventCount || undefined,
     ...optionFields(task),
+    cost: record.reportedCost,
     ...parentFields(task),
     context: task.contextId,
     headers: headerText(task.headers),

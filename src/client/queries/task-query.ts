@@ -236,6 +236,8 @@ export class TaskRecord {
   readonly resultBytes: number;
   /** The number of events before the end. */
   readonly eventCount: number;
+  /** What its attempts have reported, without its sub-tasks; undefined without a report. `task.cost` is the estimate. */
+  readonly reportedCost: number | undefined;
 
   constructor(record: WireRecord, downloader?: Downloader) {
     this.acceptedAtMs = Number(record.acceptedAtMs);
@@ -245,6 +247,7 @@ export class TaskRecord {
     this.payloadBytes = record.payloadBytes;
     this.resultBytes = record.resultBytes;
     this.eventCount = record.eventCount;
+    this.reportedCost = record.reportedCost === undefined ? undefined : Number(record.reportedCost);
   }
 }
 

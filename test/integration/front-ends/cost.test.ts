@@ -108,17 +108,43 @@ describe('the SDK', () => {
 });
 
 describe('the command line', () => {
-  test('task get shows the cost of a waiting task, and of its record in the history', async () => {
+  test('task get shows the estimate of a waiting task, and of its record in the history', async () => {
     await run('task', 'publish', 'shown', 'x', '--id', 'a', '--cost', '4294967295');
     const get = ['task', 'get', 'a', '--mailbox', 'shown'];
     const json = async (): Promise<object> => JSON.parse((await run(...get, '-o', 'json')).stdout);
     expect(await json()).toMatchObject({ state: 'queued', cost: 4_294_967_295 });
-    expect((await run(...get)).stdout).toMatch(/cost +4,?294,?967,?295\n/);
+    expect((await run(...get)).stdout).toMatch(/estimate +4,?294,?967,?295\n/);
     await hub.work('shown', () => {});
     await until(async () => 'finishedAt' in (await json()));
     expect(await json()).toMatchObject({ state: 'succeeded', cost: 4_294_967_295 });
-    expect((await run(...get)).stdout).toMatch(/cost +4,?294,?967,?295\n/);
+    expect((await run(...get)).stdout).toMatch(/estimate +4,?294,?967,?295\n/);
   });
+
+  test.each([
+    { to: 'retained', retain: true, reportedCost: 871 },
+    { to: 'indexed', retain: false, reportedCost: 0 },
+    { to: 'failing', retain: false, reportedCost: 5 },
+    { to: 'silent', retain: true, reportedCost: undefined },
+  ])(
+    'an ended task shows its reported cost beside its estimate: $to',
+    async ({ to, retain, reportedCost }) => {
+      await hub.work(to, (_task, { reportCost }) => {
+        if (reportedCost !== undefined) reportCost(reportedCost);
+        if (to === 'failing') throw new Error('no');
+      });
+      await hub.publish({ to, id: 'a', cost: 3000, retain, maxAttempts: 1 });
+      const search = async () => JSON.parse((await run('task', 'search', to, '-o', 'json')).stdout);
+      await until(async () => (await search()).length > 0);
+      const get = ['task', 'get', 'a', '--mailbox', to];
+      const documents = [
+        ...(await search()),
+        JSON.parse((await run(...get, '-o', 'json')).stdout),
+        (await http.get(`/v1/mailboxes/${to}/tasks/a`)).json,
+      ];
+      for (const one of documents) expect([one.cost, one.reportedCost]).toEqual([3000, reportedCost]);
+      expect(/^cost +(.*)/m.exec((await run(...get)).stdout)?.[1]).toBe(reportedCost?.toString());
+    },
+  );
 
   test('the runs of a schedule have its cost', async () => {
     const cost = Promise.withResolvers<number | undefined>();

@@ -107,6 +107,7 @@ function Details({ task }: { readonly task: Task }): ReactNode {
           Duration: acceptedAt && finishedAt && duration(Date.parse(finishedAt) - Date.parse(acceptedAt)),
           Deadline: deadline && dateTime(deadline),
           'Estimated cost': cost && number(cost),
+          Cost: task.reportedCost === undefined ? undefined : number(task.reportedCost),
           'Serial key': task.serialKey,
           'Fairness key': task.fairnessKey,
         }}

@@ -90,7 +90,8 @@ export class EndedTasks {
     const task = currentBodyOf(state, slot);
     fields.read(task, 0, task.length);
     const eventCount = events.count(slot);
-    const isRoot = (trees.ledgerOf(slot)?.nodes.length ?? 0) > 0;
+    const ledger = trees.ledgerOf(slot);
+    const isRoot = (ledger?.nodes.length ?? 0) > 0;
     const isRetained = eventCount > 0 || isRoot || fields.retain;
     const outputBytes = output ? output.payloadEnd - output.payloadStart : 0;
     const isIndexed = summaries.admit(
@@ -121,6 +122,7 @@ export class EndedTasks {
       payloadBytes: offloadedPayloadBytes(state, slot) || fields.payloadBytes,
       resultBytes: output ? Number(output.payloadRef?.size ?? outputBytes) : 0,
       failures,
+      reportedCost: ledger?.reportedCost,
     };
     if (!history.storesPayloads(outcome.to)) summaries.add(storableErrors(history, outcome.to, summary), 0);
     else if (state.offloaded.lengthOf(slot) > 0 && this.loadingBytes < MAX_LOADING_BYTES)

@@ -74,6 +74,10 @@ export const taskSchema = z
       .describe('The first occurrence that was skipped because of `unfinishedRun`.'),
     ...optionFields,
     cost: optionFields.cost.describe("The publisher's estimate."),
+    reportedCost: z
+      .int()
+      .optional()
+      .describe('What the attempts of an ended task have reported, without its sub-tasks.'),
     parent: parentSchema.optional(),
     headers: z.record(z.string(), z.string()).optional(),
     payload: contentSchema.optional(),
@@ -210,6 +214,7 @@ export function recordDocument(record: TaskRecord): TaskDocument {
     maxAttempts: task?.maxAttempts || undefined,
     schedule: task?.repeat && true,
     ...repeatFields(task?.repeat),
+    reportedCost: record.reportedCost === undefined ? undefined : Number(record.reportedCost),
     replayWarnings: warningsDocument(record),
     acceptedAt: timeOf(record.acceptedAtMs),
     startedAt: timeOf(record.startedAtMs),

@@ -10,7 +10,7 @@ import { writeField, writeNumber } from './stream-events.ts';
 import { TaskField } from '../tasks/task-scan.ts';
 import { decode } from '../../codec/decode.ts';
 import type { TaskRecord } from '../../gen/agenthub/v1/stream_pb.ts';
-import { ReplayWarningSchema, TaskRecordSchema } from '../../gen/agenthub/v1/stream_pb.ts';
+import { ReplayWarningSchema, TaskRecordSchema, TreeLedgerSchema } from '../../gen/agenthub/v1/stream_pb.ts';
 import { PAYLOAD_REF_FIELD, payloadRefIn } from '../tasks/payload-ref.ts';
 
 /** Field numbers of `agenthub.v1.TaskRecord` and `agenthub.v1.Result`. */
@@ -28,6 +28,7 @@ const RecordField = {
   metadataOmitted: 11,
   sealed: 12,
   warnings: 13,
+  reportedCost: 14,
 } as const;
 const ResultField = {
   requester: 4,
@@ -63,6 +64,8 @@ export interface RecordSource {
   readonly resultBytes: number;
   /** A serialized `agenthub.v1.TreeLedger`. */
   readonly ledger?: Uint8Array | undefined;
+  /** What the task's deliveries have reported, for a record that is written without its ledger. */
+  readonly reportedCost?: number | undefined;
   /** A list of failed attempts, see `failure-list.ts`. */
   readonly failures?: Uint8Array | undefined;
   readonly warnings?: readonly ReplayWarning[] | undefined;
@@ -104,6 +107,10 @@ export function writeTaskRecord(
       RecordField.warnings,
       toBinary(ReplayWarningSchema, create(ReplayWarningSchema, warning)),
     );
+  if (source.reportedCost === undefined) return;
+  // Unlike `writeNumber`, this also writes 0.
+  writer.u8(RecordField.reportedCost << 3);
+  writer.varint(source.reportedCost);
 }
 
 /** Splits a record that {@link writeTaskRecord} has written. */
@@ -147,6 +154,7 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
     payloadBytes: numbers.get(RecordField.payloadBytes) ?? 0,
     resultBytes,
     ledger,
+    reportedCost: numbers.get(RecordField.reportedCost),
     failures,
     warnings,
     isMetadataOmitted: numbers.has(RecordField.metadataOmitted),
@@ -159,8 +167,18 @@ export function readTaskRecord(bytes: Uint8Array): RecordParts {
 /** Decodes a record, without its events and its ledger. */
 export function decodeRecord(parts: RecordParts): TaskRecord {
   const writer = new ByteWriter();
-  writeTaskRecord(writer, { ...parts, ...NO_EVENTS, ledger: undefined }, Infinity, Infinity);
+  const reportedCost = parts.ledger ? reportedCostIn(parts.ledger) : parts.reportedCost;
+  writeTaskRecord(writer, { ...parts, ...NO_EVENTS, ledger: undefined, reportedCost }, Infinity, Infinity);
   return decode(TaskRecordSchema, writer.written());
+}
+
+function reportedCostIn(ledger: Uint8Array): number | undefined {
+  let cost: number | undefined;
+  scanner.open(ledger, 0, ledger.length);
+  while (scanner.next())
+    if (scanner.field === TreeLedgerSchema.field.reportedCost.number) cost = scanner.value;
+  scanner.close();
+  return cost;
 }
 
 /** A record without its events and payloads. */
