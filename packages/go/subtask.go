@@ -20,16 +20,17 @@ type SubtaskOptions struct {
 	// Detached lets the sub-task outlive a failed or cancelled parent. It does not get the parent's deadline, and is the root of
 	// its own tree.
 	Detached bool
-	// InheritFairnessKey gives the sub-task the FairnessKey and the FairnessWeight of its parent, unless it has its own key.
-	InheritFairnessKey bool
+	// NoInheritedFairnessKey leaves a sub-task without a FairnessKey as it is. By default, such a sub-task gets the
+	// FairnessKey and the FairnessWeight of its parent.
+	NoInheritedFairnessKey bool
 	// OnProgress and OnQuestion are those of [RequestOptions]. [Task.Publish] does not call them.
 	OnProgress func(Progress)
 	OnQuestion QuestionHandler
 }
 
 // Request creates a sub-task and waits for its result, with the errors of [Client.Request]. The sub-task inherits the
-// ContextID, priority, deadline and trace, and is cancelled when this task ends. Its ID is derived, so that a retry of
-// this task gets the same sub-task, and a finished one's result at once.
+// ContextID, priority, FairnessKey, deadline and trace, and is cancelled when this task ends. Its ID is derived, so that a
+// retry of this task gets the same sub-task, and a finished one's result at once.
 //
 // While any of its requests is pending, the handler has no slot in the worker's concurrency or in throttles. The last
 // request takes a slot again before it returns, even if ctx is done. The end of ctx ends only the wait, not the sub-task.
@@ -189,7 +190,7 @@ func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOpt
 		return nil, err
 	}
 	parent := j.delivery.Task
-	if options.InheritFairnessKey && input.FairnessKey == "" && parent.GetFairnessKey() != "" {
+	if !options.NoInheritedFairnessKey && input.FairnessKey == "" && parent.GetFairnessKey() != "" {
 		input.FairnessKey, input.FairnessWeight = parent.FairnessKey, cmp.Or(input.FairnessWeight, int(parent.FairnessWeight))
 	}
 	if input.KeepResult {

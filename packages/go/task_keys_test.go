@@ -206,6 +206,21 @@ func TestFairnessKeyGetsAsManyDeliveriesPerTurnAsItsWeight(t *testing.T) {
 	}
 }
 
+func TestPublishedSubtasksAndCleanupsInheritTheFairnessKey(t *testing.T) {
+	parent, children := newKeyedMailbox(t), newKeyedMailbox(t)
+	startWorker(t, parent.client, parent.name, func(ctx context.Context, task *Task) (any, error) {
+		if _, err := task.Publish(ctx, TaskInput{To: children.name}, nil); err != nil {
+			return nil, err
+		}
+		_, err := task.Cleanup(ctx, TaskInput{To: children.name}, &CleanupOptions{On: []Outcome{OutcomeSucceeded}})
+		return nil, err
+	}, nil)
+	mustRequest(t, parent.client, TaskInput{To: parent.name, FairnessKey: "a"})
+	if got := fairnessKeysOf(children.deliver(2)); got != "aa" {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestLookupsAndHandlersSeeTheKeysOfTasksAndSchedules(t *testing.T) {
 	for _, repeat := range []*Repeat{nil, {Cron: "* * * * * *"}} {
 		m := newKeyedMailbox(t)

@@ -36,7 +36,7 @@ export interface SubtaskOptions {
   readonly key?: string | undefined;
   /** The sub-task outlives even a failed parent, does not get its deadline, and is the root of its own sub-tasks. */
   readonly detached?: boolean | undefined;
-  /** The sub-task gets the fairness key and the weight of its parent, unless it has a fairness key. */
+  /** Whether a sub-task without a fairness key gets the key and the weight of its parent. Default: true. */
   readonly inheritFairnessKey?: boolean | undefined;
 }
 
@@ -313,7 +313,7 @@ export class Subtasks {
     if (task.repeat) throw invalidField('task.repeat', "can't be set for a sub-task");
     const key = name(options.key ?? '', 'key');
     const { mailbox, id, fairnessKey, fairnessWeight } = this.job.task;
-    const inherits = options.inheritFairnessKey === true && !task.fairnessKey;
+    const inherits = options.inheritFairnessKey !== false && !task.fairnessKey;
     const step = this.job.step();
     if (step?.isClosed) throw lateCallError(method, this.job.task, step.name);
     const ids = step

@@ -380,11 +380,16 @@ describe.each(SDKS)('the %s SDK', (sdk) => {
     expect(await reservationsOf()).toBe(0);
   });
 
-  test('a descendant is answered at the root unless its parent answers, and can inherit the fairness key', async () => {
+  test('a descendant is answered at the root unless its parent answers, and inherits the fairness key by default', async () => {
     const child = (text: string) => ({ mailbox, steps: [ask(text), returnNotes] });
     const steps: Step[] = [
-      { do: 'delegate', task: child('Parent?'), answers: { 'Parent?': { text: 'private' } } },
-      { do: 'delegate', task: child('Root?'), inheritFairnessKey: true, forward: true },
+      {
+        do: 'delegate',
+        task: child('Parent?'),
+        inheritFairnessKey: false,
+        answers: { 'Parent?': { text: 'private' } },
+      },
+      { do: 'delegate', task: child('Root?'), forward: true },
     ];
     const answers = { 'Root?': { text: 'public' } };
     const root = { ...task, fairnessKey: 'acme', steps };
@@ -399,6 +404,18 @@ describe.each(SDKS)('the %s SDK', (sdk) => {
     };
     await until(async () => (await fairnessKeys()).length === 3);
     expect(await fairnessKeys()).toEqual(['', 'acme', 'acme']);
+  });
+
+  test('a child that was created without the fairness key is the same child for a run that inherits it', async () => {
+    const child = { do: 'delegate', task: { mailbox, steps: [emit('child')] } } satisfies Step;
+    const steps: Step[] = [
+      step('first'),
+      inAttempt(1, { ...child, inheritFairnessKey: false }, fail),
+      inAttempt(2, child),
+    ];
+    const ended = await agent.request({ task: { ...task, fairnessKey: 'acme', steps } });
+    expect(ended).toMatchObject({ outcome: 'succeeded', attempts: 2 });
+    expect(runsOf('first', 'child')).toEqual([1, 1]);
   });
 });
 

@@ -5,7 +5,7 @@ import {
   SimpleSpanProcessor,
 } from '@opentelemetry/sdk-trace-base';
 import type { ReceivedTask } from '../../../src/client/index.ts';
-import { Inbox } from '../../support/inbox.ts';
+import { Inbox, until } from '../../support/inbox.ts';
 import { HOUR } from '../keys/fixture.ts';
 import type { SubtasksFixture } from './fixture.ts';
 import { heldHandler, untilTree } from './fixture.ts';
@@ -55,6 +55,23 @@ export function testInheritance(fixture: SubtasksFixture): void {
       { deadlineMs: deadline },
       { contextId: 'c1', deadlineMs: undefined, budget: 7, parent: { detached: true } },
     ]);
+  });
+
+  test('published sub-tasks and cleanups get the fairness key and its weight, unless they have a key', async () => {
+    const { requester, workers, parent, child } = await fixture.scene();
+    const seen: string[] = [];
+    await workers.work(
+      child,
+      (task) => void seen.push(`${task.type} ${task.fairnessKey} ${task.fairnessWeight}`),
+    );
+    await workers.work(parent, async (_task, { publish, cleanup }) => {
+      await publish({ to: child, type: 'published' });
+      await publish({ to: child, type: 'own', fairnessKey: 'globex' });
+      await cleanup({ to: child, type: 'cleanup' }, { on: ['succeeded'] });
+    });
+    await requester.request({ to: parent, fairnessKey: 'acme', fairnessWeight: 3 });
+    await until(() => seen.length === 3);
+    expect(seen.toSorted()).toEqual(['cleanup acme 3', 'own globex undefined', 'published acme 3']);
   });
 
   test("the span of a request is a child of the handler's span, even without a context manager", async () => {

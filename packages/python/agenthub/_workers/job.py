@@ -108,7 +108,7 @@ class Job(StepMethods):
         *,
         key: str = "",
         detached: bool = False,
-        inherit_fairness_key: bool = False,
+        inherit_fairness_key: bool = True,
         on_progress: OnProgress | None = None,
         on_question: OnQuestion | None = None,
         **fields: Unpack[TaskFields],
@@ -122,7 +122,7 @@ class Job(StepMethods):
         *,
         key: str = "",
         detached: bool = False,
-        inherit_fairness_key: bool = False,
+        inherit_fairness_key: bool = True,
         on_progress: OnProgress | None = None,
         on_question: OnQuestion | None = None,
         **fields: Unpack[TaskFields],
@@ -135,7 +135,7 @@ class Job(StepMethods):
         *,
         key: str = "",
         detached: bool = False,
-        inherit_fairness_key: bool = False,
+        inherit_fairness_key: bool = True,
         on_progress: OnProgress | None = None,
         on_question: OnQuestion | None = None,
         **fields: Unpack[TaskFields],
@@ -149,8 +149,8 @@ class Job(StepMethods):
         Cancelling a request ends only the wait. The broker cancels the sub-task when this task ends, unless it is
         `detached`.
 
-        With `inherit_fairness_key`, the sub-task gets this task's fairness key and weight. Its questions go to
-        `on_question` or, without that, to the readers of the tree's root.
+        A sub-task without a fairness key gets this task's key and weight, unless `inherit_fairness_key` is False. Its
+        questions go to `on_question` or, without that, to the readers of the tree's root.
         """
         child = subtask(mailbox, payload, key, detached, self._inherited(fields) if inherit_fairness_key else fields)
         if fields.get("keep_result") is False:
@@ -168,7 +168,7 @@ class Job(StepMethods):
         *,
         key: str = "",
         detached: bool = False,
-        inherit_fairness_key: bool = False,
+        inherit_fairness_key: bool = True,
         **fields: Unpack[TaskFields],
     ) -> HubFuture[PublishAck]: ...
 
@@ -180,7 +180,7 @@ class Job(StepMethods):
         *,
         key: str = "",
         detached: bool = False,
-        inherit_fairness_key: bool = False,
+        inherit_fairness_key: bool = True,
         **fields: Unpack[TaskFields],
     ) -> HubFuture[PublishAck]: ...
 
@@ -191,7 +191,7 @@ class Job(StepMethods):
         *,
         key: str = "",
         detached: bool = False,
-        inherit_fairness_key: bool = False,
+        inherit_fairness_key: bool = True,
         **fields: Unpack[TaskFields],
     ) -> HubFuture[PublishAck]:
         """Creates a sub-task like `request`, but the future gives the broker's ack.
@@ -241,7 +241,7 @@ class Job(StepMethods):
         That also works if this task is cancelled or expires while no worker has it. The cleanup is registered when the
         future is done. It is identified like a sub-task, so a later run does not register it again.
         """
-        child = cleanup_task(mailbox, payload, on, key, fields)
+        child = cleanup_task(mailbox, payload, on, key, self._inherited(fields))
         return self._open_subtasks("cleanup", child.to).publish(self._open_run(), child, payload, key)
 
     def emit(self, chunk: object) -> HubFuture[None]:

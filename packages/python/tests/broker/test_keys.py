@@ -162,3 +162,25 @@ def test_lookups_and_handlers_see_the_keys(hub, mailbox, schedule):
 def test_the_refusal_of_a_long_key_names_its_field(hub, mailbox, name):
     error = hub.publish(mailbox, **{name: "é" * 513}).exception(TIMEOUT_S)
     assert (error.code, error.field) == (grpc.StatusCode.INVALID_ARGUMENT, f"task.{name}")
+
+
+def test_sub_tasks_and_cleanups_inherit_the_fairness_key_also_after_an_attempt_without_it(hub, mailbox):
+    children, seen = f"{mailbox}-children", queue.Queue()
+
+    def parent(task, job):
+        job.publish(children, "earlier", inherit_fairness_key=job.attempt > 1).result()
+        if job.attempt == 1:
+            raise RuntimeError("try again")
+        job.publish(children, "published").result()
+        job.publish(children, "own", fairness_key="globex").result()
+        job.cleanup(children, "cleanup", on=["succeeded"]).result()
+
+    hub.work(mailbox, parent)
+    hub.work(children, lambda task, job: seen.put((task.text(), task.fairness_key, task.fairness_weight)))
+    hub.request(mailbox, fairness_key="acme", fairness_weight=3).result(TIMEOUT_S)
+    assert sorted(seen.get(timeout=TIMEOUT_S) for _ in range(4)) == [
+        ("cleanup", "acme", 3),
+        ("earlier", "", 0),
+        ("own", "globex", 0),
+        ("published", "acme", 3),
+    ]

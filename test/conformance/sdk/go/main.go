@@ -83,7 +83,7 @@ type step struct {
 	Boolean            bool
 	Wait               string
 	Answerers          []string
-	InheritFairnessKey bool
+	InheritFairnessKey *bool
 	Answers            map[string]contentSpec
 	Branches           [][]step
 }
@@ -413,7 +413,8 @@ func (in interpreter) run(ctx context.Context, steps []step) (any, error) {
 			err = requestAll(ctx, in.client, step.Tasks)
 		case "delegate":
 			options := &agenthub.SubtaskOptions{
-				Key: step.Key, InheritFairnessKey: step.InheritFairnessKey, OnQuestion: answerer(in.agent, step.Answers),
+				Key: step.Key, OnQuestion: answerer(in.agent, step.Answers),
+				NoInheritedFairnessKey: step.InheritFairnessKey != nil && !*step.InheritFairnessKey,
 			}
 			result, err := task.Request(ctx, step.Task.input(), options)
 			if err != nil {

@@ -177,8 +177,8 @@ def delegate(agent: str, job: Job, step: Json) -> Message:
             task["mailbox"],
             payload_of(task),
             key=step.get("key", ""),
-            inherit_fairness_key=step.get("inheritFairnessKey", False),
             on_question=answering(agent, step.get("answers")),
+            **({"inherit_fairness_key": step["inheritFairnessKey"]} if "inheritFairnessKey" in step else {}),
             **fields_of(task),
         ).result()
     except Exception as error:
