@@ -144,6 +144,10 @@ type TaskQuery struct {
 // ListTasks iterates over the tasks that match a query, loading one page at a time. An error ends the iteration. Tasks in
 // a pool without a live broker are missing, with a warning in the log.
 func (c *Client) ListTasks(ctx context.Context, query TaskQuery) iter.Seq2[*TaskInfo, error] {
+	return c.listTasks(ctx, query, false)
+}
+
+func (c *Client) listTasks(ctx context.Context, query TaskQuery, onlySchedules bool) iter.Seq2[*TaskInfo, error] {
 	return paginate(c.session.taskInfoOf, func(token string) ([]*pb.TaskView, string, error) {
 		page, err := pb.NewBrokerClient(c).ListTasks(ctx, &pb.ListTasksRequest{
 			Mailbox:     query.Mailbox,
@@ -154,6 +158,7 @@ func (c *Client) ListTasks(ctx context.Context, query TaskQuery) iter.Seq2[*Task
 			PageToken:   token,
 			IncludeTask: query.IncludeTask,
 			Held:        query.Held,
+			Schedules:   onlySchedules,
 		})
 		if pools := page.GetMissingPools(); len(pools) > 0 {
 			c.log.Warn("the tasks of pools without a live broker are not listed", "pools", pools)

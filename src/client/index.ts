@@ -94,6 +94,7 @@ export type { ContractEvent, ContractStream } from './contracts/stream.ts';
 export type { JsonSchema, Schema, StandardSchema } from './values/schema.ts';
 export type { AgentCard, CardOptions } from './queries/card.ts';
 export type { Throttle, ThrottleLimit } from './queries/controls.ts';
+export type { DeadLetterIds, ReplayOptions, ReplayResult } from './queries/dead-letters.ts';
 export type { EraseOptions, Erasure, ErasureSelector, ErasureWaitOptions } from './queries/erasures.ts';
 export type { BatchHandler, BatchWorker } from './workers/batch-worker.ts';
 export type { Delivery } from './connection/delivery.ts';

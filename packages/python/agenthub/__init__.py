@@ -17,6 +17,7 @@ from agenthub._payloads.upload import Upload
 from agenthub._queries.browse import AgentInfo, Listing, SearchResults, TaskHold, TaskInfo
 from agenthub._queries.cards import Card
 from agenthub._queries.controls import Throttle
+from agenthub._queries.dead_letters import ReplayResult
 from agenthub._queries.erasures import Erasure, ErasureStage
 from agenthub._queries.history import HistoryGap, TaskRecord
 from agenthub._queries.stream import Stream, TypedStream
@@ -96,6 +97,7 @@ __all__ = [
     "PublishAck",
     "QuestionEvent",
     "Repeat",
+    "ReplayResult",
     "ReplayWarning",
     "Request",
     "Result",

@@ -29,10 +29,11 @@ from agenthub._connection.session import Hooks, Session
 from agenthub._connection.settings import Tls, Token, resolve_settings
 from agenthub._connection.shutdown import cancel_close_at_exit, close_at_exit
 from agenthub._payloads.schemas import Schema
-from agenthub._queries import browse, cards, controls, erasures, journals, trees
+from agenthub._queries import browse, cards, controls, dead_letters, erasures, journals, schedules, trees
 from agenthub._queries.browse import AgentInfo, EndedState, ListedState, Listing, SearchResults, TaskInfo
 from agenthub._queries.cards import Card
 from agenthub._queries.controls import Throttle
+from agenthub._queries.dead_letters import DeadLetterIds, ReplayResult
 from agenthub._queries.erasures import Erasure, ErasureStage
 from agenthub._queries.stream import Stream, TypedStream
 from agenthub._queries.trees import TaskTree
@@ -647,6 +648,56 @@ class Hub:
         """Lists the throttles that were set at run time, sorted by glob."""
         self._link.check_process()
         return self._threads.submit(lambda: controls.list_throttles(self._link))
+
+    def list_dead_letters(self, mailbox: str = "") -> Listing[TaskInfo]:
+        """Iterates over the dead letters of a mailbox, or of all mailboxes, with `for` or `async for`."""
+        return self.list_tasks(mailbox, states=["dead"])
+
+    def replay_dead_letters(
+        self, mailbox: str, ids: DeadLetterIds, *, confirm: bool = False, budget: int = 0
+    ) -> HubFuture[ReplayResult]:
+        """Puts the dead letters with these ids, or "all", back into their mailbox, with new attempts.
+
+        Ids that name no dead letter are ignored. `confirm` also replays the tasks whose replay may repeat or omit an
+        effect. `budget` is the new budget of each task, which includes what it has spent.
+
+        If some tasks need a confirmation, or can't get the budget, the others are replayed. The future then raises
+        HubError with FAILED_PRECONDITION and the field `confirm` or `budget`. Its message has both counts and a reason.
+        """
+        task_ids = dead_letters.task_ids_of(ids)
+        request = message_of(
+            admin_pb2.ReplayDeadLettersRequest,
+            mailbox=dead_letters.origin_of(mailbox),
+            task_ids=task_ids,
+            confirm=confirm,
+            budget=budget,
+        )
+        return self._change(
+            "a replay of dead letters",
+            lambda: ReplayResult(0, 0, 0, "") if task_ids is None else dead_letters.replay(self._link, request),
+        )
+
+    def delete_dead_letters(self, mailbox: str, ids: DeadLetterIds) -> HubFuture[int]:
+        """Deletes the dead letters with these ids, or "all", permanently. The future gives their number."""
+        task_ids = dead_letters.task_ids_of(ids)
+        request = admin_pb2.PurgeMailboxRequest(mailbox=f"dead:{dead_letters.origin_of(mailbox)}", task_ids=task_ids)
+        return self._change(
+            "the deletion of dead letters", lambda: 0 if task_ids is None else dead_letters.delete(self._link, request)
+        )
+
+    def list_schedules(self, mailbox: str = "") -> Listing[TaskInfo]:
+        """Iterates over the schedules of a mailbox, or of all mailboxes. Each is next due at its `not_before_ms`."""
+        return browse.list_tasks(self._link, message_of(broker_pb2.ListTasksRequest, mailbox=mailbox, schedules=True))
+
+    def run_schedule(self, mailbox: str, schedule_id: str) -> HubFuture[str]:
+        """Creates a task of a schedule now, and leaves its next occurrence unchanged. The future gives the task's id.
+
+        It raises HubError with FAILED_PRECONDITION if the previous scheduled task has not ended.
+        """
+        request = broker_pb2.RunScheduleRequest(
+            mailbox=checked_name(mailbox, "mailbox"), task_id=checked_name(schedule_id, "schedule_id")
+        )
+        return self._change(f"running schedule {schedule_id}", lambda: schedules.run(self._link, request))
 
     def erase(
         self,

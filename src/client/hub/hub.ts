@@ -42,6 +42,8 @@ import { WaitWarnings } from '../queries/wait-warnings.ts';
 import type { AgentCard } from '../queries/card.ts';
 import type { Throttle, ThrottleLimit } from '../queries/controls.ts';
 import { listThrottles, setThrottle } from '../queries/controls.ts';
+import type { DeadLetterIds, ReplayOptions, ReplayResult } from '../queries/dead-letters.ts';
+import { deleteDeadLetters, replayDeadLetters } from '../queries/dead-letters.ts';
 import type { EraseOptions, Erasure, ErasureSelector, ErasureWaitOptions } from '../queries/erasures.ts';
 import { ErasureClient } from '../queries/erasures.ts';
 import { RegistryClient } from '../queries/registry.ts';
@@ -55,6 +57,7 @@ import type { RunDependencies } from '../steps/host.ts';
 import type { TaskStep } from '../steps/task-steps.ts';
 import { listSteps, wakeTask } from '../steps/task-steps.ts';
 import type { TaskAddress, TaskSelector } from '../tasks/task-address.ts';
+import { taskRefOf } from '../tasks/task-address.ts';
 import type { ClientTraces } from '../tasks/traces.ts';
 import { downloaded, isAutoUploaded } from '../transfers/large-results.ts';
 import type { JsonSchema, Schema } from '../values/schema.ts';
@@ -517,6 +520,47 @@ export class Hub implements AsyncDisposable {
   /** The throttles that were set at run time, sorted by glob. */
   async listThrottles(): Promise<Throttle[]> {
     return listThrottles(this);
+  }
+
+  // ── Dead letters and schedules ──────────────────────────────────────────────────────────
+
+  /** The dead letters of a mailbox, or of all mailboxes. They are loaded as in {@link listTasks}. */
+  listDeadLetters(mailbox?: Mailbox): AsyncIterableIterator<TaskInfo> {
+    return this.lookups.list({ mailbox: mailbox && nameOf(mailbox), states: ['dead'] });
+  }
+
+  /**
+   * Puts dead letters back into their mailbox, with new attempts. Ids that name no dead letter are ignored.
+   *
+   * @throws HubError `precondition` with the field `confirm` or `budget` if some tasks need a confirmation, or can't get
+   * the budget. The others have been replayed, and the message has both counts and a reason.
+   */
+  async replayDeadLetters(
+    mailbox: Mailbox,
+    ids: DeadLetterIds,
+    options: ReplayOptions = {},
+  ): Promise<ReplayResult> {
+    return replayDeadLetters(this, nameOf(mailbox), ids, options);
+  }
+
+  /** Deletes dead letters of a mailbox permanently, and returns their number. */
+  async deleteDeadLetters(mailbox: Mailbox, ids: DeadLetterIds): Promise<number> {
+    return deleteDeadLetters(this, nameOf(mailbox), ids);
+  }
+
+  /** The schedules of a mailbox, or of all mailboxes. Each is next due at its `notBeforeMs`. */
+  listSchedules(mailbox?: Mailbox): AsyncIterableIterator<TaskInfo> {
+    return this.lookups.list({ mailbox: mailbox && nameOf(mailbox) }, { schedules: true });
+  }
+
+  /**
+   * Creates a task of a schedule now, and returns its id. The next occurrence stays.
+   *
+   * @throws HubError `precondition` if the previous scheduled task has not ended, or this is no schedule; `not_found`.
+   */
+  async runSchedule(schedule: TaskAddress): Promise<string> {
+    const { mailbox, id } = taskRefOf(schedule);
+    return (await this.call(Broker.method.runSchedule, { mailbox, taskId: id })).id;
   }
 
   // ── Erasure ──────────────────────────────────────────────────────────

@@ -19,7 +19,7 @@ interface TaskLookup extends TaskSelector {
   readonly explain?: boolean | undefined;
 }
 
-/** Implements `Hub.getTask`, `Hub.taskTree` and `Hub.listTasks`. */
+/** Implements `Hub.getTask`, `Hub.taskTree` and the lists of tasks. */
 export class TaskLookups {
   private readonly broker: UnaryCaller;
   private readonly session: Session;
@@ -53,12 +53,12 @@ export class TaskLookups {
     return unless(['not_found'], this.broker.call(Broker.method.getTaskTree, request).then(taskTreeOf));
   }
 
-  list(query: TaskQuery): AsyncIterableIterator<TaskInfo> {
+  list(query: TaskQuery, { schedules = false } = {}): AsyncIterableIterator<TaskInfo> {
     checkOptionNames(query, QUERY);
     const missing = (pools: readonly string[]): void =>
       this.logger.warn({ pools }, `some tasks are not listed: ${pools.map(noBrokerMessage).join('; ')}`);
     return listAllTasks(
-      (request) => this.broker.call(Broker.method.listTasks, request),
+      (request) => this.broker.call(Broker.method.listTasks, { ...request, schedules }),
       query,
       missing,
       this.session.transfers,

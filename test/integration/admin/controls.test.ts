@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { ConnectOptions, Hub } from '../../../src/client/index.ts';
-import { Admin, connect } from '../../../src/client/index.ts';
+import { Admin, Broker, connect, PermanentError } from '../../../src/client/index.ts';
 import type { Logger } from '../../../src/std/logger.ts';
 import { silent } from '../../../src/std/logger.ts';
 import type { TestBroker } from '../../support/brokers/broker.ts';
@@ -35,6 +35,47 @@ async function record(hub: Hub, mailbox: string): Promise<string[]> {
 function untilWaiting(hub: Hub, mailbox: string, id: string, cause: string): Promise<void> {
   return until(async () => (await hub.getTask({ mailbox, id }))?.waitsFor === cause);
 }
+
+describe('dead letters and schedules in the SDK', () => {
+  const idsOf = (tasks: AsyncIterable<{ id: string }>): Promise<string[]> =>
+    Array.fromAsync(tasks, ({ id }) => id);
+
+  test('dead letters are listed, replayed and deleted, and a replay reports those that stay', async () => {
+    await using hub = await hubOf(await start());
+    const mailbox = 'type:ocr';
+    await hub.work(mailbox, () => Promise.reject(new PermanentError('unreadable')));
+    for (const id of ['plain', 'other', 'rerun'])
+      await expect(hub.request({ to: mailbox, id })).rejects.toThrow('unreadable');
+    await hub.pause(mailbox);
+    await hub.call(Broker.method.rerunTask, { mailbox, taskId: 'rerun' });
+    expect(await hub.deleteDeadLetters(mailbox, [])).toBe(0);
+    expect(await hub.replayDeadLetters(mailbox, [])).toMatchObject({ replayed: 0 });
+    await expect(hub.deleteDeadLetters(`reply:${mailbox}`, 'all')).rejects.toMatchObject({
+      field: 'mailbox',
+    });
+    const [letter] = await Array.fromAsync(hub.listDeadLetters(mailbox));
+    expect(await hub.deleteDeadLetters(letter!.mailbox, ['other'])).toBe(1);
+    expect(await hub.replayDeadLetters({ capability: 'ocr' }, 'all')).toEqual({
+      replayed: 1,
+      skipped: 0,
+      skippedReruns: 1,
+      warning: expect.stringContaining('again'),
+    });
+    expect(await idsOf(hub.listDeadLetters())).toEqual(['rerun']);
+    await expect(hub.replayDeadLetters(mailbox, ['rerun'])).rejects.toMatchObject({ field: 'confirm' });
+    expect(await hub.replayDeadLetters(mailbox, ['rerun'], { confirm: true })).toMatchObject({ replayed: 1 });
+    expect(await hub.deleteDeadLetters(mailbox, 'all')).toBe(0);
+  });
+
+  test('a schedule is listed and run', async () => {
+    await using hub = await hubOf(await start());
+    const schedule = await hub.publish({ to: 'news', id: 'digest', repeat: { cron: '0 0 29 2 *' } });
+    await hub.publish({ to: 'news', id: 'plain' });
+    expect(await hub.runSchedule(schedule)).toMatch(/^digest@/);
+    await expect(hub.runSchedule(schedule)).rejects.toMatchObject({ code: 'precondition' });
+    expect(await idsOf(hub.listSchedules('news'))).toEqual(['digest']);
+  });
+});
 
 describe('pauses and throttles on one broker', () => {
   test('a pause and a throttle survive a restart, and hold tasks until they are lifted', async () => {

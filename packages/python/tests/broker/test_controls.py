@@ -1,7 +1,9 @@
+import asyncio
+
 import pytest
 from waiting import TIMEOUT_S, until
 
-from agenthub import HubError, Throttle
+from agenthub import HubError, PermanentError, ReplayResult, Throttle
 
 
 def test_a_paused_mailbox_holds_its_tasks_until_it_is_resumed(hub, mailbox):
@@ -20,6 +22,36 @@ def test_a_throttle_is_set_listed_and_removed(hub, mailbox):
     assert [hub.remove_throttle(mailbox).result(TIMEOUT_S) for _ in range(2)] == [True, False]
     with pytest.raises(HubError, match='"many" is not accepted'):
         hub.set_throttle(mailbox, "many").result(TIMEOUT_S)
+
+
+def test_dead_letters_are_listed_replayed_and_deleted(hub, mailbox):
+    def refuse(task, job):
+        raise PermanentError("no")
+
+    hub.work(mailbox, refuse)
+    hub.request(mailbox, id="a").exception(TIMEOUT_S)
+    hub.request(mailbox, id="b", no_replay=True).exception(TIMEOUT_S)
+    hub.pause(mailbox).result(TIMEOUT_S)
+    assert hub.delete_dead_letters(mailbox, iter([])).result(TIMEOUT_S) == 0
+    assert hub.replay_dead_letters(mailbox, []).result(TIMEOUT_S) == ReplayResult(0, 0, 0, "")
+    with pytest.raises(ValueError, match="ids"):
+        hub.delete_dead_letters(mailbox, "a")
+    with pytest.raises(HubError, match="1 dead letter") as refusal:
+        hub.replay_dead_letters(mailbox, ["a"], budget=5).result(TIMEOUT_S)
+    assert refusal.value.field == "budget"
+    assert hub.replay_dead_letters(mailbox, "all").result(TIMEOUT_S) == ReplayResult(1, 1, 0, "")
+    [letter] = hub.list_dead_letters(mailbox)
+    assert hub.delete_dead_letters(letter.mailbox, ["a", "b"]).result(TIMEOUT_S) == 1
+
+
+def test_a_schedule_is_listed_and_run_with_asyncio(hub, mailbox):
+    async def main():
+        await hub.publish(mailbox, id="digest", repeat={"cron": "0 0 29 2 *"})
+        await hub.publish(mailbox, id="plain")
+        assert (await hub.run_schedule(mailbox, "digest")).startswith("digest@")
+        assert [each.id async for each in hub.list_schedules(mailbox)] == ["digest"]
+
+    asyncio.run(main())
 
 
 @pytest.mark.parametrize(

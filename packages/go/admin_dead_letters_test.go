@@ -1,0 +1,71 @@
+package agenthub
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"iter"
+	"strings"
+	"testing"
+
+	pb "agenthub/agenthubv1"
+)
+
+func listedIDs(t *testing.T, tasks iter.Seq2[*TaskInfo, error]) string {
+	t.Helper()
+	var ids []string
+	for task, err := range tasks {
+		if err != nil {
+			t.Fatal(err)
+		}
+		ids = append(ids, task.ID)
+	}
+	return strings.Join(ids, " ")
+}
+
+func TestDeadLettersAreListedReplayedAndDeleted(t *testing.T) {
+	client, mailbox, ctx := connectAgent(t, address, rand.Text()), rand.Text(), t.Context()
+	startWorker(t, client, mailbox, func(context.Context, *Task) (any, error) { return nil, Permanent(errors.New("no")) }, nil)
+	client.Request(ctx, TaskInput{To: mailbox, ID: "a"}, nil)
+	client.Request(ctx, TaskInput{To: mailbox, ID: "b"}, nil)
+	if _, err := client.Pause(ctx, mailbox); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := pb.NewBrokerClient(client).RerunTask(ctx, &pb.RerunTaskRequest{Mailbox: mailbox, TaskId: "b"}); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := client.DeleteDeadLetters(ctx, mailbox, DeadLetters{}); got != 0 || err != nil {
+		t.Fatalf("deleted without IDs: %v, %v", got, err)
+	}
+	if got, err := client.ReplayDeadLetters(ctx, mailbox, DeadLetters{}, nil); got != (ReplayResult{}) || err != nil {
+		t.Fatalf("replayed without IDs: %+v, %v", got, err)
+	}
+	got, err := client.ReplayDeadLetters(ctx, mailbox, DeadLetters{All: true}, nil)
+	if got.Replayed != 1 || got.SkippedReruns != 1 || got.Warning == "" || err != nil {
+		t.Fatalf("ReplayDeadLetters: %+v, %v", got, err)
+	}
+	if got := listedIDs(t, client.ListDeadLetters(ctx, mailbox)); got != "b" {
+		t.Fatalf("ListDeadLetters: %q", got)
+	}
+	if got, err := client.DeleteDeadLetters(ctx, "dead:"+mailbox, DeadLetters{IDs: []string{"a", "b"}}); got != 1 || err != nil {
+		t.Fatalf("DeleteDeadLetters: %v, %v", got, err)
+	}
+}
+
+func TestScheduleIsListedAndRun(t *testing.T) {
+	client, mailbox, ctx := connectAgent(t, address, rand.Text()), rand.Text(), t.Context()
+	if _, err := client.Publish(ctx, TaskInput{To: mailbox, ID: "digest", Repeat: &Repeat{Cron: "0 0 29 2 *"}}); err != nil {
+		t.Fatal(err)
+	}
+	id, err := client.RunSchedule(ctx, mailbox, "digest")
+	if !strings.HasPrefix(id, "digest@") || err != nil {
+		t.Fatalf("RunSchedule: %q, %v", id, err)
+	}
+	until(t, "the scheduled task", func() bool {
+		_, err := client.GetTask(ctx, mailbox, id, nil)
+		return err == nil
+	})
+	if got := listedIDs(t, client.ListSchedules(ctx, mailbox)); got != "digest" {
+		t.Fatalf("ListSchedules: %q", got)
+	}
+}
