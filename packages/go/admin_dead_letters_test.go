@@ -7,6 +7,7 @@ import (
 	"iter"
 	"strings"
 	"testing"
+	"time"
 
 	pb "agenthub/agenthubv1"
 )
@@ -61,10 +62,19 @@ func TestScheduleIsListedAndRun(t *testing.T) {
 	if !strings.HasPrefix(id, "digest@") || err != nil {
 		t.Fatalf("RunSchedule: %q, %v", id, err)
 	}
+	var info *TaskInfo
 	until(t, "the scheduled task", func() bool {
-		_, err := client.GetTask(ctx, mailbox, id, nil)
+		info, err = client.GetTask(ctx, mailbox, id, &GetTaskOptions{IncludeTask: true})
 		return err == nil
 	})
+	if got := "digest@" + info.Task.Occurrence().Format(time.RFC3339); got != id {
+		t.Errorf("Occurrence: got %s, want %s", got, id)
+	}
+	for _, other := range []string{"plain", "2027-02-03T06:00:00Z", "a@2027-02-30T06:00:00Z", "a@2027-02-03T06:00:00.5Z"} {
+		if got := (&Task{ID: other}).Occurrence(); !got.IsZero() {
+			t.Errorf("Occurrence of %s: %v", other, got)
+		}
+	}
 	if got := listedIDs(t, client.ListSchedules(ctx, mailbox)); got != "digest" {
 		t.Fatalf("ListSchedules: %q", got)
 	}

@@ -224,6 +224,14 @@ type Task struct {
 	uploaded *uploaded
 }
 
+// Occurrence returns when a task of a schedule was due, in UTC, however late it runs. That time is the end of its ID.
+// For other tasks, it returns the zero time.
+func (t *Task) Occurrence() time.Time {
+	const layout = "@2006-01-02T15:04:05Z"
+	due, _ := time.Parse(layout, t.ID[max(0, len(t.ID)-len(layout)):])
+	return due
+}
+
 // Decode reads the payload as JSON, or text into a *string. If a handler returns its error, the task fails permanently,
 // because a retry would get the same payload. For an upload, the error is [ErrLargePayload].
 func (t *Task) Decode(into any) error {

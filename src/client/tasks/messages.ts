@@ -313,6 +313,18 @@ export class ReceivedTask extends Body {
   }
 
   /**
+   * When a task of a schedule was due, in Unix milliseconds, however late it runs. That time is the end of its id.
+   * Undefined for other tasks.
+   */
+  get occurrenceMs(): number | undefined {
+    const [, time] = /@(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)Z$/.exec(this.id) ?? [];
+    if (time === undefined) return undefined;
+    const due = new Date(`${time}Z`);
+    // `Date` turns 30 February into a day of March.
+    return due.toJSON() === `${time}.000Z` ? due.getTime() : undefined;
+  }
+
+  /**
    * The payload as JSON; undefined if it is empty.
    *
    * @throws HubError `invalid` if it is not JSON. Unless the handler catches that, the task fails permanently, because

@@ -67,13 +67,24 @@ describe('dead letters and schedules in the SDK', () => {
     expect(await hub.deleteDeadLetters(mailbox, 'all')).toBe(0);
   });
 
-  test('a schedule is listed and run', async () => {
+  test('a schedule is listed and run, and its task has the time of the occurrence', async () => {
     await using hub = await hubOf(await start());
     const schedule = await hub.publish({ to: 'news', id: 'digest', repeat: { cron: '0 0 29 2 *' } });
     await hub.publish({ to: 'news', id: 'plain' });
-    expect(await hub.runSchedule(schedule)).toMatch(/^digest@/);
+    const id = await hub.runSchedule(schedule);
     await expect(hub.runSchedule(schedule)).rejects.toMatchObject({ code: 'precondition' });
     expect(await idsOf(hub.listSchedules('news'))).toEqual(['digest']);
+
+    const invalid = 'digest@2027-02-30T06:00:00Z';
+    await hub.publish({ to: 'news', id: invalid });
+    const times: Record<string, number | undefined> = {};
+    await hub.work('news', (task) => void (times[task.id] = task.occurrenceMs));
+    await until(() => Object.keys(times).length === 3);
+    expect(times).toEqual({
+      [id]: Date.parse(id.slice('digest@'.length)),
+      plain: undefined,
+      [invalid]: undefined,
+    });
   });
 });
 

@@ -1,7 +1,9 @@
 """Tasks, results, progress reports and task events."""
 
 import json
+import re
 from collections.abc import Callable, Mapping
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from google.protobuf import message as protobuf
@@ -153,6 +155,15 @@ class Task(TypedMessage):
     """0 means none."""
     parent: TaskParent | None
     """None unless the task is a sub-task."""
+
+    @property
+    def occurrence_ms(self) -> int:
+        """When a task of a schedule was due, however late it runs. That time is the end of its id. 0 for other tasks."""
+        found = re.search(r"@(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)\Z", self.id)
+        try:
+            return int(datetime.fromisoformat(found[1]).timestamp()) * 1000 if found else 0
+        except ValueError:
+            return 0
 
 
 class Result(TypedMessage):

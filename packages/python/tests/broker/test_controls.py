@@ -1,4 +1,5 @@
 import asyncio
+from datetime import datetime
 
 import pytest
 from waiting import TIMEOUT_S, until
@@ -48,10 +49,16 @@ def test_a_schedule_is_listed_and_run_with_asyncio(hub, mailbox):
     async def main():
         await hub.publish(mailbox, id="digest", repeat={"cron": "0 0 29 2 *"})
         await hub.publish(mailbox, id="plain")
-        assert (await hub.run_schedule(mailbox, "digest")).startswith("digest@")
+        await hub.publish(mailbox, id="digest@2027-02-30T06:00:00Z")
+        task_id = await hub.run_schedule(mailbox, "digest")
         assert [each.id async for each in hub.list_schedules(mailbox)] == ["digest"]
+        return task_id
 
-    asyncio.run(main())
+    task_id, times = asyncio.run(main()), {}
+    hub.work(mailbox, lambda task, job: times.update({task.id: task.occurrence_ms}))
+    until(lambda: len(times) == 3)
+    assert times.pop(task_id) == datetime.fromisoformat(task_id.removeprefix("digest@")).timestamp() * 1000
+    assert list(times.values()) == [0, 0]
 
 
 @pytest.mark.parametrize(
