@@ -2,13 +2,15 @@ import { parseEach } from './kinds.ts';
 import type { Kind } from './kinds.ts';
 import { formatDuration, parseDuration } from './units.ts';
 
-/** What follows the `=` of a throttle: `5`, `60/1m`, `90000 cost/1m`, each optionally followed by `shared <name>`. */
+/** What follows the `=` of a throttle: `5`, `60/1m`, `90000 cost/1m`, each optionally followed by `per key` and `shared <name>`. */
 interface LimitSetting {
   readonly max: number;
   /** Length of the period in milliseconds. 0: `max` limits what runs at a time. */
   readonly perMs: number;
   /** Set if `max` is the cost of tasks instead of their number. */
   readonly countsCost?: true;
+  /** Set if each fairness key has the limit. */
+  readonly isPerKey?: true;
   /** The name under which mailboxes share the limit. */
   readonly shared?: string;
   /** Set if the broker has chosen that name, which is then not shown. */
@@ -25,22 +27,25 @@ const MAX_STARTS = 100_000;
 const MAX_RUNNING = 1_000_000;
 const DAY = 86_400_000;
 
-const LIMIT = String.raw`(\d{1,12})(\s*cost)?(?:\s*/\s*(.+?))?(?:\s+shared\s+([\w.-]{1,32}))?`;
+const LIMIT = String.raw`(\d{1,12})(\s*cost)?(?:\s*/\s*(.+?))?(\s+per\s+key)?(?:\s+shared\s+([\w.-]{1,32}))?`;
 const THROTTLE = new RegExp(String.raw`^(\S+?)\s*=\s*${LIMIT}$`);
 
 /** Parses a throttle; undefined if `text` is not one. */
 export function parseThrottle(text: string): ThrottleSetting | undefined {
-  const [, mailboxes, digits, cost, period, shared] = THROTTLE.exec(text.trim()) ?? [];
+  const [, mailboxes, digits, cost, period, perKey, shared] = THROTTLE.exec(text.trim()) ?? [];
   if (mailboxes === undefined) return undefined;
   const max = Number(digits);
   const perMs = period === undefined ? 0 : (parseDuration(/^\d/.test(period) ? period : `1${period}`) ?? 0);
   if (period !== undefined && (max < 1 || perMs < 1 || perMs > DAY)) return undefined;
   if (cost === undefined && max > (perMs === 0 ? MAX_RUNNING : MAX_STARTS)) return undefined;
+  // Parents that wait for their sub-tasks would hold a key's cost without a period, and block those sub-tasks.
+  if (perKey !== undefined && perMs === 0 && (cost !== undefined || max === 0)) return undefined;
   return {
     mailboxes,
     max,
     perMs,
     ...(cost === undefined ? {} : { countsCost: true }),
+    ...(perKey === undefined ? {} : { isPerKey: true }),
     ...(shared === undefined ? {} : { shared }),
   };
 }
@@ -54,9 +59,9 @@ export function parseLimit(text: string): LimitSetting | undefined {
 }
 
 /** The shortest form of a limit; {@link parseLimit} accepts it. */
-export function formatLimit({ max, perMs, countsCost, shared, isImplicit }: LimitSetting): string {
+export function formatLimit({ max, perMs, countsCost, isPerKey, shared, isImplicit }: LimitSetting): string {
   const period = perMs === 0 ? '' : `/${formatDuration(perMs)}`;
-  return `${max}${countsCost ? ' cost' : ''}${period}${shared === undefined || isImplicit ? '' : ` shared ${shared}`}`;
+  return `${max}${countsCost ? ' cost' : ''}${period}${isPerKey ? ' per key' : ''}${shared === undefined || isImplicit ? '' : ` shared ${shared}`}`;
 }
 
 /** Several throttles: a list, or one comma-separated string. */

@@ -10,6 +10,10 @@ export interface Limit {
   readonly perMs: number;
   /** Set if the limit counts the cost of tasks instead of their number. */
   readonly countsCost?: true;
+  /** Set if each fairness key has the limit, multiplied by its weight. */
+  readonly isPerKey?: true;
+  /** The fairness key whose usage of such a limit is reported. */
+  readonly key?: string;
   /** The name under which mailboxes share the limit. Without it, each mailbox has the full limit. */
   readonly shared?: string;
   /** Set if the limit was written without a name, and {@link shared} names the mailbox whose partitions or shards share it. */

@@ -21,3 +21,6 @@ export const FINGERPRINT_LEVEL = 7;
 
 /** The feature level from which a task record can share the bytes of its result with a kept result. */
 export const SHARED_RESULT_LEVEL = 7;
+
+/** The feature level from which throttles can have limits per fairness key. */
+export const KEY_LIMIT_LEVEL = 7;

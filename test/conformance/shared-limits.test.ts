@@ -1,6 +1,8 @@
+import { setTimeout } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
-import { Admin, connect, RetryLater } from '../../src/client/index.ts';
+import { Admin, Broker, connect, RetryLater } from '../../src/client/index.ts';
+import { WaitCause } from '../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { until } from '../support/inbox.ts';
 import type { Deployment } from './deployment.ts';
 import { oneBroker, threeBrokers } from './deployment.ts';
@@ -48,6 +50,46 @@ describe.each([
     await hub.setThrottle(to, '102 cost/1h');
     await until(() => started.length === 4);
     expect(started).toEqual(['less', 'more', 'large', 'small']);
+  });
+
+  test("a customer's steps wait for its own tokens in all mailboxes, and another customer's don't", async () => {
+    await hub.setThrottle('bill-*', '100 cost/1h per key shared tokens');
+    for (const mailbox of ['bill-0', 'bill-1'])
+      await hub.work(
+        mailbox,
+        (_task, { step, reportCost }) => step('model', () => reportCost(40), { cost: 60 }),
+        { concurrency: 5 },
+      );
+    for (const to of ['bill-0', 'bill-1']) await hub.request({ to, fairnessKey: 'acme' });
+    const over = hub.request({ to: 'bill-0', id: 'over', fairnessKey: 'acme' });
+    const getTask = () =>
+      hub.call(Broker.method.getTask, { mailbox: 'bill-0', taskId: 'over', explain: true });
+    await until(async () => (await getTask().catch(() => {}))?.wait?.throttledKey === 'acme');
+    await hub.request({ to: 'bill-0', fairnessKey: 'globex' });
+    expect((await getTask()).wait).toMatchObject({ cause: WaitCause.STEP_COST, throttledKey: 'acme' });
+    await hub.removeThrottle('bill-*');
+    await over;
+  });
+
+  test('a batch finishes under a limit of one task for its customer', async () => {
+    const to = deployment.name('batch');
+    await hub.setThrottle(to, '1 per key');
+    let [running, peak] = [0, 0];
+    await hub.work(
+      to,
+      async (task, { request }) => {
+        if (task.type === 'batch') {
+          await Promise.all(['a', 'b', 'c'].map((key) => request({ to, fairnessKey: 'acme' }, { key })));
+          return;
+        }
+        peak = Math.max(peak, ++running);
+        await setTimeout(5);
+        running--;
+      },
+      { concurrency: 10 },
+    );
+    await Promise.all([1, 2].map(() => hub.request({ to, type: 'batch', fairnessKey: 'acme' })));
+    expect(peak).toBe(1);
   });
 
   test('mailboxes with a shared concurrency limit run that many tasks together, and all are served', async () => {

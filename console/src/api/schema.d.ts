@@ -1311,6 +1311,8 @@ export interface components {
                 until?: string;
                 /** @description The id of the task that has its serial key. */
                 blockedBy?: string;
+                /** @description Its fairness key, if that has reached a limit per key. Empty for the tasks without a key. */
+                throttledKey?: string;
                 /** @description How many tasks come before it, if any. 100,000 stands for that many or more. */
                 ahead?: number;
                 /** @description For a queued or delayed task: how many workers its mailbox has. */
@@ -2176,6 +2178,8 @@ export interface operations {
                             until?: string;
                             /** @description The id of the task that has its serial key. */
                             blockedBy?: string;
+                            /** @description Its fairness key, if that has reached a limit per key. Empty for the tasks without a key. */
+                            throttledKey?: string;
                             /** @description How many tasks come before it, if any. 100,000 stands for that many or more. */
                             ahead?: number;
                             /** @description For a queued or delayed task: how many workers its mailbox has. */

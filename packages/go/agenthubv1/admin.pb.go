@@ -312,6 +312,7 @@ type LimitUsage struct {
 	// As in `Throttle.limits`.
 	Limit string `protobuf:"bytes,1,opt,name=limit,proto3" json:"limit,omitempty"`
 	// For a shared limit, what all its mailboxes use or have reserved. May exceed `max`, for example after it was lowered.
+	// For a limit per key, the most that a key uses in one partition.
 	Used          uint64 `protobuf:"varint,2,opt,name=used,proto3" json:"used,omitempty"`
 	Max           uint64 `protobuf:"varint,3,opt,name=max,proto3" json:"max,omitempty"`
 	unknownFields protoimpl.UnknownFields

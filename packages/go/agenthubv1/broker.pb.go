@@ -1277,7 +1277,10 @@ type TaskWait struct {
 	AvoidedUntilMs int64 `protobuf:"varint,18,opt,name=avoided_until_ms,json=avoidedUntilMs,proto3" json:"avoided_until_ms,omitempty"`
 	// With `avoided`: the wait has no time limit, because the task has one attempt left, it has failed on the free workers,
 	// and they are set aside. The wait ends when one of them completes any new task, or restarts.
-	AwaitsTrial   bool `protobuf:"varint,19,opt,name=awaits_trial,json=awaitsTrial,proto3" json:"awaits_trial,omitempty"`
+	AwaitsTrial bool `protobuf:"varint,19,opt,name=awaits_trial,json=awaitsTrial,proto3" json:"awaits_trial,omitempty"`
+	// With `WAIT_CAUSE_THROTTLE` or `WAIT_CAUSE_STEP_COST`: its fairness key, if that has reached a limit per key. Empty for
+	// the tasks without a key, which count as one key.
+	ThrottledKey  *string `protobuf:"bytes,20,opt,name=throttled_key,json=throttledKey,proto3,oneof" json:"throttled_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1443,6 +1446,13 @@ func (x *TaskWait) GetAwaitsTrial() bool {
 		return x.AwaitsTrial
 	}
 	return false
+}
+
+func (x *TaskWait) GetThrottledKey() string {
+	if x != nil && x.ThrottledKey != nil {
+		return *x.ThrottledKey
+	}
+	return ""
 }
 
 // A task that another one waits for.
@@ -4405,7 +4415,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\rcost_reported\x18\f \x01(\bR\fcostReported\x12\x1d\n" +
 	"\n" +
 	"total_cost\x18\r \x01(\x04R\ttotalCost\x12\x17\n" +
-	"\ahas_key\x18\x0e \x01(\bR\x06hasKey\"\xcd\x04\n" +
+	"\ahas_key\x18\x0e \x01(\bR\x06hasKey\"\x89\x05\n" +
 	"\bTaskWait\x12,\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x16.agenthub.v1.WaitCauseR\x05cause\x12\x16\n" +
 	"\x06broker\x18\x02 \x01(\tR\x06broker\x12\x14\n" +
@@ -4428,7 +4438,9 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\aavoided\x18\x10 \x01(\rR\aavoided\x12#\n" +
 	"\rhandler_waits\x18\x11 \x01(\bR\fhandlerWaits\x12(\n" +
 	"\x10avoided_until_ms\x18\x12 \x01(\x03R\x0eavoidedUntilMs\x12!\n" +
-	"\fawaits_trial\x18\x13 \x01(\bR\vawaitsTrial\"k\n" +
+	"\fawaits_trial\x18\x13 \x01(\bR\vawaitsTrial\x12(\n" +
+	"\rthrottled_key\x18\x14 \x01(\tH\x00R\fthrottledKey\x88\x01\x01B\x10\n" +
+	"\x0e_throttled_key\"k\n" +
 	"\bWaitStep\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12,\n" +
@@ -4917,6 +4929,7 @@ func file_agenthub_v1_broker_proto_init() {
 	file_agenthub_v1_session_proto_init()
 	file_agenthub_v1_stream_proto_init()
 	file_agenthub_v1_task_proto_init()
+	file_agenthub_v1_broker_proto_msgTypes[9].OneofWrappers = []any{}
 	file_agenthub_v1_broker_proto_msgTypes[20].OneofWrappers = []any{
 		(*ReadEventStreamsRequest_Start)(nil),
 		(*ReadEventStreamsRequest_Credit)(nil),

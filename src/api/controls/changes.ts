@@ -2,7 +2,7 @@ import { DEFAULT_NAMESPACE } from '../../core/namespace.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Controls, NamespaceControls } from '../../wire/documents/controls-document.ts';
 
-/** The maximum number of pauses and throttles of a namespace. */
+/** The maximum number of pauses of a namespace, and of its throttles. They count apart, so that throttles can't prevent a pause. */
 export const MAX_PER_NAMESPACE = 250;
 /**
  * The maximum for all namespaces together, which keeps the document below the message size limit of NATS. The default
@@ -11,11 +11,15 @@ export const MAX_PER_NAMESPACE = 250;
 export const MAX_IN_NAMESPACES = 1000;
 
 const NONE: NamespaceControls = { paused: [], throttles: [] };
+const TOO_MANY = {
+  paused: 'pauses; resume a mailbox first',
+  throttles: 'throttles; to limit each customer, use one throttle with a limit such as "5 per key"',
+};
 
 /**
  * Pauses or resumes a mailbox. Returns `controls` itself if nothing changes.
  *
- * @throws HubError `precondition` if there would be too many pauses and throttles.
+ * @throws HubError `precondition` if there would be too many pauses.
  */
 export function withPause(
   controls: Controls,
@@ -47,27 +51,21 @@ export function withLimits(
 
 function withNamespace(controls: Controls, namespace: string, own: NamespaceControls): Controls {
   const changed = new Map(controls);
-  if (sizeOf(own) === 0) changed.delete(namespace);
+  if (own.paused.length + own.throttles.length === 0) changed.delete(namespace);
   else changed.set(namespace, own);
-  if (sizeOf(own) > sizeOf(controls.get(namespace) ?? NONE)) checkSize(changed, namespace);
+  const former = controls.get(namespace) ?? NONE;
+  for (const list of ['paused', 'throttles'] as const)
+    if (own[list].length > former[list].length) checkSize(changed, namespace, list);
   return changed;
 }
 
-function checkSize(controls: Controls, namespace: string): void {
-  if (sizeOf(controls.get(namespace)!) > MAX_PER_NAMESPACE) throw tooMany('a namespace', MAX_PER_NAMESPACE);
+function checkSize(controls: Controls, namespace: string, list: keyof NamespaceControls): void {
+  const tooMany = (scope: string, max: number): HubError =>
+    new HubError('precondition', `${scope} can have at most ${max} ${TOO_MANY[list]}`);
+  if (controls.get(namespace)![list].length > MAX_PER_NAMESPACE)
+    throw tooMany('a namespace', MAX_PER_NAMESPACE);
   if (namespace === DEFAULT_NAMESPACE) return;
   let total = 0;
-  for (const [name, own] of controls) if (name !== DEFAULT_NAMESPACE) total += sizeOf(own);
+  for (const [name, own] of controls) if (name !== DEFAULT_NAMESPACE) total += own[list].length;
   if (total > MAX_IN_NAMESPACES) throw tooMany('all namespaces together', MAX_IN_NAMESPACES);
-}
-
-function sizeOf({ paused, throttles }: NamespaceControls): number {
-  return paused.length + throttles.length;
-}
-
-function tooMany(scope: string, max: number): HubError {
-  return new HubError(
-    'precondition',
-    `${scope} can have at most ${max} pauses and throttles; remove some, or cover several mailboxes with one glob`,
-  );
 }

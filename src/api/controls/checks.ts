@@ -6,7 +6,7 @@ import { invalid } from '../../std/errors.ts';
 const MAX_LIMITS = 4;
 const MAX_LIMIT_LENGTH = 80;
 const LIMIT_ADVICE =
-  'use a concurrency limit such as 5 (0 to 1000000), or a rate limit such as 60/1m (1 to 100000 in at most 1d); either can count cost and be shared, as in "90000 cost/1m shared openai"';
+  'use a concurrency limit such as 5 (0 to 1000000), or a rate limit such as 60/1m (1 to 100000 in at most 1d); either can count cost and be shared, as in "90000 cost/1m shared openai"; for each fairness key, write "5 per key", "60/1m per key" or "90000 cost/1m per key"';
 
 /** @throws HubError `invalid` unless the unqualified name is that of an agent or of a whole capability. */
 export function checkPausable(mailbox: string): void {
@@ -38,6 +38,11 @@ export function normalizeLimits(limits: readonly string[]): string[] {
 /** Whether the text is a limit that {@link normalizeLimits} accepts, and that mailboxes share. */
 export function isSharedLimit(text: string): boolean {
   return parseBounded(text)?.shared !== undefined;
+}
+
+/** Whether the text is a limit that {@link normalizeLimits} accepts, and that applies to each fairness key. */
+export function isLimitPerKey(text: string): boolean {
+  return parseBounded(text)?.isPerKey === true;
 }
 
 function parseBounded(text: string): ReturnType<typeof parseLimit> {

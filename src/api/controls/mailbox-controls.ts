@@ -1,3 +1,4 @@
+import { requireFeature } from '../../broker/base/feature-gate.ts';
 import type { Broker } from '../../broker/broker.ts';
 import { callAll } from '../../broker/rpc/call-all.ts';
 import { nothing, text } from '../../broker/rpc/method.ts';
@@ -7,8 +8,9 @@ import { sleep } from '../../std/clock.ts';
 import { whenSettled } from '../../std/done.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Controls, StoredThrottle } from '../../wire/documents/controls-document.ts';
+import { KEY_LIMIT_LEVEL } from '../../wire/feature-level.ts';
 import { withLimits, withPause } from './changes.ts';
-import { checkGlob, checkPausable, normalizeLimits } from './checks.ts';
+import { checkGlob, checkPausable, isLimitPerKey, normalizeLimits } from './checks.ts';
 import type { ControlStore } from './control-store.ts';
 
 type ControlsBroker = Pick<Broker, 'router' | 'cluster'>;
@@ -51,7 +53,7 @@ export class MailboxControls {
     written: readonly string[],
   ): Promise<StoredThrottle> {
     checkGlob(mailboxes);
-    const limits = normalizeLimits(written);
+    const limits = this.#accepted(written);
     await this.#change((controls) => withLimits(controls, namespace, mailboxes, limits));
     return { mailboxes, limits };
   }
@@ -84,11 +86,18 @@ export class MailboxControls {
         }
         for (const { mailboxes, limits } of throttles) {
           checkGlob(mailboxes);
-          controls = withLimits(controls, namespace, mailboxes, normalizeLimits(limits));
+          controls = withLimits(controls, namespace, mailboxes, this.#accepted(limits));
         }
       }
       return controls;
     });
+  }
+
+  /** A broker of the previous release would ignore a limit per key. */
+  #accepted(written: readonly string[]): string[] {
+    const limits = normalizeLimits(written);
+    if (limits.some(isLimitPerKey)) requireFeature(this.#broker.cluster.level, KEY_LIMIT_LEVEL, 'limits');
+    return limits;
   }
 
   async #change(change: (controls: Controls) => Controls): Promise<boolean> {

@@ -14,6 +14,7 @@ import type { Sealer } from './offload/sealer.ts';
 import type { Owner } from './owner.ts';
 import type { Audience } from './queues/audience.ts';
 import type { Gate } from './queues/gate.ts';
+import type { KeyUsage } from './queues/key-usage.ts';
 import type { LeaseTable } from './queues/lease-table.ts';
 import type { Outages } from './queues/outages.ts';
 import type { PartitionWorkers } from './queues/partition-workers.ts';
@@ -105,7 +106,9 @@ interface LeaseTableView extends Only<
   readonly windows: Only<LeaseTable['windows'], 'isWaiting'>;
 }
 
-type GateView = Only<Gate, 'isBackingOff' | 'heldMs' | 'isProbing' | 'usageOf' | 'wait' | 'waitsForCost'>;
+type GateView = Only<Gate, 'isBackingOff' | 'heldMs' | 'isProbing' | 'usageOf' | 'wait' | 'waitsForCost'> & {
+  readonly keys: { find(slot: number): Only<KeyUsage, 'name' | 'hasClaims' | 'wait'> | undefined };
+};
 
 interface ThrottlingView extends Only<Throttling, 'isPaused'> {
   gate(mailbox: number): GateView | undefined;

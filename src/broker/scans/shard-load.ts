@@ -79,7 +79,7 @@ export class ShardLoad {
     return this.owner.queues.ready.count(id);
   }
 
-  /** The ready tasks, and those that wait only for their serial key. */
+  /** The ready tasks, and those that wait only for their serial key or a limit per key. */
   due(id: number): number {
     return this.ready(id) + this.owner.queues.ready.blockedCount(id);
   }
@@ -147,13 +147,16 @@ export class ShardLoad {
       isPaused: paused,
       running,
       ready: gate?.isBackingOff ? 0 : Math.min(this.ready(id), gate?.isProbing ? 1 : Infinity),
-      limits: limits.map((limit) => {
-        const { max, perMs } = limit;
-        const perTask = limit.countsCost ? nextCost() : 1;
-        // A new owner has running tasks before it has gates.
-        const used = gate?.usageOf(limit) ?? (perMs === 0 ? running * perTask : 0);
-        return { shared: limit.shared === undefined ? '' : sharedName(limit), max, perMs, used, perTask };
-      }),
+      // The tasks of a key that is at its limit are not ready.
+      limits: limits
+        .filter(({ isPerKey }) => !isPerKey)
+        .map((limit) => {
+          const { max, perMs } = limit;
+          const perTask = limit.countsCost ? nextCost() : 1;
+          // A new owner has running tasks before it has gates.
+          const used = gate?.usageOf(limit) ?? (perMs === 0 ? running * perTask : 0);
+          return { shared: limit.shared === undefined ? '' : sharedName(limit), max, perMs, used, perTask };
+        }),
     };
   }
 

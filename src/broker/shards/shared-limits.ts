@@ -18,6 +18,8 @@ interface Divided {
   readonly limits: Map<string, SharedLimit>;
   /** When the grants of the former owner have expired, and its members have reported. On the monotonic clock. */
   readonly grantsFrom: number;
+  /** At this many limits, the idle ones are removed. Each fairness key has its own. */
+  pruneAt: number;
 }
 
 interface NamedReport extends UsageReport {
@@ -64,7 +66,7 @@ export class SharedLimits {
   shardServed(owner: Owner): Divided {
     let divided = this.divided.get(owner);
     const grantsFrom = owner.currentEpoch.counter > 1 ? this.clock.elapsed() + GRANT_MS : 0;
-    if (!divided) this.divided.set(owner, (divided = { limits: new Map(), grantsFrom }));
+    if (!divided) this.divided.set(owner, (divided = { limits: new Map(), grantsFrom, pruneAt: 0 }));
     return divided;
   }
 
@@ -74,13 +76,15 @@ export class SharedLimits {
   }
 
   private divide(owner: Owner, report: NamedReport): Grant {
-    const { limits, grantsFrom } = this.shardServed(owner);
+    const divided = this.shardServed(owner);
+    const { limits, grantsFrom } = divided;
     const now = this.clock.elapsed();
     let limit = limits.get(report.name);
-    if (!limit) {
+    if (!limit && limits.size >= divided.pruneAt) {
       for (const [name, known] of limits) if (known.isIdle(now)) limits.delete(name);
-      limits.set(report.name, (limit = new SharedLimit()));
+      divided.pruneAt = 2 * limits.size;
     }
+    if (!limit) limits.set(report.name, (limit = new SharedLimit()));
     return limit.report(report, now, now >= grantsFrom);
   }
 }

@@ -42,8 +42,10 @@ export function waitOf(owner: OwnerView, slot: number, now: number): Wait | unde
   }
   const error = attempts.failureOf(slot);
   if (leaseTable.isLeased(slot)) {
+    const cause = causeOfHeld(owner, slot);
     return {
-      cause: causeOfHeld(owner, slot),
+      cause,
+      ...throttledKeyOf(owner, slot, cause),
       mailbox,
       error,
       heldSinceMs: milliseconds(leaseTable.since(slot)),
@@ -69,6 +71,7 @@ export function waitOf(owner: OwnerView, slot: number, now: number): Wait | unde
     willing: accepting.length,
     credit: accepting.reduce((sum, { credit }) => sum + credit, 0),
     setAside: setAside.slice(0, MAX_NAMED).map(({ spec }) => bareName(spec.agent)),
+    ...throttledKeyOf(owner, slot, cause),
     ...(cause === WaitCause.CREDIT && avoidanceOf(owner, slot, accepting, now)),
     ...(untilMs > now ? { untilMs: milliseconds(untilMs) } : {}),
   };
@@ -147,5 +150,24 @@ function throttledFor(owner: OwnerView, slot: number, now: number): number {
   if (!owner.delivery.dispatcher.canDeliver(now)) return 0;
   const { state, queues } = owner;
   const gate = queues.throttling.gate(state.tasks.mailbox[slot]!);
-  return gate?.wait(fieldsOf(state, slot).cost, claimantOf(state, slot)) ?? 0;
+  if (!gate) return 0;
+  const { cost } = fieldsOf(state, slot);
+  return Math.max(gate.wait(cost, claimantOf(state, slot)), gate.keys.find(slot)?.wait(cost) ?? 0);
+}
+
+/** Names the fairness key of the task, if a limit per key is the cause of its wait. */
+function throttledKeyOf(
+  { state, queues }: OwnerView,
+  slot: number,
+  cause: WaitCause,
+): { throttledKey?: string } {
+  const key = queues.throttling
+    .existingGate(state.mailboxes.name(state.tasks.mailbox[slot]!))
+    ?.keys.find(slot);
+  if (!key) return {};
+  const isCause =
+    cause === WaitCause.THROTTLE
+      ? key.wait(fieldsOf(state, slot).cost) > 0
+      : cause === WaitCause.STEP_COST && key.hasClaims;
+  return isCause ? { throttledKey: key.name } : {};
 }

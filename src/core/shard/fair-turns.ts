@@ -29,7 +29,13 @@ interface FairKey {
 }
 
 /** The tasks of a key in one group, by order of acceptance. */
-interface Queue {
+export interface FairQueue {
+  readonly tasks: Readonly<TaskHeap>;
+  /** Whether a limit of the key has taken the queue out of the round. */
+  isThrottled: boolean;
+}
+
+interface Queue extends FairQueue {
   readonly key: FairKey;
   readonly group: number;
   readonly tasks: TaskHeap;
@@ -74,12 +80,21 @@ export class FairTurns {
     return this.find(slot)?.turn ?? 0;
   }
 
+  /** The queue of the task, if it was added. */
+  queueOf(slot: number): FairQueue | undefined {
+    return this.find(slot);
+  }
+
   /** Adds a task. Returns the task that waits behind the first as a result: this one, the former first, or `NONE`. */
   add(slot: number, group: number): number {
     const mailbox = this.mailboxOf(slot);
     const key = this.keyOf(mailbox, slot);
     let queue = key.queues.get(group);
-    if (!queue) key.queues.set(group, (queue = { key, group, tasks: [], turn: nextTurn(mailbox, key) }));
+    if (!queue)
+      key.queues.set(
+        group,
+        (queue = { key, group, tasks: [], turn: nextTurn(mailbox, key), isThrottled: false }),
+      );
     while (this.bySlot.length < slot) this.bySlot.push(undefined);
     this.bySlot[slot] = queue;
     const first = queue.tasks[0] ?? NONE;
@@ -110,7 +125,7 @@ export class FairTurns {
     return isDelivered || key.queues.size === 0 ? NONE : passOnTurn(queue);
   }
 
-  /** The first task of each queue of the mailbox. */
+  /** The first task of each queue of the mailbox that is not throttled. */
   firstTasks(mailbox: number): number[] {
     return Array.from(this.queuesOf(mailbox), ({ tasks }) => tasks[0]!);
   }
@@ -130,8 +145,10 @@ export class FairTurns {
     return Math.min(count, max);
   }
 
+  /** The queues that take turns. */
   private *queuesOf(mailbox: number): Generator<Queue> {
-    for (const key of this.mailboxes.get(mailbox)?.keys.values() ?? []) yield* key.queues.values();
+    for (const key of this.mailboxes.get(mailbox)?.keys.values() ?? [])
+      for (const queue of key.queues.values()) if (!queue.isThrottled) yield queue;
   }
 
   private find(slot: number): Queue | undefined {

@@ -40,7 +40,8 @@ interface Group {
  * because they are poison suspects) are parked in groups. A parked group costs nothing until it is unparked.
  *
  * A task that lacks its serial key is blocked, and does not count as deliverable. Once a mailbox has a task with a fairness
- * key, and until it is empty, its tasks are ordered by {@link FairTurns}.
+ * key, and until it is empty, its tasks are ordered by {@link FairTurns}. The tasks of a key that is at its limit don't count
+ * as deliverable either.
  *
  * The queues are derived from the state and the time, and are rebuilt after a replay.
  */
@@ -80,7 +81,7 @@ export class ReadyQueues {
     return mailbox < this.counts.length ? this.counts[mailbox]! : 0;
   }
 
-  /** The number of tasks in that mailbox that are due, but wait for their serial keys. */
+  /** The number of tasks in that mailbox that are due, but wait for their serial keys or a limit per key. */
   blockedCount(mailbox: number): number {
     return mailbox < this.blockedCounts.length ? this.blockedCounts[mailbox]! : 0;
   }
@@ -88,6 +89,39 @@ export class ReadyQueues {
   /** Whether the task is due, but waits for its serial key. */
   isBlocked(slot: number): boolean {
     return this.locations[slot] === Location.blocked;
+  }
+
+  /** Whether {@link throttle} has taken the task out of the round. */
+  isThrottled(slot: number): boolean {
+    return this.fairTurns.queueOf(slot)?.isThrottled === true;
+  }
+
+  /**
+   * Takes a deliverable task out of the round, with all present and later tasks of its fairness key, priority and group.
+   * Returns the function that brings them back. Neither depends on the number of those tasks.
+   */
+  throttle(slot: number): () => void {
+    const mailbox = this.state.tasks.mailbox[slot]!;
+    if (!this.fairTurns.covers(mailbox))
+      for (const one of this.unlinkAll(mailbox)) this.addFairly(one, mailbox);
+    const queue = this.fairTurns.queueOf(slot)!;
+    const { tasks } = queue;
+    this.withdraw(tasks[0]!, mailbox);
+    this.locations[tasks[0]!] = Location.fair;
+    queue.isThrottled = true;
+    this.countBlocked(mailbox, tasks.length);
+    return () => {
+      queue.isThrottled = false;
+      if (tasks.length === 0) return;
+      this.countBlocked(mailbox, -tasks.length);
+      this.link(tasks[0]!, mailbox);
+    };
+  }
+
+  /** Counts this many deliverable tasks as blocked instead. */
+  private countBlocked(mailbox: number, count: number): void {
+    this.counts[mailbox]! -= count;
+    this.blockedCounts[mailbox]! += count;
   }
 
   /** Whether the task is in the queues, even if it is parked or blocked. */
@@ -127,6 +161,10 @@ export class ReadyQueues {
       slot,
       this.groupOf(slot, failureClass < LAST_RETRY_CLASS ? 0 : failureClass),
     );
+    if (this.isThrottled(slot)) {
+      this.locations[slot] = Location.fair;
+      return this.countBlocked(mailbox, 1);
+    }
     if (behind !== NONE && behind !== slot) this.withdraw(behind, mailbox);
     if (behind !== NONE) this.locations[behind] = Location.fair;
     if (behind !== slot) this.link(slot, mailbox);
@@ -245,7 +283,7 @@ export class ReadyQueues {
 
   /** The next sub-task of the mailbox, wherever it waits, or `NONE`. `isAccepted` is asked about one task of each group. */
   peekChild(mailbox: number, isAccepted: (slot: number) => boolean): number {
-    return this.children.first(mailbox, isAccepted);
+    return this.children.first(mailbox, (slot) => !this.isThrottled(slot) && isAccepted(slot));
   }
 
   /** The tasks of the mailbox that are not parked, roughly in the order of their delivery. */
@@ -296,11 +334,11 @@ export class ReadyQueues {
     const mailbox = this.state.tasks.mailbox[slot]!;
     const location = this.locations[slot];
     if (this.state.tasks.flags[slot]! & Flag.child) this.children.remove(slot);
-    (location === Location.blocked ? this.blockedCounts : this.counts)[mailbox]!--;
+    (location === Location.blocked || this.isThrottled(slot) ? this.blockedCounts : this.counts)[mailbox]!--;
     if (location === Location.blocked || location === Location.fair) this.locations[slot] = Location.none;
     else this.withdraw(slot, mailbox);
     const next = this.fairTurns.isEmpty ? NONE : this.fairTurns.remove(slot, isDelivered);
-    if (next === NONE) return;
+    if (next === NONE || this.isThrottled(next)) return;
     if (this.locations[next] !== Location.fair) this.withdraw(next, mailbox);
     this.link(next, mailbox);
   }

@@ -149,6 +149,14 @@ export const SIMULATIONS = {
       return (seed, trace) => new ThrottleWorld(seed, trace).run();
     },
   },
+  'key-throttles': {
+    title: 'a broker with a limit for each fairness key, whose workers are slow to stop after an abort',
+    seeds: { short: 5, nightly: 200 },
+    load: async () => {
+      const { ThrottleWorld } = await import('./worlds/throttle-world.ts');
+      return (seed, trace) => new ThrottleWorld(seed, trace, true).run();
+    },
+  },
   outages: {
     title: 'a backlog whose provider is down',
     seeds: { short: 4, nightly: 100 },

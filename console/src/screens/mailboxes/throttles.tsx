@@ -81,7 +81,8 @@ function ThrottleDialog({ mailboxes }: { readonly mailboxes: string }): ReactNod
         <input value={text} required={!removes} onChange={({ target }) => setText(target.value)} />
         <small>
           Up to four, separated by commas: <code>5</code> tasks at a time, <code>60/1m</code> starts a minute,
-          or <code>90000 cost/1m</code>. No limit removes the throttle.
+          or <code>90000 cost/1m</code>. Add <code>per key</code> to limit each fairness key. No limit removes
+          the throttle.
         </small>
       </label>
     </ConfirmDialog>

@@ -56,6 +56,10 @@ function explainWait(task: Task, wait: Wait, now: number): string {
   const limit = maxAttempts && !task.hasSteps ? ` of ${maxAttempts}` : '';
   const attempt = (count: number): string => `${count}${limit}`;
   const position = positionOf(wait);
+  const throttledKey =
+    wait.throttledKey === undefined
+      ? undefined
+      : `${wait.throttledKey ? `fairness key "${wait.throttledKey}"` : 'empty fairness key'} in`;
   switch (wait.cause) {
     case 'turn':
       return `The task is queued in ${mailbox}. ${position}`;
@@ -78,7 +82,7 @@ function explainWait(task: Task, wait: Wait, now: number): string {
     case 'paused':
       return `The mailbox ${mailbox} is paused. ${position}`;
     case 'throttle':
-      return `The mailbox ${mailbox} is throttled: its next task starts ${wait.until ? `in ${until}` : 'when the limit has room'}. ${position}`;
+      return `The ${throttledKey ?? 'mailbox'} ${mailbox} is throttled: its next task starts ${wait.until ? `in ${until}` : 'when the limit has room'}. ${position}`;
     case 'serial-key':
       return wait.blockedBy === undefined
         ? 'The serial key of the task is busy, because the handler of an aborted task may still be running, or a task that you may not read has not ended.'
@@ -96,7 +100,7 @@ function explainWait(task: Task, wait: Wait, now: number): string {
     case 'old-workers':
       return `The task has steps, but the workers of ${mailbox} use an SDK that is too old for its journal. Upgrade them.`;
     case 'step-cost':
-      return `A step of the task waits until a cost limit of ${mailbox} has room for its estimate.`;
+      return `A step of the task waits until a cost limit of ${throttledKey ? `the ${throttledKey} ` : ''}${mailbox} has room for its estimate.`;
     case 'outage':
       return wait.error
         ? `A service is unavailable, so the task is postponed: ${wait.error}`

@@ -311,6 +311,8 @@ export class Dispatcher {
     if ((gate !== undefined || isOffloaded) && !chooser.hasWorker(mailbox, type, tiers))
       return this.awaitWorker(slot, first, mailbox);
     const cost = gate === undefined ? 0 : fieldsOf(state, slot).cost;
+    const verdict = gate?.keys.admit(slot, cost, ready) ?? 'admitted';
+    if (verdict !== 'admitted') return verdict;
     if (gate?.allowsStart(cost, ready.count(state.tasks.mailbox[slot]!), claimantOf(state, slot)) === false)
       return this.nextAt(gate, first) === slot ? 'blocked' : 'overtaken';
     if (isOffloaded && !prefetcher.load(slot)) return 'blocked';

@@ -70,12 +70,14 @@ export class ListenerDelivery {
     const interested = this.interested(listeners, slot, type);
     const cost = gate === undefined ? 0 : fieldsOf(state, slot).cost;
     if (gate !== undefined && interested.length > 0) {
+      const verdict = gate.keys.admit(slot, cost, ready);
+      if (verdict !== 'admitted') return verdict;
       const waiting = ready.count(state.tasks.mailbox[slot]!);
       if (!gate.allowsStart(cost, waiting, claimantOf(state, slot))) return 'blocked';
     }
     if (prefetcher.isOffloaded(slot) && interested.some(isReady) && !prefetcher.load(slot)) return 'blocked';
     if (this.copyToAll(interested, observers, slot, type, now)) {
-      gate?.start(cost);
+      gate?.start(cost, slot, true);
       return 'delivered';
     }
     if (!filtered) return 'blocked';

@@ -1,6 +1,8 @@
 import type { Run } from '../../../core/cost/run.ts';
 import { checkStepCount, withoutSteps, withStep } from '../../../core/cost/step-estimates.ts';
 import type { Clock } from '../../../std/clock.ts';
+import type { KeyLimits } from './key-limits.ts';
+import type { KeyUsage } from './key-usage.ts';
 import type { RunCosts, Shortage } from './run-costs.ts';
 
 /**
@@ -30,11 +32,13 @@ interface Claims {
 export class CostLine {
   private readonly clock: Clock;
   private readonly costs: RunCosts;
-  /** Longest-waiting first. */
+  private readonly keys: KeyLimits;
+  /** Longest-waiting first. A claim that waits for a limit of its fairness key is not in it meanwhile. */
   private readonly line = new Set<Claim>();
   private readonly bySlot = new Map<number, Claims>();
 
-  constructor(clock: Clock, costs: RunCosts) {
+  constructor(clock: Clock, costs: RunCosts, keys: KeyLimits) {
+    this.keys = keys;
     this.clock = clock;
     this.costs = costs;
   }
@@ -87,19 +91,34 @@ export class CostLine {
 
   /** Removes all claims of a task, or of all tasks. The caller changes their runs. */
   clear(slot?: number): void {
-    const claims = slot === undefined ? this.line : this.bySlot.get(slot)?.byStep.values();
-    for (const claim of claims ?? []) this.leave(claim, false);
+    for (const one of slot === undefined ? this.bySlot.keys() : [slot])
+      for (const claim of this.bySlot.get(one)?.byStep.values() ?? []) this.leave(claim, false);
   }
 
   /** Serves the claims that fit. Returns what the next one lacks, if there is one. */
   serve(): Shortage | undefined {
     const { costs, line } = this;
     for (const claim of line) {
+      const key = this.keys.of(claim.slot);
+      if (key?.hasClaims) {
+        this.setAside(claim, key, Infinity);
+        continue;
+      }
       const shortage = costs.claim(claim.slot, granted(costs.get(claim.slot)!, claim.step), line.size);
-      if (shortage) return shortage;
-      this.leave(claim, true);
+      if (!shortage) this.leave(claim, true);
+      else if (key && shortage.meter.limit.isPerKey) this.setAside(claim, key, shortage.ms);
+      else return shortage;
     }
     return undefined;
+  }
+
+  /** Takes a claim out of the line until its key may have room, so that it holds up no other key. */
+  private setAside(claim: Claim, key: KeyUsage, ms: number): void {
+    this.line.delete(claim);
+    key.hasClaims = true;
+    key.block(ms, () => {
+      if (this.bySlot.get(claim.slot)?.byStep.get(claim.step) === claim) this.line.add(claim);
+    });
   }
 
   private enter(claim: Claim): void {

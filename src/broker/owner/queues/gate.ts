@@ -5,17 +5,18 @@ import type { Run } from '../../../core/cost/run.ts';
 import { afterAbort, runOf } from '../../../core/cost/run.ts';
 import { NO_STEPS, withoutSteps } from '../../../core/cost/step-estimates.ts';
 import type { Limit, MailboxLimits } from '../../../core/throttles.ts';
-import { sharedName } from '../../../core/throttles.ts';
 import type { Clock, Timer } from '../../../std/clock.ts';
 import type { StepListener } from './cost-line.ts';
 import { CostLine } from './cost-line.ts';
-import type { MeterOptions } from './meter.ts';
-import { Meter } from './meter.ts';
+import type { KeyLimitsOptions } from './key-limits.ts';
+import { KeyLimits } from './key-limits.ts';
+import type { Meter } from './meter.ts';
+import { findMeter, needOf, replaceMeters, strictest } from './meter.ts';
 import type { RunKey } from './run-costs.ts';
 import { RunCosts } from './run-costs.ts';
 
 /** Options of {@link Gate}. */
-export interface GateOptions extends Pick<MeterOptions, 'report'> {
+export interface GateOptions extends Pick<KeyLimitsOptions, 'report' | 'fairnessOf'> {
   readonly clock: Clock;
   /** Dispatches the gate's mailbox. */
   readonly poll: () => void;
@@ -27,14 +28,17 @@ export class Gate {
   exhausted: Limit | undefined;
   /** Set while the mailbox's handlers report an outage. */
   breaker: CircuitBreaker | undefined;
+  /** A task must pass these limits first. */
+  readonly keys: KeyLimits;
   private readonly options: GateOptions;
-  /** By {@link meterName}, and sorted by it. */
-  private meters = new Map<string, Meter>();
+  private meters: readonly Meter[] = [];
   private readonly runs: RunCosts;
   private readonly line: CostLine;
   /** The running tasks that have no slot, and those of them that want one again, in order of request. */
   private readonly slotless = new Set<RunKey>();
   private readonly resuming = new Set<number>();
+  /** Those that want one, but wait for a limit of their fairness key. */
+  private readonly resumingLater = new Set<number>();
   private isPaused = false;
   /** Times on the monotonic clock. */
   private heldUntil = 0;
@@ -43,24 +47,22 @@ export class Gate {
 
   constructor(options: GateOptions) {
     this.options = options;
-    this.runs = new RunCosts(options.clock);
-    this.line = new CostLine(options.clock, this.runs);
+    this.keys = new KeyLimits({ ...options, poll: () => this.poll() });
+    this.runs = new RunCosts(options.clock, this.keys);
+    this.line = new CostLine(options.clock, this.runs, this.keys);
   }
 
   /** Replaces the limits. Running tasks and the usage of the current period count against the new ones. */
   configure({ paused, limits }: MailboxLimits): void {
-    const meters = new Map<string, Meter>();
-    for (const limit of limits.toSorted((a, b) => (meterName(a) < meterName(b) ? -1 : 1))) {
-      const name = meterName(limit);
-      const meter = meters.get(name) ?? this.meters.get(name) ?? this.createMeter(limit);
-      if (!meters.has(name) || limit.max < meter.limit.max) meter.limit = limit;
-      meters.set(name, meter);
-    }
-    for (const [name, { window, credit }] of this.meters)
-      // Running tasks leave a shared limit with their mailbox. Past starts have used it up.
-      if (!meters.has(name)) credit?.close(window?.used(this.options.clock.elapsed()) ?? 0);
-    this.meters = meters;
-    this.runs.meters = [...meters.values()].filter(({ limit }) => limit.countsCost);
+    const own = strictest(limits.filter(({ isPerKey }) => !isPerKey));
+    this.meters = replaceMeters(this.meters, own, {
+      ...this.options,
+      running: (limit, rank) =>
+        limit.countsCost ? this.runs.held(rank) : this.runs.size - this.slotless.size,
+      poll: () => this.poll(),
+    });
+    this.keys.configure(strictest(limits.filter(({ isPerKey }) => isPerKey)));
+    this.runs.meters = this.meters.filter(({ limit }) => limit.countsCost);
     this.isPaused = paused;
     this.exhausted = undefined;
     this.serveLine();
@@ -81,14 +83,15 @@ export class Gate {
     return Math.max(0, this.heldUntil - this.options.clock.elapsed());
   }
 
-  /** How much this mailbox uses of one of its limits. */
+  /** How much this mailbox uses of one of its limits. For a limit per key, the most that a key uses. */
   usageOf(limit: Limit): number {
+    if (limit.isPerKey) return this.keys.highestUsage(limit);
     const isSpread = ({ limit: { isImplicit, perMs, countsCost } }: Meter): boolean =>
       limit.shared === undefined &&
       isImplicit === true &&
       perMs === limit.perMs &&
       countsCost === limit.countsCost;
-    return (this.meters.get(meterName(limit)) ?? this.meters.values().find(isSpread))?.used() ?? 0;
+    return (findMeter(this.meters, limit) ?? this.meters.find(isSpread))?.used() ?? 0;
   }
 
   /** Whether the gate has no state worth keeping. */
@@ -99,7 +102,7 @@ export class Gate {
 
   /** Whether anything counts against its limits. */
   get hasUsage(): boolean {
-    return this.meters.values().some((meter) => meter.used() !== 0);
+    return this.meters.some((meter) => meter.used() !== 0) || this.keys.hasUsage;
   }
 
   /** Lets no task start for at least this long, and returns the milliseconds until all holds have ended. */
@@ -113,7 +116,7 @@ export class Gate {
 
   /** Milliseconds until a task with this cost may start; `Infinity` if that depends on other tasks or on a pause. */
   wait(cost: number, claimant = ANY_ROOT): number {
-    const isWaiting = this.meters.values().some(({ credit }) => credit?.isWaiting);
+    const isWaiting = this.meters.some(({ credit }) => credit?.isWaiting);
     return isWaiting ? Infinity : this.localWait(cost, claimant);
   }
 
@@ -126,7 +129,7 @@ export class Gate {
     const ms = this.localWait(cost, claimant);
     if (ms > 0) this.wakeIn(ms);
     const isAllowed =
-      ms === 0 && this.meters.values().every((meter) => meter.request(needOf(meter, cost), tasks, claimant));
+      ms === 0 && this.meters.every((meter) => meter.request(needOf(meter, cost), tasks, claimant));
     if (claimant.rank === Rank.root)
       this.exhausted = isAllowed ? undefined : (this.limitAgainstRoot(cost) ?? this.exhausted);
     return isAllowed;
@@ -134,26 +137,25 @@ export class Gate {
 
   /** Whether a task waits for the first response about a shared limit, which usually takes one round trip. */
   get awaitsGrant(): boolean {
-    return this.meters.values().some(({ credit }) => credit?.awaitsResponse);
+    return this.meters.some(({ credit }) => credit?.awaitsResponse) || this.keys.awaitsGrant;
   }
 
-  /** Counts a delivery. With a slot, the task runs until {@link ended}. */
-  start(cost: number, slot?: number): void {
+  /** Counts a delivery. Unless a listener has consumed the task, it runs until {@link ended}. */
+  start(cost: number, slot: number, isConsumed = false): void {
     const now = this.options.clock.elapsed();
     this.breaker?.started(now);
-    for (const { limit, window, credit } of this.meters.values()) {
-      const amount = limit.countsCost ? cost : 1;
-      window?.add(amount, now);
-      credit?.spend(amount);
-    }
-    const isCharged = this.runs.meters.some(({ window }) => window);
-    if (slot !== undefined) this.runs.add(slot, runOf(cost), isCharged ? now : undefined);
+    for (const meter of this.meters) meter.start(cost);
+    this.keys.start(slot, cost, !isConsumed);
+    if (isConsumed) return;
+    const isCharged = this.runs.metersOf(slot).some(({ window }) => window);
+    this.runs.add(slot, runOf(cost), isCharged ? now : undefined);
   }
 
   // Running tasks
 
   /** Counts a task or a handler that has started earlier, unless it counts already. */
   addRunning(task: RunKey, run: Run): void {
+    if (typeof task === 'number') this.keys.addRunning(task, !this.slotless.has(task));
     if (this.runs.get(task)) return;
     this.runs.add(task, run);
     this.runningChanged();
@@ -163,8 +165,10 @@ export class Gate {
   releaseSlot(slot: number): void {
     const run = this.runs.get(slot);
     this.resuming.delete(slot);
+    this.resumingLater.delete(slot);
     if (!run || this.slotless.has(slot)) return;
     this.slotless.add(slot);
+    this.keys.changeSlots(slot, -1);
     this.runningChanged();
     this.line.withdraw(slot);
     this.change(slot, { ...run, awaitsChildren: true });
@@ -172,7 +176,7 @@ export class Gate {
 
   /** Whether a running task has its slot and its cost again. If not, it gets them before any new task. */
   acquireSlot(slot: number): boolean {
-    if (this.slotless.has(slot)) this.resuming.add(slot);
+    if (this.slotless.has(slot) && !this.resumingLater.has(slot)) this.resuming.add(slot);
     this.serveRunning();
     return !this.slotless.has(slot) && !this.runs.get(slot)?.awaitsChildren;
   }
@@ -184,6 +188,8 @@ export class Gate {
 
   /** See {@link CostLine.reserve}. If the step has to wait, call {@link serveLine}. */
   reserve(slot: number, step: string, estimate: number, left: StepListener): boolean {
+    // The task may give up its estimate.
+    this.keys.of(slot)?.changed();
     return this.line.reserve(slot, step, estimate, left);
   }
 
@@ -223,6 +229,7 @@ export class Gate {
     this.forget(slot);
     this.runs.set(slot, afterAbort(run));
     this.runs.rename(slot, key);
+    this.keys.rename(slot, key);
     this.runningChanged();
   }
 
@@ -233,6 +240,7 @@ export class Gate {
     if (typeof task === 'number') this.forget(task);
     if (run.steps.size > 0) this.runs.set(task, { ...afterAbort(run), steps: NO_STEPS });
     this.runs.delete(task);
+    this.keys.ended(task);
     this.runningChanged();
     this.serveLine();
   }
@@ -241,17 +249,20 @@ export class Gate {
   close(): void {
     this.timer?.cancel();
     this.line.clear();
-    for (const meter of this.meters.values()) meter.credit?.close(meter.used());
+    this.keys.close();
+    for (const meter of this.meters) meter.credit?.close(meter.used());
   }
 
   private change(task: RunKey, run: Run): void {
     this.runs.set(task, run);
+    this.keys.of(task)?.changed();
     this.serveLine();
   }
 
   private forget(slot: number): void {
-    this.slotless.delete(slot);
+    if (this.slotless.delete(slot)) this.keys.changeSlots(slot, 1);
     this.resuming.delete(slot);
+    this.resumingLater.delete(slot);
     this.line.clear(slot);
   }
 
@@ -263,14 +274,21 @@ export class Gate {
   /** A handler gets its slot before it waits for cost. In the other order, it could block the steps of the slots' holders. */
   private grantSlots(): void {
     if (this.resuming.size === 0) return;
-    const meters = [...this.meters.values()].filter(({ limit }) => limit.perMs === 0 && !limit.countsCost);
-    const hasSlot = (meter: Meter): boolean =>
-      meter.used() < meter.limit.max && meter.request(1, this.resuming.size, ANY_ROOT);
+    const meters = this.meters.filter(countsSlots);
     for (const slot of this.resuming) {
-      if (!meters.every(hasSlot)) return;
-      for (const { credit } of meters) credit?.spend(1);
+      const key = this.keys.of(slot);
+      const keyMeters = key?.meters.filter(countsSlots) ?? [];
+      if (key && !keyMeters.every((meter) => hasSlot(meter, 1))) {
+        this.resuming.delete(slot);
+        this.resumingLater.add(slot);
+        key.block(Infinity, () => this.resumingLater.delete(slot) && this.resuming.add(slot));
+        continue;
+      }
+      if (!meters.every((meter) => hasSlot(meter, this.resuming.size))) return;
+      for (const { credit } of [...keyMeters, ...meters]) credit?.spend(1);
       this.resuming.delete(slot);
       this.slotless.delete(slot);
+      this.keys.changeSlots(slot, 1);
       this.line.resume(slot);
     }
   }
@@ -279,7 +297,7 @@ export class Gate {
   private localWait(cost: number, { rank }: Claimant): number {
     if (this.isPaused || this.resuming.size > 0 || !this.line.isEmpty) return Infinity;
     let ms = Math.max(this.heldMs, this.breaker?.wait(this.options.clock.elapsed()) ?? 0);
-    for (const meter of this.meters.values()) ms = Math.max(ms, meter.wait(needOf(meter, cost), rank));
+    for (const meter of this.meters) ms = Math.max(ms, meter.wait(needOf(meter, cost), rank));
     return ms;
   }
 
@@ -292,7 +310,7 @@ export class Gate {
   }
 
   private runningChanged(): void {
-    for (const { window, credit } of this.meters.values()) if (!window) credit?.changed();
+    for (const { window, credit } of this.meters) if (!window) credit?.changed();
   }
 
   private poll(): void {
@@ -310,31 +328,13 @@ export class Gate {
       this.poll();
     });
   }
-
-  /** A new rate limit starts with the usage of the longest one that counts the same. */
-  private createMeter(limit: Limit): Meter {
-    const [longest] = [...this.meters.values()]
-      .filter((meter) => meter.limit.countsCost === limit.countsCost)
-      .sort((a, b) => b.limit.perMs - a.limit.perMs);
-    return new Meter(limit, {
-      ...this.options,
-      running: (rank) => (limit.countsCost ? this.runs.held(rank) : this.runs.size - this.slotless.size),
-      poll: () => this.poll(),
-      former: longest?.window,
-    });
-  }
 }
 
-/** How much of a limit must be free for a task. A task without an estimate must not start when the limit is used up. */
-function needOf({ limit }: Meter, cost: number): number {
-  return limit.countsCost ? Math.max(cost, 1) : 1;
+function countsSlots({ limit }: Meter): boolean {
+  return limit.perMs === 0 && !limit.countsCost;
 }
 
-/**
- * Limits with the same name count the same, so only the lowest matters. All mailboxes request credit in the order of
- * these names, so they can't wait for each other's. Rate limits come first, so that no slot is idle for a whole period.
- */
-function meterName(limit: Limit): string {
-  if (limit.shared === undefined) return `own ${limit.countsCost}/${limit.perMs}`;
-  return `shared ${limit.perMs > 0 ? 1 : 2} ${sharedName(limit)}`;
+/** Whether the limit has a free slot. If it is shared, asks for `count` slots. */
+function hasSlot(meter: Meter, count: number): boolean {
+  return meter.used() < meter.limit.max && meter.request(1, count, ANY_ROOT);
 }

@@ -157,6 +157,7 @@ export class QueueGroup implements Lifecycle {
   housekeep(): void {
     this.partitions.repayAll();
     this.outages.prune();
+    this.throttling.prune();
   }
 
   stop(): void {

@@ -14,6 +14,11 @@ export interface Shortage {
   readonly ms: number;
 }
 
+/** Finds the limits of a run's fairness key. */
+interface RunKeys {
+  of(run: RunKey): { readonly meters: readonly Meter[] } | undefined;
+}
+
 interface Entry {
   run: Run;
   holding: Holding;
@@ -25,12 +30,14 @@ export class RunCosts {
   /** The limits that count cost, in the order in which they request credit. */
   meters: readonly Meter[] = [];
   private readonly clock: Clock;
+  private readonly keys: RunKeys;
   private readonly entries = new Map<RunKey, Entry>();
   private total = 0;
   private active = 0;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, keys: RunKeys) {
     this.clock = clock;
+    this.keys = keys;
   }
 
   /** The number of runs. */
@@ -40,6 +47,12 @@ export class RunCosts {
 
   get(key: RunKey): Run | undefined {
     return this.entries.get(key)?.run;
+  }
+
+  /** The limits on cost that apply to a run: those of its fairness key, and then those of the mailbox. */
+  metersOf(key: RunKey): readonly Meter[] {
+    const own = this.keys.of(key)?.meters.filter(({ limit }) => limit.countsCost);
+    return own ? own.concat(this.meters) : this.meters;
   }
 
   /** What the runs hold of a limit without a period, as a claimant of this rank sees it. */
@@ -78,7 +91,7 @@ export class RunCosts {
     const isRunningChanged = holding.total !== entry.holding.total || holding.active !== entry.holding.active;
     entry.run = run;
     this.hold(entry, holding);
-    for (const { window, credit } of this.meters) {
+    for (const { window, credit } of this.metersOf(key)) {
       if (added > 0) window?.add(added, now);
       for (const { amount, at } of refunds) window?.refund(amount, at);
       if (window ? added > 0 || refunds.length > 0 : isRunningChanged) credit?.changed();
@@ -90,7 +103,7 @@ export class RunCosts {
     const { holding, charges } = this.entries.get(key)!;
     const next = holdingOf(run);
     const ageMs = this.clock.elapsed() - charges.since;
-    return this.meters.every(
+    return this.metersOf(key).every(
       (meter) => needOf(meter, holding, next) <= 0 && (!meter.window || ageMs < meter.limit.perMs),
     );
   }
@@ -99,7 +112,7 @@ export class RunCosts {
   claim(key: RunKey, run: Run, count: number): Shortage | undefined {
     const { holding } = this.entries.get(key)!;
     const next = holdingOf(run);
-    const needs = this.meters
+    const needs = this.metersOf(key)
       .map((meter) => ({ meter, amount: needOf(meter, holding, next) }))
       .filter(({ amount }) => amount > 0);
     for (const { meter, amount } of needs) {

@@ -1,6 +1,7 @@
 import type { CircuitBreaker } from '../../../core/circuit-breaker.ts';
 import type { Run } from '../../../core/cost/run.ts';
 import { runOf } from '../../../core/cost/run.ts';
+import { namespaceOf } from '../../../core/namespace.ts';
 import type { Layout } from '../../../core/placement/pools.ts';
 import { withoutPartition } from '../../../core/placement/rules.ts';
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
@@ -18,7 +19,7 @@ import { leaseKey } from './aborted-leases.ts';
 import { Gate } from './gate.ts';
 import type { LeaseTable } from './lease-table.ts';
 import type { Amounts } from './shared-credit.ts';
-import { fieldsOf } from '../base/task-fields.ts';
+import { fieldsOf, keysOf } from '../base/task-fields.ts';
 
 /** At this many gates, the idle gates of deleted mailboxes are removed; then again each time the number has doubled. */
 const MIN_PRUNE_SIZE = 1000;
@@ -213,6 +214,11 @@ export class Throttling {
     });
   }
 
+  /** Forgets the fairness keys that use nothing of their limits. Call periodically. */
+  prune(): void {
+    for (const gate of this.gates.values()) gate.keys.prune();
+  }
+
   /** Stops all timers, and sends the last reports. No task may start afterwards. */
   close(): void {
     for (const timer of this.holdTimers.values()) timer.cancel();
@@ -271,6 +277,7 @@ export class Throttling {
     const gate = new Gate({
       clock,
       poll: () => this.poll(name),
+      fairnessOf: (slot) => keysOf(state, slot),
       report: (limit, amounts, done) => this.report(name, limit, amounts, done),
     });
     gate.configure(limits);
@@ -299,6 +306,12 @@ export class Throttling {
     const { max, perMs } = limit;
     // A new owner knows the running tasks, so its report replaces that of the former owner. It does not know past starts.
     const member = `${shard}/${perMs === 0 ? '' : epoch}/${mailbox}`;
-    reportUsage(sharedName(limit), { member, epoch, number: ++this.reports, max, perMs, ...amounts }, done);
+    // All namespaces share a configured limit, but each has its own keys.
+    const key = limit.key === undefined ? '' : `/${namespaceOf(mailbox)}/${limit.key}`;
+    reportUsage(
+      sharedName(limit) + key,
+      { member, epoch, number: ++this.reports, max, perMs, ...amounts },
+      done,
+    );
   }
 }

@@ -56,7 +56,12 @@ export async function addSharedUsage(
   const throttles = broker.throttles();
   const entries = views.flatMap(({ mailbox, usage }) =>
     (throttles.of(mailbox)?.limits ?? []).flatMap((limit) => {
-      if (limit.shared === undefined || (limit.namespace ?? DEFAULT_NAMESPACE) !== namespace) return [];
+      if (
+        limit.shared === undefined ||
+        limit.isPerKey ||
+        (limit.namespace ?? DEFAULT_NAMESPACE) !== namespace
+      )
+        return [];
       const entry = usage.find((one) => one.limit === formatLimit(limit));
       return entry ? [{ name: sharedName(limit), entry }] : [];
     }),

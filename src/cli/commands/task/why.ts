@@ -62,6 +62,7 @@ export function waitView(wait: TaskWait): object {
       ? { heldSince: time(Number(heldSinceMs)), holderGone }
       : { ahead, workers, willing, credit }),
     ...(wait.blockedBy === '' ? {} : { blockedBy: wait.blockedBy }),
+    ...(wait.throttledKey === undefined ? {} : { throttledKey: wait.throttledKey }),
     ...(wait.setAside.length === 0 ? {} : { setAside: wait.setAside }),
     ...(wait.avoided === 0 ? {} : { avoided: wait.avoided }),
     ...(wait.avoidedUntilMs > 0n ? { avoidedUntil: time(Number(wait.avoidedUntilMs)) } : {}),
@@ -146,7 +147,7 @@ function explainWait(info: TaskInfo, wait: TaskWait, now: number): string {
         wait.untilMs > 0n
           ? `the next task starts in ${until}`
           : 'a running task must end first, or a shared limit must have room';
-      return `${mailbox} is throttled: ${next}; ${position}. agenthub mailboxes shows its limits`;
+      return `${throttledName(wait)} is throttled: ${next}; ${position}. agenthub mailboxes shows its limits`;
     }
     case WaitCause.SERIAL_KEY:
       return explainBusyKey(info, wait);
@@ -175,7 +176,7 @@ function explainWait(info: TaskInfo, wait: TaskWait, now: number): string {
     case WaitCause.OLD_WORKERS:
       return `it has steps, but the workers of ${mailbox} that accept it use an SDK that is too old for its journal: upgrade them; agenthub agents lists the connected agents`;
     case WaitCause.STEP_COST:
-      return `${info.executor || 'a worker'} holds it, and one of its steps waits until a cost limit of ${mailbox} has room for its estimate. agenthub mailboxes shows the limits`;
+      return `${info.executor || 'a worker'} holds it, and one of its steps waits until a cost limit of ${throttledName(wait)} has room for its estimate. agenthub mailboxes shows the limits`;
     case WaitCause.OUTAGE:
       return wait.error === ''
         ? `other tasks of ${mailbox} have found a service unavailable, so few tasks start until it works again; ${position}`
@@ -242,4 +243,10 @@ function explainOutcome(info: TaskInfo, now: number): string {
     default:
       return `it is ${state}`;
   }
+}
+
+/** The mailbox or the fairness key that has reached its limit. */
+function throttledName({ mailbox, throttledKey }: TaskWait): string {
+  if (throttledKey === undefined) return mailbox;
+  return `${throttledKey === '' ? 'the empty fairness key' : `the fairness key ${JSON.stringify(throttledKey)}`} in ${mailbox}`;
 }

@@ -16,6 +16,7 @@ export function addThrottleSet(throttle: Command, cli: Cli): void {
     .examples(
       ['agenthub throttle set type:crawl 60/1m', 'at most 60 starts in any minute'],
       ["agenthub throttle set 'type:gpt-*' 5 1000/1h", 'two limits for each such capability'],
+      ["agenthub throttle set type:ocr '5 per key'", '5 at a time for each fairness key'],
       ["agenthub throttle set 'type:gpt-*' '90000 cost/1m shared openai'", 'one limit for all of them'],
       ['agenthub throttle set billing=1', 'as in delivery.throttles'],
     )

@@ -24,6 +24,10 @@ export const waitSchema = z.object({
     .optional()
     .describe('The task is not delivered before this time. For the cause `input`: the timeout.'),
   blockedBy: z.string().optional().describe('The id of the task that has its serial key.'),
+  throttledKey: z
+    .string()
+    .optional()
+    .describe('Its fairness key, if that has reached a limit per key. Empty for the tasks without a key.'),
   ahead: z
     .int()
     .optional()
@@ -82,6 +86,7 @@ export function waitDocument(wait: TaskWait): z.infer<typeof waitSchema> {
     cause: causeName(cause),
     until: timeOf(untilMs),
     blockedBy: blockedBy || undefined,
+    throttledKey: wait.throttledKey,
     ahead: ahead || undefined,
     ...(OUTSIDE_QUEUE.has(cause) ? {} : { workers, willing }),
     setAside: wait.setAside.length > 0 ? wait.setAside : undefined,

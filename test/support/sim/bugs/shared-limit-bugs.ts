@@ -1,4 +1,6 @@
 import { Gate } from '../../../../src/broker/owner/queues/gate.ts';
+import { KeyLimits } from '../../../../src/broker/owner/queues/key-limits.ts';
+import { KeyUsage } from '../../../../src/broker/owner/queues/key-usage.ts';
 import { CostWriter } from '../../../../src/broker/owner/trees/cost-writer.ts';
 import { withoutPartition } from '../../../../src/core/placement/rules.ts';
 import type { LedgerChange } from '../../../../src/core/shard/tree-ledger.ts';
@@ -16,6 +18,18 @@ export const SHARED_LIMIT_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'shared-overload',
     hint: 1,
     symptom: /timed out waiting until all is done/,
+  },
+  'a fairness key stays out of the round after its task has ended': {
+    plant: () => replace(KeyUsage, 'changed', () => {}),
+    simulation: 'key-throttles',
+    hint: 1,
+    symptom: /although the throttle has a free slot/,
+  },
+  'a limit per key counts no task': {
+    plant: () => replace(KeyLimits, 'start', () => {}),
+    simulation: 'key-throttles',
+    hint: 1,
+    symptom: /handlers run, and the throttle allows/,
   },
   'the unused part of an estimate is never returned': {
     plant: () => replace(Gate, 'correct', () => {}),

@@ -1,3 +1,4 @@
+import { keysOf } from '../../../../src/broker/owner/base/task-fields.ts';
 import { Throttles } from '../../../../src/core/throttles.ts';
 import type { SeededRandom } from '../../random.ts';
 import { taskFields } from '../../tasks.ts';
@@ -18,6 +19,8 @@ interface Plan {
   readonly throttles: Throttles;
   /** The throttle's limit of running tasks. */
   readonly limit: number;
+  /** The fairness keys, each of which has that limit; only '' if the limit is not per key. */
+  readonly keys: readonly string[];
   readonly workers: number;
   readonly tasks: number;
   /** The longest time that a handler takes, in milliseconds. It ignores aborts. */
@@ -26,12 +29,13 @@ interface Plan {
   readonly hangs: number;
 }
 
-function draw(random: SeededRandom): Plan {
+function draw(random: SeededRandom, isPerKey: boolean): Plan {
   const limit = 1 + random.below(3);
   return {
     shards: 1,
-    throttles: new Throttles([{ mailboxes: MAILBOX, max: limit, perMs: 0 }]),
+    throttles: new Throttles([{ mailboxes: MAILBOX, max: limit, perMs: 0, ...(isPerKey && { isPerKey }) }]),
     limit,
+    keys: isPerKey ? ['', 'a', 'b'] : [''],
     workers: 1 + random.below(3),
     tasks: 10 + random.below(20),
     workMs: 500 + random.below(5000),
@@ -42,6 +46,7 @@ function draw(random: SeededRandom): Plan {
 /** A handler that has started and not returned. */
 interface Handler {
   readonly id: string;
+  readonly key: string;
   abortedAt: number;
 }
 
@@ -56,7 +61,7 @@ class UninterruptibleWorker extends SimClient {
 
   protected override work(lease: string, { delivered }: Job): void {
     const { clock, random, plan, handlers } = this.throttled;
-    this.throttled.start(lease, delivered.task!.id);
+    this.throttled.start(lease, delivered.task!.id, delivered.task!.fairnessKey);
     clock.after(random.float() * plan.workMs, () => {
       const isAborted = !this.held.has(lease);
       if (isAborted && random.chance(plan.hangs)) return;
@@ -82,8 +87,8 @@ export class ThrottleWorld extends WorkerWorld<Plan> {
   private starts = 0;
   private failure: InvariantViolation | undefined;
 
-  constructor(seed: number, trace?: (line: string) => void) {
-    super(seed, draw, trace);
+  constructor(seed: number, trace?: (line: string) => void, isPerKey = false) {
+    super(seed, (random) => draw(random, isPerKey), trace);
   }
 
   /** @throws InvariantViolation */
@@ -105,7 +110,8 @@ export class ThrottleWorld extends WorkerWorld<Plan> {
     for (let index = 0; index < plan.tasks; index++) {
       const id = `t${index}`;
       const maxRunMs = random.chance(0.3) ? 1 + random.below(plan.workMs) : 0;
-      this.submit(taskFields({ id, to: MAILBOX, payload: id, maxRunMs }));
+      const fairnessKey = plan.keys[index % plan.keys.length]!;
+      this.submit(taskFields({ id, to: MAILBOX, payload: id, maxRunMs, fairnessKey }));
     }
     const end = clock.now() + DAY_MS / 24;
     let wasUnused = false;
@@ -116,7 +122,9 @@ export class ThrottleWorld extends WorkerWorld<Plan> {
       clock.advance(LAG_MS);
       const broken = this.failure ?? this.ledger.violation;
       if (broken) throw broken;
-      const isUnused = this.hasReadyTask() && this.running(ABORT_GRACE_MS + LAG_MS) < plan.limit;
+      const isUnused = plan.keys.some(
+        (key) => this.hasReadyTask(key) && this.running(key, ABORT_GRACE_MS + LAG_MS) < plan.limit,
+      );
       if (isUnused && wasUnused && this.starts === starts)
         throw new InvariantViolation('a task waits, although the throttle has a free slot');
       wasUnused = isUnused;
@@ -124,25 +132,28 @@ export class ThrottleWorld extends WorkerWorld<Plan> {
   }
 
   /** Counts a handler that starts. */
-  start(lease: string, id: string): void {
+  start(lease: string, id: string, key: string): void {
     this.starts++;
-    this.handlers.set(lease, { id, abortedAt: Infinity });
-    const running = this.running(ABORT_GRACE_MS - LAG_MS);
+    this.handlers.set(lease, { id, key, abortedAt: Infinity });
+    const running = this.running(key, ABORT_GRACE_MS - LAG_MS);
     if (running > this.plan.limit)
       this.failure ??= new InvariantViolation(
         `${running} handlers run, and the throttle allows ${this.plan.limit}`,
       );
   }
 
-  /** Number of handlers that run, without those that were aborted more than `graceMs` ago. */
-  private running(graceMs: number): number {
+  /** Number of the key's handlers that run, without those that were aborted more than `graceMs` ago. */
+  private running(key: string, graceMs: number): number {
     const now = this.clock.now();
-    return [...this.handlers.values()].filter(({ abortedAt }) => now - abortedAt < graceMs).length;
+    return [...this.handlers.values()].filter((one) => one.key === key && now - one.abortedAt < graceMs)
+      .length;
   }
 
-  private hasReadyTask(): boolean {
+  private hasReadyTask(key: string): boolean {
     const { state, queues } = this.process.broker!.servedHere(MAILBOX);
-    return [...state.tasks.slots()].some((slot) => queues.ready.has(slot));
+    return [...state.tasks.slots()].some(
+      (slot) => queues.ready.has(slot) && keysOf(state, slot).fairnessKey === key,
+    );
   }
 
   private cancelOne(): void {

@@ -34,6 +34,14 @@ describe('changes of pauses and throttles', () => {
     ]);
   });
 
+  test('throttles never prevent a pause', () => {
+    let controls = NONE;
+    for (let index = 0; index < MAX_PER_NAMESPACE; index++)
+      controls = withLimits(controls, '', `a${index}`, ['1']);
+    expect(() => withLimits(controls, '', 'more', ['1'])).toThrow(/at most 250 throttles.*per key/);
+    expect(withPause(controls, '', 'a', true).get('')!.paused).toEqual(['a']);
+  });
+
   test('full namespaces do not prevent a pause in the default namespace', () => {
     const controls = full(
       ...Array.from({ length: MAX_IN_NAMESPACES / MAX_PER_NAMESPACE }, (_, at) => `n${at}`),

@@ -149,6 +149,7 @@ export type LimitUsage = Message<"agenthub.v1.LimitUsage"> & {
 
   /**
    * For a shared limit, what all its mailboxes use or have reserved. May exceed `max`, for example after it was lowered.
+   * For a limit per key, the most that a key uses in one partition.
    *
    * @generated from field: uint64 used = 2;
    */

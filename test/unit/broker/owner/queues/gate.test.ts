@@ -6,11 +6,14 @@ import { VirtualClock } from '../../../../support/clock.ts';
 
 const CHILD = { rank: Rank.child, priority: 0 };
 
+/** The tasks in the slots 0 to 9 have one key, those in 10 to 19 the next, and so on. */
+const fairnessOf = (slot: number) => ({ fairnessKey: `k${Math.floor(slot / 10)}`, fairnessWeight: 1 });
+
 function gateWith(...limits: string[]) {
   const clock = new VirtualClock();
   const polls: number[] = [];
   const since = clock.elapsed();
-  const gate = new Gate({ clock, poll: () => polls.push(clock.elapsed() - since), report() {} });
+  const gate = new Gate({ clock, poll: () => polls.push(clock.elapsed() - since), report() {}, fairnessOf });
   const configure = (...texts: string[]): void =>
     gate.configure({ paused: false, limits: texts.map((text) => parseLimit(text)!) });
   configure(...limits);
@@ -198,4 +201,41 @@ test.each([
   if (reported !== undefined) gate.report(0, reported);
   gate.releaseSlot(0);
   expect([used(), gate.acquireSlot(0), used()]).toEqual([held, true, 500]);
+});
+
+test("a step that waits for its key's cost holds up only later steps of that key", () => {
+  const { clock, gate, reserve } = gateWith('100 cost/1s per key');
+  for (const slot of [0, 1, 2, 10]) gate.start(0, slot);
+  expect([reserve(0, 'a', 70), reserve(1, 'a', 70), reserve(2, 'a', 10)]).toEqual([true, false, false]);
+  expect([reserve(10, 'a', 100), gate.allowsStart(0, 1)]).toEqual([true, true]);
+  gate.report(0, 20);
+  gate.endSteps(0, ['a']);
+  clock.advance(0);
+  expect([gate.waitsForCost(1), gate.waitsForCost(2), reserve(0, 'b', 1)]).toEqual([false, false, false]);
+  clock.advance(1000);
+  expect(gate.waitsForCost(0)).toBe(false);
+});
+
+test('a step needs room in the limits of both its key and its mailbox, and holds neither while it waits', () => {
+  const { clock, gate, reserve, used } = gateWith('100 cost/1s per key', '150 cost');
+  for (const slot of [0, 10, 20]) gate.start(0, slot);
+  expect([reserve(0, 'a', 100), reserve(0, 'b', 50), reserve(10, 'a', 50)]).toEqual([true, false, true]);
+  expect([reserve(20, 'a', 1), used()]).toEqual([false, 100]);
+  gate.ended(10);
+  clock.advance(0);
+  expect([gate.waitsForCost(0), gate.waitsForCost(20)]).toEqual([true, false]);
+});
+
+test("a waiting parent leaves its key's slot to its child, and gets it back before a new task", () => {
+  const { clock, gate } = gateWith('1 per key');
+  const admit = (slot: number) => gate.keys.admit(slot, 0, { throttle: () => () => {} });
+  gate.start(0, 0);
+  gate.releaseSlot(0);
+  expect(admit(1)).toBe('admitted');
+  gate.start(0, 1);
+  expect([gate.acquireSlot(0), admit(10), gate.allowsStart(0, 1)]).toEqual([false, 'admitted', true]);
+  gate.ended(1);
+  expect(admit(2)).toBe('parked');
+  clock.advance(0);
+  expect([admit(2), gate.acquireSlot(0)]).toEqual(['parked', true]);
 });

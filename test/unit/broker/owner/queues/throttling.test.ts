@@ -1,121 +1,17 @@
 import { expect, test } from '@jest/globals';
 import { GOODBYE } from '../../../../../src/core/requeue-cause.ts';
 import { AbortedLeases } from '../../../../../src/broker/owner/queues/aborted-leases.ts';
-import type { ConsumerSpec, Sink } from '../../../../../src/broker/owner/queues/consumer.ts';
 import type { LeaseTable } from '../../../../../src/broker/owner/queues/lease-table.ts';
-import { Owner } from '../../../../../src/broker/owner/owner.ts';
 import { Throttling } from '../../../../../src/broker/owner/queues/throttling.ts';
-import { ShardLoad } from '../../../../../src/broker/scans/shard-load.ts';
-import { waitOf } from '../../../../../src/broker/tasks/wait-reason.ts';
-import { demandOf } from '../../../../../src/core/demand.ts';
 import { ShardMap } from '../../../../../src/core/placement/shard-map.ts';
 import { ShardState } from '../../../../../src/core/shard/state.ts';
-import type { Limit } from '../../../../../src/core/throttles.ts';
 import { Throttles } from '../../../../../src/core/throttles.ts';
-import { MemoryLog } from '../../../../../src/log/memory.ts';
 import { WaitCause } from '../../../../../src/wire/gen/agenthub/v1/broker_pb.ts';
-import type { Delivery } from '../../../../../src/wire/native/frames/delivery.ts';
-import type { LeaseId } from '../../../../../src/wire/native/frames/lease.ts';
-import type { TaskFields } from '../../../../../src/wire/native/tasks/task.ts';
 import { VirtualClock } from '../../../../support/clock.ts';
-import { ownerOptions } from '../../../../support/fixtures/owner.ts';
-import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
-
-const SESSION = '000000000000000a';
-
-/** A shard with twenty tasks for the capability `ask`, and a worker that accepts every task. */
-class Shard {
-  throttles = Throttles.none;
-  readonly clock = new VirtualClock();
-  readonly running: LeaseId[] = [];
-  owner: Owner;
-  private readonly log = new MemoryLog({ clock: this.clock, shards: 1 });
-
-  constructor(...written: Limit[]) {
-    this.throttle(...written);
-    const tasks = Array.from({ length: 20 }, (_, index) => taskBytes({ id: `${index}`, to: 'type:ask' }));
-    const bytes = taskRecord(this.clock.now(), ...tasks);
-    this.log.append(0, { subject: 'tasks', bytes, id: '' }, () => {});
-    this.owner = this.begin();
-  }
-
-  throttle(...written: Limit[]): void {
-    this.throttles = new Throttles(written.map((one) => ({ mailboxes: 'type:ask', ...one })));
-  }
-
-  publish(...tasks: Partial<TaskFields>[]): void {
-    const bytes = taskRecord(
-      this.clock.now(),
-      ...tasks.map((task) => taskBytes({ to: 'type:ask', ...task })),
-    );
-    this.log.append(0, { subject: 'tasks', bytes, id: '' }, () => {});
-    this.clock.advance(10);
-  }
-
-  /** Starts a new owner, which does not deliver yet. */
-  takeOver(): Owner {
-    const { clock, log } = this;
-    const throttles = (): Throttles => this.throttles;
-    const owner = new Owner(ownerOptions({ clock, log, throttles, recoveryGraceUntil: () => clock.now() }));
-    owner.follow(() => owner.begin(0, () => {}));
-    clock.advance(10);
-    return owner;
-  }
-
-  /** Starts a new owner. The worker reports its leases and attaches again. */
-  begin(spec = this.worker()): Owner {
-    const owner = this.takeOver();
-    owner.reconcile(spec.sink, [...this.running], 'all');
-    owner.attach('type:ask', spec);
-    owner.deliver();
-    this.clock.advance(0);
-    this.owner = owner;
-    return owner;
-  }
-
-  /** Completes the oldest running task. */
-  complete(): void {
-    const { owner, clock } = this;
-    const slot = owner.queues.leaseTable.slotOfLive(this.running.shift()!);
-    owner.tasks.transitions.succeed(slot, 'ann', undefined, clock.now());
-    owner.settled(() => {});
-    clock.advance(0);
-  }
-
-  demand(owner = this.owner): number {
-    return demandOf([new ShardLoad(owner).forDemand(owner.state.mailboxes.find('type:ask'), this.throttles)]);
-  }
-
-  /** The wait reason of the last task. */
-  waitReason(): { readonly cause?: WaitCause; readonly untilMs?: bigint } | undefined {
-    return waitOf(this.owner, 19, this.clock.now());
-  }
-
-  worker(session = SESSION, window = 100): ConsumerSpec {
-    const sink = {
-      id: session,
-      ready: () => true,
-      deliver: ({ lease }: Delivery) => this.running.push({ ...lease! }),
-      leaseKept() {},
-      leaseEnded() {},
-    } as unknown as Sink;
-    const none = new Set<string>();
-    return {
-      sink,
-      number: 1,
-      agent: 'ann',
-      listener: false,
-      window,
-      maxWindow: 100,
-      attachedAt: 0,
-      types: none,
-      taskIds: none,
-    };
-  }
-}
+import { SESSION, ThrottledShard } from '../../../../support/fixtures/throttled-shard.ts';
 
 test('a concurrency limit is never exceeded, and a task starts when another ends', () => {
-  const shard = new Shard({ max: 3, perMs: 0 });
+  const shard = new ThrottledShard({ max: 3, perMs: 0 });
   expect(shard.running).toHaveLength(3);
   expect(shard.waitReason()).toMatchObject({ cause: WaitCause.THROTTLE });
   for (let ended = 0; ended < 17; ended++) {
@@ -127,20 +23,20 @@ test('a concurrency limit is never exceeded, and a task starts when another ends
 });
 
 test('the demand counts running tasks whose leases are not in the log yet', () => {
-  const shard = new Shard();
+  const shard = new ThrottledShard();
   expect(Math.max(...shard.owner.state.mailboxes.leased)).toBe(0);
   expect(shard.demand()).toBe(20);
 });
 
 test('the demand stays within a concurrency limit during a takeover', () => {
-  const shard = new Shard({ max: 3, perMs: 0 });
+  const shard = new ThrottledShard({ max: 3, perMs: 0 });
   shard.clock.advance(100);
   shard.owner.stop();
   expect(shard.demand(shard.takeOver())).toBe(3);
 });
 
 test('the demand of a mailbox without workers rises when the period of its rate limit has passed', () => {
-  const shard = new Shard({ max: 2, perMs: 1000 });
+  const shard = new ThrottledShard({ max: 2, perMs: 1000 });
   shard.complete();
   shard.complete();
   shard.owner.endSession(SESSION, GOODBYE);
@@ -150,7 +46,7 @@ test('the demand of a mailbox without workers rises when the period of its rate 
 });
 
 test('starting the next task does not scan the running ones', () => {
-  const shard = new Shard({ max: 10, perMs: 0 });
+  const shard = new ThrottledShard({ max: 10, perMs: 0 });
   const { leaseTable } = shard.owner.queues;
   let checks = 0;
   const isLeased = leaseTable.isLeased.bind(leaseTable);
@@ -161,7 +57,7 @@ test('starting the next task does not scan the running ones', () => {
 });
 
 test('running tasks count against the limit at the next owner', () => {
-  const shard = new Shard({ max: 3, perMs: 0 });
+  const shard = new ThrottledShard({ max: 3, perMs: 0 });
   shard.clock.advance(100);
   shard.owner.stop();
   shard.begin();
@@ -171,7 +67,7 @@ test('running tasks count against the limit at the next owner', () => {
 });
 
 test('unlogged leases count against the limit when their session reconnects after other workers', () => {
-  const shard = new Shard({ max: 3, perMs: 0 });
+  const shard = new ThrottledShard({ max: 3, perMs: 0 });
   const held = shard.running.splice(0);
   shard.owner.stop();
   const owner = shard.begin(shard.worker('000000000000000b', 1));
@@ -184,7 +80,7 @@ test('unlogged leases count against the limit when their session reconnects afte
 });
 
 test('a rate limit is never exceeded, however fast tasks end', () => {
-  const shard = new Shard({ max: 5, perMs: 1000 });
+  const shard = new ThrottledShard({ max: 5, perMs: 1000 });
   let ended = 0;
   while (shard.running.length > 0) {
     shard.complete();
@@ -204,7 +100,7 @@ test('a rate limit is never exceeded, however fast tasks end', () => {
 test.each([3_600_000, -3_600_000])(
   'the period of a rate limit is unaffected when the clock is set by %i ms',
   (setMs) => {
-    const shard = new Shard({ max: 5, perMs: 1000 });
+    const shard = new ThrottledShard({ max: 5, perMs: 1000 });
     while (shard.running.length > 0) shard.complete();
     shard.clock.set(setMs);
     shard.owner.delivery.dispatcher.pollAll();
@@ -237,7 +133,7 @@ test('a rate limit survives the deletion of its mailbox, even with thousands of 
     const mailbox = state.mailboxes.acquire(name);
     const gate = throttling.gate(mailbox)!;
     const wait = gate.wait(0);
-    if (wait === 0) gate.start(0);
+    if (wait === 0) gate.start(0, 0, true);
     state.mailboxes.release(mailbox);
     return wait;
   };
@@ -248,7 +144,7 @@ test('a rate limit survives the deletion of its mailbox, even with thousands of 
 });
 
 test('a raised rate limit counts the earlier starts, and a shorter period applies at once', () => {
-  const shard = new Shard({ max: 2, perMs: 60_000 });
+  const shard = new ThrottledShard({ max: 2, perMs: 60_000 });
   shard.throttle({ max: 3, perMs: 1000 });
   shard.owner.delivery.dispatcher.pollAll();
   shard.clock.advance(0);
@@ -260,7 +156,7 @@ test('a raised rate limit counts the earlier starts, and a shorter period applie
 test.each(['worker', 'listener'])(
   'a costly task that no %s accepts does not block a throttled mailbox',
   (kind) => {
-    const shard = new Shard({ max: 0, perMs: 0 });
+    const shard = new ThrottledShard({ max: 0, perMs: 0 });
     shard.owner.stop();
     shard.throttle({ max: 100, perMs: 60_000, countsCost: true });
     const owner = shard.begin({
@@ -281,7 +177,7 @@ test.each(['worker', 'listener'])(
 );
 
 test('a hold lasts for its longest delay, and leaves no timer when its owner stops', () => {
-  const shard = new Shard({ max: 1, perMs: 0 });
+  const shard = new ThrottledShard({ max: 1, perMs: 0 });
   const { owner, clock } = shard;
   const mailbox = owner.state.mailboxes.find('type:ask');
   for (const ms of [3_600_000, 100]) owner.queues.throttling.hold(mailbox, ms);
@@ -294,7 +190,7 @@ test('a hold lasts for its longest delay, and leaves no timer when its owner sto
 });
 
 test('a paused mailbox resumes when its throttle is removed at run time', () => {
-  const shard = new Shard({ max: 0, perMs: 0 });
+  const shard = new ThrottledShard({ max: 0, perMs: 0 });
   expect(shard.running).toHaveLength(0);
   shard.throttle();
   shard.owner.delivery.dispatcher.pollAll();
