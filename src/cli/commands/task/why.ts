@@ -147,7 +147,7 @@ function explainWait(info: TaskInfo, wait: TaskWait, now: number): string {
         wait.untilMs > 0n
           ? `the next task starts in ${until}`
           : 'a running task must end first, or a shared limit must have room';
-      return `${throttledName(wait)} is throttled: ${next}; ${position}. agenthub mailboxes shows its limits`;
+      return `${throttledName(mailbox, wait)} is throttled: ${next}; ${position}. agenthub mailboxes shows its limits`;
     }
     case WaitCause.SERIAL_KEY:
       return explainBusyKey(info, wait);
@@ -176,7 +176,7 @@ function explainWait(info: TaskInfo, wait: TaskWait, now: number): string {
     case WaitCause.OLD_WORKERS:
       return `it has steps, but the workers of ${mailbox} that accept it use an SDK that is too old for its journal: upgrade them; agenthub agents lists the connected agents`;
     case WaitCause.STEP_COST:
-      return `${info.executor || 'a worker'} holds it, and one of its steps waits until a cost limit of ${throttledName(wait)} has room for its estimate. agenthub mailboxes shows the limits`;
+      return `${info.executor || 'a worker'} holds it, and one of its steps waits until a cost limit of ${throttledName(mailbox, wait)} has room for its estimate. agenthub mailboxes shows the limits`;
     case WaitCause.OUTAGE:
       return wait.error === ''
         ? `other tasks of ${mailbox} have found a service unavailable, so few tasks start until it works again; ${position}`
@@ -246,7 +246,7 @@ function explainOutcome(info: TaskInfo, now: number): string {
 }
 
 /** The mailbox or the fairness key that has reached its limit. */
-function throttledName({ mailbox, throttledKey }: TaskWait): string {
+function throttledName(mailbox: string, { throttledKey }: TaskWait): string {
   if (throttledKey === undefined) return mailbox;
   return `${throttledKey === '' ? 'the empty fairness key' : `the fairness key ${JSON.stringify(throttledKey)}`} in ${mailbox}`;
 }

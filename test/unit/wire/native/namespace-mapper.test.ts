@@ -52,7 +52,7 @@ SendInputRequest.task_id SendInputRequest.input_id SearchTasksRequest.type Searc
 SearchTasksRequest.headers SearchTasksRequest.id_prefix SearchTasksRequest.text SearchTasksRequest.page_token
 SearchTasksResponse.next_page_token
 ListTasksRequest.context_id Card.a2a_card
-Task.serial_key Task.fairness_key Task.affinity_key TaskView.serial_key TaskView.fairness_key TaskWait.blocked_by TaskWait.set_aside ListTasksRequest.serial_key
+Task.serial_key Task.fairness_key Task.affinity_key TaskView.serial_key TaskView.fairness_key TaskWait.blocked_by TaskWait.throttled_key TaskWait.set_aside ListTasksRequest.serial_key
 Card.description Card.examples Card.tags Card.input_schema Card.output_schema ListCardsRequest.prefix
 ListCardsRequest.page_token ListCardsResponse.next_page_token ListCardsResponse.missing_pools
 LimitUsage.limit ListMailboxesRequest.contains ListTasksRequest.dead_letter_group PurgeMailboxRequest.group

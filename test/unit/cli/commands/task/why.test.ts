@@ -28,6 +28,16 @@ test('a task that is due after its deadline is said to expire', () => {
   expect(explain(6000n)).toContain('it will expire');
 });
 
+test.each([
+  [undefined, 'planner is throttled'],
+  ['acme', 'the fairness key "acme" in planner is throttled'],
+  ['', 'the empty fairness key in planner is throttled'],
+])('a throttled task names the key %p that is at its limit', (throttledKey, text) => {
+  const info = new TaskInfo(create(TaskViewSchema, { mailbox: 'planner' }));
+  const wait = create(TaskWaitSchema, { cause: WaitCause.THROTTLE, throttledKey });
+  expect(explainTask(info, wait, 0).split(':')[0]).toBe(text);
+});
+
 const ROOT = { rootMailbox: 'type:plan', rootId: 'trip' };
 
 test.each([
