@@ -71,6 +71,16 @@ describe.each([
     await over;
   });
 
+  test('a customer gets back what its tasks have not used of their estimates', async () => {
+    const to = deployment.name('refund');
+    await hub.setThrottle(to, '100 cost/1h per key');
+    await hub.work(to, (_task, { reportCost }) => reportCost(10));
+    for (let count = 0; count < 3; count++) await hub.request({ to, fairnessKey: 'acme', cost: 80 });
+    await hub.publish({ to, id: 'over', fairnessKey: 'acme', cost: 80 });
+    await untilWaiting(to, 'over', 'throttle');
+    await hub.request({ to, fairnessKey: 'globex', cost: 80 });
+  });
+
   test('a batch finishes under a limit of one task for its customer', async () => {
     const to = deployment.name('batch');
     await hub.setThrottle(to, '1 per key');

@@ -144,8 +144,8 @@ export class Gate {
   start(cost: number, slot: number, isConsumed = false): void {
     const now = this.options.clock.elapsed();
     this.breaker?.started(now);
-    for (const meter of this.meters) meter.start(cost);
-    this.keys.start(slot, cost, !isConsumed);
+    for (const meter of this.meters) meter.start(cost, now);
+    this.keys.start(slot, cost, now, !isConsumed);
     if (isConsumed) return;
     const isCharged = this.runs.metersOf(slot).some(({ window }) => window);
     this.runs.add(slot, runOf(cost), isCharged ? now : undefined);

@@ -89,10 +89,10 @@ export class KeyLimits {
   }
 
   /** Counts a delivery. A task that `runs` counts until it has {@link ended}. */
-  start(slot: number, cost: number, runs: boolean): void {
+  start(slot: number, cost: number, now: number, runs: boolean): void {
     if (this.limits.length === 0) return;
     const key = this.keyOf(slot);
-    for (const meter of key.meters) meter.start(cost);
+    for (const meter of key.meters) meter.start(cost, now);
     if (runs) this.addRun(slot, key, true);
   }
 

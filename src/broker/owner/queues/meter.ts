@@ -66,10 +66,10 @@ export class Meter {
     return limit.max === 0 || this.used(rank) > room ? Infinity : 0;
   }
 
-  /** Counts the start of a task with this cost. */
-  start(cost: number): void {
+  /** Counts the start of a task with this cost. A refund must name the same time. */
+  start(cost: number, now: number): void {
     const amount = this.limit.countsCost ? cost : 1;
-    this.window?.add(amount, this.options.clock.elapsed());
+    this.window?.add(amount, now);
     this.credit?.spend(amount);
   }
 
