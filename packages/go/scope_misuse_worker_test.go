@@ -117,6 +117,7 @@ var handlerCalls = map[string]handlerCall{
 	"Progress":          harmlessCall(func(_ context.Context, task *Task) { task.Progress(1, "", nil) }),
 	"Extend":            harmlessCall(func(_ context.Context, task *Task) { task.Extend(endless) }),
 	"Decode":            harmlessCall(func(_ context.Context, task *Task) { task.Decode(new(string)) }),
+	"Occurrence":        harmlessCall(func(_ context.Context, task *Task) { task.Occurrence() }),
 	"Size":              harmlessCall(func(_ context.Context, task *Task) { task.Size() }),
 	"Open":              harmlessCall(func(ctx context.Context, task *Task) { task.Open(ctx).Close() }),
 	"LogFields":         harmlessCall(func(ctx context.Context, _ *Task) { LogFields(ctx) }),
