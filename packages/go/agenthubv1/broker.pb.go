@@ -1100,8 +1100,9 @@ type TreeTask struct {
 	CostReported bool   `protobuf:"varint,12,opt,name=cost_reported,json=costReported,proto3" json:"cost_reported,omitempty"`
 	// The cost of the task and its descendants.
 	TotalCost uint64 `protobuf:"varint,13,opt,name=total_cost,json=totalCost,proto3" json:"total_cost,omitempty"`
-	// See `TaskParent.has_key`.
-	HasKey        bool `protobuf:"varint,14,opt,name=has_key,json=hasKey,proto3" json:"has_key,omitempty"`
+	// See `TaskParent.has_key` and `TaskParent.key`.
+	HasKey        bool   `protobuf:"varint,14,opt,name=has_key,json=hasKey,proto3" json:"has_key,omitempty"`
+	Key           string `protobuf:"bytes,15,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1232,6 +1233,13 @@ func (x *TreeTask) GetHasKey() bool {
 		return x.HasKey
 	}
 	return false
+}
+
+func (x *TreeTask) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
 }
 
 type TaskWait struct {
@@ -1644,7 +1652,9 @@ type ListTasksRequest struct {
 	// Only the unfinished tasks with this serial key, without schedules. With `mailbox`, this filter needs no scan.
 	SerialKey string `protobuf:"bytes,11,opt,name=serial_key,json=serialKey,proto3" json:"serial_key,omitempty"`
 	// Only schedules.
-	Schedules     bool `protobuf:"varint,12,opt,name=schedules,proto3" json:"schedules,omitempty"`
+	Schedules bool `protobuf:"varint,12,opt,name=schedules,proto3" json:"schedules,omitempty"`
+	// Only the tasks with this fairness key.
+	FairnessKey   string `protobuf:"bytes,13,opt,name=fairness_key,json=fairnessKey,proto3" json:"fairness_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1761,6 +1771,13 @@ func (x *ListTasksRequest) GetSchedules() bool {
 		return x.Schedules
 	}
 	return false
+}
+
+func (x *ListTasksRequest) GetFairnessKey() string {
+	if x != nil {
+		return x.FairnessKey
+	}
+	return ""
 }
 
 type ListTasksResponse struct {
@@ -4398,7 +4415,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\"Z\n" +
 	"\x13GetTaskTreeResponse\x12+\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x15.agenthub.v1.TreeTaskR\x05tasks\x12\x16\n" +
-	"\x06budget\x18\x02 \x01(\x04R\x06budget\"\xbe\x03\n" +
+	"\x06budget\x18\x02 \x01(\x04R\x06budget\"\xd0\x03\n" +
 	"\bTreeTask\x12\x14\n" +
 	"\x05depth\x18\x01 \x01(\rR\x05depth\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12\x0e\n" +
@@ -4415,7 +4432,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\rcost_reported\x18\f \x01(\bR\fcostReported\x12\x1d\n" +
 	"\n" +
 	"total_cost\x18\r \x01(\x04R\ttotalCost\x12\x17\n" +
-	"\ahas_key\x18\x0e \x01(\bR\x06hasKey\"\x89\x05\n" +
+	"\ahas_key\x18\x0e \x01(\bR\x06hasKey\x12\x10\n" +
+	"\x03key\x18\x0f \x01(\tR\x03key\"\x89\x05\n" +
 	"\bTaskWait\x12,\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x16.agenthub.v1.WaitCauseR\x05cause\x12\x16\n" +
 	"\x06broker\x18\x02 \x01(\tR\x06broker\x12\x14\n" +
@@ -4450,7 +4468,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\"J\n" +
 	"\x12CancelTaskResponse\x124\n" +
-	"\aoutcome\x18\x01 \x01(\x0e2\x1a.agenthub.v1.CancelOutcomeR\aoutcome\"\x89\x03\n" +
+	"\aoutcome\x18\x01 \x01(\x0e2\x1a.agenthub.v1.CancelOutcomeR\aoutcome\"\xac\x03\n" +
 	"\x10ListTasksRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12.\n" +
 	"\x06states\x18\x02 \x03(\x0e2\x16.agenthub.v1.TaskStateR\x06states\x12\x12\n" +
@@ -4467,7 +4485,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	" \x01(\bR\x04held\x12\x1d\n" +
 	"\n" +
 	"serial_key\x18\v \x01(\tR\tserialKey\x12\x1c\n" +
-	"\tschedules\x18\f \x01(\bR\tschedules\"\xa7\x01\n" +
+	"\tschedules\x18\f \x01(\bR\tschedules\x12!\n" +
+	"\ffairness_key\x18\r \x01(\tR\vfairnessKey\"\xa7\x01\n" +
 	"\x11ListTasksResponse\x12+\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x15.agenthub.v1.TaskViewR\x05tasks\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12#\n" +

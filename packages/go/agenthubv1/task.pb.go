@@ -656,7 +656,9 @@ type TaskParent struct {
 	// `task.parent.only_if_exists`.
 	OnlyIfExists bool `protobuf:"varint,13,opt,name=only_if_exists,json=onlyIfExists,proto3" json:"only_if_exists,omitempty"`
 	// The id derives from a key that the parent has given, and not from the payload.
-	HasKey        bool `protobuf:"varint,14,opt,name=has_key,json=hasKey,proto3" json:"has_key,omitempty"`
+	HasKey bool `protobuf:"varint,14,opt,name=has_key,json=hasKey,proto3" json:"has_key,omitempty"`
+	// That key, for people to recognize the sub-task by. The broker may shorten it.
+	Key           string `protobuf:"bytes,15,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -787,6 +789,13 @@ func (x *TaskParent) GetHasKey() bool {
 		return x.HasKey
 	}
 	return false
+}
+
+func (x *TaskParent) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
 }
 
 // A chunk of output, a question, an input or a saved state.
@@ -1724,7 +1733,7 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"PayloadRef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
-	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xb9\x03\n" +
+	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xcb\x03\n" +
 	"\n" +
 	"TaskParent\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x0e\n" +
@@ -1743,7 +1752,8 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"\n" +
 	"cleanup_on\x18\f \x03(\x0e2\x14.agenthub.v1.OutcomeR\tcleanupOn\x12$\n" +
 	"\x0eonly_if_exists\x18\r \x01(\bR\fonlyIfExists\x12\x17\n" +
-	"\ahas_key\x18\x0e \x01(\bR\x06hasKey\"\xa7\x01\n" +
+	"\ahas_key\x18\x0e \x01(\bR\x06hasKey\x12\x10\n" +
+	"\x03key\x18\x0f \x01(\tR\x03key\"\xa7\x01\n" +
 	"\aContent\x12\x14\n" +
 	"\x04text\x18\x01 \x01(\tH\x00R\x04text\x12\x14\n" +
 	"\x04json\x18\x02 \x01(\tH\x00R\x04json\x12\x14\n" +
