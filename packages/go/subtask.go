@@ -11,6 +11,9 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
+// See TaskParent.Key. The ID derives from the whole key.
+const maxShownKeyBytes = 256
+
 // SubtaskOptions configure [Task.Request] and [Task.Publish]. All of them are optional.
 type SubtaskOptions struct {
 	// Key identifies the sub-task among those of its parent, or of its [Step], for the same mailbox. Set it if the encoded
@@ -20,9 +23,9 @@ type SubtaskOptions struct {
 	// Detached lets the sub-task outlive a failed or cancelled parent. It does not get the parent's deadline, and is the root of
 	// its own tree.
 	Detached bool
-	// NoInheritedFairnessKey leaves a sub-task without a FairnessKey as it is. By default, such a sub-task gets the
-	// FairnessKey and the FairnessWeight of its parent.
-	NoInheritedFairnessKey bool
+	// InheritFairnessKey is a bool: whether a sub-task without a FairnessKey gets the FairnessKey and the FairnessWeight of
+	// its parent. Default (nil): true.
+	InheritFairnessKey any
 	// OnProgress and OnQuestion are those of [RequestOptions]. [Task.Publish] does not call them.
 	OnProgress func(Progress)
 	OnQuestion QuestionHandler
@@ -189,8 +192,12 @@ func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOpt
 	if err := checkText("Key", options.Key); err != nil {
 		return nil, err
 	}
+	inherits, isBool := cmp.Or(options.InheritFairnessKey, any(true)).(bool)
+	if !isBool {
+		return nil, fmt.Errorf("agenthub: InheritFairnessKey is a %T: set it to true or false", options.InheritFairnessKey)
+	}
 	parent := j.delivery.Task
-	if !options.NoInheritedFairnessKey && input.FairnessKey == "" && parent.GetFairnessKey() != "" {
+	if inherits && input.FairnessKey == "" && parent.GetFairnessKey() != "" {
 		input.FairnessKey, input.FairnessWeight = parent.FairnessKey, cmp.Or(input.FairnessWeight, int(parent.FairnessWeight))
 	}
 	if input.KeepResult {
@@ -203,7 +210,8 @@ func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOpt
 		return nil, err
 	}
 	child.Parent = &pb.TaskParent{
-		Mailbox: parent.GetTo(), Id: parent.GetId(), Detached: options.Detached, CleanupOn: cleanupOn, HasKey: options.Key != "",
+		Mailbox: parent.GetTo(), Id: parent.GetId(), Detached: options.Detached, CleanupOn: cleanupOn,
+		HasKey: options.Key != "", Key: truncate(options.Key, maxShownKeyBytes),
 	}
 	if _, ok := input.Payload.(*UploadSource); ok {
 		if err := j.uploadPayload(ctx, input.Payload, child); err != nil {

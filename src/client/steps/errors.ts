@@ -13,6 +13,7 @@ import {
 import { parseJson, stringifyJson } from '../values/json.ts';
 import { isPlainObject } from '../values/schema.ts';
 import { errorsIn, failureOf, typeOf } from '../tasks/handler-error.ts';
+import { truncated } from '../base/text.ts';
 
 /** See `agenthub.v1.StepError`. */
 export interface RecordedError extends StepFailure {
@@ -95,9 +96,4 @@ function isData(value: unknown, ancestors: readonly unknown[]): boolean {
   return (
     (Array.isArray(value) || isPlainObject(value)) && Object.values(value).every((part) => isData(part, path))
   );
-}
-
-function truncated(text: string, maxBytes: number): string {
-  const { read } = new TextEncoder().encodeInto(text, new Uint8Array(maxBytes));
-  return text.slice(0, read).toWellFormed();
 }

@@ -3,6 +3,7 @@ import type { Context } from '@opentelemetry/api';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { SlotChange } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { checkIsTask, checkOptionNames, invalidField, name, optionNames } from '../base/checks.ts';
+import { truncated } from '../base/text.ts';
 import type { Delivery } from '../connection/delivery.ts';
 import type { Contract } from '../contracts/contract.ts';
 import { withValue } from '../contracts/results.ts';
@@ -133,6 +134,9 @@ export interface RequestedSubtask {
   /** The step that has made the request, if any. */
   readonly step: ParentStep | undefined;
 }
+
+/** See `agenthub.v1.TaskParent.key`. The id derives from the whole key. */
+const MAX_SHOWN_KEY_BYTES = 256;
 
 const SUBTASK = optionNames<SubtaskOptions>({ key: true, detached: true, inheritFairnessKey: true });
 const REQUEST = new Set([...REQUEST_OPTION_NAMES, ...SUBTASK]);
@@ -413,5 +417,6 @@ export class Subtasks {
 function preparedOf(child: OutgoingTask, { ids, key, trace }: Child): PreparedSubtask {
   if (key === '') return { child, id: child.upload ? undefined : child.id, key, trace };
   const id = child.upload ? ids.next(child, key) : child.id;
-  return { child: { ...child, parent: { ...child.parent!, hasKey: true } }, id, key, trace };
+  const parent = { ...child.parent!, hasKey: true, key: truncated(key, MAX_SHOWN_KEY_BYTES) };
+  return { child: { ...child, parent }, id, key, trace };
 }

@@ -25,12 +25,16 @@ from agenthub._tasks.tracing import Span
 from agenthub._workers.output import READY
 from agenthub._workers.slot import Slot
 from agenthub._workers.steps.call import Call
+from agenthub._workers.steps.outcomes import shortened
 from agenthub._workers.steps.run import Run
 from agenthub._workers.steps.scope import Scope
 from agenthub._workers.steps.subtask_call import SubtaskCall
 from agenthub._workers.subtask_ids import SubtaskIds, conflicts
 from agenthub._workers.subtask_request import SubtaskAck, SubtaskRequest
 from agenthub.v1 import session_pb2, task_pb2
+
+# See `TaskParent.key`. The id derives from the whole key.
+MAX_SHOWN_KEY_BYTES = 256
 
 
 class Subtasks:
@@ -166,7 +170,7 @@ class Subtasks:
         if scope.on_use:
             scope.on_use()
         child.parent.MergeFrom(self._parent)
-        child.parent.has_key = bool(key)
+        child.parent.has_key, child.parent.key = bool(key), shortened(key, MAX_SHOWN_KEY_BYTES)
         if key and not isinstance(payload, Upload):
             self._check_key(run, scope, kind, child, key)
         with self._lock:

@@ -31,6 +31,8 @@ export interface ParentFields {
   /** These two are absent instead of false. */
   readonly onlyIfExists?: boolean;
   readonly hasKey?: boolean;
+  /** Absent instead of empty. */
+  readonly key?: string;
 }
 
 /** The defaults of all fields. */
@@ -63,6 +65,7 @@ const Field = {
   cleanupOn: 12,
   onlyIfExists: 13,
   hasKey: 14,
+  key: 15,
 } as const;
 
 const NAME = 'task.parent';
@@ -117,6 +120,7 @@ export function readParentField(task: Scanner, before = EMPTY_PARENT): ParentFie
     else if (field === Field.privateId) parent.privateId = readNumberField(scanner, NAME) !== 0;
     else if (field === Field.onlyIfExists) parent.onlyIfExists = readNumberField(scanner, NAME) !== 0;
     else if (field === Field.hasKey) parent.hasKey = readNumberField(scanner, NAME) !== 0;
+    else if (field === Field.key) parent.key = readTextField(scanner, NAME);
     else if (field === Field.cleanupOn)
       scanner.forEachVarint(NAME, (outcome) => (parent.cleanupOn = withOutcome(parent.cleanupOn, outcome)));
   }
@@ -148,6 +152,7 @@ export function writeParent(writer: ByteWriter, parent: ParentFields): void {
   if (parent.cleanupOn?.length) writeBytesField(writer, Field.cleanupOn, Uint8Array.from(parent.cleanupOn));
   writeNumberField(writer, Field.onlyIfExists, parent.onlyIfExists ?? false);
   writeNumberField(writer, Field.hasKey, parent.hasKey ?? false);
+  writeTextField(writer, Field.key, parent.key ?? '');
   writer.setLength(length);
 }
 

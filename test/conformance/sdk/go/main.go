@@ -83,7 +83,7 @@ type step struct {
 	Boolean            bool
 	Wait               string
 	Answerers          []string
-	InheritFairnessKey *bool
+	InheritFairnessKey any
 	Answers            map[string]contentSpec
 	Branches           [][]step
 }
@@ -414,7 +414,7 @@ func (in interpreter) run(ctx context.Context, steps []step) (any, error) {
 		case "delegate":
 			options := &agenthub.SubtaskOptions{
 				Key: step.Key, OnQuestion: answerer(in.agent, step.Answers),
-				NoInheritedFairnessKey: step.InheritFairnessKey != nil && !*step.InheritFairnessKey,
+				InheritFairnessKey: step.InheritFairnessKey,
 			}
 			result, err := task.Request(ctx, step.Task.input(), options)
 			if err != nil {

@@ -118,6 +118,7 @@ test('the parent of a task is the same for its own codec and for the generated o
     placement: 5,
     privateId: true,
     hasKey: true,
+    key: 'a.pdf',
     noBudget: true,
   };
   const writer = new ByteWriter();
@@ -126,7 +127,7 @@ test('the parent of a task is the same for its own codec and for the generated o
   const bytes = writer.written();
   expect(fromBinary(TaskSchema, bytes).parent).toEqual(create(TaskParentSchema, { ...parent, id: 'last' }));
   expect(readTaskParent(bytes, 0, bytes.length)).toEqual({ ...parent, id: 'last' });
-  expect([...Object.keys(EMPTY_PARENT), 'cleanupOn', 'onlyIfExists', 'hasKey']).toEqual(
+  expect([...Object.keys(EMPTY_PARENT), 'cleanupOn', 'onlyIfExists', 'hasKey', 'key']).toEqual(
     TaskParentSchema.fields.map(({ localName }) => localName),
   );
 });

@@ -55,6 +55,7 @@ function fieldsOf(message: Task): TaskFields {
     cleanupOn: undefined,
     onlyIfExists: message.parent.onlyIfExists || undefined,
     hasKey: message.parent.hasKey || undefined,
+    key: message.parent.key || undefined,
   };
   return { ...rest, ...times, parent, budget: Number(message.budget) };
 }
