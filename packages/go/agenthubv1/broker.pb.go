@@ -2952,7 +2952,10 @@ func (x *ReserveCostRequest) GetCost() uint32 {
 type ReserveCostResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// False if the step has waited a few seconds for a throttle. Call again at once, to keep the step's position.
-	Reserved      bool `protobuf:"varint,1,opt,name=reserved,proto3" json:"reserved,omitempty"`
+	Reserved bool `protobuf:"varint,1,opt,name=reserved,proto3" json:"reserved,omitempty"`
+	// The step waits for a limit of its fairness key, while other keys may need the handler's slot. Give up the slot with
+	// `SLOT_CHANGE_RELEASE`, and take it again when the estimate is reserved.
+	WaitsForKey   bool `protobuf:"varint,2,opt,name=waits_for_key,json=waitsForKey,proto3" json:"waits_for_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2990,6 +2993,13 @@ func (*ReserveCostResponse) Descriptor() ([]byte, []int) {
 func (x *ReserveCostResponse) GetReserved() bool {
 	if x != nil {
 		return x.Reserved
+	}
+	return false
+}
+
+func (x *ReserveCostResponse) GetWaitsForKey() bool {
+	if x != nil {
+		return x.WaitsForKey
 	}
 	return false
 }
@@ -4572,9 +4582,10 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12,\n" +
 	"\x05lease\x18\x02 \x01(\v2\x16.agenthub.v1.HeldLeaseR\x05lease\x12\x12\n" +
 	"\x04step\x18\x03 \x01(\tR\x04step\x12\x12\n" +
-	"\x04cost\x18\x04 \x01(\rR\x04cost\"1\n" +
+	"\x04cost\x18\x04 \x01(\rR\x04cost\"U\n" +
 	"\x13ReserveCostResponse\x12\x1a\n" +
-	"\breserved\x18\x01 \x01(\bR\breserved\"s\n" +
+	"\breserved\x18\x01 \x01(\bR\breserved\x12\"\n" +
+	"\rwaits_for_key\x18\x02 \x01(\bR\vwaitsForKey\"s\n" +
 	"\x13ReadWaitEndsRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12,\n" +
 	"\x05lease\x18\x02 \x01(\v2\x16.agenthub.v1.HeldLeaseR\x05lease\x12\x14\n" +

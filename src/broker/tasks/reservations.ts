@@ -25,11 +25,7 @@ export class Reservations {
   private readonly rpc: LeaseRpc<ReserveCostRequest, ReserveCostResponse>;
 
   constructor(router: Router) {
-    this.rpc = new LeaseRpc(router, rpcMethodOf(BrokerDescriptor.method.reserveCost), (call, done) =>
-      reserveLocally(call, (error, reserved) =>
-        error ? done(error, undefined) : done(undefined, create(ReserveCostResponseSchema, { reserved })),
-      ),
-    );
+    this.rpc = new LeaseRpc(router, rpcMethodOf(BrokerDescriptor.method.reserveCost), reserveLocally);
   }
 
   /** See `Broker.ReserveCost`. */
@@ -40,12 +36,12 @@ export class Reservations {
   }
 }
 
-function reserveLocally(call: Call, done: Done<boolean>): void {
+function reserveLocally(call: Call, done: Done<ReserveCostResponse>): void {
   const { owner, slot, lease } = call;
   const { step, cost } = call.argument;
   if (owner.state.tasks.kind[slot] !== Kind.task)
     throw invalid('lease', 'belongs to a result, which has no steps');
-  if (cost === 0) return done(undefined, true);
+  if (cost === 0) return done(undefined, create(ReserveCostResponseSchema, { reserved: true }));
   owner.trees.costs.reserve(slot, lease, step, cost, (error) => {
     const held = slotOfClaim(owner, call);
     if (typeof held !== 'number') done(held, undefined);
@@ -54,11 +50,11 @@ function reserveLocally(call: Call, done: Done<boolean>): void {
   });
 }
 
-function reserveInThrottles(call: Call, done: Done<boolean>): void {
+function reserveInThrottles(call: Call, done: Done<ReserveCostResponse>): void {
   const { step, cost } = call.argument;
   try {
-    call.owner.queues.stepReservations.reserve(call.slot, step, cost, (isReserved) =>
-      done(undefined, isReserved),
+    call.owner.queues.stepReservations.reserve(call.slot, step, cost, (answer) =>
+      done(undefined, create(ReserveCostResponseSchema, answer)),
     );
   } catch (error) {
     fail(call, toHubError(error), done);
@@ -66,7 +62,11 @@ function reserveInThrottles(call: Call, done: Done<boolean>): void {
 }
 
 /** A refused step holds nothing. After any other error the worker calls again, and another call may have succeeded. */
-function fail({ owner, slot, lease, argument }: Call, error: HubError, done: Done<boolean>): void {
+function fail(
+  { owner, slot, lease, argument }: Call,
+  error: HubError,
+  done: Done<ReserveCostResponse>,
+): void {
   if (error.code === 'exhausted') endSteps(owner, slot, lease, [argument.step]);
   owner.settled(() => done(error, undefined));
 }

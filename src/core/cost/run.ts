@@ -55,7 +55,7 @@ export function holdingOf(run: Run): Holding {
   else if (waiting.size > 0)
     active = sumOf(withoutSteps(running, [...waiting.keys()].flatMap(enclosingSteps)));
   // A parent that has reported nothing may have spent its estimate.
-  const hasYielded = awaitsChildren ? reported !== undefined : waiting.size > 0;
+  const hasYielded = waiting.size > 0 || (awaitsChildren && reported !== undefined);
   const rest = hasYielded ? 0 : estimate - (reported ?? 0);
   return { total, active, unspent: isSettled ? 0 : Math.max(rest, sumOf(steps)) };
 }

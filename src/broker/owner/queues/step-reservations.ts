@@ -5,13 +5,21 @@ import type { Throttling } from './throttling.ts';
 
 /** How long a call waits for a throttle, in milliseconds. */
 const POLL_MS = 3000;
+/** The same for the first call of a step with limits per key, whose slot other keys may need. */
+const FIRST_KEY_POLL_MS = 100;
 /** How long a step keeps its position without a call, in milliseconds. */
 const ABANDON_MS = 5000;
+
+/** See `ReserveCostResponse`. */
+export interface ReservationAnswer {
+  readonly reserved: boolean;
+  readonly waitsForKey?: boolean;
+}
 
 /** A step in the line of a gate. */
 interface WaitingStep {
   /** Answers the current call, if there is one. */
-  respond: ((isReserved: boolean) => void) | undefined;
+  respond: ((answer: ReservationAnswer) => void) | undefined;
   timer: Timer | undefined;
 }
 
@@ -35,23 +43,24 @@ export class StepReservations {
   }
 
   /**
-   * Reserves the estimate of a step of a held task. `done` gets false after a few seconds, or when the lease ends.
+   * Reserves the estimate of a step of a held task. `done` is also called after a few seconds, or when the lease ends.
    *
    * @throws HubError `exhausted` if the task has too many steps with estimates.
    */
-  reserve(slot: number, step: string, cost: number, done: (isReserved: boolean) => void): void {
+  reserve(slot: number, step: string, cost: number, done: (answer: ReservationAnswer) => void): void {
     const { state, throttling, poll, clock } = this.options;
     const mailbox = state.tasks.mailbox[slot]!;
     const gate = throttling.gate(mailbox);
     const key = `${slot} ${step}`;
     const waiting = this.waiting.get(key) ?? { respond: undefined, timer: undefined };
     if (!gate || gate.reserve(slot, step, cost, (isReserved) => this.left(key, isReserved)))
-      return done(true);
-    this.respond(waiting, false);
+      return done({ reserved: true });
+    const pollMs = gate.keys.of(slot) && !this.waiting.has(key) ? FIRST_KEY_POLL_MS : POLL_MS;
+    this.respond(waiting, { reserved: false });
     this.waiting.set(key, waiting);
     waiting.respond = done;
-    waiting.timer = clock.after(POLL_MS, () => {
-      this.respond(waiting, false);
+    waiting.timer = clock.after(pollMs, () => {
+      this.respond(waiting, { reserved: false, waitsForKey: gate.keys.of(slot)?.hasClaims === true });
       waiting.timer = clock.after(ABANDON_MS, () => this.abandon(gate, mailbox, slot, step));
     });
     gate.serveLine();
@@ -64,16 +73,16 @@ export class StepReservations {
     this.options.poll(mailbox);
   }
 
-  private left(key: string, isReserved: boolean): void {
-    this.respond(this.waiting.get(key)!, isReserved);
+  private left(key: string, reserved: boolean): void {
+    this.respond(this.waiting.get(key)!, { reserved });
     this.waiting.delete(key);
   }
 
-  private respond(waiting: WaitingStep, isReserved: boolean): void {
+  private respond(waiting: WaitingStep, answer: ReservationAnswer): void {
     const { respond, timer } = waiting;
     timer?.cancel();
     waiting.respond = undefined;
     // Deferred, because the gate may be in the middle of a change.
-    if (respond) this.options.clock.soon(() => respond(isReserved));
+    if (respond) this.options.clock.soon(() => respond(answer));
   }
 }
