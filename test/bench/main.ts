@@ -10,6 +10,7 @@ import { measureCpuSteal } from './cpu-steal.ts';
 import { adapters } from './measure/adapters.ts';
 import { agentsScaleOut } from './measure/agents-scale-out.ts';
 import { capacity } from './measure/capacity.ts';
+import { customers } from './measure/customers.ts';
 import { failover } from './measure/failover.ts';
 import { interfaces } from './measure/interfaces.ts';
 import { latency } from './measure/latency.ts';
@@ -48,6 +49,7 @@ const MEASUREMENTS: Readonly<Record<string, Topic & { readonly run: (rig: Rig) =
   steps: { title: 'Steps and sub-tasks', question: 'What do durable steps and sub-tasks cost?', run: steps },
   adapters: { title: 'Adapters', question: 'What does an adapter add to my framework?', run: adapters },
   capacity: { title: 'Capacity', question: 'How much fits into one broker?', run: capacity },
+  customers: { title: 'Many customers', question: 'What do limits for each customer cost?', run: customers },
   'scale-out': { title: 'Scale-out', question: 'Do more brokers do more?', run: scaleOut },
   'agents-scale-out': {
     title: 'Scale-out with many agents',
