@@ -1,17 +1,13 @@
-/** Usage that expires together. */
-interface Bucket {
-  amount: number;
-  /** The times of the first and the last addition. */
-  readonly first: number;
-  last: number;
-}
+/** A bucket is usage that expires together. These are its offsets: the amount, and the times of the first and the last addition. */
+const [AMOUNT, FIRST, LAST] = [0, 1, 2];
+const BUCKET_SIZE = 3;
 
 /** The usage in a sliding window of time, for a rate limit. Times must come from a monotonic clock. */
 export class UsageWindow {
   readonly perMs: number;
   private readonly resolutionMs: number;
-  /** Oldest first. Those before `from` have expired. */
-  private buckets: Bucket[] = [];
+  /** Oldest first. Those before the index `from` have expired. They are no objects, because each fairness key has a window. */
+  private buckets: number[] = [];
   private from = 0;
   private total = 0;
 
@@ -22,14 +18,17 @@ export class UsageWindow {
   constructor(perMs: number, resolutionMs: number, former?: UsageWindow) {
     this.perMs = perMs;
     this.resolutionMs = resolutionMs;
-    for (const { amount, first, last } of former?.buckets.slice(former.from) ?? [])
-      this.append(amount, first, last);
+    if (!former) return;
+    const { buckets, from } = former;
+    for (let at = from; at < buckets.length; at += BUCKET_SIZE)
+      this.append(buckets[at + AMOUNT]!, buckets[at + FIRST]!, buckets[at + LAST]!);
   }
 
   /** The usage in the last `perMs` milliseconds. */
   used(now: number): number {
-    for (let bucket; (bucket = this.buckets[this.from]) && bucket.last + this.perMs <= now; this.from++)
-      this.total -= bucket.amount;
+    const { buckets, perMs } = this;
+    for (; this.from < buckets.length && buckets[this.from + LAST]! + perMs <= now; this.from += BUCKET_SIZE)
+      this.total -= buckets[this.from + AMOUNT]!;
     return this.total;
   }
 
@@ -38,8 +37,8 @@ export class UsageWindow {
     let used = this.used(now);
     if (used <= max) return 0;
     let at = this.from;
-    while ((used -= this.buckets[at]!.amount) > max) at++;
-    return this.buckets[at]!.last + this.perMs - now;
+    while ((used -= this.buckets[at + AMOUNT]!) > max) at += BUCKET_SIZE;
+    return this.buckets[at + LAST]! + this.perMs - now;
   }
 
   add(amount: number, now: number): void {
@@ -48,11 +47,12 @@ export class UsageWindow {
 
   /** Subtracts usage that was added at that time, here or in a former window, unless it has expired. */
   refund(amount: number, addedAt: number): void {
-    const index = this.buckets.findLastIndex(({ first }) => first <= addedAt);
-    const bucket = this.buckets[index];
-    if (!bucket || index < this.from || bucket.last < addedAt) return;
-    const refunded = Math.min(amount, bucket.amount);
-    bucket.amount -= refunded;
+    const { buckets, from } = this;
+    let at = buckets.length - BUCKET_SIZE;
+    while (at >= from && buckets[at + FIRST]! > addedAt) at -= BUCKET_SIZE;
+    if (at < from || buckets[at + LAST]! < addedAt) return;
+    const refunded = Math.min(amount, buckets[at + AMOUNT]!);
+    buckets[at + AMOUNT]! -= refunded;
     this.total -= refunded;
   }
 
@@ -61,11 +61,13 @@ export class UsageWindow {
       this.buckets = this.buckets.slice(this.from);
       this.from = 0;
     }
-    let bucket = this.from < this.buckets.length ? this.buckets.at(-1) : undefined;
-    if (!bucket || last - bucket.first > this.resolutionMs)
-      this.buckets.push((bucket = { amount: 0, first, last }));
-    bucket.amount += amount;
-    bucket.last = last;
+    const { buckets } = this;
+    const at = buckets.length - BUCKET_SIZE;
+    if (at < this.from || last - buckets[at + FIRST]! > this.resolutionMs) buckets.push(amount, first, last);
+    else {
+      buckets[at + AMOUNT]! += amount;
+      buckets[at + LAST] = last;
+    }
     this.total += amount;
   }
 }

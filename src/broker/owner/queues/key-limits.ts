@@ -6,6 +6,10 @@ import type { KeyUsageOptions } from './key-usage.ts';
 import { KeyUsage } from './key-usage.ts';
 import type { RunKey } from './run-costs.ts';
 
+/** One call of {@link KeyLimits.prune} visits this many keys, and this share of all. */
+const PRUNED_KEYS = 1000;
+const PRUNED_SHARE = 1 / 8;
+
 /** Options of {@link KeyLimits}. */
 export interface KeyLimitsOptions extends KeyUsageOptions {
   readonly fairnessOf: (slot: number) => Fairness;
@@ -19,6 +23,8 @@ export class KeyLimits {
   private readonly byRun = new ChurnMap<RunKey, KeyUsage>();
   /** The key that {@link admit} has last blocked the mailbox for. */
   private asking: KeyUsage | undefined;
+  /** Where {@link prune} continues. */
+  private unpruned: MapIterator<KeyUsage> | undefined;
 
   constructor(options: KeyLimitsOptions) {
     this.options = options;
@@ -130,13 +136,18 @@ export class KeyLimits {
     key.runs--;
   }
 
-  /** Forgets the idle keys. Call periodically. */
+  /** Forgets idle keys. Of very many keys, it visits only a part. Call periodically. */
   prune(): void {
-    for (const key of this.byName.values()) {
-      if (key.runs > 0 || key.isBlocked || key.hasUsage || (key === this.asking && key.awaitsGrant)) continue;
-      key.close();
-      this.byName.delete(key.name);
+    const keys = this.unpruned ?? this.byName.values();
+    let left = PRUNED_KEYS + PRUNED_SHARE * this.size;
+    for (const key of keys) {
+      if (key.runs === 0 && !key.isBlocked && !key.hasUsage && !(key === this.asking && key.awaitsGrant)) {
+        key.close();
+        this.byName.delete(key.name);
+      }
+      if (--left <= 0) break;
     }
+    this.unpruned = left <= 0 ? keys : undefined;
   }
 
   /** Ends all waits, and returns the credit of shared limits. */

@@ -82,7 +82,8 @@ export class KeyUsage implements MeterOptions {
   /** Calls `retry` once, after `ms` or when some of the usage has ended. */
   block(ms: number, retry: () => void): void {
     const { clock } = this.options;
-    (this.waiters ??= []).push(retry);
+    if (this.waiters) this.waiters.push(retry);
+    else this.waiters = [retry];
     if (clock.elapsed() + ms >= this.wakeAt) return;
     this.timer?.cancel();
     this.wakeAt = clock.elapsed() + ms;

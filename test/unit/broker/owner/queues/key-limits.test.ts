@@ -58,6 +58,24 @@ test('a key is forgotten when nothing of it counts', () => {
   expect([keysAfter(500), keysAfter(500)]).toEqual([2, 0]);
 });
 
+test('of thousands of keys, the idle ones are forgotten', () => {
+  const shard = shardWith('1/1h per key');
+  const publishKeys = (prefix: string) => {
+    shard.publish(...Array.from({ length: 3000 }, (_, index) => tasksOf(`${prefix}${index}-`, 1)).flat());
+    while (shard.running.length > 0) shard.complete();
+  };
+  const keysAfterHousekeeping = () => {
+    for (let round = 0; round < 10; round++) shard.owner.housekeep();
+    return shard.owner.queues.throttling.existingGate('type:ask')!.keys.size;
+  };
+  publishKeys('early');
+  shard.clock.advance(1_800_000);
+  publishKeys('late');
+  expect(keysAfterHousekeeping()).toBe(6001);
+  shard.clock.advance(1_801_000);
+  expect(keysAfterHousekeeping()).toBe(3001);
+});
+
 test.each([1, 2, 3, 4, 5, 6])(
   'no key exceeds its limits, and no task waits while its key has room (seed %i)',
   (seed) => {
