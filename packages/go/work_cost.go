@@ -51,8 +51,10 @@ func (j *job) mayLimitCost() bool {
 	return task.GetBudget() > 0 || sharesBudget || !j.session.unthrottled(j.lease.attachment)
 }
 
-// reserveCost blocks until the broker has reserved the estimate of a step.
+// reserveCost blocks until the broker has reserved the estimate of a step. The handler has no slot while it waits for a
+// limit of its fairness key.
 func (j *job) reserveCost(ctx context.Context, stepID string, estimate int64) error {
+	hasSlot := true
 	for {
 		response, err := retry(ctx, j.client, func(ctx context.Context) (*pb.ReserveCostResponse, error) {
 			return pb.NewBrokerClient(j.client).ReserveCost(ctx, &pb.ReserveCostRequest{
@@ -64,6 +66,12 @@ func (j *job) reserveCost(ctx context.Context, stepID string, estimate int64) er
 		})
 		if err != nil || response.Reserved {
 			return err
+		}
+		if hasSlot && response.WaitsForKey {
+			if _, err := j.beginWait(); err == nil {
+				hasSlot = false
+				defer j.endWait()
+			}
 		}
 	}
 }

@@ -273,6 +273,7 @@ export class RunningTask {
       writer: () => this.openWriter(),
       reportCost: (cost) => this.addCost(cost),
       mayLimitCost: () => this.mayHaveBudget || !this.deps.isUnthrottled(),
+      withoutSlot: (wait) => this.openSubtasks().withoutSlot(wait),
       isSuspended: () => this.ownSuspension !== undefined,
       abandonHandler: (error) => this.deps.abandonHandler(this, error),
       grace: this.deps.grace,

@@ -44,6 +44,8 @@ export interface RunHost extends Omit<LeasedTask, 'signal'> {
   readonly reportCost: (cost: number) => void;
   /** Whether a budget or a throttle may apply, so that a step must reserve its estimate. */
   readonly mayLimitCost: () => boolean;
+  /** Leaves the handler's slot to other tasks during a wait, and resolves when the handler has one again. */
+  readonly withoutSlot: (wait: () => Promise<void>) => Promise<void>;
   /** Whether `context.suspend` was called. */
   readonly isSuspended: () => boolean;
   /** Settles the task as if the handler had thrown the error. */

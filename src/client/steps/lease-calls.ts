@@ -4,7 +4,11 @@ import { backoff } from '../../std/backoff.ts';
 import { sleep } from '../../std/clock.ts';
 import { HubError, toHubError } from '../../std/errors.ts';
 import { unlessAborted } from '../../std/timeout.ts';
-import type { HeldLease, ReadWaitEndsResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type {
+  HeldLease,
+  ReadWaitEndsResponse,
+  ReserveCostResponse,
+} from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import {
   Broker,
   HeldLeaseSchema,
@@ -60,18 +64,29 @@ export function readWaitEnds(
   });
 }
 
-/** Resolves when the estimate of a step is reserved. @throws HubError `exhausted` if the budget has no room. */
+/**
+ * Resolves when the estimate of a step is reserved. A wait for a limit of the task's fairness key runs in `withoutSlot`.
+ *
+ * @throws HubError `exhausted` if the budget has no room.
+ */
 export async function reserveCost(
   step: string,
   cost: number,
-  task: LeasedTask,
+  task: LeasedTask & { readonly withoutSlot: (wait: () => Promise<void>) => Promise<void> },
   deps: StreamDependencies,
 ): Promise<void> {
-  const reserve = (lease: HeldLease): Promise<{ readonly reserved: boolean }> => {
+  const reserve = (lease: HeldLease): Promise<ReserveCostResponse> => {
     const request = create(ReserveCostRequestSchema, { mailbox: task.mailbox, lease, step, cost });
     return deps.session.call(Broker.method.reserveCost, request, LEASE_CALL_TIMEOUT_MS);
   };
-  while (!(await callUntilAborted(task, deps, reserve)).reserved);
+  for (;;) {
+    const { reserved, waitsForKey } = await callUntilAborted(task, deps, reserve);
+    if (reserved) return;
+    if (waitsForKey) break;
+  }
+  await task.withoutSlot(async () => {
+    while (!(await callUntilAborted(task, deps, reserve)).reserved);
+  });
 }
 
 /** A new owner answers `aborted` until the session has reported the lease. If the lease is lost, the job is aborted. */

@@ -299,6 +299,14 @@ export class Subtasks {
     }
   }
 
+  /** Gives up the slot as a request does, for a wait that ends by itself after an abort. */
+  async withoutSlot(until: () => Promise<void>): Promise<void> {
+    if (this.stopReason !== undefined || this.hasEnded) return until();
+    const [wait, writer] = [new AbortController(), this.job.writer()];
+    this.beginWait(wait, writer);
+    await until().finally(() => this.endWait(wait, writer));
+  }
+
   private beginWait(wait: AbortController, writer: LeaseWriter): void {
     if (this.requests.add(wait).size === 1) this.releaseSlot(writer);
   }

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { Reservations } from '../../../src/broker/tasks/reservations.ts';
 import { Admin } from '../../../src/wire/gen/agenthub/v1/admin_pb.ts';
-import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { Broker, WaitCause } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
 import { until } from '../../support/inbox.ts';
 import type { Agent } from './driver.ts';
@@ -378,6 +378,31 @@ describe.each(SDKS)('the %s SDK', (sdk) => {
     expect(await reservationsOf()).toBe(2);
     await broker.call(Admin.method.removeThrottle, { mailboxes: mailbox });
     expect(await reservationsOf()).toBe(0);
+  });
+
+  test("steps that wait for their key's limit leave the worker's slots to other keys", async () => {
+    await broker.call(Admin.method.setThrottle, { mailboxes: mailbox, limits: ['10 cost/1h per key'] });
+    const taskOf = (fairnessKey: string) => ({
+      task: { mailbox, fairnessKey, steps: [{ ...step(fairnessKey), cost: 6 }] },
+    });
+    await agent.request(taskOf('acme'));
+    await broker.call(Admin.method.pauseMailbox, { mailbox });
+    const ids = ['first', 'second'];
+    const waiting = ids.map((id) => agent.request({ task: { ...taskOf('acme').task, id } }));
+    const untilAllWait = async (cause: WaitCause) => {
+      for (const taskId of ids) {
+        const getTask = () => broker.call(Broker.method.getTask, { mailbox, taskId, explain: true });
+        await until(async () => (await getTask().catch(() => {}))?.wait?.cause === cause);
+      }
+    };
+    await untilAllWait(WaitCause.PAUSED);
+    await broker.call(Admin.method.resumeMailbox, { mailbox });
+    await untilAllWait(WaitCause.STEP_COST);
+    expect(await agent.request(taskOf('globex'))).toMatchObject({ outcome: 'succeeded' });
+    expect(runsOf('acme', 'globex')).toEqual([1, 1]);
+    await broker.call(Admin.method.removeThrottle, { mailboxes: mailbox });
+    expect(await Promise.all(waiting)).toMatchObject([{ outcome: 'succeeded' }, { outcome: 'succeeded' }]);
+    expect(runsOf('acme')).toEqual([3]);
   });
 
   test('a descendant is answered at the root unless its parent answers, and inherits the fairness key by default', async () => {

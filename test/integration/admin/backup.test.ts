@@ -92,7 +92,7 @@ const asker: Handler = async (_task, { inputs, emit, suspend }) => {
 
 async function fill(hub: Hub): Promise<void> {
   await hub.pause('paused');
-  await hub.setThrottle('gpt-*', '60/1m');
+  await hub.setThrottle('gpt-*', '60/1m per key');
   await hub.publishBatch([
     { to: 'paused', id: 'held', payload: 'é', headers: { a: 'b' }, priority: 'urgent', serialKey: 'k' },
     { capability: 'ocr', id: 'later', delay: HOUR, deadline: Date.now() + 2 * HOUR },
@@ -137,7 +137,7 @@ test('all namespaces are restored from files to JetStream and back, with other s
 
   const hub = await hubOf(target, ROOT, 'acme');
   expect(await hub.resume('paused')).toBe(true);
-  expect(await hub.listThrottles()).toMatchObject([{ mailboxes: 'gpt-*' }]);
+  expect(await hub.listThrottles()).toEqual([{ mailboxes: 'gpt-*', limits: ['60/1m per key'] }]);
   expect(await hub.getCard('clerk')).toMatchObject({ description: 'Files things.' });
   expect((await hub.results('reader').next()).value.text()).toBe('filed');
   const printed = await resultOf(hub, { mailbox: 'printer', id: 'recorded' });

@@ -144,6 +144,36 @@ describe('pauses and throttles on one broker', () => {
     expect(mailboxes).toMatchObject([{ mailbox: 'echo', paused: true, limits: ['0'] }]);
   });
 
+  test('a limit per key survives a restart, and each namespace has its own keys', async () => {
+    const broker = await start({
+      data: { log: 'file' },
+      delivery: { throttles: ['ocr=1/1h per key shared pages'] },
+    });
+    {
+      await using hub = await hubOf(broker);
+      await hub.setThrottle('ocr', '1 per key');
+    }
+    await broker.restart();
+    for (const namespace of [undefined, 'eu']) {
+      await using hub = await hubOf(broker, { namespace });
+      await hub.work('ocr', () => {});
+      await hub.request({ to: 'ocr', fairnessKey: 'acme' });
+      await hub.publish({ to: 'ocr', id: 'over', fairnessKey: 'acme' });
+      await untilWaiting(hub, 'ocr', 'over', 'throttle');
+      await hub.request({ to: 'ocr', fairnessKey: 'globex' });
+      const { mailboxes } = await hub.call(Admin.method.listMailboxes, {});
+      expect(mailboxes.find(({ mailbox }) => mailbox === 'ocr').limits.includes('1 per key')).toBe(
+        !namespace,
+      );
+    }
+  });
+
+  test('a limit per key is refused while a broker may be too old to read it', async () => {
+    await using hub = await hubOf(await start({ cluster: { featureLevel: 6 } }));
+    await expect(hub.setThrottle('ocr', '5 per key')).rejects.toThrow('needs feature level 7');
+    expect(await hub.listThrottles()).toEqual([]);
+  });
+
   test('the grant manage allows pausing and throttling its mailboxes, but no glob and no shared limit', async () => {
     await using hub = await hubOf(await startWithGrants("manage: ['type:?']"));
     expect(await hub.pause('type:a')).toBe(true);

@@ -361,8 +361,11 @@ class Job(StepMethods):
         with self._session.lock:
             if self._output.has_ended:
                 raise RuntimeError(late_call(describe_call(method, mailbox), self._aborted.task_id))
-            self._subtasks = self._subtasks or self._create_subtasks(self._output)
-            return self._subtasks
+            return self._lazy_subtasks()
+
+    def _lazy_subtasks(self) -> Subtasks:
+        self._subtasks = self._subtasks or self._create_subtasks(self._output)
+        return self._subtasks
 
     def _open_run(self) -> Run:
         if self._run:

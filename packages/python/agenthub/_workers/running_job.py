@@ -13,6 +13,7 @@ from agenthub._steps.outages import EscapedOutage
 from agenthub._steps.version_1 import CONTINUED_LEVEL
 from agenthub._workers.job import Job
 from agenthub._workers.output import Output
+from agenthub._workers.slot import Slot
 from agenthub._workers.steps.branches import Branch
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.run import RESTART, RunOptions
@@ -55,6 +56,10 @@ class RunningJob(Job):
         self._awaits_level = has_version_1 and session.link.cluster_level < CONTINUED_LEVEL
         self._worker_version = worker_version
         self.version = worker_version if self._is_new else continuation.journal.header.handler_version
+
+    def open_slot(self) -> Slot:
+        """The handler's slot. Call with the lock of the session held."""
+        return self._lazy_subtasks().slot
 
     @property
     def signal(self) -> Aborted:

@@ -1,4 +1,4 @@
-"""Gives up a handler's slot while it waits for sub-tasks, and takes one again."""
+"""Gives up a handler's slot while it waits for sub-tasks or for a limit per key, and takes one again."""
 
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -48,7 +48,7 @@ class Subtasks:
         self._parent = task_pb2.TaskParent(mailbox=delivery.task.to, id=delivery.task.id)
         self._ids = SubtaskIds(delivery)
         self._aborted = aborted
-        self._slot = slot
+        self.slot = slot
         self._span = span
         self._is_retry = delivery.attempt > 1
         # In a retry: whether each sub-task existed before this attempt, by id.
@@ -82,7 +82,7 @@ class Subtasks:
         ):
             callback = None if on_progress is None else ProgressCallback(on_progress, threads)
             existed_before = partial(self._existed_before, child) if self._is_retry else None
-            request = SubtaskRequest(ordered, self._slot, self._lock, threads, callback, existed_before)
+            request = SubtaskRequest(ordered, self.slot, self._lock, threads, callback, existed_before)
             request.validate = validate
             if error := ordered.recorded_error():
                 request.accepted = ordered.call.has_failed = True
@@ -119,7 +119,7 @@ class Subtasks:
         """Refuses further sub-tasks, and ends the pending requests. Returns whether `finish` would block."""
         with self._lock:
             self._has_ended = True
-            self._slot.close()
+            self.slot.close()
             requests = list(self._requests.values())
         for request in requests:
             # The result is kept, so this does not cancel the sub-task.
@@ -246,11 +246,11 @@ class Subtasks:
             # The tasks that fill the mailbox may need this handler's slot.
             nonlocal was_refused
             was_refused = True
-            self._slot.wait_for_room(future)
+            self.slot.wait_for_room(future)
 
         def answered(ack: Future[PublishAck]) -> None:
             with self._lock:
-                may_continue = self._slot.end_wait(future) if was_refused else READY
+                may_continue = self.slot.end_wait(future) if was_refused else READY
             on_done(may_continue, lambda _: copy_outcome(future, ack))
 
         ack = self._sender.publisher.publish(child, on_retry=refused)
@@ -282,5 +282,5 @@ class Subtasks:
 
     def _abort(self) -> None:
         with self._lock:
-            self._slot.close()
+            self.slot.close()
             self._lock.notify_all()

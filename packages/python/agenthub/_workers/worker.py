@@ -310,6 +310,7 @@ class Worker:
             self._grace,
             self._limited_log,
             abandon=partial(self._threads.run, partial(self._finish, attempt, job, span, lambda: None)),
+            open_slot=job.open_slot,
             source=self._handler,
         )
 

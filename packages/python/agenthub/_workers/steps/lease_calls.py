@@ -66,11 +66,16 @@ class LeaseCalls:
         )
         return response
 
-    def reserve(self, step_id: str, cost: int, is_cancelled: Callable[[], bool]) -> None:
-        """Returns when the budget and the throttles have room for the estimate of a step."""
+    def reserve(self, step_id: str, cost: int, is_cancelled: Callable[[], bool], *, has_slot: bool) -> bool:
+        """Returns True when the budget and the throttles have room for the estimate of a step.
+
+        Returns False if the handler has a slot, and should give it up to wait for a limit of its fairness key.
+        """
         request = broker_pb2.ReserveCostRequest(mailbox=self._mailbox, step=step_id, cost=cost)
-        while not self._call(lambda: self._link.broker.ReserveCost, request, is_cancelled).reserved:
-            pass
+        while not (response := self._call(lambda: self._link.broker.ReserveCost, request, is_cancelled)).reserved:
+            if has_slot and response.waits_for_key:
+                return False
+        return True
 
     def _call(
         self,

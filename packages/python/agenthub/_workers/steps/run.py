@@ -25,6 +25,7 @@ from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._tasks.tracing import Span, Traces
 from agenthub._workers.contents import checked_content
 from agenthub._workers.output import READY, Output, wait_unless_on_loop
+from agenthub._workers.slot import Slot
 from agenthub._workers.steps.branches import current_branch
 from agenthub._workers.steps.call import Call
 from agenthub._workers.steps.change_guard import ChangeGuard
@@ -68,6 +69,8 @@ class RunOptions:
     limited_log: LimitedLog
     abandon: Callable[[], None]
     """Settles the suspended task without waiting for its handler."""
+    open_slot: Callable[[], Slot]
+    """Call with the lock held."""
     source: object
     """The handler as the worker keeps it. What it refers to outlives the run."""
     scripted_answerers: frozenset[str] | None = None
@@ -91,6 +94,7 @@ class Run:
         self.aborted = options.aborted
         self.threads = options.threads
         self.scripted_answerers = options.scripted_answerers
+        self.open_slot = options.open_slot
         self._abandon = options.abandon
         self._session = options.session
         self.link = options.session.link

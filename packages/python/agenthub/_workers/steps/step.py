@@ -190,9 +190,7 @@ class Step:
                 scope.marker = self._id, "step", self._name, self._key
         try:
             if self._estimate and run.may_limit_cost() and run.gate.admits(scope):
-                await runner.call_blocking(
-                    partial(run.calls.reserve, self._id, self._estimate, lambda: scope.is_cancelled)
-                )
+                await self._reserve(runner, scope)
                 run.check_can_record(runner)
             if not run.gate.start(scope):
                 await run.gate.block(runner, scope)
@@ -246,6 +244,21 @@ class Step:
 
     def _retry_delay_ms(self, retry: Retry, failures: int) -> int:
         return delay_ms(retry, failures, random.random())
+
+    async def _reserve(self, runner: Runner, scope: Scope) -> None:
+        run = self._run
+        reserve = partial(run.calls.reserve, self._id, self._estimate, lambda: scope.is_cancelled)
+        if await runner.call_blocking(partial(reserve, has_slot=True)):
+            return
+        with run.lock:
+            slot = run.open_slot()
+            slot.begin_wait(scope)
+        try:
+            await runner.call_blocking(partial(reserve, has_slot=False))
+        finally:
+            with run.lock:
+                may_continue = slot.end_wait(scope)
+        await runner.wait(may_continue)
 
     async def _run_traced(self, runner: Runner, scope: Scope) -> Any:
         run = self._run
