@@ -52,6 +52,10 @@ type TaskRecord struct {
 	PayloadBytes, ResultBytes int
 	// EventCount is the number of events before the end.
 	EventCount int
+	// ReportedCost is what its attempts have reported, without its sub-tasks. HasReportedCost is false without a report.
+	// [Task.Cost] is the estimate.
+	ReportedCost    int64
+	HasReportedCost bool
 
 	replayWarnings *[]ReplayWarning
 }
@@ -118,6 +122,9 @@ func (s *session) recordOf(record *pb.TaskRecord) *TaskRecord {
 		PayloadBytes: int(record.PayloadBytes),
 		ResultBytes:  int(record.ResultBytes),
 		EventCount:   int(record.EventCount),
+
+		ReportedCost:    amountOf(record.GetReportedCost()),
+		HasReportedCost: record.ReportedCost != nil,
 
 		replayWarnings: replayWarningsOf(record.ReplayWarnings),
 	}

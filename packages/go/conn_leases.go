@@ -30,6 +30,8 @@ type lease struct {
 	aborted bool
 	// The sum that the handler has reported, and the last one that a write has carried. Nil if there is none.
 	cost, sentCost *uint32
+	// The part of cost that is the estimates of steps without a report.
+	estimatedCost uint32
 	// Sends the cost, unless a write takes it first. Nil if it does not run.
 	costTimer *time.Timer
 	// The position among the deliveries of its worker.
@@ -92,14 +94,14 @@ func (s *session) settle(held *lease, settlement *pb.Settlement) {
 	if held.aborted {
 		held.aborted = false
 		released := release(0)
-		released.Cost = held.cost
+		released.Cost, released.EstimatedCost = held.cost, held.estimatedCost
 		s.finish(held.id, released).aborted = true
 		return
 	}
 	if s.held[string(held.id)] != held {
 		return
 	}
-	settlement.Cost = held.cost
+	settlement.Cost, settlement.EstimatedCost = held.cost, held.estimatedCost
 	s.finish(held.id, settlement).onExhausted = held.onExhausted
 	if settlement.GetReleased().GetSuspension().GetIdle() != nil {
 		s.drop(held, errSettledAsIdle)

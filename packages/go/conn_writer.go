@@ -89,7 +89,9 @@ func (w *writer) flush(l *link) {
 		}
 		next := o.writes[0]
 		if !next.sent {
-			next.message.Cost = s.takeCost(o.lease)
+			if next.message.Cost = s.takeCost(o.lease); next.message.Cost != nil {
+				next.message.EstimatedCost = o.lease.estimatedCost
+			}
 		}
 		size := proto.Size(next.message) + fieldOverhead
 		// The broker would never answer such a write.

@@ -23,7 +23,7 @@
 //   - request: the wait for a result, with progress and questions
 //   - stream: the events of a task, and the calls on which they are read
 //   - answer: the sending of an answer, and its schema, checks and senders
-//   - admin: lists and searches of tasks and steps, cards, pauses, throttles, dead letters, schedules and erasures
+//   - admin: lists and searches of tasks and steps, cost, cards, pauses, throttles, dead letters, schedules and erasures
 //   - work: workers, and a handler's job with its output, cost and log
 //
 // What a handler calls:

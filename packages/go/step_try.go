@@ -216,6 +216,7 @@ func (r *stepRun) endBody(body *scope, err error, start time.Time) (*pb.Step, er
 		if body.chunks == 0 && isServiceRefusal(err) {
 			body.addCost(0)
 		} else {
+			j.lease.estimatedCost = *plusCost(&j.lease.estimatedCost, spec.Cost)
 			body.addCost(spec.Cost)
 		}
 	}

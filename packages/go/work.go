@@ -323,6 +323,7 @@ func (w *worker) run(ctx context.Context, delivery *pb.Delivery, held *lease, he
 		}
 	}()
 	settlement, err = w.handle(context.WithValue(ctx, jobKey{}, j), delivery, j)
+	j.countRefusal(err)
 }
 
 // awaitSlot waits until the slot is granted or ctx ends. The wait does not use up the task's time limit.

@@ -45,7 +45,7 @@ func (s *session) sendCost(held *lease) {
 		return
 	}
 	if cost := s.takeCost(held); cost != nil {
-		batch := &pb.WriteBatch{Batch: s.nextNumber(), Writes: []*pb.Write{{Lease: held.id, Cost: cost}}}
+		batch := &pb.WriteBatch{Batch: s.nextNumber(), Writes: []*pb.Write{{Lease: held.id, Cost: cost, EstimatedCost: held.estimatedCost}}}
 		s.costWrites[batch.Batch] = held
 		s.link.send(&pb.ClientFrame{Write: []*pb.WriteBatch{batch}})
 	}

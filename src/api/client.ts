@@ -239,6 +239,11 @@ export class Client {
     return this.#taskLists.searchEnded(request);
   }
 
+  /** Returns one page of the sums of a period. */
+  getCost(request: pb.GetCostRequest): Promise<pb.GetCostResponse> {
+    return this.#taskLists.sumCost(request);
+  }
+
   /** Returns the largest groups of dead letters of a mailbox, or of all if it is ''. Authorized like listing them. */
   listDeadLetterGroups(mailbox: string): Promise<ClusterGroupList> {
     return listDeadLetterGroups(this.#services.deadLetterGroups, mailbox, this.#caller).catch((error) =>

@@ -22,6 +22,7 @@ import { addRun } from './commands/run.ts';
 import { addSchedule } from './commands/schedule/schedule.ts';
 import { addServe } from './commands/serve.ts';
 import { addShards } from './commands/shards/shards.ts';
+import { addCost } from './commands/cost.ts';
 import { addTail } from './commands/tail.ts';
 import { addTask } from './commands/task/task.ts';
 import { addThrottle } from './commands/throttle/throttle.ts';
@@ -97,6 +98,7 @@ export function createProgram(cli: Cli): Command {
   program.commandsGroup('Inspect:');
   addTail(program, cli);
   addMailboxes(program, cli);
+  addCost(program, cli);
   addAgents(program, cli);
   addShards(program, cli);
   addPlacement(program, cli);

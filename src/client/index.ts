@@ -39,6 +39,7 @@ export type {
 } from './queries/task-query.ts';
 export type { ParentInput, TaskParent } from './tasks/task-parent.ts';
 export type { TaskTree, TreeTask } from './queries/task-tree.ts';
+export type { CostGap, CostGroup, CostQuery, CostReport, CostSum } from './queries/cost-report.ts';
 export type { HistoryGap, SearchFilters, TaskSearch } from './queries/task-search.ts';
 export type { EventsOptions, StreamOptions, TaskStream } from './events/task-stream.ts';
 export type {
@@ -94,6 +95,7 @@ export type { ContractEvent, ContractStream } from './contracts/stream.ts';
 export type { JsonSchema, Schema, StandardSchema } from './values/schema.ts';
 export type { AgentCard, CardOptions } from './queries/card.ts';
 export type { Throttle, ThrottleLimit } from './queries/controls.ts';
+export type { CancelTasksOptions } from './queries/cancel-tasks.ts';
 export type { DeadLetterIds, ReplayOptions, ReplayResult } from './queries/dead-letters.ts';
 export type { EraseOptions, Erasure, ErasureSelector, ErasureWaitOptions } from './queries/erasures.ts';
 export type { BatchHandler, BatchWorker } from './workers/batch-worker.ts';

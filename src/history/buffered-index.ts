@@ -4,6 +4,7 @@ import { toHubError } from '../std/errors.ts';
 import type { Logger } from '../std/logger.ts';
 import type { SearchTasksRequest, SearchTasksResponse } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../wire/gen/agenthub/v1/stream_pb.ts';
+import type { CostPart, CostQuery } from './cost-query.ts';
 import type { SearchIndex } from './history.ts';
 import { Overdraft } from './overdraft.ts';
 import type { Period } from './period.ts';
@@ -22,7 +23,7 @@ const COMMIT_LAG_MS = 5000;
 
 /** The dependencies of a {@link BufferedIndex}. */
 export interface BufferedIndexOptions {
-  readonly database: Pick<SqliteHistory, 'append' | 'find' | 'search'>;
+  readonly database: Pick<SqliteHistory, 'append' | 'find' | 'search' | 'sumCost'>;
   /** A volatile database ends with the process, so summaries need not reach it until a query or a full buffer. */
   readonly lifetime: keyof typeof COLLECT_MS;
   /** The share of one core that inserting may take, in (0, 1]. */
@@ -35,6 +36,7 @@ interface Batch {
   readonly bytes: Uint8Array;
   readonly count: number;
   readonly addedAtMs: number;
+  readonly hasCost?: boolean;
 }
 
 /**
@@ -56,18 +58,24 @@ export class BufferedIndex implements SearchIndex {
   private pausedUntil = 0;
   /** Set while writes fail. */
   private failure: HubError | undefined;
+  /** When the index was created, until the database has that time. */
+  private beganMs: number | undefined;
+  /** How many of the batches have cost. */
+  private costBatches = 0;
   private closed = false;
 
   constructor(options: BufferedIndexOptions) {
     this.options = options;
+    this.beganMs = options.clock.now();
   }
 
   admit(mailbox: string, bytes: number): boolean {
     return !reaches(this.buffered, MAX_BUFFERED) || this.overdraft.admit(mailbox, bytes);
   }
 
-  add(bytes: Uint8Array, count: number): void {
-    this.batches.push({ bytes, count, addedAtMs: this.options.clock.now() });
+  add(bytes: Uint8Array, count: number, hasCost = false): void {
+    this.batches.push({ bytes, count, addedAtMs: this.options.clock.now(), hasCost });
+    if (hasCost) this.costBatches++;
     this.buffered.count += count;
     this.buffered.bytes += bytes.length;
     this.schedule();
@@ -89,6 +97,11 @@ export class BufferedIndex implements SearchIndex {
     return await this.options.database.search(namespace, request);
   }
 
+  async sumCost(query: CostQuery): Promise<CostPart> {
+    await (this.beganMs === undefined || this.closed ? this.flush() : this.nextWrite());
+    return await this.options.database.sumCost(query);
+  }
+
   /** Records that the index is in use, so that a crash leaves a gap. Call before the first task can end. */
   async start(): Promise<void> {
     if (this.options.lifetime === 'durable') await this.write();
@@ -96,14 +109,7 @@ export class BufferedIndex implements SearchIndex {
 
   /** Resolves when everything that was added so far is in the database. */
   flush(): Promise<void> {
-    if (this.closed || !this.hasUnwritten) return Promise.resolve();
-    if (this.failure !== undefined) return Promise.reject(this.failure);
-    const written = Promise.withResolvers<void>();
-    const marker = { bytes: new Uint8Array(), count: 0, addedAtMs: this.options.clock.now() };
-    this.batches.push(marker);
-    this.waiters.set(marker, written);
-    this.schedule();
-    return written.promise;
+    return this.closed || !this.hasUnwritten ? Promise.resolve() : this.nextWrite();
   }
 
   /** Writes the rest of the buffer, and records that no summary was lost. */
@@ -122,10 +128,21 @@ export class BufferedIndex implements SearchIndex {
     return this.batches.length > 0 || this.gaps.length > 0;
   }
 
+  private nextWrite(): Promise<void> {
+    if (this.failure !== undefined && this.hasUnwritten) return Promise.reject(this.failure);
+    const written = Promise.withResolvers<void>();
+    const marker = { bytes: new Uint8Array(), count: 0, addedAtMs: this.options.clock.now() };
+    this.batches.push(marker);
+    this.waiters.set(marker, written);
+    this.schedule();
+    return written.promise;
+  }
+
   private schedule(): void {
     if (this.closed || this.writing !== undefined || !this.hasUnwritten) return;
     const { clock, lifetime } = this.options;
-    const urgent = this.waiters.size > 0 || reaches(this.buffered, MAX_TRANSACTION);
+    const risksCost = this.costBatches > 0 && lifetime === 'durable';
+    const urgent = this.waiters.size > 0 || risksCost || reaches(this.buffered, MAX_TRANSACTION);
     if (this.next !== undefined && (this.next.urgent || !urgent)) return;
     this.next?.timer.cancel();
     const timer = clock.after(
@@ -153,6 +170,7 @@ export class BufferedIndex implements SearchIndex {
       const { cpuMs } = await database.append({
         batches: batches.filter(({ count }) => count > 0).map(({ bytes }) => bytes),
         gaps,
+        beganMs: this.beganMs,
         unwrittenSinceMs: isLast ? undefined : (unwritten?.addedAtMs ?? clock.now()) - COMMIT_LAG_MS,
       });
       this.pausedUntil = startedAt + cpuMs / cpuShare;
@@ -160,13 +178,14 @@ export class BufferedIndex implements SearchIndex {
       return this.failed(toHubError(error));
     }
     if (this.failure !== undefined) logger.info({}, 'the search index can be written again');
-    this.failure = undefined;
+    this.failure = this.beganMs = undefined;
     this.batches.splice(0, batches.length);
     this.buffered.count -= size.count;
     this.buffered.bytes -= size.bytes;
     if (!reaches(this.buffered, MAX_BUFFERED)) this.overdraft.reset();
     if (this.gaps === gaps) this.gaps = [];
     for (const batch of batches) {
+      if (batch.hasCost) this.costBatches--;
       this.waiters.get(batch)?.resolve();
       this.waiters.delete(batch);
     }

@@ -7,6 +7,7 @@ import { invalid } from '../std/errors.ts';
 import type { SearchTasksRequest, SearchTasksResponse } from '../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../wire/gen/agenthub/v1/stream_pb.ts';
 import type { HistoryFilter } from '../wire/native/streams/storable-record.ts';
+import type { CostPart, CostQuery } from './cost-query.ts';
 
 /**
  * The stores for ended tasks. Mailboxes are those that publishers named, qualified with their namespace. A store that
@@ -87,14 +88,19 @@ export interface SearchIndex {
    * index is behind, it still takes a few summaries of each namespace.
    */
   admit(mailbox: string, bytes: number): boolean;
-  /** Adds `count` summaries, as a serialized `agenthub.v1.TaskRecords` that the index may keep. */
-  add(batch: Uint8Array, count: number): void;
+  /**
+   * Adds `count` summaries, as a serialized `agenthub.v1.TaskRecords` that the index may keep. A batch that `hasCost` is
+   * stored as soon as possible, so that a crash loses little of it.
+   */
+  add(batch: Uint8Array, count: number, hasCost?: boolean): void;
   /** Marks a gap: `count` tasks that ended in this period, in Unix milliseconds, were not added. */
   skip(count: number, sinceMs: number, untilMs: number): void;
   /** Returns the latest task with this mailbox and id, including those just added. Rejects with `unavailable`. */
   get(mailbox: string, id: string): Promise<TaskRecord | undefined>;
   /** Returns one page of the namespace's tasks. Rejects with `invalid` or `unavailable`. */
   search(namespace: string, request: SearchTasksRequest): Promise<SearchTasksResponse>;
+  /** Sums the newest part of a period, including what was just added. Rejects with `unavailable`. */
+  sumCost(query: CostQuery): Promise<CostPart>;
 }
 
 /** The place of a summary in the order of the index. */

@@ -11,6 +11,7 @@ const EMPTY_STATES = {
   Schedules: ['No schedules', '--repeat'],
   Questions: ['No open questions', 'job.ask('],
   'Dead letters': ['No dead letters', 'agenthub work flaky'],
+  Cost: ['No tasks in this period', 'report_cost('],
 };
 
 /** The screen Overview, and the navigation. */

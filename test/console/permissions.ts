@@ -31,7 +31,7 @@ export function testPermissions(fixture: ConsoleFixture): void {
     const { own } = fixture;
     const [order, salary] = [await own.publish('orders', 'order'), await own.publish('salaries', 'salary')];
     const page = await fixture.open('tasks', {}, { user: 'clerk' });
-    await expectTexts(screensOf(page), ['Agents', 'Tasks', 'Schedules', 'Questions', 'Dead letters']);
+    await expectTexts(screensOf(page), ['Agents', 'Tasks', 'Schedules', 'Questions', 'Dead letters', 'Cost']);
     await expectText(page.getByRole('main'), 'Name a mailbox');
     await visit(page, 'mailboxes');
     await expectText(page.getByRole('main'), 'You may not see this screen', 'admin: [listMailboxes]');
@@ -67,6 +67,7 @@ export function testPermissions(fixture: ConsoleFixture): void {
       'Schedules',
       'Questions',
       'Dead letters',
+      'Cost',
       'Erasures',
     ]);
     await visit(page, 'task', RUNNING);
@@ -87,7 +88,7 @@ export function testPermissions(fixture: ConsoleFixture): void {
       'This port serves no administration',
       'http.publicAdministration',
     );
-    await expectTexts(screensOf(page), ['Agents', 'Tasks', 'Schedules', 'Questions']);
+    await expectTexts(screensOf(page), ['Agents', 'Tasks', 'Schedules', 'Questions', 'Cost']);
     await named(page, 'link', 'Tasks').click();
     await expectRows(page, 'Unfinished tasks', ['order']);
   });

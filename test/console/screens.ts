@@ -3,6 +3,7 @@ import { testAgents } from './agents.ts';
 import type { Look } from './appearance.ts';
 import { testAppearance } from './appearance.ts';
 import { testCluster } from './cluster.ts';
+import { testCost } from './cost.ts';
 import { testCurl } from './curl.ts';
 import { testDeadLetters } from './dead-letters.ts';
 import { testDecisions } from './decisions.ts';
@@ -31,6 +32,7 @@ export function describeScreens(fixture: ConsoleFixture, looks: readonly Look[])
   describe('questions', () => testQuestions(fixture));
   describe('decisions', () => testDecisions(fixture));
   describe('dead letters', () => testDeadLetters(fixture));
+  describe('cost', () => testCost(fixture));
   describe('erasures', () => testErasures(fixture));
   describe('with hostile text in the default namespace', () => {
     let populated: Namespace;

@@ -327,6 +327,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/cost": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Sum the tasks, failures and reported cost of a period
+         * @description Under a policy, name a mailbox that the caller may manage, or a requester whose results it may read. Each page reads the whole period.
+         */
+        get: operations["getCost"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/caller": {
         parameters: {
             query?: never;
@@ -428,6 +448,23 @@ export interface paths {
         get: operations["listMailboxes"];
         put?: never;
         post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/mailboxes/{mailbox}/cancel": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Cancel the unfinished tasks with a fairness key, including the running ones */
+        post: operations["cancelTasks"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1457,6 +1494,8 @@ export interface components {
                 /** @description 0 for the requested task, 1 for its children, and so on. */
                 depth: number;
                 id: string;
+                /** @description The beginning of the key that its parent has given it. End users do not get it. */
+                key?: string;
                 mailbox: string;
                 type?: string;
                 /**
@@ -4394,6 +4433,156 @@ export interface operations {
             };
         };
     };
+    getCost: {
+        parameters: {
+            query?: {
+                by?: "fairness-key" | "mailbox";
+                /** @description The start of the period. Default: the start of the history. */
+                since?: string;
+                /** @description The end of the period, which it excludes. Default: now. */
+                until?: string;
+                mailbox?: string;
+                fairnessKey?: string;
+                requester?: string;
+                pageSize?: number;
+                /** @description `nextPageToken` of the previous page, with the same filters. */
+                pageToken?: string;
+            };
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description One page of groups, in the order of their names. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        groups: {
+                            /** @description The tasks that have ended in the period. A replayed task counts once for each end. */
+                            tasks: number;
+                            /** @description Those of them that have failed or expired. */
+                            failures: number;
+                            /** @description What handlers have reported in the period, also for unfinished tasks. Absent if none has reported anything. */
+                            cost?: number;
+                            /** @description The estimates of the steps that have run without a report. Not part of `cost`. */
+                            estimatedCost: number;
+                            /** @description The fairness key or the mailbox. Empty for the tasks without a key. */
+                            name: string;
+                        }[];
+                        /** @description `pageToken` for the next page. Absent on the last page. */
+                        nextPageToken?: string;
+                        /** @description Of the groups on all pages. */
+                        total: {
+                            /** @description The tasks that have ended in the period. A replayed task counts once for each end. */
+                            tasks: number;
+                            /** @description Those of them that have failed or expired. */
+                            failures: number;
+                            /** @description What handlers have reported in the period, also for unfinished tasks. Absent if none has reported anything. */
+                            cost?: number;
+                            /** @description The estimates of the steps that have run without a report. Not part of `cost`. */
+                            estimatedCost: number;
+                        };
+                        /** Format: date-time */
+                        since: string;
+                        /** Format: date-time */
+                        until: string;
+                        /** @description The parts of the period for which the sums may be too low. */
+                        gaps: {
+                            /** Format: date-time */
+                            since: string;
+                            /** Format: date-time */
+                            until: string;
+                            /** @description `not_started`, `deleted`, `erased`, `lost`, `old_version` or `lagging`. */
+                            cause: string;
+                        }[];
+                    };
+                };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     getCaller: {
         parameters: {
             query?: never;
@@ -5163,6 +5352,115 @@ export interface operations {
                         nextPageToken?: string;
                         /** @description Pools without a live broker, whose entries are missing. */
                         missingPools: string[];
+                    };
+                };
+            };
+            /** @description The request is invalid. */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The credentials are missing or invalid. */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The caller, or the page that it runs in, may not do this. */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description There is no such task or resource. */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The state of the task or the cluster does not allow this. */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large. */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A limit was reached. */
+            429: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The broker is unavailable for the moment. */
+            503: {
+                headers: {
+                    /** @description Seconds to wait before a retry. */
+                    "Retry-After": number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    cancelTasks: {
+        parameters: {
+            query: {
+                /** @description The fairness key of the tasks. Schedules stay. */
+                fairnessKey: string;
+                /** @description For the requesters and the workers of the tasks. */
+                reason?: string;
+            };
+            header?: {
+                /** @description The namespace to work in. Default: the caller's own. */
+                "agenthub-namespace"?: string;
+            };
+            path: {
+                /** @description An agent id, or `type:` and a task type. */
+                mailbox: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description How many were cancelled. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        cancelled: number;
                     };
                 };
             };
@@ -6280,6 +6578,8 @@ export interface operations {
                 payload?: boolean;
                 /** @description Only the dead letters of the group with this key. */
                 group?: string;
+                /** @description Only the dead letters with this fairness key. */
+                fairnessKey?: string;
                 pageSize?: number;
                 /** @description `nextPageToken` of the previous page, with the same filters. */
                 pageToken?: string;
@@ -6396,6 +6696,8 @@ export interface operations {
                 id?: string[];
                 /** @description Only the dead letters of the group with this key. */
                 group?: string;
+                /** @description Only the dead letters with this fairness key. */
+                fairnessKey?: string;
                 /** @description Only those that were dead-lettered at or before this time. */
                 until?: string;
             };
@@ -6507,6 +6809,8 @@ export interface operations {
                 id?: string[];
                 /** @description Only the dead letters of the group with this key. */
                 group?: string;
+                /** @description Only the dead letters with this fairness key. */
+                fairnessKey?: string;
                 /** @description Only those that were dead-lettered at or before this time. */
                 until?: string;
                 /** @description Also replay the tasks in `id` that were run again, and those whose replay may repeat or omit an effect: their work may have been undone, they began over 24 hours ago, or a published sub-task may stay undone. Otherwise only the others are replayed, and the response is 409 with the field `confirm`. */
@@ -6534,11 +6838,11 @@ export interface operations {
                 content: {
                     "application/json": {
                         replayed: number;
-                        /** @description Explains `skippedReruns`. */
+                        /** @description Explains `skipped` and `skippedReruns`. */
                         warning?: string;
                         /** @description Dead letters that stay, because they were run again and the request has no `id`. */
                         skippedReruns?: number;
-                        /** @description Dead letters that are never replayed: attached sub-tasks, and tasks with `no_replay`, such as A2A tasks. */
+                        /** @description Dead letters that stay: tasks with `no_replay`, such as A2A tasks, and sub-tasks that their root or parent may still continue. */
                         skipped?: number;
                     };
                 };
@@ -6628,6 +6932,8 @@ export interface operations {
                 id?: string[];
                 /** @description Only the dead letters of the group with this key. */
                 group?: string;
+                /** @description Only the dead letters with this fairness key. */
+                fairnessKey?: string;
                 /** @description Only those that were dead-lettered at or before this time. */
                 until?: string;
                 /** @description The name of a step, `name:key`, `name#last`, or its id. It must match exactly one step of a task. */

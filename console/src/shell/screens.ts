@@ -2,6 +2,7 @@ import type { LucideIcon } from 'lucide-react';
 import {
   Bot,
   CalendarClock,
+  Coins,
   Eraser,
   Gauge,
   Inbox,
@@ -15,6 +16,7 @@ import type { Caller } from '../api/types.ts';
 import { AgentScreen } from '../screens/agents/agent.tsx';
 import { AgentsScreen } from '../screens/agents/agents.tsx';
 import { ClusterScreen } from '../screens/cluster/cluster.tsx';
+import { CostScreen } from '../screens/cost/cost.tsx';
 import { DeadLettersScreen } from '../screens/dead-letters/dead-letters.tsx';
 import { ErasuresScreen } from '../screens/erasures/erasures.tsx';
 import { MailboxesScreen } from '../screens/mailboxes/mailboxes.tsx';
@@ -69,6 +71,7 @@ export const SCREENS: readonly Screen[] = [
     link: { label: 'Dead letters', icon: MailX },
     admin: [],
   },
+  { name: 'cost', component: CostScreen, link: { label: 'Cost', icon: Coins } },
   {
     name: 'erasures',
     component: ErasuresScreen,

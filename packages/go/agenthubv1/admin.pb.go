@@ -785,7 +785,8 @@ type ReplayDeadLettersRequest struct {
 	Mailbox string `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	// Empty means all of them.
 	TaskIds []string `protobuf:"bytes,2,rep,name=task_ids,json=taskIds,proto3" json:"task_ids,omitempty"`
-	// Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it.
+	// Only the dead letters of this group, as `GET /v1/dead-letter-groups` names it. The group `fairness-key:<key>` has those
+	// with that fairness key, and needs feature level 7.
 	Group string `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
 	// Only those that were dead-lettered at or before this time, in Unix milliseconds; 0 means all.
 	UntilMs int64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
@@ -796,7 +797,8 @@ type ReplayDeadLettersRequest struct {
 	Confirm bool `protobuf:"varint,5,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	// The new `Task.budget` of each replayed task, which includes what the task has spent. 0 keeps the budgets. Needs a
 	// `manage` rule or the `admin` grant. A dead letter stays unless it has a lower budget, and has spent less than this.
-	// The others are replayed, and the call fails with FAILED_PRECONDITION for the field `budget`.
+	// The others are replayed, and the call fails with FAILED_PRECONDITION for the field `budget`. It also fails like that
+	// without a budget, if a sub-task can't get a sufficient share of what its tree has left.
 	Budget        uint64 `protobuf:"varint,6,opt,name=budget,proto3" json:"budget,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -877,7 +879,7 @@ func (x *ReplayDeadLettersRequest) GetBudget() uint64 {
 type ReplayDeadLettersResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Replayed uint64                 `protobuf:"varint,1,opt,name=replayed,proto3" json:"replayed,omitempty"`
-	// Dead letters that stay, because their tasks have `no_replay`.
+	// Dead letters that stay, because their publishers have set `no_replay`, or an ancestor may still continue them.
 	Skipped uint64 `protobuf:"varint,2,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// Only between brokers, because a caller gets an error: how many dead letters need `confirm`, and why the first one does.
 	Unconfirmed       uint64 `protobuf:"varint,3,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
@@ -887,7 +889,7 @@ type ReplayDeadLettersResponse struct {
 	UnraisedReason string `protobuf:"bytes,6,opt,name=unraised_reason,json=unraisedReason,proto3" json:"unraised_reason,omitempty"`
 	// The `budget` of the request.
 	Budget uint64 `protobuf:"varint,7,opt,name=budget,proto3" json:"budget,omitempty"`
-	// Explains `skipped_reruns`.
+	// Explains `skipped` and `skipped_reruns`.
 	Warning string `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`
 	// Dead letters that stay, because they have a `TaskView.rerun_id` and the request has no `task_ids`.
 	SkippedReruns uint64 `protobuf:"varint,9,opt,name=skipped_reruns,json=skippedReruns,proto3" json:"skipped_reruns,omitempty"`
@@ -1480,6 +1482,113 @@ func (x *PurgeMailboxResponse) GetPurged() uint64 {
 	return 0
 }
 
+type CancelTasksRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The mailbox that the tasks were sent to.
+	Mailbox string `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	// Required.
+	FairnessKey string `protobuf:"bytes,2,opt,name=fairness_key,json=fairnessKey,proto3" json:"fairness_key,omitempty"`
+	// For the requesters and the workers of the tasks.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelTasksRequest) Reset() {
+	*x = CancelTasksRequest{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelTasksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelTasksRequest) ProtoMessage() {}
+
+func (x *CancelTasksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelTasksRequest.ProtoReflect.Descriptor instead.
+func (*CancelTasksRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *CancelTasksRequest) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *CancelTasksRequest) GetFairnessKey() string {
+	if x != nil {
+		return x.FairnessKey
+	}
+	return ""
+}
+
+func (x *CancelTasksRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type CancelTasksResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cancelled     uint64                 `protobuf:"varint,1,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelTasksResponse) Reset() {
+	*x = CancelTasksResponse{}
+	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelTasksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelTasksResponse) ProtoMessage() {}
+
+func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelTasksResponse.ProtoReflect.Descriptor instead.
+func (*CancelTasksResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *CancelTasksResponse) GetCancelled() uint64 {
+	if x != nil {
+		return x.Cancelled
+	}
+	return 0
+}
+
 type EraseTasksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required. No text in it may be empty.
@@ -1498,7 +1607,7 @@ type EraseTasksRequest struct {
 
 func (x *EraseTasksRequest) Reset() {
 	*x = EraseTasksRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1619,7 @@ func (x *EraseTasksRequest) String() string {
 func (*EraseTasksRequest) ProtoMessage() {}
 
 func (x *EraseTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[16]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1632,7 @@ func (x *EraseTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseTasksRequest.ProtoReflect.Descriptor instead.
 func (*EraseTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EraseTasksRequest) GetSelector() isEraseTasksRequest_Selector {
@@ -1602,7 +1711,7 @@ type TaskSelector struct {
 
 func (x *TaskSelector) Reset() {
 	*x = TaskSelector{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1614,7 +1723,7 @@ func (x *TaskSelector) String() string {
 func (*TaskSelector) ProtoMessage() {}
 
 func (x *TaskSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[17]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1627,7 +1736,7 @@ func (x *TaskSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSelector.ProtoReflect.Descriptor instead.
 func (*TaskSelector) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TaskSelector) GetMailbox() string {
@@ -1655,7 +1764,7 @@ type HeaderSelector struct {
 
 func (x *HeaderSelector) Reset() {
 	*x = HeaderSelector{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1667,7 +1776,7 @@ func (x *HeaderSelector) String() string {
 func (*HeaderSelector) ProtoMessage() {}
 
 func (x *HeaderSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[18]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1680,7 +1789,7 @@ func (x *HeaderSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeaderSelector.ProtoReflect.Descriptor instead.
 func (*HeaderSelector) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HeaderSelector) GetName() string {
@@ -1706,7 +1815,7 @@ type EraseTasksResponse struct {
 
 func (x *EraseTasksResponse) Reset() {
 	*x = EraseTasksResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1718,7 +1827,7 @@ func (x *EraseTasksResponse) String() string {
 func (*EraseTasksResponse) ProtoMessage() {}
 
 func (x *EraseTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[19]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1731,7 +1840,7 @@ func (x *EraseTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseTasksResponse.ProtoReflect.Descriptor instead.
 func (*EraseTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EraseTasksResponse) GetErasure() *Erasure {
@@ -1772,7 +1881,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1784,7 +1893,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[20]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1797,7 +1906,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Erasure) GetId() string {
@@ -1907,7 +2016,7 @@ type GetErasureRequest struct {
 
 func (x *GetErasureRequest) Reset() {
 	*x = GetErasureRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +2028,7 @@ func (x *GetErasureRequest) String() string {
 func (*GetErasureRequest) ProtoMessage() {}
 
 func (x *GetErasureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[21]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2041,7 @@ func (x *GetErasureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetErasureRequest.ProtoReflect.Descriptor instead.
 func (*GetErasureRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetErasureRequest) GetId() string {
@@ -1951,7 +2060,7 @@ type GetErasureResponse struct {
 
 func (x *GetErasureResponse) Reset() {
 	*x = GetErasureResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1963,7 +2072,7 @@ func (x *GetErasureResponse) String() string {
 func (*GetErasureResponse) ProtoMessage() {}
 
 func (x *GetErasureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[22]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1976,7 +2085,7 @@ func (x *GetErasureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetErasureResponse.ProtoReflect.Descriptor instead.
 func (*GetErasureResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetErasureResponse) GetErasure() *Erasure {
@@ -1994,7 +2103,7 @@ type ListErasuresRequest struct {
 
 func (x *ListErasuresRequest) Reset() {
 	*x = ListErasuresRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2006,7 +2115,7 @@ func (x *ListErasuresRequest) String() string {
 func (*ListErasuresRequest) ProtoMessage() {}
 
 func (x *ListErasuresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[23]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2019,7 +2128,7 @@ func (x *ListErasuresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListErasuresRequest.ProtoReflect.Descriptor instead.
 func (*ListErasuresRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 type ListErasuresResponse struct {
@@ -2032,7 +2141,7 @@ type ListErasuresResponse struct {
 
 func (x *ListErasuresResponse) Reset() {
 	*x = ListErasuresResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2044,7 +2153,7 @@ func (x *ListErasuresResponse) String() string {
 func (*ListErasuresResponse) ProtoMessage() {}
 
 func (x *ListErasuresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[24]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2057,7 +2166,7 @@ func (x *ListErasuresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListErasuresResponse.ProtoReflect.Descriptor instead.
 func (*ListErasuresResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListErasuresResponse) GetErasures() []*Erasure {
@@ -2077,7 +2186,7 @@ type PauseMailboxRequest struct {
 
 func (x *PauseMailboxRequest) Reset() {
 	*x = PauseMailboxRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2089,7 +2198,7 @@ func (x *PauseMailboxRequest) String() string {
 func (*PauseMailboxRequest) ProtoMessage() {}
 
 func (x *PauseMailboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[25]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2102,7 +2211,7 @@ func (x *PauseMailboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseMailboxRequest.ProtoReflect.Descriptor instead.
 func (*PauseMailboxRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PauseMailboxRequest) GetMailbox() string {
@@ -2122,7 +2231,7 @@ type PauseMailboxResponse struct {
 
 func (x *PauseMailboxResponse) Reset() {
 	*x = PauseMailboxResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2134,7 +2243,7 @@ func (x *PauseMailboxResponse) String() string {
 func (*PauseMailboxResponse) ProtoMessage() {}
 
 func (x *PauseMailboxResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[26]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2147,7 +2256,7 @@ func (x *PauseMailboxResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseMailboxResponse.ProtoReflect.Descriptor instead.
 func (*PauseMailboxResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PauseMailboxResponse) GetChanged() bool {
@@ -2166,7 +2275,7 @@ type ResumeMailboxRequest struct {
 
 func (x *ResumeMailboxRequest) Reset() {
 	*x = ResumeMailboxRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2178,7 +2287,7 @@ func (x *ResumeMailboxRequest) String() string {
 func (*ResumeMailboxRequest) ProtoMessage() {}
 
 func (x *ResumeMailboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[27]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2191,7 +2300,7 @@ func (x *ResumeMailboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeMailboxRequest.ProtoReflect.Descriptor instead.
 func (*ResumeMailboxRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ResumeMailboxRequest) GetMailbox() string {
@@ -2211,7 +2320,7 @@ type ResumeMailboxResponse struct {
 
 func (x *ResumeMailboxResponse) Reset() {
 	*x = ResumeMailboxResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2223,7 +2332,7 @@ func (x *ResumeMailboxResponse) String() string {
 func (*ResumeMailboxResponse) ProtoMessage() {}
 
 func (x *ResumeMailboxResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[28]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2236,7 +2345,7 @@ func (x *ResumeMailboxResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeMailboxResponse.ProtoReflect.Descriptor instead.
 func (*ResumeMailboxResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ResumeMailboxResponse) GetChanged() bool {
@@ -2259,7 +2368,7 @@ type Throttle struct {
 
 func (x *Throttle) Reset() {
 	*x = Throttle{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2271,7 +2380,7 @@ func (x *Throttle) String() string {
 func (*Throttle) ProtoMessage() {}
 
 func (x *Throttle) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[29]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2284,7 +2393,7 @@ func (x *Throttle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Throttle.ProtoReflect.Descriptor instead.
 func (*Throttle) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Throttle) GetMailboxes() string {
@@ -2313,7 +2422,7 @@ type SetThrottleRequest struct {
 
 func (x *SetThrottleRequest) Reset() {
 	*x = SetThrottleRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2325,7 +2434,7 @@ func (x *SetThrottleRequest) String() string {
 func (*SetThrottleRequest) ProtoMessage() {}
 
 func (x *SetThrottleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[30]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2338,7 +2447,7 @@ func (x *SetThrottleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetThrottleRequest.ProtoReflect.Descriptor instead.
 func (*SetThrottleRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetThrottleRequest) GetMailboxes() string {
@@ -2365,7 +2474,7 @@ type SetThrottleResponse struct {
 
 func (x *SetThrottleResponse) Reset() {
 	*x = SetThrottleResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2486,7 @@ func (x *SetThrottleResponse) String() string {
 func (*SetThrottleResponse) ProtoMessage() {}
 
 func (x *SetThrottleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[31]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2499,7 @@ func (x *SetThrottleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetThrottleResponse.ProtoReflect.Descriptor instead.
 func (*SetThrottleResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SetThrottleResponse) GetThrottle() *Throttle {
@@ -2410,7 +2519,7 @@ type RemoveThrottleRequest struct {
 
 func (x *RemoveThrottleRequest) Reset() {
 	*x = RemoveThrottleRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2531,7 @@ func (x *RemoveThrottleRequest) String() string {
 func (*RemoveThrottleRequest) ProtoMessage() {}
 
 func (x *RemoveThrottleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[32]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2544,7 @@ func (x *RemoveThrottleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveThrottleRequest.ProtoReflect.Descriptor instead.
 func (*RemoveThrottleRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RemoveThrottleRequest) GetMailboxes() string {
@@ -2455,7 +2564,7 @@ type RemoveThrottleResponse struct {
 
 func (x *RemoveThrottleResponse) Reset() {
 	*x = RemoveThrottleResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[33]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2467,7 +2576,7 @@ func (x *RemoveThrottleResponse) String() string {
 func (*RemoveThrottleResponse) ProtoMessage() {}
 
 func (x *RemoveThrottleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[33]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2480,7 +2589,7 @@ func (x *RemoveThrottleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveThrottleResponse.ProtoReflect.Descriptor instead.
 func (*RemoveThrottleResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RemoveThrottleResponse) GetRemoved() bool {
@@ -2498,7 +2607,7 @@ type ListThrottlesRequest struct {
 
 func (x *ListThrottlesRequest) Reset() {
 	*x = ListThrottlesRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[34]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2510,7 +2619,7 @@ func (x *ListThrottlesRequest) String() string {
 func (*ListThrottlesRequest) ProtoMessage() {}
 
 func (x *ListThrottlesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[34]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2523,7 +2632,7 @@ func (x *ListThrottlesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListThrottlesRequest.ProtoReflect.Descriptor instead.
 func (*ListThrottlesRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 type ListThrottlesResponse struct {
@@ -2536,7 +2645,7 @@ type ListThrottlesResponse struct {
 
 func (x *ListThrottlesResponse) Reset() {
 	*x = ListThrottlesResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2548,7 +2657,7 @@ func (x *ListThrottlesResponse) String() string {
 func (*ListThrottlesResponse) ProtoMessage() {}
 
 func (x *ListThrottlesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[35]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2561,7 +2670,7 @@ func (x *ListThrottlesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListThrottlesResponse.ProtoReflect.Descriptor instead.
 func (*ListThrottlesResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListThrottlesResponse) GetThrottles() []*Throttle {
@@ -2616,7 +2725,7 @@ type ImportedTask struct {
 
 func (x *ImportedTask) Reset() {
 	*x = ImportedTask{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2628,7 +2737,7 @@ func (x *ImportedTask) String() string {
 func (*ImportedTask) ProtoMessage() {}
 
 func (x *ImportedTask) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[36]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2641,7 +2750,7 @@ func (x *ImportedTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedTask.ProtoReflect.Descriptor instead.
 func (*ImportedTask) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ImportedTask) GetContent() isImportedTask_Content {
@@ -2806,7 +2915,7 @@ type ImportTasksRequest struct {
 
 func (x *ImportTasksRequest) Reset() {
 	*x = ImportTasksRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2818,7 +2927,7 @@ func (x *ImportTasksRequest) String() string {
 func (*ImportTasksRequest) ProtoMessage() {}
 
 func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[37]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2831,7 +2940,7 @@ func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksRequest.ProtoReflect.Descriptor instead.
 func (*ImportTasksRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ImportTasksRequest) GetTasks() []*ImportedTask {
@@ -2851,7 +2960,7 @@ type ImportTasksResponse struct {
 
 func (x *ImportTasksResponse) Reset() {
 	*x = ImportTasksResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2863,7 +2972,7 @@ func (x *ImportTasksResponse) String() string {
 func (*ImportTasksResponse) ProtoMessage() {}
 
 func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[38]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2876,7 +2985,7 @@ func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksResponse.ProtoReflect.Descriptor instead.
 func (*ImportTasksResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ImportTasksResponse) GetRefused() []*Refusal {
@@ -2912,7 +3021,7 @@ type BackupItem struct {
 
 func (x *BackupItem) Reset() {
 	*x = BackupItem{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2924,7 +3033,7 @@ func (x *BackupItem) String() string {
 func (*BackupItem) ProtoMessage() {}
 
 func (x *BackupItem) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[39]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2937,7 +3046,7 @@ func (x *BackupItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupItem.ProtoReflect.Descriptor instead.
 func (*BackupItem) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BackupItem) GetItem() isBackupItem_Item {
@@ -3134,7 +3243,7 @@ type UnfinishedErasure struct {
 
 func (x *UnfinishedErasure) Reset() {
 	*x = UnfinishedErasure{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3146,7 +3255,7 @@ func (x *UnfinishedErasure) String() string {
 func (*UnfinishedErasure) ProtoMessage() {}
 
 func (x *UnfinishedErasure) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[40]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3159,7 +3268,7 @@ func (x *UnfinishedErasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfinishedErasure.ProtoReflect.Descriptor instead.
 func (*UnfinishedErasure) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *UnfinishedErasure) GetId() string {
@@ -3190,7 +3299,7 @@ type PayloadPart struct {
 
 func (x *PayloadPart) Reset() {
 	*x = PayloadPart{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3202,7 +3311,7 @@ func (x *PayloadPart) String() string {
 func (*PayloadPart) ProtoMessage() {}
 
 func (x *PayloadPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[41]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3215,7 +3324,7 @@ func (x *PayloadPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadPart.ProtoReflect.Descriptor instead.
 func (*PayloadPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PayloadPart) GetRef() *PayloadRef {
@@ -3256,7 +3365,7 @@ type ExportBackupRequest struct {
 
 func (x *ExportBackupRequest) Reset() {
 	*x = ExportBackupRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3268,7 +3377,7 @@ func (x *ExportBackupRequest) String() string {
 func (*ExportBackupRequest) ProtoMessage() {}
 
 func (x *ExportBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[42]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3281,7 +3390,7 @@ func (x *ExportBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportBackupRequest.ProtoReflect.Descriptor instead.
 func (*ExportBackupRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ExportBackupRequest) GetPageToken() string {
@@ -3309,7 +3418,7 @@ type ExportBackupResponse struct {
 
 func (x *ExportBackupResponse) Reset() {
 	*x = ExportBackupResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3321,7 +3430,7 @@ func (x *ExportBackupResponse) String() string {
 func (*ExportBackupResponse) ProtoMessage() {}
 
 func (x *ExportBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[43]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3334,7 +3443,7 @@ func (x *ExportBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportBackupResponse.ProtoReflect.Descriptor instead.
 func (*ExportBackupResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ExportBackupResponse) GetItems() []*BackupItem {
@@ -3386,7 +3495,7 @@ type RestoreBackupRequest struct {
 
 func (x *RestoreBackupRequest) Reset() {
 	*x = RestoreBackupRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[44]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3398,7 +3507,7 @@ func (x *RestoreBackupRequest) String() string {
 func (*RestoreBackupRequest) ProtoMessage() {}
 
 func (x *RestoreBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[44]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3411,7 +3520,7 @@ func (x *RestoreBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackupRequest.ProtoReflect.Descriptor instead.
 func (*RestoreBackupRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RestoreBackupRequest) GetItems() []*BackupItem {
@@ -3452,7 +3561,7 @@ type RestoreBackupResponse struct {
 
 func (x *RestoreBackupResponse) Reset() {
 	*x = RestoreBackupResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[45]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3464,7 +3573,7 @@ func (x *RestoreBackupResponse) String() string {
 func (*RestoreBackupResponse) ProtoMessage() {}
 
 func (x *RestoreBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[45]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3477,7 +3586,7 @@ func (x *RestoreBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackupResponse.ProtoReflect.Descriptor instead.
 func (*RestoreBackupResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RestoreBackupResponse) GetRefused() []*Refusal {
@@ -3520,7 +3629,7 @@ type InitialRestore struct {
 
 func (x *InitialRestore) Reset() {
 	*x = InitialRestore{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[46]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3532,7 +3641,7 @@ func (x *InitialRestore) String() string {
 func (*InitialRestore) ProtoMessage() {}
 
 func (x *InitialRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[46]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3545,7 +3654,7 @@ func (x *InitialRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitialRestore.ProtoReflect.Descriptor instead.
 func (*InitialRestore) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *InitialRestore) GetSource() string {
@@ -3573,7 +3682,7 @@ type ExportPayloadRequest struct {
 
 func (x *ExportPayloadRequest) Reset() {
 	*x = ExportPayloadRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[47]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3585,7 +3694,7 @@ func (x *ExportPayloadRequest) String() string {
 func (*ExportPayloadRequest) ProtoMessage() {}
 
 func (x *ExportPayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[47]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3598,7 +3707,7 @@ func (x *ExportPayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPayloadRequest.ProtoReflect.Descriptor instead.
 func (*ExportPayloadRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ExportPayloadRequest) GetRef() *PayloadRef {
@@ -3624,7 +3733,7 @@ type ExportPayloadResponse struct {
 
 func (x *ExportPayloadResponse) Reset() {
 	*x = ExportPayloadResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[48]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3636,7 +3745,7 @@ func (x *ExportPayloadResponse) String() string {
 func (*ExportPayloadResponse) ProtoMessage() {}
 
 func (x *ExportPayloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[48]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3649,7 +3758,7 @@ func (x *ExportPayloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPayloadResponse.ProtoReflect.Descriptor instead.
 func (*ExportPayloadResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ExportPayloadResponse) GetPart() *PayloadPart {
@@ -3668,7 +3777,7 @@ type ImportPayloadRequest struct {
 
 func (x *ImportPayloadRequest) Reset() {
 	*x = ImportPayloadRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[49]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3680,7 +3789,7 @@ func (x *ImportPayloadRequest) String() string {
 func (*ImportPayloadRequest) ProtoMessage() {}
 
 func (x *ImportPayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[49]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3693,7 +3802,7 @@ func (x *ImportPayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPayloadRequest.ProtoReflect.Descriptor instead.
 func (*ImportPayloadRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ImportPayloadRequest) GetPart() *PayloadPart {
@@ -3711,7 +3820,7 @@ type ImportPayloadResponse struct {
 
 func (x *ImportPayloadResponse) Reset() {
 	*x = ImportPayloadResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[50]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3723,7 +3832,7 @@ func (x *ImportPayloadResponse) String() string {
 func (*ImportPayloadResponse) ProtoMessage() {}
 
 func (x *ImportPayloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[50]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3736,7 +3845,7 @@ func (x *ImportPayloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPayloadResponse.ProtoReflect.Descriptor instead.
 func (*ImportPayloadResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 type ShardView struct {
@@ -3773,7 +3882,7 @@ type ShardView struct {
 
 func (x *ShardView) Reset() {
 	*x = ShardView{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[51]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3785,7 +3894,7 @@ func (x *ShardView) String() string {
 func (*ShardView) ProtoMessage() {}
 
 func (x *ShardView) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[51]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3798,7 +3907,7 @@ func (x *ShardView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardView.ProtoReflect.Descriptor instead.
 func (*ShardView) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ShardView) GetShard() uint32 {
@@ -3921,7 +4030,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[52]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3933,7 +4042,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[52]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3946,7 +4055,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 type ListShardsResponse struct {
@@ -3958,7 +4067,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[53]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3970,7 +4079,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[53]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3983,7 +4092,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardView {
@@ -4004,7 +4113,7 @@ type MoveShardRequest struct {
 
 func (x *MoveShardRequest) Reset() {
 	*x = MoveShardRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[54]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4016,7 +4125,7 @@ func (x *MoveShardRequest) String() string {
 func (*MoveShardRequest) ProtoMessage() {}
 
 func (x *MoveShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[54]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4029,7 +4138,7 @@ func (x *MoveShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveShardRequest.ProtoReflect.Descriptor instead.
 func (*MoveShardRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *MoveShardRequest) GetShard() uint32 {
@@ -4056,7 +4165,7 @@ type MoveShardResponse struct {
 
 func (x *MoveShardResponse) Reset() {
 	*x = MoveShardResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[55]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4068,7 +4177,7 @@ func (x *MoveShardResponse) String() string {
 func (*MoveShardResponse) ProtoMessage() {}
 
 func (x *MoveShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[55]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4081,7 +4190,7 @@ func (x *MoveShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveShardResponse.ProtoReflect.Descriptor instead.
 func (*MoveShardResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *MoveShardResponse) GetBroker() string {
@@ -4100,7 +4209,7 @@ type UnpinShardRequest struct {
 
 func (x *UnpinShardRequest) Reset() {
 	*x = UnpinShardRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[56]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4112,7 +4221,7 @@ func (x *UnpinShardRequest) String() string {
 func (*UnpinShardRequest) ProtoMessage() {}
 
 func (x *UnpinShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[56]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4125,7 +4234,7 @@ func (x *UnpinShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinShardRequest.ProtoReflect.Descriptor instead.
 func (*UnpinShardRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *UnpinShardRequest) GetShard() uint32 {
@@ -4145,7 +4254,7 @@ type UnpinShardResponse struct {
 
 func (x *UnpinShardResponse) Reset() {
 	*x = UnpinShardResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[57]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4157,7 +4266,7 @@ func (x *UnpinShardResponse) String() string {
 func (*UnpinShardResponse) ProtoMessage() {}
 
 func (x *UnpinShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[57]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4170,7 +4279,7 @@ func (x *UnpinShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinShardResponse.ProtoReflect.Descriptor instead.
 func (*UnpinShardResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *UnpinShardResponse) GetBroker() string {
@@ -4193,7 +4302,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[58]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4205,7 +4314,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[58]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4218,7 +4327,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Pool) GetName() string {
@@ -4261,7 +4370,7 @@ type AgentRange struct {
 
 func (x *AgentRange) Reset() {
 	*x = AgentRange{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[59]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4273,7 +4382,7 @@ func (x *AgentRange) String() string {
 func (*AgentRange) ProtoMessage() {}
 
 func (x *AgentRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[59]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4286,7 +4395,7 @@ func (x *AgentRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentRange.ProtoReflect.Descriptor instead.
 func (*AgentRange) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *AgentRange) GetPrefix() string {
@@ -4332,7 +4441,7 @@ type PlacementRule struct {
 
 func (x *PlacementRule) Reset() {
 	*x = PlacementRule{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[60]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4344,7 +4453,7 @@ func (x *PlacementRule) String() string {
 func (*PlacementRule) ProtoMessage() {}
 
 func (x *PlacementRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[60]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4357,7 +4466,7 @@ func (x *PlacementRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementRule.ProtoReflect.Descriptor instead.
 func (*PlacementRule) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PlacementRule) GetPool() string {
@@ -4470,7 +4579,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[61]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4482,7 +4591,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[61]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4495,7 +4604,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Placement) GetPools() []*Pool {
@@ -4534,7 +4643,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[62]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4546,7 +4655,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[62]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4559,7 +4668,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 type GetPlacementResponse struct {
@@ -4571,7 +4680,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[63]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4583,7 +4692,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[63]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4596,7 +4705,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GetPlacementResponse) GetPlacement() *Placement {
@@ -4619,7 +4728,7 @@ type SetPlacementRequest struct {
 
 func (x *SetPlacementRequest) Reset() {
 	*x = SetPlacementRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[64]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4631,7 +4740,7 @@ func (x *SetPlacementRequest) String() string {
 func (*SetPlacementRequest) ProtoMessage() {}
 
 func (x *SetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[64]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4644,7 +4753,7 @@ func (x *SetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*SetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SetPlacementRequest) GetVersion() uint64 {
@@ -4678,7 +4787,7 @@ type SetPlacementResponse struct {
 
 func (x *SetPlacementResponse) Reset() {
 	*x = SetPlacementResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[65]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4690,7 +4799,7 @@ func (x *SetPlacementResponse) String() string {
 func (*SetPlacementResponse) ProtoMessage() {}
 
 func (x *SetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[65]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4703,7 +4812,7 @@ func (x *SetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*SetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SetPlacementResponse) GetPlacement() *Placement {
@@ -4725,7 +4834,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[66]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4737,7 +4846,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[66]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4750,7 +4859,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DrainRequest) GetCancel() bool {
@@ -4783,7 +4892,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[67]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4795,7 +4904,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[67]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4808,7 +4917,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DrainResponse) GetDraining() bool {
@@ -4863,7 +4972,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[68]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4875,7 +4984,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[68]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4888,7 +4997,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *StatsRequest) GetCluster() bool {
@@ -4942,7 +5051,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[69]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4954,7 +5063,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[69]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4967,7 +5076,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *StatsResponse) GetBroker() string {
@@ -5193,7 +5302,7 @@ type Latency struct {
 
 func (x *Latency) Reset() {
 	*x = Latency{}
-	mi := &file_agenthub_v1_admin_proto_msgTypes[70]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5205,7 +5314,7 @@ func (x *Latency) String() string {
 func (*Latency) ProtoMessage() {}
 
 func (x *Latency) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_admin_proto_msgTypes[70]
+	mi := &file_agenthub_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5218,7 +5327,7 @@ func (x *Latency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Latency.ProtoReflect.Descriptor instead.
 func (*Latency) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_agenthub_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Latency) GetP50() float64 {
@@ -5377,7 +5486,13 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x05group\x18\x03 \x01(\tR\x05group\x12\x19\n" +
 	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\".\n" +
 	"\x14PurgeMailboxResponse\x12\x16\n" +
-	"\x06purged\x18\x01 \x01(\x04R\x06purged\"\xc1\x01\n" +
+	"\x06purged\x18\x01 \x01(\x04R\x06purged\"i\n" +
+	"\x12CancelTasksRequest\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12!\n" +
+	"\ffairness_key\x18\x02 \x01(\tR\vfairnessKey\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"3\n" +
+	"\x13CancelTasksResponse\x12\x1c\n" +
+	"\tcancelled\x18\x01 \x01(\x04R\tcancelled\"\xc1\x01\n" +
 	"\x11EraseTasksRequest\x12/\n" +
 	"\x04task\x18\x01 \x01(\v2\x19.agenthub.v1.TaskSelectorH\x00R\x04task\x12\x1f\n" +
 	"\n" +
@@ -5667,14 +5782,15 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x19ERASURE_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16ERASURE_STATE_DELETING\x10\x01\x12\x1b\n" +
 	"\x17ERASURE_STATE_SCRUBBING\x10\x02\x12\x16\n" +
-	"\x12ERASURE_STATE_DONE\x10\x032\xac\x10\n" +
+	"\x12ERASURE_STATE_DONE\x10\x032\xfe\x10\n" +
 	"\x05Admin\x12V\n" +
 	"\rListMailboxes\x12!.agenthub.v1.ListMailboxesRequest\x1a\".agenthub.v1.ListMailboxesResponse\x12M\n" +
 	"\n" +
 	"ListAgents\x12\x1e.agenthub.v1.ListAgentsRequest\x1a\x1f.agenthub.v1.ListAgentsResponse\x12b\n" +
 	"\x11ReplayDeadLetters\x12%.agenthub.v1.ReplayDeadLettersRequest\x1a&.agenthub.v1.ReplayDeadLettersResponse\x12Y\n" +
 	"\x0eReplayFromStep\x12\".agenthub.v1.ReplayFromStepRequest\x1a#.agenthub.v1.ReplayFromStepResponse\x12S\n" +
-	"\fPurgeMailbox\x12 .agenthub.v1.PurgeMailboxRequest\x1a!.agenthub.v1.PurgeMailboxResponse\x12M\n" +
+	"\fPurgeMailbox\x12 .agenthub.v1.PurgeMailboxRequest\x1a!.agenthub.v1.PurgeMailboxResponse\x12P\n" +
+	"\vCancelTasks\x12\x1f.agenthub.v1.CancelTasksRequest\x1a .agenthub.v1.CancelTasksResponse\x12M\n" +
 	"\n" +
 	"EraseTasks\x12\x1e.agenthub.v1.EraseTasksRequest\x1a\x1f.agenthub.v1.EraseTasksResponse\x12M\n" +
 	"\n" +
@@ -5715,7 +5831,7 @@ func file_agenthub_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agenthub_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_agenthub_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
 var file_agenthub_v1_admin_proto_goTypes = []any{
 	(SelectorKind)(0),                 // 0: agenthub.v1.SelectorKind
 	(ErasureState)(0),                 // 1: agenthub.v1.ErasureState
@@ -5735,65 +5851,67 @@ var file_agenthub_v1_admin_proto_goTypes = []any{
 	(*SkippedReplay)(nil),             // 15: agenthub.v1.SkippedReplay
 	(*PurgeMailboxRequest)(nil),       // 16: agenthub.v1.PurgeMailboxRequest
 	(*PurgeMailboxResponse)(nil),      // 17: agenthub.v1.PurgeMailboxResponse
-	(*EraseTasksRequest)(nil),         // 18: agenthub.v1.EraseTasksRequest
-	(*TaskSelector)(nil),              // 19: agenthub.v1.TaskSelector
-	(*HeaderSelector)(nil),            // 20: agenthub.v1.HeaderSelector
-	(*EraseTasksResponse)(nil),        // 21: agenthub.v1.EraseTasksResponse
-	(*Erasure)(nil),                   // 22: agenthub.v1.Erasure
-	(*GetErasureRequest)(nil),         // 23: agenthub.v1.GetErasureRequest
-	(*GetErasureResponse)(nil),        // 24: agenthub.v1.GetErasureResponse
-	(*ListErasuresRequest)(nil),       // 25: agenthub.v1.ListErasuresRequest
-	(*ListErasuresResponse)(nil),      // 26: agenthub.v1.ListErasuresResponse
-	(*PauseMailboxRequest)(nil),       // 27: agenthub.v1.PauseMailboxRequest
-	(*PauseMailboxResponse)(nil),      // 28: agenthub.v1.PauseMailboxResponse
-	(*ResumeMailboxRequest)(nil),      // 29: agenthub.v1.ResumeMailboxRequest
-	(*ResumeMailboxResponse)(nil),     // 30: agenthub.v1.ResumeMailboxResponse
-	(*Throttle)(nil),                  // 31: agenthub.v1.Throttle
-	(*SetThrottleRequest)(nil),        // 32: agenthub.v1.SetThrottleRequest
-	(*SetThrottleResponse)(nil),       // 33: agenthub.v1.SetThrottleResponse
-	(*RemoveThrottleRequest)(nil),     // 34: agenthub.v1.RemoveThrottleRequest
-	(*RemoveThrottleResponse)(nil),    // 35: agenthub.v1.RemoveThrottleResponse
-	(*ListThrottlesRequest)(nil),      // 36: agenthub.v1.ListThrottlesRequest
-	(*ListThrottlesResponse)(nil),     // 37: agenthub.v1.ListThrottlesResponse
-	(*ImportedTask)(nil),              // 38: agenthub.v1.ImportedTask
-	(*ImportTasksRequest)(nil),        // 39: agenthub.v1.ImportTasksRequest
-	(*ImportTasksResponse)(nil),       // 40: agenthub.v1.ImportTasksResponse
-	(*BackupItem)(nil),                // 41: agenthub.v1.BackupItem
-	(*UnfinishedErasure)(nil),         // 42: agenthub.v1.UnfinishedErasure
-	(*PayloadPart)(nil),               // 43: agenthub.v1.PayloadPart
-	(*ExportBackupRequest)(nil),       // 44: agenthub.v1.ExportBackupRequest
-	(*ExportBackupResponse)(nil),      // 45: agenthub.v1.ExportBackupResponse
-	(*RestoreBackupRequest)(nil),      // 46: agenthub.v1.RestoreBackupRequest
-	(*RestoreBackupResponse)(nil),     // 47: agenthub.v1.RestoreBackupResponse
-	(*InitialRestore)(nil),            // 48: agenthub.v1.InitialRestore
-	(*ExportPayloadRequest)(nil),      // 49: agenthub.v1.ExportPayloadRequest
-	(*ExportPayloadResponse)(nil),     // 50: agenthub.v1.ExportPayloadResponse
-	(*ImportPayloadRequest)(nil),      // 51: agenthub.v1.ImportPayloadRequest
-	(*ImportPayloadResponse)(nil),     // 52: agenthub.v1.ImportPayloadResponse
-	(*ShardView)(nil),                 // 53: agenthub.v1.ShardView
-	(*ListShardsRequest)(nil),         // 54: agenthub.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),        // 55: agenthub.v1.ListShardsResponse
-	(*MoveShardRequest)(nil),          // 56: agenthub.v1.MoveShardRequest
-	(*MoveShardResponse)(nil),         // 57: agenthub.v1.MoveShardResponse
-	(*UnpinShardRequest)(nil),         // 58: agenthub.v1.UnpinShardRequest
-	(*UnpinShardResponse)(nil),        // 59: agenthub.v1.UnpinShardResponse
-	(*Pool)(nil),                      // 60: agenthub.v1.Pool
-	(*AgentRange)(nil),                // 61: agenthub.v1.AgentRange
-	(*PlacementRule)(nil),             // 62: agenthub.v1.PlacementRule
-	(*Placement)(nil),                 // 63: agenthub.v1.Placement
-	(*GetPlacementRequest)(nil),       // 64: agenthub.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),      // 65: agenthub.v1.GetPlacementResponse
-	(*SetPlacementRequest)(nil),       // 66: agenthub.v1.SetPlacementRequest
-	(*SetPlacementResponse)(nil),      // 67: agenthub.v1.SetPlacementResponse
-	(*DrainRequest)(nil),              // 68: agenthub.v1.DrainRequest
-	(*DrainResponse)(nil),             // 69: agenthub.v1.DrainResponse
-	(*StatsRequest)(nil),              // 70: agenthub.v1.StatsRequest
-	(*StatsResponse)(nil),             // 71: agenthub.v1.StatsResponse
-	(*Latency)(nil),                   // 72: agenthub.v1.Latency
-	(*Refusal)(nil),                   // 73: agenthub.v1.Refusal
-	(*PayloadRef)(nil),                // 74: agenthub.v1.PayloadRef
-	(*StoreLoss)(nil),                 // 75: agenthub.v1.StoreLoss
-	(Durability)(0),                   // 76: agenthub.v1.Durability
+	(*CancelTasksRequest)(nil),        // 18: agenthub.v1.CancelTasksRequest
+	(*CancelTasksResponse)(nil),       // 19: agenthub.v1.CancelTasksResponse
+	(*EraseTasksRequest)(nil),         // 20: agenthub.v1.EraseTasksRequest
+	(*TaskSelector)(nil),              // 21: agenthub.v1.TaskSelector
+	(*HeaderSelector)(nil),            // 22: agenthub.v1.HeaderSelector
+	(*EraseTasksResponse)(nil),        // 23: agenthub.v1.EraseTasksResponse
+	(*Erasure)(nil),                   // 24: agenthub.v1.Erasure
+	(*GetErasureRequest)(nil),         // 25: agenthub.v1.GetErasureRequest
+	(*GetErasureResponse)(nil),        // 26: agenthub.v1.GetErasureResponse
+	(*ListErasuresRequest)(nil),       // 27: agenthub.v1.ListErasuresRequest
+	(*ListErasuresResponse)(nil),      // 28: agenthub.v1.ListErasuresResponse
+	(*PauseMailboxRequest)(nil),       // 29: agenthub.v1.PauseMailboxRequest
+	(*PauseMailboxResponse)(nil),      // 30: agenthub.v1.PauseMailboxResponse
+	(*ResumeMailboxRequest)(nil),      // 31: agenthub.v1.ResumeMailboxRequest
+	(*ResumeMailboxResponse)(nil),     // 32: agenthub.v1.ResumeMailboxResponse
+	(*Throttle)(nil),                  // 33: agenthub.v1.Throttle
+	(*SetThrottleRequest)(nil),        // 34: agenthub.v1.SetThrottleRequest
+	(*SetThrottleResponse)(nil),       // 35: agenthub.v1.SetThrottleResponse
+	(*RemoveThrottleRequest)(nil),     // 36: agenthub.v1.RemoveThrottleRequest
+	(*RemoveThrottleResponse)(nil),    // 37: agenthub.v1.RemoveThrottleResponse
+	(*ListThrottlesRequest)(nil),      // 38: agenthub.v1.ListThrottlesRequest
+	(*ListThrottlesResponse)(nil),     // 39: agenthub.v1.ListThrottlesResponse
+	(*ImportedTask)(nil),              // 40: agenthub.v1.ImportedTask
+	(*ImportTasksRequest)(nil),        // 41: agenthub.v1.ImportTasksRequest
+	(*ImportTasksResponse)(nil),       // 42: agenthub.v1.ImportTasksResponse
+	(*BackupItem)(nil),                // 43: agenthub.v1.BackupItem
+	(*UnfinishedErasure)(nil),         // 44: agenthub.v1.UnfinishedErasure
+	(*PayloadPart)(nil),               // 45: agenthub.v1.PayloadPart
+	(*ExportBackupRequest)(nil),       // 46: agenthub.v1.ExportBackupRequest
+	(*ExportBackupResponse)(nil),      // 47: agenthub.v1.ExportBackupResponse
+	(*RestoreBackupRequest)(nil),      // 48: agenthub.v1.RestoreBackupRequest
+	(*RestoreBackupResponse)(nil),     // 49: agenthub.v1.RestoreBackupResponse
+	(*InitialRestore)(nil),            // 50: agenthub.v1.InitialRestore
+	(*ExportPayloadRequest)(nil),      // 51: agenthub.v1.ExportPayloadRequest
+	(*ExportPayloadResponse)(nil),     // 52: agenthub.v1.ExportPayloadResponse
+	(*ImportPayloadRequest)(nil),      // 53: agenthub.v1.ImportPayloadRequest
+	(*ImportPayloadResponse)(nil),     // 54: agenthub.v1.ImportPayloadResponse
+	(*ShardView)(nil),                 // 55: agenthub.v1.ShardView
+	(*ListShardsRequest)(nil),         // 56: agenthub.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),        // 57: agenthub.v1.ListShardsResponse
+	(*MoveShardRequest)(nil),          // 58: agenthub.v1.MoveShardRequest
+	(*MoveShardResponse)(nil),         // 59: agenthub.v1.MoveShardResponse
+	(*UnpinShardRequest)(nil),         // 60: agenthub.v1.UnpinShardRequest
+	(*UnpinShardResponse)(nil),        // 61: agenthub.v1.UnpinShardResponse
+	(*Pool)(nil),                      // 62: agenthub.v1.Pool
+	(*AgentRange)(nil),                // 63: agenthub.v1.AgentRange
+	(*PlacementRule)(nil),             // 64: agenthub.v1.PlacementRule
+	(*Placement)(nil),                 // 65: agenthub.v1.Placement
+	(*GetPlacementRequest)(nil),       // 66: agenthub.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),      // 67: agenthub.v1.GetPlacementResponse
+	(*SetPlacementRequest)(nil),       // 68: agenthub.v1.SetPlacementRequest
+	(*SetPlacementResponse)(nil),      // 69: agenthub.v1.SetPlacementResponse
+	(*DrainRequest)(nil),              // 70: agenthub.v1.DrainRequest
+	(*DrainResponse)(nil),             // 71: agenthub.v1.DrainResponse
+	(*StatsRequest)(nil),              // 72: agenthub.v1.StatsRequest
+	(*StatsResponse)(nil),             // 73: agenthub.v1.StatsResponse
+	(*Latency)(nil),                   // 74: agenthub.v1.Latency
+	(*Refusal)(nil),                   // 75: agenthub.v1.Refusal
+	(*PayloadRef)(nil),                // 76: agenthub.v1.PayloadRef
+	(*StoreLoss)(nil),                 // 77: agenthub.v1.StoreLoss
+	(Durability)(0),                   // 78: agenthub.v1.Durability
 }
 var file_agenthub_v1_admin_proto_depIdxs = []int32{
 	3,  // 0: agenthub.v1.MailboxView.usage:type_name -> agenthub.v1.LimitUsage
@@ -5802,95 +5920,97 @@ var file_agenthub_v1_admin_proto_depIdxs = []int32{
 	13, // 3: agenthub.v1.ReplayFromStepResponse.tasks:type_name -> agenthub.v1.StepReplay
 	15, // 4: agenthub.v1.ReplayFromStepResponse.skipped:type_name -> agenthub.v1.SkippedReplay
 	14, // 5: agenthub.v1.StepReplay.calls:type_name -> agenthub.v1.RepeatedCall
-	19, // 6: agenthub.v1.EraseTasksRequest.task:type_name -> agenthub.v1.TaskSelector
-	20, // 7: agenthub.v1.EraseTasksRequest.header:type_name -> agenthub.v1.HeaderSelector
-	22, // 8: agenthub.v1.EraseTasksResponse.erasure:type_name -> agenthub.v1.Erasure
+	21, // 6: agenthub.v1.EraseTasksRequest.task:type_name -> agenthub.v1.TaskSelector
+	22, // 7: agenthub.v1.EraseTasksRequest.header:type_name -> agenthub.v1.HeaderSelector
+	24, // 8: agenthub.v1.EraseTasksResponse.erasure:type_name -> agenthub.v1.Erasure
 	0,  // 9: agenthub.v1.Erasure.selects:type_name -> agenthub.v1.SelectorKind
 	1,  // 10: agenthub.v1.Erasure.state:type_name -> agenthub.v1.ErasureState
-	22, // 11: agenthub.v1.GetErasureResponse.erasure:type_name -> agenthub.v1.Erasure
-	22, // 12: agenthub.v1.ListErasuresResponse.erasures:type_name -> agenthub.v1.Erasure
-	31, // 13: agenthub.v1.SetThrottleResponse.throttle:type_name -> agenthub.v1.Throttle
-	31, // 14: agenthub.v1.ListThrottlesResponse.throttles:type_name -> agenthub.v1.Throttle
-	38, // 15: agenthub.v1.ImportTasksRequest.tasks:type_name -> agenthub.v1.ImportedTask
-	73, // 16: agenthub.v1.ImportTasksResponse.refused:type_name -> agenthub.v1.Refusal
-	38, // 17: agenthub.v1.BackupItem.task:type_name -> agenthub.v1.ImportedTask
-	43, // 18: agenthub.v1.BackupItem.payload:type_name -> agenthub.v1.PayloadPart
-	42, // 19: agenthub.v1.BackupItem.unfinished_erasures:type_name -> agenthub.v1.UnfinishedErasure
-	74, // 20: agenthub.v1.PayloadPart.ref:type_name -> agenthub.v1.PayloadRef
-	41, // 21: agenthub.v1.ExportBackupResponse.items:type_name -> agenthub.v1.BackupItem
-	75, // 22: agenthub.v1.ExportBackupResponse.loss:type_name -> agenthub.v1.StoreLoss
-	41, // 23: agenthub.v1.RestoreBackupRequest.items:type_name -> agenthub.v1.BackupItem
-	48, // 24: agenthub.v1.RestoreBackupRequest.initial:type_name -> agenthub.v1.InitialRestore
-	73, // 25: agenthub.v1.RestoreBackupResponse.refused:type_name -> agenthub.v1.Refusal
-	48, // 26: agenthub.v1.RestoreBackupResponse.initial:type_name -> agenthub.v1.InitialRestore
-	74, // 27: agenthub.v1.ExportPayloadRequest.ref:type_name -> agenthub.v1.PayloadRef
-	43, // 28: agenthub.v1.ExportPayloadResponse.part:type_name -> agenthub.v1.PayloadPart
-	43, // 29: agenthub.v1.ImportPayloadRequest.part:type_name -> agenthub.v1.PayloadPart
-	53, // 30: agenthub.v1.ListShardsResponse.shards:type_name -> agenthub.v1.ShardView
-	61, // 31: agenthub.v1.PlacementRule.range:type_name -> agenthub.v1.AgentRange
-	60, // 32: agenthub.v1.Placement.pools:type_name -> agenthub.v1.Pool
-	62, // 33: agenthub.v1.Placement.rules:type_name -> agenthub.v1.PlacementRule
-	63, // 34: agenthub.v1.GetPlacementResponse.placement:type_name -> agenthub.v1.Placement
-	62, // 35: agenthub.v1.SetPlacementRequest.rules:type_name -> agenthub.v1.PlacementRule
-	63, // 36: agenthub.v1.SetPlacementResponse.placement:type_name -> agenthub.v1.Placement
-	72, // 37: agenthub.v1.StatsResponse.routing:type_name -> agenthub.v1.Latency
-	72, // 38: agenthub.v1.StatsResponse.processing:type_name -> agenthub.v1.Latency
-	72, // 39: agenthub.v1.StatsResponse.end_to_end:type_name -> agenthub.v1.Latency
-	72, // 40: agenthub.v1.StatsResponse.append:type_name -> agenthub.v1.Latency
-	76, // 41: agenthub.v1.StatsResponse.durability:type_name -> agenthub.v1.Durability
-	53, // 42: agenthub.v1.StatsResponse.shards:type_name -> agenthub.v1.ShardView
+	24, // 11: agenthub.v1.GetErasureResponse.erasure:type_name -> agenthub.v1.Erasure
+	24, // 12: agenthub.v1.ListErasuresResponse.erasures:type_name -> agenthub.v1.Erasure
+	33, // 13: agenthub.v1.SetThrottleResponse.throttle:type_name -> agenthub.v1.Throttle
+	33, // 14: agenthub.v1.ListThrottlesResponse.throttles:type_name -> agenthub.v1.Throttle
+	40, // 15: agenthub.v1.ImportTasksRequest.tasks:type_name -> agenthub.v1.ImportedTask
+	75, // 16: agenthub.v1.ImportTasksResponse.refused:type_name -> agenthub.v1.Refusal
+	40, // 17: agenthub.v1.BackupItem.task:type_name -> agenthub.v1.ImportedTask
+	45, // 18: agenthub.v1.BackupItem.payload:type_name -> agenthub.v1.PayloadPart
+	44, // 19: agenthub.v1.BackupItem.unfinished_erasures:type_name -> agenthub.v1.UnfinishedErasure
+	76, // 20: agenthub.v1.PayloadPart.ref:type_name -> agenthub.v1.PayloadRef
+	43, // 21: agenthub.v1.ExportBackupResponse.items:type_name -> agenthub.v1.BackupItem
+	77, // 22: agenthub.v1.ExportBackupResponse.loss:type_name -> agenthub.v1.StoreLoss
+	43, // 23: agenthub.v1.RestoreBackupRequest.items:type_name -> agenthub.v1.BackupItem
+	50, // 24: agenthub.v1.RestoreBackupRequest.initial:type_name -> agenthub.v1.InitialRestore
+	75, // 25: agenthub.v1.RestoreBackupResponse.refused:type_name -> agenthub.v1.Refusal
+	50, // 26: agenthub.v1.RestoreBackupResponse.initial:type_name -> agenthub.v1.InitialRestore
+	76, // 27: agenthub.v1.ExportPayloadRequest.ref:type_name -> agenthub.v1.PayloadRef
+	45, // 28: agenthub.v1.ExportPayloadResponse.part:type_name -> agenthub.v1.PayloadPart
+	45, // 29: agenthub.v1.ImportPayloadRequest.part:type_name -> agenthub.v1.PayloadPart
+	55, // 30: agenthub.v1.ListShardsResponse.shards:type_name -> agenthub.v1.ShardView
+	63, // 31: agenthub.v1.PlacementRule.range:type_name -> agenthub.v1.AgentRange
+	62, // 32: agenthub.v1.Placement.pools:type_name -> agenthub.v1.Pool
+	64, // 33: agenthub.v1.Placement.rules:type_name -> agenthub.v1.PlacementRule
+	65, // 34: agenthub.v1.GetPlacementResponse.placement:type_name -> agenthub.v1.Placement
+	64, // 35: agenthub.v1.SetPlacementRequest.rules:type_name -> agenthub.v1.PlacementRule
+	65, // 36: agenthub.v1.SetPlacementResponse.placement:type_name -> agenthub.v1.Placement
+	74, // 37: agenthub.v1.StatsResponse.routing:type_name -> agenthub.v1.Latency
+	74, // 38: agenthub.v1.StatsResponse.processing:type_name -> agenthub.v1.Latency
+	74, // 39: agenthub.v1.StatsResponse.end_to_end:type_name -> agenthub.v1.Latency
+	74, // 40: agenthub.v1.StatsResponse.append:type_name -> agenthub.v1.Latency
+	78, // 41: agenthub.v1.StatsResponse.durability:type_name -> agenthub.v1.Durability
+	55, // 42: agenthub.v1.StatsResponse.shards:type_name -> agenthub.v1.ShardView
 	4,  // 43: agenthub.v1.Admin.ListMailboxes:input_type -> agenthub.v1.ListMailboxesRequest
 	7,  // 44: agenthub.v1.Admin.ListAgents:input_type -> agenthub.v1.ListAgentsRequest
 	9,  // 45: agenthub.v1.Admin.ReplayDeadLetters:input_type -> agenthub.v1.ReplayDeadLettersRequest
 	11, // 46: agenthub.v1.Admin.ReplayFromStep:input_type -> agenthub.v1.ReplayFromStepRequest
 	16, // 47: agenthub.v1.Admin.PurgeMailbox:input_type -> agenthub.v1.PurgeMailboxRequest
-	18, // 48: agenthub.v1.Admin.EraseTasks:input_type -> agenthub.v1.EraseTasksRequest
-	23, // 49: agenthub.v1.Admin.GetErasure:input_type -> agenthub.v1.GetErasureRequest
-	25, // 50: agenthub.v1.Admin.ListErasures:input_type -> agenthub.v1.ListErasuresRequest
-	27, // 51: agenthub.v1.Admin.PauseMailbox:input_type -> agenthub.v1.PauseMailboxRequest
-	29, // 52: agenthub.v1.Admin.ResumeMailbox:input_type -> agenthub.v1.ResumeMailboxRequest
-	32, // 53: agenthub.v1.Admin.SetThrottle:input_type -> agenthub.v1.SetThrottleRequest
-	34, // 54: agenthub.v1.Admin.RemoveThrottle:input_type -> agenthub.v1.RemoveThrottleRequest
-	36, // 55: agenthub.v1.Admin.ListThrottles:input_type -> agenthub.v1.ListThrottlesRequest
-	39, // 56: agenthub.v1.Admin.ImportTasks:input_type -> agenthub.v1.ImportTasksRequest
-	44, // 57: agenthub.v1.Admin.ExportBackup:input_type -> agenthub.v1.ExportBackupRequest
-	46, // 58: agenthub.v1.Admin.RestoreBackup:input_type -> agenthub.v1.RestoreBackupRequest
-	49, // 59: agenthub.v1.Admin.ExportPayload:input_type -> agenthub.v1.ExportPayloadRequest
-	51, // 60: agenthub.v1.Admin.ImportPayload:input_type -> agenthub.v1.ImportPayloadRequest
-	54, // 61: agenthub.v1.Admin.ListShards:input_type -> agenthub.v1.ListShardsRequest
-	56, // 62: agenthub.v1.Admin.MoveShard:input_type -> agenthub.v1.MoveShardRequest
-	58, // 63: agenthub.v1.Admin.UnpinShard:input_type -> agenthub.v1.UnpinShardRequest
-	64, // 64: agenthub.v1.Admin.GetPlacement:input_type -> agenthub.v1.GetPlacementRequest
-	66, // 65: agenthub.v1.Admin.SetPlacement:input_type -> agenthub.v1.SetPlacementRequest
-	68, // 66: agenthub.v1.Admin.Drain:input_type -> agenthub.v1.DrainRequest
-	70, // 67: agenthub.v1.Admin.Stats:input_type -> agenthub.v1.StatsRequest
-	5,  // 68: agenthub.v1.Admin.ListMailboxes:output_type -> agenthub.v1.ListMailboxesResponse
-	8,  // 69: agenthub.v1.Admin.ListAgents:output_type -> agenthub.v1.ListAgentsResponse
-	10, // 70: agenthub.v1.Admin.ReplayDeadLetters:output_type -> agenthub.v1.ReplayDeadLettersResponse
-	12, // 71: agenthub.v1.Admin.ReplayFromStep:output_type -> agenthub.v1.ReplayFromStepResponse
-	17, // 72: agenthub.v1.Admin.PurgeMailbox:output_type -> agenthub.v1.PurgeMailboxResponse
-	21, // 73: agenthub.v1.Admin.EraseTasks:output_type -> agenthub.v1.EraseTasksResponse
-	24, // 74: agenthub.v1.Admin.GetErasure:output_type -> agenthub.v1.GetErasureResponse
-	26, // 75: agenthub.v1.Admin.ListErasures:output_type -> agenthub.v1.ListErasuresResponse
-	28, // 76: agenthub.v1.Admin.PauseMailbox:output_type -> agenthub.v1.PauseMailboxResponse
-	30, // 77: agenthub.v1.Admin.ResumeMailbox:output_type -> agenthub.v1.ResumeMailboxResponse
-	33, // 78: agenthub.v1.Admin.SetThrottle:output_type -> agenthub.v1.SetThrottleResponse
-	35, // 79: agenthub.v1.Admin.RemoveThrottle:output_type -> agenthub.v1.RemoveThrottleResponse
-	37, // 80: agenthub.v1.Admin.ListThrottles:output_type -> agenthub.v1.ListThrottlesResponse
-	40, // 81: agenthub.v1.Admin.ImportTasks:output_type -> agenthub.v1.ImportTasksResponse
-	45, // 82: agenthub.v1.Admin.ExportBackup:output_type -> agenthub.v1.ExportBackupResponse
-	47, // 83: agenthub.v1.Admin.RestoreBackup:output_type -> agenthub.v1.RestoreBackupResponse
-	50, // 84: agenthub.v1.Admin.ExportPayload:output_type -> agenthub.v1.ExportPayloadResponse
-	52, // 85: agenthub.v1.Admin.ImportPayload:output_type -> agenthub.v1.ImportPayloadResponse
-	55, // 86: agenthub.v1.Admin.ListShards:output_type -> agenthub.v1.ListShardsResponse
-	57, // 87: agenthub.v1.Admin.MoveShard:output_type -> agenthub.v1.MoveShardResponse
-	59, // 88: agenthub.v1.Admin.UnpinShard:output_type -> agenthub.v1.UnpinShardResponse
-	65, // 89: agenthub.v1.Admin.GetPlacement:output_type -> agenthub.v1.GetPlacementResponse
-	67, // 90: agenthub.v1.Admin.SetPlacement:output_type -> agenthub.v1.SetPlacementResponse
-	69, // 91: agenthub.v1.Admin.Drain:output_type -> agenthub.v1.DrainResponse
-	71, // 92: agenthub.v1.Admin.Stats:output_type -> agenthub.v1.StatsResponse
-	68, // [68:93] is the sub-list for method output_type
-	43, // [43:68] is the sub-list for method input_type
+	18, // 48: agenthub.v1.Admin.CancelTasks:input_type -> agenthub.v1.CancelTasksRequest
+	20, // 49: agenthub.v1.Admin.EraseTasks:input_type -> agenthub.v1.EraseTasksRequest
+	25, // 50: agenthub.v1.Admin.GetErasure:input_type -> agenthub.v1.GetErasureRequest
+	27, // 51: agenthub.v1.Admin.ListErasures:input_type -> agenthub.v1.ListErasuresRequest
+	29, // 52: agenthub.v1.Admin.PauseMailbox:input_type -> agenthub.v1.PauseMailboxRequest
+	31, // 53: agenthub.v1.Admin.ResumeMailbox:input_type -> agenthub.v1.ResumeMailboxRequest
+	34, // 54: agenthub.v1.Admin.SetThrottle:input_type -> agenthub.v1.SetThrottleRequest
+	36, // 55: agenthub.v1.Admin.RemoveThrottle:input_type -> agenthub.v1.RemoveThrottleRequest
+	38, // 56: agenthub.v1.Admin.ListThrottles:input_type -> agenthub.v1.ListThrottlesRequest
+	41, // 57: agenthub.v1.Admin.ImportTasks:input_type -> agenthub.v1.ImportTasksRequest
+	46, // 58: agenthub.v1.Admin.ExportBackup:input_type -> agenthub.v1.ExportBackupRequest
+	48, // 59: agenthub.v1.Admin.RestoreBackup:input_type -> agenthub.v1.RestoreBackupRequest
+	51, // 60: agenthub.v1.Admin.ExportPayload:input_type -> agenthub.v1.ExportPayloadRequest
+	53, // 61: agenthub.v1.Admin.ImportPayload:input_type -> agenthub.v1.ImportPayloadRequest
+	56, // 62: agenthub.v1.Admin.ListShards:input_type -> agenthub.v1.ListShardsRequest
+	58, // 63: agenthub.v1.Admin.MoveShard:input_type -> agenthub.v1.MoveShardRequest
+	60, // 64: agenthub.v1.Admin.UnpinShard:input_type -> agenthub.v1.UnpinShardRequest
+	66, // 65: agenthub.v1.Admin.GetPlacement:input_type -> agenthub.v1.GetPlacementRequest
+	68, // 66: agenthub.v1.Admin.SetPlacement:input_type -> agenthub.v1.SetPlacementRequest
+	70, // 67: agenthub.v1.Admin.Drain:input_type -> agenthub.v1.DrainRequest
+	72, // 68: agenthub.v1.Admin.Stats:input_type -> agenthub.v1.StatsRequest
+	5,  // 69: agenthub.v1.Admin.ListMailboxes:output_type -> agenthub.v1.ListMailboxesResponse
+	8,  // 70: agenthub.v1.Admin.ListAgents:output_type -> agenthub.v1.ListAgentsResponse
+	10, // 71: agenthub.v1.Admin.ReplayDeadLetters:output_type -> agenthub.v1.ReplayDeadLettersResponse
+	12, // 72: agenthub.v1.Admin.ReplayFromStep:output_type -> agenthub.v1.ReplayFromStepResponse
+	17, // 73: agenthub.v1.Admin.PurgeMailbox:output_type -> agenthub.v1.PurgeMailboxResponse
+	19, // 74: agenthub.v1.Admin.CancelTasks:output_type -> agenthub.v1.CancelTasksResponse
+	23, // 75: agenthub.v1.Admin.EraseTasks:output_type -> agenthub.v1.EraseTasksResponse
+	26, // 76: agenthub.v1.Admin.GetErasure:output_type -> agenthub.v1.GetErasureResponse
+	28, // 77: agenthub.v1.Admin.ListErasures:output_type -> agenthub.v1.ListErasuresResponse
+	30, // 78: agenthub.v1.Admin.PauseMailbox:output_type -> agenthub.v1.PauseMailboxResponse
+	32, // 79: agenthub.v1.Admin.ResumeMailbox:output_type -> agenthub.v1.ResumeMailboxResponse
+	35, // 80: agenthub.v1.Admin.SetThrottle:output_type -> agenthub.v1.SetThrottleResponse
+	37, // 81: agenthub.v1.Admin.RemoveThrottle:output_type -> agenthub.v1.RemoveThrottleResponse
+	39, // 82: agenthub.v1.Admin.ListThrottles:output_type -> agenthub.v1.ListThrottlesResponse
+	42, // 83: agenthub.v1.Admin.ImportTasks:output_type -> agenthub.v1.ImportTasksResponse
+	47, // 84: agenthub.v1.Admin.ExportBackup:output_type -> agenthub.v1.ExportBackupResponse
+	49, // 85: agenthub.v1.Admin.RestoreBackup:output_type -> agenthub.v1.RestoreBackupResponse
+	52, // 86: agenthub.v1.Admin.ExportPayload:output_type -> agenthub.v1.ExportPayloadResponse
+	54, // 87: agenthub.v1.Admin.ImportPayload:output_type -> agenthub.v1.ImportPayloadResponse
+	57, // 88: agenthub.v1.Admin.ListShards:output_type -> agenthub.v1.ListShardsResponse
+	59, // 89: agenthub.v1.Admin.MoveShard:output_type -> agenthub.v1.MoveShardResponse
+	61, // 90: agenthub.v1.Admin.UnpinShard:output_type -> agenthub.v1.UnpinShardResponse
+	67, // 91: agenthub.v1.Admin.GetPlacement:output_type -> agenthub.v1.GetPlacementResponse
+	69, // 92: agenthub.v1.Admin.SetPlacement:output_type -> agenthub.v1.SetPlacementResponse
+	71, // 93: agenthub.v1.Admin.Drain:output_type -> agenthub.v1.DrainResponse
+	73, // 94: agenthub.v1.Admin.Stats:output_type -> agenthub.v1.StatsResponse
+	69, // [69:95] is the sub-list for method output_type
+	43, // [43:69] is the sub-list for method input_type
 	43, // [43:43] is the sub-list for extension type_name
 	43, // [43:43] is the sub-list for extension extendee
 	0,  // [0:43] is the sub-list for field type_name
@@ -5903,16 +6023,16 @@ func file_agenthub_v1_admin_proto_init() {
 	}
 	file_agenthub_v1_session_proto_init()
 	file_agenthub_v1_task_proto_init()
-	file_agenthub_v1_admin_proto_msgTypes[16].OneofWrappers = []any{
+	file_agenthub_v1_admin_proto_msgTypes[18].OneofWrappers = []any{
 		(*EraseTasksRequest_Task)(nil),
 		(*EraseTasksRequest_ContextId)(nil),
 		(*EraseTasksRequest_Header)(nil),
 	}
-	file_agenthub_v1_admin_proto_msgTypes[36].OneofWrappers = []any{
+	file_agenthub_v1_admin_proto_msgTypes[38].OneofWrappers = []any{
 		(*ImportedTask_Task)(nil),
 		(*ImportedTask_Result)(nil),
 	}
-	file_agenthub_v1_admin_proto_msgTypes[39].OneofWrappers = []any{
+	file_agenthub_v1_admin_proto_msgTypes[41].OneofWrappers = []any{
 		(*BackupItem_StartedAtMs)(nil),
 		(*BackupItem_TaskTokenKeys)(nil),
 		(*BackupItem_WebhookKeys)(nil),
@@ -5924,7 +6044,7 @@ func file_agenthub_v1_admin_proto_init() {
 		(*BackupItem_Damage)(nil),
 		(*BackupItem_EndedIds)(nil),
 	}
-	file_agenthub_v1_admin_proto_msgTypes[60].OneofWrappers = []any{
+	file_agenthub_v1_admin_proto_msgTypes[62].OneofWrappers = []any{
 		(*PlacementRule_Range)(nil),
 		(*PlacementRule_Agents)(nil),
 		(*PlacementRule_Region)(nil),
@@ -5936,7 +6056,7 @@ func file_agenthub_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_admin_proto_rawDesc), len(file_agenthub_v1_admin_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   71,
+			NumMessages:   73,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

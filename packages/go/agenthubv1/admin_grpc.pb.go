@@ -27,6 +27,7 @@ const (
 	Admin_ReplayDeadLetters_FullMethodName = "/agenthub.v1.Admin/ReplayDeadLetters"
 	Admin_ReplayFromStep_FullMethodName    = "/agenthub.v1.Admin/ReplayFromStep"
 	Admin_PurgeMailbox_FullMethodName      = "/agenthub.v1.Admin/PurgeMailbox"
+	Admin_CancelTasks_FullMethodName       = "/agenthub.v1.Admin/CancelTasks"
 	Admin_EraseTasks_FullMethodName        = "/agenthub.v1.Admin/EraseTasks"
 	Admin_GetErasure_FullMethodName        = "/agenthub.v1.Admin/GetErasure"
 	Admin_ListErasures_FullMethodName      = "/agenthub.v1.Admin/ListErasures"
@@ -57,7 +58,8 @@ type AdminClient interface {
 	ListMailboxes(ctx context.Context, in *ListMailboxesRequest, opts ...grpc.CallOption) (*ListMailboxesResponse, error)
 	// Lists the attached agents and their sessions.
 	ListAgents(ctx context.Context, in *ListAgentsRequest, opts ...grpc.CallOption) (*ListAgentsResponse, error)
-	// Puts dead letters back into the mailbox they came from, in their original order and with their attempts reset.
+	// Puts dead letters back into the mailbox they came from, in their original order and with their attempts reset. A
+	// sub-task is replayed only after its root has ended, and continues as a detached task.
 	ReplayDeadLetters(ctx context.Context, in *ReplayDeadLettersRequest, opts ...grpc.CallOption) (*ReplayDeadLettersResponse, error)
 	// Replays dead letters from a step: that step, its inner steps, and all later steps and questions run again. A call without
 	// `confirmations` changes nothing, and returns what would run again. Needs the right to replay.
@@ -65,6 +67,9 @@ type AdminClient interface {
 	// Deletes tasks from a mailbox: dead letters (`dead:<mailbox>`), unclaimed results, or waiting tasks. The requester of a
 	// waiting task gets the outcome `CANCELLED`.
 	PurgeMailbox(ctx context.Context, in *PurgeMailboxRequest, opts ...grpc.CallOption) (*PurgeMailboxResponse, error)
+	// Cancels the unfinished tasks of a mailbox that have one fairness key, including the running ones. Schedules stay. Needs
+	// the right to purge the mailbox, and feature level 7.
+	CancelTasks(ctx context.Context, in *CancelTasksRequest, opts ...grpc.CallOption) (*CancelTasksResponse, error)
 	// Starts to erase tasks with their descendants from all stores, and returns when the erasure is durable. Any broker
 	// continues the erasure; poll `GetErasure` for its state. A repeated call starts another erasure, which is harmless.
 	//
@@ -169,6 +174,16 @@ func (c *adminClient) PurgeMailbox(ctx context.Context, in *PurgeMailboxRequest,
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PurgeMailboxResponse)
 	err := c.cc.Invoke(ctx, Admin_PurgeMailbox_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) CancelTasks(ctx context.Context, in *CancelTasksRequest, opts ...grpc.CallOption) (*CancelTasksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CancelTasksResponse)
+	err := c.cc.Invoke(ctx, Admin_CancelTasks_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -386,7 +401,8 @@ type AdminServer interface {
 	ListMailboxes(context.Context, *ListMailboxesRequest) (*ListMailboxesResponse, error)
 	// Lists the attached agents and their sessions.
 	ListAgents(context.Context, *ListAgentsRequest) (*ListAgentsResponse, error)
-	// Puts dead letters back into the mailbox they came from, in their original order and with their attempts reset.
+	// Puts dead letters back into the mailbox they came from, in their original order and with their attempts reset. A
+	// sub-task is replayed only after its root has ended, and continues as a detached task.
 	ReplayDeadLetters(context.Context, *ReplayDeadLettersRequest) (*ReplayDeadLettersResponse, error)
 	// Replays dead letters from a step: that step, its inner steps, and all later steps and questions run again. A call without
 	// `confirmations` changes nothing, and returns what would run again. Needs the right to replay.
@@ -394,6 +410,9 @@ type AdminServer interface {
 	// Deletes tasks from a mailbox: dead letters (`dead:<mailbox>`), unclaimed results, or waiting tasks. The requester of a
 	// waiting task gets the outcome `CANCELLED`.
 	PurgeMailbox(context.Context, *PurgeMailboxRequest) (*PurgeMailboxResponse, error)
+	// Cancels the unfinished tasks of a mailbox that have one fairness key, including the running ones. Schedules stay. Needs
+	// the right to purge the mailbox, and feature level 7.
+	CancelTasks(context.Context, *CancelTasksRequest) (*CancelTasksResponse, error)
 	// Starts to erase tasks with their descendants from all stores, and returns when the erasure is durable. Any broker
 	// continues the erasure; poll `GetErasure` for its state. A repeated call starts another erasure, which is harmless.
 	//
@@ -468,6 +487,9 @@ func (UnimplementedAdminServer) ReplayFromStep(context.Context, *ReplayFromStepR
 }
 func (UnimplementedAdminServer) PurgeMailbox(context.Context, *PurgeMailboxRequest) (*PurgeMailboxResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PurgeMailbox not implemented")
+}
+func (UnimplementedAdminServer) CancelTasks(context.Context, *CancelTasksRequest) (*CancelTasksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CancelTasks not implemented")
 }
 func (UnimplementedAdminServer) EraseTasks(context.Context, *EraseTasksRequest) (*EraseTasksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EraseTasks not implemented")
@@ -636,6 +658,24 @@ func _Admin_PurgeMailbox_Handler(srv interface{}, ctx context.Context, dec func(
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).PurgeMailbox(ctx, req.(*PurgeMailboxRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_CancelTasks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CancelTasksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).CancelTasks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_CancelTasks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).CancelTasks(ctx, req.(*CancelTasksRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1015,6 +1055,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PurgeMailbox",
 			Handler:    _Admin_PurgeMailbox_Handler,
+		},
+		{
+			MethodName: "CancelTasks",
+			Handler:    _Admin_CancelTasks_Handler,
 		},
 		{
 			MethodName: "EraseTasks",

@@ -143,7 +143,7 @@ const (
 	WaitCause_WAIT_CAUSE_SERIAL_KEY WaitCause = 14
 	// Its mailbox is paused.
 	WaitCause_WAIT_CAUSE_PAUSED WaitCause = 15
-	// It is leased to a worker, and its handler has given up its slot to wait for sub-tasks.
+	// Its handler waits for sub-tasks. It has given up its slot, or else its worker, and is then delayed.
 	WaitCause_WAIT_CAUSE_SUBTASKS WaitCause = 16
 	// Its handler sleeps until `until_ms`.
 	WaitCause_WAIT_CAUSE_SLEEP WaitCause = 17
@@ -235,6 +235,56 @@ func (x WaitCause) Number() protoreflect.EnumNumber {
 // Deprecated: Use WaitCause.Descriptor instead.
 func (WaitCause) EnumDescriptor() ([]byte, []int) {
 	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{1}
+}
+
+type CostGrouping int32
+
+const (
+	// Like `FAIRNESS_KEY`.
+	CostGrouping_COST_GROUPING_UNSPECIFIED  CostGrouping = 0
+	CostGrouping_COST_GROUPING_FAIRNESS_KEY CostGrouping = 1
+	CostGrouping_COST_GROUPING_MAILBOX      CostGrouping = 2
+)
+
+// Enum value maps for CostGrouping.
+var (
+	CostGrouping_name = map[int32]string{
+		0: "COST_GROUPING_UNSPECIFIED",
+		1: "COST_GROUPING_FAIRNESS_KEY",
+		2: "COST_GROUPING_MAILBOX",
+	}
+	CostGrouping_value = map[string]int32{
+		"COST_GROUPING_UNSPECIFIED":  0,
+		"COST_GROUPING_FAIRNESS_KEY": 1,
+		"COST_GROUPING_MAILBOX":      2,
+	}
+)
+
+func (x CostGrouping) Enum() *CostGrouping {
+	p := new(CostGrouping)
+	*p = x
+	return p
+}
+
+func (x CostGrouping) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CostGrouping) Descriptor() protoreflect.EnumDescriptor {
+	return file_agenthub_v1_broker_proto_enumTypes[2].Descriptor()
+}
+
+func (CostGrouping) Type() protoreflect.EnumType {
+	return &file_agenthub_v1_broker_proto_enumTypes[2]
+}
+
+func (x CostGrouping) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CostGrouping.Descriptor instead.
+func (CostGrouping) EnumDescriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{2}
 }
 
 type PublishRequest struct {
@@ -3722,6 +3772,399 @@ func (x *HistoryGap) GetUntilMs() int64 {
 	return 0
 }
 
+type GetCostRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	GroupBy CostGrouping           `protobuf:"varint,1,opt,name=group_by,json=groupBy,proto3,enum=agenthub.v1.CostGrouping" json:"group_by,omitempty"`
+	// The period includes `since_ms` and excludes `until_ms`, in Unix milliseconds. 0 means the start of the history, and now.
+	SinceMs int64 `protobuf:"varint,2,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	UntilMs int64 `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	// Only the tasks that were sent to this mailbox, that have this fairness key, and that have this requester.
+	Mailbox     string `protobuf:"bytes,4,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	FairnessKey string `protobuf:"bytes,5,opt,name=fairness_key,json=fairnessKey,proto3" json:"fairness_key,omitempty"`
+	Requester   string `protobuf:"bytes,6,opt,name=requester,proto3" json:"requester,omitempty"`
+	// The number of groups, at most 10,000. 0 means that maximum. Each page reads the whole period.
+	PageSize uint32 `protobuf:"varint,7,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// The token from the previous response. The other fields must be the same as before.
+	PageToken     string `protobuf:"bytes,8,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetCostRequest) Reset() {
+	*x = GetCostRequest{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetCostRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetCostRequest) ProtoMessage() {}
+
+func (x *GetCostRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetCostRequest.ProtoReflect.Descriptor instead.
+func (*GetCostRequest) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *GetCostRequest) GetGroupBy() CostGrouping {
+	if x != nil {
+		return x.GroupBy
+	}
+	return CostGrouping_COST_GROUPING_UNSPECIFIED
+}
+
+func (x *GetCostRequest) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *GetCostRequest) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+func (x *GetCostRequest) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *GetCostRequest) GetFairnessKey() string {
+	if x != nil {
+		return x.FairnessKey
+	}
+	return ""
+}
+
+func (x *GetCostRequest) GetRequester() string {
+	if x != nil {
+		return x.Requester
+	}
+	return ""
+}
+
+func (x *GetCostRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *GetCostRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type GetCostResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of their names.
+	Groups []*CostGroup `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	// Empty if there are no more groups.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// Of the groups on all pages.
+	Total *CostSum `protobuf:"bytes,3,opt,name=total,proto3" json:"total,omitempty"`
+	// The period that was summed, in Unix milliseconds.
+	SinceMs int64 `protobuf:"varint,4,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	UntilMs int64 `protobuf:"varint,5,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	// The parts of that period for which the sums may be too low.
+	Gaps          []*CostGap `protobuf:"bytes,6,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetCostResponse) Reset() {
+	*x = GetCostResponse{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetCostResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetCostResponse) ProtoMessage() {}
+
+func (x *GetCostResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetCostResponse.ProtoReflect.Descriptor instead.
+func (*GetCostResponse) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *GetCostResponse) GetGroups() []*CostGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *GetCostResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *GetCostResponse) GetTotal() *CostSum {
+	if x != nil {
+		return x.Total
+	}
+	return nil
+}
+
+func (x *GetCostResponse) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *GetCostResponse) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+func (x *GetCostResponse) GetGaps() []*CostGap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+// Only the name that the request groups by is set. The tasks without a fairness key are the group with an empty key.
+type CostGroup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FairnessKey   string                 `protobuf:"bytes,1,opt,name=fairness_key,json=fairnessKey,proto3" json:"fairness_key,omitempty"`
+	Mailbox       string                 `protobuf:"bytes,2,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	Sum           *CostSum               `protobuf:"bytes,3,opt,name=sum,proto3" json:"sum,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CostGroup) Reset() {
+	*x = CostGroup{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CostGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CostGroup) ProtoMessage() {}
+
+func (x *CostGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CostGroup.ProtoReflect.Descriptor instead.
+func (*CostGroup) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *CostGroup) GetFairnessKey() string {
+	if x != nil {
+		return x.FairnessKey
+	}
+	return ""
+}
+
+func (x *CostGroup) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *CostGroup) GetSum() *CostSum {
+	if x != nil {
+		return x.Sum
+	}
+	return nil
+}
+
+type CostSum struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The tasks that have ended in the period. A replayed task counts once for each end.
+	Tasks uint64 `protobuf:"varint,1,opt,name=tasks,proto3" json:"tasks,omitempty"`
+	// Those of them that have failed or expired.
+	Failures uint64 `protobuf:"varint,2,opt,name=failures,proto3" json:"failures,omitempty"`
+	// What handlers have reported in the period, also for tasks that have not ended. Unset if none has reported anything.
+	Cost *uint64 `protobuf:"varint,3,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
+	// The estimates of the steps that have run without a report. They are not part of `cost`.
+	EstimatedCost uint64 `protobuf:"varint,4,opt,name=estimated_cost,json=estimatedCost,proto3" json:"estimated_cost,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CostSum) Reset() {
+	*x = CostSum{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CostSum) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CostSum) ProtoMessage() {}
+
+func (x *CostSum) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CostSum.ProtoReflect.Descriptor instead.
+func (*CostSum) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *CostSum) GetTasks() uint64 {
+	if x != nil {
+		return x.Tasks
+	}
+	return 0
+}
+
+func (x *CostSum) GetFailures() uint64 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *CostSum) GetCost() uint64 {
+	if x != nil && x.Cost != nil {
+		return *x.Cost
+	}
+	return 0
+}
+
+func (x *CostSum) GetEstimatedCost() uint64 {
+	if x != nil {
+		return x.EstimatedCost
+	}
+	return 0
+}
+
+type CostGap struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unix milliseconds, including both ends.
+	SinceMs int64 `protobuf:"varint,1,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	UntilMs int64 `protobuf:"varint,2,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	// - `not_started`: the history had not begun
+	// - `deleted`: the history's limits of age or size have deleted tasks
+	// - `erased`: an erasure has deleted tasks
+	// - `lost`: the index has missed tasks, for example because a broker was killed
+	// - `old_version`: the brokers did not record cost yet
+	// - `lagging`: the indexer has not read the period yet
+	Cause         string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CostGap) Reset() {
+	*x = CostGap{}
+	mi := &file_agenthub_v1_broker_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CostGap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CostGap) ProtoMessage() {}
+
+func (x *CostGap) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_broker_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CostGap.ProtoReflect.Descriptor instead.
+func (*CostGap) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *CostGap) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *CostGap) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+func (x *CostGap) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 type LocateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Mailbox       string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
@@ -3731,7 +4174,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[42]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3743,7 +4186,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[42]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3756,7 +4199,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{42}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *LocateRequest) GetMailbox() string {
@@ -3781,7 +4224,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[43]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3793,7 +4236,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[43]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3806,7 +4249,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{43}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *LocateResponse) GetPool() string {
@@ -3856,7 +4299,7 @@ type MailboxPart struct {
 
 func (x *MailboxPart) Reset() {
 	*x = MailboxPart{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[44]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3868,7 +4311,7 @@ func (x *MailboxPart) String() string {
 func (*MailboxPart) ProtoMessage() {}
 
 func (x *MailboxPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[44]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3881,7 +4324,7 @@ func (x *MailboxPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MailboxPart.ProtoReflect.Descriptor instead.
 func (*MailboxPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{44}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *MailboxPart) GetMailbox() string {
@@ -3920,7 +4363,7 @@ type DescribeClusterRequest struct {
 
 func (x *DescribeClusterRequest) Reset() {
 	*x = DescribeClusterRequest{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[45]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3932,7 +4375,7 @@ func (x *DescribeClusterRequest) String() string {
 func (*DescribeClusterRequest) ProtoMessage() {}
 
 func (x *DescribeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[45]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3945,7 +4388,7 @@ func (x *DescribeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterRequest.ProtoReflect.Descriptor instead.
 func (*DescribeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{45}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{50}
 }
 
 type DescribeClusterResponse struct {
@@ -3972,7 +4415,7 @@ type DescribeClusterResponse struct {
 
 func (x *DescribeClusterResponse) Reset() {
 	*x = DescribeClusterResponse{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[46]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3984,7 +4427,7 @@ func (x *DescribeClusterResponse) String() string {
 func (*DescribeClusterResponse) ProtoMessage() {}
 
 func (x *DescribeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[46]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3997,7 +4440,7 @@ func (x *DescribeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeClusterResponse.ProtoReflect.Descriptor instead.
 func (*DescribeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{46}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DescribeClusterResponse) GetLog() string {
@@ -4075,7 +4518,7 @@ type LostBroker struct {
 
 func (x *LostBroker) Reset() {
 	*x = LostBroker{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[47]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4087,7 +4530,7 @@ func (x *LostBroker) String() string {
 func (*LostBroker) ProtoMessage() {}
 
 func (x *LostBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[47]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4100,7 +4543,7 @@ func (x *LostBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostBroker.ProtoReflect.Descriptor instead.
 func (*LostBroker) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{47}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LostBroker) GetId() string {
@@ -4148,7 +4591,7 @@ type BrokerView struct {
 
 func (x *BrokerView) Reset() {
 	*x = BrokerView{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[48]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4160,7 +4603,7 @@ func (x *BrokerView) String() string {
 func (*BrokerView) ProtoMessage() {}
 
 func (x *BrokerView) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[48]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4173,7 +4616,7 @@ func (x *BrokerView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerView.ProtoReflect.Descriptor instead.
 func (*BrokerView) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{48}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BrokerView) GetId() string {
@@ -4296,7 +4739,7 @@ type NatsProblem struct {
 
 func (x *NatsProblem) Reset() {
 	*x = NatsProblem{}
-	mi := &file_agenthub_v1_broker_proto_msgTypes[49]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4308,7 +4751,7 @@ func (x *NatsProblem) String() string {
 func (*NatsProblem) ProtoMessage() {}
 
 func (x *NatsProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_broker_proto_msgTypes[49]
+	mi := &file_agenthub_v1_broker_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4321,7 +4764,7 @@ func (x *NatsProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NatsProblem.ProtoReflect.Descriptor instead.
 func (*NatsProblem) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{49}
+	return file_agenthub_v1_broker_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *NatsProblem) GetServer() string {
@@ -4644,7 +5087,38 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\n" +
 	"HistoryGap\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x19\n" +
-	"\buntil_ms\x18\x02 \x01(\x03R\auntilMs\")\n" +
+	"\buntil_ms\x18\x02 \x01(\x03R\auntilMs\"\x93\x02\n" +
+	"\x0eGetCostRequest\x124\n" +
+	"\bgroup_by\x18\x01 \x01(\x0e2\x19.agenthub.v1.CostGroupingR\agroupBy\x12\x19\n" +
+	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\x12\x19\n" +
+	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\x12\x18\n" +
+	"\amailbox\x18\x04 \x01(\tR\amailbox\x12!\n" +
+	"\ffairness_key\x18\x05 \x01(\tR\vfairnessKey\x12\x1c\n" +
+	"\trequester\x18\x06 \x01(\tR\trequester\x12\x1b\n" +
+	"\tpage_size\x18\a \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\b \x01(\tR\tpageToken\"\xf5\x01\n" +
+	"\x0fGetCostResponse\x12.\n" +
+	"\x06groups\x18\x01 \x03(\v2\x16.agenthub.v1.CostGroupR\x06groups\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12*\n" +
+	"\x05total\x18\x03 \x01(\v2\x14.agenthub.v1.CostSumR\x05total\x12\x19\n" +
+	"\bsince_ms\x18\x04 \x01(\x03R\asinceMs\x12\x19\n" +
+	"\buntil_ms\x18\x05 \x01(\x03R\auntilMs\x12(\n" +
+	"\x04gaps\x18\x06 \x03(\v2\x14.agenthub.v1.CostGapR\x04gaps\"p\n" +
+	"\tCostGroup\x12!\n" +
+	"\ffairness_key\x18\x01 \x01(\tR\vfairnessKey\x12\x18\n" +
+	"\amailbox\x18\x02 \x01(\tR\amailbox\x12&\n" +
+	"\x03sum\x18\x03 \x01(\v2\x14.agenthub.v1.CostSumR\x03sum\"\x84\x01\n" +
+	"\aCostSum\x12\x14\n" +
+	"\x05tasks\x18\x01 \x01(\x04R\x05tasks\x12\x1a\n" +
+	"\bfailures\x18\x02 \x01(\x04R\bfailures\x12\x17\n" +
+	"\x04cost\x18\x03 \x01(\x04H\x00R\x04cost\x88\x01\x01\x12%\n" +
+	"\x0eestimated_cost\x18\x04 \x01(\x04R\restimatedCostB\a\n" +
+	"\x05_cost\"U\n" +
+	"\aCostGap\x12\x19\n" +
+	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x19\n" +
+	"\buntil_ms\x18\x02 \x01(\x03R\auntilMs\x12\x14\n" +
+	"\x05cause\x18\x03 \x01(\tR\x05cause\")\n" +
 	"\rLocateRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\"\x9c\x01\n" +
 	"\x0eLocateResponse\x12\x12\n" +
@@ -4734,7 +5208,11 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\x16WAIT_CAUSE_OLD_WORKERS\x10\x12\x12\x18\n" +
 	"\x14WAIT_CAUSE_STEP_COST\x10\x13\x12\x15\n" +
 	"\x11WAIT_CAUSE_OUTAGE\x10\x14\x12\x13\n" +
-	"\x0fWAIT_CAUSE_HELD\x10\x152\xe8\v\n" +
+	"\x0fWAIT_CAUSE_HELD\x10\x15*h\n" +
+	"\fCostGrouping\x12\x1d\n" +
+	"\x19COST_GROUPING_UNSPECIFIED\x10\x00\x12\x1e\n" +
+	"\x1aCOST_GROUPING_FAIRNESS_KEY\x10\x01\x12\x19\n" +
+	"\x15COST_GROUPING_MAILBOX\x10\x022\xae\f\n" +
 	"\x06Broker\x12A\n" +
 	"\aConnect\x12\x18.agenthub.v1.ClientFrame\x1a\x18.agenthub.v1.ServerFrame(\x010\x01\x12D\n" +
 	"\aPublish\x12\x1b.agenthub.v1.PublishRequest\x1a\x1c.agenthub.v1.PublishResponse\x12D\n" +
@@ -4755,7 +5233,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\tRerunTask\x12\x1d.agenthub.v1.RerunTaskRequest\x1a\x1e.agenthub.v1.RerunTaskResponse\x12P\n" +
 	"\vRunSchedule\x12\x1f.agenthub.v1.RunScheduleRequest\x1a .agenthub.v1.RunScheduleResponse\x12J\n" +
 	"\tSendInput\x12\x1d.agenthub.v1.SendInputRequest\x1a\x1e.agenthub.v1.SendInputResponse\x12P\n" +
-	"\vSearchTasks\x12\x1f.agenthub.v1.SearchTasksRequest\x1a .agenthub.v1.SearchTasksResponse\x12A\n" +
+	"\vSearchTasks\x12\x1f.agenthub.v1.SearchTasksRequest\x1a .agenthub.v1.SearchTasksResponse\x12D\n" +
+	"\aGetCost\x12\x1b.agenthub.v1.GetCostRequest\x1a\x1c.agenthub.v1.GetCostResponse\x12A\n" +
 	"\x06Locate\x12\x1a.agenthub.v1.LocateRequest\x1a\x1b.agenthub.v1.LocateResponse\x12\\\n" +
 	"\x0fDescribeCluster\x12#.agenthub.v1.DescribeClusterRequest\x1a$.agenthub.v1.DescribeClusterResponseB\x80\x01\n" +
 	"\x0fcom.agenthub.v1B\vBrokerProtoP\x01Z\x13agenthub/agenthubv1\xa2\x02\x03AXX\xaa\x02\vAgenthub.V1\xca\x02\vAgenthub\\V1\xe2\x02\x17Agenthub\\V1\\GPBMetadata\xea\x02\fAgenthub::V1b\x06proto3"
@@ -4772,183 +5251,196 @@ func file_agenthub_v1_broker_proto_rawDescGZIP() []byte {
 	return file_agenthub_v1_broker_proto_rawDescData
 }
 
-var file_agenthub_v1_broker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agenthub_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_agenthub_v1_broker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_agenthub_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_agenthub_v1_broker_proto_goTypes = []any{
 	(TaskState)(0),                   // 0: agenthub.v1.TaskState
 	(WaitCause)(0),                   // 1: agenthub.v1.WaitCause
-	(*PublishRequest)(nil),           // 2: agenthub.v1.PublishRequest
-	(*PublishResponse)(nil),          // 3: agenthub.v1.PublishResponse
-	(*TaskView)(nil),                 // 4: agenthub.v1.TaskView
-	(*OpenSubtaskQuestion)(nil),      // 5: agenthub.v1.OpenSubtaskQuestion
-	(*GetTaskRequest)(nil),           // 6: agenthub.v1.GetTaskRequest
-	(*GetTaskResponse)(nil),          // 7: agenthub.v1.GetTaskResponse
-	(*GetTaskTreeRequest)(nil),       // 8: agenthub.v1.GetTaskTreeRequest
-	(*GetTaskTreeResponse)(nil),      // 9: agenthub.v1.GetTaskTreeResponse
-	(*TreeTask)(nil),                 // 10: agenthub.v1.TreeTask
-	(*TaskWait)(nil),                 // 11: agenthub.v1.TaskWait
-	(*WaitStep)(nil),                 // 12: agenthub.v1.WaitStep
-	(*CancelTaskRequest)(nil),        // 13: agenthub.v1.CancelTaskRequest
-	(*CancelTaskResponse)(nil),       // 14: agenthub.v1.CancelTaskResponse
-	(*ListTasksRequest)(nil),         // 15: agenthub.v1.ListTasksRequest
-	(*ListTasksResponse)(nil),        // 16: agenthub.v1.ListTasksResponse
-	(*WatchTasksRequest)(nil),        // 17: agenthub.v1.WatchTasksRequest
-	(*WatchTasksResponse)(nil),       // 18: agenthub.v1.WatchTasksResponse
-	(*TaskEvent)(nil),                // 19: agenthub.v1.TaskEvent
-	(*ReadEventsRequest)(nil),        // 20: agenthub.v1.ReadEventsRequest
-	(*ReadEventsResponse)(nil),       // 21: agenthub.v1.ReadEventsResponse
-	(*ReadEventStreamsRequest)(nil),  // 22: agenthub.v1.ReadEventStreamsRequest
-	(*ReadEventStreamsResponse)(nil), // 23: agenthub.v1.ReadEventStreamsResponse
-	(*ReaderPage)(nil),               // 24: agenthub.v1.ReaderPage
-	(*ReaderEnd)(nil),                // 25: agenthub.v1.ReaderEnd
-	(*SendInputRequest)(nil),         // 26: agenthub.v1.SendInputRequest
-	(*SendInputResponse)(nil),        // 27: agenthub.v1.SendInputResponse
-	(*HeldLease)(nil),                // 28: agenthub.v1.HeldLease
-	(*ReadJournalRequest)(nil),       // 29: agenthub.v1.ReadJournalRequest
-	(*ReadJournalResponse)(nil),      // 30: agenthub.v1.ReadJournalResponse
-	(*ReserveCostRequest)(nil),       // 31: agenthub.v1.ReserveCostRequest
-	(*ReserveCostResponse)(nil),      // 32: agenthub.v1.ReserveCostResponse
-	(*ReadWaitEndsRequest)(nil),      // 33: agenthub.v1.ReadWaitEndsRequest
-	(*ReadWaitEndsResponse)(nil),     // 34: agenthub.v1.ReadWaitEndsResponse
-	(*WakeTaskRequest)(nil),          // 35: agenthub.v1.WakeTaskRequest
-	(*WakeTaskResponse)(nil),         // 36: agenthub.v1.WakeTaskResponse
-	(*RerunTaskRequest)(nil),         // 37: agenthub.v1.RerunTaskRequest
-	(*RerunTaskResponse)(nil),        // 38: agenthub.v1.RerunTaskResponse
-	(*RunScheduleRequest)(nil),       // 39: agenthub.v1.RunScheduleRequest
-	(*RunScheduleResponse)(nil),      // 40: agenthub.v1.RunScheduleResponse
-	(*SearchTasksRequest)(nil),       // 41: agenthub.v1.SearchTasksRequest
-	(*SearchTasksResponse)(nil),      // 42: agenthub.v1.SearchTasksResponse
-	(*HistoryGap)(nil),               // 43: agenthub.v1.HistoryGap
-	(*LocateRequest)(nil),            // 44: agenthub.v1.LocateRequest
-	(*LocateResponse)(nil),           // 45: agenthub.v1.LocateResponse
-	(*MailboxPart)(nil),              // 46: agenthub.v1.MailboxPart
-	(*DescribeClusterRequest)(nil),   // 47: agenthub.v1.DescribeClusterRequest
-	(*DescribeClusterResponse)(nil),  // 48: agenthub.v1.DescribeClusterResponse
-	(*LostBroker)(nil),               // 49: agenthub.v1.LostBroker
-	(*BrokerView)(nil),               // 50: agenthub.v1.BrokerView
-	(*NatsProblem)(nil),              // 51: agenthub.v1.NatsProblem
-	nil,                              // 52: agenthub.v1.SearchTasksRequest.HeadersEntry
-	(*Task)(nil),                     // 53: agenthub.v1.Task
-	(Durability)(0),                  // 54: agenthub.v1.Durability
-	(*PublishAck)(nil),               // 55: agenthub.v1.PublishAck
-	(Priority)(0),                    // 56: agenthub.v1.Priority
-	(*Progress)(nil),                 // 57: agenthub.v1.Progress
-	(*Repeat)(nil),                   // 58: agenthub.v1.Repeat
-	(*Question)(nil),                 // 59: agenthub.v1.Question
-	(*ReplayWarning)(nil),            // 60: agenthub.v1.ReplayWarning
-	(*TaskHold)(nil),                 // 61: agenthub.v1.TaskHold
-	(*SubtaskQuestion)(nil),          // 62: agenthub.v1.SubtaskQuestion
-	(*Result)(nil),                   // 63: agenthub.v1.Result
-	(*TaskRecord)(nil),               // 64: agenthub.v1.TaskRecord
-	(*AttemptFailure)(nil),           // 65: agenthub.v1.AttemptFailure
-	(CancelOutcome)(0),               // 66: agenthub.v1.CancelOutcome
-	(*StreamEvent)(nil),              // 67: agenthub.v1.StreamEvent
-	(*Refusal)(nil),                  // 68: agenthub.v1.Refusal
-	(*Content)(nil),                  // 69: agenthub.v1.Content
-	(*InputSender)(nil),              // 70: agenthub.v1.InputSender
-	(*WaitEnded)(nil),                // 71: agenthub.v1.WaitEnded
-	(*StoreLoss)(nil),                // 72: agenthub.v1.StoreLoss
-	(*ClientFrame)(nil),              // 73: agenthub.v1.ClientFrame
-	(*ServerFrame)(nil),              // 74: agenthub.v1.ServerFrame
+	(CostGrouping)(0),                // 2: agenthub.v1.CostGrouping
+	(*PublishRequest)(nil),           // 3: agenthub.v1.PublishRequest
+	(*PublishResponse)(nil),          // 4: agenthub.v1.PublishResponse
+	(*TaskView)(nil),                 // 5: agenthub.v1.TaskView
+	(*OpenSubtaskQuestion)(nil),      // 6: agenthub.v1.OpenSubtaskQuestion
+	(*GetTaskRequest)(nil),           // 7: agenthub.v1.GetTaskRequest
+	(*GetTaskResponse)(nil),          // 8: agenthub.v1.GetTaskResponse
+	(*GetTaskTreeRequest)(nil),       // 9: agenthub.v1.GetTaskTreeRequest
+	(*GetTaskTreeResponse)(nil),      // 10: agenthub.v1.GetTaskTreeResponse
+	(*TreeTask)(nil),                 // 11: agenthub.v1.TreeTask
+	(*TaskWait)(nil),                 // 12: agenthub.v1.TaskWait
+	(*WaitStep)(nil),                 // 13: agenthub.v1.WaitStep
+	(*CancelTaskRequest)(nil),        // 14: agenthub.v1.CancelTaskRequest
+	(*CancelTaskResponse)(nil),       // 15: agenthub.v1.CancelTaskResponse
+	(*ListTasksRequest)(nil),         // 16: agenthub.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),        // 17: agenthub.v1.ListTasksResponse
+	(*WatchTasksRequest)(nil),        // 18: agenthub.v1.WatchTasksRequest
+	(*WatchTasksResponse)(nil),       // 19: agenthub.v1.WatchTasksResponse
+	(*TaskEvent)(nil),                // 20: agenthub.v1.TaskEvent
+	(*ReadEventsRequest)(nil),        // 21: agenthub.v1.ReadEventsRequest
+	(*ReadEventsResponse)(nil),       // 22: agenthub.v1.ReadEventsResponse
+	(*ReadEventStreamsRequest)(nil),  // 23: agenthub.v1.ReadEventStreamsRequest
+	(*ReadEventStreamsResponse)(nil), // 24: agenthub.v1.ReadEventStreamsResponse
+	(*ReaderPage)(nil),               // 25: agenthub.v1.ReaderPage
+	(*ReaderEnd)(nil),                // 26: agenthub.v1.ReaderEnd
+	(*SendInputRequest)(nil),         // 27: agenthub.v1.SendInputRequest
+	(*SendInputResponse)(nil),        // 28: agenthub.v1.SendInputResponse
+	(*HeldLease)(nil),                // 29: agenthub.v1.HeldLease
+	(*ReadJournalRequest)(nil),       // 30: agenthub.v1.ReadJournalRequest
+	(*ReadJournalResponse)(nil),      // 31: agenthub.v1.ReadJournalResponse
+	(*ReserveCostRequest)(nil),       // 32: agenthub.v1.ReserveCostRequest
+	(*ReserveCostResponse)(nil),      // 33: agenthub.v1.ReserveCostResponse
+	(*ReadWaitEndsRequest)(nil),      // 34: agenthub.v1.ReadWaitEndsRequest
+	(*ReadWaitEndsResponse)(nil),     // 35: agenthub.v1.ReadWaitEndsResponse
+	(*WakeTaskRequest)(nil),          // 36: agenthub.v1.WakeTaskRequest
+	(*WakeTaskResponse)(nil),         // 37: agenthub.v1.WakeTaskResponse
+	(*RerunTaskRequest)(nil),         // 38: agenthub.v1.RerunTaskRequest
+	(*RerunTaskResponse)(nil),        // 39: agenthub.v1.RerunTaskResponse
+	(*RunScheduleRequest)(nil),       // 40: agenthub.v1.RunScheduleRequest
+	(*RunScheduleResponse)(nil),      // 41: agenthub.v1.RunScheduleResponse
+	(*SearchTasksRequest)(nil),       // 42: agenthub.v1.SearchTasksRequest
+	(*SearchTasksResponse)(nil),      // 43: agenthub.v1.SearchTasksResponse
+	(*HistoryGap)(nil),               // 44: agenthub.v1.HistoryGap
+	(*GetCostRequest)(nil),           // 45: agenthub.v1.GetCostRequest
+	(*GetCostResponse)(nil),          // 46: agenthub.v1.GetCostResponse
+	(*CostGroup)(nil),                // 47: agenthub.v1.CostGroup
+	(*CostSum)(nil),                  // 48: agenthub.v1.CostSum
+	(*CostGap)(nil),                  // 49: agenthub.v1.CostGap
+	(*LocateRequest)(nil),            // 50: agenthub.v1.LocateRequest
+	(*LocateResponse)(nil),           // 51: agenthub.v1.LocateResponse
+	(*MailboxPart)(nil),              // 52: agenthub.v1.MailboxPart
+	(*DescribeClusterRequest)(nil),   // 53: agenthub.v1.DescribeClusterRequest
+	(*DescribeClusterResponse)(nil),  // 54: agenthub.v1.DescribeClusterResponse
+	(*LostBroker)(nil),               // 55: agenthub.v1.LostBroker
+	(*BrokerView)(nil),               // 56: agenthub.v1.BrokerView
+	(*NatsProblem)(nil),              // 57: agenthub.v1.NatsProblem
+	nil,                              // 58: agenthub.v1.SearchTasksRequest.HeadersEntry
+	(*Task)(nil),                     // 59: agenthub.v1.Task
+	(Durability)(0),                  // 60: agenthub.v1.Durability
+	(*PublishAck)(nil),               // 61: agenthub.v1.PublishAck
+	(Priority)(0),                    // 62: agenthub.v1.Priority
+	(*Progress)(nil),                 // 63: agenthub.v1.Progress
+	(*Repeat)(nil),                   // 64: agenthub.v1.Repeat
+	(*Question)(nil),                 // 65: agenthub.v1.Question
+	(*ReplayWarning)(nil),            // 66: agenthub.v1.ReplayWarning
+	(*TaskHold)(nil),                 // 67: agenthub.v1.TaskHold
+	(*SubtaskQuestion)(nil),          // 68: agenthub.v1.SubtaskQuestion
+	(*Result)(nil),                   // 69: agenthub.v1.Result
+	(*TaskRecord)(nil),               // 70: agenthub.v1.TaskRecord
+	(*AttemptFailure)(nil),           // 71: agenthub.v1.AttemptFailure
+	(CancelOutcome)(0),               // 72: agenthub.v1.CancelOutcome
+	(*StreamEvent)(nil),              // 73: agenthub.v1.StreamEvent
+	(*Refusal)(nil),                  // 74: agenthub.v1.Refusal
+	(*Content)(nil),                  // 75: agenthub.v1.Content
+	(*InputSender)(nil),              // 76: agenthub.v1.InputSender
+	(*WaitEnded)(nil),                // 77: agenthub.v1.WaitEnded
+	(*StoreLoss)(nil),                // 78: agenthub.v1.StoreLoss
+	(*ClientFrame)(nil),              // 79: agenthub.v1.ClientFrame
+	(*ServerFrame)(nil),              // 80: agenthub.v1.ServerFrame
 }
 var file_agenthub_v1_broker_proto_depIdxs = []int32{
-	53, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
-	54, // 1: agenthub.v1.PublishRequest.durability:type_name -> agenthub.v1.Durability
-	55, // 2: agenthub.v1.PublishResponse.ack:type_name -> agenthub.v1.PublishAck
+	59, // 0: agenthub.v1.PublishRequest.tasks:type_name -> agenthub.v1.Task
+	60, // 1: agenthub.v1.PublishRequest.durability:type_name -> agenthub.v1.Durability
+	61, // 2: agenthub.v1.PublishResponse.ack:type_name -> agenthub.v1.PublishAck
 	0,  // 3: agenthub.v1.TaskView.state:type_name -> agenthub.v1.TaskState
-	56, // 4: agenthub.v1.TaskView.priority:type_name -> agenthub.v1.Priority
-	57, // 5: agenthub.v1.TaskView.progress:type_name -> agenthub.v1.Progress
-	53, // 6: agenthub.v1.TaskView.task:type_name -> agenthub.v1.Task
+	62, // 4: agenthub.v1.TaskView.priority:type_name -> agenthub.v1.Priority
+	63, // 5: agenthub.v1.TaskView.progress:type_name -> agenthub.v1.Progress
+	59, // 6: agenthub.v1.TaskView.task:type_name -> agenthub.v1.Task
 	1,  // 7: agenthub.v1.TaskView.waits_for:type_name -> agenthub.v1.WaitCause
-	58, // 8: agenthub.v1.TaskView.repeat:type_name -> agenthub.v1.Repeat
-	59, // 9: agenthub.v1.TaskView.question:type_name -> agenthub.v1.Question
-	5,  // 10: agenthub.v1.TaskView.subtask_questions:type_name -> agenthub.v1.OpenSubtaskQuestion
-	60, // 11: agenthub.v1.TaskView.replay_warnings:type_name -> agenthub.v1.ReplayWarning
-	61, // 12: agenthub.v1.TaskView.hold:type_name -> agenthub.v1.TaskHold
-	62, // 13: agenthub.v1.OpenSubtaskQuestion.question:type_name -> agenthub.v1.SubtaskQuestion
-	4,  // 14: agenthub.v1.GetTaskResponse.task:type_name -> agenthub.v1.TaskView
-	11, // 15: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
-	63, // 16: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
-	64, // 17: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
-	65, // 18: agenthub.v1.GetTaskResponse.failures:type_name -> agenthub.v1.AttemptFailure
-	10, // 19: agenthub.v1.GetTaskTreeResponse.tasks:type_name -> agenthub.v1.TreeTask
+	64, // 8: agenthub.v1.TaskView.repeat:type_name -> agenthub.v1.Repeat
+	65, // 9: agenthub.v1.TaskView.question:type_name -> agenthub.v1.Question
+	6,  // 10: agenthub.v1.TaskView.subtask_questions:type_name -> agenthub.v1.OpenSubtaskQuestion
+	66, // 11: agenthub.v1.TaskView.replay_warnings:type_name -> agenthub.v1.ReplayWarning
+	67, // 12: agenthub.v1.TaskView.hold:type_name -> agenthub.v1.TaskHold
+	68, // 13: agenthub.v1.OpenSubtaskQuestion.question:type_name -> agenthub.v1.SubtaskQuestion
+	5,  // 14: agenthub.v1.GetTaskResponse.task:type_name -> agenthub.v1.TaskView
+	12, // 15: agenthub.v1.GetTaskResponse.wait:type_name -> agenthub.v1.TaskWait
+	69, // 16: agenthub.v1.GetTaskResponse.result:type_name -> agenthub.v1.Result
+	70, // 17: agenthub.v1.GetTaskResponse.record:type_name -> agenthub.v1.TaskRecord
+	71, // 18: agenthub.v1.GetTaskResponse.failures:type_name -> agenthub.v1.AttemptFailure
+	11, // 19: agenthub.v1.GetTaskTreeResponse.tasks:type_name -> agenthub.v1.TreeTask
 	0,  // 20: agenthub.v1.TreeTask.state:type_name -> agenthub.v1.TaskState
 	1,  // 21: agenthub.v1.TreeTask.waits_for:type_name -> agenthub.v1.WaitCause
 	1,  // 22: agenthub.v1.TaskWait.cause:type_name -> agenthub.v1.WaitCause
-	12, // 23: agenthub.v1.TaskWait.chain:type_name -> agenthub.v1.WaitStep
+	13, // 23: agenthub.v1.TaskWait.chain:type_name -> agenthub.v1.WaitStep
 	1,  // 24: agenthub.v1.WaitStep.cause:type_name -> agenthub.v1.WaitCause
-	66, // 25: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
+	72, // 25: agenthub.v1.CancelTaskResponse.outcome:type_name -> agenthub.v1.CancelOutcome
 	0,  // 26: agenthub.v1.ListTasksRequest.states:type_name -> agenthub.v1.TaskState
-	4,  // 27: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
-	19, // 28: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
+	5,  // 27: agenthub.v1.ListTasksResponse.tasks:type_name -> agenthub.v1.TaskView
+	20, // 28: agenthub.v1.WatchTasksResponse.events:type_name -> agenthub.v1.TaskEvent
 	0,  // 29: agenthub.v1.TaskEvent.state:type_name -> agenthub.v1.TaskState
-	53, // 30: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
-	67, // 31: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
-	57, // 32: agenthub.v1.ReadEventsResponse.progress:type_name -> agenthub.v1.Progress
-	20, // 33: agenthub.v1.ReadEventStreamsRequest.start:type_name -> agenthub.v1.ReadEventsRequest
-	24, // 34: agenthub.v1.ReadEventStreamsResponse.pages:type_name -> agenthub.v1.ReaderPage
-	25, // 35: agenthub.v1.ReadEventStreamsResponse.ends:type_name -> agenthub.v1.ReaderEnd
-	68, // 36: agenthub.v1.ReaderEnd.refusal:type_name -> agenthub.v1.Refusal
-	69, // 37: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
-	70, // 38: agenthub.v1.SendInputRequest.sender:type_name -> agenthub.v1.InputSender
-	28, // 39: agenthub.v1.ReadJournalRequest.lease:type_name -> agenthub.v1.HeldLease
-	67, // 40: agenthub.v1.ReadJournalResponse.events:type_name -> agenthub.v1.StreamEvent
-	28, // 41: agenthub.v1.ReserveCostRequest.lease:type_name -> agenthub.v1.HeldLease
-	28, // 42: agenthub.v1.ReadWaitEndsRequest.lease:type_name -> agenthub.v1.HeldLease
-	71, // 43: agenthub.v1.ReadWaitEndsResponse.ends:type_name -> agenthub.v1.WaitEnded
+	59, // 30: agenthub.v1.TaskEvent.task:type_name -> agenthub.v1.Task
+	73, // 31: agenthub.v1.ReadEventsResponse.events:type_name -> agenthub.v1.StreamEvent
+	63, // 32: agenthub.v1.ReadEventsResponse.progress:type_name -> agenthub.v1.Progress
+	21, // 33: agenthub.v1.ReadEventStreamsRequest.start:type_name -> agenthub.v1.ReadEventsRequest
+	25, // 34: agenthub.v1.ReadEventStreamsResponse.pages:type_name -> agenthub.v1.ReaderPage
+	26, // 35: agenthub.v1.ReadEventStreamsResponse.ends:type_name -> agenthub.v1.ReaderEnd
+	74, // 36: agenthub.v1.ReaderEnd.refusal:type_name -> agenthub.v1.Refusal
+	75, // 37: agenthub.v1.SendInputRequest.content:type_name -> agenthub.v1.Content
+	76, // 38: agenthub.v1.SendInputRequest.sender:type_name -> agenthub.v1.InputSender
+	29, // 39: agenthub.v1.ReadJournalRequest.lease:type_name -> agenthub.v1.HeldLease
+	73, // 40: agenthub.v1.ReadJournalResponse.events:type_name -> agenthub.v1.StreamEvent
+	29, // 41: agenthub.v1.ReserveCostRequest.lease:type_name -> agenthub.v1.HeldLease
+	29, // 42: agenthub.v1.ReadWaitEndsRequest.lease:type_name -> agenthub.v1.HeldLease
+	77, // 43: agenthub.v1.ReadWaitEndsResponse.ends:type_name -> agenthub.v1.WaitEnded
 	0,  // 44: agenthub.v1.SearchTasksRequest.states:type_name -> agenthub.v1.TaskState
-	52, // 45: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
-	64, // 46: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
-	43, // 47: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
-	46, // 48: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
-	54, // 49: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
-	50, // 50: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
-	72, // 51: agenthub.v1.DescribeClusterResponse.loss:type_name -> agenthub.v1.StoreLoss
-	49, // 52: agenthub.v1.DescribeClusterResponse.lost_brokers:type_name -> agenthub.v1.LostBroker
-	51, // 53: agenthub.v1.BrokerView.nats_problems:type_name -> agenthub.v1.NatsProblem
-	73, // 54: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
-	2,  // 55: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
-	6,  // 56: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
-	8,  // 57: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
-	13, // 58: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
-	15, // 59: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
-	17, // 60: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
-	20, // 61: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
-	22, // 62: agenthub.v1.Broker.ReadEventStreams:input_type -> agenthub.v1.ReadEventStreamsRequest
-	29, // 63: agenthub.v1.Broker.ReadJournal:input_type -> agenthub.v1.ReadJournalRequest
-	31, // 64: agenthub.v1.Broker.ReserveCost:input_type -> agenthub.v1.ReserveCostRequest
-	33, // 65: agenthub.v1.Broker.ReadWaitEnds:input_type -> agenthub.v1.ReadWaitEndsRequest
-	35, // 66: agenthub.v1.Broker.WakeTask:input_type -> agenthub.v1.WakeTaskRequest
-	37, // 67: agenthub.v1.Broker.RerunTask:input_type -> agenthub.v1.RerunTaskRequest
-	39, // 68: agenthub.v1.Broker.RunSchedule:input_type -> agenthub.v1.RunScheduleRequest
-	26, // 69: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
-	41, // 70: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
-	44, // 71: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
-	47, // 72: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
-	74, // 73: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
-	3,  // 74: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
-	7,  // 75: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
-	9,  // 76: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
-	14, // 77: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
-	16, // 78: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
-	18, // 79: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
-	21, // 80: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
-	23, // 81: agenthub.v1.Broker.ReadEventStreams:output_type -> agenthub.v1.ReadEventStreamsResponse
-	30, // 82: agenthub.v1.Broker.ReadJournal:output_type -> agenthub.v1.ReadJournalResponse
-	32, // 83: agenthub.v1.Broker.ReserveCost:output_type -> agenthub.v1.ReserveCostResponse
-	34, // 84: agenthub.v1.Broker.ReadWaitEnds:output_type -> agenthub.v1.ReadWaitEndsResponse
-	36, // 85: agenthub.v1.Broker.WakeTask:output_type -> agenthub.v1.WakeTaskResponse
-	38, // 86: agenthub.v1.Broker.RerunTask:output_type -> agenthub.v1.RerunTaskResponse
-	40, // 87: agenthub.v1.Broker.RunSchedule:output_type -> agenthub.v1.RunScheduleResponse
-	27, // 88: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
-	42, // 89: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
-	45, // 90: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
-	48, // 91: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
-	73, // [73:92] is the sub-list for method output_type
-	54, // [54:73] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	58, // 45: agenthub.v1.SearchTasksRequest.headers:type_name -> agenthub.v1.SearchTasksRequest.HeadersEntry
+	70, // 46: agenthub.v1.SearchTasksResponse.records:type_name -> agenthub.v1.TaskRecord
+	44, // 47: agenthub.v1.SearchTasksResponse.gaps:type_name -> agenthub.v1.HistoryGap
+	2,  // 48: agenthub.v1.GetCostRequest.group_by:type_name -> agenthub.v1.CostGrouping
+	47, // 49: agenthub.v1.GetCostResponse.groups:type_name -> agenthub.v1.CostGroup
+	48, // 50: agenthub.v1.GetCostResponse.total:type_name -> agenthub.v1.CostSum
+	49, // 51: agenthub.v1.GetCostResponse.gaps:type_name -> agenthub.v1.CostGap
+	48, // 52: agenthub.v1.CostGroup.sum:type_name -> agenthub.v1.CostSum
+	52, // 53: agenthub.v1.LocateResponse.parts:type_name -> agenthub.v1.MailboxPart
+	60, // 54: agenthub.v1.DescribeClusterResponse.durability:type_name -> agenthub.v1.Durability
+	56, // 55: agenthub.v1.DescribeClusterResponse.brokers:type_name -> agenthub.v1.BrokerView
+	78, // 56: agenthub.v1.DescribeClusterResponse.loss:type_name -> agenthub.v1.StoreLoss
+	55, // 57: agenthub.v1.DescribeClusterResponse.lost_brokers:type_name -> agenthub.v1.LostBroker
+	57, // 58: agenthub.v1.BrokerView.nats_problems:type_name -> agenthub.v1.NatsProblem
+	79, // 59: agenthub.v1.Broker.Connect:input_type -> agenthub.v1.ClientFrame
+	3,  // 60: agenthub.v1.Broker.Publish:input_type -> agenthub.v1.PublishRequest
+	7,  // 61: agenthub.v1.Broker.GetTask:input_type -> agenthub.v1.GetTaskRequest
+	9,  // 62: agenthub.v1.Broker.GetTaskTree:input_type -> agenthub.v1.GetTaskTreeRequest
+	14, // 63: agenthub.v1.Broker.CancelTask:input_type -> agenthub.v1.CancelTaskRequest
+	16, // 64: agenthub.v1.Broker.ListTasks:input_type -> agenthub.v1.ListTasksRequest
+	18, // 65: agenthub.v1.Broker.WatchTasks:input_type -> agenthub.v1.WatchTasksRequest
+	21, // 66: agenthub.v1.Broker.ReadEvents:input_type -> agenthub.v1.ReadEventsRequest
+	23, // 67: agenthub.v1.Broker.ReadEventStreams:input_type -> agenthub.v1.ReadEventStreamsRequest
+	30, // 68: agenthub.v1.Broker.ReadJournal:input_type -> agenthub.v1.ReadJournalRequest
+	32, // 69: agenthub.v1.Broker.ReserveCost:input_type -> agenthub.v1.ReserveCostRequest
+	34, // 70: agenthub.v1.Broker.ReadWaitEnds:input_type -> agenthub.v1.ReadWaitEndsRequest
+	36, // 71: agenthub.v1.Broker.WakeTask:input_type -> agenthub.v1.WakeTaskRequest
+	38, // 72: agenthub.v1.Broker.RerunTask:input_type -> agenthub.v1.RerunTaskRequest
+	40, // 73: agenthub.v1.Broker.RunSchedule:input_type -> agenthub.v1.RunScheduleRequest
+	27, // 74: agenthub.v1.Broker.SendInput:input_type -> agenthub.v1.SendInputRequest
+	42, // 75: agenthub.v1.Broker.SearchTasks:input_type -> agenthub.v1.SearchTasksRequest
+	45, // 76: agenthub.v1.Broker.GetCost:input_type -> agenthub.v1.GetCostRequest
+	50, // 77: agenthub.v1.Broker.Locate:input_type -> agenthub.v1.LocateRequest
+	53, // 78: agenthub.v1.Broker.DescribeCluster:input_type -> agenthub.v1.DescribeClusterRequest
+	80, // 79: agenthub.v1.Broker.Connect:output_type -> agenthub.v1.ServerFrame
+	4,  // 80: agenthub.v1.Broker.Publish:output_type -> agenthub.v1.PublishResponse
+	8,  // 81: agenthub.v1.Broker.GetTask:output_type -> agenthub.v1.GetTaskResponse
+	10, // 82: agenthub.v1.Broker.GetTaskTree:output_type -> agenthub.v1.GetTaskTreeResponse
+	15, // 83: agenthub.v1.Broker.CancelTask:output_type -> agenthub.v1.CancelTaskResponse
+	17, // 84: agenthub.v1.Broker.ListTasks:output_type -> agenthub.v1.ListTasksResponse
+	19, // 85: agenthub.v1.Broker.WatchTasks:output_type -> agenthub.v1.WatchTasksResponse
+	22, // 86: agenthub.v1.Broker.ReadEvents:output_type -> agenthub.v1.ReadEventsResponse
+	24, // 87: agenthub.v1.Broker.ReadEventStreams:output_type -> agenthub.v1.ReadEventStreamsResponse
+	31, // 88: agenthub.v1.Broker.ReadJournal:output_type -> agenthub.v1.ReadJournalResponse
+	33, // 89: agenthub.v1.Broker.ReserveCost:output_type -> agenthub.v1.ReserveCostResponse
+	35, // 90: agenthub.v1.Broker.ReadWaitEnds:output_type -> agenthub.v1.ReadWaitEndsResponse
+	37, // 91: agenthub.v1.Broker.WakeTask:output_type -> agenthub.v1.WakeTaskResponse
+	39, // 92: agenthub.v1.Broker.RerunTask:output_type -> agenthub.v1.RerunTaskResponse
+	41, // 93: agenthub.v1.Broker.RunSchedule:output_type -> agenthub.v1.RunScheduleResponse
+	28, // 94: agenthub.v1.Broker.SendInput:output_type -> agenthub.v1.SendInputResponse
+	43, // 95: agenthub.v1.Broker.SearchTasks:output_type -> agenthub.v1.SearchTasksResponse
+	46, // 96: agenthub.v1.Broker.GetCost:output_type -> agenthub.v1.GetCostResponse
+	51, // 97: agenthub.v1.Broker.Locate:output_type -> agenthub.v1.LocateResponse
+	54, // 98: agenthub.v1.Broker.DescribeCluster:output_type -> agenthub.v1.DescribeClusterResponse
+	79, // [79:99] is the sub-list for method output_type
+	59, // [59:79] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_broker_proto_init() }
@@ -4966,13 +5458,14 @@ func file_agenthub_v1_broker_proto_init() {
 		(*ReadEventStreamsRequest_Stop)(nil),
 	}
 	file_agenthub_v1_broker_proto_msgTypes[40].OneofWrappers = []any{}
+	file_agenthub_v1_broker_proto_msgTypes[45].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_broker_proto_rawDesc), len(file_agenthub_v1_broker_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   51,
+			NumEnums:      3,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -38,6 +38,7 @@ const (
 	Broker_RunSchedule_FullMethodName      = "/agenthub.v1.Broker/RunSchedule"
 	Broker_SendInput_FullMethodName        = "/agenthub.v1.Broker/SendInput"
 	Broker_SearchTasks_FullMethodName      = "/agenthub.v1.Broker/SearchTasks"
+	Broker_GetCost_FullMethodName          = "/agenthub.v1.Broker/GetCost"
 	Broker_Locate_FullMethodName           = "/agenthub.v1.Broker/Locate"
 	Broker_DescribeCluster_FullMethodName  = "/agenthub.v1.Broker/DescribeCluster"
 )
@@ -93,6 +94,9 @@ type BrokerClient interface {
 	SendInput(ctx context.Context, in *SendInputRequest, opts ...grpc.CallOption) (*SendInputResponse, error)
 	// Searches the history of ended tasks, newest first.
 	SearchTasks(ctx context.Context, in *SearchTasksRequest, opts ...grpc.CallOption) (*SearchTasksResponse, error)
+	// Sums the tasks, failures and reported cost of a period, by fairness key or by mailbox. The caller must be allowed to
+	// search, and to read every task that passes the filters. FAILED_PRECONDITION below feature level 7.
+	GetCost(ctx context.Context, in *GetCostRequest, opts ...grpc.CallOption) (*GetCostResponse, error)
 	// Returns the broker that serves a mailbox.
 	Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error)
 	// Describes the brokers of the cluster.
@@ -292,6 +296,16 @@ func (c *brokerClient) SearchTasks(ctx context.Context, in *SearchTasksRequest, 
 	return out, nil
 }
 
+func (c *brokerClient) GetCost(ctx context.Context, in *GetCostRequest, opts ...grpc.CallOption) (*GetCostResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetCostResponse)
+	err := c.cc.Invoke(ctx, Broker_GetCost_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *brokerClient) Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(LocateResponse)
@@ -363,6 +377,9 @@ type BrokerServer interface {
 	SendInput(context.Context, *SendInputRequest) (*SendInputResponse, error)
 	// Searches the history of ended tasks, newest first.
 	SearchTasks(context.Context, *SearchTasksRequest) (*SearchTasksResponse, error)
+	// Sums the tasks, failures and reported cost of a period, by fairness key or by mailbox. The caller must be allowed to
+	// search, and to read every task that passes the filters. FAILED_PRECONDITION below feature level 7.
+	GetCost(context.Context, *GetCostRequest) (*GetCostResponse, error)
 	// Returns the broker that serves a mailbox.
 	Locate(context.Context, *LocateRequest) (*LocateResponse, error)
 	// Describes the brokers of the cluster.
@@ -427,6 +444,9 @@ func (UnimplementedBrokerServer) SendInput(context.Context, *SendInputRequest) (
 }
 func (UnimplementedBrokerServer) SearchTasks(context.Context, *SearchTasksRequest) (*SearchTasksResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SearchTasks not implemented")
+}
+func (UnimplementedBrokerServer) GetCost(context.Context, *GetCostRequest) (*GetCostResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetCost not implemented")
 }
 func (UnimplementedBrokerServer) Locate(context.Context, *LocateRequest) (*LocateResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Locate not implemented")
@@ -732,6 +752,24 @@ func _Broker_SearchTasks_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Broker_GetCost_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetCostRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BrokerServer).GetCost(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Broker_GetCost_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BrokerServer).GetCost(ctx, req.(*GetCostRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Broker_Locate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(LocateRequest)
 	if err := dec(in); err != nil {
@@ -830,6 +868,10 @@ var Broker_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SearchTasks",
 			Handler:    _Broker_SearchTasks_Handler,
+		},
+		{
+			MethodName: "GetCost",
+			Handler:    _Broker_GetCost_Handler,
 		},
 		{
 			MethodName: "Locate",

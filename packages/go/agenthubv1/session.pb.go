@@ -956,7 +956,9 @@ type Settlement struct {
 	//	*Settlement_Released
 	Verdict isSettlement_Verdict `protobuf_oneof:"verdict"`
 	// What this delivery has really cost, including `Write.cost`. If neither is set, the estimate in `Task.cost` counts.
-	Cost          *uint32 `protobuf:"varint,5,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
+	Cost *uint32 `protobuf:"varint,5,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
+	// See `Write.estimated_cost`.
+	EstimatedCost uint32 `protobuf:"varint,6,opt,name=estimated_cost,json=estimatedCost,proto3" json:"estimated_cost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1035,6 +1037,13 @@ func (x *Settlement) GetReleased() *Released {
 func (x *Settlement) GetCost() uint32 {
 	if x != nil && x.Cost != nil {
 		return *x.Cost
+	}
+	return 0
+}
+
+func (x *Settlement) GetEstimatedCost() uint32 {
+	if x != nil {
+		return x.EstimatedCost
 	}
 	return 0
 }
@@ -1457,7 +1466,8 @@ func (x *Suspension) GetAdmitsRequester() bool {
 // What a suspended handler waits for. The task is delivered again as soon as one of these has ended.
 type Idle struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The ids of the waits whose outcomes the handler has not got; at least one. The broker withdraws other open questions.
+	// The ids of the waits whose outcomes the handler has not got. The broker withdraws other open questions. From feature
+	// level 7, there may be none if there are `subtasks`. The task is then delivered again after a day at the latest.
 	Waits []string `protobuf:"bytes,1,rep,name=waits,proto3" json:"waits,omitempty"`
 	// The ids of the sub-tasks whose results the handler has requested, and has not got.
 	Subtasks      []string   `protobuf:"bytes,2,rep,name=subtasks,proto3" json:"subtasks,omitempty"`
@@ -1705,8 +1715,10 @@ type Write struct {
 	Parts []*StepPart `protobuf:"bytes,6,rep,name=parts,proto3" json:"parts,omitempty"`
 	Steps []*Step     `protobuf:"bytes,7,rep,name=steps,proto3" json:"steps,omitempty"`
 	// The sum of what this delivery has reported so far. It still counts if the lease is aborted or lost.
-	Cost          *uint32         `protobuf:"varint,8,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
-	Entries       []*JournalEntry `protobuf:"bytes,9,rep,name=entries,proto3" json:"entries,omitempty"`
+	Cost    *uint32         `protobuf:"varint,8,opt,name=cost,proto3,oneof" json:"cost,omitempty"`
+	Entries []*JournalEntry `protobuf:"bytes,9,rep,name=entries,proto3" json:"entries,omitempty"`
+	// The part of `cost` that is the estimates of steps without a report. `GetCost` shows it apart from the reported cost.
+	EstimatedCost uint32 `protobuf:"varint,10,opt,name=estimated_cost,json=estimatedCost,proto3" json:"estimated_cost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1802,6 +1814,13 @@ func (x *Write) GetEntries() []*JournalEntry {
 		return x.Entries
 	}
 	return nil
+}
+
+func (x *Write) GetEstimatedCost() uint32 {
+	if x != nil {
+		return x.EstimatedCost
+	}
+	return 0
 }
 
 // Writes to different leases. They are acknowledged when they are as durable as the log.
@@ -3404,14 +3423,15 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x12$\n" +
 	"\x0eaccepted_at_ms\x18\x04 \x01(\x03R\facceptedAtMs\x12%\n" +
 	"\x04task\x18\x05 \x01(\v2\x11.agenthub.v1.TaskR\x04task\x12+\n" +
-	"\x06result\x18\x06 \x01(\v2\x13.agenthub.v1.ResultR\x06result\"\xeb\x01\n" +
+	"\x06result\x18\x06 \x01(\v2\x13.agenthub.v1.ResultR\x06result\"\x92\x02\n" +
 	"\n" +
 	"Settlement\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\fR\x05lease\x126\n" +
 	"\tcompleted\x18\x02 \x01(\v2\x16.agenthub.v1.CompletedH\x00R\tcompleted\x12-\n" +
 	"\x06failed\x18\x03 \x01(\v2\x13.agenthub.v1.FailedH\x00R\x06failed\x123\n" +
 	"\breleased\x18\x04 \x01(\v2\x15.agenthub.v1.ReleasedH\x00R\breleased\x12\x17\n" +
-	"\x04cost\x18\x05 \x01(\rH\x01R\x04cost\x88\x01\x01B\t\n" +
+	"\x04cost\x18\x05 \x01(\rH\x01R\x04cost\x88\x01\x01\x12%\n" +
+	"\x0eestimated_cost\x18\x06 \x01(\rR\restimatedCostB\t\n" +
 	"\averdictB\a\n" +
 	"\x05_cost\"\xfd\x01\n" +
 	"\tCompleted\x12\x18\n" +
@@ -3470,7 +3490,7 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"replayPlan\x12!\n" +
 	"\vkeep_output\x18\a \x01(\bH\x00R\n" +
 	"keepOutputB\a\n" +
-	"\x05entry\"\xe9\x02\n" +
+	"\x05entry\"\x90\x03\n" +
 	"\x05Write\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\fR\x05lease\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12,\n" +
@@ -3480,7 +3500,9 @@ const file_agenthub_v1_session_proto_rawDesc = "" +
 	"\x05parts\x18\x06 \x03(\v2\x15.agenthub.v1.StepPartR\x05parts\x12'\n" +
 	"\x05steps\x18\a \x03(\v2\x11.agenthub.v1.StepR\x05steps\x12\x17\n" +
 	"\x04cost\x18\b \x01(\rH\x00R\x04cost\x88\x01\x01\x123\n" +
-	"\aentries\x18\t \x03(\v2\x19.agenthub.v1.JournalEntryR\aentriesB\a\n" +
+	"\aentries\x18\t \x03(\v2\x19.agenthub.v1.JournalEntryR\aentries\x12%\n" +
+	"\x0eestimated_cost\x18\n" +
+	" \x01(\rR\restimatedCostB\a\n" +
 	"\x05_cost\"N\n" +
 	"\n" +
 	"WriteBatch\x12\x14\n" +

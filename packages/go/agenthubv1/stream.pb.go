@@ -2255,9 +2255,14 @@ type TreeLedger struct {
 	// Replaces `Task.budget`, unless it is 0. A replay of the dead letter has raised the budget.
 	Budget uint64 `protobuf:"varint,10,opt,name=budget,proto3" json:"budget,omitempty"`
 	// Set once the root has ended before its survivors. The ledger then belongs to the root's kept result.
-	EndedRoot     *EndedRoot `protobuf:"bytes,11,opt,name=ended_root,json=endedRoot,proto3" json:"ended_root,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	EndedRoot *EndedRoot `protobuf:"bytes,11,opt,name=ended_root,json=endedRoot,proto3" json:"ended_root,omitempty"`
+	// Set once the dead letter of a sub-task was replayed by itself, which detaches it: the roots under which the nodes of its
+	// earlier runs were created, oldest first. The last one is its own former root. Needs feature level 7.
+	FormerRoots []*FormerRoot `protobuf:"bytes,12,rep,name=former_roots,json=formerRoots,proto3" json:"former_roots,omitempty"`
+	// The task may have sub-tasks that no lasting ledger lists, such as those from after the end of its root.
+	HasUnlistedChildren bool `protobuf:"varint,13,opt,name=has_unlisted_children,json=hasUnlistedChildren,proto3" json:"has_unlisted_children,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *TreeLedger) Reset() {
@@ -2367,6 +2372,83 @@ func (x *TreeLedger) GetEndedRoot() *EndedRoot {
 	return nil
 }
 
+func (x *TreeLedger) GetFormerRoots() []*FormerRoot {
+	if x != nil {
+		return x.FormerRoots
+	}
+	return nil
+}
+
+func (x *TreeLedger) GetHasUnlistedChildren() bool {
+	if x != nil {
+		return x.HasUnlistedChildren
+	}
+	return false
+}
+
+// A root that has ended, and whose descendants continue in the tree of a detached sub-task.
+type FormerRoot struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without the namespace.
+	Mailbox string `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
+	Id      string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// The highest `TreeNode.replays` of those descendants.
+	Replays       uint32 `protobuf:"varint,3,opt,name=replays,proto3" json:"replays,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FormerRoot) Reset() {
+	*x = FormerRoot{}
+	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FormerRoot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FormerRoot) ProtoMessage() {}
+
+func (x *FormerRoot) ProtoReflect() protoreflect.Message {
+	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FormerRoot.ProtoReflect.Descriptor instead.
+func (*FormerRoot) Descriptor() ([]byte, []int) {
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *FormerRoot) GetMailbox() string {
+	if x != nil {
+		return x.Mailbox
+	}
+	return ""
+}
+
+func (x *FormerRoot) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *FormerRoot) GetReplays() uint32 {
+	if x != nil {
+		return x.Replays
+	}
+	return 0
+}
+
 // What a tree needs of a root that has ended.
 type EndedRoot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2381,7 +2463,7 @@ type EndedRoot struct {
 
 func (x *EndedRoot) Reset() {
 	*x = EndedRoot{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2393,7 +2475,7 @@ func (x *EndedRoot) String() string {
 func (*EndedRoot) ProtoMessage() {}
 
 func (x *EndedRoot) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[22]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2406,7 +2488,7 @@ func (x *EndedRoot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedRoot.ProtoReflect.Descriptor instead.
 func (*EndedRoot) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{22}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *EndedRoot) GetCost() uint64 {
@@ -2443,7 +2525,7 @@ type CostAccount struct {
 
 func (x *CostAccount) Reset() {
 	*x = CostAccount{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2455,7 +2537,7 @@ func (x *CostAccount) String() string {
 func (*CostAccount) ProtoMessage() {}
 
 func (x *CostAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[23]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2468,7 +2550,7 @@ func (x *CostAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CostAccount.ProtoReflect.Descriptor instead.
 func (*CostAccount) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{23}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CostAccount) GetVersion() uint32 {
@@ -2496,14 +2578,16 @@ type DeliveryCost struct {
 	// What its running steps have reserved of the tree's budget.
 	Steps []*StepEstimate `protobuf:"bytes,5,rep,name=steps,proto3" json:"steps,omitempty"`
 	// Its worker has settled it, so its report is complete.
-	Settled       bool `protobuf:"varint,6,opt,name=settled,proto3" json:"settled,omitempty"`
+	Settled bool `protobuf:"varint,6,opt,name=settled,proto3" json:"settled,omitempty"`
+	// The part of `reported` that is the estimates of steps without a report.
+	Estimated     uint32 `protobuf:"varint,7,opt,name=estimated,proto3" json:"estimated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeliveryCost) Reset() {
 	*x = DeliveryCost{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2515,7 +2599,7 @@ func (x *DeliveryCost) String() string {
 func (*DeliveryCost) ProtoMessage() {}
 
 func (x *DeliveryCost) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[24]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2528,7 +2612,7 @@ func (x *DeliveryCost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliveryCost.ProtoReflect.Descriptor instead.
 func (*DeliveryCost) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{24}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeliveryCost) GetTag() uint32 {
@@ -2573,6 +2657,13 @@ func (x *DeliveryCost) GetSettled() bool {
 	return false
 }
 
+func (x *DeliveryCost) GetEstimated() uint32 {
+	if x != nil {
+		return x.Estimated
+	}
+	return 0
+}
+
 type StepEstimate struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2583,7 +2674,7 @@ type StepEstimate struct {
 
 func (x *StepEstimate) Reset() {
 	*x = StepEstimate{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2595,7 +2686,7 @@ func (x *StepEstimate) String() string {
 func (*StepEstimate) ProtoMessage() {}
 
 func (x *StepEstimate) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[25]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2608,7 +2699,7 @@ func (x *StepEstimate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepEstimate.ProtoReflect.Descriptor instead.
 func (*StepEstimate) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{25}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StepEstimate) GetId() string {
@@ -2638,7 +2729,7 @@ type RunningCost struct {
 
 func (x *RunningCost) Reset() {
 	*x = RunningCost{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2650,7 +2741,7 @@ func (x *RunningCost) String() string {
 func (*RunningCost) ProtoMessage() {}
 
 func (x *RunningCost) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[26]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2663,7 +2754,7 @@ func (x *RunningCost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunningCost.ProtoReflect.Descriptor instead.
 func (*RunningCost) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{26}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RunningCost) GetReported() uint64 {
@@ -2700,7 +2791,7 @@ type RoutedInput struct {
 
 func (x *RoutedInput) Reset() {
 	*x = RoutedInput{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2803,7 @@ func (x *RoutedInput) String() string {
 func (*RoutedInput) ProtoMessage() {}
 
 func (x *RoutedInput) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[27]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2816,7 @@ func (x *RoutedInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutedInput.ProtoReflect.Descriptor instead.
 func (*RoutedInput) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{27}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RoutedInput) GetIdHash() uint64 {
@@ -2787,7 +2878,7 @@ type JournalSummary struct {
 
 func (x *JournalSummary) Reset() {
 	*x = JournalSummary{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2799,7 +2890,7 @@ func (x *JournalSummary) String() string {
 func (*JournalSummary) ProtoMessage() {}
 
 func (x *JournalSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[28]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2812,7 +2903,7 @@ func (x *JournalSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JournalSummary.ProtoReflect.Descriptor instead.
 func (*JournalSummary) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{28}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JournalSummary) GetHasSteps() bool {
@@ -2947,7 +3038,7 @@ type TaskHold struct {
 
 func (x *TaskHold) Reset() {
 	*x = TaskHold{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2959,7 +3050,7 @@ func (x *TaskHold) String() string {
 func (*TaskHold) ProtoMessage() {}
 
 func (x *TaskHold) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[29]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2972,7 +3063,7 @@ func (x *TaskHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskHold.ProtoReflect.Descriptor instead.
 func (*TaskHold) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{29}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TaskHold) GetReason() string {
@@ -3016,7 +3107,7 @@ type WaitSummary struct {
 
 func (x *WaitSummary) Reset() {
 	*x = WaitSummary{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3028,7 +3119,7 @@ func (x *WaitSummary) String() string {
 func (*WaitSummary) ProtoMessage() {}
 
 func (x *WaitSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[30]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3041,7 +3132,7 @@ func (x *WaitSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitSummary.ProtoReflect.Descriptor instead.
 func (*WaitSummary) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{30}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WaitSummary) GetId() string {
@@ -3144,7 +3235,7 @@ type EarlyInput struct {
 
 func (x *EarlyInput) Reset() {
 	*x = EarlyInput{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3156,7 +3247,7 @@ func (x *EarlyInput) String() string {
 func (*EarlyInput) ProtoMessage() {}
 
 func (x *EarlyInput) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[31]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3169,7 +3260,7 @@ func (x *EarlyInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlyInput.ProtoReflect.Descriptor instead.
 func (*EarlyInput) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{31}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *EarlyInput) GetName() string {
@@ -3217,7 +3308,7 @@ type SealedEvents struct {
 
 func (x *SealedEvents) Reset() {
 	*x = SealedEvents{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3229,7 +3320,7 @@ func (x *SealedEvents) String() string {
 func (*SealedEvents) ProtoMessage() {}
 
 func (x *SealedEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[32]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3242,7 +3333,7 @@ func (x *SealedEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedEvents.ProtoReflect.Descriptor instead.
 func (*SealedEvents) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{32}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SealedEvents) GetParts() []*SealedPart {
@@ -3275,7 +3366,7 @@ type SealedPart struct {
 
 func (x *SealedPart) Reset() {
 	*x = SealedPart{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3287,7 +3378,7 @@ func (x *SealedPart) String() string {
 func (*SealedPart) ProtoMessage() {}
 
 func (x *SealedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[33]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3300,7 +3391,7 @@ func (x *SealedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedPart.ProtoReflect.Descriptor instead.
 func (*SealedPart) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{33}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SealedPart) GetFirstNumber() uint32 {
@@ -3371,7 +3462,7 @@ type SealedInputId struct {
 
 func (x *SealedInputId) Reset() {
 	*x = SealedInputId{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[34]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3383,7 +3474,7 @@ func (x *SealedInputId) String() string {
 func (*SealedInputId) ProtoMessage() {}
 
 func (x *SealedInputId) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[34]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3396,7 +3487,7 @@ func (x *SealedInputId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedInputId.ProtoReflect.Descriptor instead.
 func (*SealedInputId) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{34}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SealedInputId) GetNumber() uint32 {
@@ -3426,7 +3517,7 @@ type EarlierNode struct {
 
 func (x *EarlierNode) Reset() {
 	*x = EarlierNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[35]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3438,7 +3529,7 @@ func (x *EarlierNode) String() string {
 func (*EarlierNode) ProtoMessage() {}
 
 func (x *EarlierNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[35]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3451,7 +3542,7 @@ func (x *EarlierNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierNode.ProtoReflect.Descriptor instead.
 func (*EarlierNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{35}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *EarlierNode) GetNameHash() uint64 {
@@ -3507,7 +3598,7 @@ type TreeNode struct {
 	HasSteps bool `protobuf:"varint,20,opt,name=has_steps,json=hasSteps,proto3" json:"has_steps,omitempty"`
 	// Unix milliseconds from which the keys of its steps and the ids of its children derive. Set if it may run again.
 	FirstAcceptedAtMs int64 `protobuf:"varint,21,opt,name=first_accepted_at_ms,json=firstAcceptedAtMs,proto3" json:"first_accepted_at_ms,omitempty"`
-	// Its journal is deleted, and a replay has confirmed that the task may run again.
+	// Its journal or its result is deleted, and a replay has confirmed that the task may run again.
 	MayRestart bool `protobuf:"varint,22,opt,name=may_restart,json=mayRestart,proto3" json:"may_restart,omitempty"`
 	// The task has `keep_result`, but its parent has published it. A task without `keep_result` is always published.
 	IsPublished bool `protobuf:"varint,23,opt,name=is_published,json=isPublished,proto3" json:"is_published,omitempty"`
@@ -3515,14 +3606,16 @@ type TreeNode struct {
 	// cancel it. Needs feature level 7.
 	IsSurvivor bool `protobuf:"varint,24,opt,name=is_survivor,json=isSurvivor,proto3" json:"is_survivor,omitempty"`
 	// See `TaskParent.has_key`.
-	HasKey        bool `protobuf:"varint,25,opt,name=has_key,json=hasKey,proto3" json:"has_key,omitempty"`
+	HasKey bool `protobuf:"varint,25,opt,name=has_key,json=hasKey,proto3" json:"has_key,omitempty"`
+	// See `TaskParent.key`. Empty once the keys of the ledger have used their room.
+	Key           string `protobuf:"bytes,26,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TreeNode) Reset() {
 	*x = TreeNode{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[36]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3534,7 +3627,7 @@ func (x *TreeNode) String() string {
 func (*TreeNode) ProtoMessage() {}
 
 func (x *TreeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[36]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3547,7 +3640,7 @@ func (x *TreeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeNode.ProtoReflect.Descriptor instead.
 func (*TreeNode) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{36}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TreeNode) GetNumber() uint32 {
@@ -3725,6 +3818,13 @@ func (x *TreeNode) GetHasKey() bool {
 	return false
 }
 
+func (x *TreeNode) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
 // A batch of records for the search index.
 type TaskRecords struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3735,7 +3835,7 @@ type TaskRecords struct {
 
 func (x *TaskRecords) Reset() {
 	*x = TaskRecords{}
-	mi := &file_agenthub_v1_stream_proto_msgTypes[37]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3747,7 +3847,7 @@ func (x *TaskRecords) String() string {
 func (*TaskRecords) ProtoMessage() {}
 
 func (x *TaskRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_agenthub_v1_stream_proto_msgTypes[37]
+	mi := &file_agenthub_v1_stream_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3760,7 +3860,7 @@ func (x *TaskRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskRecords.ProtoReflect.Descriptor instead.
 func (*TaskRecords) Descriptor() ([]byte, []int) {
-	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{37}
+	return file_agenthub_v1_stream_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TaskRecords) GetRecords() []*TaskRecord {
@@ -3931,7 +4031,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x06result\x18\x01 \x01(\v2\x13.agenthub.v1.ResultR\x06result\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x02 \x01(\bR\n" +
-	"incomplete\"\x94\x05\n" +
+	"incomplete\"\x9a\x05\n" +
 	"\n" +
 	"TaskRecord\x120\n" +
 	"\x06events\x18\x01 \x03(\v2\x18.agenthub.v1.StreamEventR\x06events\x12%\n" +
@@ -3950,13 +4050,13 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x06sealed\x18\f \x01(\v2\x19.agenthub.v1.SealedEventsR\x06sealed\x12C\n" +
 	"\x0freplay_warnings\x18\r \x03(\v2\x1a.agenthub.v1.ReplayWarningR\x0ereplayWarnings\x12(\n" +
 	"\rreported_cost\x18\x0e \x01(\x04H\x00R\freportedCost\x88\x01\x01B\x10\n" +
-	"\x0e_reported_costJ\x04\b\x0f\x10\x10\"\x87\x01\n" +
+	"\x0e_reported_costJ\x04\b\x0f\x10\x10J\x04\b\x10\x10\x11\"\x87\x01\n" +
 	"\x0eAttemptFailure\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x1a\n" +
 	"\bexecutor\x18\x02 \x01(\tR\bexecutor\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x03R\x04atMs\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12\x14\n" +
-	"\x05stack\x18\x05 \x01(\tR\x05stack\"\x9b\x04\n" +
+	"\x05stack\x18\x05 \x01(\tR\x05stack\"\x8b\x05\n" +
 	"\n" +
 	"TreeLedger\x12(\n" +
 	"\rreported_cost\x18\x01 \x01(\x04H\x00R\freportedCost\x88\x01\x01\x12+\n" +
@@ -3971,9 +4071,16 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x06budget\x18\n" +
 	" \x01(\x04R\x06budget\x125\n" +
 	"\n" +
-	"ended_root\x18\v \x01(\v2\x16.agenthub.v1.EndedRootR\tendedRootB\x10\n" +
+	"ended_root\x18\v \x01(\v2\x16.agenthub.v1.EndedRootR\tendedRoot\x12:\n" +
+	"\fformer_roots\x18\f \x03(\v2\x17.agenthub.v1.FormerRootR\vformerRoots\x122\n" +
+	"\x15has_unlisted_children\x18\r \x01(\bR\x13hasUnlistedChildrenB\x10\n" +
 	"\x0e_reported_costB\x12\n" +
-	"\x10_awaits_subtasks\"Z\n" +
+	"\x10_awaits_subtasks\"P\n" +
+	"\n" +
+	"FormerRoot\x12\x18\n" +
+	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x18\n" +
+	"\areplays\x18\x03 \x01(\rR\areplays\"Z\n" +
 	"\tEndedRoot\x12\x12\n" +
 	"\x04cost\x18\x01 \x01(\x04R\x04cost\x12\x16\n" +
 	"\x06budget\x18\x02 \x01(\x04R\x06budget\x12!\n" +
@@ -3982,14 +4089,15 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x129\n" +
 	"\n" +
 	"deliveries\x18\x02 \x03(\v2\x19.agenthub.v1.DeliveryCostR\n" +
-	"deliveries\"\xcb\x01\n" +
+	"deliveries\"\xe9\x01\n" +
 	"\fDeliveryCost\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\rR\x03tag\x12\x1a\n" +
 	"\bdelivery\x18\x02 \x01(\rR\bdelivery\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\rR\x05epoch\x12\x1f\n" +
 	"\breported\x18\x04 \x01(\rH\x00R\breported\x88\x01\x01\x12/\n" +
 	"\x05steps\x18\x05 \x03(\v2\x19.agenthub.v1.StepEstimateR\x05steps\x12\x18\n" +
-	"\asettled\x18\x06 \x01(\bR\asettledB\v\n" +
+	"\asettled\x18\x06 \x01(\bR\asettled\x12\x1c\n" +
+	"\testimated\x18\a \x01(\rR\testimatedB\v\n" +
 	"\t_reported\"2\n" +
 	"\fStepEstimate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -4069,7 +4177,7 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\x04hash\x18\x02 \x01(\x06R\x04hash\"Z\n" +
 	"\vEarlierNode\x12\x1b\n" +
 	"\tname_hash\x18\x01 \x01(\x06R\bnameHash\x12.\n" +
-	"\aoutcome\x18\x02 \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\"\xaf\x06\n" +
+	"\aoutcome\x18\x02 \x01(\x0e2\x14.agenthub.v1.OutcomeR\aoutcome\"\xc1\x06\n" +
 	"\bTreeNode\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x16\n" +
 	"\x06parent\x18\x02 \x01(\rR\x06parent\x12\x18\n" +
@@ -4099,7 +4207,8 @@ const file_agenthub_v1_stream_proto_rawDesc = "" +
 	"\fis_published\x18\x17 \x01(\bR\visPublished\x12\x1f\n" +
 	"\vis_survivor\x18\x18 \x01(\bR\n" +
 	"isSurvivor\x12\x17\n" +
-	"\ahas_key\x18\x19 \x01(\bR\x06hasKey\"@\n" +
+	"\ahas_key\x18\x19 \x01(\bR\x06hasKey\x12\x10\n" +
+	"\x03key\x18\x1a \x01(\tR\x03key\"@\n" +
 	"\vTaskRecords\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.agenthub.v1.TaskRecordR\arecords*r\n" +
 	"\tStepState\x12\x1a\n" +
@@ -4135,7 +4244,7 @@ func file_agenthub_v1_stream_proto_rawDescGZIP() []byte {
 }
 
 var file_agenthub_v1_stream_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_agenthub_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_agenthub_v1_stream_proto_goTypes = []any{
 	(StepState)(0),                // 0: agenthub.v1.StepState
 	(WaitKind)(0),                 // 1: agenthub.v1.WaitKind
@@ -4162,41 +4271,42 @@ var file_agenthub_v1_stream_proto_goTypes = []any{
 	(*TaskRecord)(nil),            // 22: agenthub.v1.TaskRecord
 	(*AttemptFailure)(nil),        // 23: agenthub.v1.AttemptFailure
 	(*TreeLedger)(nil),            // 24: agenthub.v1.TreeLedger
-	(*EndedRoot)(nil),             // 25: agenthub.v1.EndedRoot
-	(*CostAccount)(nil),           // 26: agenthub.v1.CostAccount
-	(*DeliveryCost)(nil),          // 27: agenthub.v1.DeliveryCost
-	(*StepEstimate)(nil),          // 28: agenthub.v1.StepEstimate
-	(*RunningCost)(nil),           // 29: agenthub.v1.RunningCost
-	(*RoutedInput)(nil),           // 30: agenthub.v1.RoutedInput
-	(*JournalSummary)(nil),        // 31: agenthub.v1.JournalSummary
-	(*TaskHold)(nil),              // 32: agenthub.v1.TaskHold
-	(*WaitSummary)(nil),           // 33: agenthub.v1.WaitSummary
-	(*EarlyInput)(nil),            // 34: agenthub.v1.EarlyInput
-	(*SealedEvents)(nil),          // 35: agenthub.v1.SealedEvents
-	(*SealedPart)(nil),            // 36: agenthub.v1.SealedPart
-	(*SealedInputId)(nil),         // 37: agenthub.v1.SealedInputId
-	(*EarlierNode)(nil),           // 38: agenthub.v1.EarlierNode
-	(*TreeNode)(nil),              // 39: agenthub.v1.TreeNode
-	(*TaskRecords)(nil),           // 40: agenthub.v1.TaskRecords
-	(*Content)(nil),               // 41: agenthub.v1.Content
-	(*Input)(nil),                 // 42: agenthub.v1.Input
-	(*Result)(nil),                // 43: agenthub.v1.Result
-	(*Task)(nil),                  // 44: agenthub.v1.Task
-	(*JournalHeader)(nil),         // 45: agenthub.v1.JournalHeader
-	(*InputSender)(nil),           // 46: agenthub.v1.InputSender
-	(*PayloadRef)(nil),            // 47: agenthub.v1.PayloadRef
-	(Outcome)(0),                  // 48: agenthub.v1.Outcome
+	(*FormerRoot)(nil),            // 25: agenthub.v1.FormerRoot
+	(*EndedRoot)(nil),             // 26: agenthub.v1.EndedRoot
+	(*CostAccount)(nil),           // 27: agenthub.v1.CostAccount
+	(*DeliveryCost)(nil),          // 28: agenthub.v1.DeliveryCost
+	(*StepEstimate)(nil),          // 29: agenthub.v1.StepEstimate
+	(*RunningCost)(nil),           // 30: agenthub.v1.RunningCost
+	(*RoutedInput)(nil),           // 31: agenthub.v1.RoutedInput
+	(*JournalSummary)(nil),        // 32: agenthub.v1.JournalSummary
+	(*TaskHold)(nil),              // 33: agenthub.v1.TaskHold
+	(*WaitSummary)(nil),           // 34: agenthub.v1.WaitSummary
+	(*EarlyInput)(nil),            // 35: agenthub.v1.EarlyInput
+	(*SealedEvents)(nil),          // 36: agenthub.v1.SealedEvents
+	(*SealedPart)(nil),            // 37: agenthub.v1.SealedPart
+	(*SealedInputId)(nil),         // 38: agenthub.v1.SealedInputId
+	(*EarlierNode)(nil),           // 39: agenthub.v1.EarlierNode
+	(*TreeNode)(nil),              // 40: agenthub.v1.TreeNode
+	(*TaskRecords)(nil),           // 41: agenthub.v1.TaskRecords
+	(*Content)(nil),               // 42: agenthub.v1.Content
+	(*Input)(nil),                 // 43: agenthub.v1.Input
+	(*Result)(nil),                // 44: agenthub.v1.Result
+	(*Task)(nil),                  // 45: agenthub.v1.Task
+	(*JournalHeader)(nil),         // 46: agenthub.v1.JournalHeader
+	(*InputSender)(nil),           // 47: agenthub.v1.InputSender
+	(*PayloadRef)(nil),            // 48: agenthub.v1.PayloadRef
+	(Outcome)(0),                  // 49: agenthub.v1.Outcome
 }
 var file_agenthub_v1_stream_proto_depIdxs = []int32{
-	41, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
+	42, // 0: agenthub.v1.StreamEvent.output:type_name -> agenthub.v1.Content
 	6,  // 1: agenthub.v1.StreamEvent.attempt:type_name -> agenthub.v1.AttemptStarted
 	7,  // 2: agenthub.v1.StreamEvent.question:type_name -> agenthub.v1.Question
-	42, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
+	43, // 3: agenthub.v1.StreamEvent.input:type_name -> agenthub.v1.Input
 	21, // 4: agenthub.v1.StreamEvent.end:type_name -> agenthub.v1.Ended
 	8,  // 5: agenthub.v1.StreamEvent.step:type_name -> agenthub.v1.Step
 	17, // 6: agenthub.v1.StreamEvent.step_part:type_name -> agenthub.v1.StepPart
 	18, // 7: agenthub.v1.StreamEvent.wait:type_name -> agenthub.v1.Wait
-	42, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
+	43, // 8: agenthub.v1.StreamEvent.early_input:type_name -> agenthub.v1.Input
 	19, // 9: agenthub.v1.StreamEvent.subtask_question:type_name -> agenthub.v1.SubtaskQuestion
 	20, // 10: agenthub.v1.StreamEvent.subtask_question_closed:type_name -> agenthub.v1.SubtaskQuestionClosed
 	10, // 11: agenthub.v1.StreamEvent.hand_over:type_name -> agenthub.v1.HandOver
@@ -4205,54 +4315,55 @@ var file_agenthub_v1_stream_proto_depIdxs = []int32{
 	13, // 14: agenthub.v1.StreamEvent.suspended:type_name -> agenthub.v1.Suspended
 	4,  // 15: agenthub.v1.StreamEvent.omitted_output:type_name -> agenthub.v1.OmittedOutput
 	5,  // 16: agenthub.v1.OmittedOutput.steps:type_name -> agenthub.v1.ChunkCount
-	41, // 17: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
+	42, // 17: agenthub.v1.Question.content:type_name -> agenthub.v1.Content
 	0,  // 18: agenthub.v1.Step.state:type_name -> agenthub.v1.StepState
 	9,  // 19: agenthub.v1.Step.error:type_name -> agenthub.v1.StepError
 	1,  // 20: agenthub.v1.WaitOpened.kind:type_name -> agenthub.v1.WaitKind
-	41, // 21: agenthub.v1.WaitOpened.question:type_name -> agenthub.v1.Content
+	42, // 21: agenthub.v1.WaitOpened.question:type_name -> agenthub.v1.Content
 	2,  // 22: agenthub.v1.WaitEnded.end:type_name -> agenthub.v1.WaitEnd
 	14, // 23: agenthub.v1.Suspended.scopes:type_name -> agenthub.v1.ScopePosition
 	15, // 24: agenthub.v1.ReplayPlan.warning:type_name -> agenthub.v1.ReplayWarning
 	7,  // 25: agenthub.v1.SubtaskQuestion.question:type_name -> agenthub.v1.Question
-	43, // 26: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
+	44, // 26: agenthub.v1.Ended.result:type_name -> agenthub.v1.Result
 	3,  // 27: agenthub.v1.TaskRecord.events:type_name -> agenthub.v1.StreamEvent
-	44, // 28: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
-	43, // 29: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
+	45, // 28: agenthub.v1.TaskRecord.task:type_name -> agenthub.v1.Task
+	44, // 29: agenthub.v1.TaskRecord.result:type_name -> agenthub.v1.Result
 	24, // 30: agenthub.v1.TaskRecord.ledger:type_name -> agenthub.v1.TreeLedger
 	23, // 31: agenthub.v1.TaskRecord.failures:type_name -> agenthub.v1.AttemptFailure
-	35, // 32: agenthub.v1.TaskRecord.sealed:type_name -> agenthub.v1.SealedEvents
+	36, // 32: agenthub.v1.TaskRecord.sealed:type_name -> agenthub.v1.SealedEvents
 	15, // 33: agenthub.v1.TaskRecord.replay_warnings:type_name -> agenthub.v1.ReplayWarning
-	39, // 34: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
-	38, // 35: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
-	30, // 36: agenthub.v1.TreeLedger.routed_inputs:type_name -> agenthub.v1.RoutedInput
-	26, // 37: agenthub.v1.TreeLedger.account:type_name -> agenthub.v1.CostAccount
-	25, // 38: agenthub.v1.TreeLedger.ended_root:type_name -> agenthub.v1.EndedRoot
-	27, // 39: agenthub.v1.CostAccount.deliveries:type_name -> agenthub.v1.DeliveryCost
-	28, // 40: agenthub.v1.DeliveryCost.steps:type_name -> agenthub.v1.StepEstimate
-	34, // 41: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
-	45, // 42: agenthub.v1.JournalSummary.header:type_name -> agenthub.v1.JournalHeader
-	33, // 43: agenthub.v1.JournalSummary.waits:type_name -> agenthub.v1.WaitSummary
-	15, // 44: agenthub.v1.JournalSummary.warnings:type_name -> agenthub.v1.ReplayWarning
-	16, // 45: agenthub.v1.JournalSummary.replay_plan:type_name -> agenthub.v1.ReplayPlan
-	46, // 46: agenthub.v1.JournalSummary.senders:type_name -> agenthub.v1.InputSender
-	32, // 47: agenthub.v1.JournalSummary.hold:type_name -> agenthub.v1.TaskHold
-	1,  // 48: agenthub.v1.WaitSummary.kind:type_name -> agenthub.v1.WaitKind
-	2,  // 49: agenthub.v1.WaitSummary.end:type_name -> agenthub.v1.WaitEnd
-	34, // 50: agenthub.v1.WaitSummary.inputs:type_name -> agenthub.v1.EarlyInput
-	36, // 51: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
-	47, // 52: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
-	47, // 53: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
-	47, // 54: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
-	37, // 55: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
-	48, // 56: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
-	48, // 57: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
-	29, // 58: agenthub.v1.TreeNode.running:type_name -> agenthub.v1.RunningCost
-	22, // 59: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
-	60, // [60:60] is the sub-list for method output_type
-	60, // [60:60] is the sub-list for method input_type
-	60, // [60:60] is the sub-list for extension type_name
-	60, // [60:60] is the sub-list for extension extendee
-	0,  // [0:60] is the sub-list for field type_name
+	40, // 34: agenthub.v1.TreeLedger.nodes:type_name -> agenthub.v1.TreeNode
+	39, // 35: agenthub.v1.TreeLedger.earlier:type_name -> agenthub.v1.EarlierNode
+	31, // 36: agenthub.v1.TreeLedger.routed_inputs:type_name -> agenthub.v1.RoutedInput
+	27, // 37: agenthub.v1.TreeLedger.account:type_name -> agenthub.v1.CostAccount
+	26, // 38: agenthub.v1.TreeLedger.ended_root:type_name -> agenthub.v1.EndedRoot
+	25, // 39: agenthub.v1.TreeLedger.former_roots:type_name -> agenthub.v1.FormerRoot
+	28, // 40: agenthub.v1.CostAccount.deliveries:type_name -> agenthub.v1.DeliveryCost
+	29, // 41: agenthub.v1.DeliveryCost.steps:type_name -> agenthub.v1.StepEstimate
+	35, // 42: agenthub.v1.JournalSummary.early_inputs:type_name -> agenthub.v1.EarlyInput
+	46, // 43: agenthub.v1.JournalSummary.header:type_name -> agenthub.v1.JournalHeader
+	34, // 44: agenthub.v1.JournalSummary.waits:type_name -> agenthub.v1.WaitSummary
+	15, // 45: agenthub.v1.JournalSummary.warnings:type_name -> agenthub.v1.ReplayWarning
+	16, // 46: agenthub.v1.JournalSummary.replay_plan:type_name -> agenthub.v1.ReplayPlan
+	47, // 47: agenthub.v1.JournalSummary.senders:type_name -> agenthub.v1.InputSender
+	33, // 48: agenthub.v1.JournalSummary.hold:type_name -> agenthub.v1.TaskHold
+	1,  // 49: agenthub.v1.WaitSummary.kind:type_name -> agenthub.v1.WaitKind
+	2,  // 50: agenthub.v1.WaitSummary.end:type_name -> agenthub.v1.WaitEnd
+	35, // 51: agenthub.v1.WaitSummary.inputs:type_name -> agenthub.v1.EarlyInput
+	37, // 52: agenthub.v1.SealedEvents.parts:type_name -> agenthub.v1.SealedPart
+	48, // 53: agenthub.v1.SealedPart.events:type_name -> agenthub.v1.PayloadRef
+	48, // 54: agenthub.v1.SealedPart.results:type_name -> agenthub.v1.PayloadRef
+	48, // 55: agenthub.v1.SealedPart.inputs:type_name -> agenthub.v1.PayloadRef
+	38, // 56: agenthub.v1.SealedPart.input_ids:type_name -> agenthub.v1.SealedInputId
+	49, // 57: agenthub.v1.EarlierNode.outcome:type_name -> agenthub.v1.Outcome
+	49, // 58: agenthub.v1.TreeNode.outcome:type_name -> agenthub.v1.Outcome
+	30, // 59: agenthub.v1.TreeNode.running:type_name -> agenthub.v1.RunningCost
+	22, // 60: agenthub.v1.TaskRecords.records:type_name -> agenthub.v1.TaskRecord
+	61, // [61:61] is the sub-list for method output_type
+	61, // [61:61] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_agenthub_v1_stream_proto_init() }
@@ -4285,14 +4396,14 @@ func file_agenthub_v1_stream_proto_init() {
 	file_agenthub_v1_stream_proto_msgTypes[8].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[19].OneofWrappers = []any{}
 	file_agenthub_v1_stream_proto_msgTypes[21].OneofWrappers = []any{}
-	file_agenthub_v1_stream_proto_msgTypes[24].OneofWrappers = []any{}
+	file_agenthub_v1_stream_proto_msgTypes[25].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agenthub_v1_stream_proto_rawDesc), len(file_agenthub_v1_stream_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -632,7 +632,7 @@ type TaskParent struct {
 	Mailbox string `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	Id      string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// The sub-task is not cancelled when its parent fails or is cancelled, does not get its deadline, and is the root of its
-	// own sub-tasks.
+	// own sub-tasks. The broker sets this when it replays the dead letter of a sub-task whose root has ended.
 	Detached bool `protobuf:"varint,3,opt,name=detached,proto3" json:"detached,omitempty"`
 	// Set by the broker: the root of the parent's tree, and the number of the sub-task's ancestors.
 	RootMailbox string `protobuf:"bytes,4,opt,name=root_mailbox,json=rootMailbox,proto3" json:"root_mailbox,omitempty"`
@@ -657,8 +657,11 @@ type TaskParent struct {
 	OnlyIfExists bool `protobuf:"varint,13,opt,name=only_if_exists,json=onlyIfExists,proto3" json:"only_if_exists,omitempty"`
 	// The id derives from a key that the parent has given, and not from the payload.
 	HasKey bool `protobuf:"varint,14,opt,name=has_key,json=hasKey,proto3" json:"has_key,omitempty"`
-	// That key, for people to recognize the sub-task by. The broker may shorten it.
-	Key           string `protobuf:"bytes,15,opt,name=key,proto3" json:"key,omitempty"`
+	// That key, for people to recognize the sub-task by. The broker keeps its first 256 bytes.
+	Key string `protobuf:"bytes,15,opt,name=key,proto3" json:"key,omitempty"`
+	// The task is only acknowledged as a duplicate, so it needs no payload. If it would be created or run again, it is refused
+	// with `NOT_FOUND`. Needs feature level 7.
+	DuplicateOnly bool `protobuf:"varint,16,opt,name=duplicate_only,json=duplicateOnly,proto3" json:"duplicate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -796,6 +799,13 @@ func (x *TaskParent) GetKey() string {
 		return x.Key
 	}
 	return ""
+}
+
+func (x *TaskParent) GetDuplicateOnly() bool {
+	if x != nil {
+		return x.DuplicateOnly
+	}
+	return false
 }
 
 // A chunk of output, a question, an input or a saved state.
@@ -1733,7 +1743,7 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"PayloadRef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
-	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xcb\x03\n" +
+	"\x06sha256\x18\x03 \x01(\fR\x06sha256\"\xf2\x03\n" +
 	"\n" +
 	"TaskParent\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x0e\n" +
@@ -1753,7 +1763,8 @@ const file_agenthub_v1_task_proto_rawDesc = "" +
 	"cleanup_on\x18\f \x03(\x0e2\x14.agenthub.v1.OutcomeR\tcleanupOn\x12$\n" +
 	"\x0eonly_if_exists\x18\r \x01(\bR\fonlyIfExists\x12\x17\n" +
 	"\ahas_key\x18\x0e \x01(\bR\x06hasKey\x12\x10\n" +
-	"\x03key\x18\x0f \x01(\tR\x03key\"\xa7\x01\n" +
+	"\x03key\x18\x0f \x01(\tR\x03key\x12%\n" +
+	"\x0eduplicate_only\x18\x10 \x01(\bR\rduplicateOnly\"\xa7\x01\n" +
 	"\aContent\x12\x14\n" +
 	"\x04text\x18\x01 \x01(\tH\x00R\x04text\x12\x14\n" +
 	"\x04json\x18\x02 \x01(\tH\x00R\x04json\x12\x14\n" +

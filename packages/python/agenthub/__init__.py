@@ -17,6 +17,7 @@ from agenthub._payloads.upload import Upload
 from agenthub._queries.browse import AgentInfo, Listing, SearchResults, TaskHold, TaskInfo
 from agenthub._queries.cards import Card
 from agenthub._queries.controls import Throttle
+from agenthub._queries.costs import CostGap, CostGroup, CostReport, CostSum
 from agenthub._queries.dead_letters import ReplayResult
 from agenthub._queries.erasures import Erasure, ErasureStage
 from agenthub._queries.history import HistoryGap, TaskRecord
@@ -69,6 +70,10 @@ __all__ = [
     "Card",
     "Content",
     "Contract",
+    "CostGap",
+    "CostGroup",
+    "CostReport",
+    "CostSum",
     "EarlyInputEvent",
     "EndEvent",
     "Erasure",

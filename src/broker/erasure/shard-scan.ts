@@ -1,5 +1,5 @@
 import type { Item } from '../../core/erasure/sweep.ts';
-import type { Sweeper } from '../../core/erasure/sweeper.ts';
+import { Sweeper } from '../../core/erasure/sweeper.ts';
 import { withoutPartition } from '../../core/placement/rules.ts';
 import type { EndedRecord } from '../../core/shard/pending-records.ts';
 import type { ShardState } from '../../core/shard/state.ts';
@@ -94,6 +94,21 @@ export class ShardScan {
         isUnfinished: false,
       };
       if (this.#visit(itemOfTask(summary.task, state))) endedTasks.dropSummary(summary);
+      yield* this.#pause(owner);
+    }
+    yield* this.#abortedTasks(owner);
+  }
+
+  /** A late report of cost would bring such a task back into the index. They are stored nowhere, so they are no findings. */
+  *#abortedTasks(owner: Owner): Sliced<void> {
+    const { costEntries } = owner.tasks;
+    const tasks = costEntries.tasksOfAbortedLeases();
+    if (tasks.length === 0) return;
+    const sweeper = new Sweeper(this.#sweeper.sweeps);
+    for (const { task, mailbox, acceptedAt, leaseKey } of tasks) {
+      const state = { mailbox, sealed: undefined, nodes: [], atMs: acceptedAt, isUnfinished: false };
+      if (sweeper.visit(itemOfTask(task, state))) costEntries.erase(leaseKey);
+      this.#work++;
       yield* this.#pause(owner);
     }
   }

@@ -92,7 +92,10 @@ export class Owner {
       answered: (worker) => delivery.dispatcher.answered(worker),
       freed: (consumer) => delivery.dispatcher.markFor(consumer),
       reclaimed: (slot) => streams.watchBuffer.record(slot, TaskState.RUNNING),
-      aborted: (slot) => trees.costs.aborted(slot),
+      aborted: (slot) => {
+        trees.costs.aborted(slot);
+        this.tasks.costEntries.aborted(slot);
+      },
       ended: (slot) => trees.costs.leaseEnded(slot),
       failureClass: (slot) => delivery.chooser.failureClass(slot),
       timersFired: (slots) => this.onTimers(slots),

@@ -44,6 +44,8 @@ export class Delivery {
   awaitsStop = false;
   /** The cost that was reported so far, which its settlement carries. */
   cost: number | undefined;
+  /** The part of that cost which is the estimates of steps without a report. */
+  estimatedCost: number | undefined;
 
   constructor(scan: DeliveryScan, receiver: Receiver | undefined) {
     this.receiver = receiver;

@@ -11,6 +11,8 @@ import type { Transport, UnaryMethod } from '../connection/link.ts';
 import type { SessionState } from '../connection/connector.ts';
 import type { SessionOptions } from '../session/session.ts';
 import { Session } from '../session/session.ts';
+import type { CostQuery, CostReport } from '../queries/cost-report.ts';
+import { loadCostReport } from '../queries/cost-report.ts';
 import type { ContractTask, GivenTask } from '../contracts/contract.ts';
 import { Contract, contractOf, plainTask, withSchemas } from '../contracts/contract.ts';
 import type { ContractResult } from '../contracts/results.ts';
@@ -44,6 +46,8 @@ import type { Throttle, ThrottleLimit } from '../queries/controls.ts';
 import { listThrottles, setThrottle } from '../queries/controls.ts';
 import type { DeadLetterIds, ReplayOptions, ReplayResult } from '../queries/dead-letters.ts';
 import { deleteDeadLetters, replayDeadLetters } from '../queries/dead-letters.ts';
+import type { CancelTasksOptions } from '../queries/cancel-tasks.ts';
+import { cancelTasks } from '../queries/cancel-tasks.ts';
 import type { EraseOptions, Erasure, ErasureSelector, ErasureWaitOptions } from '../queries/erasures.ts';
 import { ErasureClient } from '../queries/erasures.ts';
 import { RegistryClient } from '../queries/registry.ts';
@@ -298,6 +302,11 @@ export class Hub implements AsyncDisposable {
     return this.guard('cancel', this.sender.cancel(task));
   }
 
+  /** Cancels the unfinished tasks of a mailbox that have a fairness key, also running ones, and returns their number. */
+  async cancelTasks(mailbox: Mailbox, options: CancelTasksOptions): Promise<number> {
+    return cancelTasks(this, nameOf(mailbox), options);
+  }
+
   /** Looks a task up; undefined if it is unknown. Without a mailbox, the id must match only one unfinished task. */
   getTask(
     task: TaskSelector & {
@@ -406,6 +415,11 @@ export class Hub implements AsyncDisposable {
       (request) => this.call(Broker.method.searchTasks, request),
       this.session.transfers,
     );
+  }
+
+  /** Sums the tasks, failures and reported cost of a period, by fairness key or by mailbox. Check the `gaps` of the result. */
+  cost(query: CostQuery = {}): Promise<CostReport> {
+    return loadCostReport(query, (request) => this.call(Broker.method.getCost, request));
   }
 
   // ── Workers ──────────────────────────────────────────────────────────

@@ -1,10 +1,11 @@
 import type { HubError } from '../../std/errors.ts';
 import type { Timer } from '../../std/clock.ts';
-import { CONVERSION_LEVEL } from '../../wire/feature-level.ts';
+import { CONVERSION_LEVEL, DUPLICATE_ONLY_LEVEL } from '../../wire/feature-level.ts';
 import type { Continuation, JournalStart } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { Suspension } from '../../wire/native/frames/client-batch.ts';
 import { Content, Input } from '../values/content.ts';
 import { addCost } from '../session/cost.ts';
+import { isRefusal } from '../steps/service-errors.ts';
 import type { Delivery } from '../connection/delivery.ts';
 import type { TaskLogFields } from '../base/log-context.ts';
 import type { LimitedLog } from '../base/limited-log.ts';
@@ -84,6 +85,8 @@ export class RunningTask {
   /** See `Continuation.redelivered`. */
   private isRedelivered = false;
   protected hasEnded = false;
+  /** See `RunHost.hasUnrecordedWrites`. */
+  protected hasUnrecordedWrites = false;
 
   constructor(deps: JobDependencies, delivery: Delivery, requestCount: number) {
     this.deps = deps;
@@ -199,6 +202,11 @@ export class RunningTask {
     return this.run?.root.failureBehind(returned);
   }
 
+  /** Call when the worker begins to stop, which shortens the quiet periods. */
+  workerStops(): void {
+    this.run?.suspender.changed();
+  }
+
   abort(reason: HubError): void {
     // Other errors also reject `Worker.closed`, and must not be hidden there.
     this.reason ??= reason.code === 'cancelled' ? ignoreIfUnhandled(reason) : reason;
@@ -216,11 +224,14 @@ export class RunningTask {
    */
   end(thrown: Thrown | undefined): Promise<void> | undefined {
     this.hasEnded = this.isSettling = true;
+    // A handler with steps, sub-tasks or output has done more than the call that was refused.
+    const hasBegun = (this.run ?? this.writer ?? this.subtasks) !== undefined;
+    if (thrown && !hasBegun && this.task?.cost && isRefusal(thrown.error)) this.delivery.cost ??= 0;
     return this.run === undefined ? whenAnswered(this) : endRun(this, this.run, thrown);
   }
 
-  protected addCost(cost: number): void {
-    addCost(this.delivery, cost);
+  protected addCost(cost: number, isEstimate = false): void {
+    addCost(this.delivery, cost, isEstimate);
     this.session.writes.costs.changed(this.delivery);
   }
 
@@ -268,10 +279,11 @@ export class RunningTask {
       hasJournal: start !== undefined,
       mayHaveRun: this.attempt > 1 || this.isRedelivered || start !== undefined,
       resumesByItself: this.state !== undefined || this.inputs.length > 0,
+      hasUnrecordedWrites: () => this.hasUnrecordedWrites,
       span: this.processing,
       signal: () => this.signal,
       writer: () => this.openWriter(),
-      reportCost: (cost) => this.addCost(cost),
+      reportCost: (cost) => this.addCost(cost, true),
       mayLimitCost: () => this.mayHaveBudget || !this.deps.isUnthrottled(),
       withoutSlot: (wait) => this.openSubtasks().withoutSlot(wait),
       isSuspended: () => this.ownSuspension !== undefined,
@@ -301,6 +313,8 @@ export class RunningTask {
         trace: this.processing?.context,
         mistake: (message: string) => this.run!.mistake(message, this.run!.changes.isBehind(this.run!.scope)),
         isUnthrottled: this.deps.isUnthrottled,
+        mayHaveSubtasks: () =>
+          this.run!.host.mayHaveRun && this.session.writes.clusterLevel >= DUPLICATE_ONLY_LEVEL,
         checkRunning: (method: string): void => this.checkRunning(method),
         writer: (): LeaseWriter => this.openWriter(),
         step: () => (this.run?.scope.depth ? this.run.scope : undefined),

@@ -68,6 +68,7 @@ export class LeaseWriter {
   private number = 1;
   /** The cost that the current write carries. */
   private cost: number | undefined;
+  private estimatedCost: number | undefined;
   private capacity: PromiseWithResolvers<void> | undefined;
   private idle: PromiseWithResolvers<void> | undefined;
   /** Rejected with the reason why writing has stopped. */
@@ -155,6 +156,7 @@ export class LeaseWriter {
       this.inFlight = this.countWithin(maxBytes);
       this.urgentItems = Math.max(0, this.urgentItems - this.inFlight);
       this.cost = takeCost(this.delivery);
+      this.estimatedCost = this.cost === undefined ? undefined : this.delivery.estimatedCost;
     }
     const chunks: Chunk[] = [];
     let parts: Uint8Array[] | undefined;
@@ -173,7 +175,8 @@ export class LeaseWriter {
       else state = item.content;
       bytes += item.bytes + FIELD_BYTES;
     }
-    return { number: this.number, chunks, state, slot, parts, steps, entries, cost: this.cost, bytes };
+    const { number, cost, estimatedCost } = this;
+    return { number, chunks, state, slot, parts, steps, entries, cost, estimatedCost, bytes };
   }
 
   /** Called when the broker has stored the current write. */

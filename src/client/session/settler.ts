@@ -95,7 +95,7 @@ export class Settler {
       );
     }
     this.open();
-    this.writer.completed(delivery.frame, delivery.lease, output, delivery.cost);
+    this.writer.completed(delivery.frame, delivery.lease, output, delivery);
     this.added(delivery);
   }
 
@@ -118,7 +118,7 @@ export class Settler {
       canRetry,
       clampMs(retryAfterMs),
       stack,
-      delivery.cost,
+      delivery,
       isOutage,
       truncateMessage(publicError),
     );
@@ -137,7 +137,7 @@ export class Settler {
       delivery.lease,
       clampMs(afterMs),
       holdMailbox,
-      delivery.cost,
+      delivery,
       truncateMessage(outage),
     );
     this.added(delivery);
@@ -147,8 +147,8 @@ export class Settler {
   held(delivery: Delivery, afterMs: number, reason: string): void {
     if (!delivery.held) return this.stopped(delivery);
     this.open();
-    const { frame, lease, cost } = delivery;
-    this.writer.released(frame, lease, clampMs(afterMs), false, cost, '', truncateMessage(reason));
+    const { frame, lease } = delivery;
+    this.writer.released(frame, lease, clampMs(afterMs), false, delivery, '', truncateMessage(reason));
     this.added(delivery);
   }
 
@@ -156,7 +156,7 @@ export class Settler {
   suspended(delivery: Delivery, suspension: Suspension): void {
     if (!delivery.held) return this.stopped(delivery);
     this.open();
-    this.writer.suspended(delivery.frame, delivery.lease, suspension, delivery.cost);
+    this.writer.suspended(delivery.frame, delivery.lease, suspension, delivery);
     this.added(delivery);
   }
 
@@ -299,8 +299,8 @@ export class Settler {
     const { stops, writer } = this;
     while (stops.length > 0) {
       writer.open(++this.batch);
-      for (const { frame, lease, cost } of stops.splice(0, this.limit))
-        writer.released(frame, lease, 0, false, cost);
+      for (const delivery of stops.splice(0, this.limit))
+        writer.released(delivery.frame, delivery.lease, 0, false, delivery);
       this.sendBuffer.add(writer.take());
     }
   }
@@ -357,7 +357,7 @@ export class Settler {
     readBatch(part, (bytes, ranges) => {
       scan.read(bytes, ranges.start(index), ranges.end(index));
       this.reopen();
-      this.writer.failed(bytes, scan.leaseStart, error, false, 0, '', scan.cost);
+      this.writer.failed(bytes, scan.leaseStart, error, false, 0, '', scan);
       this.flushIfFull();
     });
   }

@@ -205,13 +205,13 @@ export class WriteSender implements WriteQueue {
 
   /** Once the delivery is settled or its stop is reported, that message has carried the cost. */
   private unnumberedWriteOf({
-    delivery: { held, awaitsStop, cost },
+    delivery: { held, awaitsStop, cost, estimatedCost },
     warning,
   }: UnnumberedWrite): SizedWrite | undefined {
     if (warning)
       return { number: 0, chunks: [], state: undefined, entries: [warning], bytes: warning.length };
     if (!(held || awaitsStop)) return undefined;
-    return { number: 0, chunks: [], state: undefined, cost, bytes: 0 };
+    return { number: 0, chunks: [], state: undefined, cost, estimatedCost, bytes: 0 };
   }
 
   /** The broker would end each connection on which a larger frame is sent. */

@@ -37,10 +37,13 @@ export interface RunHost extends Omit<LeasedTask, 'signal'> {
   readonly mayHaveRun: boolean;
   /** Whether the handler has a saved state or inputs of `suspend`, so that it may skip what it has done. */
   readonly resumesByItself: boolean;
+  /** Whether this run has saved a state, or has reported a cost outside steps. A replay would not get the same outcome. */
+  readonly hasUnrecordedWrites: () => boolean;
   readonly span: Processing | undefined;
   /** After a call of one of these two, the result of an aborted handler is discarded. */
   readonly signal: () => AbortSignal;
   readonly writer: () => LeaseWriter;
+  /** Counts the estimate of a try that has reported nothing. */
   readonly reportCost: (cost: number) => void;
   /** Whether a budget or a throttle may apply, so that a step must reserve its estimate. */
   readonly mayLimitCost: () => boolean;

@@ -14,6 +14,8 @@ export interface DeliveryName {
 /** See `agenthub.v1.DeliveryCost`. */
 export interface DeliveryCost extends DeliveryName {
   readonly reported: number | undefined;
+  /** Absent if it is 0. */
+  readonly estimated?: number;
   readonly steps: StepEstimates;
   readonly isSettled: boolean;
 }
@@ -36,6 +38,45 @@ export interface RunningCost {
 export interface OwnCost {
   readonly reportedCost?: number | undefined;
   readonly account?: CostAccount | undefined;
+}
+
+/** The sums that a delivery has sent so far. `estimated` is the part of `cost` that is the estimates of steps. */
+export interface Report {
+  readonly cost: number;
+  readonly estimated: number;
+}
+
+/** What a {@link Report} adds to an earlier one. */
+export interface Increase {
+  /** Without estimates; `undefined` if the handler has reported nothing. */
+  readonly cost: number | undefined;
+  readonly estimatedCost: number;
+}
+
+/** The increase of a report that is repeated or out of date. */
+export const NO_INCREASE: Increase = { cost: undefined, estimatedCost: 0 };
+
+/** The last report of a delivery, if it has sent one. */
+export function lastReportOf({ reported, estimated = 0 }: DeliveryCost): Report | undefined {
+  return reported === undefined ? undefined : { cost: reported, estimated };
+}
+
+/** The entry of a delivery after a report, unless that is repeated or out of date. */
+export function withReport(entry: DeliveryCost, { cost, estimated }: Report): DeliveryCost {
+  return cost > (entry.reported ?? -1)
+    ? { ...entry, reported: cost, ...(estimated > 0 && { estimated }) }
+    : entry;
+}
+
+/** What a report adds to the last one of its delivery. */
+export function increaseOf(before: Report | undefined, report: Report): Increase {
+  const added = report.cost - (before?.cost ?? 0);
+  if (before && added <= 0) return NO_INCREASE;
+  const estimatedCost = Math.min(added, Math.max(0, report.estimated - (before?.estimated ?? 0)));
+  return {
+    cost: estimatedCost > 0 && estimatedCost === added ? undefined : added - estimatedCost,
+    estimatedCost,
+  };
 }
 
 /** The entry of a delivery, or an empty one. */

@@ -23,11 +23,13 @@ export class Sweeper {
   /** The number of tasks and blobs in all findings. */
   found = 0;
   #visited = 0;
+  readonly sweeps: readonly Sweep[];
   readonly #matchers: readonly Matcher[];
   readonly #listings: readonly Matcher[];
   readonly #groups = new Map<string, readonly Group[]>();
 
   constructor(sweeps: readonly Sweep[]) {
+    this.sweeps = sweeps;
     this.#matchers = sweeps.map((sweep) => new Matcher(sweep));
     this.#listings = this.#matchers.filter(({ sweep }) => sweep.listsBlobs === true);
     const selecting = this.#matchers.filter(({ sweep }) => sweep.listsBlobs !== true);

@@ -25,6 +25,7 @@ import { addPublishRoute } from './routes/publish.ts';
 import { addReplayFromStepRoutes } from './routes/replay-from-step.ts';
 import { addRerunRoute } from './routes/rerun.ts';
 import { addScheduleRoutes } from './routes/schedules.ts';
+import { addCostRoute } from './routes/cost.ts';
 import { addSearchRoute } from './routes/search.ts';
 import { addStepRoutes } from './routes/steps.ts';
 import { addTaskRoutes } from './routes/task.ts';
@@ -75,6 +76,7 @@ function createApp(logger: Logger): App {
   addTreeRoute(app);
   addTokenRoute(app);
   addSearchRoute(app);
+  addCostRoute(app);
   addCallerRoutes(app);
   addCardRoutes(app);
   addDemandRoute(app);

@@ -60,6 +60,7 @@ export function brokerService(api: Api, clock: Clock): Service {
     runSchedule: unary(api, (client, request) => client.runSchedule(request)),
     sendInput: unary(api, (client, request) => client.sendInput(request)),
     searchTasks: unary(api, (client, request) => client.searchTasks(request)),
+    getCost: unary(api, (client, request) => client.getCost(request)),
     locate: unary(api, (client, request) => client.locate(request)),
     describeCluster: unary(api, (client, request) => client.describeCluster(request)),
   };

@@ -12,6 +12,8 @@ export interface SummaryMessage {
   readonly batch: Uint8Array;
   /** Whether an erasure has stored the message for an earlier one, in whose place it counts. */
   readonly isReplacement?: boolean;
+  /** Whether the message is what an erasure has left of the one with this sequence. */
+  readonly isRestored?: boolean;
 }
 
 /** What a message adds to the index. */

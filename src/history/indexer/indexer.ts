@@ -9,6 +9,7 @@ import type { Logger } from '../../std/logger.ts';
 import type { SearchTasksRequest, SearchTasksResponse } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { HistoryGapSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { CostPart, CostQuery } from '../cost-query.ts';
 import type { Period } from '../period.ts';
 import type { SqliteHistory } from '../sqlite/sqlite-history.ts';
 import type { ErasureMark } from './erasure-mark.ts';
@@ -45,7 +46,7 @@ export interface IndexerOptions {
   readonly source: SummarySource;
   readonly database: Pick<
     SqliteHistory,
-    'position' | 'append' | 'find' | 'search' | 'sweep' | 'scrub' | 'reset'
+    'position' | 'append' | 'find' | 'search' | 'sumCost' | 'sweep' | 'scrub' | 'reset'
   >;
   readonly maxAgeMs: number;
   readonly clock: Clock;
@@ -111,6 +112,14 @@ export class Indexer {
     if (!isCurrent && request.sinceMs <= untilMs && (request.untilMs === 0n || request.untilMs > sinceMs))
       response.gaps.push(create(HistoryGapSchema, { sinceMs, untilMs }));
     return response;
+  }
+
+  /** Sums the newest part of a period. The time that the indexer has not read yet is among the gaps. */
+  async sumCost(query: CostQuery): Promise<CostPart> {
+    const isCurrent = await this.catchUp();
+    const unread = { cause: 'lagging', sinceMs: this.indexed.unreadSinceMs, untilMs: query.untilMs } as const;
+    const part = await this.options.database.sumCost(query);
+    return isCurrent ? part : { ...part, gaps: [...part.gaps, unread] };
   }
 
   /** The number of messages that the stream has and the index lacks. @throws HubError if NATS does not respond. */
@@ -237,12 +246,16 @@ export class Indexer {
   private async index(tracker: GapTracker, messages: readonly SummaryMessage[]): Promise<void> {
     const batches: Uint8Array[] = [];
     const gaps: Period[] = [];
+    let erasedUntilMs: number | undefined;
     for (const message of messages) {
       const advance = tracker.advance(message);
       if (advance.isNew && message.batch.length > 0) batches.push(message.batch);
       gaps.push(...advance.gaps);
+      if (advance.isNew && message.isRestored)
+        erasedUntilMs = Math.max(erasedUntilMs ?? 0, message.storedAtMs);
     }
-    await this.options.database.append({ batches, gaps, position: tracker.save() });
+    const beganMs = messages[0]?.envelope?.throughMs;
+    await this.options.database.append({ batches, gaps, position: tracker.save(), beganMs, erasedUntilMs });
     this.markIndexed(tracker);
   }
 

@@ -13,13 +13,29 @@ import type { HistoryNames } from './names.ts';
 const querySchema = z.discriminatedUnion('method', [
   z.object({ method: z.literal('get'), mailbox: z.string(), id: z.string() }),
   z.object({ method: z.literal('search'), namespace: z.string(), request: z.base64() }),
+  z.object({
+    method: z.literal('sumCost'),
+    query: z.object({
+      namespace: z.string(),
+      groupBy: z.enum(['fairnessKey', 'mailbox']),
+      mailbox: z.string().optional(),
+      fairnessKey: z.string().optional(),
+      requester: z.string().optional(),
+      sinceMs: z.int().nonnegative().optional(),
+      untilMs: z.int().nonnegative(),
+      after: z.string().optional(),
+      limit: z.int().positive(),
+    }),
+  }),
 ]);
 
 /**
  * A broker's query to the indexer, sent as JSON. `request` is a `SearchTasksRequest`. The response is a
- * `SearchTasksResponse`, a `TaskRecord`, or empty if there is no such task.
+ * `SearchTasksResponse`, a `CostPart` as JSON, a `TaskRecord`, or empty if there is no such task.
  */
 export type Query = z.output<typeof querySchema>;
+
+type Answerer = Pick<SearchIndex, 'get' | 'search' | 'sumCost'>;
 
 /**
  * Answers the brokers' queries until the connection is closed. If several indexers run, one of them gets each query.
@@ -29,7 +45,7 @@ export type Query = z.output<typeof querySchema>;
 export function serveQueries(
   nats: NatsConnection,
   names: HistoryNames,
-  index: Pick<SearchIndex, 'get' | 'search'>,
+  index: Answerer,
   failed: (error: HubError) => void,
 ): void {
   nats.subscribe(names.queries, {
@@ -41,12 +57,13 @@ export function serveQueries(
   });
 }
 
-async function answer(index: Pick<SearchIndex, 'get' | 'search'>, message: Msg): Promise<Uint8Array> {
+async function answer(index: Answerer, message: Msg): Promise<Uint8Array> {
   const query = parseQuery(message);
   if (query.method === 'get') {
     const record = await index.get(query.mailbox, query.id);
     return record === undefined ? new Uint8Array() : toBinary(TaskRecordSchema, record);
   }
+  if (query.method === 'sumCost') return Buffer.from(JSON.stringify(await index.sumCost(query.query)));
   const request = fromBinary(SearchTasksRequestSchema, Buffer.from(query.request, 'base64'));
   return toBinary(SearchTasksResponseSchema, await index.search(query.namespace, request));
 }

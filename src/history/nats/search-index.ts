@@ -4,6 +4,7 @@ import type { SearchTasksRequest, SearchTasksResponse } from '../../wire/gen/age
 import { SearchTasksRequestSchema, SearchTasksResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { CostPart, CostQuery } from '../cost-query.ts';
 import type { SearchIndex } from '../history.ts';
 import { askOne, unavailable } from './exchange.ts';
 import type { Query } from './queries.ts';
@@ -13,7 +14,7 @@ import { SummaryWriter } from './summary-writer.ts';
 
 /** How long a query waits for this broker's summaries to reach the stream, in milliseconds. */
 const FLUSH_MS = 1000;
-/** How long an erasure waits for that, in milliseconds. */
+/** How long an erasure or a sum waits for that, in milliseconds. */
 const ERASURE_FLUSH_MS = 3000;
 
 /** A broker's side of the cluster's search index: summaries go to a stream, and queries to the indexer. */
@@ -51,6 +52,12 @@ export class NatsSearchIndex implements SearchIndex {
     return fromBinary(SearchTasksResponseSchema, response);
   }
 
+  async sumCost(query: CostQuery): Promise<CostPart> {
+    // A search can do without the summaries that this broker still has, but a sum would be too low.
+    await this.flush();
+    return JSON.parse((await this.ask({ method: 'sumCost', query })).toString()) as CostPart;
+  }
+
   /** Resolves when the summaries so far are in the stream. @throws HubError `unavailable`. */
   async flush(): Promise<void> {
     if (!(await this.writer.flush(ERASURE_FLUSH_MS)))
@@ -62,7 +69,7 @@ export class NatsSearchIndex implements SearchIndex {
     return this.writer.close();
   }
 
-  private async ask(query: Query): Promise<Uint8Array> {
+  private async ask(query: Query): Promise<Buffer> {
     const { streams, clock, writer } = this;
     await writer.flush(FLUSH_MS);
     const nats = await streams.use('asking the indexer', (open) => Promise.resolve(open.nats));

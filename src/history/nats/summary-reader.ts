@@ -57,7 +57,7 @@ export class SummaryReader implements SummarySource {
         const restored =
           message.sequence > after + 1 ? replacements.between(access, after, message.sequence) : [];
         for await (const replaced of restored) {
-          group.push(replaced);
+          group.push({ ...replaced, isRestored: true });
           restoredBytes += replaced.batch.length;
           if (restoredBytes < GROUP_BYTES) continue;
           yield group.splice(0);

@@ -77,6 +77,16 @@ export const SHARES = `
     PRIMARY KEY (segment, namespace)
   ) STRICT, WITHOUT ROWID`;
 
+/** See `CoverageTable`. */
+export const COVERAGE = `
+  CREATE TABLE IF NOT EXISTS coverage (
+    scope INTEGER NOT NULL,
+    cause TEXT NOT NULL,
+    since_ms INTEGER NOT NULL,
+    until_ms INTEGER NOT NULL,
+    PRIMARY KEY (scope, cause, since_ms)
+  ) STRICT, WITHOUT ROWID`;
+
 /** See `SummaryFiles`. The second table has one row. */
 export const SUMMARY_FILES = [
   `CREATE TABLE IF NOT EXISTS summary_files (

@@ -6,7 +6,7 @@ import { textTestOf } from './query.ts';
 import type { ScanStep } from './summary-table.ts';
 
 /** How long a search runs before it lets writes through, in milliseconds. */
-const SLICE_MS = 10;
+export const SLICE_MS = 10;
 /** A page ends after this many slices, even if it is empty. */
 const SLICES_PER_PAGE = 25;
 

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import type { Sweep, SweepPage } from '../../core/erasure/sweep.ts';
 import type { Timer } from '../../std/clock.ts';
 import { HubError, messageOf } from '../../std/errors.ts';
+import type { CostPart, CostQuery } from '../cost-query.ts';
 import type { RecordPage, RecordRange } from '../history.ts';
 import { Database, isCorruption, quarantine, quarantinePath } from './database.ts';
 import type { Query } from './query.ts';
@@ -71,17 +72,12 @@ export class StoreService {
     return this.withStore((store) => store.find(query));
   }
 
-  /** The namespaces take turns, so that the searches of one can't hold up those of the others. */
   search(query: Query): Promise<SearchResult> {
-    const { lastSearches } = this;
-    const { namespace } = query;
-    const enqueue = (): Promise<SearchResult> => this.enqueue(query);
-    const result = lastSearches.get(namespace)?.then(enqueue) ?? enqueue();
-    const ended = Promise.allSettled([result]).then(() => {
-      if (lastSearches.get(namespace) === ended) lastSearches.delete(namespace);
-    });
-    lastSearches.set(namespace, ended);
-    return result;
+    return this.inTurn(query.namespace, (store) => store.search(query));
+  }
+
+  sumCost(query: CostQuery): Promise<CostPart> {
+    return this.inTurn(query.namespace, (store) => store.sumCost(query));
   }
 
   async sweep(sweeps: readonly Sweep[], cursor: string): Promise<SweepPage> {
@@ -115,9 +111,21 @@ export class StoreService {
     this.disconnect();
   }
 
-  private enqueue(query: Query): Promise<SearchResult> {
+  /** The namespaces take turns, so that the searches of one can't hold up those of the others. */
+  private inTurn<T>(namespace: string, search: (store: Store) => Promise<T>): Promise<T> {
+    const { lastSearches } = this;
+    const enqueue = (): Promise<T> => this.enqueue(search);
+    const result = lastSearches.get(namespace)?.then(enqueue) ?? enqueue();
+    const ended = Promise.allSettled([result]).then(() => {
+      if (lastSearches.get(namespace) === ended) lastSearches.delete(namespace);
+    });
+    lastSearches.set(namespace, ended);
+    return result;
+  }
+
+  private enqueue<T>(search: (store: Store) => Promise<T>): Promise<T> {
     const result = this.searches.then(async () => {
-      const searching = this.withStore((store) => store.search(query));
+      const searching = this.withStore(search);
       try {
         return await searching;
       } catch (error) {

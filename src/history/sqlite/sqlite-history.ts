@@ -13,6 +13,7 @@ import type { SearchTasksRequest, SearchTasksResponse } from '../../wire/gen/age
 import { SearchTasksResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { TaskRecordSchema } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { CostPart, CostQuery } from '../cost-query.ts';
 import type { RecordPage, RecordRange, RecordStore } from '../history.ts';
 import { pageToken } from '../history.ts';
 import { paced, Scrubs } from '../scrubs.ts';
@@ -108,7 +109,7 @@ export class SqliteHistory implements RecordStore {
   /** The summary of the latest task with this mailbox and id. */
   async find(mailbox: string, id: string): Promise<TaskRecord | undefined> {
     const summary = await this.thread.call('find', lookupQuery(mailbox, id));
-    return summary && decode(TaskRecordSchema, summary);
+    return summary && decodeSummary(summary);
   }
 
   /**
@@ -122,11 +123,16 @@ export class SqliteHistory implements RecordStore {
       searchQuery(namespace, request),
     );
     return create(SearchTasksResponseSchema, {
-      records: summaries.map((summary) => decode(TaskRecordSchema, summary)),
+      records: summaries.map(decodeSummary),
       nextPageToken: next === undefined ? '' : pageToken(next),
       partlySearched,
       gaps: gaps.map(({ sinceMs, untilMs }) => ({ sinceMs: BigInt(sinceMs), untilMs: BigInt(untilMs) })),
     });
+  }
+
+  /** See `SearchIndex.sumCost`. */
+  sumCost(query: CostQuery): Promise<CostPart> {
+    return this.thread.call('sumCost', query);
   }
 
   /** Resolves when the records that wait now have been stored, or have failed. */
@@ -195,4 +201,10 @@ export class SqliteHistory implements RecordStore {
       bytes += this.puts[count]!.record.length;
     return this.puts.splice(0, count);
   }
+}
+
+/** A summary without its cost entry, which is not part of the API. */
+function decodeSummary(summary: Uint8Array): TaskRecord {
+  const { $unknown: _entry, ...record } = decode(TaskRecordSchema, summary);
+  return record;
 }

@@ -3,11 +3,14 @@ import type { Clock } from '../../std/clock.ts';
 import { messageOf } from '../../std/errors.ts';
 import type { Logger } from '../../std/logger.ts';
 import { isDecodeError } from '../../wire/codec/decode.ts';
+import type { CostGap, CostPart, CostQuery } from '../cost-query.ts';
 import type { Period } from '../period.ts';
 import { mergePeriods } from '../period.ts';
 import type { RecordPage, RecordRange } from '../history.ts';
 import { pageToken, parsePageToken } from '../history.ts';
 import type { PageSweeper } from '../page-sweeper.ts';
+import { sumPart } from './cost-scan.ts';
+import { CoverageTable } from './coverage-table.ts';
 import type { Database } from './database.ts';
 import type { SharedTable } from './eviction.ts';
 import { evictions } from './eviction.ts';
@@ -30,6 +33,9 @@ const RECORDS_PER_DELETE = 256;
 const TRIMMED_SHARE = 63 / 64;
 /** The pages that a record may need in addition to its bytes, as a share of them. */
 const RECORD_OVERHEAD = 1 / 64;
+
+/** How long the parts and pages of a sum may take, in milliseconds. */
+const QUERY_MARGIN_MS = 600_000;
 
 /** Where the history is stored, and how much of it. */
 export interface StoreSettings {
@@ -56,6 +62,10 @@ export interface IndexUpdate {
    * last one before the database is opened again, the time from then on becomes a gap.
    */
   readonly unwrittenSinceMs?: number | undefined;
+  /** The source has had the summaries since this time. The earliest time of all updates is the start of the history. */
+  readonly beganMs?: number | undefined;
+  /** The source may lack summaries up to this time, because they were erased from it. */
+  readonly erasedUntilMs?: number | undefined;
 }
 
 /** A page of a search, with the gaps in the searched time. */
@@ -76,18 +86,21 @@ export class Store {
   private readonly records: RecordTable;
   private readonly summaries: SummaryTable;
   private readonly gaps: GapTable;
+  private readonly coverage: CoverageTable;
   private readonly maxRecordPages: number;
 
   constructor(database: Database, options: StoreOptions) {
     this.database = database;
     this.options = options;
     this.records = new RecordTable(database);
-    this.summaries = new SummaryTable(database, options);
+    this.coverage = new CoverageTable(database);
+    this.summaries = new SummaryTable(database, this.coverage, options);
     this.gaps = new GapTable(database);
     this.maxRecordPages = Math.floor(database.maxUsedPages * RECORD_SHARE);
     database.transaction(() => {
       this.records.setUp();
       this.summaries.setUp();
+      this.coverage.setUp();
     });
   }
 
@@ -129,13 +142,15 @@ export class Store {
   }
 
   /** Applies an update to the index. */
-  append({ batches, gaps, position, unwrittenSinceMs }: IndexUpdate): void {
+  append({ batches, gaps, position, unwrittenSinceMs, beganMs, erasedUntilMs }: IndexUpdate): void {
     const { database } = this;
     const summaries = this.readSummaries(batches);
     const unwritten = unwrittenSinceMs === undefined ? null : Math.floor(unwrittenSinceMs);
     const apply = (): void => {
       this.summaries.insert(summaries);
       for (const gap of gaps) this.gaps.add(gap);
+      if (beganMs !== undefined) this.coverage.began(beganMs);
+      if (erasedUntilMs !== undefined) this.coverage.erasedUnread(erasedUntilMs);
       database.run('UPDATE state SET position = ?, unwritten_since_ms = ?', position ?? null, unwritten);
     };
     // A power failure may lose summaries, but not the first update of a writer, which makes the loss a gap.
@@ -161,6 +176,25 @@ export class Store {
     const query = this.withinRetention(requested);
     const gaps = mergePeriods(this.gaps.overlapping({ sinceMs: query.sinceMs, untilMs: query.untilMs - 1 }));
     return { ...(await collectPage(this.summaries.scan(query), query, this.options.clock)), gaps };
+  }
+
+  /** Sums the newest part of a period. Other operations may run meanwhile. */
+  async sumCost(requested: CostQuery): Promise<CostPart> {
+    const { namespace, mailbox, fairnessKey, requester, untilMs } = requested;
+    const beginningMs = this.beginningOf(namespace);
+    // A period that ends before the history is one gap, and not an empty period.
+    const sinceMs = requested.sinceMs ?? (beginningMs < untilMs ? beginningMs : 0);
+    const filters = { namespace, mailbox, fairnessKey, requester, headers: [], outcomes: [] };
+    const query = this.withinRetention({ ...filters, sinceMs, untilMs, limit: Infinity, isForCost: true });
+    const part = await sumPart(this.summaries.scan(query), requested, this.options.clock);
+    // After the scan, because tasks may be deleted while it runs.
+    const lost = this.gaps.overlapping({ sinceMs, untilMs: untilMs - 1 });
+    const gaps: CostGap[] = [
+      ...part.gaps,
+      ...this.coverage.gapsOf(namespace, query.sinceMs > sinceMs ? query.sinceMs : 0),
+      ...lost.map((gap) => ({ ...gap, cause: 'lost' as const })),
+    ];
+    return { ...part, sinceMs, gaps };
   }
 
   /** See `HistoryEraser.sweep`. A cursor is the sequence of a record, or the page token of a summary. */
@@ -200,6 +234,7 @@ export class Store {
       database.transaction(() => {
         summaries.deleteOldestSegment();
         this.gaps.deleteBefore(sinceMs);
+        this.coverage.deleteBefore(sinceMs);
       });
     }
     this.evict(records, () => records.pages / this.maxRecordPages, RECORDS_PER_DELETE);
@@ -243,6 +278,16 @@ export class Store {
   /** Expired rows are deleted with a delay, but are hidden at once. */
   private withinRetention(query: Query): Query {
     return { ...query, sinceMs: Math.max(query.sinceMs, this.retainedSinceMs()) };
+  }
+
+  /** The time from which the limits have deleted nothing of a namespace, and will not during a query. */
+  private beginningOf(namespace: string): number {
+    const starts = this.coverage
+      .gapsOf(namespace)
+      .filter(({ cause }) => cause !== 'erased')
+      .map(({ untilMs }) => untilMs + 1);
+    const marginMs = Math.min(QUERY_MARGIN_MS, Math.floor(this.options.maxAgeMs / 100));
+    return Math.max(this.retainedSinceMs() + marginMs, ...starts);
   }
 
   private retainedSinceMs(): number {

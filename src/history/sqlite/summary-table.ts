@@ -1,5 +1,6 @@
 import type { SummaryKey } from '../history.ts';
 import type { PageSweeper } from '../page-sweeper.ts';
+import type { CoverageTable } from './coverage-table.ts';
 import type { Database } from './database.ts';
 import type { SharedTable } from './eviction.ts';
 import type { Query } from './query.ts';
@@ -57,13 +58,19 @@ interface Row {
  */
 export class SummaryTable implements SharedTable {
   private readonly database: Database;
+  private readonly coverage: CoverageTable;
   private readonly shares: ShareTable;
   private readonly files: SummaryFiles | undefined;
   private readonly segmentBytes: number;
   private readonly segmentSpanMs: number;
 
-  constructor(database: Database, limits: { readonly maxBytes: number; readonly maxAgeMs: number }) {
+  constructor(
+    database: Database,
+    coverage: CoverageTable,
+    limits: { readonly maxBytes: number; readonly maxAgeMs: number },
+  ) {
     this.database = database;
+    this.coverage = coverage;
     this.shares = new ShareTable(database);
     if (database.path !== undefined) this.files = new SummaryFiles(database, `${database.path}-summaries`);
     this.segmentBytes = Math.min(SEGMENT.bytes, limits.maxBytes * SEGMENT_SHARE);
@@ -117,6 +124,7 @@ export class SummaryTable implements SharedTable {
       erased.push(...rows.filter(({ summary }) => page.visit(summary)));
       next = rows[SUMMARIES_PER_READ - 1];
     }
+    for (const { endedMs, summary } of erased) this.coverage.erased(endedMs, readSummary(summary).namespace);
     const { database, shares, files } = this;
     for (const [sinceMs, rows] of Map.groupBy(erased, ({ endedMs }) => this.segmentAt(endedMs)!.sinceMs)) {
       const segment = this.segmentAt(sinceMs)!;
@@ -140,6 +148,7 @@ export class SummaryTable implements SharedTable {
   deleteOldestOf(namespace: string): number {
     const share = this.shares.takeOldest(namespace);
     const segment = this.segmentAt(share.segment)!;
+    this.coverage.deleted(segment.newestMs, namespace);
     if (share.bytes === segment.bytes) this.deleteSegment(segment);
     else {
       segment.count -= this.deleteFrom(segment, namespace);
@@ -190,7 +199,7 @@ export class SummaryTable implements SharedTable {
   private candidateIn(row: Row, query: Query): Summary | undefined {
     const summary = readSummary(row.summary);
     if (!hasFields(summary, query)) return undefined;
-    if (!summary.isStub) return summary;
+    if (!summary.isStub || query.isForCost) return summary;
     const { rest, place } = decodeStub(summary.bytes);
     return readSummary(this.files?.read(place) ?? rest);
   }

@@ -1,9 +1,18 @@
 import { namespaceOf } from '../../core/namespace.ts';
 import { isDecodeError } from '../../wire/codec/decode.ts';
 import { malformed, Scanner } from '../../wire/codec/scanner.ts';
+import { COST_ENTRY_FIELD, CostEntryField } from '../../wire/native/streams/cost-entry.ts';
 
 /** The index has 43 bits for times, in Unix milliseconds. That lasts until the year 2248. */
 export const MAX_TIME_MS = 2 ** 43 - 1;
+
+/** See `cost-entry.ts`. */
+export interface CostEntry {
+  cost: number | undefined;
+  estimatedCost: number;
+  /** Whether the row only has this entry, and does not stand for the end of a task. */
+  isAlone: boolean;
+}
 
 /** The searchable fields of an ended task. Names are qualified. */
 export interface Summary {
@@ -16,6 +25,7 @@ export interface Summary {
   requester: string;
   executor: string;
   contextId: string;
+  fairnessKey: string;
   hasParent: boolean;
   /** A value of `agenthub.v1.Outcome`. */
   outcome: number;
@@ -29,6 +39,7 @@ export interface Summary {
   fullPayloadBytes: number;
   /** Whether this is only the stub of a summary; see `stub.ts`. */
   isStub: boolean;
+  costEntry: CostEntry | undefined;
 }
 
 /** The field number in `agenthub.v1.TaskRecords`. */
@@ -42,6 +53,7 @@ const TASK = {
   headers: 12,
   contextId: 13,
   payload: 14,
+  fairnessKey: 25,
   parent: 29,
 } as const;
 const RESULT = { outcome: 5, executor: 6, payload: 7, error: 9, finishedAtMs: 11 } as const;
@@ -71,6 +83,7 @@ export function readSummary(record: Uint8Array): Summary {
     requester: '',
     executor: '',
     contextId: '',
+    fairnessKey: '',
     hasParent: false,
     outcome: 0,
     endedMs: 0,
@@ -79,6 +92,7 @@ export function readSummary(record: Uint8Array): Summary {
     payloadBytes: 0,
     fullPayloadBytes: 0,
     isStub: false,
+    costEntry: undefined,
   };
   for (const field = scan(summary.bytes); field.next();) {
     if (field.field === RECORD.task) readTask(nested(field, 'task'), summary);
@@ -87,6 +101,7 @@ export function readSummary(record: Uint8Array): Summary {
       summary.fullPayloadBytes += numberOf(field, 'payload_bytes');
     else if (field.field === RECORD.resultBytes) summary.fullPayloadBytes += numberOf(field, 'result_bytes');
     else if (field.field === PLACE_FIELD) summary.isStub = true;
+    else if (field.field === COST_ENTRY_FIELD) summary.costEntry = readCostEntry(nested(field, 'cost_entry'));
   }
   if (summary.endedMs >= MAX_TIME_MS) throw malformed('finished_at_ms is out of range', 'finished_at_ms');
   summary.namespace = namespaceOf(summary.mailbox);
@@ -124,6 +139,7 @@ function readTask(field: Scanner, summary: Summary): void {
     else if (field.field === TASK.type) summary.type = textOf(bytes, field, 'type');
     else if (field.field === TASK.requester) summary.requester = textOf(bytes, field, 'requester');
     else if (field.field === TASK.contextId) summary.contextId = textOf(bytes, field, 'context_id');
+    else if (field.field === TASK.fairnessKey) summary.fairnessKey = textOf(bytes, field, 'fairness_key');
     else if (field.field === TASK.payload) readPayload(field, summary);
     else if (field.field === TASK.parent) summary.hasParent = true;
     else if (field.field === TASK.headers) readHeader(nested(field, 'headers'), summary);
@@ -149,6 +165,17 @@ function readResult(field: Scanner, summary: Summary): void {
     else if (field.field === RESULT.payload) readPayload(field, summary);
     else if (field.field === RESULT.error) summary.texts.push(bytesOf(bytes, field, 'error'));
   }
+}
+
+function readCostEntry(field: Scanner): CostEntry {
+  const entry: CostEntry = { cost: undefined, estimatedCost: 0, isAlone: false };
+  while (field.next()) {
+    if (field.field === CostEntryField.cost) entry.cost = numberOf(field, 'cost');
+    else if (field.field === CostEntryField.estimatedCost)
+      entry.estimatedCost = numberOf(field, 'estimated_cost');
+    else if (field.field === CostEntryField.report) entry.isAlone = true;
+  }
+  return entry;
 }
 
 function readPayload(field: Scanner, summary: Summary): void {

@@ -22,11 +22,12 @@ export function accountMessage({
 export function accountOf({ version, deliveries }: pb.CostAccount): CostAccount {
   return {
     version,
-    deliveries: deliveries.map(({ tag, delivery, epoch, reported, steps, settled }) => ({
+    deliveries: deliveries.map(({ tag, delivery, epoch, reported, estimated, steps, settled }) => ({
       tag,
       delivery,
       epoch,
       reported,
+      ...(estimated > 0 && { estimated }),
       steps: new Map(steps.map(({ id, cost }) => [id, cost])),
       isSettled: settled,
     })),

@@ -115,7 +115,23 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (sdk, prepare) => {
     expect({ outcome, error }).toEqual({ outcome: 'succeeded', error: '' });
     const { tasks } = await broker.call(Broker.method.getTaskTree, { mailbox, taskId: id });
     expect(Number(tasks[0]!.totalCost)).toBe(42);
+    const { total } = await broker.call(Broker.method.getCost, { mailbox });
+    expect([total!.cost ?? 0n, total!.estimatedCost]).toEqual([0n, 42n]);
   });
+
+  test.each([
+    [429, false, 0],
+    [500, false, 10],
+    [429, true, 10],
+  ])(
+    'a handler without steps that fails with %i (after output: %s) costs %i',
+    async (status, isStreamed, cost) => {
+      const { steps } = call('a', [status], isStreamed);
+      await agent.request({ task: { mailbox, id, steps, cost: 10, maxAttempts: 1 } });
+      const { tasks } = await broker.call(Broker.method.getTaskTree, { mailbox, taskId: id });
+      expect(Number(tasks[0]!.cost)).toBe(cost);
+    },
+  );
 
   describe.each(Object.entries(sdk === 'Go' ? { waiting } : { waiting, model }))(
     'a %s step',

@@ -67,6 +67,7 @@ export const TOUR: readonly Stop[] = [
     shows: [...names('requester', 'curious'), ...texts('payload', 'error')],
     offers: [...texts('chunk', 'question', 'answer', 'result'), 'Your answer'],
   },
+  { screen: 'cost', query: { by: 'mailbox' }, heading: 'Cost', shows: [FAILED.mailbox] },
   { screen: 'schedules', heading: 'Schedules', shows: ['No schedules'] },
   {
     screen: 'questions',

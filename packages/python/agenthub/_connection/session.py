@@ -321,18 +321,20 @@ class Session:
                     Item("settle", settlement.SerializeToString(), lease=lease, on_exhausted=on_exhausted)
                 )
             if not is_final or lease not in self.held:
-                self.release(lease, settlement.cost if settlement.HasField("cost") else None)
+                self.release(lease, settlement.cost if settlement.HasField("cost") else None, settlement.estimated_cost)
             self.held.pop(lease, None)
             self.lock.notify_all()
 
-    def release(self, lease: bytes, cost: int | None = None) -> None:
+    def release(self, lease: bytes, cost: int | None = None, estimated_cost: int = 0) -> None:
         """Requeues a task without using an attempt. For an aborted lease, that frees its throttle slot and serial key.
 
         Sent only once: the broker also releases a lease that the session no longer lists.
         """
         with self.lock:
             self.held.pop(lease, None)
-            released = session_pb2.Settlement(lease=lease, released=session_pb2.Released(), cost=cost)
+            released = session_pb2.Settlement(
+                lease=lease, released=session_pb2.Released(), cost=cost, estimated_cost=estimated_cost
+            )
             self._last_release = Item("settle", released.SerializeToString())
             self.link.outgoing.put(self._last_release)
             self.lock.notify_all()

@@ -25,6 +25,8 @@ class TaskRecord:
     event_count: int
     """The number of events before the end."""
     replay_warnings: tuple[ReplayWarning, ...] = ()
+    reported_cost: int | None = None
+    """What its attempts have reported, without its sub-tasks; None without a report. `task.cost` is the estimate."""
 
 
 @dataclass(frozen=True, order=True)
@@ -46,4 +48,5 @@ def task_record(link: Link, record: stream_pb2.TaskRecord) -> TaskRecord:
         result_bytes=record.result_bytes,
         event_count=record.event_count,
         replay_warnings=warnings_of(record.replay_warnings),
+        reported_cost=record.reported_cost if record.HasField("reported_cost") else None,
     )

@@ -15,6 +15,8 @@ class ReportedCost:
 
     total: int | None = None
     """None until the first report."""
+    estimated = 0
+    """The part of `total` that is the estimates of steps without a report."""
     is_sent_early = False
     """Whether the lease takes writes. Otherwise only its settlement has the cost."""
     # The total in the last numbered write, and in the last write of either kind.
@@ -26,7 +28,9 @@ class ReportedCost:
         self._lease = lease
         self._aborted = aborted
 
-    def add(self, cost: int) -> None:
+    def add(self, cost: int, *, is_estimate: bool = False) -> None:
+        if is_estimate:
+            self.estimated = min(self.estimated + cost, MAX_COST)
         self.total = min((self.total or 0) + cost, MAX_COST)
         if self.is_sent_early:
             self._session.soon(self._send_if_held)
@@ -36,6 +40,7 @@ class ReportedCost:
         """Called when a write is about to be sent."""
         if self.total is not None and self.total != self._written and self.is_sent_early:
             write.cost = self._written = self._sent = self.total
+            write.estimated_cost = self.estimated
 
     def _send_if_held(self) -> None:
         if self._lease in self._session.held:
@@ -46,5 +51,5 @@ class ReportedCost:
         with self._session.lock:
             if self.total != self._sent:
                 self._sent = self.total
-                write = session_pb2.Write(lease=self._lease, cost=self.total)
+                write = session_pb2.Write(lease=self._lease, cost=self.total, estimated_cost=self.estimated)
                 self._session.send_reliably(Item("write", write.SerializeToString()))

@@ -3,7 +3,7 @@ import asyncio
 import pytest
 from waiting import TIMEOUT_S, until
 
-from agenthub import Hub, RetryLater, task
+from agenthub import CostGroup, CostSum, Hub, RetryLater, task
 
 
 @pytest.mark.parametrize("cost", [-1, 2**32, 1.5, True, "1"])
@@ -36,6 +36,25 @@ def test_a_reported_cost_of_zero_frees_the_throttle_after_a_failure_and_a_result
             return [(await hub.request(throttled, cost=90, backoff_ms=1)).json() for _ in range(2)]
 
     assert asyncio.run(main()) == [90, 90]
+
+
+def test_cost_is_summed_by_key_and_is_in_the_record(hub, mailbox):
+    def handler(task, job):
+        if task.fairness_key == "acme":
+            job.report_cost(871)
+
+    hub.work(mailbox, handler)
+    for key in ("a-silent-one", "acme"):
+        hub.request(mailbox, fairness_key=key, cost=3000).result(TIMEOUT_S)
+    report = hub.cost(mailbox).result(TIMEOUT_S)
+    assert report.groups == (CostGroup(1, 0, 871, 0, "acme"), CostGroup(1, 0, None, 0, "a-silent-one"))
+    assert (report.total, report.gaps) == (CostSum(2, 0, 871, 0), ())
+    report = hub.cost(mailbox, by="mailbox", fairness_key="acme", since_ms=1).result(TIMEOUT_S)
+    assert report.groups == (CostGroup(1, 0, 871, 0, mailbox),)
+    assert "not_started" in [gap.cause for gap in report.gaps]
+    assert [record.reported_cost for record in hub.search(mailbox)] == [871, None]
+    with pytest.raises(ValueError, match="fairness_key"):
+        hub.cost(fairness_key="")
 
 
 def test_reported_costs_add_up(hub, throttled):

@@ -7,7 +7,7 @@ import type { Lease } from '../../../wire/native/frames/lease.ts';
 import type { WriteScan } from '../../../wire/native/frames/write-scan.ts';
 import { checkedEntries } from '../../../wire/native/streams/journal-entries.ts';
 import { warningOf } from '../../../wire/records/journal-summary.ts';
-import { endSteps, reportCost, reportLateCost } from './cost.ts';
+import { endSteps, reportCost, reportIn, reportLateCost } from './cost.ts';
 import { addWarning } from '../streams/entry-events.ts';
 import type { OwnerParts } from './owner-parts.ts';
 
@@ -27,11 +27,12 @@ export function applyWrite(
 ): void {
   const { leaseTable, leaseSlots } = owner.queues;
   const { events } = owner.streams;
-  if (scan.cost !== undefined) reportLateCost(owner, lease, scan.cost);
+  const report = reportIn(scan);
+  if (report) reportLateCost(owner, lease, report);
   if (scan.number === 0 && scan.entries.count > 0) return addLateWarnings(owner, lease, scan, bytes);
   const slot = slotOfHeld(owner, session, lease);
   if (owner.state.tasks.kind[slot] !== Kind.task) throw invalid('write', 'is not possible for a result');
-  if (scan.cost !== undefined) reportCost(owner, slot, lease, scan.cost);
+  if (report) reportCost(owner, slot, lease, report);
   const holder = { session, lease };
   const last = events.lastWrite(slot, holder);
   if (scan.number <= last) return;

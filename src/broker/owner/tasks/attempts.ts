@@ -64,6 +64,12 @@ export class Attempts {
     return entryMaxAttempts(state.batches.bytes(batch[slot]!), offset[slot]!) || delivery.maxAttempts;
   }
 
+  /** Whether a failure of the task's current attempt exhausts its attempts. */
+  isLast(slot: number): boolean {
+    const { leaseTable, events } = this.options;
+    return attemptsLeft(leaseTable.attempts(slot) + 1, this.maxAttemptsOf(slot), events.journalOf(slot)) <= 0;
+  }
+
   /** The error of the task's last failed attempt; '' if there is none or it was evicted. */
   failureOf(slot: number): string {
     const { state, outages } = this.options;
@@ -88,7 +94,7 @@ export class Attempts {
       return transitions.requeue(slot, now, now + (retryAfterMs || delivery.backoffInitialMs), true);
     const attempts = leaseTable.attempts(slot) + 1;
     const journal = events.journalOf(slot);
-    if (attemptsLeft(attempts, this.maxAttemptsOf(slot), journal) <= 0) {
+    if (this.isLast(slot)) {
       events.markLastAttempt(slot, by === NO_EXECUTOR);
       return transitions.deadLetter(slot, 'attempts', error, now, by);
     }

@@ -29,12 +29,13 @@ export class SummaryBatcher {
   private since = 0;
   private until = 0;
   private isScheduled = false;
+  private hasCost = false;
 
   constructor(options: SummaryBatcherOptions) {
     this.options = options;
   }
 
-  /** Call for each task that ends. Returns whether its summary, of about `bytes`, must be passed to {@link add}. */
+  /** Call for each task that ends, and each cost entry. Returns whether its summary, of about `bytes`, must be passed to {@link add}. */
   admit(mailbox: string, bytes: number, now: number): boolean {
     const { history, clock } = this.options;
     if (!history.index) return false;
@@ -58,19 +59,20 @@ export class SummaryBatcher {
     writeTaskRecord(batch, summary, maxPayloadBytes, maxPayloadBytes);
     batch.setLength(lengthAt);
     this.added++;
+    this.hasCost ||= Boolean(summary.costEntry?.cost);
   }
 
   /** Passes the summaries so far to the index, once the log writer has committed everything before them. */
   flush(): void {
     const { history, logWriter, metrics } = this.options;
-    const { added, skipped, since, until } = this;
+    const { added, skipped, since, until, hasCost } = this;
     if (!this.isScheduled) return;
     const batch = this.batch.take();
-    this.isScheduled = false;
+    this.isScheduled = this.hasCost = false;
     this.added = this.skipped = 0;
     logWriter.after(
       () => {
-        if (added > 0) history.index?.add(batch, added);
+        if (added > 0) history.index?.add(batch, added, hasCost);
         if (skipped > 0) history.index?.skip(skipped, since, until);
         metrics.historySummaries.of('added').add(added);
         metrics.historySummaries.of('skipped').add(skipped);

@@ -11,12 +11,14 @@ import type { LogWriter } from '../log/log-writer.ts';
 import type { OutboxWriter } from '../log/outbox-writer.ts';
 import type { Uncommitted } from '../log/uncommitted.ts';
 import { PendingTransition } from '../log/uncommitted.ts';
+import { leaseKey } from '../queues/aborted-leases.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
 import type { EventWaiters } from '../streams/event-waiters.ts';
 import type { WatchBuffer } from '../streams/watch-buffer.ts';
 import type { TreeMessages } from '../trees/tree-messages.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
 import { addresseeOf, bodyOf, fieldsOf } from '../base/task-fields.ts';
+import type { CostEntries } from './cost-entries.ts';
 import type { Replies } from './replies.ts';
 
 /** Options of {@link TaskEraser}. */
@@ -31,6 +33,7 @@ export interface TaskEraserOptions {
   readonly trees: TreeWriter;
   readonly messages: TreeMessages;
   readonly replies: Replies;
+  readonly costEntries: CostEntries;
   readonly metrics: Metrics;
 }
 
@@ -51,6 +54,7 @@ export class TaskEraser {
     if (this.isInTransit(slot)) return;
     trees.cancelSurvivors(slot, ANCESTOR_ERASED, now);
     leaseTable.abort(slot, `cancelled: ${ERASED}`);
+    if (leaseTable.isLeased(slot)) this.options.costEntries.erase(leaseKey(leaseTable.leaseOf(slot)));
     if (state.tasks.kind[slot] === Kind.result) this.eraseResult(slot, now);
     else if (state.tasks.kind[slot] === Kind.task) this.eraseTask(slot, now);
     else this.finish(slot);

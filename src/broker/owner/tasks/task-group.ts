@@ -13,6 +13,8 @@ import type { AwaitedResultsOptions } from './awaited-results.ts';
 import { AwaitedResults } from './awaited-results.ts';
 import { Broadcasts } from './broadcasts.ts';
 import { BusyPolicies } from './busy-policies.ts';
+import type { CostEntriesOptions } from './cost-entries.ts';
+import { CostEntries } from './cost-entries.ts';
 import { DeadLetterIndex } from './dead-letter-index.ts';
 import { EndedTasks } from './ended-tasks.ts';
 import { Expiry } from './expiry.ts';
@@ -32,7 +34,8 @@ import { Transitions } from './transitions.ts';
 import { Waits } from './waits.ts';
 
 /** Options of {@link TaskGroup}. */
-export interface TaskGroupOptions extends QueueGroupOptions, StreamGroupOptions {
+export interface TaskGroupOptions
+  extends QueueGroupOptions, StreamGroupOptions, Pick<CostEntriesOptions, 'featureLevel'> {
   /** Whether the session is disconnected but may still resume. */
   readonly isAway: (session: string) => boolean;
   /** Shared by all owners of a broker. */
@@ -58,6 +61,7 @@ export class TaskGroup implements Lifecycle {
   readonly eraser: TaskEraser;
   readonly endedTasks: EndedTasks;
   readonly summaries: SummaryBatcher;
+  readonly costEntries: CostEntries;
   readonly waits: Waits;
   readonly holds: Holds;
   readonly failures: FailureWriter;
@@ -88,6 +92,7 @@ export class TaskGroup implements Lifecycle {
   ) {
     const failures = new FailureWriter({ ...options, state, logWriter, quota });
     const summaries = new SummaryBatcher({ ...options, logWriter });
+    const costEntries = (this.costEntries = new CostEntries({ ...options, state, leaseTable, summaries }));
     const endedTasks = new EndedTasks({
       ...options,
       state,
@@ -98,6 +103,7 @@ export class TaskGroup implements Lifecycle {
       failures,
       waiters,
       summaries,
+      costEntries,
       cleanups,
       trees,
     });
@@ -121,7 +127,7 @@ export class TaskGroup implements Lifecycle {
     this.expiry = new Expiry({ ...parts, attempts, transitions });
     this.replies = new Replies({ ...parts, transitions });
     this.repairs = new Repairs({ ...parts, transitions });
-    this.eraser = new TaskEraser({ ...parts, waiters, messages, replies: this.replies });
+    this.eraser = new TaskEraser({ ...parts, waiters, messages, costEntries, replies: this.replies });
     this.waits = new Waits({
       state,
       logWriter,

@@ -1,9 +1,13 @@
-import type { DeliveryCost, OwnCost } from '../../../core/cost/account.ts';
+import type { DeliveryCost, Increase, OwnCost, Report } from '../../../core/cost/account.ts';
 import {
   deliveryCostOf,
+  increaseOf,
+  lastReportOf,
+  NO_INCREASE,
   runningCostOf,
   withDelivery,
   withoutReservations,
+  withReport,
 } from '../../../core/cost/account.ts';
 import { checkStepCount, sumOf, withoutSteps, withStep } from '../../../core/cost/step-estimates.ts';
 import { bareName, nameOfNamespace, namespaceOf } from '../../../core/namespace.ts';
@@ -35,8 +39,8 @@ interface AbortedLease {
   /** The cost of the task without this delivery. */
   readonly otherCost: number;
   readonly mailbox: string;
-  /** The part of its reports that the metric has. */
-  counted: number;
+  /** Its last report that was counted. */
+  counted: Report | undefined;
 }
 
 /** Options of {@link CostWriter}. */
@@ -60,28 +64,29 @@ export class CostWriter {
   }
 
   /** What a delivery has reported with its writes. */
-  reportOf(slot: number, lease: LeaseId): number | undefined {
+  reportOf(slot: number, lease: LeaseId): Report | undefined {
     const own = this.ownCost(slot);
-    return own.account && deliveryCostOf(own, lease).reported;
+    return own.account && lastReportOf(deliveryCostOf(own, lease));
   }
 
   /** Counts the sum that a delivery has reported so far. Ignores a repeated or an earlier report. */
-  report(slot: number, lease: LeaseId, cost: number): void {
-    const added = cost - (this.reportOf(slot, lease) ?? 0);
-    this.store(slot, lease, cost);
-    this.count(addresseeOf(this.options.state, slot), added);
+  report(slot: number, lease: LeaseId, report: Report): Increase {
+    const increase = increaseOf(this.reportOf(slot, lease), report);
+    this.store(slot, lease, report);
+    return this.count(addresseeOf(this.options.state, slot), increase);
   }
 
   /** Counts the whole cost of a delivery. Call before the transition that ends the delivery. */
-  settle(slot: number, lease: LeaseId, cost: number): void {
+  settle(slot: number, lease: LeaseId, report: Report): Increase {
     const { state, writer } = this.options;
-    if (state.tasks.kind[slot] !== Kind.task) return;
+    if (state.tasks.kind[slot] !== Kind.task) return NO_INCREASE;
     const own = this.ownCost(slot);
-    this.count(addresseeOf(state, slot), cost - (this.reportOf(slot, lease) ?? 0));
-    if (!own.account) return writer.change(slot, { reportedCost: (own.reportedCost ?? 0) + cost, nodes: [] });
-    const entry = deliveryCostOf(own, lease);
-    const settled = { ...entry, reported: Math.max(cost, entry.reported ?? 0), isSettled: true };
-    writer.change(slot, { ...withDelivery(own, settled), nodes: [] });
+    const increase = this.count(addresseeOf(state, slot), increaseOf(this.reportOf(slot, lease), report));
+    const change = own.account
+      ? withDelivery(own, { ...withReport(deliveryCostOf(own, lease), report), isSettled: true })
+      : { reportedCost: (own.reportedCost ?? 0) + report.cost };
+    writer.change(slot, { ...change, nodes: [] });
+    return increase;
   }
 
   /**
@@ -131,8 +136,8 @@ export class CostWriter {
     const member = memberAt(state, slot);
     const lease = leaseTable.leaseOf(slot);
     const { reportedCost = 0, descendantCost = 0 } = writer.ledgerOf(slot) ?? {};
-    const counted = this.reportOf(slot, lease) ?? 0;
-    const otherCost = reportedCost - counted + descendantCost;
+    const counted = this.reportOf(slot, lease);
+    const otherCost = reportedCost - (counted?.cost ?? 0) + descendantCost;
     this.abortedLeases.set(leaseKey(lease), {
       member,
       otherCost,
@@ -142,17 +147,18 @@ export class CostWriter {
   }
 
   /** Counts the report of a lease, if that was aborted. A budget gets it only if the task or its root is unfinished. */
-  reportLate(lease: LeaseId, cost: number): void {
+  reportLate(lease: LeaseId, report: Report): Increase {
     const { state, leaseTable, logWriter, updates } = this.options;
     const aborted = this.abortedLeases.get(leaseKey(lease));
-    if (!aborted) return;
-    this.count(aborted.mailbox, cost - aborted.counted);
-    aborted.counted = Math.max(aborted.counted, cost);
+    if (!aborted) return NO_INCREASE;
+    const increase = this.count(aborted.mailbox, increaseOf(aborted.counted, report));
+    if (increase !== NO_INCREASE) aborted.counted = report;
     const { order, tag } = lease;
     const slot = state.find(order, tag, lease.slot);
-    if (slot !== NONE && !leaseTable.hasEnded(slot)) return this.store(slot, lease, cost);
     const { member, otherCost } = aborted;
-    if (member) logWriter.after(() => updates.sendLate(member, otherCost + cost));
+    if (slot !== NONE && !leaseTable.hasEnded(slot)) this.store(slot, lease, report);
+    else if (member) logWriter.after(() => updates.sendLate(member, otherCost + report.cost));
+    return increase;
   }
 
   /** Completes what a former owner may have left undone. Call when sessions have reported their leases. */
@@ -172,16 +178,19 @@ export class CostWriter {
   }
 
   /** Adds to the metric after the commit, because a worker repeats an uncommitted report at the next owner. */
-  private count(mailbox: string, added: number): void {
+  private count(mailbox: string, increase: Increase): Increase {
     const { logWriter, metrics } = this.options;
-    if (added <= 0) return;
+    const added = (increase.cost ?? 0) + increase.estimatedCost;
+    if (added === 0) return increase;
     const counter = metrics.cost.of(nameOfNamespace(namespaceOf(mailbox)), bareName(mailbox));
     logWriter.after(() => counter.add(added));
+    return increase;
   }
 
-  private store(slot: number, lease: LeaseId, cost: number): void {
+  private store(slot: number, lease: LeaseId, report: Report): void {
     const entry = deliveryCostOf(this.ownCost(slot), lease);
-    if (cost > (entry.reported ?? -1)) this.replace(slot, { ...entry, reported: cost });
+    const changed = withReport(entry, report);
+    if (changed !== entry) this.replace(slot, changed);
   }
 
   private replace(slot: number, entry: DeliveryCost): void {

@@ -42,6 +42,7 @@ export interface Write {
   readonly parts?: readonly Uint8Array[] | undefined;
   readonly steps?: readonly Uint8Array[] | undefined;
   readonly cost?: number | undefined;
+  readonly estimatedCost?: number | undefined;
   /** Serialized `agenthub.v1.JournalEntry`s. */
   readonly entries?: readonly Uint8Array[] | undefined;
 }
@@ -172,21 +173,24 @@ function writeIndexes(writer: ByteWriter, key: number, indexes: readonly number[
   writer.setLength(length);
 }
 
+/** The sum of a delivery's reports, and the part of that sum which is the estimates of steps. */
+export type DeliverySums = Pick<Write, 'cost' | 'estimatedCost'>;
+
 /**
- * Writes batches of settlements: `ClientFrame.settle`. The lease is copied from `bytes` at offset `lease`. `cost` is
- * the real cost of the delivery; without it, the estimate counts.
+ * Writes batches of settlements: `ClientFrame.settle`. The lease is copied from `bytes` at offset `lease`. `sums` has
+ * the real cost of the delivery; without that, the estimate counts.
  */
 export class SettleWriter extends BatchWriter {
   constructor() {
     super((5 << 3) | 2);
   }
 
-  completed(bytes: Uint8Array, lease: number, output: TaskOutput | undefined, cost?: number): void {
+  completed(bytes: Uint8Array, lease: number, output: TaskOutput | undefined, sums?: DeliverySums): void {
     const { writer } = this;
     if (output === undefined) {
       // A settlement without a verdict means completed, with an empty result.
-      this.lease(bytes, lease, cost === undefined ? 0 : 1 + varintSize(cost));
-      this.writeCost(cost);
+      this.lease(bytes, lease, optionalSize(sums?.cost) + optionalSize(sums?.estimatedCost));
+      this.writeCost(sums);
       return this.added();
     }
     const { payload, contentType, headers } = output;
@@ -202,7 +206,7 @@ export class SettleWriter extends BatchWriter {
     }
     if (headers !== undefined) writeHeaders(writer, 0x1a, headers);
     if (output.payloadRef !== undefined) writePayloadRef(writer, output.payloadRef, 7);
-    this.done(start, cost);
+    this.done(start, sums);
   }
 
   /** @param retryAfterMs overrides the back-off; 0 keeps the task's own. */
@@ -213,7 +217,7 @@ export class SettleWriter extends BatchWriter {
     retryable: boolean,
     retryAfterMs: number,
     stack = '',
-    cost?: number,
+    sums?: DeliverySums,
     isOutage = false,
     publicError = '',
   ): void {
@@ -240,7 +244,7 @@ export class SettleWriter extends BatchWriter {
       writer.u8(0x42);
       writer.string(publicError);
     }
-    this.done(start, cost);
+    this.done(start, sums);
   }
 
   /** @param afterMs the minimum time before the task is delivered again. */
@@ -249,7 +253,7 @@ export class SettleWriter extends BatchWriter {
     lease: number,
     afterMs: number,
     holdMailbox = false,
-    cost?: number,
+    sums?: DeliverySums,
     outage = '',
     held = '',
   ): void {
@@ -265,10 +269,10 @@ export class SettleWriter extends BatchWriter {
     }
     writeText(writer, 0x22, outage);
     writeText(writer, 0x2a, held);
-    this.done(start, cost);
+    this.done(start, sums);
   }
 
-  suspended(bytes: Uint8Array, lease: number, suspension: Suspension, cost?: number): void {
+  suspended(bytes: Uint8Array, lease: number, suspension: Suspension, sums?: DeliverySums): void {
     const { writer } = this;
     const { question, state, idle } = suspension;
     const start = this.item(bytes, lease, 0x22);
@@ -280,7 +284,7 @@ export class SettleWriter extends BatchWriter {
     for (const pattern of suspension.answerers ?? []) writeText(writer, 0x4a, pattern);
     writeOptional(writer, 0x50, suspension.admitsRequester ? 1 : undefined);
     writer.setLength(length);
-    this.done(start, cost);
+    this.done(start, sums);
   }
 
   /** Adds a settlement that is already serialized. */
@@ -308,16 +312,21 @@ export class SettleWriter extends BatchWriter {
     return { outer, inner: writer.reserveLength() };
   }
 
-  private done({ outer, inner }: { outer: number; inner: number }, cost: number | undefined): void {
+  private done({ outer, inner }: { outer: number; inner: number }, sums: DeliverySums | undefined): void {
     this.writer.setLength(inner);
-    this.writeCost(cost);
+    this.writeCost(sums);
     this.writer.setLength(outer);
     this.added();
   }
 
-  private writeCost(cost: number | undefined): void {
-    writeOptional(this.writer, 0x28, cost);
+  private writeCost(sums: DeliverySums | undefined): void {
+    writeOptional(this.writer, 0x28, sums?.cost);
+    writeOptional(this.writer, 0x30, sums?.estimatedCost);
   }
+}
+
+function optionalSize(value: number | undefined): number {
+  return value === undefined ? 0 : 1 + varintSize(value);
 }
 
 /** Writes batches of output, steps and saved states: `ClientFrame.write`. */
@@ -345,6 +354,7 @@ export class WriteBatchWriter extends BatchWriter {
     if (steps !== undefined) writeMessages(writer, 0x3a, steps);
     writeOptional(writer, 0x40, cost);
     if (entries !== undefined) writeMessages(writer, 0x4a, entries);
+    writeOptional(writer, 0x50, write.estimatedCost);
     writer.setLength(length);
     this.added();
   }

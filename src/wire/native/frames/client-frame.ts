@@ -296,6 +296,8 @@ export class SettlementScan {
   heldReason = '';
   /** The real cost of the delivery, if the worker has reported it. */
   cost: number | undefined;
+  /** The part of that cost which is the estimates of steps. */
+  estimatedCost: number | undefined;
   /** The positions of the result's headers, as serialized entries. */
   readonly headers = new Ranges();
   private readonly outer = new Scanner();
@@ -325,13 +327,16 @@ export class SettlementScan {
     this.holdsMailbox = false;
     this.isOutage = false;
     this.heldReason = '';
-    this.cost = undefined;
+    this.cost = this.estimatedCost = undefined;
     this.headers.clear();
     outer.open(bytes, start, end);
     while (outer.next()) {
       if (outer.field === 5) {
         outer.expectVarint('settlement.cost');
         this.cost = uint32(outer.value);
+      } else if (outer.field === 6) {
+        outer.expectVarint('settlement.estimated_cost');
+        this.estimatedCost = uint32(outer.value);
       }
       if (outer.field < 1 || outer.field > 4) continue;
       outer.expectBytes(`settlement field ${outer.field}`);

@@ -16,6 +16,7 @@ const WriteField = {
   steps: 7,
   cost: 8,
   entries: 9,
+  estimatedCost: 10,
 } as const;
 const ContentField = { text: 1, json: 2, data: 3, contentType: 4, step: 5, repeated: 6 } as const;
 const StepField = { id: 1 } as const;
@@ -44,6 +45,7 @@ export class WriteScan {
   readonly entries = new Ranges();
   /** What the delivery has reported so far, if the write says so. */
   cost: number | undefined;
+  estimatedCost: number | undefined;
   /** The serialized state, if the write has one. */
   state: Uint8Array | undefined;
   slot: SlotChange = SlotChange.UNSPECIFIED;
@@ -57,7 +59,7 @@ export class WriteScan {
     this.parts.clear();
     this.steps.clear();
     this.entries.clear();
-    this.state = this.cost = undefined;
+    this.state = this.cost = this.estimatedCost = undefined;
     this.slot = SlotChange.UNSPECIFIED;
     scanner.open(bytes, start, end);
     while (scanner.next()) {
@@ -86,6 +88,9 @@ export class WriteScan {
       } else if (field === WriteField.entries) {
         scanner.expectBytes('write.entries');
         this.entries.add(scanner.start, scanner.stop);
+      } else if (field === WriteField.estimatedCost) {
+        scanner.expectVarint('write.estimated_cost');
+        this.estimatedCost = scanner.value >>> 0;
       } else if (field === WriteField.cost) {
         scanner.expectVarint('write.cost');
         this.cost = scanner.value >>> 0;

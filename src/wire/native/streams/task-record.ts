@@ -6,6 +6,8 @@ import { ByteWriter, textOf } from '../../codec/bytes.ts';
 import { writeTextField } from '../../codec/fields.ts';
 import { withFailureTexts } from '../../records/failure-list.ts';
 import { Scanner } from '../../codec/scanner.ts';
+import type { CostEntrySource } from './cost-entry.ts';
+import { writeCostEntry } from './cost-entry.ts';
 import { writeField, writeNumber } from './stream-events.ts';
 import { TaskField } from '../tasks/task-scan.ts';
 import { decode } from '../../codec/decode.ts';
@@ -66,6 +68,8 @@ export interface RecordSource {
   readonly ledger?: Uint8Array | undefined;
   /** What the task's deliveries have reported, for a record that is written without its ledger. */
   readonly reportedCost?: number | undefined;
+  /** Only for the search index. */
+  readonly costEntry?: CostEntrySource | undefined;
   /** A list of failed attempts, see `failure-list.ts`. */
   readonly failures?: Uint8Array | undefined;
   readonly warnings?: readonly ReplayWarning[] | undefined;
@@ -107,6 +111,7 @@ export function writeTaskRecord(
       RecordField.warnings,
       toBinary(ReplayWarningSchema, create(ReplayWarningSchema, warning)),
     );
+  if (source.costEntry) writeCostEntry(writer, source.costEntry);
   if (source.reportedCost === undefined) return;
   // Unlike `writeNumber`, this also writes 0.
   writer.u8(RecordField.reportedCost << 3);

@@ -547,12 +547,12 @@ export class SimClient implements ClientEnd {
       const bytes = leaseBytes(lease);
       if (verdict === 'completed') {
         const answer = { payload: Buffer.from(text), contentType: '', headers: undefined };
-        writer.completed(bytes, 0, text === '' ? undefined : answer, cost);
+        writer.completed(bytes, 0, text === '' ? undefined : answer, { cost });
       } else if (suspension) {
         const settlement = settlementOf(bytes, suspension);
         writer.addSerialized(settlement, 0, settlement.length);
-      } else if (verdict === 'released') writer.released(bytes, 0, retryAfterMs, false, cost);
-      else writer.failed(bytes, 0, text, verdict === 'failed', retryAfterMs, '', cost);
+      } else if (verdict === 'released') writer.released(bytes, 0, retryAfterMs, false, { cost });
+      else writer.failed(bytes, 0, text, verdict === 'failed', retryAfterMs, '', { cost });
     }
     const part = writer.take();
     const op: ClientOp = { kind: 'settle', batch, items };

@@ -357,7 +357,7 @@ class Step:
         cost = 0 if error is not None and not scope.chunk_count and is_refusal(error) else self._estimate
         with self._run.lock:
             scope.count_cost(cost)
-            self._run.output.cost.add(cost)
+            self._run.output.cost.add(cost, is_estimate=True)
 
     async def _record_failure(self, runner: Runner, scope: Scope, started: float, error: stream_pb2.StepError) -> None:
         await runner.wait(self._record(scope, started, b"", error))

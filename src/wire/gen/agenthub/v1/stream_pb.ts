@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file agenthub/v1/stream.proto.
  */
 export const file_agenthub_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIuwFCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIABIqCgloYW5kX292ZXIYDCABKAsyFS5hZ2VudGh1Yi52MS5IYW5kT3ZlckgAEi4KC3dhaXRfb3BlbmVkGA0gASgLMhcuYWdlbnRodWIudjEuV2FpdE9wZW5lZEgAEiwKCndhaXRfZW5kZWQYDiABKAsyFi5hZ2VudGh1Yi52MS5XYWl0RW5kZWRIABIrCglzdXNwZW5kZWQYDyABKAsyFi5hZ2VudGh1Yi52MS5TdXNwZW5kZWRIABI0Cg5vbWl0dGVkX291dHB1dBgQIAEoCzIaLmFnZW50aHViLnYxLk9taXR0ZWRPdXRwdXRIAEIHCgVldmVudCJiCg1PbWl0dGVkT3V0cHV0EhQKDGZpcnN0X251bWJlchgBIAEoDRITCgtsYXN0X251bWJlchgCIAEoDRImCgVzdGVwcxgDIAMoCzIXLmFnZW50aHViLnYxLkNodW5rQ291bnQiKQoKQ2h1bmtDb3VudBIMCgRzdGVwGAEgASgJEg0KBWNvdW50GAIgASgNIkIKDkF0dGVtcHRTdGFydGVkEg8KB2F0dGVtcHQYASABKA0SEAoIZXhlY3V0b3IYAiABKAkSDQoFYXRfbXMYAyABKAMixQEKCFF1ZXN0aW9uEiUKB2NvbnRlbnQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50Eg0KBWF0X21zGAIgASgDEgwKBHN0ZXAYAyABKAkSDgoGc2NoZW1hGAQgASgJEhIKCmlucHV0X25hbWUYBSABKAkSFQoNdGltZW91dF9hdF9tcxgGIAEoAxIVCg1vcGVuZWRfbnVtYmVyGAcgASgNEhAKCHJlcGVhdGVkGAggASgIEhEKCWFuc3dlcmVycxgJIAMoCSKsAwoEU3RlcBIKCgJpZBgBIAEoCRIMCgRuYW1lGAIgASgJEgsKA2tleRgDIAEoCRIlCgVzdGF0ZRgEIAEoDjIWLmFnZW50aHViLnYxLlN0ZXBTdGF0ZRIlCgVlcnJvchgFIAEoCzIWLmFnZW50aHViLnYxLlN0ZXBFcnJvchITCgtjaHVua19jb3VudBgGIAEoDRIRCgRjb3N0GAcgASgNSACIAQESEwoLZHVyYXRpb25fbXMYCCABKA0SDQoFYXRfbXMYCSABKAMSFAoMcmVzdWx0X2J5dGVzGAogASgNEhIKCmNvbmN1cnJlbnQYCyABKAgSGwoOcmV0cnlfYWZ0ZXJfbXMYDCABKA1IAYgBARIVCg1zbGVlcHNfYmVmb3JlGA0gASgNEg8KB3N1YnRhc2sYDiABKAgSDgoGcmVzdWx0GA8gASgMEhcKD3Jlc3RhcnRzX291dHB1dBgQIAEoCBITCgtzYXZlc19zdGF0ZRgRIAEoCBIaChJlYXJsaWVyX3JlamVjdGlvbnMYEiABKA1CBwoFX2Nvc3RCEQoPX3JldHJ5X2FmdGVyX21zIrQBCglTdGVwRXJyb3ISDAoEdHlwZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEhEKCXBlcm1hbmVudBgDIAEoCBIOCgZmaWVsZHMYBCABKAkSDQoFZmluYWwYBSABKAgSFgoJb3V0YWdlX21zGAYgASgNSACIAQESGgoSbmVlZHNfY29uZmlybWF0aW9uGAcgASgIEhQKDHB1YmxpY19lcnJvchgIIAEoCUIMCgpfb3V0YWdlX21zIoIBCghIYW5kT3ZlchIKCgJpZBgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDRINCgVjYWxscxgDIAEoDRIfChJjYW5jZWxsZWRfYWZ0ZXJfbXMYBCABKA1IAIgBARIRCgl0aW1lZF9vdXQYBSABKAhCFQoTX2NhbmNlbGxlZF9hZnRlcl9tcyKfAgoKV2FpdE9wZW5lZBIKCgJpZBgBIAEoCRIjCgRraW5kGAIgASgOMhUuYWdlbnRodWIudjEuV2FpdEtpbmQSJgoIcXVlc3Rpb24YAyABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50Eg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhgKC2R1cmF0aW9uX21zGAYgASgESACIAQESDQoFYXRfbXMYByABKAMSEgoKY29uY3VycmVudBgIIAEoCBIVCg1zbGVlcHNfYmVmb3JlGAkgASgNEhEKCWFuc3dlcmVycxgKIAMoCRIdChVkcm9wcGVkX2lucHV0X251bWJlcnMYCyADKA1CDgoMX2R1cmF0aW9uX21zInwKCVdhaXRFbmRlZBIKCgJpZBgBIAEoCRIhCgNlbmQYAiABKA4yFC5hZ2VudGh1Yi52MS5XYWl0RW5kEhUKDWlucHV0X251bWJlcnMYAyADKA0SDQoFYXRfbXMYBCABKAMSGgoSanNvbl9pbnB1dF9udW1iZXJzGAUgAygNIl4KCVN1c3BlbmRlZBIqCgZzY29wZXMYASADKAsyGi5hZ2VudGh1Yi52MS5TY29wZVBvc2l0aW9uEhAKCHF1aWV0X21zGAIgASgNEhMKC2VuZGVkX3dhaXRzGAMgAygJIjAKDVNjb3BlUG9zaXRpb24SDQoFc2NvcGUYASABKAkSEAoIcG9zaXRpb24YAiABKA0iLgoNUmVwbGF5V2FybmluZxIMCgRraW5kGAEgASgJEg8KB21lc3NhZ2UYAiABKAkiYAoKUmVwbGF5UGxhbhIPCgdkaXNjYXJkGAEgAygJEhQKDGNvbmZpcm1hdGlvbhgCIAEoCRIrCgd3YXJuaW5nGAMgASgLMhouYWdlbnRodWIudjEuUmVwbGF5V2FybmluZyI4CghTdGVwUGFydBIMCgRzdGVwGAEgASgJEg4KBm9mZnNldBgCIAEoDRIOCgZyZXN1bHQYDyABKAwibgoEV2FpdBIMCgRzdGVwGAEgASgJEg0KBWF0X21zGAIgASgDEhAKCHVudGlsX21zGAMgASgDEhQKDGlucHV0X251bWJlchgEIAEoDRISCgppbnB1dF9uYW1lGAUgASgJEg0KBXdva2VuGAYgASgIInUKD1N1YnRhc2tRdWVzdGlvbhIPCgdtYWlsYm94GAEgASgJEg8KB3Rhc2tfaWQYAiABKAkSJwoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbhIXCg9xdWVzdGlvbl9udW1iZXIYBCABKA0iNgoVU3VidGFza1F1ZXN0aW9uQ2xvc2VkEg4KBm51bWJlchgBIAEoDRINCgVhdF9tcxgCIAEoAyJACgVFbmRlZBIjCgZyZXN1bHQYASABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQSEgoKaW5jb21wbGV0ZRgCIAEoCCLzAwoKVGFza1JlY29yZBIoCgZldmVudHMYASADKAsyGC5hZ2VudGh1Yi52MS5TdHJlYW1FdmVudBIfCgR0YXNrGAIgASgLMhEuYWdlbnRodWIudjEuVGFzaxIjCgZyZXN1bHQYAyABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQSFgoOYWNjZXB0ZWRfYXRfbXMYBCABKAMSFQoNc3RhcnRlZF9hdF9tcxgFIAEoAxIVCg1wYXlsb2FkX2J5dGVzGAYgASgNEhQKDHJlc3VsdF9ieXRlcxgHIAEoDRITCgtldmVudF9jb3VudBgIIAEoDRInCgZsZWRnZXIYCSABKAsyFy5hZ2VudGh1Yi52MS5UcmVlTGVkZ2VyEi0KCGZhaWx1cmVzGAogAygLMhsuYWdlbnRodWIudjEuQXR0ZW1wdEZhaWx1cmUSGAoQbWV0YWRhdGFfb21pdHRlZBgLIAEoCBIpCgZzZWFsZWQYDCABKAsyGS5hZ2VudGh1Yi52MS5TZWFsZWRFdmVudHMSMwoPcmVwbGF5X3dhcm5pbmdzGA0gAygLMhouYWdlbnRodWIudjEuUmVwbGF5V2FybmluZxIaCg1yZXBvcnRlZF9jb3N0GA4gASgESACIAQFCEAoOX3JlcG9ydGVkX2Nvc3RKBAgPEBAiYAoOQXR0ZW1wdEZhaWx1cmUSDwoHYXR0ZW1wdBgBIAEoDRIQCghleGVjdXRvchgCIAEoCRINCgVhdF9tcxgDIAEoAxINCgVlcnJvchgEIAEoCRINCgVzdGFjaxgFIAEoCSKaAwoKVHJlZUxlZGdlchIaCg1yZXBvcnRlZF9jb3N0GAEgASgESACIAQESJAoFbm9kZXMYAiADKAsyFS5hZ2VudGh1Yi52MS5UcmVlTm9kZRIpCgdlYXJsaWVyGAMgAygLMhguYWdlbnRodWIudjEuRWFybGllck5vZGUSHAoUZmlyc3RfYWNjZXB0ZWRfYXRfbXMYBCABKAMSDwoHcmVwbGF5cxgFIAEoDRIvCg1yb3V0ZWRfaW5wdXRzGAYgAygLMhguYWdlbnRodWIudjEuUm91dGVkSW5wdXQSKQoHYWNjb3VudBgHIAEoCzIYLmFnZW50aHViLnYxLkNvc3RBY2NvdW50EhwKD2F3YWl0c19zdWJ0YXNrcxgIIAEoCEgBiAEBEhQKDGVhcmxpZXJfY29zdBgJIAEoBBIOCgZidWRnZXQYCiABKAQSKgoKZW5kZWRfcm9vdBgLIAEoCzIWLmFnZW50aHViLnYxLkVuZGVkUm9vdEIQCg5fcmVwb3J0ZWRfY29zdEISChBfYXdhaXRzX3N1YnRhc2tzIj8KCUVuZGVkUm9vdBIMCgRjb3N0GAEgASgEEg4KBmJ1ZGdldBgCIAEoBBIUCgxrZWVwc19yZXN1bHQYAyABKAgiTQoLQ29zdEFjY291bnQSDwoHdmVyc2lvbhgBIAEoDRItCgpkZWxpdmVyaWVzGAIgAygLMhkuYWdlbnRodWIudjEuRGVsaXZlcnlDb3N0IpsBCgxEZWxpdmVyeUNvc3QSCwoDdGFnGAEgASgNEhAKCGRlbGl2ZXJ5GAIgASgNEg0KBWVwb2NoGAMgASgNEhUKCHJlcG9ydGVkGAQgASgNSACIAQESKAoFc3RlcHMYBSADKAsyGS5hZ2VudGh1Yi52MS5TdGVwRXN0aW1hdGUSDwoHc2V0dGxlZBgGIAEoCEILCglfcmVwb3J0ZWQiKAoMU3RlcEVzdGltYXRlEgoKAmlkGAEgASgJEgwKBGNvc3QYAiABKA0iQgoLUnVubmluZ0Nvc3QSEAoIcmVwb3J0ZWQYASABKAQSEAoIcmVzZXJ2ZWQYAiABKAQSDwoHdmVyc2lvbhgDIAEoDSI7CgtSb3V0ZWRJbnB1dBIPCgdpZF9oYXNoGAEgASgGEgwKBG5vZGUYAiABKA0SDQoFZXZlbnQYAyABKA0inwQKDkpvdXJuYWxTdW1tYXJ5EhEKCWhhc19zdGVwcxgBIAEoCBIcChRhdHRlbXB0c19hdF9wcm9ncmVzcxgCIAEoDRISCgpzdGVwX2J5dGVzGAMgASgEEhYKDnJlcGVhdGVkX2J5dGVzGAQgASgEEi0KDGVhcmx5X2lucHV0cxgFIAMoCzIXLmFnZW50aHViLnYxLkVhcmx5SW5wdXQSKgoGaGVhZGVyGAYgASgLMhouYWdlbnRodWIudjEuSm91cm5hbEhlYWRlchInCgV3YWl0cxgHIAMoCzIYLmFnZW50aHViLnYxLldhaXRTdW1tYXJ5EhQKDGtlZXBzX291dHB1dBgIIAEoCBIsCgh3YXJuaW5ncxgJIAMoCzIaLmFnZW50aHViLnYxLlJlcGxheVdhcm5pbmcSLAoLcmVwbGF5X3BsYW4YCiABKAsyFy5hZ2VudGh1Yi52MS5SZXBsYXlQbGFuEikKB3NlbmRlcnMYCyADKAsyGC5hZ2VudGh1Yi52MS5JbnB1dFNlbmRlchITCgtlYXJseV9jb3VudBgMIAEoDRITCgtlYXJseV9ieXRlcxgNIAEoBBIVCg1oYXNfYW5zd2VyZXJzGA4gASgIEiMKBGhvbGQYDyABKAsyFS5hZ2VudGh1Yi52MS5UYXNrSG9sZBIQCghyZXJ1bl9pZBgQIAEoCRIXCg93YXNfaW50ZXJydXB0ZWQYESABKAgiLAoIVGFza0hvbGQSDgoGcmVhc29uGAEgASgJEhAKCHNpbmNlX21zGAIgASgDIqkCCgtXYWl0U3VtbWFyeRIKCgJpZBgBIAEoCRIjCgRraW5kGAIgASgOMhUuYWdlbnRodWIudjEuV2FpdEtpbmQSEgoKaW5wdXRfbmFtZRgDIAEoCRIOCgZudW1iZXIYBCABKA0SEAoIdW50aWxfbXMYBSABKAMSGAoQcXVlc3Rpb25fbnVtYmVycxgGIAMoDRIQCghpc19zaG93bhgHIAEoCBISCgplbmRfbnVtYmVyGAggASgNEiEKA2VuZBgJIAEoDjIULmFnZW50aHViLnYxLldhaXRFbmQSJwoGaW5wdXRzGAogAygLMhcuYWdlbnRodWIudjEuRWFybHlJbnB1dBIUCgx0aW1lcnNfc2luY2UYCyABKA0SEQoJYW5zd2VyZXJzGAwgAygJIlcKCkVhcmx5SW5wdXQSDAoEbmFtZRgBIAEoCRIOCgZudW1iZXIYAiABKA0SCgoCaWQYAyABKAkSDgoGc2VuZGVyGAQgASgNEg8KB2lzX2pzb24YBSABKAgiNgoMU2VhbGVkRXZlbnRzEiYKBXBhcnRzGAEgAygLMhcuYWdlbnRodWIudjEuU2VhbGVkUGFydCKEAgoKU2VhbGVkUGFydBIUCgxmaXJzdF9udW1iZXIYASABKA0SEwoLbGFzdF9udW1iZXIYAiABKA0SDQoFYnl0ZXMYAyABKA0SEQoJbGFzdF9raW5kGAQgASgNEicKBmV2ZW50cxgFIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSKAoHcmVzdWx0cxgGIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSJwoGaW5wdXRzGAcgASgLMhcuYWdlbnRodWIudjEuUGF5bG9hZFJlZhItCglpbnB1dF9pZHMYCCADKAsyGi5hZ2VudGh1Yi52MS5TZWFsZWRJbnB1dElkIi0KDVNlYWxlZElucHV0SWQSDgoGbnVtYmVyGAEgASgNEgwKBGhhc2gYAiABKAYiRwoLRWFybGllck5vZGUSEQoJbmFtZV9oYXNoGAEgASgGEiUKB291dGNvbWUYAiABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lIqIECghUcmVlTm9kZRIOCgZudW1iZXIYASABKA0SDgoGcGFyZW50GAIgASgNEg8KB21haWxib3gYAyABKAkSCgoCaWQYBCABKAkSDAoEdHlwZRgFIAEoCRIQCghkZXRhY2hlZBgGIAEoCBINCgVzaGFyZBgHIAEoDRIMCgRjb3N0GAggASgEEhUKDWNvc3RfcmVwb3J0ZWQYCSABKAgSJQoHb3V0Y29tZRgKIAEoDjIULmFnZW50aHViLnYxLk91dGNvbWUSFgoOYWNjZXB0ZWRfYXRfbXMYCyABKAMSFQoNc3RhcnRlZF9hdF9tcxgMIAEoAxIWCg5maW5pc2hlZF9hdF9tcxgNIAEoAxIPCgdyZXBsYXlzGA4gASgNEhcKD3F1ZXN0aW9uX251bWJlchgPIAEoDRIWCg5xdWVzdGlvbl9ldmVudBgQIAEoDRIUCgxrZWVwc19yZXN1bHQYESABKAgSKQoHcnVubmluZxgSIAEoCzIYLmFnZW50aHViLnYxLlJ1bm5pbmdDb3N0EhIKCmlzX2F3YWl0ZWQYEyABKAgSEQoJaGFzX3N0ZXBzGBQgASgIEhwKFGZpcnN0X2FjY2VwdGVkX2F0X21zGBUgASgDEhMKC21heV9yZXN0YXJ0GBYgASgIEhQKDGlzX3B1Ymxpc2hlZBgXIAEoCBITCgtpc19zdXJ2aXZvchgYIAEoCBIPCgdoYXNfa2V5GBkgASgIIjcKC1Rhc2tSZWNvcmRzEigKB3JlY29yZHMYASADKAsyFy5hZ2VudGh1Yi52MS5UYXNrUmVjb3JkKnIKCVN0ZXBTdGF0ZRIaChZTVEVQX1NUQVRFX1VOU1BFQ0lGSUVEEAASGAoUU1RFUF9TVEFURV9TVUNDRUVERUQQARIVChFTVEVQX1NUQVRFX0ZBSUxFRBACEhgKFFNURVBfU1RBVEVfRElTQ0FSREVEEAMqjQEKCFdhaXRLaW5kEhkKFVdBSVRfS0lORF9VTlNQRUNJRklFRBAAEhEKDVdBSVRfS0lORF9BU0sQARIVChFXQUlUX0tJTkRfUkVDRUlWRRACEhMKD1dBSVRfS0lORF9TTEVFUBADEhIKDldBSVRfS0lORF9UQUtFEAQSEwoPV0FJVF9LSU5EX1JFVFJZEAUqeQoHV2FpdEVuZBIYChRXQUlUX0VORF9VTlNQRUNJRklFRBAAEhIKDldBSVRfRU5EX0lOUFVUEAESFAoQV0FJVF9FTkRfRUxBUFNFRBACEhIKDldBSVRfRU5EX1dPS0VOEAMSFgoSV0FJVF9FTkRfV0lUSERSQVdOEARiBnByb3RvMw", [file_agenthub_v1_task]);
+  fileDesc("ChhhZ2VudGh1Yi92MS9zdHJlYW0ucHJvdG8SC2FnZW50aHViLnYxIuwFCgtTdHJlYW1FdmVudBImCgZvdXRwdXQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50SAASLgoHYXR0ZW1wdBgCIAEoCzIbLmFnZW50aHViLnYxLkF0dGVtcHRTdGFydGVkSAASKQoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbkgAEiMKBWlucHV0GAQgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABIhCgNlbmQYBSABKAsyEi5hZ2VudGh1Yi52MS5FbmRlZEgAEiEKBHN0ZXAYBiABKAsyES5hZ2VudGh1Yi52MS5TdGVwSAASKgoJc3RlcF9wYXJ0GAcgASgLMhUuYWdlbnRodWIudjEuU3RlcFBhcnRIABIhCgR3YWl0GAggASgLMhEuYWdlbnRodWIudjEuV2FpdEgAEikKC2Vhcmx5X2lucHV0GAkgASgLMhIuYWdlbnRodWIudjEuSW5wdXRIABI4ChBzdWJ0YXNrX3F1ZXN0aW9uGAogASgLMhwuYWdlbnRodWIudjEuU3VidGFza1F1ZXN0aW9uSAASRQoXc3VidGFza19xdWVzdGlvbl9jbG9zZWQYCyABKAsyIi5hZ2VudGh1Yi52MS5TdWJ0YXNrUXVlc3Rpb25DbG9zZWRIABIqCgloYW5kX292ZXIYDCABKAsyFS5hZ2VudGh1Yi52MS5IYW5kT3ZlckgAEi4KC3dhaXRfb3BlbmVkGA0gASgLMhcuYWdlbnRodWIudjEuV2FpdE9wZW5lZEgAEiwKCndhaXRfZW5kZWQYDiABKAsyFi5hZ2VudGh1Yi52MS5XYWl0RW5kZWRIABIrCglzdXNwZW5kZWQYDyABKAsyFi5hZ2VudGh1Yi52MS5TdXNwZW5kZWRIABI0Cg5vbWl0dGVkX291dHB1dBgQIAEoCzIaLmFnZW50aHViLnYxLk9taXR0ZWRPdXRwdXRIAEIHCgVldmVudCJiCg1PbWl0dGVkT3V0cHV0EhQKDGZpcnN0X251bWJlchgBIAEoDRITCgtsYXN0X251bWJlchgCIAEoDRImCgVzdGVwcxgDIAMoCzIXLmFnZW50aHViLnYxLkNodW5rQ291bnQiKQoKQ2h1bmtDb3VudBIMCgRzdGVwGAEgASgJEg0KBWNvdW50GAIgASgNIkIKDkF0dGVtcHRTdGFydGVkEg8KB2F0dGVtcHQYASABKA0SEAoIZXhlY3V0b3IYAiABKAkSDQoFYXRfbXMYAyABKAMixQEKCFF1ZXN0aW9uEiUKB2NvbnRlbnQYASABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50Eg0KBWF0X21zGAIgASgDEgwKBHN0ZXAYAyABKAkSDgoGc2NoZW1hGAQgASgJEhIKCmlucHV0X25hbWUYBSABKAkSFQoNdGltZW91dF9hdF9tcxgGIAEoAxIVCg1vcGVuZWRfbnVtYmVyGAcgASgNEhAKCHJlcGVhdGVkGAggASgIEhEKCWFuc3dlcmVycxgJIAMoCSKsAwoEU3RlcBIKCgJpZBgBIAEoCRIMCgRuYW1lGAIgASgJEgsKA2tleRgDIAEoCRIlCgVzdGF0ZRgEIAEoDjIWLmFnZW50aHViLnYxLlN0ZXBTdGF0ZRIlCgVlcnJvchgFIAEoCzIWLmFnZW50aHViLnYxLlN0ZXBFcnJvchITCgtjaHVua19jb3VudBgGIAEoDRIRCgRjb3N0GAcgASgNSACIAQESEwoLZHVyYXRpb25fbXMYCCABKA0SDQoFYXRfbXMYCSABKAMSFAoMcmVzdWx0X2J5dGVzGAogASgNEhIKCmNvbmN1cnJlbnQYCyABKAgSGwoOcmV0cnlfYWZ0ZXJfbXMYDCABKA1IAYgBARIVCg1zbGVlcHNfYmVmb3JlGA0gASgNEg8KB3N1YnRhc2sYDiABKAgSDgoGcmVzdWx0GA8gASgMEhcKD3Jlc3RhcnRzX291dHB1dBgQIAEoCBITCgtzYXZlc19zdGF0ZRgRIAEoCBIaChJlYXJsaWVyX3JlamVjdGlvbnMYEiABKA1CBwoFX2Nvc3RCEQoPX3JldHJ5X2FmdGVyX21zIrQBCglTdGVwRXJyb3ISDAoEdHlwZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEhEKCXBlcm1hbmVudBgDIAEoCBIOCgZmaWVsZHMYBCABKAkSDQoFZmluYWwYBSABKAgSFgoJb3V0YWdlX21zGAYgASgNSACIAQESGgoSbmVlZHNfY29uZmlybWF0aW9uGAcgASgIEhQKDHB1YmxpY19lcnJvchgIIAEoCUIMCgpfb3V0YWdlX21zIoIBCghIYW5kT3ZlchIKCgJpZBgBIAEoCRIQCghwb3NpdGlvbhgCIAEoDRINCgVjYWxscxgDIAEoDRIfChJjYW5jZWxsZWRfYWZ0ZXJfbXMYBCABKA1IAIgBARIRCgl0aW1lZF9vdXQYBSABKAhCFQoTX2NhbmNlbGxlZF9hZnRlcl9tcyKfAgoKV2FpdE9wZW5lZBIKCgJpZBgBIAEoCRIjCgRraW5kGAIgASgOMhUuYWdlbnRodWIudjEuV2FpdEtpbmQSJgoIcXVlc3Rpb24YAyABKAsyFC5hZ2VudGh1Yi52MS5Db250ZW50Eg4KBnNjaGVtYRgEIAEoCRISCgppbnB1dF9uYW1lGAUgASgJEhgKC2R1cmF0aW9uX21zGAYgASgESACIAQESDQoFYXRfbXMYByABKAMSEgoKY29uY3VycmVudBgIIAEoCBIVCg1zbGVlcHNfYmVmb3JlGAkgASgNEhEKCWFuc3dlcmVycxgKIAMoCRIdChVkcm9wcGVkX2lucHV0X251bWJlcnMYCyADKA1CDgoMX2R1cmF0aW9uX21zInwKCVdhaXRFbmRlZBIKCgJpZBgBIAEoCRIhCgNlbmQYAiABKA4yFC5hZ2VudGh1Yi52MS5XYWl0RW5kEhUKDWlucHV0X251bWJlcnMYAyADKA0SDQoFYXRfbXMYBCABKAMSGgoSanNvbl9pbnB1dF9udW1iZXJzGAUgAygNIl4KCVN1c3BlbmRlZBIqCgZzY29wZXMYASADKAsyGi5hZ2VudGh1Yi52MS5TY29wZVBvc2l0aW9uEhAKCHF1aWV0X21zGAIgASgNEhMKC2VuZGVkX3dhaXRzGAMgAygJIjAKDVNjb3BlUG9zaXRpb24SDQoFc2NvcGUYASABKAkSEAoIcG9zaXRpb24YAiABKA0iLgoNUmVwbGF5V2FybmluZxIMCgRraW5kGAEgASgJEg8KB21lc3NhZ2UYAiABKAkiYAoKUmVwbGF5UGxhbhIPCgdkaXNjYXJkGAEgAygJEhQKDGNvbmZpcm1hdGlvbhgCIAEoCRIrCgd3YXJuaW5nGAMgASgLMhouYWdlbnRodWIudjEuUmVwbGF5V2FybmluZyI4CghTdGVwUGFydBIMCgRzdGVwGAEgASgJEg4KBm9mZnNldBgCIAEoDRIOCgZyZXN1bHQYDyABKAwibgoEV2FpdBIMCgRzdGVwGAEgASgJEg0KBWF0X21zGAIgASgDEhAKCHVudGlsX21zGAMgASgDEhQKDGlucHV0X251bWJlchgEIAEoDRISCgppbnB1dF9uYW1lGAUgASgJEg0KBXdva2VuGAYgASgIInUKD1N1YnRhc2tRdWVzdGlvbhIPCgdtYWlsYm94GAEgASgJEg8KB3Rhc2tfaWQYAiABKAkSJwoIcXVlc3Rpb24YAyABKAsyFS5hZ2VudGh1Yi52MS5RdWVzdGlvbhIXCg9xdWVzdGlvbl9udW1iZXIYBCABKA0iNgoVU3VidGFza1F1ZXN0aW9uQ2xvc2VkEg4KBm51bWJlchgBIAEoDRINCgVhdF9tcxgCIAEoAyJACgVFbmRlZBIjCgZyZXN1bHQYASABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQSEgoKaW5jb21wbGV0ZRgCIAEoCCL5AwoKVGFza1JlY29yZBIoCgZldmVudHMYASADKAsyGC5hZ2VudGh1Yi52MS5TdHJlYW1FdmVudBIfCgR0YXNrGAIgASgLMhEuYWdlbnRodWIudjEuVGFzaxIjCgZyZXN1bHQYAyABKAsyEy5hZ2VudGh1Yi52MS5SZXN1bHQSFgoOYWNjZXB0ZWRfYXRfbXMYBCABKAMSFQoNc3RhcnRlZF9hdF9tcxgFIAEoAxIVCg1wYXlsb2FkX2J5dGVzGAYgASgNEhQKDHJlc3VsdF9ieXRlcxgHIAEoDRITCgtldmVudF9jb3VudBgIIAEoDRInCgZsZWRnZXIYCSABKAsyFy5hZ2VudGh1Yi52MS5UcmVlTGVkZ2VyEi0KCGZhaWx1cmVzGAogAygLMhsuYWdlbnRodWIudjEuQXR0ZW1wdEZhaWx1cmUSGAoQbWV0YWRhdGFfb21pdHRlZBgLIAEoCBIpCgZzZWFsZWQYDCABKAsyGS5hZ2VudGh1Yi52MS5TZWFsZWRFdmVudHMSMwoPcmVwbGF5X3dhcm5pbmdzGA0gAygLMhouYWdlbnRodWIudjEuUmVwbGF5V2FybmluZxIaCg1yZXBvcnRlZF9jb3N0GA4gASgESACIAQFCEAoOX3JlcG9ydGVkX2Nvc3RKBAgPEBBKBAgQEBEiYAoOQXR0ZW1wdEZhaWx1cmUSDwoHYXR0ZW1wdBgBIAEoDRIQCghleGVjdXRvchgCIAEoCRINCgVhdF9tcxgDIAEoAxINCgVlcnJvchgEIAEoCRINCgVzdGFjaxgFIAEoCSLoAwoKVHJlZUxlZGdlchIaCg1yZXBvcnRlZF9jb3N0GAEgASgESACIAQESJAoFbm9kZXMYAiADKAsyFS5hZ2VudGh1Yi52MS5UcmVlTm9kZRIpCgdlYXJsaWVyGAMgAygLMhguYWdlbnRodWIudjEuRWFybGllck5vZGUSHAoUZmlyc3RfYWNjZXB0ZWRfYXRfbXMYBCABKAMSDwoHcmVwbGF5cxgFIAEoDRIvCg1yb3V0ZWRfaW5wdXRzGAYgAygLMhguYWdlbnRodWIudjEuUm91dGVkSW5wdXQSKQoHYWNjb3VudBgHIAEoCzIYLmFnZW50aHViLnYxLkNvc3RBY2NvdW50EhwKD2F3YWl0c19zdWJ0YXNrcxgIIAEoCEgBiAEBEhQKDGVhcmxpZXJfY29zdBgJIAEoBBIOCgZidWRnZXQYCiABKAQSKgoKZW5kZWRfcm9vdBgLIAEoCzIWLmFnZW50aHViLnYxLkVuZGVkUm9vdBItCgxmb3JtZXJfcm9vdHMYDCADKAsyFy5hZ2VudGh1Yi52MS5Gb3JtZXJSb290Eh0KFWhhc191bmxpc3RlZF9jaGlsZHJlbhgNIAEoCEIQCg5fcmVwb3J0ZWRfY29zdEISChBfYXdhaXRzX3N1YnRhc2tzIjoKCkZvcm1lclJvb3QSDwoHbWFpbGJveBgBIAEoCRIKCgJpZBgCIAEoCRIPCgdyZXBsYXlzGAMgASgNIj8KCUVuZGVkUm9vdBIMCgRjb3N0GAEgASgEEg4KBmJ1ZGdldBgCIAEoBBIUCgxrZWVwc19yZXN1bHQYAyABKAgiTQoLQ29zdEFjY291bnQSDwoHdmVyc2lvbhgBIAEoDRItCgpkZWxpdmVyaWVzGAIgAygLMhkuYWdlbnRodWIudjEuRGVsaXZlcnlDb3N0Iq4BCgxEZWxpdmVyeUNvc3QSCwoDdGFnGAEgASgNEhAKCGRlbGl2ZXJ5GAIgASgNEg0KBWVwb2NoGAMgASgNEhUKCHJlcG9ydGVkGAQgASgNSACIAQESKAoFc3RlcHMYBSADKAsyGS5hZ2VudGh1Yi52MS5TdGVwRXN0aW1hdGUSDwoHc2V0dGxlZBgGIAEoCBIRCgllc3RpbWF0ZWQYByABKA1CCwoJX3JlcG9ydGVkIigKDFN0ZXBFc3RpbWF0ZRIKCgJpZBgBIAEoCRIMCgRjb3N0GAIgASgNIkIKC1J1bm5pbmdDb3N0EhAKCHJlcG9ydGVkGAEgASgEEhAKCHJlc2VydmVkGAIgASgEEg8KB3ZlcnNpb24YAyABKA0iOwoLUm91dGVkSW5wdXQSDwoHaWRfaGFzaBgBIAEoBhIMCgRub2RlGAIgASgNEg0KBWV2ZW50GAMgASgNIp8ECg5Kb3VybmFsU3VtbWFyeRIRCgloYXNfc3RlcHMYASABKAgSHAoUYXR0ZW1wdHNfYXRfcHJvZ3Jlc3MYAiABKA0SEgoKc3RlcF9ieXRlcxgDIAEoBBIWCg5yZXBlYXRlZF9ieXRlcxgEIAEoBBItCgxlYXJseV9pbnB1dHMYBSADKAsyFy5hZ2VudGh1Yi52MS5FYXJseUlucHV0EioKBmhlYWRlchgGIAEoCzIaLmFnZW50aHViLnYxLkpvdXJuYWxIZWFkZXISJwoFd2FpdHMYByADKAsyGC5hZ2VudGh1Yi52MS5XYWl0U3VtbWFyeRIUCgxrZWVwc19vdXRwdXQYCCABKAgSLAoId2FybmluZ3MYCSADKAsyGi5hZ2VudGh1Yi52MS5SZXBsYXlXYXJuaW5nEiwKC3JlcGxheV9wbGFuGAogASgLMhcuYWdlbnRodWIudjEuUmVwbGF5UGxhbhIpCgdzZW5kZXJzGAsgAygLMhguYWdlbnRodWIudjEuSW5wdXRTZW5kZXISEwoLZWFybHlfY291bnQYDCABKA0SEwoLZWFybHlfYnl0ZXMYDSABKAQSFQoNaGFzX2Fuc3dlcmVycxgOIAEoCBIjCgRob2xkGA8gASgLMhUuYWdlbnRodWIudjEuVGFza0hvbGQSEAoIcmVydW5faWQYECABKAkSFwoPd2FzX2ludGVycnVwdGVkGBEgASgIIiwKCFRhc2tIb2xkEg4KBnJlYXNvbhgBIAEoCRIQCghzaW5jZV9tcxgCIAEoAyKpAgoLV2FpdFN1bW1hcnkSCgoCaWQYASABKAkSIwoEa2luZBgCIAEoDjIVLmFnZW50aHViLnYxLldhaXRLaW5kEhIKCmlucHV0X25hbWUYAyABKAkSDgoGbnVtYmVyGAQgASgNEhAKCHVudGlsX21zGAUgASgDEhgKEHF1ZXN0aW9uX251bWJlcnMYBiADKA0SEAoIaXNfc2hvd24YByABKAgSEgoKZW5kX251bWJlchgIIAEoDRIhCgNlbmQYCSABKA4yFC5hZ2VudGh1Yi52MS5XYWl0RW5kEicKBmlucHV0cxgKIAMoCzIXLmFnZW50aHViLnYxLkVhcmx5SW5wdXQSFAoMdGltZXJzX3NpbmNlGAsgASgNEhEKCWFuc3dlcmVycxgMIAMoCSJXCgpFYXJseUlucHV0EgwKBG5hbWUYASABKAkSDgoGbnVtYmVyGAIgASgNEgoKAmlkGAMgASgJEg4KBnNlbmRlchgEIAEoDRIPCgdpc19qc29uGAUgASgIIjYKDFNlYWxlZEV2ZW50cxImCgVwYXJ0cxgBIAMoCzIXLmFnZW50aHViLnYxLlNlYWxlZFBhcnQihAIKClNlYWxlZFBhcnQSFAoMZmlyc3RfbnVtYmVyGAEgASgNEhMKC2xhc3RfbnVtYmVyGAIgASgNEg0KBWJ5dGVzGAMgASgNEhEKCWxhc3Rfa2luZBgEIAEoDRInCgZldmVudHMYBSABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEigKB3Jlc3VsdHMYBiABKAsyFy5hZ2VudGh1Yi52MS5QYXlsb2FkUmVmEicKBmlucHV0cxgHIAEoCzIXLmFnZW50aHViLnYxLlBheWxvYWRSZWYSLQoJaW5wdXRfaWRzGAggAygLMhouYWdlbnRodWIudjEuU2VhbGVkSW5wdXRJZCItCg1TZWFsZWRJbnB1dElkEg4KBm51bWJlchgBIAEoDRIMCgRoYXNoGAIgASgGIkcKC0VhcmxpZXJOb2RlEhEKCW5hbWVfaGFzaBgBIAEoBhIlCgdvdXRjb21lGAIgASgOMhQuYWdlbnRodWIudjEuT3V0Y29tZSKvBAoIVHJlZU5vZGUSDgoGbnVtYmVyGAEgASgNEg4KBnBhcmVudBgCIAEoDRIPCgdtYWlsYm94GAMgASgJEgoKAmlkGAQgASgJEgwKBHR5cGUYBSABKAkSEAoIZGV0YWNoZWQYBiABKAgSDQoFc2hhcmQYByABKA0SDAoEY29zdBgIIAEoBBIVCg1jb3N0X3JlcG9ydGVkGAkgASgIEiUKB291dGNvbWUYCiABKA4yFC5hZ2VudGh1Yi52MS5PdXRjb21lEhYKDmFjY2VwdGVkX2F0X21zGAsgASgDEhUKDXN0YXJ0ZWRfYXRfbXMYDCABKAMSFgoOZmluaXNoZWRfYXRfbXMYDSABKAMSDwoHcmVwbGF5cxgOIAEoDRIXCg9xdWVzdGlvbl9udW1iZXIYDyABKA0SFgoOcXVlc3Rpb25fZXZlbnQYECABKA0SFAoMa2VlcHNfcmVzdWx0GBEgASgIEikKB3J1bm5pbmcYEiABKAsyGC5hZ2VudGh1Yi52MS5SdW5uaW5nQ29zdBISCgppc19hd2FpdGVkGBMgASgIEhEKCWhhc19zdGVwcxgUIAEoCBIcChRmaXJzdF9hY2NlcHRlZF9hdF9tcxgVIAEoAxITCgttYXlfcmVzdGFydBgWIAEoCBIUCgxpc19wdWJsaXNoZWQYFyABKAgSEwoLaXNfc3Vydml2b3IYGCABKAgSDwoHaGFzX2tleRgZIAEoCBILCgNrZXkYGiABKAkiNwoLVGFza1JlY29yZHMSKAoHcmVjb3JkcxgBIAMoCzIXLmFnZW50aHViLnYxLlRhc2tSZWNvcmQqcgoJU3RlcFN0YXRlEhoKFlNURVBfU1RBVEVfVU5TUEVDSUZJRUQQABIYChRTVEVQX1NUQVRFX1NVQ0NFRURFRBABEhUKEVNURVBfU1RBVEVfRkFJTEVEEAISGAoUU1RFUF9TVEFURV9ESVNDQVJERUQQAyqNAQoIV2FpdEtpbmQSGQoVV0FJVF9LSU5EX1VOU1BFQ0lGSUVEEAASEQoNV0FJVF9LSU5EX0FTSxABEhUKEVdBSVRfS0lORF9SRUNFSVZFEAISEwoPV0FJVF9LSU5EX1NMRUVQEAMSEgoOV0FJVF9LSU5EX1RBS0UQBBITCg9XQUlUX0tJTkRfUkVUUlkQBSp5CgdXYWl0RW5kEhgKFFdBSVRfRU5EX1VOU1BFQ0lGSUVEEAASEgoOV0FJVF9FTkRfSU5QVVQQARIUChBXQUlUX0VORF9FTEFQU0VEEAISEgoOV0FJVF9FTkRfV09LRU4QAxIWChJXQUlUX0VORF9XSVRIRFJBV04QBGIGcHJvdG8z", [file_agenthub_v1_task]);
 
 /**
  * One event of a task. The events of a task are numbered from 1, without gaps, and have the same numbers for every
@@ -1235,6 +1235,21 @@ export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
    * @generated from field: agenthub.v1.EndedRoot ended_root = 11;
    */
   endedRoot?: EndedRoot | undefined;
+
+  /**
+   * Set once the dead letter of a sub-task was replayed by itself, which detaches it: the roots under which the nodes of its
+   * earlier runs were created, oldest first. The last one is its own former root. Needs feature level 7.
+   *
+   * @generated from field: repeated agenthub.v1.FormerRoot former_roots = 12;
+   */
+  formerRoots: FormerRoot[];
+
+  /**
+   * The task may have sub-tasks that no lasting ledger lists, such as those from after the end of its root.
+   *
+   * @generated from field: bool has_unlisted_children = 13;
+   */
+  hasUnlistedChildren: boolean;
 };
 
 /**
@@ -1243,6 +1258,39 @@ export type TreeLedger = Message<"agenthub.v1.TreeLedger"> & {
  */
 export const TreeLedgerSchema: GenMessage<TreeLedger> = /*@__PURE__*/
   messageDesc(file_agenthub_v1_stream, 21);
+
+/**
+ * A root that has ended, and whose descendants continue in the tree of a detached sub-task.
+ *
+ * @generated from message agenthub.v1.FormerRoot
+ */
+export type FormerRoot = Message<"agenthub.v1.FormerRoot"> & {
+  /**
+   * Without the namespace.
+   *
+   * @generated from field: string mailbox = 1;
+   */
+  mailbox: string;
+
+  /**
+   * @generated from field: string id = 2;
+   */
+  id: string;
+
+  /**
+   * The highest `TreeNode.replays` of those descendants.
+   *
+   * @generated from field: uint32 replays = 3;
+   */
+  replays: number;
+};
+
+/**
+ * Describes the message agenthub.v1.FormerRoot.
+ * Use `create(FormerRootSchema)` to create a new message.
+ */
+export const FormerRootSchema: GenMessage<FormerRoot> = /*@__PURE__*/
+  messageDesc(file_agenthub_v1_stream, 22);
 
 /**
  * What a tree needs of a root that has ended.
@@ -1275,7 +1323,7 @@ export type EndedRoot = Message<"agenthub.v1.EndedRoot"> & {
  * Use `create(EndedRootSchema)` to create a new message.
  */
 export const EndedRootSchema: GenMessage<EndedRoot> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 22);
+  messageDesc(file_agenthub_v1_stream, 23);
 
 /**
  * What the last deliveries of a task have reported and reserved while they ran.
@@ -1303,7 +1351,7 @@ export type CostAccount = Message<"agenthub.v1.CostAccount"> & {
  * Use `create(CostAccountSchema)` to create a new message.
  */
 export const CostAccountSchema: GenMessage<CostAccount> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 23);
+  messageDesc(file_agenthub_v1_stream, 24);
 
 /**
  * @generated from message agenthub.v1.DeliveryCost
@@ -1346,6 +1394,13 @@ export type DeliveryCost = Message<"agenthub.v1.DeliveryCost"> & {
    * @generated from field: bool settled = 6;
    */
   settled: boolean;
+
+  /**
+   * The part of `reported` that is the estimates of steps without a report.
+   *
+   * @generated from field: uint32 estimated = 7;
+   */
+  estimated: number;
 };
 
 /**
@@ -1353,7 +1408,7 @@ export type DeliveryCost = Message<"agenthub.v1.DeliveryCost"> & {
  * Use `create(DeliveryCostSchema)` to create a new message.
  */
 export const DeliveryCostSchema: GenMessage<DeliveryCost> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 24);
+  messageDesc(file_agenthub_v1_stream, 25);
 
 /**
  * @generated from message agenthub.v1.StepEstimate
@@ -1375,7 +1430,7 @@ export type StepEstimate = Message<"agenthub.v1.StepEstimate"> & {
  * Use `create(StepEstimateSchema)` to create a new message.
  */
 export const StepEstimateSchema: GenMessage<StepEstimate> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 25);
+  messageDesc(file_agenthub_v1_stream, 26);
 
 /**
  * What an unfinished descendant has reported in all its deliveries, and what its running steps have reserved.
@@ -1406,7 +1461,7 @@ export type RunningCost = Message<"agenthub.v1.RunningCost"> & {
  * Use `create(RunningCostSchema)` to create a new message.
  */
 export const RunningCostSchema: GenMessage<RunningCost> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 26);
+  messageDesc(file_agenthub_v1_stream, 27);
 
 /**
  * The question that an input was sent for. If the input is sent again, it can't reach another question.
@@ -1437,7 +1492,7 @@ export type RoutedInput = Message<"agenthub.v1.RoutedInput"> & {
  * Use `create(RoutedInputSchema)` to create a new message.
  */
 export const RoutedInputSchema: GenMessage<RoutedInput> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 27);
+  messageDesc(file_agenthub_v1_stream, 28);
 
 /**
  * What the broker stores about a task's events, so that it need not read them again.
@@ -1559,7 +1614,7 @@ export type JournalSummary = Message<"agenthub.v1.JournalSummary"> & {
  * Use `create(JournalSummarySchema)` to create a new message.
  */
 export const JournalSummarySchema: GenMessage<JournalSummary> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 28);
+  messageDesc(file_agenthub_v1_stream, 29);
 
 /**
  * Says that a worker's code can't continue the journal of a task. See `Released.held`.
@@ -1587,7 +1642,7 @@ export type TaskHold = Message<"agenthub.v1.TaskHold"> & {
  * Use `create(TaskHoldSchema)` to create a new message.
  */
 export const TaskHoldSchema: GenMessage<TaskHold> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 29);
+  messageDesc(file_agenthub_v1_stream, 30);
 
 /**
  * @generated from message agenthub.v1.WaitSummary
@@ -1673,7 +1728,7 @@ export type WaitSummary = Message<"agenthub.v1.WaitSummary"> & {
  * Use `create(WaitSummarySchema)` to create a new message.
  */
 export const WaitSummarySchema: GenMessage<WaitSummary> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 30);
+  messageDesc(file_agenthub_v1_stream, 31);
 
 /**
  * @generated from message agenthub.v1.EarlyInput
@@ -1716,7 +1771,7 @@ export type EarlyInput = Message<"agenthub.v1.EarlyInput"> & {
  * Use `create(EarlyInputSchema)` to create a new message.
  */
 export const EarlyInputSchema: GenMessage<EarlyInput> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 31);
+  messageDesc(file_agenthub_v1_stream, 32);
 
 /**
  * The first events of a task, which are stored in blobs so that the rest fits into a log record.
@@ -1735,7 +1790,7 @@ export type SealedEvents = Message<"agenthub.v1.SealedEvents"> & {
  * Use `create(SealedEventsSchema)` to create a new message.
  */
 export const SealedEventsSchema: GenMessage<SealedEvents> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 32);
+  messageDesc(file_agenthub_v1_stream, 33);
 
 /**
  * Consecutive events. Each blob holds a list of events, encoded like `TaskRecord.events`. `ExportPayload` reads it.
@@ -1801,7 +1856,7 @@ export type SealedPart = Message<"agenthub.v1.SealedPart"> & {
  * Use `create(SealedPartSchema)` to create a new message.
  */
 export const SealedPartSchema: GenMessage<SealedPart> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 33);
+  messageDesc(file_agenthub_v1_stream, 34);
 
 /**
  * @generated from message agenthub.v1.SealedInputId
@@ -1827,7 +1882,7 @@ export type SealedInputId = Message<"agenthub.v1.SealedInputId"> & {
  * Use `create(SealedInputIdSchema)` to create a new message.
  */
 export const SealedInputIdSchema: GenMessage<SealedInputId> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 34);
+  messageDesc(file_agenthub_v1_stream, 35);
 
 /**
  * A descendant in an earlier run of a replayed root.
@@ -1855,7 +1910,7 @@ export type EarlierNode = Message<"agenthub.v1.EarlierNode"> & {
  * Use `create(EarlierNodeSchema)` to create a new message.
  */
 export const EarlierNodeSchema: GenMessage<EarlierNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 35);
+  messageDesc(file_agenthub_v1_stream, 36);
 
 /**
  * A descendant of the root of a tree.
@@ -1999,7 +2054,7 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
   firstAcceptedAtMs: bigint;
 
   /**
-   * Its journal is deleted, and a replay has confirmed that the task may run again.
+   * Its journal or its result is deleted, and a replay has confirmed that the task may run again.
    *
    * @generated from field: bool may_restart = 22;
    */
@@ -2026,6 +2081,13 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
    * @generated from field: bool has_key = 25;
    */
   hasKey: boolean;
+
+  /**
+   * See `TaskParent.key`. Empty once the keys of the ledger have used their room.
+   *
+   * @generated from field: string key = 26;
+   */
+  key: string;
 };
 
 /**
@@ -2033,7 +2095,7 @@ export type TreeNode = Message<"agenthub.v1.TreeNode"> & {
  * Use `create(TreeNodeSchema)` to create a new message.
  */
 export const TreeNodeSchema: GenMessage<TreeNode> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 36);
+  messageDesc(file_agenthub_v1_stream, 37);
 
 /**
  * A batch of records for the search index.
@@ -2052,7 +2114,7 @@ export type TaskRecords = Message<"agenthub.v1.TaskRecords"> & {
  * Use `create(TaskRecordsSchema)` to create a new message.
  */
 export const TaskRecordsSchema: GenMessage<TaskRecords> = /*@__PURE__*/
-  messageDesc(file_agenthub_v1_stream, 37);
+  messageDesc(file_agenthub_v1_stream, 38);
 
 /**
  * @generated from enum agenthub.v1.StepState

@@ -168,6 +168,8 @@ export const BROKER: readonly Operation[] = [
     }),
     call: searching(SEARCHED, (aim, text) => grpc(aim, method.searchTasks, { ...filter(aim), text })),
   })),
+  rpc(method.getCost, 'sumMailbox', mailbox),
+  rpc(method.getCost, 'listRequester', requester, { variant: 'by requester' }),
   rpc(method.locate, 'mailbox', mailbox, { mayRefuse: ['clerk'] }),
   rpc(method.describeCluster, 'listAgents'),
 ];

@@ -115,6 +115,8 @@ export const HTTP: readonly Operation[] = [
   }),
   route('GET /v1/tasks?requester={requester}', 'listRequester', { on: ['failed'], shows: 'permanent' }),
   route('GET /v1/tasks', 'filtered'),
+  route('GET /v1/cost?mailbox={mailbox}', 'sumMailbox'),
+  route('GET /v1/cost', 'filtered'),
   ...['mailbox={mailbox}', 'requester={requester}'].flatMap((filter) => [
     search(`GET /v1/tasks?${filter}&text=`, 'payload result permanent exception stack', ENDINGS),
     search(`GET /v1/unfinished-tasks?${filter}&text=`, 'payload exception stack hold', ['retrying', 'held']),
@@ -149,6 +151,7 @@ export const HTTP: readonly Operation[] = [
     }),
   ),
   route(`DELETE ${MAILBOX}/tasks`, 'repair', { changes: 'mailbox' }),
+  route(`POST ${MAILBOX}/cancel?fairnessKey=unused`, 'repair'),
   route(`DELETE ${MAILBOX}/dead-letters`, 'repair', ofDeadLetter),
   route(`POST ${MAILBOX}/dead-letters/replay?confirm=true`, 'repair', ofDeadLetter),
   route(`GET ${MAILBOX}/dead-letters/replay-from-step?step=paid&id={id}`, 'repair', { on: ['dead'] }),
