@@ -142,8 +142,8 @@ tools/compare/node_modules/.installed: tools/compare/package.json
 
 .PHONY: releases release-tools
 RELEASES := $(addprefix .tools/releases/,$(shell awk '/^[0-9]/ { print $$1 }' tools/releases/releases.txt))
-# The releases whose Python SDK begins journals in CI: that of replay version 1, and those of python-journals.test.ts.
-JOURNAL_RELEASES := $(addprefix .tools/releases/,$(shell awk '/^[0-9]/ && ($$3 == 4 || $$3 >= 6) { print $$1 }' tools/releases/releases.txt))
+# The releases whose Python SDK begins journals in CI: the two that tests name, and the last one.
+JOURNAL_RELEASES := $(sort .tools/releases/0.3.0 .tools/releases/0.8.0 $(lastword $(RELEASES)))
 releases: prerequisites $(RELEASES:=/.installed)
 release-tools: $(RELEASES:=/.tools/python/installed) .tools/python/installed .tools/bin/apidiff
 
@@ -212,3 +212,8 @@ TOOLS.nightly := $(TOOLS.test-sdks) $(TOOLS.test-releases)
 TOOLS.e2e := $(foreach area,$(filter-out test-docs,$(AREAS)),$(TOOLS.$(area))) release-tools runtimes lint-tools chat-page prometheus \
   .tools/node-20/installed .tools/bin/traefik .tools/wheels/built .tools/chat/installed .tools/compare/python/installed \
   $(PYTHON_TOOLS) $(FRAMEWORKS:%=.tools/%/installed) .tools/python/embedder .tools/ollama/installed .tools/model/downloaded
+
+# What only the targets after test-console need. .ci/run installs these during that target, which must use none of them.
+.PHONY: late-tools
+late-tools:
+	@$(INSTALL_ALL) kube-apiserver releases $(JOURNAL_RELEASES:=/.tools/python/installed) site-tools
