@@ -61,7 +61,7 @@ test-sdks: ## Test the TypeScript, Python and Go SDKs, the examples and the manu
 test-frameworks: ## Test the adapters for agent frameworks
 test-console: ## Test the web console in Chrome
 test-operator: ## Test the chart and the operator on a Kubernetes API server
-test-releases: ## Test compatibility with the last release, and with the stored data of all releases
+test-releases: ## Test compatibility with the last release, and with some older ones
 test-docs: ## Build the manual's website, check its links, and test it in Chrome
 $(AREAS): prerequisites
 	@$(INSTALL_ALL) $(TOOLS.$@)
@@ -83,7 +83,7 @@ check: prerequisites ## Check types, style, formatting, imports, unused code and
 	@echo 'All checks pass.'
 
 sim: install ## Simulate brokers and clusters with faults: make sim SEEDS=100000 SIM=clusters
-	@$(OWN) exec $(JEST) --verbose --maxConcurrency="$$(node -p 'os.availableParallelism()')" test/sim/seeds
+	@$(OWN) FULL_FORMS=1 exec $(JEST) --verbose --maxConcurrency="$$(node -p 'os.availableParallelism()')" test/sim/seeds
 
 chaos: install nats-server releases ## Kill real brokers and NATS servers under load and count what is lost: make chaos DURATION=1h SEED=3
 	@$(OWN) MOMENTS=$${MOMENTS:-100} CLUSTER_MOMENTS=$${CLUSTER_MOMENTS:-15} STREAMS=$${STREAMS:-100} \

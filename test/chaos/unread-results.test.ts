@@ -34,7 +34,10 @@ const sized = (publishers: typeof SDKS, count: number) =>
     count: IS_FULL_FORM ? 1_000_000 : count,
   }));
 
-test.each([...sized(SDKS, 250_000), ...sized(PROTOCOLS, 1000)])(
+// In the short form, only one publisher sends enough to reach the limit.
+const { TypeScript, ...others } = { ...SDKS, ...PROTOCOLS };
+
+test.each([...sized({ TypeScript }, 250_000), ...sized(others, 1000)])(
   'a publisher that uses $name continues or is told the cure, while another mailbox is served',
   async ({ name, publish, count }) => {
     const flags = ['--limits-memory-high-water-bytes', `${mark}`, '--data-sync', 'none'];

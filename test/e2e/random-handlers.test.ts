@@ -1,4 +1,4 @@
 /** The planted bugs in Python and Go. `make nightly` also runs new seeds. */
 import { describeRandomHandlers } from '../conformance/replay/suite.ts';
 
-describeRandomHandlers('4-8', 'full');
+describeRandomHandlers('2-8', 'full');

@@ -5,13 +5,13 @@ import { BUCKET, S3_KEY, S3Server } from '../support/s3/server.ts';
 import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
 import type { Version } from './versions.ts';
-import { CURRENT, RELEASES } from './versions.ts';
+import { CURRENT, testedReleases } from './versions.ts';
 
 let s3: S3Server;
 beforeAll(async () => void (s3 = await S3Server.start()));
 afterAll(() => s3?.remove());
 
-test.each(RELEASES.filter(({ level }) => level >= 5))(
+test.each(testedReleases(5))(
   'a backup of $name in a bucket is restored and pruned, and its initial restore is not repeated',
   async (release) => {
     await using sandbox = new Sandbox();

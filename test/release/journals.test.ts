@@ -1,8 +1,10 @@
 /** The short form of test/e2e/release-journals.test.ts and of the journals in test/e2e/release-upgrade.test.ts. */
 import { afterAll, beforeAll, describe, jest, test } from '@jest/globals';
 import type { Hub } from '../../src/client/index.ts';
+import { casesOf } from '../support/full-form.ts';
 import { freePort } from '../support/network/ports.ts';
 import { expectAgentToContinue } from './journals/adapters.ts';
+import type { Agent } from './journals/agent-site.ts';
 import { AGENTS, STATEFUL_AGENTS } from './journals/agent-site.ts';
 import { CHAT_LANGUAGES, Chats } from './journals/chats.ts';
 import { expectNoReplayWarning } from './journals/checks.ts';
@@ -15,6 +17,10 @@ import type { Release } from './versions.ts';
 import { CURRENT, REPLAY_1_RELEASE, testedReleases } from './versions.ts';
 
 jest.setTimeout(TIMEOUT_MS);
+
+/** A framework in Python needs seconds to start, so the short form has each of them in only one test. */
+const shortWith = (agents: readonly Agent[], ...names: string[]): Agent[] =>
+  casesOf(agents, ({ name, environment }) => environment === undefined || names.includes(name));
 
 /** Before the tests, begins the orders of each program and the `chats` on a broker of the release, and upgrades that broker. */
 function upgradeFrom(release: Release, chats = new Map<(typeof CHAT_LANGUAGES)[number], Chats>()) {
@@ -57,8 +63,9 @@ describe(`the unfinished journals of ${REPLAY_1_RELEASE.name}`, () => {
     return shop.expectOldJournalsToEnd(CURRENT, upgraded.broker, orders);
   });
 
-  test.each(AGENTS)('continue in the tool that was cut off, with its key, in $name', (agent) =>
-    expectAgentToContinue(REPLAY_1_RELEASE, upgraded.broker, agent, ['refunds']),
+  test.each(shortWith(AGENTS, 'LangGraph'))(
+    'continue in the tool that was cut off, with its key, in $name',
+    (agent) => expectAgentToContinue(REPLAY_1_RELEASE, upgraded.broker, agent, ['refunds']),
   );
 });
 
@@ -84,12 +91,14 @@ describe.each(testedReleases(5))('the unfinished journals of $name', (release) =
   );
 
   // Deep Agents uses the steps of LangChain, and starts slowly.
-  test.each(STATEFUL_AGENTS.filter(({ name }) => name !== 'Deep Agents'))(
+  const stateful = STATEFUL_AGENTS.filter(({ name }) => name !== 'Deep Agents');
+  test.each(shortWith(stateful, 'OpenAI Agents', 'LangChain'))(
     'continue in the approved tool that was cut off, with its key and the declared state, in $name',
     (agent) => expectAgentToContinue(release, upgraded.broker, agent, ['refunds']),
   );
 
-  test.each(AGENTS)('leave readers no half answer of the unchanged example for $name', (agent) =>
-    expectAgentToContinue(release, upgraded.broker, agent, ['decide']),
+  test.each(shortWith(AGENTS, 'Pydantic AI'))(
+    'leave readers no half answer of the unchanged example for $name',
+    (agent) => expectAgentToContinue(release, upgraded.broker, agent, ['decide']),
   );
 });

@@ -4,13 +4,14 @@ import { afterAll, beforeAll, describe, expect, jest, test } from '@jest/globals
 import type { Hub, TaskRef } from '../../src/client/index.ts';
 import { Admin } from '../../src/client/index.ts';
 import { NO_TELEMETRY, pythonOf } from '../support/frameworks/environments.ts';
+import { casesOf, IS_FULL_FORM } from '../support/full-form.ts';
 import { pythonPath, WorkerProcess } from './journals/worker-process.ts';
 import { poll, whenAvailable } from './polling.ts';
 import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
 import { end, untilState } from './task-views.ts';
 import type { Version } from './versions.ts';
-import { CURRENT, RELEASES } from './versions.ts';
+import { CURRENT, RELEASES, testedReleases } from './versions.ts';
 
 jest.setTimeout(TIMEOUT_MS);
 
@@ -86,7 +87,9 @@ function upgradeFrom(
   };
 }
 
-describe.each(RELEASES.filter(({ level }) => level >= 6))('the Python steps of $name', (release) => {
+const since = (version: string) => testedReleases(6).filter((release) => release.isAtLeast(version));
+
+describe.each(since('0.5.0'))('the Python steps of $name', (release) => {
   const { hub, finish, recordsIn } = upgradeFrom(release, STORED_STEPS);
 
   test('restore saved, changed and new rows of SQLModel', async () => {
@@ -121,7 +124,7 @@ describe.each(RELEASES.filter(({ level }) => level >= 6))('the Python steps of $
   });
 });
 
-describe.each(RELEASES.filter((each) => each.isAtLeast('0.7.0')))('the validators of $name', (release) => {
+describe.each(since('0.7.0'))('the validators of $name', (release) => {
   const { hub, finish, recordsIn, infoIn } = upgradeFrom(release, VALIDATORS);
 
   test('keep a tool call rejected that is now valid', async () => {
@@ -147,7 +150,7 @@ describe.each(RELEASES.filter((each) => each.isAtLeast('0.7.0')))('the validator
   });
 });
 
-describe.each(RELEASES.filter((each) => each.isAtLeast('0.8.0')))('an agent of $name', (release) => {
+describe.each(since('0.8.0'))('an agent of $name', (release) => {
   const { hub, finish } = upgradeFrom(release, TIMEOUTS);
 
   test('that has timed out does so again', async () => {
@@ -164,7 +167,8 @@ const AGENTS = [
 ];
 const WITH_VERSION_1 = ['--cluster-feature-level', '4'];
 
-describe.each(AGENTS)(
+// In the short form, each adapter has one of the next two suites.
+describe.each(casesOf(AGENTS, ({ environment }) => environment !== 'pydantic-ai'))(
   'an agent in $environment that release 0.8.0 has begun without `defaults`',
   (program) => {
     const { finish, recordsIn, infoIn } = upgradeFrom(RELEASE_0_8, {
@@ -198,22 +202,28 @@ describe.each(AGENTS)(
   },
 );
 
-describe.each(AGENTS)('an agent in $environment that has begun in replay version 1', (program) => {
-  const { hub, finish } = upgradeFrom(
-    RELEASE_0_8,
-    { ...program, mailboxes: ['three_runs'] },
-    ...WITH_VERSION_1,
-  );
+describe.each(casesOf(AGENTS, ({ environment }) => environment === 'pydantic-ai'))(
+  'an agent in $environment that has begun in replay version 1',
+  (program) => {
+    const { hub, finish } = upgradeFrom(
+      RELEASE_0_8,
+      { ...program, mailboxes: ['three_runs'] },
+      ...WITH_VERSION_1,
+    );
 
-  test('keeps the keys of its runs, and gets no steps for its hooks, also in a further run', async () => {
-    expect(await finish('three_runs')).toEqual(['before', 'before', 'after'].flatMap((when) => [when, when]));
-    const steps = (await hub().steps(taskIn('three_runs'))).filter(({ kind }) => kind === 'step');
-    const run = ['model', 'tool:note', 'model', 'tool:note', 'model'];
-    expect(steps.map(({ name }) => name)).toEqual([...run, ...run, ...run]);
-  });
-});
+    test('keeps the keys of its runs, and gets no steps for its hooks, also in a further run', async () => {
+      expect(await finish('three_runs')).toEqual(
+        ['before', 'before', 'after'].flatMap((when) => [when, when]),
+      );
+      const steps = (await hub().steps(taskIn('three_runs'))).filter(({ kind }) => kind === 'step');
+      const run = ['model', 'tool:note', 'model', 'tool:note', 'model'];
+      expect(steps.map(({ name }) => name)).toEqual([...run, ...run, ...run]);
+    });
+  },
+);
 
 describe('a deep agent that has begun in replay version 1', () => {
+  if (!IS_FULL_FORM) return;
   const program = { file: 'deep_agent.py', environment: 'langchain', mailboxes: ['delegates'] };
   const { hub, finish } = upgradeFrom(RELEASE_0_8, program, ...WITH_VERSION_1);
 

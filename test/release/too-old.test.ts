@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import { Broker } from '../../src/client/index.ts';
 import { FEATURE_LEVEL, MIN_FEATURE_LEVEL } from '../../src/wire/feature-level.ts';
-import { IS_FULL_FORM } from '../support/full-form.ts';
+import { casesOf } from '../support/full-form.ts';
 import type { BrokerProcess } from './sandbox.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
 import type { Version } from './versions.ts';
@@ -31,7 +31,7 @@ async function expectUpgraded({ grpc }: BrokerProcess, featureLevel: number): Pr
   expect(await delivered.promise).toBe('kept');
 }
 
-test.each(IS_FULL_FORM ? OLDER_RELEASES : ['0.1.0', '0.7.0'].map(releaseOf))(
+test.each(casesOf(OLDER_RELEASES, ({ version }) => version === '0.7.0'))(
   'a broker refuses to start beside $name, which keeps working, and starts once that has stopped',
   async (release) => {
     await using sandbox = new Sandbox();
@@ -66,10 +66,12 @@ test(
 );
 
 // The wait for a killed broker that is not replaced takes minutes, so test/unit/cluster/admission.test.ts has it.
-test.each([
+const KILLED = [
   { version: '0.4.0', hasAddress: true, level: FEATURE_LEVEL },
   { version: '0.7.0', hasAddress: false, level: MIN_FEATURE_LEVEL },
-])(
+];
+
+test.each(casesOf(KILLED, ({ hasAddress }) => hasAddress))(
   'a broker replaces a killed one of release $version, at level $level',
   async ({ version, hasAddress, level }) => {
     await using sandbox = new Sandbox();

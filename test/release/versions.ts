@@ -81,7 +81,7 @@ export const LAST_RELEASE = RELEASES.at(-1)!;
 export const OLDER_RELEASES = RELEASES.slice(0, -1);
 
 /**
- * The releases whose unfinished journals a test opens: the last one in CI, and all from `minLevel` on in `make e2e`. So the
+ * The releases whose journals or other data a test opens: the last one in CI, and all from `minLevel` on in `make e2e`. So the
  * test's file belongs in `TWO_FORMS`. Only {@link LAST_RELEASE} runs beside this checkout.
  */
 export function testedReleases(minLevel: number): readonly Release[] {

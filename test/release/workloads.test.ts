@@ -5,6 +5,7 @@
  * `BASELINE=0.7.0 CANDIDATE=0.8.0 WORKLOAD_SEEDS=1-4 make test-releases TESTS=workloads` chooses the versions and the seeds.
  */
 import { describe, expect, test } from '@jest/globals';
+import { IS_FULL_FORM } from '../support/full-form.ts';
 import { TIMEOUT_MS } from './sandbox.ts';
 import type { Release } from './versions.ts';
 import { CURRENT, LAST_RELEASE, RELEASES } from './versions.ts';
@@ -13,7 +14,7 @@ import { drawWorkload } from './workloads/generator.ts';
 import { run } from './workloads/runner.ts';
 import { WATCHDOG_MS } from './workloads/watchdog.ts';
 
-const { BASELINE, CANDIDATE, WORKLOAD_SEEDS = '1-2' } = process.env;
+const { BASELINE, CANDIDATE, WORKLOAD_SEEDS = IS_FULL_FORM ? '1-2' : '1' } = process.env;
 const [first, last = first] = WORKLOAD_SEEDS.split('-').map(Number) as [number, number?];
 const seeds = Array.from({ length: last - first + 1 }, (_, index) => first + index);
 

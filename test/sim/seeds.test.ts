@@ -3,6 +3,7 @@
  * `SEEDS=1001-2000` a range, and `SEEDS=1001-` as many as `make nightly` runs.
  */
 import { describe, test } from '@jest/globals';
+import { IS_FULL_FORM } from '../support/full-form.ts';
 import type { Simulation } from '../support/sim/simulations.ts';
 import { SIMULATIONS } from '../support/sim/simulations.ts';
 import { simulationThreads } from '../support/sim/threads.ts';
@@ -16,7 +17,7 @@ const inThread = simulationThreads();
 
 function selectedSeeds({ short, nightly }: Simulation['seeds']): [first: number, last: number] {
   if (SEED !== '') return [Number(SEED), Number(SEED)];
-  if (SEEDS === '') return [1, short];
+  if (SEEDS === '') return [1, IS_FULL_FORM ? short : Math.ceil(short / 4)];
   const [first, last] = SEEDS.split('-').map(Number);
   if (SEEDS.endsWith('-')) return [first, first + nightly - 1];
   return last === undefined ? [1, first] : [first, last];

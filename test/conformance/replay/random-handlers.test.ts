@@ -5,7 +5,7 @@ import { RULES } from './oracle.ts';
 import { CHANGE_BUGS, PLANTED_BUGS } from './planted-bugs.ts';
 import { describeRandomHandlers } from './suite.ts';
 
-describeRandomHandlers('1-3', 'short');
+describeRandomHandlers('1', 'short');
 
 test('each rule of the oracle has a planted bug', () => {
   expect(new Set(Object.values({ ...PLANTED_BUGS, ...CHANGE_BUGS }).map(({ breaks }) => breaks))).toEqual(

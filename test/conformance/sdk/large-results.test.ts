@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import { connect } from '../../../src/client/index.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
+import { casesOf } from '../../support/full-form.ts';
 import { Driver, DRIVERS } from './driver.ts';
 
 /** The first run compiles the Go SDK, or installs the Python SDK. */
@@ -23,7 +24,7 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
     await broker.remove();
   });
 
-  test.each([2_500_000, 3_145_700, 3_500_000, 5_000_000])(
+  test.each(casesOf([2_500_000, 3_145_700, 3_500_000, 5_000_000], (_, index) => index % 2 === 1))(
     'its worker keeps a result of %i bytes',
     async (size) => {
       const to = `writer-${size}`;
@@ -40,14 +41,17 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
     },
   );
 
-  test.each([2_500_000, 3_500_000, 7_000_000])('its request gets a kept result of %i bytes', async (size) => {
-    const mailbox = `printer-${size}`;
-    await using hub = await connect({ address: address(), logger: false });
-    await hub.work(mailbox, () => ({ text: 'x'.repeat(size) }));
-    const requester = await driver.connect(`reader-${size}`, { address: address() });
-    for (const _ of ['first', 'repeated']) {
-      const { value } = await requester.request({ task: { mailbox, id: 'a', keepResult: true } });
-      expect((value as { text: string }).text).toHaveLength(size);
-    }
-  });
+  test.each(casesOf([2_500_000, 3_500_000, 7_000_000], (size) => size === 7_000_000))(
+    'its request gets a kept result of %i bytes',
+    async (size) => {
+      const mailbox = `printer-${size}`;
+      await using hub = await connect({ address: address(), logger: false });
+      await hub.work(mailbox, () => ({ text: 'x'.repeat(size) }));
+      const requester = await driver.connect(`reader-${size}`, { address: address() });
+      for (const _ of ['first', 'repeated']) {
+        const { value } = await requester.request({ task: { mailbox, id: 'a', keepResult: true } });
+        expect((value as { text: string }).text).toHaveLength(size);
+      }
+    },
+  );
 });

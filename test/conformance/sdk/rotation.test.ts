@@ -12,6 +12,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } fr
 import { Authority } from '../../support/access/authority.ts';
 import { keySet, Signer, trustingIssuer } from '../../support/access/signer.ts';
 import { TestBroker } from '../../support/brokers/broker.ts';
+import { casesOf } from '../../support/full-form.ts';
 import { until } from '../../support/inbox.ts';
 import type { Agent, Command } from './driver.ts';
 import { Driver, DRIVERS } from './driver.ts';
@@ -113,20 +114,25 @@ describe.each(Object.entries(DRIVERS))('the %s SDK', (_sdk, prepare) => {
     await useAllConnections('after');
   });
 
-  test.each<[string, () => void]>([
+  const REWRITES: [string, () => void][] = [
     ['an empty token file', () => write('token', '\n')],
     ['a missing token file', () => rmSync(join(dir, 'token'))],
     ['an empty certificate file', () => write('cert', '')],
     ['a missing key file', () => rmSync(join(dir, 'key'))],
     ['a new certificate with the old key', () => write('cert', authority.issue('new').cert)],
-  ])('goes on after it has reconnected with %s', async (id, rewrite) => {
-    rewrite();
-    for (const socket of sockets.splice(0)) socket.destroy();
-    // The SDK has read the files when it has connected again, or has complained.
-    await until(() => sockets.length > 0 || /AGENTHUB_CLIENT_|TLS|ssl|secur/i.test(driver.stderr));
-    const call = agent.getTask({ mailbox: 'chat', id });
-    renew('old');
-    expect(await call).toBeNull();
-    await useAllConnections(id.replaceAll(' ', '-'));
-  });
+  ];
+
+  test.each(casesOf(REWRITES, ([id]) => /empty token|old key/.test(id)))(
+    'goes on after it has reconnected with %s',
+    async (id, rewrite) => {
+      rewrite();
+      for (const socket of sockets.splice(0)) socket.destroy();
+      // The SDK has read the files when it has connected again, or has complained.
+      await until(() => sockets.length > 0 || /AGENTHUB_CLIENT_|TLS|ssl|secur/i.test(driver.stderr));
+      const call = agent.getTask({ mailbox: 'chat', id });
+      renew('old');
+      expect(await call).toBeNull();
+      await useAllConnections(id.replaceAll(' ', '-'));
+    },
+  );
 });

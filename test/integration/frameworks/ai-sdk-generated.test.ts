@@ -12,6 +12,7 @@ import {
   seedsOr,
 } from '../../support/frameworks/ai-sdk/generated/search.ts';
 import { MockProvider } from '../../support/frameworks/ai-sdk/provider.ts';
+import { IS_FULL_FORM } from '../../support/full-form.ts';
 
 /** The release on which half of the disturbed tasks begin, such as `0.7.0`. It needs `make releases`. */
 const { BASELINE } = process.env;
@@ -32,7 +33,7 @@ afterAll(async () => {
   await harness.stop();
 });
 
-test.each(seedsOr('1-3'))(
+test.each(seedsOr(IS_FULL_FORM ? '1-3' : '1'))(
   'the programs of seed %i behave as without the adapter',
   (seed) => search(seed, COMMAND, (given) => expectSameOutcome({ provider, harness, release }, given)),
   SEARCH_TIMEOUT_MS,

@@ -9,6 +9,7 @@ import { startHarness } from '../../../src/client/testing/index.ts';
 import { replayFromStep } from '../../support/clients/step-replay.ts';
 import { prompt, toolOf, withApprovals } from '../../support/frameworks/ai-sdk/helpers.ts';
 import { call, scriptedModel } from '../../support/frameworks/scripted-model.ts';
+import { casesOf } from '../../support/full-form.ts';
 import { until } from '../../support/inbox.ts';
 import { fail, Scene, success } from '../client/replay/fixture.ts';
 
@@ -29,10 +30,9 @@ async function settled() {
 }
 const HELD = { state: 'held', warnings: [expect.stringMatching(INVALID)] };
 
-describe.each([
-  ['generateText', generateText],
-  ['streamText', streamText],
-])('%s', (_name, begin) => {
+const CALLS = casesOf(Object.entries({ generateText, streamText }), ([name]) => name === 'streamText');
+
+describe.each(CALLS)('%s', (_name, begin) => {
   const agent = async (context, settings) =>
     begin(durable(context, { prompt, stopWhen: isStepCount(9), onError() {}, ...settings }));
 

@@ -1,5 +1,6 @@
 /** Validators that decide differently in a replay, and output types that change. The oracle is the undisturbed run. */
 import { beforeAll, describe, expect, jest, test } from '@jest/globals';
+import { casesOf } from '../../support/full-form.ts';
 import type { Change, Disturbance } from '../../support/validators/booking.ts';
 import type { Outcome } from '../../support/validators/run-bookings.ts';
 import { runBookings } from '../../support/validators/run-bookings.ts';
@@ -47,7 +48,7 @@ const SECTION = 'see "Validators"';
 jest.setTimeout(300_000);
 
 describe.each(ADAPTERS)('$adapter', ({ adapter, retries: choices, holds }) => {
-  const rows = CHANGES.flatMap(([change, concerns, effects]) =>
+  const all = CHANGES.flatMap(([change, concerns, effects]) =>
     (['nothing', ...(concerns === 'argument' ? AFTER_TOOL : []), ...AFTER_STEP] as const).flatMap(
       (disturbance) =>
         (concerns === 'output' ? choices : [false]).flatMap((retries) =>
@@ -61,6 +62,7 @@ describe.each(ADAPTERS)('$adapter', ({ adapter, retries: choices, holds }) => {
         ),
     ),
   );
+  const rows = casesOf(all, ({ disturbance }) => disturbance.includes('kill'));
   let outcomes: Outcome[];
 
   beforeAll(async () => {

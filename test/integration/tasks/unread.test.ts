@@ -12,6 +12,7 @@ import { brokers } from '../../support/brokers/broker.ts';
 import { clusters } from '../../support/brokers/cluster.ts';
 import { TestTerminal } from '../../support/brokers/terminal.ts';
 import { HttpClient } from '../../support/clients/http-api.ts';
+import { casesOf } from '../../support/full-form.ts';
 import { until } from '../../support/inbox.ts';
 import { NatsServer } from '../../support/nats/server.ts';
 import { replacedFile } from '../../support/replaced-file.ts';
@@ -119,7 +120,7 @@ test.each(KINDS)('the $what that fill the memory stop only their own tasks', asy
   await until(async () => (await refusals(tenant, kind.task)).length === 0);
 });
 
-test.each(KINDS)(
+test.each(casesOf(KINDS, ({ prefix }) => prefix === 'reply:'))(
   'the $what that fill the log stop only their own tasks, also after a restart',
   async (kind) => {
     const broker = await single.start({ data: { log: 'file', sync: 'none', maxBytes: '64MiB' } });
@@ -188,7 +189,9 @@ const STORES = {
   },
 };
 
-test.each(UPLOADED.flatMap((kind) => (['files', 'NATS'] as const).map((store) => ({ ...kind, store }))))(
+const UPLOADS = UPLOADED.flatMap((kind) => (['files', 'NATS'] as const).map((store) => ({ ...kind, store })));
+
+test.each(casesOf(UPLOADS, ({ task, store }) => store === (task ? 'files' : 'NATS')))(
   'the $what that fill $store with uploads stop only their own tasks',
   async ({ what, prefix, task, store }) => {
     const broker = await STORES[store]();

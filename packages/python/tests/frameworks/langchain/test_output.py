@@ -58,7 +58,7 @@ def program_of(start, *arguments, **options):
     return program
 
 
-@pytest.mark.parametrize("start", [pytest.param(talk, marks=pytest.mark.short), turn])
+@pytest.mark.parametrize("start", [talk, turn])
 def test_the_parts_survive_crashes_and_approvals(reader, start):
     async def program(world):
         model = chat(world, use_responses_api=True)

@@ -33,9 +33,7 @@ def salary() -> str:
     return "secret"
 
 
-@pytest.mark.parametrize(
-    ("chat", "is_streamed"), [pytest.param(False, False, marks=pytest.mark.short), (True, False), (False, True)]
-)
+@pytest.mark.parametrize(("chat", "is_streamed"), [(False, False), (True, False), (False, True)])
 def test_the_parts_survive_crashes_and_approvals(reader, chat, is_streamed):
     async def program(world):
         tools = [
