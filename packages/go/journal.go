@@ -35,6 +35,8 @@ type journal struct {
 	muting   muting
 	// The suspensions at which the handler was still working.
 	premature []*pb.Suspended
+	// The positions at which the handler has awaited only sub-tasks.
+	idlePositions map[uint32]bool
 	// The number of the last event that shows progress of the handler in an earlier run.
 	lastAction int
 	calls      recordedCalls
@@ -146,6 +148,8 @@ func (j *journal) apply(message *pb.StreamEvent) error {
 	case *pb.StreamEvent_HandOver:
 		if !isMarker(event.HandOver) {
 			j.addEntry(event.HandOver)
+		} else if event.HandOver.Id == markerPrefix {
+			put(&j.idlePositions, event.HandOver.Position, true)
 		}
 	case *pb.StreamEvent_WaitOpened:
 		j.openWait(event.WaitOpened)

@@ -28,9 +28,13 @@ type earlierChildren struct {
 
 // mayHaveUnmarkedChildren is false for a handler that resumes by itself, because that may skip them.
 func (j *job) mayHaveUnmarkedChildren() bool {
-	task, continuation := j.changes.task, j.delivery.Task.GetContinuation()
-	mayHaveRun := j.delivery.Attempt > 1 || continuation.GetJournal() != nil || continuation.GetRedelivered()
-	return mayHaveRun && !j.journal.calls.showsSubtasks && task.State == nil && len(task.Inputs) == 0
+	task := j.changes.task
+	return j.mayHaveRun() && !j.journal.calls.showsSubtasks && task.State == nil && len(task.Inputs) == 0
+}
+
+func (j *job) mayHaveRun() bool {
+	continuation := j.delivery.Task.GetContinuation()
+	return j.delivery.Attempt > 1 || continuation.GetJournal() != nil || continuation.GetRedelivered()
 }
 
 // hasPayloadID reports whether the call is a sub-task that another payload would turn into a new one.

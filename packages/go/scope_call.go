@@ -132,6 +132,7 @@ func (c *scopeCall) admit() (err error) {
 		j.isReplaying.Store(false)
 	}
 	put(&s.calls, c.id, c)
+	j.idle.suspension.called(c)
 	if len(s.replay.due.all) > 0 && s.replay.due.called(c.id, c.name.label()) {
 		s.noteReplayed()
 	}

@@ -103,6 +103,10 @@ const (
 	// Replaces the period for pending sub-tasks if this run has asked a question, which readers see only at the suspension.
 	questionQuiet = 250 * time.Millisecond
 
+	// The handler awaits only sub-tasks. The end of any of them replays the handler, so the period doubles with each such
+	// suspension. A fan-out is then replayed a few times, whatever its size. A stopping worker does not wait for this period.
+	parentQuiet = 10 * time.Second
+
 	// After a premature suspension, the next period is the time that the handler has worked without a call, times the
 	// factor, plus the margin. The period grows because the next run repeats that work, and may be slower.
 	prematureQuietFactor = 2

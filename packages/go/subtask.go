@@ -7,12 +7,16 @@ import (
 	"fmt"
 
 	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/protobuf/proto"
 
 	pb "agenthub/agenthubv1"
 )
 
 // See TaskParent.Key. The ID derives from the whole key.
 const maxShownKeyBytes = 256
+
+// The feature level of TaskParent.DuplicateOnly.
+const duplicateOnlyLevel = 7
 
 // SubtaskOptions configure [Task.Request] and [Task.Publish]. All of them are optional.
 type SubtaskOptions struct {
@@ -214,7 +218,7 @@ func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOpt
 		HasKey: options.Key != "", Key: truncate(options.Key, maxShownKeyBytes),
 	}
 	if _, ok := input.Payload.(*UploadSource); ok {
-		if err := j.uploadPayload(ctx, input.Payload, child); err != nil {
+		if err := j.uploadPayload(ctx, input.Payload, child, options.Key); err != nil {
 			return nil, err
 		}
 	}
@@ -230,8 +234,8 @@ func (j *job) newChild(ctx context.Context, input TaskInput, options *SubtaskOpt
 	return child, nil
 }
 
-// uploadPayload uploads the payload of a sub-task, until ctx or the handler's context is done.
-func (j *job) uploadPayload(ctx context.Context, payload any, child *pb.Task) error {
+// uploadPayload uploads the payload of a sub-task that the broker lacks, until ctx or the handler's context is done.
+func (j *job) uploadPayload(ctx context.Context, payload any, child *pb.Task, key string) error {
 	ctx, cancel := j.callContext(ctx, j.output.ctx)
 	defer cancel()
 	var late error
@@ -244,7 +248,22 @@ func (j *job) uploadPayload(ctx context.Context, payload any, child *pb.Task) er
 	if late != nil {
 		return late
 	}
+	if child.Parent.DuplicateOnly = key != "" && j.mayHaveRun() && j.hasSubtask(ctx, child, key); child.Parent.DuplicateOnly {
+		return nil
+	}
 	return j.session.uploadPayload(ctx, payload, child)
+}
+
+// hasSubtask asks the broker whether a sub-task with a key is a duplicate, which needs no payload.
+func (j *job) hasSubtask(ctx context.Context, child *pb.Task, key string) bool {
+	ids, probe := &j.scopeOf(ctx).childIDs, proto.Clone(child).(*pb.Task)
+	// A request changes nothing in the tree, while a publish lets the sub-task outlive its parent.
+	probe.Id, probe.Parent.DuplicateOnly, probe.Parent.PrivateId = ids.next(j.delivery, child, key), true, true
+	j.session.mu.Lock()
+	// Only its checksum shows whether a second upload with the key is a mistake.
+	mayExist := ids.keyedCalls[probe.Id] == "" && j.session.clusterLevel >= duplicateOnlyLevel
+	j.session.mu.Unlock()
+	return mayExist && j.client.publishWithRetry(ctx, ctx, []*pb.Task{probe}, []bool{true}, nil)[0].Err == nil
 }
 
 // callContext returns a context that ends with ctx or with limit. It has the handler's span unless ctx has one.

@@ -17,7 +17,7 @@ const taskFailedType = "TaskFailedError"
 // which send does not get.
 func (c *scopeCall) runSubtask(child *pb.Task, send func(context.Context) error) (err error) {
 	j := c.scope.job
-	if c.name.subtaskKey != "" && c.scope.childIDs.conflicts(child) {
+	if c.name.subtaskKey != "" && !child.Parent.DuplicateOnly && c.scope.childIDs.conflicts(child) {
 		mistake := fmt.Sprintf("key %q is used by two different sub-tasks in %q; give each its own key", c.name.subtaskKey, child.To)
 		if err := c.refuse(j.journal.calls.known[c.id] || len(c.scope.replay.due.blocking(callLabel{})) > 0, mistake); err != nil {
 			return err

@@ -9,8 +9,8 @@ import (
 )
 
 // idleParent begins the journal of a parent whose sub-task waits for an answer or sleeps, which stores the markers of its sub-tasks.
-// Such a parent is not suspended, but a deployment can change it just as well. The caller of a function in this file holds the
-// lock of the session.
+// Such a parent is not suspended, because its effects may be outside steps, but a deployment can change it just as well. The
+// caller of a function in this file holds the lock of the session.
 type idleParent struct {
 	timer   *time.Timer
 	round   time.Duration
@@ -40,7 +40,7 @@ func (j *job) checkSubtask(ctx context.Context) {
 	if len(requests) > 0 && !j.recorder.hasJournal {
 		request := requests[p.lookups%len(requests)]
 		p.lookups++
-		if j.explainSubtask(ctx, request).GetHandlerWaits() && ctx.Err() == nil {
+		if j.explainTask(ctx, request.name.mailbox, request.name.parts[1]).GetHandlerWaits() && ctx.Err() == nil {
 			j.beginJournal()
 		}
 	}
@@ -49,11 +49,11 @@ func (j *job) checkSubtask(ctx context.Context) {
 	}
 }
 
-// explainSubtask asks the broker, and releases the lock meanwhile. It returns nil after a failure, and the next round asks again.
-func (j *job) explainSubtask(ctx context.Context, request *scopeCall) *pb.TaskWait {
+// explainTask asks the broker, and releases the lock meanwhile. It returns nil after a failure, and the next round asks again.
+func (j *job) explainTask(ctx context.Context, mailbox, id string) *pb.TaskWait {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	query := &pb.GetTaskRequest{Mailbox: request.name.mailbox, TaskId: request.name.parts[1], Explain: true}
+	query := &pb.GetTaskRequest{Mailbox: mailbox, TaskId: id, Explain: true}
 	var found *pb.GetTaskResponse
 	j.unlocked(func() { found, _ = pb.NewBrokerClient(j.client).GetTask(ctx, query) })
 	return found.GetWait()

@@ -3,12 +3,13 @@ package agenthub
 import (
 	"context"
 	"slices"
+	"time"
 
 	pb "agenthub/agenthubv1"
 )
 
-// watchShutdown requeues a parent whose sub-task can't end, because this client has stopped taking such tasks. Otherwise its
-// worker would wait for the whole grace period. The watch ends with ctx.
+// watchShutdown requeues a parent that would use up the grace period: a sub-task waits for an answer, sleeps, or has no worker
+// because this client has stopped taking tasks. The watch ends with ctx.
 func (j *job) watchShutdown(ctx context.Context) {
 	if j.stopping != nil {
 		stop := context.AfterFunc(j.stopping, func() { j.requeueWhenStranded(ctx) })
@@ -20,13 +21,17 @@ func (j *job) watchShutdown(ctx context.Context) {
 func (j *job) requeueWhenStranded(ctx context.Context) {
 	j.session.mu.Lock()
 	defer j.session.mu.Unlock()
+	// The quiet periods are shorter from now on.
+	if j.touch(); j.maySuspendParent() {
+		j.unlocked(func() { sleep(ctx, strandedCheckInterval) })
+	}
 	for lookups := 0; ctx.Err() == nil; {
 		requests := j.awaitedSubtasks()
 		for range min(len(requests), strandedLookups) {
 			request := requests[lookups%len(requests)]
 			lookups++
-			if j.isStranded(ctx, request) && ctx.Err() == nil && slices.Contains(j.awaitedSubtasks(), request) {
-				j.log().Info("a task is requeued, because its sub-task has no worker after this shutdown", "to", request.name.mailbox)
+			if obstacle := j.obstacleOf(ctx, request); obstacle != "" && ctx.Err() == nil && slices.Contains(j.awaitedSubtasks(), request) {
+				j.log().Info("a task is requeued, because its sub-task "+obstacle, "to", request.name.mailbox)
 				j.session.settle(j.lease, release(0))
 				return
 			}
@@ -35,12 +40,26 @@ func (j *job) requeueWhenStranded(ctx context.Context) {
 	}
 }
 
-// isStranded releases the lock of the session while it asks the broker.
-func (j *job) isStranded(ctx context.Context, request *scopeCall) bool {
-	wait := j.explainSubtask(ctx, request)
-	mailbox, cause := request.name.mailbox, wait.GetCause()
-	if chain := wait.GetChain(); len(chain) > 0 {
-		mailbox, cause = chain[len(chain)-1].Mailbox, chain[len(chain)-1].Cause
+// obstacleOf says why a sub-task can't end in time, or returns "". It releases the lock of the session while it asks the broker.
+func (j *job) obstacleOf(ctx context.Context, request *scopeCall) string {
+	wait := j.explainTask(ctx, request.name.mailbox, request.name.parts[1])
+	last, chain := &pb.WaitStep{Mailbox: request.name.mailbox, Cause: wait.GetCause()}, wait.GetChain()
+	if len(chain) > 0 {
+		last = chain[len(chain)-1]
 	}
-	return cause == pb.WaitCause_WAIT_CAUSE_NO_WORKER && j.session.stoppedMailboxes[mailbox]
+	switch grace := j.gate.grace; {
+	case last.Cause == pb.WaitCause_WAIT_CAUSE_NO_WORKER && j.session.stoppedMailboxes[last.Mailbox]:
+		return "has no worker after this shutdown"
+	case request.hasDeadline || request.hasCallbacks:
+	case last.Cause == pb.WaitCause_WAIT_CAUSE_INPUT:
+		return "waits for an answer"
+	case last.Cause == pb.WaitCause_WAIT_CAUSE_SLEEP && !grace.start.IsZero():
+		if len(chain) > 0 {
+			wait = j.explainTask(ctx, last.Mailbox, last.TaskId)
+		}
+		if time.UnixMilli(wait.GetUntilMs()).After(grace.start.Add(grace.length)) {
+			return "sleeps beyond the grace period"
+		}
+	}
+	return ""
 }

@@ -20,10 +20,12 @@ type idleWatch struct {
 	// The run ends as soon as no body runs, so that readers discard the output of a failed try.
 	isRestarting bool
 	parent       idleParent
+	suspension   parentSuspension
 }
 
 // touch notes that the handler is not quiet.
 func (j *job) touch() {
+	j.touchParent()
 	if len(j.open.calls) == 0 && !j.idle.isRestarting {
 		return
 	}
@@ -126,10 +128,7 @@ func (d *idleness) neededQuiet(j *job) time.Duration {
 	if j.idle.isRestarting {
 		return 0
 	}
-	quiet, learned := minQuiet, time.Duration(0)
-	for _, each := range j.journal.premature {
-		learned = max(learned, time.Duration(each.QuietMs)*time.Millisecond)
-	}
+	quiet, learned := minQuiet, j.learnedQuiet()
 	for _, s := range d.scopes {
 		hasNewWait, isBlocked := false, false
 		for _, c := range s.calls {
@@ -153,11 +152,19 @@ func (d *idleness) neededQuiet(j *job) time.Duration {
 	switch count := time.Duration(len(d.requests)); {
 	case count == 0:
 		return quiet
-	case j.open.hasAsked:
+	case j.open.hasAsked || j.isStopping():
 		return max(quiet, questionQuiet)
 	default:
 		return max(quiet, min(max(count*quietPerRequest, minRequestQuiet), maxRequestQuiet))
 	}
+}
+
+// learnedQuiet is the longest period that a premature suspension has asked for.
+func (j *job) learnedQuiet() (learned time.Duration) {
+	for _, each := range j.journal.premature {
+		learned = max(learned, time.Duration(each.QuietMs)*time.Millisecond)
+	}
+	return learned
 }
 
 // earlierMistakes counts the premature suspensions at the current positions.

@@ -142,7 +142,9 @@ func (s *scope) noteAction(ctx context.Context, actor branch) {
 	// Example: a goroutine gets the error of its wait, and the handler makes a call just after that. The call may be a
 	// cleanup, or follow unrelated work. It counts as work the first time, which costs one more run. Taking work for a
 	// cleanup would leave the task suspended for a wait that the handler has abandoned.
-	mayBeWorking := len(j.journal.premature) == 0 && actor == mainBranch && !j.output.ended
+	// After a long quiet period, work is unlikely to end at this moment.
+	hasWaited := len(j.journal.premature) > 0 || (len(j.suspension.idle.Waits) == 0 && j.suspension.quiet >= parentQuiet)
+	mayBeWorking := !hasWaited && actor == mainBranch && !j.output.ended
 	if !isPrompt || mayBeWorking {
 		j.notePremature()
 	}

@@ -36,10 +36,26 @@ func (t *Task) reportCost(ctx context.Context, cost int64, checksContext bool) e
 	t.job.session.mu.Lock()
 	defer t.job.session.mu.Unlock()
 	s := t.job.scopeOf(ctx)
+	if s.outer == nil && len(s.running) == 0 {
+		t.job.idle.suspension.mustStay = true
+	}
 	if s.addCost(cost); checksContext {
 		return s.checkContext("ReportCostContext")
 	}
 	return nil
+}
+
+// countRefusal makes a delivery cost 0 if a service has refused the handler's call. A handler with steps, sub-tasks or
+// output has done more than that call.
+func (j *job) countRefusal(err error) {
+	if err == nil || j.delivery.GetTask().GetCost() == 0 || !isServiceRefusal(err) {
+		return
+	}
+	j.session.mu.Lock()
+	defer j.session.mu.Unlock()
+	if j.lease.cost == nil && j.journal == nil && j.output.acknowledged == 0 && len(j.output.writes) == 0 {
+		j.lease.cost = plusCost(nil, 0)
+	}
 }
 
 // mayLimitCost reports whether a budget or a throttle may apply, so that a step must reserve its estimate.

@@ -68,6 +68,7 @@ func (t *Task) Save(ctx context.Context, state any) error {
 		return err
 	}
 	t.job.storeVersion()
+	t.job.idle.suspension.mustStay = true
 	message := o.extend(proto.Size(content) + fieldOverhead)
 	message.State = content
 	return o.awaitStored(ctx, message.Number)

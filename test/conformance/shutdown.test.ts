@@ -1,6 +1,7 @@
 /** test/e2e/shutdown.test.ts has the cases that must outlast timeouts. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from '@jest/globals';
+import { suspendAfterQuiet, suspendAtShutdown } from './shutdown/parents.ts';
 import { Pod } from './shutdown/pod.ts';
 import { StepsPod } from './shutdown/steps.ts';
 import type { WorkerProgram } from './shutdown/workers.ts';
@@ -78,10 +79,20 @@ async function stopDuringSteps(worker: WorkerProgram): Promise<void> {
   await pod.expectHandedOver({ idle: [], nested: ['beside', 'first'] });
 }
 
-test('after half of the grace period, running steps finish, and the next worker starts the others', async () => {
+test.each([
+  [
+    'after half of the grace period, running steps finish, and the next worker starts the others',
+    stopDuringSteps,
+  ],
+  [
+    'a parent that only awaits sub-tasks is suspended, and is not replayed for each of them',
+    suspendAfterQuiet,
+  ],
+  ['SIGTERM suspends a parent at once, unless a replay might repeat its work', suspendAtShutdown],
+])('%s', async (_, scenario) => {
   // All SDKs at once, because each mostly waits.
   const failures = WORKERS.filter(({ hasSteps }) => hasSteps).map((worker) =>
-    stopDuringSteps(worker).catch((error: Error) => `${worker.name}: ${error.stack}`),
+    scenario(worker).catch((error: Error) => `${worker.name}: ${error.stack}`),
   );
   expect((await Promise.all(failures)).join('')).toBe('');
 });

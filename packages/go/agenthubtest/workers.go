@@ -60,7 +60,7 @@ func (w *Workers) Work(mailbox string, handler agenthub.Handler, options *agenth
 func connectWorkers(s setup, namespace string, p *probe) (w *Workers, err error) {
 	w = &Workers{setup: s, probe: p, attached: attachedWorkers{}}
 	interceptors := []grpc.DialOption{grpc.WithChainStreamInterceptor(w.openStream), grpc.WithChainUnaryInterceptor(w.invoke)}
-	hooks := testhooks.Hooks{SkipsRetryDelays: true, DialOptions: interceptors, OnStepResult: p.stepReturned}
+	hooks := testhooks.Hooks{SkipsRetryDelays: true, KeepsParents: true, DialOptions: interceptors, OnStepResult: p.stepReturned}
 	if s.briefSleeps != nil {
 		hooks.KeepsWorker = p.keepsWorker
 	}

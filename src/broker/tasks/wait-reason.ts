@@ -9,7 +9,7 @@ import type { TaskWaitSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Consumer } from '../owner/queues/consumer.ts';
 import { PendingTransition } from '../owner/log/uncommitted.ts';
-import { openSleep, timeoutOf } from '../owner/base/open-wait.ts';
+import { awaitsSubtasks, openSleep, timeoutOf } from '../owner/base/open-wait.ts';
 import { addresseeOf, claimantOf, fieldsOf } from '../owner/base/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
 
@@ -73,7 +73,7 @@ export function waitOf(owner: OwnerView, slot: number, now: number): Wait | unde
     setAside: setAside.slice(0, MAX_NAMED).map(({ spec }) => bareName(spec.agent)),
     ...throttledKeyOf(owner, slot, cause),
     ...(cause === WaitCause.CREDIT && avoidanceOf(owner, slot, accepting, now)),
-    ...(untilMs > now ? { untilMs: milliseconds(untilMs) } : {}),
+    ...(untilMs > now && cause !== WaitCause.SUBTASKS ? { untilMs: milliseconds(untilMs) } : {}),
   };
 }
 
@@ -103,6 +103,7 @@ export function causeOf(owner: OwnerView, slot: number, now: number): WaitCause 
   if (tasks.state[slot] === State.suspended) return WaitCause.INPUT;
   if (!ready.has(slot) && state.streams.get(slot)?.journal.hold) return WaitCause.HELD;
   if (!ready.has(slot) && openSleep(state, slot, now)) return WaitCause.SLEEP;
+  if (!ready.has(slot) && awaitsSubtasks(state, slot, now)) return WaitCause.SUBTASKS;
   if (owner.queues.outages.isPostponed(slot)) return WaitCause.OUTAGE;
   if (tasks.notBefore[slot]! > now && !ready.has(slot))
     // An imported task has attempts, but no deliveries in this cluster.

@@ -58,6 +58,7 @@ export class Job extends RunningTask implements TaskContext {
     return this.guard('reportCost', (cost) => {
       this.addCost(cost);
       this.run?.scope.live.addCost(cost);
+      this.hasUnrecordedWrites ||= !this.run?.isInStep;
     });
   }
 
@@ -79,6 +80,7 @@ export class Job extends RunningTask implements TaskContext {
       const writer = this.writerFor('save');
       this.storeVersion();
       this.run?.recorder.beginIfNeeded();
+      this.hasUnrecordedWrites = true;
       return writer.save(content);
     });
   }

@@ -92,10 +92,12 @@ export class Requests {
     onPublish?.(request.published);
     const number = ++this.lastNumber;
     this.pending.set(number, request);
+    // The question of a sub-task appears at its root.
+    const expectsQuestions = answersQuestions || (task.hasDerivedId === true && !task.parent!.detached);
     // The check repeats, because a task may ask a question or lose its worker at any time.
     const checkAfter = (ms: number): Timer =>
       clock.after(ms, () => {
-        void waitWarnings.check('request', { mailbox, id }, answersQuestions);
+        void waitWarnings.check('request', { mailbox, id }, expectsQuestions);
         warningTimer = checkAfter(Math.min(2 * ms, MAX_CHECK_INTERVAL_MS));
       });
     let warningTimer = checkAfter(FIRST_CHECK_MS);

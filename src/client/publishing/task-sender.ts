@@ -89,6 +89,11 @@ export class TaskSender {
     return this.prepare({ ...task, requester: this.requester(task.requester) }, idOf);
   }
 
+  /** See `SubtaskSender.duplicateOf`. */
+  duplicateOf({ upload: _upload, deriveId: _deriveId, ...task }: OutgoingTask, id: string): OutgoingTask {
+    return this.withDerivedId({ ...task, parent: { ...task.parent!, duplicateOnly: true } }, () => id);
+  }
+
   /** Publishes a task; its span is a child of `parent`. */
   publish(
     outgoing: OutgoingTask,

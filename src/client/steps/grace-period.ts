@@ -10,6 +10,10 @@ export class GracePeriod {
     return this.endAt < Infinity;
   }
 
+  remainingMs(now: number): number {
+    return this.endAt - now;
+  }
+
   /** A further call can only shorten the period. */
   begin(now: number, ms: number): void {
     this.halfAt = Math.min(this.halfAt, now + ms / 2);
@@ -21,7 +25,7 @@ export class GracePeriod {
    * @param outerStartedAt when the step around this one has started, if there is one
    */
   admits(now: number, expectedMs: number, outerStartedAt = -Infinity): boolean {
-    const remainingMs = this.endAt - now;
+    const remainingMs = this.remainingMs(now);
     if (now < this.halfAt) return expectedMs <= remainingMs;
     // A step that is shorter than half of the period needs its inner steps to finish.
     return now - outerStartedAt < this.endAt - this.halfAt && expectedMs * MARGIN < remainingMs;

@@ -6,7 +6,7 @@ import { FIRST_LOOKUP_ROUND_MS, MAX_LOOKUP_ROUND_MS } from './time-limits.ts';
 
 /**
  * Begins the journal of a handler that has only started sub-tasks, once one of them waits for an answer or sleeps. Such a
- * parent is not suspended, but a deployment can change it just as well.
+ * parent is not suspended, because its effects may be outside steps, but a deployment can change it just as well.
  */
 export class IdleParent {
   private readonly run: RunParts;

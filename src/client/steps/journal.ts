@@ -65,6 +65,8 @@ export class Journal {
   readonly continuesAttempt: boolean;
   readonly muting: ReadonlyMap<string, Muting>;
   readonly prematureSuspensions: Suspended[] = [];
+  /** The positions at which the handler has awaited only sub-tasks. */
+  readonly idlePositions = new Set<number>();
   /** The chunks of a step that readers have from earlier runs. Await {@link loadKeptOutput} first, if that is set. */
   keptOutputOf: FoldedChunks['keptOf'] = NO_OUTPUT;
   loadKeptOutput: (() => Promise<void>) | undefined;
@@ -236,6 +238,7 @@ export class Journal {
     if (event.case === 'handOver') {
       const { id } = event.value;
       if (!id.startsWith(IDLE_PREFIX)) this.handOversOf(outerOf(id)).add(event.value, number);
+      else if (id === IDLE_PREFIX) this.idlePositions.add(event.value.position);
       this.lastId = id;
     } else if (event.case === 'waitOpened') {
       this.waits.open(event.value);

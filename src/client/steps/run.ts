@@ -26,6 +26,7 @@ import { Scope } from './scope.ts';
 import { StepGate } from './step-gate.ts';
 import type { Idle } from './waits/idle.ts';
 import { OpenWaits } from './waits/open-waits.ts';
+import { ParentSuspension } from './waits/parent-suspension.ts';
 import { SpinGuard } from './waits/spin-guard.ts';
 import { Suspender } from './waits/suspender.ts';
 import { ignoreIfUnhandled } from './waits/unhandled.ts';
@@ -96,6 +97,7 @@ export class Run {
   recentError: unknown;
   /** True until the handler makes a new call, or gets an outcome after which no earlier run has continued. */
   isReplaying: boolean;
+  private readonly parentSuspension = new ParentSuspension(this);
   /** Why nothing more can be written. */
   private stopped: Thrown | undefined;
   private fatal: Thrown | undefined;
@@ -124,6 +126,8 @@ export class Run {
       root: this.root,
       journal,
       waits: this.waits,
+      parent: this.parentSuspension,
+      isStopping: () => host.grace.hasBegun,
       keepsWorker: (idle) => deps.observer?.keepsWorker(host.taskId, idle.waits) ?? false,
       unwind: (idle) => this.unwind(idle),
       onError: (error) => this.setFatal(error),
@@ -438,6 +442,7 @@ export class Run {
     if (scope.unmarked) this.mark(scope.outer!, scope.unmarked);
     scope.unmarked = undefined;
     scope.failures.called(call, scheduler.pending.size === 0);
+    this.parentSuspension.called(scope, call);
     const hazard = scheduler.add(call);
     if (hazard !== undefined) this.mistake(hazard, call.isKnown);
     call.isUnexpected = this.changes.called(scope, call);

@@ -72,9 +72,16 @@ export const MIN_REQUEST_QUIET_MS = 1_000;
 export const MAX_REQUEST_QUIET_MS = 60_000;
 
 /**
- * Replaces the period for pending sub-tasks if this run has asked a question, which readers see only at the suspension.
+ * Replaces the period for pending sub-tasks if the worker is stopping, or if this run has asked a question, which readers
+ * see only at the suspension.
  */
 export const QUESTION_QUIET_MS = 250;
+
+/**
+ * The handler awaits only sub-tasks. The end of any of them replays the handler, so the period doubles with each such
+ * suspension. A fan-out is then replayed a few times, whatever its size. A stopping worker does not wait for this period.
+ */
+export const PARENT_QUIET_MS = 10_000;
 
 /**
  * After a premature suspension, the next period is the time that the handler has worked without a call, times the

@@ -1,9 +1,12 @@
 import { create } from '@bufbuild/protobuf';
 import type { Timer } from '../../std/clock.ts';
+import type { TaskWait } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { Broker, GetTaskRequestSchema, WaitCause } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Delivery } from '../connection/delivery.ts';
 import type { TaskRef } from '../tasks/task-address.ts';
 import type { StreamDependencies } from '../session/stream-dependencies.ts';
+import type { GracePeriod } from '../steps/grace-period.ts';
+import type { RequestedSubtask } from './subtasks.ts';
 
 /** Long enough for the broker to get the detachments of all workers of a closing client. */
 const FIRST_CHECK_MS = 100;
@@ -13,19 +16,20 @@ const CHECK_INTERVAL_MS = 1_000;
 export interface Parent {
   readonly delivery: Delivery;
   /** The sub-tasks that the handler waits for, oldest first. Empty while one of its steps works. */
-  readonly awaitedSubtasks: readonly TaskRef[];
+  readonly awaitedSubtasks: readonly RequestedSubtask[];
 }
 
 /** The dependencies of {@link StrandedParents}. */
 export interface StrandedParentsDependencies extends StreamDependencies {
   /** Whether this client has, or has had, a worker for the mailbox. */
   readonly hasServed: (mailbox: string) => boolean;
+  readonly grace: GracePeriod;
   readonly requeue: (delivery: Delivery) => void;
 }
 
 /**
- * Requeues the parents of a closing worker whose sub-tasks have no worker, because this client has stopped taking them.
- * A supervisor may start the next process only when this one has ended, so waiting would use up the grace period.
+ * Requeues the parents of a closing worker that would use up the grace period: a sub-task waits for an answer, sleeps, or has
+ * no worker because this client has stopped taking tasks. A supervisor may start the next process only after this one.
  */
 export class StrandedParents {
   private readonly deps: StrandedParentsDependencies;
@@ -68,12 +72,22 @@ export class StrandedParents {
     return parent.delivery.held && this.timers.has(parent);
   }
 
-  private async isStranded({ mailbox, id }: TaskRef): Promise<boolean> {
-    const { session, callMs, hasServed } = this.deps;
+  private async isStranded(subtask: RequestedSubtask): Promise<boolean> {
+    const { clock, grace, hasServed } = this.deps;
+    const wait = await this.waitOf(subtask);
+    const last = wait?.chain.at(-1);
+    const { mailbox, cause } = last ?? { mailbox: subtask.mailbox, cause: wait?.cause };
+    if (cause === WaitCause.NO_WORKER) return hasServed(mailbox);
+    if (subtask.needsWorker) return false;
+    if (cause !== WaitCause.SLEEP) return cause === WaitCause.INPUT;
+    const sleep = last ? await this.waitOf({ mailbox, id: last.taskId }) : wait;
+    return Number(sleep?.untilMs ?? 0) - clock.now() > grace.remainingMs(clock.elapsed());
+  }
+
+  private async waitOf({ mailbox, id }: TaskRef): Promise<TaskWait | undefined> {
+    const { session, callMs } = this.deps;
     const query = create(GetTaskRequestSchema, { mailbox, taskId: id, explain: true });
     // A later round repeats a failed lookup.
-    const found = await session.call(Broker.method.getTask, query, callMs).catch(() => {});
-    const last = found?.wait?.chain.at(-1) ?? { mailbox, cause: found?.wait?.cause };
-    return last.cause === WaitCause.NO_WORKER && hasServed(last.mailbox);
+    return (await session.call(Broker.method.getTask, query, callMs).catch(() => {}))?.wait;
   }
 }

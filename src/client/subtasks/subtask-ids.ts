@@ -47,6 +47,11 @@ export class SubtaskIds {
     return occurrence === 0 ? first : idOf([...content, String(occurrence)]);
   }
 
+  /** Whether {@link conflicts} has recorded a call with this id. */
+  hasCall(id: string): boolean {
+    return this.keyedCalls.has(id);
+  }
+
   /**
    * Records a call with a key, and returns whether an earlier call with that id has asked for something else. A call
    * without a payload only asks for the result of the earlier one.

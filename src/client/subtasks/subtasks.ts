@@ -13,7 +13,7 @@ import type { OutgoingTask, ReceivedTask, TaskInput, TaskResult } from '../tasks
 import { durabilityNumber } from '../tasks/messages.ts';
 import type { PublishOptions, RetryPredicate, TaskHandle } from '../session/publisher.ts';
 import type { RequestOptions } from '../publishing/request.ts';
-import { PUBLISH_OPTION_NAMES, REQUEST_OPTION_NAMES } from '../publishing/request.ts';
+import { abortError, PUBLISH_OPTION_NAMES, REQUEST_OPTION_NAMES } from '../publishing/request.ts';
 import { downloaded, isAutoUploaded } from '../transfers/large-results.ts';
 import { Upload } from '../values/upload.ts';
 import { wellFormed } from '../values/payload.ts';
@@ -56,6 +56,8 @@ export interface SubtaskSender {
   prepare(task: TaskInput, idOf: IdDerivation): OutgoingTask;
   /** The same for a task whose result is wanted, so that it gets a requester. The options are validated, too. */
   prepareRequest(task: TaskInput, options: RequestOptions, idOf: IdDerivation): OutgoingTask;
+  /** The sub-task with this id, without its upload. The broker acknowledges it only as a duplicate. */
+  duplicateOf(task: OutgoingTask, id: string): OutgoingTask;
   publish(
     task: OutgoingTask,
     durability: number,
@@ -89,6 +91,8 @@ export interface ParentJob {
   readonly mistake: (message: string) => void;
   /** Whether the mailbox is known to have no throttle. */
   readonly isUnthrottled: () => boolean;
+  /** Whether an earlier delivery may have sent sub-tasks, and the broker can say which. */
+  readonly mayHaveSubtasks: () => boolean;
   /** @throws HubError `precondition` if the handler has ended. */
   readonly checkRunning: (method: string) => void;
   readonly writer: () => LeaseWriter;
@@ -112,6 +116,8 @@ export interface PreparedSubtask {
   /** The option `key`, or ''. */
   readonly key: string;
   readonly trace: Context | undefined;
+  /** Whether it has a key and an upload, which an earlier delivery may have sent. */
+  readonly mayExist: boolean;
   /** Gets the broker's answer to the publish before the handler does, and before the task is settled. */
   onAnswer?: (answer: TaskHandle | HubError) => unknown;
   /** Validates the result of a request. */
@@ -133,6 +139,8 @@ export interface RequestedSubtask {
   readonly id: string;
   /** The step that has made the request, if any. */
   readonly step: ParentStep | undefined;
+  /** Whether the request has a timeout or a callback. */
+  readonly needsWorker: boolean;
 }
 
 /** See `agenthub.v1.TaskParent.key`. The id derives from the whole key. */
@@ -205,7 +213,10 @@ export class Subtasks {
     const given = this.childOf('request', task, options);
     const child = this.sender.prepareRequest({ ...given.input, keepResult: true }, options, this.idOf(given));
     const answersQuestions = options.onQuestion !== undefined;
-    return preparedOf({ ...child, parent: { ...child.parent!, answersQuestions, privateId: true } }, given);
+    return this.preparedOf(
+      { ...child, parent: { ...child.parent!, answersQuestions, privateId: true } },
+      given,
+    );
   }
 
   /** Like {@link prepareRequest}, for `publish`. */
@@ -216,7 +227,7 @@ export class Subtasks {
     const durability = durabilityNumber(options.durability);
     const given = this.childOf('publish', task, options);
     return {
-      ...preparedOf(this.outgoingOf(given.input, this.idOf(given)), given),
+      ...this.preparedOf(this.outgoingOf(given.input, this.idOf(given)), given),
       durability,
       retry: options.retry,
     };
@@ -231,15 +242,16 @@ export class Subtasks {
     if (task.payload instanceof Upload)
       throw invalidField('task.payload', "of a cleanup can't be an upload()");
     const child = this.outgoingOf(given.input, this.idOf(given, 'nextCleanup'));
-    return preparedOf({ ...child, parent: { ...child.parent!, cleanupOn } }, given);
+    return this.preparedOf({ ...child, parent: { ...child.parent!, cleanupOn } }, given);
   }
 
   /** Publishes a sub-task, and waits for its result without a slot. */
   async sendRequest(
-    { child, trace, onAnswer, contract }: PreparedSubtask,
+    prepared: PreparedSubtask,
     options: RequestOptions,
     observer?: RequestObserver,
   ): Promise<TaskResult> {
+    const { child, trace, onAnswer, contract, mayExist } = prepared;
     const writer = this.job.writer();
     // The connection calls it, and what it emits must belong to the caller's step.
     const onProgress = options.onProgress && AsyncLocalStorage.bind(options.onProgress);
@@ -247,16 +259,22 @@ export class Subtasks {
     const signal = options.signal ? AbortSignal.any([request.signal, options.signal]) : request.signal;
     let isWaiting = true;
     const step = this.job.step();
+    const needsWorker = (options.timeoutMs ?? options.onQuestion ?? onProgress) !== undefined;
     const onAccepted = (handle: TaskHandle): void => {
       if (!isWaiting) return;
-      this.requested.set(request, { mailbox: child.to, id: handle.id, step });
+      this.requested.set(request, { mailbox: child.to, id: handle.id, step, needsWorker });
       observer?.onAccepted(handle);
     };
     const onPublish = (published: Promise<TaskHandle>): void => this.track(published, onAnswer, onAccepted);
     this.beginWait(request, writer);
     let result: TaskResult;
     try {
-      result = await this.sender.request(child, { ...options, signal, onProgress }, trace, onPublish);
+      const sent = mayExist ? await this.withoutSentUpload(prepared) : child;
+      if (mayExist && signal.aborted) {
+        sent.upload?.source.close?.();
+        throw abortError(signal, true);
+      }
+      result = await this.sender.request(sent, { ...options, signal, onProgress }, trace, onPublish);
     } catch (error) {
       if (error instanceof TaskFailedError && this.existedBefore.get(error.result.taskId))
         storedFailures.add(error);
@@ -275,13 +293,8 @@ export class Subtasks {
   }
 
   /** Publishes a sub-task or a cleanup. */
-  async sendPublish({
-    child,
-    trace,
-    onAnswer,
-    durability = 0,
-    retry = true,
-  }: PreparedSubtask): Promise<TaskHandle> {
+  async sendPublish(prepared: PreparedSubtask): Promise<TaskHandle> {
+    const { child, trace, onAnswer, mayExist, durability = 0, retry = true } = prepared;
     const signal = child.upload && AbortSignal.any([(this.uploads ??= new AbortController()).signal]);
     let wait: AbortController | undefined;
     const shouldRetry = (): boolean => {
@@ -290,7 +303,9 @@ export class Subtasks {
       if (wait === undefined) this.beginWait((wait = new AbortController()), this.job.writer());
       return true;
     };
-    const published = this.sender.publish(child, durability, shouldRetry, trace, signal);
+    const send = (task: OutgoingTask): Promise<TaskHandle> =>
+      this.sender.publish(task, durability, shouldRetry, trace, signal);
+    const published = mayExist ? this.withoutSentUpload(prepared).then(send) : send(child);
     this.track(published, onAnswer);
     try {
       return await published;
@@ -342,6 +357,29 @@ export class Subtasks {
       key,
       trace: step ? step.span?.context : this.job.trace,
     };
+  }
+
+  private preparedOf(child: OutgoingTask, { ids, key, trace }: Child): PreparedSubtask {
+    if (key === '') return { child, id: child.upload ? undefined : child.id, key, trace, mayExist: false };
+    const id = child.upload ? ids.next(child, key) : child.id;
+    // Only its checksum shows whether a second upload with the key is a mistake.
+    const mayExist = child.upload !== undefined && !ids.hasCall(id) && this.job.mayHaveSubtasks();
+    const parent = { ...child.parent!, hasKey: true, key: truncated(key, MAX_SHOWN_KEY_BYTES) };
+    return { child: { ...child, parent }, id, key, trace, mayExist };
+  }
+
+  /** Resolves with the sub-task, which lacks its upload if the broker already has that sub-task. Never rejects. */
+  private async withoutSentUpload({ child, id, trace }: PreparedSubtask): Promise<OutgoingTask> {
+    const duplicate = this.sender.duplicateOf(child, id!);
+    // A request changes nothing in the tree, while a publish lets the sub-task outlive its parent.
+    const probe = { ...duplicate, parent: { ...duplicate.parent!, privateId: true } };
+    try {
+      await this.sender.publish(probe, 0, () => !this.isAborted, trace);
+    } catch {
+      return child;
+    }
+    child.upload!.source.close?.();
+    return duplicate;
   }
 
   private outgoingOf(input: TaskInput, idOf: IdDerivation): OutgoingTask {
@@ -420,11 +458,4 @@ export class Subtasks {
   private checkNotStopped(): void {
     if (this.stopReason !== undefined) throw this.stopReason;
   }
-}
-
-function preparedOf(child: OutgoingTask, { ids, key, trace }: Child): PreparedSubtask {
-  if (key === '') return { child, id: child.upload ? undefined : child.id, key, trace };
-  const id = child.upload ? ids.next(child, key) : child.id;
-  const parent = { ...child.parent!, hasKey: true, key: truncated(key, MAX_SHOWN_KEY_BYTES) };
-  return { child: { ...child, parent }, id, key, trace };
 }

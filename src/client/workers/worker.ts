@@ -106,8 +106,9 @@ export interface Worker {
   /**
    * Stops taking tasks, requeues those that have not started, and lets running handlers finish. After `graceMs`
    * (default: 30 s) they are aborted, and their tasks are requeued. A task with steps is requeued between two
-   * steps, from half of that time on. A task is requeued early if it only waits for sub-tasks, and one of them has no
-   * worker in a mailbox that this hub has served. Then it waits for the broker to acknowledge the results, for at most another
+   * steps, from half of that time on. A task that only waits for sub-tasks is suspended at once if it can be replayed. Otherwise it is
+   * requeued early if one of them waits for an answer, sleeps beyond that time, or has no worker in a mailbox that this hub has
+   * served. Then it waits for the broker to acknowledge the results, for at most another
    * `graceMs` or 30 s, whichever is longer.
    */
   close(options?: { readonly graceMs?: number | undefined }): Promise<void>;
@@ -224,7 +225,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
       },
     };
     this.blockedWorkers = blockedWorkers;
-    this.strandedParents = new StrandedParents({ ...options, requeue: this.jobDeps.requeue });
+    this.strandedParents = new StrandedParents({ ...this.jobDeps, hasServed: options.hasServed });
     this.end = Promise.withResolvers();
     this.closed = this.end.promise;
     // Programs that ignore `closed` must not end with an unhandled rejection.
@@ -301,6 +302,7 @@ export class TaskWorker implements Worker, Receiver, ObservedWorker {
     this.stall?.cancel();
     if (this.attachment !== undefined) this.session.attachments.detach(this.attachment);
     this.releaseQueue();
+    for (const job of this.jobs.values()) job.workerStops();
     this.strandedParents.watch(this.jobs.values());
     if (this.jobs.size > 0)
       await withTimeout(this.clock, graceMs, new Promise<void>((resolve) => (this.finished = resolve)));

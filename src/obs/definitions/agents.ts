@@ -66,7 +66,7 @@ export const WAIT_METRICS = {
     type: 'gauge',
     labels: MAILBOX,
     unit: 'tasks',
-    help: 'Tasks that sleep, or wait for the next try of a step, without a worker. They also count in agenthub_queued_tasks.',
+    help: 'Tasks that sleep, or wait for sub-tasks or for the next try of a step, without a worker. They also count in agenthub_queued_tasks.',
   },
   postponedTasks: {
     name: 'agenthub_mailbox_postponed_tasks',

@@ -30,7 +30,7 @@ export interface WorkerProgram {
   readonly name: string;
   /** Whether the handler can't ignore an abort, so that no delivered task ever waits for a slot. */
   readonly alwaysStops?: boolean;
-  /** Whether the variable `STEPS` selects the handler that steps.ts describes. */
+  /** Whether the variables `STEPS` and `PARENTS` select the handlers that steps.ts and parents.ts describe. */
   readonly hasSteps?: boolean;
   /** Prepares the command for a grace period in seconds. */
   prepare(graceS: number, resources: AsyncDisposableStack): Command | Promise<Command>;

@@ -1,5 +1,5 @@
 import { expect, test } from '@jest/globals';
-import { TaskState } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
+import { TaskState, WaitCause } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { WaitKind } from '../../../src/wire/gen/agenthub/v1/stream_pb.ts';
 import { textContent } from '../../support/clients/event-text.ts';
 import type { Holder } from '../../support/clients/stream-clients.ts';
@@ -11,11 +11,10 @@ const WAITS = {
   sleeps: { id: 'w', kind: WaitKind.SLEEP, durationMs: 3_600_000n },
 };
 
-async function idle(parent: Holder, wait: keyof typeof WAITS, subtasks: string[]): Promise<void> {
-  expect(
-    await parent.write({ entries: [HEADER, { entry: { case: 'openWait', value: WAITS[wait] } }] }),
-  ).toBeUndefined();
-  parent.agent.suspend(parent.lease, { idle: { waits: ['w'], subtasks, event: {} } });
+async function idle(parent: Holder, wait: keyof typeof WAITS | 'idles', subtasks: string[]): Promise<void> {
+  const opened = wait === 'idles' ? [] : [{ entry: { case: 'openWait', value: WAITS[wait] } } as const];
+  expect(await parent.write({ entries: [HEADER, ...opened] })).toBeUndefined();
+  parent.agent.suspend(parent.lease, { idle: { waits: opened.map(() => 'w'), subtasks, event: {} } });
   expect((await parent.agent.settled()).refused).toEqual([]);
 }
 
@@ -28,6 +27,8 @@ export function testIdleParents(fixture: SubtasksFixture): void {
     ['root', 'sleeps', true, 'tenant'],
     ['middle', 'asks', true, ''],
     ['middle', 'sleeps', false, 'tenant'],
+    ['root', 'idles', false, 'tenant'],
+    ['middle', 'idles', false, ''],
   ] as const)(
     '%s %s until an awaited child ends (detached: %s, namespace %j)',
     async (id, wait, detached, namespace) => {
@@ -48,6 +49,21 @@ export function testIdleParents(fixture: SubtasksFixture): void {
       expect((await parent.next()).delivery).toMatchObject({ attempt: 1, task: { id } });
     },
   );
+
+  test("a parent without a wait shows its child's question, and a child's end does not shorten its backoff", async () => {
+    const tree = await start();
+    const [first, second, asking] = [await tree.start('a'), await tree.start('b'), await tree.start('c')];
+    await idle(tree.root, 'idles', ['a', 'b', 'c']);
+    await tree.ask(asking, 'Go?');
+    expect((await tree.get()).task).toMatchObject({ state: TaskState.DELAYED, waitsFor: WaitCause.SUBTASKS });
+    await first.complete();
+    const { agent, lease } = await tree.root.next();
+    agent.fail(lease, { error: 'busy', retryable: true, retryAfterMs: 3_600_000 });
+    expect((await agent.settled()).refused).toEqual([]);
+    await second.complete();
+    await (await tree.start('later')).complete();
+    expect((await tree.get()).task).toMatchObject({ state: TaskState.DELAYED, waitsFor: WaitCause.BACKOFF });
+  });
 
   test('a parent that was cut off in its sleep runs after the replay, and awaits the next run of its child', async () => {
     const tree = await start();

@@ -15,7 +15,8 @@ export interface Attempt {
 export function attemptsOf(task: Task, starts: Transcript['starts']): Attempt[] {
   const { state, attempts, failures = [] } = task;
   const failed = failures.map((failure): Attempt => ({ ...failure, state: 'failed' }));
-  const isHeld = state === 'running' || state === 'suspended' || task.wait?.cause === 'sleep';
+  const cause = task.wait?.cause;
+  const isHeld = state === 'running' || state === 'suspended' || cause === 'sleep' || cause === 'subtasks';
   const attempt = isHeld ? attempts + 1 : attempts;
   if (attempt === 0 || (!isHeld && state !== 'succeeded' && failed.at(-1)?.attempt === attempt))
     return failed;

@@ -17,6 +17,8 @@ type Hooks struct {
 	DialOptions []grpc.DialOption
 	// OnStepResult gets what the body of a step has returned, and what the step returns.
 	OnStepResult func(taskID, step string, returned, stored any)
+	// KeepsParents keeps a handler that awaits only sub-tasks on its worker. A test of handlers replays at each request by itself.
+	KeepsParents bool
 	// KeepsWorker reports whether the waits of an idle task end without a suspension.
 	KeepsWorker func(taskID string, waitIDs []string) bool
 }

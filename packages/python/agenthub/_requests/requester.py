@@ -63,7 +63,7 @@ class Pending:
     # Whether this session has created the task, so that the broker will push the result here.
     awaits_push: bool = False
     progress: LatestProgress = field(default_factory=LatestProgress)
-    # Whether a request has `on_question`.
+    # Whether a request has `on_question`, or leaves the questions to the root of its tree.
     answers_questions: bool = False
     # When the task was last checked or, before that, requested; and the seconds from then until the next check.
     checked_at: float = field(default_factory=time.monotonic)

@@ -133,8 +133,9 @@ class Sender:
         if not self._reads_replies:
             self._start_reading_replies()
         pending = self.requester.submit(task, request)
+        # The question of a sub-task appears at its root.
+        pending.answers_questions |= bool(questions) or (task.parent.private_id and not task.parent.detached)
         if questions:
-            pending.answers_questions = True
             questions.start(request, self.readers, self.requester.when_published(pending))
         return pending
 

@@ -33,6 +33,8 @@ class TaskUpload:
     upload: Upload
     is_cancelled: Callable[[], bool] = lambda: False
     on_stored: Callable[[], None] = lambda: None
+    is_needless: Callable[[], bool] = lambda: False
+    """Whether the broker already has the task. It may block."""
     sending: Future[None] = field(default_factory=Future)
     """Can be cancelled during the upload. Otherwise it is done when the task is on its way, or the upload has failed."""
 
@@ -66,9 +68,10 @@ class TaskUpload:
 
     def _store(self, transfer: Transfer) -> None:
         try:
-            self.task.payload_ref.CopyFrom(
-                transfer.upload(self.upload, self.task.to, parent_mailbox=self.task.parent.mailbox)
-            )
+            if not self.is_needless():
+                self.task.payload_ref.CopyFrom(
+                    transfer.upload(self.upload, self.task.to, parent_mailbox=self.task.parent.mailbox)
+                )
         finally:
             if not self.sending.set_running_or_notify_cancel():
                 raise HubError("the task was cancelled during its upload", grpc.StatusCode.CANCELLED)

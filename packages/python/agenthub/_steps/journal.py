@@ -88,6 +88,8 @@ class Journal:
         """The answers to the questions of `suspend`."""
         self.chunks = VisibleChunks()
         self.mark = Mark()
+        self.idle_positions: set[int] = set()
+        """The positions at which the handler has awaited only sub-tasks."""
         self.quiet_ms: dict[int, list[int]] = {}
         """What the premature suspensions have asked for, by the number of outcomes before them."""
         self.last_id = ""
@@ -154,6 +156,8 @@ class Journal:
                 self.wait_records.end(number, event.wait_ended)
             case "hand_over" if event.hand_over.id.startswith(MARKER_PREFIX):
                 self.progress.add_marker(number, event.hand_over.id)
+                if event.hand_over.id == MARKER_PREFIX:
+                    self.idle_positions.add(event.hand_over.position)
             case "hand_over":
                 self._add_hand_over(event.hand_over)
             case "suspended":

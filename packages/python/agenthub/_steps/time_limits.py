@@ -94,8 +94,13 @@ QUIET_PER_REQUEST_S = 0.1
 MIN_REQUEST_QUIET_S = 1.0
 MAX_REQUEST_QUIET_S = 60.0
 
-# Replaces the period for pending sub-tasks if this run has asked a question, which readers see only at the suspension.
+# Replaces the period for pending sub-tasks if the worker is stopping, or if this run has asked a question, which readers
+# see only at the suspension.
 QUESTION_QUIET_S = 0.25
+
+# The handler awaits only sub-tasks. The end of any of them replays the handler, so the period doubles with each such
+# suspension. A fan-out is then replayed a few times, whatever its size. A stopping worker does not wait for this period.
+PARENT_QUIET_S = 10.0
 
 # The handler waits in `receive` after many outcomes. The input may be on the way, so the run waits about as long as a
 # replay of those outcomes would take, up to the maximum. The other SDKs lack this period, for no known reason.

@@ -266,6 +266,7 @@ class Job(StepMethods):
                 return wait_unless_on_loop(hold.suspension())
         content = self._encode(state, "state")
         self._begin_journal()
+        self._output.has_unrecorded_writes = True
         return self._output.save(content)
 
     def suspend(self, question: object, state: object = None, *, answerers: Answerers = None) -> NoReturn:
@@ -323,6 +324,7 @@ class Job(StepMethods):
             self._output.cost.add(cost)
             if self._run:
                 self._run.scope().count_cost(cost)
+            self._output.has_unrecorded_writes |= not (self._run and self._run.scope().id)
 
     def extend(self, seconds: float) -> None:
         """Extends the time limit to `seconds` from now, if the task has `max_run_s`."""

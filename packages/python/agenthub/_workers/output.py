@@ -68,6 +68,8 @@ class Output:
 
     header: task_pb2.JournalHeader | None = None
     """Goes with the first write that belongs to the journal."""
+    has_unrecorded_writes = False
+    """Whether the run has saved a state, or has reported a cost outside steps. A replay would not get the same outcome."""
 
     def __init__(self, session: Session, lease: bytes, aborted: Aborted) -> None:
         self._session = session
@@ -90,6 +92,10 @@ class Output:
     def has_failed(self) -> bool:
         """Whether a write was refused, or the task was aborted."""
         return self._error is not None or self._aborted.is_set()
+
+    @property
+    def has_begun(self) -> bool:
+        return self._writes > 0
 
     @property
     def is_writing(self) -> bool:

@@ -10,6 +10,7 @@ from agenthub._base.logs import LimitedLog
 from agenthub._connection.session import Session
 from agenthub._steps import warnings
 from agenthub._steps.outages import EscapedOutage
+from agenthub._steps.service_errors import is_refusal
 from agenthub._steps.version_1 import CONTINUED_LEVEL
 from agenthub._workers.job import Job
 from agenthub._workers.output import Output
@@ -98,9 +99,15 @@ class RunningJob(Job):
         """See `Scope.is_compensated`."""
         return self._run is not None and self._run.root.is_compensated
 
-    @property
-    def reported_cost(self) -> int | None:
-        return self._output.cost.total
+    def add_cost_to(self, settlement: session_pb2.Settlement) -> None:
+        """Call with the lock of the session held."""
+        cost = self._output.cost
+        if cost.total is not None:
+            settlement.cost, settlement.estimated_cost = cost.total, cost.estimated
+
+    def was_refused(self, error: BaseException) -> bool:
+        """Whether a service has refused the handler's call. One with steps, sub-tasks or output has done more."""
+        return self._run is None and not self._output.has_begun and is_refusal(error)
 
     @property
     def log_fields(self) -> dict[str, str | int]:
@@ -126,6 +133,17 @@ class RunningJob(Job):
     @property
     def is_unwinding(self) -> bool:
         return self._run is not None and self._run.unwinding is not None
+
+    @property
+    def is_suspended_parent(self) -> bool:
+        """Whether the task is suspended for sub-tasks alone."""
+        idle = self.suspension.idle if self.suspension is not None else None
+        return bool(idle and idle.subtasks and not idle.waits)
+
+    def note_worker_stop(self) -> None:
+        """Called with the lock held when the grace period has begun, which shortens the quiet periods."""
+        if self._run:
+            self._run.note_activity()
 
     def run_in(self, owner: Branch) -> None:
         """Names the task or the thread of the handler."""

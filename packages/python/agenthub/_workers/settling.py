@@ -115,7 +115,9 @@ def with_stored_output(outcome: Callable[[], object], job: RunningJob) -> object
     try:
         value = outcome()
     except BaseException as error:
-        if job.suspension is None or not (is_suspension(error) or (job.is_unwinding and is_cancellation(error))):
+        # A parent may take the `Suspended` that `gather(return_exceptions=True)` returns for a result, and fail on that.
+        is_caused = job.is_suspended_parent or (job.is_unwinding and is_cancellation(error))
+        if job.suspension is None or not (is_suspension(error) or is_caused):
             job.finish(error)
             if job.is_held:
                 return None
@@ -153,6 +155,8 @@ def failure_settlement(
     session: Session, delivery: session_pb2.Delivery, job: RunningJob, error: BaseException
 ) -> session_pb2.Settlement:
     settlement = session_pb2.Settlement(lease=delivery.lease)
+    if delivery.task.cost and job.was_refused(error):
+        settlement.cost = 0
     classified = classify(error, unreadable_of((job.task, job.state, *job.inputs)))
     if not classified.retry_later_ms:
         settlement.failed.error, settlement.failed.stack = describe(error), stack_of(error)

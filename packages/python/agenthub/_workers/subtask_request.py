@@ -78,7 +78,7 @@ class SubtaskRequest(ObservedFuture[Result], OpenRequest):
         self._is_from_earlier_attempt = False
         self._has_outcome = False
         self._awaiting: list[asyncio.Task[Any] | None] = []
-        ordered.call.interrupt = self._interrupt
+        ordered.call.interrupt, ordered.call.is_awaited = self._interrupt, lambda: self.is_awaited
         on_done(self, lambda _: self._ended())
 
     @property
@@ -100,7 +100,9 @@ class SubtaskRequest(ObservedFuture[Result], OpenRequest):
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         """Like `result`, but returns the error or None."""
-        return super().exception(self._block(timeout))
+        if isinstance(error := super().exception(self._block(timeout)), Suspended):
+            self._ordered.note_signal()
+        return error
 
     def __await__(self) -> Generator[Any, None, Result]:
         self._ordered.observe_in_task()
@@ -176,7 +178,7 @@ class SubtaskRequest(ObservedFuture[Result], OpenRequest):
             return self._slot.end_wait(self._ordered)
 
     def _ended(self) -> None:
-        self._ordered.call.interrupt = None
+        self._ordered.call.interrupt = self._ordered.call.is_awaited = None
         if self.cancelled():
             self._end_wait()
             self._ordered.cancel()

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from agenthub._base.abort import Aborted, current_abort
-from agenthub._base.errors import Suspended, late_call
+from agenthub._base.errors import HubError, Suspended, late_call
 from agenthub._base.futures import HubFuture, on_done
 from agenthub._payloads.unset import omit_nulls
 from agenthub._payloads.upload import Upload
@@ -35,6 +35,8 @@ from agenthub.v1 import session_pb2, task_pb2
 
 # See `TaskParent.key`. The id derives from the whole key.
 MAX_SHOWN_KEY_BYTES = 256
+# The feature level of `TaskParent.duplicate_only`.
+DUPLICATE_ONLY_LEVEL = 7
 
 
 class Subtasks:
@@ -51,6 +53,8 @@ class Subtasks:
         self.slot = slot
         self._span = span
         self._is_retry = delivery.attempt > 1
+        continuation = delivery.task.continuation
+        self._may_have_run = self._is_retry or continuation.HasField("journal") or continuation.redelivered
         # In a retry: whether each sub-task existed before this attempt, by id.
         self._existed: dict[str, bool] = {}
         self._requests: dict[SubtaskCall, SubtaskRequest] = {}
@@ -196,13 +200,21 @@ class Subtasks:
 
         def uploaded() -> None:
             self._assign_id(child, key, scope)
-            if key:
+            if key and not child.parent.duplicate_only:
                 self._check_key(run, scope, kind, child, key)
             ordered.admit(stored).result()
 
+        def is_needless() -> bool:
+            # Only its checksum shows whether a second upload with the key is a mistake.
+            may_exist = bool(key) and self._may_have_run and name not in scope.keyed_subtasks
+            child.parent.duplicate_only = may_exist and self._exists(child, name)
+            return child.parent.duplicate_only
+
         delay: TaskUpload | DelayedTask | None = None
         if isinstance(payload, Upload):
-            delay = TaskUpload(sender.session, sender.threads, child, payload, self._aborted.is_set, uploaded)
+            delay = TaskUpload(
+                sender.session, sender.threads, child, payload, self._aborted.is_set, uploaded, is_needless
+            )
         elif may_send is not READY:
             delay = DelayedTask(child, may_send)
         # In the handler's own context, a span that the handler has started stays current.
@@ -218,6 +230,21 @@ class Subtasks:
         finally:
             current_abort.reset(token)
             self._count_publishes(-1)
+
+    def _exists(self, child: task_pb2.Task, child_id: str) -> bool:
+        """Blocks until the broker has said whether the child is a duplicate, which needs no payload."""
+        if self._sender.session.link.cluster_level < DUPLICATE_ONLY_LEVEL:
+            return False
+        probe = task_pb2.Task()
+        probe.CopyFrom(child)
+        # A request changes nothing in the tree, while a publish lets the child outlive its parent.
+        probe.id, probe.parent.duplicate_only, probe.parent.private_id = child_id, True, True
+        probe.keep_result = False
+        try:
+            self._sender.publisher.publish(probe).result()
+        except HubError:
+            return False
+        return True
 
     def _assign_id(self, child: task_pb2.Task, key: str, scope: Scope) -> None:
         with self._lock:

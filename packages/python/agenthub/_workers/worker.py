@@ -70,7 +70,7 @@ class Worker:
         self._handler = handler
         self._attach = attach
         self._draining = self._is_stopped = False
-        self._grace = GracePeriod()
+        self._grace = GracePeriod(self._session.grace)
         self._limited_log = LimitedLog()
         self._closed: HubFuture[None] = running_future()
         # The attempts that have started, and an ordered set of those that wait for a slot to start.
@@ -87,16 +87,18 @@ class Worker:
         """Stops taking tasks, and returns when the running handlers have finished, or after `grace_s`.
 
         Remaining handlers are aborted, and have five more seconds. Their tasks are requeued without using an attempt.
-        A task with steps is requeued between two steps, from half of `grace_s` on. So is, at once, a parent that only
-        waits for a sub-task without a worker, in a mailbox that this hub has served.
+        A task with steps is requeued between two steps, from half of `grace_s` on. A parent that only waits for
+        sub-tasks is suspended at once if it can be replayed. Otherwise it is requeued early if one of them waits for an
+        answer, sleeps beyond that time, or has no worker in a mailbox that this hub has served.
         On an event loop and in a handler it returns at once; see `wait_closed`.
         """
         self._session.link.check_process()
         checked_seconds(grace_s, "grace_s")
         with self._lock:
-            self._stop()
             if not self._draining:
                 self._grace.begin(time.monotonic(), grace_s)
+            self._stop()
+            if not self._draining:
                 threading.Thread(target=self._drain, args=[grace_s], daemon=True).start()
                 self._draining = True
         if not running_loop() and current_abort.get() is None:
@@ -110,9 +112,12 @@ class Worker:
         """Detaches from the mailbox, and requeues the tasks that have not started."""
         self._session.detach(self._attach.attachment)
         self._release_waiting()
+        for job in self._waiting_jobs() or ():
+            job.note_worker_stop()
         if self._running and not self._is_stopped:
             with contextlib.suppress(RuntimeError):  # No thread can be started at the end of the program.
-                threading.Thread(target=requeue_stranded, args=[self._session, self._waiting_jobs], daemon=True).start()
+                args = [self._session, self._grace, self._waiting_jobs]
+                threading.Thread(target=requeue_stranded, args=args, daemon=True).start()
         self._is_stopped = True
 
     def _waiting_jobs(self) -> list[RunningJob] | None:
@@ -345,8 +350,7 @@ class Worker:
 
     def _settle(self, attempt: Attempt, job: RunningJob, settlement: session_pb2.Settlement) -> None:
         with self._session.link.mutex:
-            if (cost := job.reported_cost) is not None:
-                settlement.cost = cost
+            job.add_cost_to(settlement)
             self._session.settle(settlement, job.on_exhausted)
             job.break_cycles()
             if self._waiting and settlement.released.hold_mailbox:

@@ -95,6 +95,12 @@ export function openSleep(state: StateView, slot: number, now: number): Wait | u
   return untilMs > now && !woken && inputNumber === 0 ? event.value : undefined;
 }
 
+/** Whether the task is delayed because its handler awaits sub-tasks. It may also sleep. */
+export function awaitsSubtasks({ tasks, streams }: StateView, slot: number, now: number): boolean {
+  const isDelayed = tasks.state[slot] === State.queued && tasks.notBefore[slot]! > now;
+  return isDelayed && streams.get(slot)?.ledger?.awaitsSubtasks === true;
+}
+
 function waitEventOf({ streams }: StateView, slot: number): StreamEvent['event'] | undefined {
   const stream = streams.get(slot);
   if (!stream || stream.waitNumber === 0) return undefined;

@@ -9,7 +9,7 @@ import type { Lease } from '../../../wire/native/frames/lease.ts';
 import type { ResultPayload } from '../../../wire/native/tasks/result.ts';
 import type { WrittenWait } from '../streams/event-batch.ts';
 import type { Holder } from '../streams/event-writer.ts';
-import { reportLateCost } from './cost.ts';
+import { reportIn, reportLateCost } from './cost.ts';
 import type { OwnerParts } from './owner-parts.ts';
 
 /**
@@ -30,11 +30,16 @@ export function settle(
 ): boolean {
   const { leaseTable, abortedLeases } = owner.queues;
   const { requeues } = owner.tasks;
-  if (scan.cost !== undefined) reportLateCost(owner, lease, scan.cost);
+  const report = reportIn(scan);
+  if (report) reportLateCost(owner, lease, report);
   abortedLeases.settled(lease);
   requeues.presented(session, lease);
   const slot = leaseTable.slotOfLive(lease);
-  applyVerdict(owner, slot, { session, lease }, scan, bytes, now);
+  try {
+    applyVerdict(owner, slot, { session, lease }, scan, bytes, now);
+  } finally {
+    if (report) owner.tasks.costEntries.flush();
+  }
   if (scan.verdict !== Verdict.completed && !scan.suspension)
     requeues.count(slot, scan.verdict === Verdict.released ? 'released' : 'failed');
   return scan.verdict === Verdict.failed && scan.retryable && leaseTable.hasEnded(slot);
@@ -55,11 +60,19 @@ function applyVerdict(
   const { health } = owner.delivery;
   const hasEvents = events.count(slot) > 0;
   if (hasEvents || scan.verdict !== Verdict.completed) leaseTable.slotOfHeld(lease, session);
-  const { suspension, cost = costs.reportOf(slot, lease) } = scan;
-  if (cost !== undefined && leaseTable.isHolder(slot, session, lease)) throttling.settled(slot, cost);
+  const { suspension } = scan;
+  const written = costs.reportOf(slot, lease);
+  const report = reportIn(scan) ?? written;
+  if (report && leaseTable.isHolder(slot, session, lease)) throttling.settled(slot, report.cost);
   // A suspension may be refused for a while, and its cost must count only once.
   const wait = suspension && addWait(owner, slot, { session, lease }, suspension, now);
-  if (cost !== undefined) costs.settle(slot, lease, cost);
+  // The end of a sub-task must not shorten a backoff or a hold.
+  if (!suspension && scan.verdict !== Verdict.completed) owner.trees.waits.suspending(slot, [], now);
+  // In the ledger, the 0 of a refused attempt would replace the estimate of a later attempt that reports nothing.
+  if (report && (report.cost > 0 || written || !isTriedAgain(owner, slot, scan))) {
+    const increase = costs.settle(slot, lease, report);
+    if (scan.cost !== undefined) owner.tasks.costEntries.hold({ slot, lease, report, increase });
+  }
   if (wait instanceof HubError) {
     // A retry would ask the same again.
     const by = { executor: leaseTable.executor(slot), payload: undefined };
@@ -102,6 +115,11 @@ function applyVerdict(
   if (isOutage) return attempts.postpone(slot, error, scan.retryAfterMs, now, by);
   health.failed(slot);
   attempts.retry(slot, error, scan.retryAfterMs, now, by);
+}
+
+function isTriedAgain({ tasks }: OwnerParts, slot: number, scan: SettlementScan): boolean {
+  if (scan.verdict === Verdict.released) return !scan.suspension;
+  return scan.verdict === Verdict.failed && scan.retryable && !tasks.attempts.isLast(slot);
 }
 
 /** Writes the question or the wait of a suspension. Returns the error if it can never be stored, and throws any other. */

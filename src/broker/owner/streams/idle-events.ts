@@ -17,6 +17,9 @@ import type { Question } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { EventBatch, WrittenWait } from './event-batch.ts';
 import { endDueWaits, withdrawWait } from './wait-changes.ts';
 
+/** A parent that awaits only sub-tasks runs at least this often, in case a sub-task is lost without a report of its end. */
+const MAX_SUBTASK_WAIT_MS = 24 * 3_600_000;
+
 /**
  * Adds the events of a handler that only waits. Readers see one of its waits, as a question or as a sleep.
  *
@@ -33,6 +36,7 @@ export function addIdle(
   const { scopes = [], quietMs = 0 } = idle.event ?? {};
   batch.add({ case: 'suspended', value: { scopes, quietMs, endedWaits } });
   if (quietMs > 0) return { untilMs: now };
+  if (awaited.length === 0) return { untilMs: now + MAX_SUBTASK_WAIT_MS };
   const mustWait = endedWaits.length === 0;
   const asked = mustWait ? questionToShow(awaited) : undefined;
   if (asked) return { question: show(batch, asked, questionOf(asked)) };

@@ -3,6 +3,7 @@ import { State } from '../../../core/shard/task-table.ts';
 import { PendingTransition, type Uncommitted } from '../log/uncommitted.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { Attempts } from './attempts.ts';
+import { awaitsSubtasks } from '../base/open-wait.ts';
 import type { Transitions } from './transitions.ts';
 
 /** Options of {@link Expiry}. */
@@ -28,6 +29,8 @@ export class Expiry {
       return this.expire(slot, 'deadline', 'the deadline passed while the task waited for input', now);
     if (this.options.events.journalOf(slot).hold)
       return this.expire(slot, 'deadline', 'the deadline passed while the task was held', now);
+    if (awaitsSubtasks(this.options.state, slot, now))
+      return this.expire(slot, 'deadline', 'the deadline passed while the task waited for sub-tasks', now);
     const failure = this.options.attempts.failureOf(slot);
     const wait = isServed ? 'before it was delivered' : 'while nobody was there to work on it';
     const when = failure === '' ? wait : `after an attempt that failed: ${failure}`;

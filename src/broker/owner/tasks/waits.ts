@@ -23,7 +23,7 @@ import type { AskedQuestions } from '../streams/asked-questions.ts';
 import type { SentInput, WrittenWait } from '../streams/event-batch.ts';
 import type { EventWriter, Holder } from '../streams/event-writer.ts';
 import type { NumberedQuestion } from '../base/open-wait.ts';
-import { openQuestion, openSleep } from '../base/open-wait.ts';
+import { awaitsSubtasks, openQuestion, openSleep } from '../base/open-wait.ts';
 import type { WaitQuestions } from '../streams/wait-questions.ts';
 import type { WaitWriter } from '../streams/wait-writer.ts';
 import type { QuestionWriter } from '../trees/question-writer.ts';
@@ -139,13 +139,13 @@ export class Waits {
     this.continueRun(slot, now);
   }
 
-  /** Requeues a task that sleeps, or that is suspended without a single question. Does nothing for other tasks. */
+  /** Requeues a task that sleeps, awaits sub-tasks, or is suspended without a single question. Does nothing for other tasks. */
   continueRun(slot: number, now: number): void {
     const { state, uncommitted, transitions } = this.options;
     if (uncommitted.transition[slot] !== PendingTransition.none) return;
     const isSuspended = state.tasks.state[slot] === State.suspended;
     if (isSuspended && shownWait(state.streams.get(slot)!.journal)) transitions.resume(slot, now);
-    else if (openSleep(state, slot, now)) transitions.requeue(slot, now);
+    else if (openSleep(state, slot, now) ?? awaitsSubtasks(state, slot, now)) transitions.requeue(slot, now);
   }
 
   /** Makes a change that may end the shown question, and then tells the task's root. */

@@ -7,7 +7,7 @@ import { OTHER } from '../../../obs/instruments.ts';
 import type { Glob } from '../../../std/glob.ts';
 import type { Sliced } from '../../../std/slices.ts';
 import { isInternal, labelsOf } from '../../owner/base/mailbox-labels.ts';
-import { openQuestion, openSleep, questionOfRun } from '../../owner/base/open-wait.ts';
+import { awaitsSubtasks, openQuestion, openSleep, questionOfRun } from '../../owner/base/open-wait.ts';
 import type { OwnerView } from '../../owner/view.ts';
 import { scanMailboxes, scanTasks } from '../../scans/scan.ts';
 
@@ -87,6 +87,7 @@ function delayOf({ state, queues }: OwnerView, slot: number, now: number): Wait 
   const isDelayed = dueAt > now && !queues.ready.has(slot);
   const stream = isDelayed && streams.get(slot);
   if (stream && (nextTimeOf(stream.journal) === dueAt || openSleep(state, slot, now))) return 'sleeping';
+  if (stream && awaitsSubtasks(state, slot, now)) return 'sleeping';
   if (queues.outages.isPostponed(slot)) return 'postponed';
   return isDelayed && tasks.deliveries[slot]! + tasks.attempts[slot]! > 0 ? 'backoff' : undefined;
 }

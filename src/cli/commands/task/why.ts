@@ -9,7 +9,7 @@ import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { count, time } from '../../output/format.ts';
 import type { Fields } from '../../output/output.ts';
-import { deadTask, replayAdvice } from '../../output/replay-advice.ts';
+import { ancestorAdvice, deadTask, replayAdvice } from '../../output/replay-advice.ts';
 import { explainSkips, runsView } from '../../output/schedule-views.ts';
 import { getTask, noTask } from '../../tasks.ts';
 import { taskFields, taskView } from '../../output/views.ts';
@@ -35,9 +35,10 @@ export function addTaskWhy(task: Command, cli: Cli): void {
       const { info, wait } = found;
       const now = cli.clock.now();
       const hint = await suggestMailbox(broker, info.mailbox);
+      const dead = info.state === 'dead' ? await deadTask(broker, info) : undefined;
       const advice =
         info.state === 'dead'
-          ? `; ${replayAdvice(info, await deadTask(broker, info), found.view.rerunId)}`
+          ? `; ${(await ancestorAdvice(broker, dead)) ?? replayAdvice(info, dead, found.view.rerunId)}`
           : '';
       const why = [explainSkips(found.view) ?? explainTask(info, wait, now) + advice, hint]
         .filter(Boolean)
@@ -164,7 +165,7 @@ function explainWait(info: TaskInfo, wait: TaskWait, now: number): string {
         : held;
     }
     case WaitCause.SUBTASKS:
-      return `it has given up its slot to wait for sub-tasks, and takes one again when they have ended: ${taskCommand('tree', { mailbox, id: info.id })}`;
+      return `${info.state === 'delayed' ? 'it waits for sub-tasks, and holds no worker' : 'it has given up its slot to wait for sub-tasks, and takes one again when they have ended'}: ${taskCommand('tree', { mailbox, id: info.id })}`;
     case WaitCause.INPUT: {
       const { number, inputName } = info.question!;
       const what = inputName === undefined ? 'the answer to its question' : `the input ${inputName}`;

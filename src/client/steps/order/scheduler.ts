@@ -59,10 +59,14 @@ export class Scheduler {
     this.order = new Order(options.entries);
   }
 
+  /** Whether no call needs this worker, and no outcome is due. */
+  get isWaiting(): boolean {
+    return !this.hasTurns && this.active.size === 0;
+  }
+
   /** Whether the scope awaits a wait, and can't continue before the broker reports an end. */
   get isBlocked(): boolean {
-    if (this.isTurnDue || this.order.hasOutcomes || this.order.expected || this.unstarted.size > 0)
-      return false;
+    if (this.hasTurns) return false;
     return (
       this.awaited.size + this.active.size > 0 && this.active.values().every(({ body }) => body?.isBlocked)
     );
@@ -74,6 +78,12 @@ export class Scheduler {
 
   get hasRunningSteps(): boolean {
     return this.active.values().some(({ kind, body }) => kind === 'step' && body?.isBlocked !== true);
+  }
+
+  private get hasTurns(): boolean {
+    return (
+      this.isTurnDue || this.order.hasOutcomes || this.order.expected !== undefined || this.unstarted.size > 0
+    );
   }
 
   /** Returns the message of a mistake, if the call is one. */

@@ -29,8 +29,8 @@ export interface Idle {
   readonly isSleeping: boolean;
 }
 
-/** @param hasAsked whether this run has opened a question, which readers see only at the suspension */
-export function idleOf({ tree }: Scope, journal: Journal, hasAsked: boolean): Idle {
+/** @param isUrgent whether the worker is stopping, or this run has opened a question, which readers see only at the suspension */
+export function idleOf({ tree }: Scope, journal: Journal, isUrgent: boolean): Idle {
   const waits: string[] = [];
   const subtasks: string[] = [];
   for (const { scheduler } of tree)
@@ -48,16 +48,16 @@ export function idleOf({ tree }: Scope, journal: Journal, hasAsked: boolean): Id
   const quietMs = Math.max(
     isSure ? MIN_QUIET_MS : Math.max(LOSER_QUIET_MS, journal.quietMs),
     isImminent ? INPUT_QUIET_MS : 0,
-    quietForRequests(subtasks.length, hasAsked),
+    quietForRequests(subtasks.length, isUrgent),
   );
   const suspendsSoon = isSure && !isImminent && subtasks.length === 0;
   const isSleeping = suspendsSoon && opened.length === 1 && opened[0]!.question === undefined;
   return { waits, subtasks, scopes, quietMs, prematureCount, isSleeping };
 }
 
-function quietForRequests(count: number, hasAsked: boolean): number {
+function quietForRequests(count: number, isUrgent: boolean): number {
   if (count === 0) return 0;
-  if (hasAsked) return QUESTION_QUIET_MS;
+  if (isUrgent) return QUESTION_QUIET_MS;
   return Math.min(MAX_REQUEST_QUIET_MS, Math.max(MIN_REQUEST_QUIET_MS, count * QUIET_PER_REQUEST_MS));
 }
 

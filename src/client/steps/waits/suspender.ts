@@ -5,6 +5,7 @@ import { IDLE_CHECK_DELAY_MS } from '../time-limits.ts';
 import type { Idle } from './idle.ts';
 import { idleOf } from './idle.ts';
 import type { OpenWaits } from './open-waits.ts';
+import type { ParentSuspension } from './parent-suspension.ts';
 
 /** If a scope has more pending calls, {@link IDLE_CHECK_DELAY_MS} applies. */
 const FEW_CALLS = 16;
@@ -15,6 +16,8 @@ export interface SuspenderOptions {
   readonly root: Scope;
   readonly journal: Journal;
   readonly waits: OpenWaits;
+  readonly parent: ParentSuspension;
+  readonly isStopping: () => boolean;
   readonly keepsWorker: (idle: Idle) => boolean;
   /** Ends the handler. Without `idle`, the task is only released. */
   readonly unwind: (idle?: Idle) => void;
@@ -70,19 +73,23 @@ export class Suspender {
   }
 
   private readonly requestCheck = (): void => {
-    if (this.isCheckDue || !(this.options.waits.size + this.closing.size > 0 || this.isRestarting)) return;
+    const { waits, parent } = this.options;
+    if (this.isCheckDue || !(waits.size + this.closing.size > 0 || this.isRestarting || parent.isAllowed))
+      return;
     this.isCheckDue = true;
     this.options.clock.soon(() => this.check());
   };
 
   private check(): void {
-    const { root, clock, unwind } = this.options;
+    const { root, clock, waits, parent, unwind } = this.options;
     this.isCheckDue = false;
     for (const [scope, resolve] of this.closing)
       if (!scope.scheduler?.hasRunningSteps && this.closing.delete(scope)) resolve();
     if (this.isStopped) return;
     if (this.isRestarting) {
       if (!root.isClosed && !root.scheduler?.hasRunningSteps) return unwind();
+    } else if (waits.size === 0) {
+      if (this.quiet === undefined && parent.isAllowed) this.awaitIdleParent();
     } else if (this.quiet === undefined && root.isBlocked) {
       if (hasManyCalls(root) || root.tree.some(hasManyCalls))
         this.quiet = clock.after(IDLE_CHECK_DELAY_MS, () => this.awaitQuiet(IDLE_CHECK_DELAY_MS));
@@ -100,8 +107,8 @@ export class Suspender {
   }
 
   private awaitQuiet(passedMs: number): Idle {
-    const { root, journal, waits, clock, keepsWorker, unwind } = this.options;
-    const idle = idleOf(root, journal, waits.hasAsked);
+    const { root, journal, waits, clock, isStopping, keepsWorker, unwind } = this.options;
+    const idle = idleOf(root, journal, waits.hasAsked || isStopping());
     this.quiet = clock.after(idle.quietMs - passedMs, () => {
       this.quiet = undefined;
       if (!root.isBlocked || waits.isReading) return;
@@ -109,6 +116,19 @@ export class Suspender {
       else unwind(idle);
     });
     return idle;
+  }
+
+  private awaitIdleParent(): void {
+    const { root, journal, clock, parent, unwind } = this.options;
+    const { quietMs } = parent;
+    this.quiet = clock.after(quietMs, () => {
+      this.quiet = undefined;
+      if (!parent.isAllowed || !root.scheduler!.isWaiting || root.scheduler!.pending.size === 0) return;
+      // The handler may await a request long after its call.
+      if (!parent.isIdle) return this.awaitIdleParent();
+      parent.record();
+      unwind({ ...idleOf(root, journal, false), quietMs });
+    });
   }
 }
 

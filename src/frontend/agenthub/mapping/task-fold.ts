@@ -90,7 +90,8 @@ export function foldTask(
   const status = task.status!;
   const asked = state === NativeState.SUSPENDED ? undefined : questionOf(view);
   if (asked?.question) task.status = questionStatus(task, asked.question, asked.number);
-  else if (waitsFor === WaitCause.SLEEP || waitsFor === WaitCause.HELD) status.state = TaskState.WORKING;
+  else if (waitsFor === WaitCause.SLEEP || waitsFor === WaitCause.SUBTASKS || waitsFor === WaitCause.HELD)
+    status.state = TaskState.WORKING;
   else if (state !== NativeState.RUNNING || status.state === TaskState.SUBMITTED)
     status.state = stateFor(state, status.state);
   return task;

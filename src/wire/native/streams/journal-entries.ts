@@ -38,8 +38,8 @@ export function convertsJournal(scan: WriteScan, bytes: Uint8Array): boolean {
 }
 
 /** @throws HubError `invalid` unless a task can be suspended like this. */
-export function checkIdle({ waits }: Idle): void {
-  if (waits.length === 0) throw invalid('idle.waits', 'is required');
+export function checkIdle({ waits, subtasks }: Idle): void {
+  if (waits.length + subtasks.length === 0) throw invalid('idle.waits', 'is required');
 }
 
 function checkEntry({ entry }: JournalEntry, chunkBytes: number): void {

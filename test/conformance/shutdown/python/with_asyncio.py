@@ -7,6 +7,8 @@ import signal
 import sys
 from pathlib import Path
 
+from parents import parent_on_loop
+
 from agenthub import Hub
 
 
@@ -57,6 +59,8 @@ async def main():
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, lambda: hub.close(grace_s=float(sys.argv[1])))
         if os.environ.get("STEPS"):
             hub.work("jobs", with_steps, concurrency=10)
+        elif os.environ.get("PARENTS"):
+            hub.work("jobs", parent_on_loop, concurrency=10)
         else:
             hub.work("jobs", handle, concurrency=2)
         await hub.wait_closed()

@@ -8,6 +8,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from parents import parent_in_threads
+
 from agenthub import Hub
 
 
@@ -59,6 +61,8 @@ if os.environ.get("STEPS"):
     # Unlike the other programs, this one closes only its worker with the grace period.
     worker = hub.work("jobs", with_steps, concurrency=10)
     signal.signal(signal.SIGTERM, lambda *_: (worker.close(float(sys.argv[1])), hub.close()))
+elif os.environ.get("PARENTS"):
+    hub.work("jobs", parent_in_threads, concurrency=10)
 else:
     hub.work("jobs", handle, concurrency=2)
 hub.wait()

@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Handler } from '../../../../src/client/index.ts';
 import { connect } from '../../../../src/client/index.ts';
+import { parent } from './parents.ts';
 import { withSteps } from './steps.ts';
 
 const handle: Handler = async (task, context) => {
@@ -19,7 +20,6 @@ const handle: Handler = async (task, context) => {
 
 await using hub = await connect();
 process.on('SIGTERM', () => void hub.close({ graceMs: Number(process.argv[2]) * 1000 }));
-const worker = await (process.env['STEPS']
-  ? hub.work('jobs', withSteps)
-  : hub.work('jobs', handle, { concurrency: 2 }));
+const chosen = (process.env['STEPS'] && withSteps) || (process.env['PARENTS'] && parent);
+const worker = await (chosen ? hub.work('jobs', chosen) : hub.work('jobs', handle, { concurrency: 2 }));
 await worker.closed;

@@ -119,6 +119,7 @@ test('the parent of a task is the same for its own codec and for the generated o
     privateId: true,
     hasKey: true,
     key: 'a.pdf',
+    duplicateOnly: true,
     noBudget: true,
   };
   const writer = new ByteWriter();
@@ -127,9 +128,14 @@ test('the parent of a task is the same for its own codec and for the generated o
   const bytes = writer.written();
   expect(fromBinary(TaskSchema, bytes).parent).toEqual(create(TaskParentSchema, { ...parent, id: 'last' }));
   expect(readTaskParent(bytes, 0, bytes.length)).toEqual({ ...parent, id: 'last' });
-  expect([...Object.keys(EMPTY_PARENT), 'cleanupOn', 'onlyIfExists', 'hasKey', 'key']).toEqual(
-    TaskParentSchema.fields.map(({ localName }) => localName),
-  );
+  expect([
+    ...Object.keys(EMPTY_PARENT),
+    'cleanupOn',
+    'onlyIfExists',
+    'hasKey',
+    'key',
+    'duplicateOnly',
+  ]).toEqual(TaskParentSchema.fields.map(({ localName }) => localName));
 });
 
 test('the messages and the ledger of replay version 2 keep their bytes', () => {

@@ -36,6 +36,8 @@ class Call(OrderedCall):
     """The thread that is blocked for the outcome of a sub-task."""
     needs_worker = False
     """A request has a timeout or a callback."""
+    is_awaited: Callable[[], bool] | None = None
+    """Of a pending request: whether the handler waits for it now."""
     interrupt: Callable[[BaseException], None] | None = None
     """Ends a request with an error."""
     record_number = 0

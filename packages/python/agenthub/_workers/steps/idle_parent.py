@@ -1,6 +1,6 @@
 """Begins the journal of a parent whose sub-task waits for an answer or sleeps, which records the parent's calls.
 
-Such a parent is not suspended, but a deployment can change it just as well.
+Such a parent is not suspended, because its effects may be outside steps, but a deployment can change it just as well.
 """
 
 import contextlib

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from agenthub._base.event_loops import MustRun, call_on_loop
+from agenthub._base.grace_period import GracePeriod
 from agenthub._base.timers import Timer
 from agenthub._steps import time_limits, warnings
 from agenthub._steps.mistakes import LOCAL_TIMEOUT, Mistake
@@ -77,7 +78,10 @@ class Idle:
 class Idling:
     """Checks the handler after each of its activities, while calls are blocked. The lock of the session guards it."""
 
-    def __init__(self, root: Scope, output: Output, ends: WaitEnds, on_idle: Callable[[Idle], None]) -> None:
+    def __init__(
+        self, root: Scope, output: Output, ends: WaitEnds, grace: GracePeriod, on_idle: Callable[[Idle], None]
+    ) -> None:
+        self._grace = grace
         self._root, self._output, self._ends, self._on_idle = root, output, ends, on_idle
         self._shared = root.shared
         self.restarts = False
@@ -191,5 +195,5 @@ class Idling:
                 max(count * time_limits.QUIET_PER_REQUEST_S, time_limits.MIN_REQUEST_QUIET_S),
                 time_limits.MAX_REQUEST_QUIET_S,
             )
-            quiet.append(time_limits.QUESTION_QUIET_S if self.has_asked else requests_s)
+            quiet.append(time_limits.QUESTION_QUIET_S if self.has_asked or self._grace.is_stopping else requests_s)
         return max(quiet)

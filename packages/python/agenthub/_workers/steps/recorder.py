@@ -11,7 +11,7 @@ from agenthub._base.logs import log
 from agenthub._connection.send_queue import Item
 from agenthub._connection.session import Session
 from agenthub._steps.journal import Journal
-from agenthub._steps.progress import CHANGED, KEPT, marker
+from agenthub._steps.progress import CHANGED, KEPT, MARKER_PREFIX, marker
 from agenthub._steps.version_1 import CONTINUED_VERSION
 from agenthub._tasks.step_errors import ReplayWarning
 from agenthub._workers.output import READY, Output
@@ -127,6 +127,11 @@ class Recorder:
             self._add_entries(session_pb2.JournalEntry(hand_over=marker(*fields)))
         else:
             self._markers.append(fields)
+
+    def mark_idle(self, position: int, calls: int) -> None:
+        """Records that the handler awaits only sub-tasks."""
+        entry = stream_pb2.HandOver(id=MARKER_PREFIX, position=position, calls=calls)
+        self._add_entries(session_pb2.JournalEntry(hand_over=entry))
 
     def open_wait(self, opened: stream_pb2.WaitOpened) -> HubFuture[None]:
         self.journal.add(stream_pb2.StreamEvent(wait_opened=opened))

@@ -35,6 +35,7 @@ from agenthub._workers.steps.idle_parent import IdleParent
 from agenthub._workers.steps.idling import Idle, Idling
 from agenthub._workers.steps.journal_load import load_journal
 from agenthub._workers.steps.lease_calls import LeaseCalls
+from agenthub._workers.steps.parent_suspension import SUSPENDED_PARENT_LEVEL, ParentSuspension
 from agenthub._workers.steps.pending_call import PendingCall
 from agenthub._workers.steps.recorder import Recorder
 from agenthub._workers.steps.runners import LoopRunner, Runner, ThreadRunner, run_in_thread
@@ -111,14 +112,15 @@ class Run:
         self.policy = options.handler.own_steps(options.delivery.task.max_attempts)
         self.adapter_policy = options.handler.steps
         self.journal = self.recorder.journal
-        shared = Shared(
-            self.lock, self.recorder, options.threads.timers, lambda: self.idling.note_activity(), self.refuse
-        )
+        shared = Shared(self.lock, self.recorder, options.threads.timers, self.note_activity, self.refuse)
         self.changes = ChangeGuard(options.handler, options.task, shared, self.hold)
         self.root = Scope(shared, options.span)
         self.gate = StepGate(shared, options.session, options.grace, self.delivery.lease, self.aborted)
         self.ends = WaitEnds(shared, self.calls, options.threads, self.delivery.task.continuation.journal.event_count)
-        self.idling: Idling = Idling(self.root, output, self.ends, self._unwind)
+        self.idling: Idling = Idling(self.root, output, self.ends, options.grace, self._unwind)
+        self.parent_suspension = ParentSuspension(
+            self.root, output, options.grace, partial(self._may_suspend_parent, options), self._unwind
+        )
         self.idle_parent = IdleParent(self.root, self.link, options.threads, options.handler)
         self.children = EarlierChildren(self.link, options.threads, self.delivery)
         self.unwinding: Unwinding | None = None
@@ -153,6 +155,11 @@ class Run:
         self.delivered += inputs
         return inputs
 
+    def note_activity(self) -> None:
+        """Called with the lock held when the handler is not quiet, or the worker begins to stop."""
+        self.idling.note_activity()
+        self.parent_suspension.note_activity()
+
     def scope(self) -> Scope:
         """The innermost step of the caller, or else the scope of the handler."""
         scope = current_scope.get()
@@ -172,6 +179,7 @@ class Run:
     def admit(self, runner: Runner, scope: Scope, label: tuple[str, str], *, is_recorded: bool) -> bool:
         """Checks a step or a wait, with the lock held. Returns False if the caller must go on to `suspended`."""
         self.check_can_record(runner)
+        self.parent_suspension.has_own_calls = True
         if self.unwinding or (scope is self.root and scope.refusals > MAX_REFUSALS):
             return False
         scope.check_not_postponed()
@@ -385,7 +393,7 @@ class Run:
             content.step = scope.id
             room = self.output.add_chunk(content)
             scope.count_chunks(1)
-            self.idling.note_activity()
+            self.note_activity()
         return wait_unless_on_loop(room)
 
     def repeat(self, scope: Scope, chunks: Sequence[task_pb2.Content]) -> HubFuture[None]:
@@ -406,6 +414,7 @@ class Run:
             root.close()
             self.idling.stop()
             self.idle_parent.stop()
+            self.parent_suspension.stop()
             self.ends.on_end = None
             if self.unwinding:
                 self.unwinding.end()
@@ -440,7 +449,16 @@ class Run:
             # Otherwise the handler was still working, so the timeout may surround only that work.
             self.refuse(self.idling.lost_timeout)
 
+    def _may_suspend_parent(self, options: RunOptions) -> bool:
+        # The time limit would no longer cover the wait. A test of handlers replays at each request by itself.
+        if self.delivery.task.max_run_ms or self.scripted_answerers is not None:
+            return False
+        if self.idling.work or self.suspension is not None or not self.can_record:
+            return False
+        return options.handler.on_change == "hold" and self.link.cluster_level >= SUSPENDED_PARENT_LEVEL
+
     def _unwind(self, idle: Idle) -> None:
+        self.parent_suspension.stop()
         # The waits may need the effect of the postponed step, and a question would commit its output.
         if postponed := next((each for each in self.root.with_inner() if each.postponement), None):
             self.root.postponement, self.suspension = postponed.postponement, RESTART
@@ -470,6 +488,7 @@ class Run:
     def _end_waits(self, error: Callable[[], BaseException]) -> None:
         self.idling.stop()
         self.idle_parent.stop()
+        self.parent_suspension.stop()
         self.ends.on_end = None
         self.ends.waiting.clear()
         for scope in self.root.with_inner():

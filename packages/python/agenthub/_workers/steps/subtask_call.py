@@ -49,6 +49,7 @@ class SubtaskCall:
         self.call.record_number = recorded.number if recorded else 0
         self._sleeps_before = scope.ids.sleeps
         self._timeout_id = ""
+        run.parent_suspension.note_subtask(scope, self.call)
         scope.enter(self.call, recorded, self._sleeps_before)
 
     @property
@@ -187,7 +188,7 @@ class SubtaskCall:
         """Called when the broker has answered the publish."""
         with self._run.lock:
             self.call.name, self.call.has_started = child.id, True
-            self._run.idling.note_activity()
+            self._run.note_activity()
             self._run.idle_parent.start()
 
     def end(self, error: BaseException | None, complete: Callable[[], None]) -> None:

@@ -67,8 +67,9 @@ class Unwinding:
             ignore_exception(branch)
         # Example: one thread gets `Suspended`, and the handler's thread makes a call just after that. The call may be a
         # cleanup, or follow unrelated work. It counts as work the first time, which costs one more run. That run has
-        # waited longer for the work, so a prompt call then counts as a reaction.
-        self._reaction.begin(loop_of(branch), time_limits.REACTION_TIME_S if self._premature else 0)
+        # waited longer for the work, so a prompt call then counts as a reaction. So does a parent's long period.
+        has_waited = self._premature or (not self._idle.waits and self._idle.quiet_s >= time_limits.PARENT_QUIET_S)
+        self._reaction.begin(loop_of(branch), time_limits.REACTION_TIME_S if has_waited else 0)
 
     def note_call(self) -> bool:
         """Called in a branch that makes a call. Returns False if that call must never end."""

@@ -56,6 +56,7 @@ function fieldsOf(message: Task): TaskFields {
     onlyIfExists: message.parent.onlyIfExists || undefined,
     hasKey: message.parent.hasKey || undefined,
     key: message.parent.key || undefined,
+    duplicateOnly: message.parent.duplicateOnly || undefined,
   };
   return { ...rest, ...times, parent, budget: Number(message.budget) };
 }
