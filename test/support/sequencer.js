@@ -3,10 +3,10 @@ import JestSequencer from '@jest/test-sequencer';
 
 /** From the slowest kind of file to the fastest. All other files follow. Each target prints its slowest files. */
 const SLOW_FIRST = [
+  /^test\/(unit\/all\.group|stored-data\/)/,
   /^test\/(integration\/(tasks|client)|conformance\/sdk)\/all\.group|\/(python-sdk|adapters)\.test/,
   /^test\/(integration\/(access|nats|cluster|cli|admin)|operator)\/all\.group|\/sdks\/go\.test/,
   /^test\/release\/(python-journals|journals|workloads|stored-data)\.test|\/random-handlers\.test/,
-  /^test\/(unit\/all\.group|stored-data\/)/,
   /^test\/(integration\/(sdks|frameworks)|conformance\/(sdk|replay)|sim|console)\//,
   /^test\/(release|chaos|conformance|integration\/project)\/|group\.ts$|^test\/operator\/operator/,
   /^test\/(?!unit\/)/,
