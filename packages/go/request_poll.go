@@ -151,9 +151,13 @@ func (p poller) waitAtBroker(ctx context.Context, report func(*pb.Progress)) {
 func (p poller) warnIfStuck(view *pb.TaskView) {
 	// The question of a sub-task appears at its root.
 	asksRoot := p.task.Parent.GetPrivateId() && !p.task.Parent.GetDetached()
-	isBeingAnswered := (p.answersQuestions || asksRoot) && view.GetWaitsFor() == pb.WaitCause_WAIT_CAUSE_INPUT
+	cause := view.GetWaitsFor()
+	if len(view.GetSubtaskQuestions()) > 0 {
+		cause = pb.WaitCause_WAIT_CAUSE_INPUT
+	}
+	isBeingAnswered := (p.answersQuestions || asksRoot) && cause == pb.WaitCause_WAIT_CAUSE_INPUT
 	if !isBeingAnswered && time.Since(p.accepted) >= firstLookupDelay {
-		p.client.inbox.warnIfStuck("request", taskKey{p.task.To, p.task.Id}, view.GetWaitsFor())
+		p.client.inbox.warnIfStuck("request", taskKey{p.task.To, p.task.Id}, cause)
 	}
 }
 

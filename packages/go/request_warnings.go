@@ -12,7 +12,7 @@ var waitCauses = map[pb.WaitCause]string{
 	pb.WaitCause_WAIT_CAUSE_TYPE:        "no worker of its mailbox accepts its type",
 	pb.WaitCause_WAIT_CAUSE_OLD_WORKERS: "its task has steps, and the workers of its mailbox have an SDK that is too old for its journal",
 	pb.WaitCause_WAIT_CAUSE_PAUSED:      "its mailbox is paused",
-	pb.WaitCause_WAIT_CAUSE_INPUT:       "its task has asked a question, which needs Client.Answer or the request option OnQuestion",
+	pb.WaitCause_WAIT_CAUSE_INPUT:       "its task or a sub-task has asked a question, which needs Client.Answer or the request option OnQuestion",
 }
 
 // waitWarning identifies a warning that is logged only once.

@@ -27,6 +27,25 @@ func TestRequestWithAnUnansweredQuestionIsLogged(t *testing.T) {
 	}
 }
 
+func TestUnansweredQuestionOfASubtaskIsLoggedOnlyForTheRoot(t *testing.T) {
+	firstLookupDelay = 10 * time.Millisecond
+	t.Cleanup(func() { firstLookupDelay = 5 * time.Second })
+	worker, workerOutput := connectWithLog(t, address, "delegator")
+	startWorker(t, worker, "type:ask-below", func(context.Context, *Task) (any, error) { return nil, Suspend("Refund?", nil) }, nil)
+	startWorker(t, worker, "type:ask-above", func(ctx context.Context, task *Task) (any, error) {
+		return nil, errorOf(task.Request(ctx, TaskInput{To: "type:ask-below"}, nil))
+	}, nil)
+	client, output := connectWithLog(t, address, "deaf-root")
+	go client.Request(t.Context(), TaskInput{To: "type:ask-above"}, nil)
+	for !strings.Contains(<-output, "has asked a question") {
+	}
+	for len(workerOutput) > 0 {
+		if line := <-workerOutput; strings.Contains(line, "has asked a question") {
+			t.Error(line)
+		}
+	}
+}
+
 func TestStreamWithoutWorkerIsLogged(t *testing.T) {
 	client, output := connectWithLog(t, address, "reader")
 	stream, err := client.Stream(t.Context(), TaskInput{To: "type:silent", ID: "chat"})

@@ -13,11 +13,15 @@ def eager(address, monkeypatch):
         yield hub
 
 
-def test_a_sub_task_with_a_question_that_nobody_answers_is_logged(eager, mailbox, caplog):
+def test_a_sub_task_with_a_question_that_nobody_answers_is_logged_only_for_the_root(eager, mailbox, caplog):
     eager.work(f"{mailbox}-child", lambda task, job: job.inputs or job.suspend("Refund?"))
     eager.work(mailbox, lambda task, job: job.request(f"{mailbox}-child").result())
     request = eager.request(mailbox)
-    until(lambda: f"{mailbox}-child has asked a question" in caplog.text)
+    until(lambda: f"a sub-task of {mailbox} has asked a question" in caplog.text)
+    # This warning follows a check of the parent's request.
+    eager.request(f"{mailbox}-unserved")
+    until(lambda: f"no worker for {mailbox}-unserved" in caplog.text)
+    assert f"{mailbox}-child has asked a question" not in caplog.text
     request.cancel()
 
 
