@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -139,6 +140,8 @@ type TaskQuery struct {
 	IncludeTask bool
 	// Held selects only held tasks.
 	Held bool
+	// FairnessKey selects the tasks with this fairness key, unless it is empty.
+	FairnessKey string
 }
 
 // ListTasks iterates over the tasks that match a query, loading one page at a time. An error ends the iteration. Tasks in
@@ -159,11 +162,16 @@ func (c *Client) listTasks(ctx context.Context, query TaskQuery, onlySchedules b
 			IncludeTask: query.IncludeTask,
 			Held:        query.Held,
 			Schedules:   onlySchedules,
+			FairnessKey: query.FairnessKey,
 		})
 		if pools := page.GetMissingPools(); len(pools) > 0 {
 			c.log.Warn("the tasks of pools without a live broker are not listed", "pools", pools)
 		}
-		return page.GetTasks(), page.GetNextPageToken(), err
+		// A broker of the previous release ignores this filter.
+		views := slices.DeleteFunc(page.GetTasks(), func(view *pb.TaskView) bool {
+			return query.FairnessKey != "" && view.FairnessKey != query.FairnessKey
+		})
+		return views, page.GetNextPageToken(), err
 	})
 }
 

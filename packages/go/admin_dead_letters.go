@@ -11,11 +11,13 @@ import (
 	pb "agenthub/agenthubv1"
 )
 
-// DeadLetters selects dead letters of a mailbox, with either IDs or All. The zero value selects none.
+// DeadLetters selects dead letters of a mailbox, with one of IDs, All and FairnessKey. The zero value selects none.
 type DeadLetters struct {
 	// IDs that name no dead letter are ignored.
 	IDs []string
 	All bool
+	// FairnessKey selects the dead letters with this fairness key.
+	FairnessKey string
 }
 
 // ReplayOptions configure [Client.ReplayDeadLetters]. All of them are optional.
@@ -29,11 +31,12 @@ type ReplayOptions struct {
 // ReplayResult says what a replay has done with the selected dead letters.
 type ReplayResult struct {
 	Replayed int
-	// Skipped is how many stay, because their publishers have forbidden a replay.
+	// Skipped is how many stay, because their publishers have forbidden a replay, or their root or parent may still
+	// continue them.
 	Skipped int
 	// SkippedReruns is how many stay, because they were run again as new tasks. Replaying one needs its ID and Confirm.
 	SkippedReruns int
-	// Warning is the broker's explanation of SkippedReruns, or empty.
+	// Warning is the broker's explanation of Skipped and SkippedReruns, or empty.
 	Warning string
 }
 
@@ -55,7 +58,7 @@ func (c *Client) ReplayDeadLetters(ctx context.Context, mailbox string, letters 
 		return ReplayResult{}, err
 	}
 	response, err := pb.NewAdminClient(c).ReplayDeadLetters(ctx, &pb.ReplayDeadLettersRequest{
-		Mailbox: origin, TaskIds: letters.IDs, Confirm: options.Confirm, Budget: uint64(options.Budget),
+		Mailbox: origin, TaskIds: letters.IDs, Group: letters.group(), Confirm: options.Confirm, Budget: uint64(options.Budget),
 	})
 	return ReplayResult{
 		Replayed:      int(response.GetReplayed()),
@@ -71,23 +74,35 @@ func (c *Client) DeleteDeadLetters(ctx context.Context, mailbox string, letters 
 	if err := cmp.Or(err, letters.check()); err != nil || letters.isEmpty() {
 		return 0, err
 	}
-	response, err := pb.NewAdminClient(c).PurgeMailbox(ctx, &pb.PurgeMailboxRequest{Mailbox: "dead:" + origin, TaskIds: letters.IDs})
+	response, err := pb.NewAdminClient(c).PurgeMailbox(ctx, &pb.PurgeMailboxRequest{
+		Mailbox: "dead:" + origin, TaskIds: letters.IDs, Group: letters.group(),
+	})
 	return int(response.GetPurged()), err
 }
 
 // isEmpty reports whether nothing is selected. For the broker, no IDs would mean all dead letters.
-func (d DeadLetters) isEmpty() bool { return !d.All && len(d.IDs) == 0 }
+func (d DeadLetters) isEmpty() bool { return !d.All && len(d.IDs) == 0 && d.FairnessKey == "" }
+
+func (d DeadLetters) group() string {
+	if d.FairnessKey == "" {
+		return ""
+	}
+	return "fairness-key:" + d.FairnessKey
+}
 
 func (d DeadLetters) check() error {
 	if d.All && len(d.IDs) > 0 {
 		return errors.New("agenthub: DeadLetters has both IDs and All: set one of them")
+	}
+	if d.FairnessKey != "" && (d.All || len(d.IDs) > 0) {
+		return errors.New("agenthub: DeadLetters has FairnessKey, and IDs or All: set one of them")
 	}
 	for _, id := range d.IDs {
 		if err := checkText("IDs", id); err != nil {
 			return err
 		}
 	}
-	return nil
+	return checkText("FairnessKey", d.FairnessKey)
 }
 
 // deadLetterOrigin also accepts "dead:<origin>", the mailbox of a listed dead letter. "dead:reply:<origin>" has kept results.

@@ -53,6 +53,35 @@ func TestDeadLettersAreListedReplayedAndDeleted(t *testing.T) {
 	}
 }
 
+func TestTasksAreSelectedByTheirFairnessKey(t *testing.T) {
+	client, mailbox, ctx := connectAgent(t, address, rand.Text()), rand.Text(), t.Context()
+	startWorker(t, client, mailbox, func(context.Context, *Task) (any, error) { return nil, Permanent(errors.New("no")) }, nil)
+	for _, key := range []string{"a", "b", "c"} {
+		client.Request(ctx, TaskInput{To: mailbox, ID: key, FairnessKey: key}, nil)
+	}
+	if _, err := client.Pause(ctx, mailbox); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := client.CancelTasks(ctx, mailbox, CancelTasksOptions{}); err == nil {
+		t.Fatal("cancelled without a key")
+	}
+	if got := listedIDs(t, client.ListTasks(ctx, TaskQuery{Mailbox: mailbox, FairnessKey: "b"})); got != "b" {
+		t.Fatalf("ListTasks: %q", got)
+	}
+	if got, err := client.ReplayDeadLetters(ctx, mailbox, DeadLetters{FairnessKey: "a"}, nil); got.Replayed != 1 || err != nil {
+		t.Fatalf("ReplayDeadLetters: %+v, %v", got, err)
+	}
+	if got, err := client.DeleteDeadLetters(ctx, mailbox, DeadLetters{FairnessKey: "b"}); got != 1 || err != nil {
+		t.Fatalf("DeleteDeadLetters: %v, %v", got, err)
+	}
+	if got, err := client.CancelTasks(ctx, mailbox, CancelTasksOptions{FairnessKey: "a"}); got != 1 || err != nil {
+		t.Fatalf("CancelTasks: %v, %v", got, err)
+	}
+	if got := listedIDs(t, client.ListTasks(ctx, TaskQuery{Mailbox: mailbox})); got != "c" {
+		t.Fatalf("the remaining tasks: %q", got)
+	}
+}
+
 func TestScheduleIsListedAndRun(t *testing.T) {
 	client, mailbox, ctx := connectAgent(t, address, rand.Text()), rand.Text(), t.Context()
 	if _, err := client.Publish(ctx, TaskInput{To: mailbox, ID: "digest", Repeat: &Repeat{Cron: "0 0 29 2 *"}}); err != nil {

@@ -22,8 +22,10 @@ type TreeTask struct {
 	Depth   int
 	Mailbox string
 	ID      string
-	Type    string
-	State   TaskState
+	// Key is the first 256 bytes of the key of a sub-task, if it has one.
+	Key   string
+	Type  string
+	State TaskState
 	// WaitsFor is why the task has not ended: a cause of [TaskInfo], or for a running task work or subtasks.
 	WaitsFor string
 	// Detached is true if the task is the root of its own sub-tasks, which are listed only in its own tree.
@@ -52,6 +54,7 @@ func (c *Client) TaskTree(ctx context.Context, mailbox, id string) (*TaskTree, e
 			Depth:        int(each.Depth),
 			Mailbox:      each.Mailbox,
 			ID:           each.Id,
+			Key:          each.Key,
 			Type:         each.Type,
 			State:        TaskState(each.State),
 			WaitsFor:     waitCauseName(each.WaitsFor),

@@ -125,6 +125,12 @@ export class AdminClient {
     return this.#mailboxCommand('purgeMailbox', request, (qualified) => this.#services.bulk.purge(qualified));
   }
 
+  cancelTasks(request: pb.CancelTasksRequest): Promise<pb.CancelTasksResponse> {
+    return this.#mailboxCommand('purgeMailbox', request, (qualified) =>
+      this.#services.bulk.cancel(qualified),
+    );
+  }
+
   eraseTasks(request: pb.EraseTasksRequest): Promise<pb.EraseTasksResponse> {
     const caller = this.#caller;
     return this.#query('eraseTasks', request, async ({ namespace, request: qualified }) => {

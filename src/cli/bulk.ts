@@ -1,30 +1,33 @@
 import type { Command } from 'commander';
 import type { TaskQuery } from '../client/index.ts';
+import { groupOfFairnessKey } from '../core/dead-letter-group.ts';
 import { HubError } from '../std/errors.ts';
 import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Caller } from './caller.ts';
 import type { Cli } from './cli.ts';
 import { count } from './output/format.ts';
 import { hintAtCapability } from './output/suggestions.ts';
-import { checkChoice } from './options.ts';
+import { checkChoice, fairnessKeyFilter } from './options.ts';
 import { warn } from './output/output.ts';
 
-/**
- * Applies an operation to tasks of a mailbox: those with the given ids, or all if there are none. Resolves with the
- * number of those that it has changed, and of those that it had to skip. A `refusal` fails the command after all calls.
- */
+/** Tasks of a mailbox: those with these ids, or all if there are none. `group` narrows that, unless it is ''. */
+export interface BulkSelection {
+  readonly mailbox: string;
+  readonly taskIds: string[];
+  readonly group: string;
+}
+
+/** Resolves with the number of the tasks that it has changed. A `refusal` fails the command after all calls. */
 type BulkOperation = (
   broker: Caller,
-  mailbox: string,
-  taskIds: string[],
-) => Promise<{ readonly changed: bigint; readonly skipped?: bigint; readonly refusal?: string }>;
+  selection: BulkSelection,
+) => Promise<{ readonly changed: bigint; readonly refusal?: string }>;
 
 /** How a command speaks of its tasks. */
 interface BulkTerms extends Pick<TaskQuery, 'states'> {
   readonly what: string;
   readonly done: string;
-  /** Why the operation has skipped the tasks with these ids, or some tasks if there are no ids. */
-  readonly whySkipped?: (broker: Caller, mailbox: string, taskIds: string[]) => Promise<string>;
+  readonly hasKeyFilter?: boolean;
 }
 
 /**
@@ -34,50 +37,51 @@ interface BulkTerms extends Pick<TaskQuery, 'states'> {
 export function addBulkAction(
   command: Command,
   cli: Cli,
-  { what, done, states, whySkipped }: BulkTerms,
+  { what, done, states, hasKeyFilter = false }: BulkTerms,
   operation: BulkOperation,
-  alternative?: (mailbox: string, ids: string[]) => Promise<void> | undefined,
+  alternative?: (selection: BulkSelection) => Promise<void> | undefined,
 ): void {
   command
     .argument('<mailbox>', 'mailbox that the tasks were sent to')
     .argument('[ids...]', 'ids of the tasks')
     .option('--all', `all ${what} of that mailbox`)
-    .action(async (mailbox: string, ids: string[], { all = false }: { all?: boolean }) => {
-      checkChoice(ids, all);
-      const handled = alternative?.(mailbox, ids);
-      if (handled) return handled;
-      using broker = cli.caller(command);
-      // One call each, to know which ids were not found.
-      const calls = all ? [[]] : [...new Set(ids)].map((id) => [id]);
-      const counts = await Promise.all(calls.map((taskIds) => operation(broker, mailbox, taskIds)));
-      const total = Number(counts.reduce((sum, one) => sum + one.changed, 0n));
-      const skipped = Number(counts.reduce((sum, one) => sum + (one.skipped ?? 0n), 0n));
-      cli.output(command).item({ mailbox, [done]: total }, { mailbox, [done]: count(total) });
-      const refusals = counts.flatMap(({ refusal }) => refusal ?? []);
-      if (total + skipped + refusals.length === 0)
-        await hintAtCapability(cli, command, broker, { mailbox, states });
-      const missing = calls
-        .filter(
-          (_ids, index) => !counts[index]!.changed && !counts[index]!.skipped && !counts[index]!.refusal,
-        )
-        .flat();
-      if (skipped > 0) {
-        const skippedIds = calls.filter((_ids, index) => counts[index]!.skipped).flat();
-        const message = `skipped ${count(skipped)} of the ${what}: ${await whySkipped?.(broker, mailbox, skippedIds)}`;
-        if (!all && missing.length + refusals.length === 0) throw new HubError('precondition', message);
-        warn(cli.terminal.stderr, message);
-      }
-      if (refusals.length > 0) {
-        const message = refusals.join('\n');
-        if (missing.length === 0) throw new HubError('precondition', message);
-        warn(cli.terminal.stderr, message);
-      }
-      if (missing.length > 0)
-        throw new HubError('not_found', `not among the ${what} of ${mailbox}: ${missing.join(', ')}`);
-    });
+    .action(
+      async (
+        mailbox: string,
+        ids: string[],
+        { all = false, fairnessKey }: { all?: boolean; fairnessKey?: string },
+      ) => {
+        checkChoice(ids, all || (fairnessKey !== undefined && ids.length === 0));
+        const group = fairnessKey === undefined ? '' : groupOfFairnessKey(fairnessKey);
+        const handled = alternative?.({ mailbox, taskIds: [...new Set(ids)], group });
+        if (handled) return handled;
+        using broker = cli.caller(command);
+        // One call each, to know which ids were not found.
+        const calls = ids.length === 0 ? [[]] : [...new Set(ids)].map((id) => [id]);
+        const counts = await Promise.all(
+          calls.map((taskIds) => operation(broker, { mailbox, taskIds, group })),
+        );
+        const total = Number(counts.reduce((sum, one) => sum + one.changed, 0n));
+        cli.output(command).item({ mailbox, [done]: total }, { mailbox, [done]: count(total) });
+        const refusals = counts.flatMap(({ refusal }) => refusal ?? []);
+        if (total + refusals.length === 0) await hintAtCapability(cli, command, broker, { mailbox, states });
+        const missing = calls
+          .filter((_ids, index) => !counts[index]!.changed && !counts[index]!.refusal)
+          .flat();
+        if (refusals.length > 0) {
+          const message = refusals.join('\n');
+          if (missing.length === 0) throw new HubError('precondition', message);
+          warn(cli.terminal.stderr, message);
+        }
+        if (missing.length > 0)
+          throw new HubError('not_found', `not among the ${what} of ${mailbox}: ${missing.join(', ')}`);
+      },
+    );
+  if (hasKeyFilter)
+    command.addOption(fairnessKeyFilter(`instead of --all: the ${what} with this fairness key`));
 }
 
 /** Deletes tasks permanently. */
-export const purge: BulkOperation = async (broker, mailbox, taskIds) => ({
-  changed: (await broker.call(Admin.method.purgeMailbox, { mailbox, taskIds })).purged,
+export const purge: BulkOperation = async (broker, selection) => ({
+  changed: (await broker.call(Admin.method.purgeMailbox, selection)).purged,
 });

@@ -93,6 +93,14 @@ export function collectValues(input: string, before: readonly string[] = []): re
   return [...before, input];
 }
 
+/** The filter `--fairness-key`. An empty value is usually an unset variable, and must not stand for all tasks. */
+export function fairnessKeyFilter(description: string): Option {
+  return new Option('--fairness-key <key>', description).argParser((input) => {
+    if (input === '') throw new InvalidArgumentError('It must not be empty.');
+    return input;
+  });
+}
+
 /** Requires either ids or `--all`, so that omitting the ids does not select all tasks. */
 export function checkChoice(ids: readonly string[], all: boolean): void {
   if (ids.length > 0 === all)

@@ -12,6 +12,7 @@ const NUMBER = String.raw`\d+(?:[.,]\d+)*`;
 const VARIABLE = new RegExp(String.raw`(?<![\da-z])(?:${UUID}|${HEX_ID})(?![\da-z])|${NUMBER}`, 'gi');
 
 const KEY = /^[\da-f]{16}$/;
+const FAIRNESS_KEY = 'fairness-key:';
 
 /** The key of the group of a dead letter: a hash of its mailbox, its reason and its {@link errorPattern}. */
 export function groupKey(mailbox: string, reason: string, pattern: string): string {
@@ -36,4 +37,17 @@ export function errorPattern(error: string): string {
 /** @throws HubError `invalid` unless the text has the form of a {@link groupKey}. */
 export function checkGroupKey(text: string): void {
   if (!KEY.test(text)) throw invalid('group', 'must be the key of a dead letter group: 16 hex digits');
+}
+
+/**
+ * The group of the dead letters with this fairness key. It is no field of its own, because a broker that does not know the field
+ * would ignore it, and select all dead letters.
+ */
+export function groupOfFairnessKey(fairnessKey: string): string {
+  return FAIRNESS_KEY + fairnessKey;
+}
+
+/** The inverse of {@link groupOfFairnessKey}; `undefined` for any other group. */
+export function fairnessKeyOfGroup(group: string): string | undefined {
+  return group.startsWith(FAIRNESS_KEY) ? group.slice(FAIRNESS_KEY.length) : undefined;
 }

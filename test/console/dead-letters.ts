@@ -155,13 +155,45 @@ export function testDeadLetters(fixture: ConsoleFixture): void {
     await own.expectIds(DEAD, []);
   });
 
+  test('a sub-task points to its failed root, and is replayed by itself once its root has succeeded', async () => {
+    const { own } = fixture;
+    let isBroken = true;
+    await own.work('flaky', (_task, { step }) =>
+      step('store', () => (isBroken ? Promise.reject(new PermanentError('a bug')) : 'stored')),
+    );
+    await own.work('batch', (task, { request }) => {
+      const stored = request({ to: 'flaky' }, { key: '<b>report</b>.pdf' });
+      return task.id === 'strict' ? stored : stored.catch(() => 'one has failed');
+    });
+    const childOf = async (id: string, state: string) => {
+      const root = await own.publish('batch', id);
+      await own.expectTask(root, { state });
+      const { mailbox, id: child } = (await own.http.get(`/v1/mailboxes/batch/tasks/${id}/tree`)).json
+        .tasks[1];
+      return { mailbox, id: child };
+    };
+    const page = await fixture.open('task', await childOf('strict', 'failed'));
+    await expectText(page.getByRole('main'), 'To continue both, replay strict');
+    expect(await named(page, 'button', 'Replay').count()).toBe(0);
+
+    const child = await childOf('tolerant', 'succeeded');
+    await visit(page, 'task', child);
+    await expectText(page.getByRole('main'), 'continues this sub-task by itself');
+    isBroken = false;
+    await press(page, 'Replay');
+    await press(page.getByRole('dialog'), 'Replay 1 task');
+    await own.expectTask(child, { result: { text: 'stored' } });
+    await visit(page, 'task', { mailbox: 'batch', id: 'tolerant' });
+    await expectText(page.getByRole('main'), '<b>report</b>.pdf', 'flaky (detached)');
+  });
+
   test('a replay can raise a spent budget', async () => {
     const { own } = fixture;
     await own.work('flaky', (task, { step }) => step('model', () => `within ${task.budget}`, { cost: 80 }));
     const task = await own.publish('flaky', 'survey', { budget: 50 });
     await own.expectIds(DEAD, ['survey']);
     const page = await fixture.open('task', task);
-    await expectText(page.getByRole('main'), 'with a higher budget, under Dead letters');
+    await expectText(page.getByRole('main'), 'replay it with a higher budget');
     await page.getByRole('navigation').getByRole('link', { name: 'Dead letters' }).click();
     const dialog = page.getByRole('dialog');
     await press(page, 'Replay all');

@@ -29,10 +29,11 @@ from agenthub._connection.session import Hooks, Session
 from agenthub._connection.settings import Tls, Token, resolve_settings
 from agenthub._connection.shutdown import cancel_close_at_exit, close_at_exit
 from agenthub._payloads.schemas import Schema
-from agenthub._queries import browse, cards, controls, dead_letters, erasures, journals, schedules, trees
+from agenthub._queries import browse, cards, controls, costs, dead_letters, erasures, journals, schedules, trees
 from agenthub._queries.browse import AgentInfo, EndedState, ListedState, Listing, SearchResults, TaskInfo
 from agenthub._queries.cards import Card
 from agenthub._queries.controls import Throttle
+from agenthub._queries.costs import CostGrouping, CostReport
 from agenthub._queries.dead_letters import DeadLetterIds, ReplayResult
 from agenthub._queries.erasures import Erasure, ErasureStage
 from agenthub._queries.stream import Stream, TypedStream
@@ -423,6 +424,15 @@ class Hub:
         self._link.check_process()
         return self._sender.cancel(checked_text(mailbox, "mailbox"), checked_text(task_id, "task_id"))
 
+    def cancel_tasks(self, mailbox: str, *, fairness_key: str, reason: str = "") -> HubFuture[int]:
+        """Cancels the unfinished tasks with a fairness key, also running ones. The future gives their number."""
+        request = admin_pb2.CancelTasksRequest(
+            mailbox=checked_name(mailbox, "mailbox"),
+            fairness_key=dead_letters.checked_key(fairness_key),
+            reason=checked_text(reason, "reason"),
+        )
+        return self._change("the cancellation of tasks", lambda: dead_letters.cancel(self._link, request))
+
     def events(self, mailbox: str, task_id: str, *, after: int = 0, progress: bool = False) -> Stream:
         """The events of an existing task, while it runs or after it has ended, that follow the event number `after`.
 
@@ -531,6 +541,7 @@ class Hub:
         type: str = "",
         requester: str = "",
         context_id: str = "",
+        fairness_key: str | None = None,
         held: bool = False,
         include_task: bool = False,
         page_size: int = 0,
@@ -547,6 +558,7 @@ class Hub:
             type=type,
             requester=requester,
             context_id=context_id,
+            fairness_key="" if fairness_key is None else dead_letters.checked_key(fairness_key),
             held=held,
             include_task=include_task,
             page_size=page_size,
@@ -593,6 +605,33 @@ class Hub:
             page_size=page_size,
         )
         return SearchResults(self._session, query)
+
+    def cost(
+        self,
+        mailbox: str | None = None,
+        *,
+        by: CostGrouping = "fairness_key",
+        since_ms: int = 0,
+        until_ms: int = 0,
+        fairness_key: str | None = None,
+        requester: str | None = None,
+    ) -> HubFuture[CostReport]:
+        """Sums the tasks, failures and reported cost of a period, by fairness key or by mailbox.
+
+        The period includes `since_ms` and excludes `until_ms`, in Unix milliseconds. By default, it lasts from the
+        start of the history until now. Check the `gaps` of the result.
+        """
+        self._link.check_process()
+        query = message_of(
+            broker_pb2.GetCostRequest,
+            group_by=costs.grouping_of(by),
+            since_ms=since_ms,
+            until_ms=until_ms,
+            mailbox=costs.filter_of(mailbox, "mailbox"),
+            fairness_key=costs.filter_of(fairness_key, "fairness_key"),
+            requester=costs.filter_of(requester, "requester"),
+        )
+        return self._threads.submit(lambda: costs.load_report(self._link, query))
 
     def list_agents(self, prefix: str = "", *, page_size: int = 0) -> Listing[AgentInfo]:
         """Iterates over the attached agents whose names begin with `prefix`, with one entry for each mailbox."""
@@ -654,9 +693,15 @@ class Hub:
         return self.list_tasks(mailbox, states=["dead"])
 
     def replay_dead_letters(
-        self, mailbox: str, ids: DeadLetterIds, *, confirm: bool = False, budget: int = 0
+        self,
+        mailbox: str,
+        ids: DeadLetterIds | None = None,
+        *,
+        fairness_key: str | None = None,
+        confirm: bool = False,
+        budget: int = 0,
     ) -> HubFuture[ReplayResult]:
-        """Puts the dead letters with these ids, or "all", back into their mailbox, with new attempts.
+        """Puts the dead letters with these ids, or "all", or those with a fairness key, back into their mailbox.
 
         Ids that name no dead letter are ignored. `confirm` also replays the tasks whose replay may repeat or omit an
         effect. `budget` is the new budget of each task, which includes what it has spent.
@@ -664,11 +709,12 @@ class Hub:
         If some tasks need a confirmation, or can't get the budget, the others are replayed. The future then raises
         HubError with FAILED_PRECONDITION and the field `confirm` or `budget`. Its message has both counts and a reason.
         """
-        task_ids = dead_letters.task_ids_of(ids)
+        task_ids, group = dead_letters.selection_of(ids, fairness_key)
         request = message_of(
             admin_pb2.ReplayDeadLettersRequest,
             mailbox=dead_letters.origin_of(mailbox),
             task_ids=task_ids,
+            group=group,
             confirm=confirm,
             budget=budget,
         )
@@ -677,10 +723,14 @@ class Hub:
             lambda: ReplayResult(0, 0, 0, "") if task_ids is None else dead_letters.replay(self._link, request),
         )
 
-    def delete_dead_letters(self, mailbox: str, ids: DeadLetterIds) -> HubFuture[int]:
-        """Deletes the dead letters with these ids, or "all", permanently. The future gives their number."""
-        task_ids = dead_letters.task_ids_of(ids)
-        request = admin_pb2.PurgeMailboxRequest(mailbox=f"dead:{dead_letters.origin_of(mailbox)}", task_ids=task_ids)
+    def delete_dead_letters(
+        self, mailbox: str, ids: DeadLetterIds | None = None, *, fairness_key: str | None = None
+    ) -> HubFuture[int]:
+        """Deletes dead letters permanently, selected as for a replay. The future gives their number."""
+        task_ids, group = dead_letters.selection_of(ids, fairness_key)
+        request = admin_pb2.PurgeMailboxRequest(
+            mailbox=f"dead:{dead_letters.origin_of(mailbox)}", task_ids=task_ids, group=group
+        )
         return self._change(
             "the deletion of dead letters", lambda: 0 if task_ids is None else dead_letters.delete(self._link, request)
         )

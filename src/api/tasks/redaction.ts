@@ -69,6 +69,7 @@ export function redactRecord(record: TaskRecord, reader: Reader): void {
   if (reader === 'owner') return;
   record.failures = redactedFailures(record.failures, reader);
   record.replayWarnings = [];
+  if (reader === 'end user') for (const node of record.ledger?.nodes ?? []) node.key = '';
   if (record.result && redactResult(record.result, reader)) record.resultBytes = 0;
 }
 

@@ -157,7 +157,11 @@ export function rerunnableTask({ task: view, record }: KnownTask): Task | HubErr
   if (!task) return impossible('the history does not have it');
   if (task.noReplay) {
     const isSubtask = task.parent?.detached === false;
-    return impossible(isSubtask ? 'it is a sub-task; rerun the root of its tree' : 'it has no_replay');
+    return impossible(
+      isSubtask
+        ? 'it is a sub-task; replay its dead letter, or rerun the root of its tree'
+        : 'it has no_replay',
+    );
   }
   if (task.to === BROADCAST) return impossible('it is a copy of a broadcast');
   if (!view?.task && task.payloadRef) return impossible('the history does not keep its large payload');

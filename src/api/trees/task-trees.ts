@@ -4,11 +4,19 @@ import type { Broker } from '../../broker/broker.ts';
 import { TreeInspector } from '../../broker/queries/trees/inspector.ts';
 import { statusOf } from '../../broker/queries/trees/status.ts';
 import type { TaskStatus } from '../../broker/queries/trees/tree.ts';
-import { buildTree, descendantsOf, isOpen, recordedStatus } from '../../broker/queries/trees/tree.ts';
+import {
+  buildTree,
+  descendantsOf,
+  isOpen,
+  mayBeReplayed,
+  recordedStatus,
+  withDetached,
+} from '../../broker/queries/trees/tree.ts';
 import { findWaitChain } from '../../broker/queries/trees/wait-chain.ts';
 import { taskNotFound } from '../../broker/tasks/views.ts';
 import { sourceMailbox } from '../../core/mailbox-name.ts';
 import { withoutPartition } from '../../core/placement/rules.ts';
+import { taskKey } from '../../core/task-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import { retryable } from '../../std/errors.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -19,10 +27,12 @@ import {
   WaitCause,
   WaitStepSchema,
 } from '../../wire/gen/agenthub/v1/broker_pb.ts';
-import type { TreeNode } from '../../wire/gen/agenthub/v1/stream_pb.ts';
+import type { TreeLedger, TreeNode } from '../../wire/gen/agenthub/v1/stream_pb.ts';
 import { isUnfinished } from '../../wire/native/tasks/task-state.ts';
 import type { TaskHistory } from '../tasks/history.ts';
 import { maySeeDetails } from '../tasks/lookup.ts';
+import { mayReadOutput } from '../tasks/output-access.ts';
+import { readerOf } from '../tasks/redaction.ts';
 import { VisibleWaitGraph } from './wait-graph.ts';
 
 /** How many tasks of a tree are looked up at a time. */
@@ -65,13 +75,19 @@ export class TaskTrees {
       type: task?.type ?? view.type,
       detached: task?.parent?.detached ?? false,
       hasKey: node?.hasKey ?? false,
+      key: task?.parent?.key ?? '',
       acceptedAtMs: node?.acceptedAtMs ?? (view.task ? view.acceptedAtMs : (record?.acceptedAtMs ?? 0n)),
       cost: reportedCost ?? node?.cost ?? BigInt(task?.cost ?? 0),
       costReported: reportedCost !== undefined,
       ...(node && !isLive && !isOpen(node) ? recordedStatus(node) : statusOf(found, record)!),
     };
-    const descendants = ledger && number !== undefined ? descendantsOf(ledger.nodes, number) : [];
-    const statuses = await this.lookUp(descendants.map((one) => one.node).filter(isOpen), inspector);
+    const listed = ledger && number !== undefined ? descendantsOf(ledger.nodes, number) : [];
+    const isOver = !isLive && (!node || (await inspector.hasEnded(inspector.rootOf(task!.parent!))));
+    const { statuses, detached } = await this.lookUp(
+      listed.map((one) => one.node).filter((one) => isOpen(one) || (isOver && mayBeReplayed(one))),
+      inspector,
+      isOver,
+    );
     // A sub-task that no shard knows is on its way to its shard, or has ended long ago.
     const unknown = {
       state: isLive ? TaskState.QUEUED : TaskState.FINISHED,
@@ -79,10 +95,17 @@ export class TaskTrees {
       startedAtMs: 0n,
       finishedAtMs: 0n,
     };
-    const tasks = buildTree(top, descendants, (one) =>
-      isOpen(one) ? (statuses.get(one) ?? unknown) : recordedStatus(one),
+    const tasks = buildTree(top, withDetached(listed, detached), (one) =>
+      isOpen(one) ? (statuses.get(taskKey(one)) ?? unknown) : recordedStatus(one),
     );
     for (const one of tasks.slice(1)) one.mailbox = inspector.qualify(one).mailbox;
+    // A handler chooses the keys, and has not written them for end users.
+    const [permissions, requester] = [caller.currentPermissions(), task?.requester ?? view.requester];
+    if (
+      !mayReadOutput(permissions, mailbox, requester) ||
+      readerOf(permissions, mailbox, requester) === 'end user'
+    )
+      for (const one of tasks) one.key = '';
     return create(GetTaskTreeResponseSchema, { tasks, budget: task?.budget ?? 0n });
   }
 
@@ -112,12 +135,15 @@ export class TaskTrees {
     }
   }
 
+  /** The statuses by the keys of the tasks, and the ledgers of those that a replay has detached. */
   private async lookUp(
     nodes: readonly TreeNode[],
     inspector: TreeInspector,
-  ): Promise<Map<TreeNode, TaskStatus | undefined>> {
+    isOver: boolean,
+  ): Promise<{ statuses: Map<string, TaskStatus | undefined>; detached: Map<TreeNode, TreeLedger> }> {
     const { broker, clock } = this.deps;
-    const statuses = new Map<TreeNode, TaskStatus | undefined>();
+    const statuses = new Map<string, TaskStatus | undefined>();
+    const detached = new Map<TreeNode, TreeLedger>();
     const lookUpOne = async (node: TreeNode): Promise<void> => {
       const name = inspector.qualify(node);
       const found = await inspector.inspect(name);
@@ -125,14 +151,19 @@ export class TaskTrees {
       const summary = isUnfinished(found.task)
         ? undefined
         : await broker.history.index?.get(name.mailbox, name.id).catch(() => undefined);
-      statuses.set(node, statusOf(found, summary));
+      statuses.set(taskKey(node), statusOf(found, summary));
+      // The ledger of an ended task is in its record.
+      const mayBeDetached =
+        found.task?.state === TaskState.DEAD || summary?.task?.parent?.detached !== false || !isOpen(node);
+      const ledger = isOver && !node.detached && mayBeDetached ? await inspector.ledger(name) : undefined;
+      if (ledger?.formerRoots.length) detached.set(node, ledger);
     };
     for (let at = 0; at < nodes.length; at += CONCURRENT_LOOKUPS) {
       await Promise.all(nodes.slice(at, at + CONCURRENT_LOOKUPS).map(lookUpOne));
       // Lookups in this broker's shards need no I/O, and would block the event loop.
       await new Promise<void>((resolve) => clock.soon(resolve));
     }
-    return statuses;
+    return { statuses, detached };
   }
 }
 

@@ -1,21 +1,22 @@
 import { create } from '@bufbuild/protobuf';
-import { checkGroupKey } from '../../core/dead-letter-group.ts';
+import { checkGroupKey, fairnessKeyOfGroup } from '../../core/dead-letter-group.ts';
 import { deadMailbox, replyMailbox } from '../../core/mailbox-name.ts';
-import { isBroadcast } from '../../core/namespace.ts';
+import { checkQualified, isBroadcast } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
 import type { Log } from '../../log/log.ts';
 import { refusalOf } from '../../obs/internal-errors.ts';
 import type { Clock } from '../../std/clock.ts';
-import { promised, succeeded } from '../../std/done.ts';
+import { onValue, promised, succeeded } from '../../std/done.ts';
 import { HubError, invalid, toHubError } from '../../std/errors.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/admin_pb.ts';
 import {
   Admin,
+  CancelTasksResponseSchema,
   ImportTasksResponseSchema,
   PurgeMailboxResponseSchema,
   ReplayDeadLettersResponseSchema,
 } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { FINGERPRINT_LEVEL, SURVIVOR_LEVEL } from '../../wire/feature-level.ts';
+import { FINGERPRINT_LEVEL, KEY_FILTER_LEVEL, SURVIVOR_LEVEL } from '../../wire/feature-level.ts';
 import { byPartition, idGroupEntry } from '../../wire/records/id-group.ts';
 import { requireFeature } from '../base/feature-gate.ts';
 import type { DuplicateReports } from '../ingress/batch-ack.ts';
@@ -30,8 +31,9 @@ import { StepReplayCall } from '../repair/step-replay.ts';
 import { rpcMethodOf } from '../rpc/method.ts';
 import type { Router } from '../rpc/router.ts';
 import type { PartialResponses, ShardRpc } from '../rpc/shard-rpc.ts';
-import type { BulkOperation } from '../repair/bulk.ts';
+import type { BulkOperation, Refused } from '../repair/bulk.ts';
 import { purge, purgeHeldBack, replay } from '../repair/bulk.ts';
+import { cancelByKey } from '../repair/cancel-by-key.ts';
 import type { ReplaySurvey } from '../trees/replay-survey.ts';
 
 interface BulkBroker {
@@ -52,6 +54,7 @@ export class BulkOperations {
   private readonly stepReplayRpc: ShardRpc<pb.ReplayFromStepRequest, pb.ReplayFromStepResponse>;
   private readonly purgeRpc: ShardRpc<pb.PurgeMailboxRequest, pb.PurgeMailboxResponse>;
   private readonly purgeHeldBackRpc: ShardRpc<pb.PurgeMailboxRequest, pb.PurgeMailboxResponse>;
+  private readonly cancelRpc: ShardRpc<pb.CancelTasksRequest, pb.CancelTasksResponse>;
 
   constructor(broker: BulkBroker, clock: Clock) {
     const { router } = broker;
@@ -60,14 +63,15 @@ export class BulkOperations {
       rpcMethodOf(Admin.method.replayDeadLetters),
       false,
       (request, _owners, done) =>
-        replay(broker, clock, request, (replayed, skipped, { unconfirmed, unraised, reruns }, error) =>
+        replay(broker, clock, request, (replayed, { skipped, unconfirmed, unraised, reruns }, error) =>
           error
             ? done(error, undefined)
             : done(
                 undefined,
                 create(ReplayDeadLettersResponseSchema, {
                   replayed: BigInt(replayed),
-                  skipped: BigInt(skipped),
+                  skipped: BigInt(skipped.count),
+                  warning: skipped.count > 0 ? skippedWarning(skipped) : '',
                   skippedReruns: BigInt(reruns),
                   unconfirmed: BigInt(unconfirmed.count),
                   unconfirmedReason: unconfirmed.reason,
@@ -90,6 +94,19 @@ export class BulkOperations {
           done(undefined, create(PurgeMailboxResponseSchema, { purged: BigInt(purged) })),
         ),
     );
+    this.cancelRpc = router.defineShardRpc(
+      rpcMethodOf(Admin.method.cancelTasks),
+      false,
+      (request, owners, done) =>
+        cancelByKey(
+          owners,
+          clock,
+          request,
+          onValue(done, (count) =>
+            done(undefined, create(CancelTasksResponseSchema, { cancelled: BigInt(count) })),
+          ),
+        ),
+    );
     this.purgeHeldBackRpc = router.defineShardRpc(
       { ...rpcMethodOf(Admin.method.purgeMailbox), name: 'PurgeHeldBack' },
       false,
@@ -108,18 +125,19 @@ export class BulkOperations {
     const responses = await this.callPartitions(this.replayRpc, request);
     const replayed = responses.reduce((sum, response) => sum + response.replayed, 0n);
     const skipped = responses.reduce((sum, response) => sum + response.skipped, 0n);
-    // A broker of the previous release replays an old task without a confirmation, and warns.
     const [first = '', ...more] = responses.flatMap((response) => response.warning || []);
-    const late = more.length > 0 ? `${first}. Other partitions have such tasks too` : first;
+    const stayed = more.length > 0 ? `${first}. Other partitions have such tasks too` : first;
     const skippedReruns = responses.reduce((sum, response) => sum + response.skippedReruns, 0n);
-    const warning = [rerunWarning(skippedReruns), late].filter(Boolean).join('; ');
+    const warning = [rerunWarning(skippedReruns), stayed].filter(Boolean).join('; ');
     const others =
-      replayed + skippedReruns > 0n ? `replayed ${replayed}${warning && ` (${warning})`}, but ` : '';
+      replayed + skipped + skippedReruns > 0n
+        ? `replayed ${replayed}${warning && ` (${warning})`}, but `
+        : '';
     const unconfirmed = responses.filter((response) => response.unconfirmed > 0n);
     // An error, because a client could overlook a count in the response, and report success.
     if (unconfirmed.length > 0) throw confirmationNeeded(others, unconfirmed);
     const unraised = responses.filter((response) => response.unraised > 0n);
-    if (unraised.length > 0) throw budgetRefused(others, unraised);
+    if (unraised.length > 0) throw budgetRefused(others, unraised, budget);
     return create(ReplayDeadLettersResponseSchema, { replayed, skipped, skippedReruns, budget, warning });
   }
 
@@ -142,6 +160,25 @@ export class BulkOperations {
     ];
     const purged = responses.reduce((sum, response) => sum + response.purged, 0n);
     return create(PurgeMailboxResponseSchema, { purged });
+  }
+
+  /** See `Admin.CancelTasks`. */
+  async cancel(request: pb.CancelTasksRequest): Promise<pb.CancelTasksResponse> {
+    const { shardMap, migrations } = this.broker;
+    const { mailbox, fairnessKey } = request;
+    checkQualified(mailbox, 'mailbox');
+    this.checkFairnessKey(fairnessKey);
+    await promised((done) => migrations.afterMigration(mailbox, done));
+    // A running task stays in its shard when the placement rules change.
+    const responses = shardMap.neverHadRules
+      ? [
+          await promised<pb.CancelTasksResponse>((done) =>
+            this.cancelRpc.call(shardMap.shardOf(mailbox), request, done),
+          ),
+        ]
+      : await promised<readonly pb.CancelTasksResponse[]>((done) => this.cancelRpc.callAll(request, done));
+    const cancelled = responses.reduce((sum, response) => sum + response.cancelled, 0n);
+    return create(CancelTasksResponseSchema, { cancelled });
   }
 
   /** Appends tasks that were exported from another cluster. */
@@ -206,8 +243,15 @@ export class BulkOperations {
       throw invalid('budget', `must be at most ${Number.MAX_SAFE_INTEGER}`);
   }
 
-  private checkFilters(operation: BulkOperation): void {
-    if (operation.group !== '') checkGroupKey(operation.group);
+  private checkFilters({ group }: BulkOperation): void {
+    const fairnessKey = fairnessKeyOfGroup(group);
+    if (fairnessKey !== undefined) this.checkFairnessKey(fairnessKey);
+    else if (group !== '') checkGroupKey(group);
+  }
+
+  private checkFairnessKey(fairnessKey: string): void {
+    if (fairnessKey === '') throw invalid('fairness_key', 'must not be empty');
+    requireFeature(this.broker.cluster.level, KEY_FILTER_LEVEL, 'fairness_key');
   }
 
   /** Calls the owner of each partition of the mailbox, once all its tasks have arrived there. */
@@ -221,6 +265,10 @@ export class BulkOperations {
       promised((done) => rpc.call(broker.shardMap.shardOf(mailbox), { ...request, mailbox }, done));
     return Promise.all(broker.shardMap.partitions(request.mailbox).map(call));
   }
+}
+
+function skippedWarning({ count, reason }: Refused['skipped']): string {
+  return `skipped ${count === 1 ? '1 dead letter:' : `${count} dead letters, such as`} ${reason}`;
 }
 
 function rerunWarning(count: bigint): string {
@@ -240,10 +288,15 @@ function confirmationNeeded(others: string, responses: readonly pb.ReplayDeadLet
   return new HubError('precondition', `${others}${subject} ${reason}. ${advice}`, { field: 'confirm' });
 }
 
-function budgetRefused(others: string, responses: readonly pb.ReplayDeadLettersResponse[]): HubError {
+function budgetRefused(
+  others: string,
+  responses: readonly pb.ReplayDeadLettersResponse[],
+  budget: bigint,
+): HubError {
   const count = responses.reduce((sum, { unraised }) => sum + unraised, 0n);
   const subject = count === 1n ? '1 dead letter:' : `${count} dead letters, such as`;
-  const message = `${others}this budget can't help ${subject} ${responses[0]!.unraisedReason}`;
+  const problem = budget > 0n ? "this budget can't help" : 'a budget is needed for';
+  const message = `${others}${problem} ${subject} ${responses[0]!.unraisedReason}`;
   return new HubError('precondition', message, { field: 'budget' });
 }
 

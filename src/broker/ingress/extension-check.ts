@@ -44,11 +44,14 @@ export function checkKeptLedger(task: ImportedTask): void {
     throw invalid('extensions', 'of a kept result must have only the ledger of an ended root');
 }
 
-/** Whether an imported task or kept result has a ledger with survivors. Its extensions must have been checked. */
+/** Whether an imported task or kept result has a ledger with survivors or a former root. Its extensions must have been checked. */
 export function hasSurvivors({ extensions }: ImportedTask): boolean {
   const { ledger } = decodeExtensions(extensions);
   const change = ledger && decodeLedger(ledger);
-  return change?.endedRoot !== undefined || change?.nodes.some(({ isSurvivor }) => isSurvivor) === true;
+  return (
+    (change?.endedRoot ?? change?.formerRoots) !== undefined ||
+    change?.nodes.some(({ isSurvivor }) => isSurvivor) === true
+  );
 }
 
 /** Checks that sealed parts have all first events of a task in this qualified mailbox. @throws HubError `invalid` */

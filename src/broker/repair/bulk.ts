@@ -1,5 +1,6 @@
+import { fairnessKeyOfGroup } from '../../core/dead-letter-group.ts';
 import { deadMailbox, isReplyQueue } from '../../core/mailbox-name.ts';
-import { bareName, checkQualified } from '../../core/namespace.ts';
+import { checkQualified } from '../../core/namespace.ts';
 import { Kind, MAX_DELIVERIES, State } from '../../core/shard/task-table.ts';
 import { raiseRefusal } from '../../core/shard/tree-budget.ts';
 import { TreeLedger } from '../../core/shard/tree-ledger.ts';
@@ -8,9 +9,9 @@ import type { HubError } from '../../std/errors.ts';
 import { invalid } from '../../std/errors.ts';
 import { runSliced } from '../../std/slices.ts';
 import type { Owner } from '../owner/owner.ts';
-import { addresseeOf, fieldsOf, parentOf } from '../owner/base/task-fields.ts';
+import { addresseeOf, fieldsOf, isFinalDeadLetter, keysOf } from '../owner/base/task-fields.ts';
 import { scanTasks } from '../scans/scan.ts';
-import type { ReplaySurvey, SubtaskReasons } from '../trees/replay-survey.ts';
+import type { ReplaySurvey, Survey, Surveys } from '../trees/replay-survey.ts';
 import { findTaskIn } from '../tasks/views.ts';
 
 /** Number of tasks that one step changes before it yields. */
@@ -26,8 +27,8 @@ export interface BulkOperation {
   readonly untilMs: bigint;
 }
 
-/** The dead letters that stay because they need a confirmation, or can't get the budget, and why. */
-export type Refused = Record<'unconfirmed' | 'unraised', { count: number; reason: string }>;
+/** The dead letters that stay because they can't be replayed, need a confirmation, or can't get the budget, and why. */
+export type Refused = Record<'skipped' | 'unconfirmed' | 'unraised', { count: number; reason: string }>;
 
 interface MailboxOwners {
   servedHere(mailbox: string): Owner;
@@ -97,16 +98,20 @@ export function replay(
   broker: ReplayBroker,
   clock: Clock,
   operation: BulkOperation & { readonly confirm?: boolean; readonly budget?: bigint },
-  done: (count: number, skipped: number, notes: Refused & { reruns: number }, error?: HubError) => void,
+  done: (count: number, notes: Refused & { reruns: number }, error?: HubError) => void,
 ): void {
   const { mailbox } = operation;
   checkSourceMailbox(mailbox);
-  let [skipped, reruns] = [0, 0];
+  let reruns = 0;
   /** One confirmation accepts all risks, so the refusal has an example of each kind. */
   const examples = new Map<number, string>();
   const budget = Number(operation.budget ?? 0n) || undefined;
-  const refused = { unconfirmed: { count: 0, reason: '' }, unraised: { count: 0, reason: '' } };
-  let surveyed: SubtaskReasons | undefined;
+  const refused = {
+    skipped: { count: 0, reason: '' },
+    unconfirmed: { count: 0, reason: '' },
+    unraised: { count: 0, reason: '' },
+  };
+  let surveyed: Surveys | undefined;
   let failure: HubError | undefined;
   const survey: Prepare = (owner, slots, next) =>
     broker.replaySurvey.run(owner, slots, operation.confirm === true, (error, found) => {
@@ -116,28 +121,33 @@ export function replay(
     });
   const redrive = (owner: Owner, slot: number): boolean => {
     const { state, streams, tasks, trees } = owner;
-    const ofSubtask = surveyed?.get(state.deadLetters.get(slot));
-    if (ofSubtask === undefined) return false;
+    const found = surveyed?.get(state.deadLetters.get(slot));
+    if (!found) return false;
     // A confirmation for many tasks may be meant for their cleanups.
     if (operation.taskIds.length === 0 && streams.events.journalOf(slot).rerunId) {
       reruns++;
       return false;
     }
-    const isFinal = isFinalDeadLetter(owner, slot);
     const named = (reason: string): string => `task ${fieldsOf(state, slot).id}: ${reason}`;
-    // A selection without ids may have the root of a sub-task too.
-    const checksBudget = budget !== undefined && (!isFinal || operation.taskIds.length > 0);
-    const refusal = checksBudget ? budgetRefusal(owner, slot, budget) : '';
-    if (refusal !== '' && refused.unraised.count++ === 0) refused.unraised.reason = named(refusal);
-    if (refusal !== '') return false;
-    if (isFinal) {
-      skipped++;
+    const refuse = (kind: 'skipped' | 'unraised', reason: string): false => {
+      if (refused[kind].count++ === 0) refused[kind].reason = named(reason);
       return false;
-    }
+    };
+    const refusal = finalRefusal(owner, slot) || found.refusal;
+    // A selection without ids may have the root of a sub-task too.
+    if (refusal !== '')
+      return refuse(budget !== undefined && operation.taskIds.length > 0 ? 'unraised' : 'skipped', refusal);
+    const unraised = budgetRefusal(owner, slot, budget, found);
+    if (unraised !== '') return refuse('unraised', unraised);
+    const ledger = found.detachment?.ledger;
     const risks = operation.confirm
       ? []
-      : [streams.cleanups.confirmationOf(slot), ofSubtask, trees.writer.lateRiskOf(slot, clock.now())];
-    if (!risks.some(Boolean)) return tasks.repairs.redrive(slot, clock.now(), budget);
+      : [
+          streams.cleanups.confirmationOf(slot),
+          found.confirmation,
+          trees.writer.lateRiskOf(slot, clock.now(), ledger),
+        ];
+    if (!risks.some(Boolean)) return tasks.repairs.redrive(slot, clock.now(), budget, undefined, ledger);
     for (const [kind, risk] of risks.entries())
       if (risk !== '' && !examples.has(kind)) examples.set(kind, named(risk));
     refused.unconfirmed = {
@@ -152,7 +162,7 @@ export function replay(
     clock,
     deadLetters,
     redrive,
-    (count) => done(count, skipped, { ...refused, reruns }, failure),
+    (count) => done(count, { ...refused, reruns }, failure),
     survey,
   );
 }
@@ -164,21 +174,33 @@ export function checkSourceMailbox(mailbox: string): void {
   checkQualified(mailbox, 'mailbox');
 }
 
-/** Whether the dead letter in this slot can never be replayed. */
-export function isFinalDeadLetter({ state }: Owner, slot: number): boolean {
-  const { kind, deliveries } = state.tasks;
-  return (
-    kind[slot] !== Kind.result && (fieldsOf(state, slot).noReplay || deliveries[slot]! >= MAX_DELIVERIES)
-  );
+/** Why the dead letter in this slot can never be replayed, or ''. */
+export function finalRefusal({ state }: Owner, slot: number): string {
+  if (!isFinalDeadLetter(state, slot)) return '';
+  return state.tasks.deliveries[slot]! >= MAX_DELIVERIES
+    ? `it has had ${MAX_DELIVERIES} deliveries; publish it again`
+    : 'it has no_replay, as an A2A task has; send it again as a new task';
 }
 
-/** Why the dead letter in this slot can't get the budget, or ''. */
-export function budgetRefusal({ state, trees }: Owner, slot: number, budget: number): string {
-  const parent = parentOf(state, slot);
-  if (parent && !parent.detached)
-    return `a sub-task uses the budget of its root; replay ${parent.rootId} in ${bareName(parent.rootMailbox)}`;
-  const kept = trees.writer.keepsTree(slot) ? trees.writer.ledgerOf(slot) : undefined;
-  return raiseRefusal({ ...fieldsOf(state, slot), ledger: kept ?? new TreeLedger() }, budget);
+/** Why the dead letter in this slot can't be replayed with this budget, or without a new one; or ''. */
+export function budgetRefusal(
+  { state, trees }: Owner,
+  slot: number,
+  budget: number | undefined,
+  { detachment }: Survey,
+): string {
+  if (!detachment?.needsBudget) {
+    if (budget === undefined) return '';
+    const kept = trees.writer.keepsTree(slot) ? trees.writer.ledgerOf(slot) : undefined;
+    return raiseRefusal({ ...fieldsOf(state, slot), ledger: kept ?? new TreeLedger() }, budget);
+  }
+  const { earlierCost: spent = 0, budget: share = 0 } = detachment.ledger;
+  if ((budget ?? share) > spent) return '';
+  const problem =
+    budget === undefined
+      ? 'its tree has no share of its budget left for it'
+      : `a budget of ${budget} is too low`;
+  return `${problem}; give it a budget of its own, as a total above the ${spent} that it has used`;
 }
 
 /** Runs before each batch of tasks is changed. */
@@ -247,6 +269,9 @@ function belongsTo(name: string, mailbox: string): boolean {
 
 /** Checked right before the change, because a dead letter may be replayed and fail again during the scan. */
 function isSelected(owner: Owner, slot: number, { group, untilMs }: BulkOperation): boolean {
-  if (group !== '' && owner.tasks.deadLetterIndex.keyOf(slot) !== group) return false;
+  const fairnessKey = fairnessKeyOfGroup(group);
+  if (fairnessKey !== undefined) {
+    if (owner.state.isKept(slot) || keysOf(owner.state, slot).fairnessKey !== fairnessKey) return false;
+  } else if (group !== '' && owner.tasks.deadLetterIndex.keyOf(slot) !== group) return false;
   return untilMs === 0n || Math.floor(owner.state.deadLetters.get(slot)?.at ?? Infinity) <= untilMs;
 }

@@ -15,8 +15,9 @@ import { decodeEvents } from '../../wire/native/streams/stream-events.ts';
 import type { Owner } from '../owner/owner.ts';
 import { isUnstored } from '../owner/streams/entry-events.ts';
 import { fieldsOf } from '../owner/base/task-fields.ts';
+import type { Survey } from '../trees/replay-survey.ts';
 import type { ReplayBroker } from './bulk.ts';
-import { applyToMatching, budgetRefusal, checkSourceMailbox, isFinalDeadLetter } from './bulk.ts';
+import { applyToMatching, budgetRefusal, checkSourceMailbox, finalRefusal } from './bulk.ts';
 import type { StepReplayPlan } from './recorded-calls.ts';
 import { HAS_STATE, RecordedCalls } from './recorded-calls.ts';
 import { MAX_CALLS, MAX_TASKS, truncated } from './step-replay-messages.ts';
@@ -32,8 +33,7 @@ const NEW_KEYS =
 /** What the journal and the sub-tasks of a dead letter say. */
 interface Finding extends StepReplayPlan {
   readonly eventCount: number;
-  /** Why a descendant needs a confirmation, or ''. */
-  readonly ofSubtask: string;
+  readonly survey: Survey;
 }
 
 /** One call of `ReplayFromStep` at the owner of a partition. */
@@ -83,8 +83,8 @@ export class StepReplayCall {
   private examine(owner: Owner, slot: number, done: Done<Finding | string>): void {
     const { state, offload } = owner;
     const [deadLetter, stream] = [state.deadLetters.get(slot), state.streams.get(slot)];
-    if (isFinalDeadLetter(owner, slot))
-      return done(undefined, "it can't be replayed; if it is a sub-task, replay the root of its tree");
+    const refusal = finalRefusal(owner, slot);
+    if (refusal !== '') return done(undefined, refusal);
     if (stream?.stateBytes) return done(undefined, HAS_STATE);
     const calls = new RecordedCalls();
     const read = (): void => {
@@ -112,12 +112,13 @@ export class StepReplayCall {
         owner,
         [slot],
         isConfirmed,
-        onValue(done, (reasons) => {
-          const ofSubtask = reasons.get(owner.state.deadLetters.get(slot));
-          if (ofSubtask === undefined) return done(undefined, CHANGED);
-          const finding = { ...plan, eventCount: calls.count, ofSubtask };
+        onValue(done, (surveys) => {
+          const found = surveys.get(owner.state.deadLetters.get(slot));
+          if (found?.refusal !== '') return done(undefined, found?.refusal ?? CHANGED);
+          const finding = { ...plan, eventCount: calls.count, survey: found };
           // A confirmed survey lets sub-tasks restart without their journals, so the confirmation is checked first.
-          if (!isConfirmed && ofSubtask !== '' && this.isConfirmed(owner, slot, finding)) survey(true);
+          if (!isConfirmed && found.confirmation !== '' && this.isConfirmed(owner, slot, finding))
+            survey(true);
           else done(undefined, finding);
         }),
       );
@@ -141,7 +142,8 @@ export class StepReplayCall {
     const now = this.clock.now();
     const listed = describe(owner, slot, finding, now);
     const replays = request.confirmations.length > 0;
-    if (replays && !tasks.repairs.redrive(slot, now, Number(request.budget) || undefined, finding.discards))
+    const [budget, ledger] = [Number(request.budget) || undefined, finding.survey.detachment?.ledger];
+    if (replays && !tasks.repairs.redrive(slot, now, budget, finding.discards, ledger))
       return this.skip(taskId, CHANGED);
     response.tasks.push(listed);
     return replays;
@@ -156,7 +158,7 @@ export class StepReplayCall {
         ? [...risksOf(owner, slot, finding), finding.laterSuccesses].filter(Boolean).join('; ')
         : '';
     if (risk !== '') return `${risk}; if that is acceptable, replay it by its id`;
-    return budget > 0n ? budgetRefusal(owner, slot, Number(budget)) : '';
+    return budgetRefusal(owner, slot, Number(budget) || undefined, finding.survey);
   }
 
   private isConfirmed(owner: Owner, slot: number, finding: Finding): boolean {
@@ -172,18 +174,18 @@ export class StepReplayCall {
 
 /** What the confirmation accepts. A selection without ids skips a task that has a risk. */
 function risksOf(owner: Owner, slot: number, finding: Finding): string[] {
-  const { ofSubtask, risks, repeated } = finding;
+  const { survey, risks, repeated } = finding;
   const { streams, trees } = owner;
   return [
     streams.cleanups.confirmationOf(slot),
-    ofSubtask,
+    survey.confirmation,
     ...risks,
     // An adapter's response says whether a tool may have started.
     !repeated[0]!.response && wasInterrupted(owner, slot, finding) ? INTERRUPTED : '',
     streams.cleanups.of(slot).some(({ isPublished }) => !isPublished)
       ? 'its cleanups stay registered, and their payloads may have a discarded result'
       : '',
-    trees.writer.ledgerOf(slot)?.nodes.length
+    (survey.detachment?.ledger ?? trees.writer.ledgerOf(slot))?.nodes.length
       ? 'it has sub-tasks: an equal or keyed one keeps its result, and a changed one is a new task'
       : '',
   ].filter(Boolean);

@@ -72,8 +72,11 @@ export const addChildCodec: Codec<AddChild> = {
   },
 };
 
-/** What the root's owner responds. `ended` replaces `duplicate` for a sub-task that has ended. */
-export type AddStatus = ChildStatus | 'ended';
+/**
+ * What the root's owner responds. `ended` replaces `duplicate` for a sub-task that has ended, and `late` replaces `created`
+ * after the end of the root.
+ */
+export type AddStatus = ChildStatus | 'ended' | 'late';
 
 /** A status as text. */
 export function statusCodec<Status extends AddStatus>(): Codec<Status> {

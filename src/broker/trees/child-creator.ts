@@ -1,16 +1,18 @@
 import { bareName, namespaceOf, qualified } from '../../core/namespace.ts';
 import type { ShardMap } from '../../core/placement/shard-map.ts';
-import type { TreeNode } from '../../core/shard/tree-ledger.ts';
+import type { TreeLedger, TreeNode } from '../../core/shard/tree-ledger.ts';
 import { CANCELLED } from '../../core/shard/tree-ledger.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { Done } from '../../std/done.ts';
 import { onValue } from '../../std/done.ts';
 import { invalid, toHubError } from '../../std/errors.ts';
-import { ONLY_IF_EXISTS } from '../../wire/native/tasks/task-parent.ts';
+import { noDuplicate, ONLY_IF_EXISTS } from '../../wire/native/tasks/task-parent.ts';
+import type { TreeName } from '../../wire/records/tree-message.ts';
 import { rootRefusal } from '../base/confinement.ts';
 import type { ChildStatus, PublishedChild } from '../ingress/published-child.ts';
 import { Room } from '../ingress/published-child.ts';
+import { treeOfNode } from '../owner/base/membership.ts';
 import { waitForAllEnds } from '../owner/log/read-barrier.ts';
 import type { NewChild } from '../owner/trees/tree-writer.ts';
 import { parentEnded } from '../owner/trees/tree-writer.ts';
@@ -41,7 +43,7 @@ const FROM_HANDLER = { ...EXPECTED, isFromHandler: true };
 interface Progress {
   /** The owner has read its log to the end. */
   readonly isCurrent?: boolean;
-  /** What the shard has of the earlier run that has this node. */
+  /** What the shard has of the earlier run that has this node, or no node if the number is 0. */
   readonly fetched?: { readonly node: number; readonly continued: Continued | undefined };
   /** The shards were asked to free the id of an earlier sub-task. */
   readonly hasAsked?: boolean;
@@ -81,8 +83,10 @@ export class ChildCreator {
           const order = owner.state.tasks.order[slot]!;
           this.addToTree(call.argument, inheritedFrom(owner, slot), (error, status) => {
             if (error) return done(error, undefined);
-            if (owner.state.tasks.holds(slot, order))
+            if (owner.state.tasks.holds(slot, order)) {
               owner.trees.writer.childAccepted(slot, status !== 'ended');
+              if (status === 'late' && owner.serving) owner.trees.writer.lateChildAccepted(slot);
+            }
             done(undefined, { presence: Presence.here, value: childStatusOf(status) });
           });
         }),
@@ -149,7 +153,7 @@ export class ChildCreator {
     const node = { mailbox: bareName(to), id, type, detached: parent.detached, shard, cost };
     const entry = childEntry(child, inherited);
     const root = { mailbox: qualified(namespaceOf(to), rootMailbox), id: rootId };
-    const refusal = rootRefusal(this.shardMap, shard, root.mailbox);
+    const refusal = parent.duplicateOnly ? noDuplicate(id) : rootRefusal(this.shardMap, shard, root.mailbox);
     const added: Done<AddStatus> = (...outcome) =>
       refusal && outcome[1] === 'unknown' ? done(refusal, undefined) : done(...outcome);
     const request = { parent, depth, node, partition, entry, room: refusal ? Room.none : child.room };
@@ -185,30 +189,26 @@ export class ChildCreator {
         );
       }
       if (child.room === Room.none) return respond('unknown');
-      if (known && progress.fetched?.node !== known.number) {
+      const tree = ledger && earlierTreeOf(root, ledger, known);
+      const number = known?.number ?? 0;
+      if (tree && progress.fetched?.node !== number) {
         const task = { mailbox: qualified(namespaceOf(call.mailbox), mailbox), id };
-        const request = {
-          root: { mailbox: call.mailbox, id: call.id },
-          replays: known.replays ?? 0,
-          entry: child.entry,
-        };
         const next = (continued: Continued | undefined): void =>
-          this.addLocally(call, done, { fetched: { node: known.number, continued } });
+          this.addLocally(call, done, { fetched: { node: number, continued } });
         // The earlier run may still be in the outbox.
         return owner.afterForwarded(
-          () => [known.shard],
-          () => this.continued.fetch(task, request, onValue(done, next)),
+          () => (known ? [known.shard] : []),
+          () => this.continued.fetch(task, { ...tree, entry: child.entry }, onValue(done, next)),
         );
       }
-      const continued = known && progress.fetched?.continued;
+      const continued = tree && progress.fetched?.continued;
       // The end of the root has cancelled a sub-task whose own end is not reported yet.
       const outcome = known ? known.outcome || CANCELLED : ledger?.earlierOutcome(mailbox, id);
       if (outcome !== undefined && !continued && !progress.hasAsked) {
         const task = {
           id,
-          root: { mailbox: call.mailbox, id: call.id },
           outcome,
-          replays: known?.replays ?? 0,
+          ...(tree ?? { root: { mailbox: call.mailbox, id: call.id }, replays: 0 }),
         };
         return this.earlier.freeId(this.placement.addressesOf(child, root), task, (error, keptAt) =>
           error
@@ -219,7 +219,8 @@ export class ChildCreator {
       const placed =
         outcome === undefined ? this.placement.choose(child, root) : readdressed(child, progress.keptAt);
       try {
-        const added = known ? nextRunOf(known, placed, continued, this.clock.now()) : placed;
+        const added =
+          known || continued ? nextRunOf(known ?? placed.node, placed, continued, this.clock.now()) : placed;
         if (!owner.trees.writer.addChild(slot, added, child.room === Room.overdraft, this.clock.now()))
           return respond('unknown');
       } catch (error) {
@@ -234,10 +235,20 @@ export class ChildCreator {
       this.placement.added(placed, child.partition, root);
       owner.afterForwarded(
         () => [continued?.shard ?? placed.node.shard],
-        () => respond('created'),
+        () => respond(ledger?.endedRoot ? 'late' : 'created'),
       );
     });
   }
+}
+
+/** The tree in which a sub-task has had an earlier run, or may have had one that the ledger does not list. */
+function earlierTreeOf(
+  root: TaskName,
+  ledger: TreeLedger,
+  known: TreeNode | undefined,
+): Required<TreeName> | undefined {
+  const earlier = known ?? (ledger.hasUnlistedChildren ? ledger.formerRoots?.at(-1) : undefined);
+  return earlier && treeOfNode(root, ledger, earlier);
 }
 
 /**
@@ -246,7 +257,7 @@ export class ChildCreator {
  * @throws HubError `invalid` if its journal was deleted after the replay of the root.
  */
 function nextRunOf(
-  earlier: TreeNode,
+  earlier: Pick<TreeNode, 'mailbox' | 'id' | 'hasSteps' | 'firstAcceptedAt' | 'mayRestart'>,
   child: NewChild,
   continued: Continued | undefined,
   now: number,
@@ -268,6 +279,7 @@ function nextRunOf(
 }
 
 function childStatusOf(status: AddStatus): ChildStatus {
+  if (status === 'late') return 'created';
   return status === 'ended' ? 'duplicate' : status;
 }
 

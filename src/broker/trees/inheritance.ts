@@ -15,12 +15,14 @@ import { TaskReader, writeHeaders } from '../../wire/native/tasks/task.ts';
 import { TRACEPARENT, TRACESTATE } from '../../wire/native/tasks/trace-context.ts';
 import { beginEntry, endEntry, entryBody, readEntryHead } from '../../wire/records/entry.ts';
 import type { PublishedChild } from '../ingress/published-child.ts';
-import { addresseeOf, bodyOf } from '../owner/base/task-fields.ts';
+import { addresseeOf, bodyOf, parentOf } from '../owner/base/task-fields.ts';
 import type { OwnerView } from '../owner/view.ts';
 import type { Codec } from '../rpc/method.ts';
 
 /** W3C Trace Context requires passing on headers of this many characters. */
 const MAX_TRACE_HEADER = 512;
+/** See `agenthub.v1.TaskParent.key`. */
+const MAX_KEY_BYTES = 256;
 
 /** The fields that a task passes on to its children. */
 export interface Inherited extends Pick<ReadTaskFields, 'contextId' | 'headers' | 'priority' | 'deadlineMs'> {
@@ -49,17 +51,18 @@ export const inheritedCodec: Codec<Inherited> = {
 export function inheritedFrom({ state, queues }: OwnerView, slot: number): Inherited {
   const { tasks } = state;
   const body = bodyOf(state, slot);
-  const { id, contextId, headers, budget = 0, parent } = readTask(body);
+  const { id, contextId, headers, budget = 0 } = readTask(body);
   const mailbox = bareName(addresseeOf(state, slot));
-  const above = tasks.flags[slot]! & Flag.child ? parent : undefined;
+  const above = parentOf(state, slot);
+  const ledger = state.streams.get(slot)?.ledger;
   const { rootMailbox, rootId, replays, noBudget } =
     above && !above.detached
       ? above
       : {
           rootMailbox: mailbox,
           rootId: id,
-          replays: state.streams.get(slot)?.ledger?.replays ?? 0,
-          noBudget: budget === 0,
+          replays: ledger?.replays ?? 0,
+          noBudget: (ledger?.budget ?? budget) === 0,
         };
   const trace = Object.entries(headers).filter(
     ([name, value]) => (name === TRACEPARENT || name === TRACESTATE) && value.length <= MAX_TRACE_HEADER,
@@ -103,7 +106,7 @@ export function childEntry({ task, fields: own, head }: PublishedChild, inherite
     headers: TRACEPARENT in own.headers ? {} : inherited.headers,
     priority: inheritsPriority ? inherited.priority : 0,
     deadlineMs: inheritsDeadline ? parentDeadline : 0,
-    parent: { ...inherited.parent, detached, answersQuestions, privateId, hasKey },
+    parent: { ...inherited.parent, detached, answersQuestions, privateId, hasKey, key: shownKey(parent) },
   });
   // Its parent has got its failure, and its tree does not expect a second end.
   writeNumberField(writer, TaskField.noReplay, !detached);
@@ -122,6 +125,12 @@ export function placedEntry(entry: Uint8Array, from: string, to: string, number:
   writeParent(writer, { ...readTaskParent(task, 0, task.length)!, placement: number + 1 });
   endEntry(writer, at);
   return writer.take();
+}
+
+/** A cleanup is in no tree, and its size is limited. */
+function shownKey({ key = '', cleanupOn }: ParentFields): string {
+  if (key === '' || cleanupOn) return '';
+  return key.slice(0, new TextEncoder().encodeInto(key, new Uint8Array(MAX_KEY_BYTES)).read);
 }
 
 function readTask(bytes: Uint8Array): ReadTaskFields {

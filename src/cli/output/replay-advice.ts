@@ -2,14 +2,12 @@ import { namesBudget } from '../../client/tasks/failures.ts';
 import type { TaskRef } from '../../client/index.ts';
 import { sourceMailbox } from '../../core/mailbox-name.ts';
 import { withoutPartition } from '../../core/placement/rules.ts';
+import { HubError } from '../../std/errors.ts';
 import type { Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { Broker } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { Broker, TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import { isUnfinished } from '../../wire/native/tasks/task-state.ts';
 import { commandWith, taskCommand } from '../../client/tasks/task-commands.ts';
 import type { Caller } from '../caller.ts';
-
-/** All reasons why the broker does not replay a dead letter. */
-export const REPLAY_REFUSALS =
-  'a sub-task that is not detached, a task with no_replay such as an A2A task, and a task with 65,535 deliveries are never replayed; agenthub task why explains each one';
 
 /** The task of a dead letter; `undefined` if its payload is damaged. */
 export async function deadTask(broker: Caller, { mailbox, id }: TaskRef): Promise<Task | undefined> {
@@ -17,16 +15,33 @@ export async function deadTask(broker: Caller, { mailbox, id }: TaskRef): Promis
   return (await broker.call(Broker.method.getTask, request)).task?.task;
 }
 
-/** Why the dead letter of this task is never replayed, and what to do instead; `undefined` if it may be replayed. */
-export function replayRefusal({ noReplay, parent }: Task): string | undefined {
-  if (!noReplay) return undefined;
-  if (!parent || parent.detached)
-    return 'a task with no_replay is never replayed: an A2A task never leaves a terminal state; send it again as a new task';
-  const root = taskCommand('why', { mailbox: parent.rootMailbox, id: parent.rootId });
-  return `a sub-task is never replayed, because its parent has received the failure; continue with the root of its tree: ${root}`;
+/** Whether the task forbids a replay. The broker sets `no_replay` in every attached sub-task, so there it says nothing. */
+export function forbidsReplay({ noReplay, parent }: Task): boolean {
+  return noReplay && parent?.detached !== false;
 }
 
-/** What can be done about a dead letter, given its {@link deadTask}. */
+/** What to do instead of replaying a sub-task that its root or its parent may still continue; otherwise `undefined`. */
+export async function ancestorAdvice(broker: Caller, task: Task | undefined): Promise<string | undefined> {
+  const parent = task?.parent;
+  if (!parent || parent.detached) return undefined;
+  const ancestors = { root: { mailbox: parent.rootMailbox, id: parent.rootId }, parent };
+  for (const [role, { mailbox, id }] of Object.entries(ancestors)) {
+    const found = await broker
+      .call(Broker.method.getTask, { mailbox, taskId: id, includeTask: true })
+      .catch((error: unknown) => {
+        if (!(error instanceof HubError) || (error.code !== 'not_found' && error.code !== 'permission'))
+          throw error;
+      });
+    const view = found?.task;
+    if (isUnfinished(view))
+      return `its ${role} has not ended, and may still handle the failure: ${taskCommand('why', { mailbox, id })}`;
+    if (view?.state === TaskState.DEAD && !(view.task && forbidsReplay(view.task)))
+      return `its ${role} has failed too; to continue both: ${replayCommand({ mailbox, id }, view.task, view.deadError)}`;
+  }
+  return undefined;
+}
+
+/** What can be done about a dead letter, given its {@link deadTask}, unless there is {@link ancestorAdvice}. */
 export function replayAdvice(
   {
     mailbox,
@@ -41,11 +56,17 @@ export function replayAdvice(
     return `it was run again, so a replay may do its work twice; see the new task: ${taskCommand('why', { mailbox: withoutPartition(sourceMailbox(mailbox)), id: rerunId })}`;
   if (!task)
     return 'a replay would fail again, because its payload is damaged; restore a backup, or publish it again';
-  const isSpent = task.budget > 0n && namesBudget(deadError);
+  if (forbidsReplay(task))
+    return 'a task with no_replay is never replayed: an A2A task never leaves a terminal state; send it again as a new task';
   const goal = hasSteps ? 'to continue after its finished steps' : 'to try again';
-  const command = isSpent ? 'agenthub dead replay --budget <total>' : 'agenthub dead replay';
-  return (
-    replayRefusal(task) ??
-    `${goal}${isSpent ? ` with a budget above ${task.budget}` : ''}: ${commandWith(command, withoutPartition(sourceMailbox(mailbox)), id)}`
-  );
+  const alone = task.parent?.detached === false ? ', without its parent' : '';
+  const budget = task.budget > 0n && namesBudget(deadError) ? ` with a budget above ${task.budget}` : '';
+  return `${goal}${budget}${alone}: ${replayCommand({ mailbox, id }, task, deadError)}`;
+}
+
+function replayCommand({ mailbox, id }: TaskRef, task: Task | undefined, deadError: string): string {
+  const hasBudget = task !== undefined && (task.budget > 0n || task.parent?.detached === false);
+  const command =
+    hasBudget && namesBudget(deadError) ? 'agenthub dead replay --budget <total>' : 'agenthub dead replay';
+  return commandWith(command, withoutPartition(sourceMailbox(mailbox)), id);
 }

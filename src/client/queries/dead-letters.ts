@@ -1,10 +1,19 @@
+import { groupOfFairnessKey } from '../../core/dead-letter-group.ts';
 import { deadMailbox } from '../../core/mailbox-name.ts';
 import { Admin } from '../../wire/gen/agenthub/v1/admin_pb.ts';
-import { checkList, checkOptionNames, count, invalidField, name, optionNames } from '../base/checks.ts';
+import {
+  checkList,
+  checkOptionNames,
+  count,
+  invalidField,
+  name,
+  optionNames,
+  requiredName,
+} from '../base/checks.ts';
 import type { UnaryCaller } from '../connection/mailbox-hints.ts';
 
-/** The ids of dead letters, or `'all'`. An empty list selects none. */
-export type DeadLetterIds = readonly string[] | 'all';
+/** The ids of dead letters, or `'all'`, or those with a fairness key. An empty list selects none. */
+export type DeadLetterIds = readonly string[] | 'all' | { readonly fairnessKey: string };
 
 /** Options of `hub.replayDeadLetters`. */
 export interface ReplayOptions {
@@ -17,14 +26,15 @@ export interface ReplayOptions {
 /** What a replay has done with the selected dead letters. */
 export interface ReplayResult {
   readonly replayed: number;
-  /** How many stay, because their publishers have forbidden a replay. */
+  /** How many stay, because their publishers have forbidden a replay, or their root or parent may still continue them. */
   readonly skipped: number;
   /** How many stay, because they were run again as new tasks. Replaying one needs its id and `confirm`. */
   readonly skippedReruns: number;
-  /** The broker's explanation of `skippedReruns`, or ''. */
+  /** The broker's explanation of `skipped` and `skippedReruns`, or ''. */
   readonly warning: string;
 }
 
+const OF_KEY = optionNames<{ fairnessKey: string }>({ fairnessKey: true });
 const REPLAY = optionNames<ReplayOptions>({ confirm: true, budget: true });
 
 /** Puts dead letters back into their mailbox. */
@@ -37,11 +47,11 @@ export async function replayDeadLetters(
   checkOptionNames(options, REPLAY);
   const request = {
     mailbox: originOf(mailbox),
-    taskIds: taskIdsOf(ids),
+    ...selectionOf(ids),
     confirm: options.confirm === true,
     budget: BigInt(count(options.budget, 'budget', 0, Number.MAX_SAFE_INTEGER)),
   };
-  if (ids.length === 0) return { replayed: 0, skipped: 0, skippedReruns: 0, warning: '' };
+  if (isNone(ids)) return { replayed: 0, skipped: 0, skippedReruns: 0, warning: '' };
   const response = await broker.call(Admin.method.replayDeadLetters, request);
   return {
     replayed: Number(response.replayed),
@@ -57,8 +67,8 @@ export async function deleteDeadLetters(
   mailbox: string,
   ids: DeadLetterIds,
 ): Promise<number> {
-  const request = { mailbox: deadMailbox(originOf(mailbox)), taskIds: taskIdsOf(ids) };
-  return ids.length === 0 ? 0 : Number((await broker.call(Admin.method.purgeMailbox, request)).purged);
+  const request = { mailbox: deadMailbox(originOf(mailbox)), ...selectionOf(ids) };
+  return isNone(ids) ? 0 : Number((await broker.call(Admin.method.purgeMailbox, request)).purged);
 }
 
 /** A listed dead letter has the mailbox `dead:<origin>`. `dead:reply:<origin>` has kept results instead. */
@@ -69,8 +79,20 @@ function originOf(mailbox: string): string {
 }
 
 /** For the broker, no ids mean all dead letters. */
-function taskIdsOf(ids: DeadLetterIds): string[] {
-  if (ids === 'all') return [];
+function selectionOf(ids: DeadLetterIds): { taskIds: string[]; group?: string } {
+  if (ids === 'all') return { taskIds: [] };
+  if (isOfKey(ids)) {
+    checkOptionNames(ids, OF_KEY);
+    return { taskIds: [], group: groupOfFairnessKey(requiredName(ids.fairnessKey, 'fairnessKey')) };
+  }
   checkList(ids, 'ids', "task ids, or 'all'");
-  return ids.map((id) => name(id, 'ids'));
+  return { taskIds: ids.map((id) => name(id, 'ids')) };
+}
+
+function isOfKey(ids: unknown): ids is { readonly fairnessKey: string } {
+  return typeof ids === 'object' && ids !== null && 'fairnessKey' in ids;
+}
+
+function isNone(ids: DeadLetterIds): boolean {
+  return Array.isArray(ids) && ids.length === 0;
 }

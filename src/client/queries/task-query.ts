@@ -13,7 +13,7 @@ import type { Result, Task } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import type { CAUSES_BY_NAME } from '../../wire/native/tasks/task-state.ts';
 import { causeName, isUnfinished, STATES_BY_NAME } from '../../wire/native/tasks/task-state.ts';
-import { count, invalidField, name, optionNames } from '../base/checks.ts';
+import { count, invalidField, name, optionNames, requiredName } from '../base/checks.ts';
 import { Content } from '../values/content.ts';
 import type { QuestionTerms, SubtaskQuestionEvent } from '../tasks/stream-event.ts';
 import { subtaskQuestionOf, termsOf } from '../tasks/stream-event.ts';
@@ -77,6 +77,8 @@ export interface TaskQuery {
   readonly requester?: string | undefined;
   /** Only the tasks of this conversation. */
   readonly contextId?: string | undefined;
+  /** Only the tasks with this fairness key. It must not be empty. */
+  readonly fairnessKey?: string | undefined;
   /** If true, only held tasks. */
   readonly held?: boolean | undefined;
   /** Tasks per page, at most 1000. */
@@ -88,6 +90,7 @@ export interface TaskQuery {
 /** The names in a {@link TaskQuery}. */
 export const QUERY = optionNames<TaskQuery>({
   mailbox: true,
+  fairnessKey: true,
   states: true,
   type: true,
   requester: true,
@@ -267,6 +270,7 @@ export async function* listAllTasks(
     type: name(type, 'type'),
     requester: name(requester, 'requester'),
     contextId: name(query.contextId ?? '', 'contextId'),
+    fairnessKey: query.fairnessKey === undefined ? '' : requiredName(query.fairnessKey, 'fairnessKey'),
     pageSize: count(Number(pageSize), 'pageSize'),
     includeTask,
     held: Boolean(query.held),
@@ -276,7 +280,11 @@ export async function* listAllTasks(
   do {
     const page = await fetchPage({ ...wanted, pageToken });
     if (page.missingPools.length > 0) onMissingPools(page.missingPools);
-    for (const view of page.tasks) yield new TaskInfo(view, undefined, undefined, undefined, downloader);
+    // A broker of the previous release ignores this filter.
+    const views = page.tasks.filter(
+      ({ fairnessKey }) => wanted.fairnessKey === '' || fairnessKey === wanted.fairnessKey,
+    );
+    for (const view of views) yield new TaskInfo(view, undefined, undefined, undefined, downloader);
     pageToken = page.nextPageToken;
   } while (pageToken !== '');
 }

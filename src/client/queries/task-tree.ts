@@ -18,6 +18,8 @@ export interface TreeTask {
   readonly depth: number;
   readonly mailbox: string;
   readonly id: string;
+  /** The first 256 bytes of the option `key` of a sub-task, if it has one. */
+  readonly key: string | undefined;
   readonly type: string;
   readonly state: TaskState;
   /** Why it has not ended. */
@@ -45,6 +47,7 @@ function treeTaskOf(task: WireTask): TreeTask {
     depth: task.depth,
     mailbox: task.mailbox,
     id: task.id,
+    key: task.key || undefined,
     type: task.type,
     state: stateOf(task.state),
     waitsFor: task.waitsFor === WaitCause.UNSPECIFIED ? undefined : causeName(task.waitsFor),

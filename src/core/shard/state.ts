@@ -463,7 +463,8 @@ export class ShardState {
 
   /**
    * Returns a dead letter to its original mailbox, with no attempts. A tree with steps continues: its root keeps the ledger, its
-   * time of acceptance, from which its sub-tasks' ids derive, and the rest of a sleep. Any other task starts at `now`.
+   * time of acceptance, from which its sub-tasks' ids derive, and the rest of a sleep. Any other task starts at `now`. Only a
+   * former sub-task keeps a deadline, unless that has passed.
    */
   redrive(slot: number, now: number): void {
     const { tasks } = this;
@@ -476,8 +477,11 @@ export class ShardState {
     if (ledger?.awaitsSubtasks) tasks.notBefore[slot] = now;
     if (!hasSteps) tasks.accepted[slot] = now;
     tasks.notBefore[slot] = hasSteps ? Math.max(now, tasks.notBefore[slot]!) : 0;
-    tasks.deadline[slot] = 0;
-    tasks.flags[slot] = tasks.flags[slot]! & ~(Flag.deadline | Flag.lost | Flag.suspect | Flag.busyPolicy);
+    if (!ledger?.formerRoots || tasks.deadline[slot]! <= now) {
+      tasks.deadline[slot] = 0;
+      tasks.flags[slot]! &= ~Flag.deadline;
+    }
+    tasks.flags[slot] = tasks.flags[slot]! & ~(Flag.lost | Flag.suspect | Flag.busyPolicy);
     if (tasks.flags[slot] & Flag.serial) tasks.flags[slot] |= Flag.replayed;
     if (!hasSteps && this.streams.get(slot))
       this.streams.update(slot, (stream) => {

@@ -148,7 +148,7 @@ export class TaskStream implements StreamPosition {
     return (
       this.endOf(this.count) +
       (this.state?.length ?? 0) +
-      (this.ledger?.bytes ?? 0) +
+      (this.ledger ? this.ledger.bytes + this.ledger.keyBytes : 0) +
       cleanupBytes(this.cleanups)
     );
   }

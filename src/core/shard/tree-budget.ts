@@ -59,7 +59,7 @@ export function raiseRefusal(root: Budget, raised: number): string {
 }
 
 /** Negative if the tree has exceeded its budget. */
-function budgetLeft({ ledger, cost, budget }: Budget): number {
+export function budgetLeft({ ledger, cost, budget }: Budget): number {
   return budget - countedCost(cost, runningCostOf(ledger)) - ledger.descendantCost;
 }
 

@@ -18,8 +18,10 @@ const ROUTED_INPUT_BYTES = 24;
 const MAX_ROUTED_INPUTS = 1000;
 /** Up to this size, a ledger and the cancellation of its nodes fit into a log record with the root's result. */
 const MAX_WHOLE_BYTES = 1024 * 1024;
+/** The room for the keys of all nodes. It is beside the limits on {@link TreeLedger.bytes}, so a key never refuses anything. */
+const MAX_KEY_BYTES = 256 * 1024;
 /** `Outcome.succeeded` and `Outcome.cancelled`. */
-const SUCCEEDED = 1;
+export const SUCCEEDED = 1;
 export const CANCELLED = 3;
 /** The same in all clusters, because a ledger may be restored in another one. */
 const NAME_KEY: IdKey = idKey('');
@@ -54,6 +56,12 @@ export interface TreeNode {
   readonly isPublished?: boolean;
   readonly isSurvivor?: boolean;
   readonly hasKey?: boolean;
+  readonly key?: string;
+}
+
+/** See `agenthub.v1.FormerRoot`. */
+export interface FormerRoot extends TaskName {
+  readonly replays: number;
 }
 
 /** See `agenthub.v1.EndedRoot`. */
@@ -83,6 +91,8 @@ export interface LedgerChange {
   readonly earlierCost?: number | undefined;
   readonly budget?: number | undefined;
   readonly endedRoot?: EndedRoot | undefined;
+  readonly formerRoots?: readonly FormerRoot[] | undefined;
+  readonly hasUnlistedChildren?: boolean | undefined;
   /** Added to {@link TreeLedger.routedInputs}. */
   readonly routedInputs?: ReadonlyMap<bigint, RoutedInput> | undefined;
 }
@@ -101,12 +111,16 @@ export class TreeLedger implements LedgerChange {
   firstAcceptedAt: number | undefined;
   /** How often the root was replayed with its steps, which keeps the nodes. */
   replays = 0;
-  /** Whether a replay of the root must keep the nodes: a descendant has steps, or has outlived its parent. */
+  /** Whether a replay of the root must keep the nodes: a descendant has steps or has outlived its parent, or the root has a former one. */
   mustStay = false;
   /** How many survivors have not ended. They need the ledger, also after the end of the root. */
   survivors = 0;
   /** Set if the ledger belongs to the kept result of the root. */
   endedRoot: EndedRoot | undefined;
+  /** Set once a replay has detached the task from its root. See `agenthub.v1.TreeLedger.former_roots`. */
+  formerRoots: readonly FormerRoot[] | undefined;
+  /** Whether the task may have sub-tasks that no lasting ledger lists. */
+  hasUnlistedChildren: boolean | undefined;
   /** Whether the task awaited sub-tasks when it was last idle. */
   awaitsSubtasks: boolean | undefined;
   /** Of a detached sub-task that continues: the part of its tree's cost that its earlier nodes have counted. */
@@ -117,8 +131,9 @@ export class TreeLedger implements LedgerChange {
   routedInputs: Map<bigint, RoutedInput> | undefined;
   /** What all nodes count against the budget. */
   descendantCost = 0;
-  /** An upper bound of the size of the encoded nodes, including the earlier ones. */
+  /** An upper bound of the size of the encoded nodes, including the earlier ones, but without their keys. */
   bytes = 0;
+  keyBytes = 0;
   private readonly numbers = new Map<string, number>();
   private readonly children = new Map<number, number[]>();
 
@@ -130,6 +145,9 @@ export class TreeLedger implements LedgerChange {
     this.earlierCost = change.earlierCost ?? this.earlierCost;
     this.budget = change.budget ?? this.budget;
     this.endedRoot = change.endedRoot ?? this.endedRoot;
+    this.formerRoots = change.formerRoots ?? this.formerRoots;
+    this.hasUnlistedChildren = change.hasUnlistedChildren ?? this.hasUnlistedChildren;
+    if (this.formerRoots) this.mustStay = true;
     if (routedInputs) this.addRoutedInputs(routedInputs);
     this.firstAcceptedAt = firstAcceptedAt ?? this.firstAcceptedAt;
     this.reportedCost = reportedCost ?? this.reportedCost;
@@ -175,7 +193,26 @@ export class TreeLedger implements LedgerChange {
   /** Whether the task runs again if its id is published again. A detached one that has not ended continues. */
   runsAgain(node: TreeNode): boolean {
     if (node.isSurvivor) return false;
-    return !this.isCurrent(node) && node.outcome !== SUCCEEDED && (node.outcome !== 0 || !node.detached);
+    if (node.outcome === SUCCEEDED) return node.mayRestart === true && this.formerRootOf(node) !== undefined;
+    return !this.isCurrent(node) && (node.outcome !== 0 || !node.detached);
+  }
+
+  /** The root that the task of a node names, unless that is the root of this ledger. It has no namespace. */
+  formerRootOf({ replays = 0 }: Pick<TreeNode, 'replays'>): FormerRoot | undefined {
+    return this.formerRoots?.find((root) => replays <= root.replays);
+  }
+
+  /** The latest nodes whose results no root keeps from retention, because they have succeeded under a former one. */
+  formerResults(): TreeNode[] {
+    return this.descendantsOf(ROOT).filter(
+      (node) =>
+        node.outcome === SUCCEEDED && node.keepsResult && !node.isPublished && this.formerRootOf(node),
+    );
+  }
+
+  /** Whether a new node may have this key. */
+  hasRoomFor(key: string): boolean {
+    return this.keyBytes + keyBytesOf(key) <= MAX_KEY_BYTES;
   }
 
   /** Whether the parent of a task may still ask for its result. A parent that has failed may run again. */
@@ -203,6 +240,11 @@ export class TreeLedger implements LedgerChange {
   /** The latest nodes of the children of a node, or of the {@link ROOT}. */
   childrenOf(number: number): TreeNode[] {
     return (this.children.get(number) ?? []).map((child) => this.nodes[child - 1]!);
+  }
+
+  /** The latest nodes of the descendants of a node, or of the {@link ROOT}, depth first. */
+  descendantsOf(number: number): TreeNode[] {
+    return this.childrenOf(number).flatMap((node) => [node, ...this.descendantsOf(node.number)]);
   }
 
   /** The latest nodes of the tasks that a replay may continue: neither they nor their ancestors have succeeded. */
@@ -247,15 +289,21 @@ export class TreeLedger implements LedgerChange {
     return this.survivors > 0 ? this.nodes.filter(isOpenSurvivor) : [];
   }
 
-  /** The whole ledger, for the kept result of the root. In a large one, the tasks that the root has cancelled lose their names. */
+  /**
+   * The whole ledger, for the kept result of the root. A large one loses its keys, and the names of the tasks that the root has
+   * cancelled.
+   */
   afterEnd(endedRoot: EndedRoot): LedgerChange {
-    const { reportedCost, account, earlier, replays } = this;
-    const nodes = this.nodes.map((node) =>
-      this.bytes > MAX_WHOLE_BYTES && isOpen(node) && !node.isSurvivor
-        ? { ...node, mailbox: '', id: '', type: '', outcome: CANCELLED }
-        : node,
-    );
-    return { reportedCost, account, earlier, replays, nodes, endedRoot };
+    const { reportedCost, account, earlier, replays, formerRoots, earlierCost } = this;
+    const keepsKeys = this.bytes + this.keyBytes <= MAX_WHOLE_BYTES;
+    const nodes = this.nodes
+      .map((node) => (keepsKeys ? node : { ...node, key: '' }))
+      .map((node) =>
+        this.bytes > MAX_WHOLE_BYTES && isOpen(node) && !node.isSurvivor
+          ? { ...node, mailbox: '', id: '', type: '', outcome: CANCELLED }
+          : node,
+      );
+    return { reportedCost, account, earlier, replays, formerRoots, earlierCost, nodes, endedRoot };
   }
 
   /**
@@ -332,6 +380,7 @@ export class TreeLedger implements LedgerChange {
     if (siblings) siblings.push(number);
     else this.children.set(parent, [number]);
     this.bytes += nodeBytes(node);
+    this.keyBytes += keyBytesOf(node.key);
   }
 
   private addRoutedInputs(added: ReadonlyMap<bigint, RoutedInput>): void {
@@ -368,6 +417,11 @@ export function inputHash(inputId: string): bigint {
 /** How much a node adds to {@link TreeLedger.bytes}. */
 export function nodeBytes({ mailbox, id, type }: Pick<TreeNode, 'mailbox' | 'id' | 'type'>): number {
   return NODE_BYTES + Buffer.byteLength(mailbox + id + type);
+}
+
+/** With the tag and the length of its field. */
+function keyBytesOf(key = ''): number {
+  return key === '' ? 0 : Buffer.byteLength(key) + 4;
 }
 
 /** A mailbox has no control characters. */

@@ -14,6 +14,7 @@ export function adminService(api: Api): Service {
     listAgents: unary(api, ({ admin }, request) => admin.listAgents(request)),
     replayDeadLetters: unary(api, ({ admin }, request) => admin.replayDeadLetters(request)),
     replayFromStep: unary(api, ({ admin }, request) => admin.replayFromStep(request)),
+    cancelTasks: unary(api, ({ admin }, request) => admin.cancelTasks(request)),
     purgeMailbox: unary(api, ({ admin }, request) => admin.purgeMailbox(request)),
     eraseTasks: unary(api, ({ admin }, request) => admin.eraseTasks(request)),
     getErasure: unary(api, ({ admin }, request) => admin.getErasure(request)),

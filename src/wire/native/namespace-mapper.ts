@@ -27,6 +27,7 @@ export const MAPPED_FIELDS: Readonly<Record<string, Readonly<Record<string, 'nam
   'agenthub.v1.ReplayFromStepRequest': { mailbox: 'name' },
   'agenthub.v1.SkippedReplay': { reason: 'words' },
   'agenthub.v1.PurgeMailboxRequest': { mailbox: 'name' },
+  'agenthub.v1.CancelTasksRequest': { mailbox: 'name' },
   'agenthub.v1.TaskSelector': { mailbox: 'name' },
   'agenthub.v1.Erasure': { waiting_for: 'words' },
   'agenthub.v1.PauseMailboxRequest': { mailbox: 'name' },
@@ -50,6 +51,8 @@ export const MAPPED_FIELDS: Readonly<Record<string, Readonly<Record<string, 'nam
   'agenthub.v1.RerunTaskResponse': { mailbox: 'name' },
   'agenthub.v1.SendInputRequest': { mailbox: 'name' },
   'agenthub.v1.SearchTasksRequest': { mailbox: 'name', requester: 'name', executor: 'name' },
+  'agenthub.v1.GetCostRequest': { mailbox: 'name', requester: 'name' },
+  'agenthub.v1.CostGroup': { mailbox: 'name' },
   'agenthub.v1.LocateRequest': { mailbox: 'name' },
   'agenthub.v1.CardView': { mailbox: 'name' },
   'agenthub.v1.PutCardRequest': { mailbox: 'name' },
@@ -80,6 +83,7 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   ListMailboxesRequest ListMailboxesResponse ListShardsRequest ListShardsResponse ListTasksResponse
   LocateResponse LostBroker MoveShardRequest MoveShardResponse NatsProblem Placement PlacementRule Pool ProgressUpdate Publish
   PublishAck PublishRequest PublishResponse PurgeMailboxResponse Recipients Released Repeat
+  CancelTasksResponse FormerRoot
   ReplayDeadLettersResponse ServerFrame SetPlacementRequest SetPlacementResponse Settle SettleAck Settlement
   ShardView StatsRequest StatsResponse UnpinShardRequest UnpinShardResponse WatchTasksResponse Welcome Window
   AttemptStarted Content Continuation Ended HistoryGap Input Question ReadEventsResponse SearchTasksResponse
@@ -91,7 +95,7 @@ const WITHOUT_NAMES: ReadonlySet<string> = new Set(
   ExportPayloadRequest ExportPayloadResponse ImportPayloadRequest ImportPayloadResponse
   LimitUsage GetTaskTreeResponse TaskParent TreeLedger TreeNode EndedRoot EarlierNode RoutedInput PayloadRef
   Step StepError StepPart Wait SubtaskQuestion SubtaskQuestionClosed OpenSubtaskQuestion JournalStart JournalSummary
-  CostAccount DeliveryCost StepEstimate RunningCost
+  CostAccount DeliveryCost StepEstimate RunningCost GetCostResponse CostSum CostGap
   EarlyInput HeldLease ReadJournalResponse ReserveCostResponse WakeTaskResponse RunScheduleResponse
   JournalHeader JournalEntry HandOver WaitOpened WaitEnded WaitSummary Idle Suspended ScopePosition ReplayWarning ReplayPlan
   StoreLoss ReadWaitEndsResponse TaskHold OmittedOutput ChunkCount

@@ -45,6 +45,7 @@ export function decodeLedger(bytes: Uint8Array): LedgerChange {
 
 function hasRootFields(fields: RootFields): boolean {
   const { reportedCost, account, earlier, firstAcceptedAt, routedInputs, replays = 0 } = fields;
+  if (fields.formerRoots || fields.hasUnlistedChildren) return true;
   const first = reportedCost ?? account ?? earlier ?? firstAcceptedAt ?? routedInputs ?? fields.endedRoot;
   return (first ?? fields.awaitsSubtasks ?? fields.earlierCost ?? fields.budget) !== undefined || replays > 0;
 }
@@ -64,6 +65,8 @@ function encodeRootFields(fields: RootFields): Uint8Array {
     ...(fields.awaitsSubtasks === undefined ? {} : { awaitsSubtasks: fields.awaitsSubtasks }),
     earlierCost: BigInt(fields.earlierCost ?? 0),
     budget: BigInt(fields.budget ?? 0),
+    formerRoots: [...(fields.formerRoots ?? [])],
+    hasUnlistedChildren: fields.hasUnlistedChildren ?? false,
     routedInputs: Array.from(routedInputs ?? [], ([idHash, input]) => ({ idHash, ...input })),
   });
   return toBinary(TreeLedgerSchema, message);
@@ -81,6 +84,8 @@ function decodeRootFields(bytes: Uint8Array): RootFields {
     earlierCost,
     budget,
     endedRoot,
+    formerRoots,
+    hasUnlistedChildren,
   } = decode(TreeLedgerSchema, bytes);
   return {
     reportedCost: reportedCost === undefined ? undefined : Number(reportedCost),
@@ -89,6 +94,10 @@ function decodeRootFields(bytes: Uint8Array): RootFields {
     ...(awaitsSubtasks !== undefined && { awaitsSubtasks }),
     ...(earlierCost > 0n && { earlierCost: Number(earlierCost) }),
     ...(budget > 0n && { budget: Number(budget) }),
+    ...(formerRoots.length > 0 && {
+      formerRoots: formerRoots.map((root) => ({ mailbox: root.mailbox, id: root.id, replays: root.replays })),
+    }),
+    ...(hasUnlistedChildren && { hasUnlistedChildren }),
     ...(endedRoot && {
       endedRoot: {
         cost: Number(endedRoot.cost),

@@ -41,6 +41,7 @@ const Field = {
   isPublished: 23,
   isSurvivor: 24,
   hasKey: 25,
+  key: 26,
 } as const;
 
 const NAME = 'node';
@@ -71,6 +72,7 @@ export function writeTreeNode(writer: ByteWriter, node: TreeNode): void {
   writeNumberField(writer, Field.isPublished, node.isPublished);
   writeNumberField(writer, Field.isSurvivor, node.isSurvivor);
   writeNumberField(writer, Field.hasKey, node.hasKey);
+  writeTextField(writer, Field.key, node.key ?? '');
   if (!node.running) return;
   const running = create(RunningCostSchema, runningMessage(node.running));
   writeBytesField(writer, Field.running, toBinary(RunningCostSchema, running));
@@ -122,6 +124,7 @@ export function readTreeNode(bytes: Uint8Array): TreeNode {
     else if (field === Field.isPublished) node.isPublished = number() !== 0;
     else if (field === Field.isSurvivor) node.isSurvivor = number() !== 0;
     else if (field === Field.hasKey) node.hasKey = number() !== 0;
+    else if (field === Field.key) node.key = readTextField(scanner, NAME);
     else if (field === Field.running)
       node.running = runningOf(decode(RunningCostSchema, readBytesField(scanner, NAME)));
   }

@@ -391,9 +391,9 @@ describe('failures', () => {
     expect(task.status.state).toBe('TASK_STATE_FAILED');
     const replay = (which: string) =>
       new TestTerminal().run('--broker', address, 'dead', 'replay', mailbox.name, which);
-    const stderr = expect.stringMatching(/skipped 1 of the dead letters: .*an A2A task/);
+    const stderr = expect.stringMatching(/skipped 1 dead letter: .*an A2A task/);
     expect([await replay('--all'), await replay(task.id)]).toMatchObject([
-      { code: 0, stderr },
+      { code: 5, stderr },
       { code: 5, stderr },
     ]);
   });

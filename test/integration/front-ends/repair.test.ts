@@ -90,7 +90,7 @@ describe('dead replay --from', () => {
   test('with --all, skips a task whose later step has succeeded, and says so', async () => {
     const { dead } = await failed('many', 'a', 'paid', 'b');
     const { code, stdout, stderr } = await cli('dead replay many --all --from model --confirm -o json');
-    expect([code, JSON.parse(stdout)]).toEqual([0, { mailbox: 'many', replayed: 2, skipped: 1 }]);
+    expect([code, JSON.parse(stdout)]).toEqual([5, { mailbox: 'many', replayed: 2, skipped: 1 }]);
     expect(stderr).toContain('skipped paid: ');
     expect(stderr).toMatch(/tasks a, b: .* if its name or key depends/);
     expect(await dead()).toEqual(['paid']);

@@ -253,11 +253,11 @@ test('the command line says why a dead sub-task is not replayed', async () => {
   await failNext(agent, 'no', { retryable: false });
   const run = (...args: string[]) =>
     new TestTerminal().run(...args, '--broker', `127.0.0.1:${broker.embedded.grpcPort}`);
-  const reason = expect.stringMatching(/a sub-task is never replayed.*task why root --mailbox planner/);
+  const reason = expect.stringMatching(/its root has not ended.*task why root --mailbox planner/);
   expect(await run('task', 'why', 'a')).toMatchObject({ code: 0, stdout: reason });
   expect(await run('dead', 'replay', MAILBOX, 'a')).toMatchObject({ code: 5, stderr: reason });
   expect(await run('dead', 'replay', MAILBOX, '--all')).toMatchObject({
-    code: 0,
-    stderr: expect.stringContaining('skipped 1'),
+    code: 5,
+    stderr: expect.stringMatching(/skipped 1.*task why root --mailbox planner/s),
   });
 });

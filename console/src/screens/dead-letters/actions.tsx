@@ -55,15 +55,11 @@ function ReplayDialog(selection: Selection): ReactNode {
   async function run(): Promise<string> {
     if (isFromStep) return replayFromStep(mailbox, plan.data!);
     try {
-      const { replayed, skipped, warning } = await request(
-        'post',
-        '/v1/mailboxes/{mailbox}/dead-letters/replay',
-        {
-          path: { mailbox },
-          query: { ...query, confirm: confirm || undefined, budget },
-        },
-      );
-      return `Replayed ${plural(replayed, 'task')}.${skipped ? ` Skipped ${skipped}, because sub-tasks and A2A tasks can’t be replayed.` : ''}${warning ? ` Warning: ${warning}.` : ''}`;
+      const { replayed, warning } = await request('post', '/v1/mailboxes/{mailbox}/dead-letters/replay', {
+        path: { mailbox },
+        query: { ...query, confirm: confirm || undefined, budget },
+      });
+      return `Replayed ${plural(replayed, 'task')}.${warning ? ` Warning: ${warning}.` : ''}`;
     } catch (error) {
       if (error instanceof ApiError && error.field === 'confirm') setNeedsConfirmation(true);
       throw error;

@@ -13,13 +13,15 @@ import { selectionOf } from '../dead-letters/selection.ts';
 import { EraseTaskDialog } from '../erasures/dialogs.tsx';
 import { publishCommand } from '../snippets.ts';
 import { AffectedSubtasks } from './affected-subtasks.tsx';
+import { useKeeper } from './subtask-remedy.tsx';
 import { UserText } from '../../components/user-text.tsx';
 
 /** The buttons for what the user may do with a task. */
 export function TaskActions({ task }: { readonly task: Task }): ReactNode {
-  const { actions = [], payload, mailbox, deadLetter, parent } = task;
+  const { actions = [], payload, mailbox, deadLetter } = task;
   const mayErase = administers(useCaller(), 'eraseTasks');
-  const isReplayable = deadLetter !== undefined && (!parent || parent.detached);
+  const keeper = useKeeper(task);
+  const isReplayable = deadLetter !== undefined && keeper === undefined;
   const may = usePermissions(isReplayable ? [mailbox] : []);
   return (
     <>

@@ -1,16 +1,16 @@
 import type { ReactNode } from 'react';
 import { useCallback, useState } from 'react';
 import { usePolled } from '../../api/polling.ts';
-import type { TaskRef } from '../../api/types.ts';
 import { previewOf } from '../../components/content.tsx';
 import { UserText } from '../../components/user-text.tsx';
+import type { TreeTask } from './tree.ts';
 
 const ID_CHARACTERS = 8;
-/** The SDKs derive such an id from the key of a sub-task. The broker does not get the key itself. */
+/** The SDKs derive such an id from the key or the payload of a sub-task. */
 const DERIVED_ID = /^[0-9a-f]{32}$/;
 
-/** What tells the sub-tasks of one mailbox apart: the id, and the beginning of the input if the user may read it. */
-export function InputPreview({ mailbox, id }: TaskRef): ReactNode {
+/** What tells the sub-tasks of one mailbox apart: the key or else the id, and the beginning of the input if the user may read it. */
+export function InputPreview({ task: { mailbox, id, key } }: { readonly task: TreeTask }): ReactNode {
   // A tree has many tasks and an input may be large, so only those that come into view are loaded.
   const [wasSeen, setSeen] = useState(false);
   const observe = useCallback((element: HTMLElement | null) => {
@@ -29,7 +29,7 @@ export function InputPreview({ mailbox, id }: TaskRef): ReactNode {
   return (
     <p ref={observe} className="input-preview" data-tone="neutral">
       <code>
-        <UserText text={DERIVED_ID.test(id) ? id.slice(0, ID_CHARACTERS) : id} />
+        <UserText text={key ?? (DERIVED_ID.test(id) ? id.slice(0, ID_CHARACTERS) : id)} />
       </code>{' '}
       <UserText text={input} />
     </p>

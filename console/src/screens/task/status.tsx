@@ -5,6 +5,7 @@ import { STATE_TONES, StateBadge } from '../../components/badge.tsx';
 import { Meter } from '../../components/meter.tsx';
 import { useNow } from '../../components/time.tsx';
 import { href, taskHref } from '../../route.ts';
+import { SubtaskRemedy } from './subtask-remedy.tsx';
 import { CAUSE_LABELS, explain } from './why.ts';
 import { UserText } from '../../components/user-text.tsx';
 import { visibleText } from '../../components/visible-text.ts';
@@ -37,6 +38,7 @@ export function Status({ task }: { readonly task: Task }): ReactNode {
           )}
         </p>
       </div>
+      <SubtaskRemedy task={task} />
       {deadLetter?.rerunId && (
         <p>
           It was run again as{' '}

@@ -174,7 +174,7 @@ function Row({
       <span className="figure muted" title={costReported ? 'Reported cost' : 'Estimated cost'}>
         {cost > 0 && `cost ${costReported ? '' : '≈'}${number(cost)}`}
       </span>
-      {depth > 0 && <InputPreview mailbox={mailbox} id={id} />}
+      {depth > 0 && <InputPreview task={task} />}
     </li>
   );
 }

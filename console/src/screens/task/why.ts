@@ -154,11 +154,9 @@ function positionOf({ ahead = 0 }: Wait): string {
 }
 
 function explainOutcome({ state, attempts, executor, deadLetter, error, parent }: Task): string {
-  const remedy = error?.includes('(task.budget)')
-    ? ' To continue, replay the root of its tree with a higher budget, under Dead letters.'
-    : parent && !parent.detached
-      ? ' To continue, replay the root of its tree.'
-      : '';
+  // `SubtaskRemedy` has the advice for a sub-task.
+  const isSpent = error?.includes('(task.budget)') && (!parent || parent.detached);
+  const remedy = isSpent ? ' To continue, replay it with a higher budget.' : '';
   const kept = deadLetter ? ` It is kept as a dead letter.${remedy}` : '';
   switch (state) {
     case 'succeeded':

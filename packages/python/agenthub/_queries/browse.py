@@ -176,7 +176,9 @@ def list_tasks(link: Link, query: broker_pb2.ListTasksRequest) -> Listing[TaskIn
         page = link.call(lambda: link.broker.ListTasks, query)
         if page.missing_pools:
             log.warning("some tasks are not listed, because these pools have no broker: %s", page.missing_pools)
-        return [task_info(link, each) for each in page.tasks], page.next_page_token
+        # A broker of the previous release ignores this filter.
+        views = (each for each in page.tasks if query.fairness_key in ("", each.fairness_key))
+        return [task_info(link, each) for each in views], page.next_page_token
 
     return Listing(load)
 

@@ -1,4 +1,4 @@
-"""Replays and deletes dead letters."""
+"""Replays and deletes dead letters, and cancels the tasks of a fairness key."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -17,11 +17,11 @@ class ReplayResult:
 
     replayed: int
     skipped: int
-    """How many stay, because their tasks have `no_replay`."""
+    """How many stay, because their tasks have `no_replay`, or their root or parent may still continue them."""
     skipped_reruns: int
     """How many stay, because they were run again as new tasks. Replaying one needs its id and `confirm`."""
     warning: str
-    """The broker's explanation of `skipped_reruns`, or ''."""
+    """The broker's explanation of `skipped` and `skipped_reruns`, or ''."""
 
 
 def origin_of(mailbox: str) -> str:
@@ -32,13 +32,21 @@ def origin_of(mailbox: str) -> str:
     return origin
 
 
-def task_ids_of(ids: DeadLetterIds) -> list[str] | None:
-    """The ids for the broker, where an empty list means all dead letters. None if nothing is selected."""
-    if ids == "all":
-        return []
+def checked_key(fairness_key: str) -> str:
+    """An empty filter is usually an unset variable, and must not stand for all tasks."""
+    if not checked_name(fairness_key, "fairness_key"):
+        raise invalid("fairness_key", "text that is not empty", fairness_key)
+    return fairness_key
+
+
+def selection_of(ids: DeadLetterIds | None, fairness_key: str | None) -> tuple[list[str] | None, str]:
+    """The ids and the group for the broker, where no ids mean all. The ids are None if nothing is selected."""
+    group = "" if fairness_key is None else f"fairness-key:{checked_key(fairness_key)}"
+    if ids == "all" or (ids is None and group):
+        return [], group
     if ids is None or isinstance(ids, str):
         raise invalid("ids", 'a list of task ids, or "all"', ids)
-    return checked_texts(ids, "ids") or None
+    return checked_texts(ids, "ids") or None, group
 
 
 def replay(link: Link, request: admin_pb2.ReplayDeadLettersRequest) -> ReplayResult:
@@ -50,3 +58,8 @@ def replay(link: Link, request: admin_pb2.ReplayDeadLettersRequest) -> ReplayRes
 def delete(link: Link, request: admin_pb2.PurgeMailboxRequest) -> int:
     """Does not retry, because the count would lack what the first call has deleted."""
     return int(link.call(lambda: link.admin.PurgeMailbox, request, retry_s=0).purged)
+
+
+def cancel(link: Link, request: admin_pb2.CancelTasksRequest) -> int:
+    """Does not retry, like `delete`."""
+    return int(link.call(lambda: link.admin.CancelTasks, request, retry_s=0).cancelled)

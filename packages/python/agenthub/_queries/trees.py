@@ -32,6 +32,8 @@ class TreeTask:
     """Whether a worker has reported `cost`. Otherwise it is the estimate."""
     total_cost: int
     """The cost of the task and its descendants."""
+    key: str = ""
+    """The first 256 bytes of the option `key` of a sub-task, if it has one."""
 
 
 @dataclass(frozen=True)
@@ -70,4 +72,5 @@ def tree_task(view: broker_pb2.TreeTask) -> TreeTask:
         cost=view.cost,
         cost_reported=view.cost_reported,
         total_cost=view.total_cost,
+        key=view.key,
     )

@@ -40,9 +40,31 @@ def test_dead_letters_are_listed_replayed_and_deleted(hub, mailbox):
     with pytest.raises(HubError, match="1 dead letter") as refusal:
         hub.replay_dead_letters(mailbox, ["a"], budget=5).result(TIMEOUT_S)
     assert refusal.value.field == "budget"
-    assert hub.replay_dead_letters(mailbox, "all").result(TIMEOUT_S) == ReplayResult(1, 1, 0, "")
+    result = hub.replay_dead_letters(mailbox, "all").result(TIMEOUT_S)
+    assert (result.replayed, result.skipped, result.skipped_reruns) == (1, 1, 0)
+    assert "no_replay" in result.warning
     [letter] = hub.list_dead_letters(mailbox)
     assert hub.delete_dead_letters(letter.mailbox, ["a", "b"]).result(TIMEOUT_S) == 1
+
+
+def test_tasks_are_selected_by_their_fairness_key(hub, mailbox):
+    def refuse(task, job):
+        raise PermanentError("no")
+
+    hub.work(mailbox, refuse)
+    for key in "abc":
+        hub.request(mailbox, id=key, fairness_key=key).exception(TIMEOUT_S)
+    hub.pause(mailbox).result(TIMEOUT_S)
+    for select in (hub.list_tasks, hub.cancel_tasks, hub.replay_dead_letters, hub.delete_dead_letters):
+        with pytest.raises(ValueError, match="fairness_key"):
+            select(mailbox, fairness_key="")
+    with pytest.raises(ValueError, match="ids"):
+        hub.delete_dead_letters(mailbox, fairness_key=None)
+    assert [task.id for task in hub.list_tasks(mailbox, fairness_key="b")] == ["b"]
+    assert hub.replay_dead_letters(mailbox, fairness_key="a").result(TIMEOUT_S).replayed == 1
+    assert hub.delete_dead_letters(mailbox, fairness_key="b").result(TIMEOUT_S) == 1
+    assert hub.cancel_tasks(mailbox, fairness_key="a").result(TIMEOUT_S) == 1
+    assert [task.id for task in hub.list_tasks(mailbox)] == ["c"]
 
 
 def test_a_schedule_is_listed_and_run_with_asyncio(hub, mailbox):

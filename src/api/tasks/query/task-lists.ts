@@ -1,14 +1,17 @@
 import { create } from '@bufbuild/protobuf';
 import type { Caller } from '../../../auth/access-control.ts';
 import type { Permissions } from '../../../auth/policy/permissions.ts';
+import { requireFeature } from '../../../broker/base/feature-gate.ts';
 import type { Broker } from '../../../broker/broker.ts';
 import { pageSize } from '../../../broker/queries/page.ts';
 import type { Reach } from '../../../broker/queries/tasks/reach.ts';
 import type { ShardPage, ShardTasks } from '../../../broker/queries/tasks/shard-tasks.ts';
 import { BROADCAST, deadMailbox, replyMailbox, sourceMailbox } from '../../../core/mailbox-name.ts';
 import { bareName, checkQualified } from '../../../core/namespace.ts';
+import type { SearchIndex } from '../../../history/history.ts';
 import type { Clock } from '../../../std/clock.ts';
 import { HubError, invalid } from '../../../std/errors.ts';
+import { COST_ENTRY_LEVEL } from '../../../wire/feature-level.ts';
 import type * as pb from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { ListTasksResponseSchema, TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
@@ -24,6 +27,7 @@ import {
   requireListAccess,
   requireSearchAccess,
 } from '../task-access.ts';
+import { costPage } from './cost-report.ts';
 import { readablePage } from './readable-page.ts';
 
 /** A task in a page of {@link TaskLists.searchUnfinished}. */
@@ -31,7 +35,7 @@ export type UnfinishedTask = ShardPage['tasks'][number];
 
 /** What the {@link TaskLists} of all callers share. */
 export interface TaskListServices {
-  readonly broker: Pick<Broker, 'history' | 'metrics'>;
+  readonly broker: Pick<Broker, 'history' | 'metrics' | 'cluster'>;
   readonly shardTasks: ShardTasks;
   readonly clock: Clock;
 }
@@ -69,7 +73,10 @@ export class TaskLists {
         else if (states.length === 0 && !permissions.may(readDead)) request.states = [...UNFINISHED_STATES];
       }
       const page = await this.services.shardTasks.list({ namespace: names.namespace, request, reach });
-      const tasks = page.tasks.map(({ view }) => redactListed(view, permissions, reach));
+      // An owner of the previous release ignores this filter.
+      const tasks = page.tasks
+        .filter(({ view }) => request.fairnessKey === '' || view.fairnessKey === request.fairnessKey)
+        .map(({ view }) => redactListed(view, permissions, reach));
       const { nextPageToken, missingPools } = page;
       return create(ListTasksResponseSchema, { tasks, nextPageToken, missingPools, held: request.held });
     });
@@ -120,6 +127,30 @@ export class TaskLists {
     });
   }
 
+  /** Returns one page of `GetCost`. A sum can't leave tasks out unnoticed, so the caller must be allowed to read all matches. */
+  sumCost(unqualified: pb.GetCostRequest): Promise<pb.GetCostResponse> {
+    const { caller } = this;
+    const { broker, clock } = this.services;
+    return caller.names.call(unqualified, (request) => {
+      if (request.mailbox !== '') checkQualified(request.mailbox, 'mailbox');
+      narrowToOwnTasks(caller, request);
+      const { mailbox, requester } = request;
+      if (!mayReadAllMatches(caller.currentPermissions(), { mailbox, requester, text: '' }))
+        caller.require(
+          mailbox === '' ? { verb: 'read', resource: BROADCAST } : { verb: 'manage', resource: mailbox },
+          'mailbox',
+        );
+      requireFeature(broker.cluster.level, COST_ENTRY_LEVEL, 'cost');
+      return costPage(this.index, caller.names.namespace, request, clock.now());
+    });
+  }
+
+  private get index(): SearchIndex {
+    const { index } = this.services.broker.history;
+    if (index) return index;
+    throw new HubError('precondition', 'the history is turned off; see history.enabled and the log of the broker');
+  }
+
   /** Returns the reach of a list that needs one. Otherwise narrows the request, or audits and throws `permission`. */
   private authorize(
     request: pb.ListTasksRequest | pb.SearchTasksRequest,
@@ -149,12 +180,7 @@ export class TaskLists {
 
   private async searchIndex(request: pb.SearchTasksRequest): Promise<pb.SearchTasksResponse> {
     const { broker, clock } = this.services;
-    const { index } = broker.history;
-    if (!index)
-      throw new HubError(
-        'precondition',
-        'the history is turned off; see history.enabled and the log of the broker',
-      );
+    const { index } = this;
     const permissions = this.caller.currentPermissions();
     const began = clock.elapsed();
     const search = (query: pb.SearchTasksRequest): Promise<pb.SearchTasksResponse> =>
@@ -195,7 +221,7 @@ function redactFound(
 /** Whether the principal may read every ended task that passes these filters. */
 function mayReadAllMatches(
   permissions: Permissions,
-  { mailbox, requester, text }: pb.SearchTasksRequest,
+  { mailbox, requester, text }: Pick<pb.SearchTasksRequest, 'mailbox' | 'requester' | 'text'>,
 ): boolean {
   if (text !== '' && permissions.ownRequester !== '' && bareName(requester) === permissions.ownRequester)
     return false;

@@ -3,10 +3,10 @@ import { Rank } from '../../../core/cost/claimant.ts';
 import { parsePartition } from '../../../core/placement/rules.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Outcome } from '../../../core/shard/state.ts';
-import { Flag, KEY_FLAGS, State } from '../../../core/shard/task-table.ts';
+import { Flag, KEY_FLAGS, Kind, MAX_DELIVERIES, State } from '../../../core/shard/task-table.ts';
 import type { TaskFields } from '../../../wire/native/tasks/task-scan.ts';
 import { readTaskFields } from '../../../wire/native/tasks/task-scan.ts';
-import { withRaisedBudget } from '../../../wire/native/tasks/task-budget.ts';
+import { asReplayed, hasOwnNoReplay } from '../../../wire/native/tasks/replayed-task.ts';
 import type { TaskKeys } from '../../../wire/native/tasks/task-keys.ts';
 import { NO_KEYS, readTaskKeys } from '../../../wire/native/tasks/task-keys.ts';
 import { entryBody, entryBodyStart, entryOrigin } from '../../../wire/records/entry.ts';
@@ -41,16 +41,31 @@ export function bodyOf({ tasks, batches }: StateView, slot: number): Buffer {
   return entryBody(batches.bytes(tasks.batch[slot]!), tasks.offset[slot]!);
 }
 
-/** Like {@link bodyOf}, as workers and readers get the task: with the budget that a replay has raised. */
+/** Like {@link bodyOf}, as workers and readers get the task: with what replays have changed. */
 export function currentBodyOf(state: StateView, slot: number): Uint8Array {
-  return withRaisedBudget(bodyOf(state, slot), state.streams.get(slot)?.ledger);
+  return asReplayed(bodyOf(state, slot), state.streams.get(slot)?.ledger);
 }
 
-/** Decodes the fields of the task in this slot. The budget is the current one. */
+/** Decodes the fields of the task in this slot, as in {@link currentBodyOf}. */
 export function fieldsOf(state: StateView, slot: number): TaskFields {
   const fields = readTaskFields(bodyOf(state, slot));
-  const budget = fields.budget > 0 ? state.streams.get(slot)?.ledger?.budget : undefined;
-  return budget === undefined ? fields : { ...fields, budget };
+  const ledger = fields.budget > 0 || fields.noReplay ? state.streams.get(slot)?.ledger : undefined;
+  if (!ledger) return fields;
+  return {
+    ...fields,
+    budget: ledger.budget ?? fields.budget,
+    noReplay: fields.noReplay && !ledger.formerRoots,
+  };
+}
+
+/** Whether the dead letter in this slot can never be replayed. */
+export function isFinalDeadLetter(state: StateView, slot: number): boolean {
+  const { kind, deliveries } = state.tasks;
+  if (kind[slot] === Kind.result) return false;
+  if (deliveries[slot]! >= MAX_DELIVERIES) return true;
+  return parentOf(state, slot)?.detached === false
+    ? hasOwnNoReplay(bodyOf(state, slot))
+    : fieldsOf(state, slot).noReplay;
 }
 
 /** Decodes the keys of the task in this slot. A kept result has the key by which its task was partitioned. */
@@ -62,11 +77,20 @@ export function keysOf(state: StateView, slot: number): TaskKeys {
   return readTaskKeys(bytes, entryBodyStart(bytes, offset), offset + tasks.length[slot]!);
 }
 
-/** Decodes the parent of the task in this slot, if it is a sub-task. */
+/** Decodes the parent of the task in this slot, if it is a sub-task, as in {@link currentBodyOf}. */
 export function parentOf(state: StateView, slot: number): ParentFields | undefined {
   if ((state.tasks.flags[slot]! & Flag.child) === 0) return undefined;
   const task = bodyOf(state, slot);
-  return readTaskParent(task, 0, task.length);
+  const parent = readTaskParent(task, 0, task.length);
+  return parent && state.streams.get(slot)?.ledger?.formerRoots ? { ...parent, detached: true } : parent;
+}
+
+/** Whether the task in this slot was requested by a handler, and a replay has detached it after the end of that handler. */
+export function hasLostRequester(state: StateView, slot: number): boolean {
+  const isChild = (state.tasks.flags[slot]! & Flag.child) !== 0;
+  return (
+    isChild && state.streams.get(slot)?.ledger?.formerRoots !== undefined && parentOf(state, slot)!.privateId
+  );
 }
 
 /** Whether an earlier delivery of the task may have created sub-tasks. Only the root's ledger lists those of a sub-task. */

@@ -10,7 +10,7 @@ import {
   withContinuation,
   withoutContinuation,
 } from '../../../wire/native/streams/continuation.ts';
-import { withRaisedBudget } from '../../../wire/native/tasks/task-budget.ts';
+import { asReplayed } from '../../../wire/native/tasks/replayed-task.ts';
 import { afterLabels } from '../../../wire/native/tasks/task-labels.ts';
 import { afterLineage } from '../../../wire/native/tasks/task-lineage.ts';
 import { entryBodyStart } from '../../../wire/records/entry.ts';
@@ -109,7 +109,7 @@ export class DeliveryWriter {
     let body = this.options.prefetcher.bodyOf(slot);
     if (continues)
       body ??= withContinuation(
-        withRaisedBudget(bytes.subarray(delivery.start, delivery.end), stream?.ledger),
+        asReplayed(bytes.subarray(delivery.start, delivery.end), stream?.ledger),
         stream ? continuationOf(stream, this.options.events.earlierOutput(slot), isRedelivered) : REDELIVERED,
       );
     if (body) {

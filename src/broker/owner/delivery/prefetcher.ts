@@ -10,7 +10,7 @@ import type { HubError } from '../../../std/errors.ts';
 import type { Logger } from '../../../std/logger.ts';
 import { NO_BYTES } from '../../../wire/native/frames/delivery.ts';
 import { continuationOf, REDELIVERED, withContinuation } from '../../../wire/native/streams/continuation.ts';
-import { withRaisedBudget } from '../../../wire/native/tasks/task-budget.ts';
+import { asReplayed } from '../../../wire/native/tasks/replayed-task.ts';
 import { entryBody } from '../../../wire/records/entry.ts';
 import { decodeExtensions } from '../../../wire/records/task-snapshot.ts';
 import { mayHaveChildren } from '../base/task-fields.ts';
@@ -149,7 +149,7 @@ export class Prefetcher {
     contents.load(slot, (error, task) => {
       if (error) return done(error, undefined);
       const whole = streamOf(decodeExtensions(task.extensions ?? NO_BYTES));
-      const body = withRaisedBudget(entryBody(task.entry, 0), whole.ledger);
+      const body = asReplayed(entryBody(task.entry, 0), whole.ledger);
       contents.loadSealedInputs(
         whole,
         onValue(done, (inputs) =>

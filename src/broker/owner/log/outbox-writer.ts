@@ -34,7 +34,7 @@ import { encodeLedger } from '../../../wire/records/tree-ledger.ts';
 import type { TaskEnded, TreeMessage } from '../../../wire/records/tree-message.ts';
 import { writeTreeMessage } from '../../../wire/records/tree-message.ts';
 import type { LogWriter } from './log-writer.ts';
-import { bodyOf, fieldsOf, keysOf, treeOf } from '../base/task-fields.ts';
+import { bodyOf, fieldsOf, hasLostRequester, keysOf, treeOf } from '../base/task-fields.ts';
 
 /** The minimum silence of an owner before its shard can be taken over, in microseconds. */
 const PAUSE_US = 1_000_000;
@@ -171,8 +171,11 @@ export class OutboxWriter {
 
   /** Whether the requester wants a result. */
   private wantsResult(slot: number): boolean {
-    const { flags, kind } = this.options.state.tasks;
-    return (flags[slot]! & Flag.wantsResult) !== 0 && kind[slot] === Kind.task;
+    const { state } = this.options;
+    const { flags, kind } = state.tasks;
+    return (
+      (flags[slot]! & Flag.wantsResult) !== 0 && kind[slot] === Kind.task && !hasLostRequester(state, slot)
+    );
   }
 
   private scan(record: Uint8Array, at: number): void {

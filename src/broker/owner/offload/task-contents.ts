@@ -7,7 +7,7 @@ import { onValue } from '../../../std/done.ts';
 import type { HubError } from '../../../std/errors.ts';
 import { NO_BYTES } from '../../../wire/native/frames/delivery.ts';
 import { readTaskRecord } from '../../../wire/native/streams/task-record.ts';
-import { withRaisedBudget } from '../../../wire/native/tasks/task-budget.ts';
+import { asReplayed } from '../../../wire/native/tasks/replayed-task.ts';
 import { entryBody } from '../../../wire/records/entry.ts';
 import { asFailedResult, splitRecord } from '../../../wire/records/offloaded.ts';
 import type { Extensions } from '../../../wire/records/task-snapshot.ts';
@@ -55,7 +55,7 @@ export class TaskContents {
   loadBody(slot: number, done: Done<Uint8Array>): void {
     const range = this.state.offloaded.get(slot);
     const ledger = this.state.streams.get(slot)?.ledger;
-    if (range) this.read([range], done, (bytesOf) => withRaisedBudget(entryBody(bytesOf(range), 0), ledger));
+    if (range) this.read([range], done, (bytesOf) => asReplayed(entryBody(bytesOf(range), 0), ledger));
     else done(undefined, currentBodyOf(this.state, slot));
   }
 
@@ -105,7 +105,7 @@ export class TaskContents {
       if (error && error.code !== 'corrupt') return done(error, undefined);
       const wholeEntry = entry && intact.get(rangeKey(entry));
       const task = wholeEntry
-        ? withRaisedBudget(entryBody(wholeEntry, 0), parts.ledger && decodeLedger(parts.ledger))
+        ? asReplayed(entryBody(wholeEntry, 0), parts.ledger && decodeLedger(parts.ledger))
         : parts.task;
       const chunks = [...rangesOf({ events }).map((range) => intact.get(rangeKey(range))), parts.events];
       const all = chunks.every((chunk) => chunk !== undefined) ? Buffer.concat(chunks) : NO_BYTES;

@@ -13,6 +13,7 @@ import { storableErrors } from '../../../wire/native/streams/storable-record.ts'
 import type { EventWaiters } from '../streams/event-waiters.ts';
 import type { CleanupWriter } from '../streams/cleanup-writer.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
+import type { CostEntries } from './cost-entries.ts';
 import type { FailureWriter } from './failure-writer.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import type { LeaseTable } from '../queues/lease-table.ts';
@@ -37,6 +38,7 @@ export interface EndedTasksOptions {
   readonly failures: FailureWriter;
   readonly waiters: EventWaiters;
   readonly summaries: SummaryBatcher;
+  readonly costEntries: CostEntries;
   readonly trees: TreeWriter;
   readonly history: History;
 }
@@ -91,7 +93,7 @@ export class EndedTasks {
     fields.read(task, 0, task.length);
     const eventCount = events.count(slot);
     const ledger = trees.ledgerOf(slot);
-    const isRoot = (ledger?.nodes.length ?? 0) > 0;
+    const isRoot = (ledger?.nodes.length ?? 0) > 0 || ledger?.formerRoots !== undefined;
     const isRetained = eventCount > 0 || isRoot || fields.retain;
     const outputBytes = output ? output.payloadEnd - output.payloadStart : 0;
     const isIndexed = summaries.admit(
@@ -122,6 +124,7 @@ export class EndedTasks {
       payloadBytes: offloadedPayloadBytes(state, slot) || fields.payloadBytes,
       resultBytes: output ? Number(output.payloadRef?.size ?? outputBytes) : 0,
       failures,
+      costEntry: this.options.costEntries.take(slot),
       reportedCost: ledger?.reportedCost,
     };
     if (!history.storesPayloads(outcome.to)) summaries.add(storableErrors(history, outcome.to, summary), 0);

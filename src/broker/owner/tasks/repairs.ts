@@ -2,6 +2,7 @@ import { withoutPartition } from '../../../core/placement/rules.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Outcome } from '../../../core/shard/state.ts';
 import { Flag, Kind, MAX_DELIVERIES, State } from '../../../core/shard/task-table.ts';
+import type { LedgerChange } from '../../../core/shard/tree-ledger.ts';
 import type { Metrics } from '../../../obs/metrics.ts';
 import { BoundedCache } from '../../../std/collections/bounded-cache.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
@@ -104,9 +105,15 @@ export class Repairs {
 
   /**
    * Returns a dead letter to its mailbox. Returns false if the slot holds no dead letter, or the task has run out of
-   * delivery numbers. `budget` replaces the task's budget.
+   * delivery numbers. `budget` replaces the task's budget. A sub-task with a `detachment` continues with that ledger.
    */
-  redrive(slot: number, now: number, budget?: number, discards?: readonly Discard[]): boolean {
+  redrive(
+    slot: number,
+    now: number,
+    budget?: number,
+    discards?: readonly Discard[],
+    detachment?: LedgerChange,
+  ): boolean {
     const { state, uncommitted, logWriter, events, trees } = this.options;
     const { tasks } = state;
     if (tasks.state[slot] !== State.dead || uncommitted.transition[slot] !== PendingTransition.none)
@@ -114,6 +121,7 @@ export class Repairs {
     if (state.isKept(slot) || state.isCutOff(slot) || this.isReserved(slot, now)) return false;
     if (tasks.deliveries[slot]! >= MAX_DELIVERIES) return false;
     uncommitted.begin(slot, PendingTransition.requeuing);
+    if (detachment) trees.change(slot, detachment);
     events.restart(slot, now, discards);
     this.options.endedTasks.dropRecordOf(slot);
     // The redrive itself marks only a task with a serial key of its own.

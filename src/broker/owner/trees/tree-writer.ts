@@ -130,6 +130,14 @@ export class TreeWriter {
       this.published.set(slot, { delivery, isAnyOpen: isOpen });
   }
 
+  /** Call when a child of the task in this slot was added after the end of their root, whose record therefore lacks it. */
+  lateChildAccepted(slot: number): void {
+    const { leaseTable, logWriter } = this.options;
+    if (leaseTable.hasEnded(slot) || this.ledgerOf(slot)?.hasUnlistedChildren) return;
+    this.change(slot, { nodes: [], hasUnlistedChildren: true });
+    logWriter.touch();
+  }
+
   /**
    * Whether the handler of a held task waits for sub-tasks. A handler that has only requested ended ones does not: their
    * results may crash its worker before the broker learns that the handler runs again.
@@ -198,6 +206,7 @@ export class TreeWriter {
       ...(keepsResult && !given.privateId && { isPublished: true }),
       ...(survivor && { isSurvivor: true }),
       ...(given.hasKey && { hasKey: true }),
+      ...(given.key && ledger.hasRoomFor(given.key) && { key: given.key }),
     };
     const roomBytes = events.maxLedgerBytes(slot);
     const refusal = treeRefusal({ cost, budget, ledger, roomBytes }, node, child.depth, treeLimits);
@@ -294,7 +303,8 @@ export class TreeWriter {
     this.rootEnded(slot);
     this.cancelOrphans(slot, ROOT, isErased ? ANCESTOR_ERASED : reason, finishedAtMs);
     const parent = parentOf(state, slot);
-    if (!parent) return undefined;
+    // A former root has counted the first end of the task, and expects no other.
+    if (!parent || ledger?.formerRoots) return undefined;
     const hasRun = leaseTable.delivery(slot) > 0 || outcome === Outcome.succeeded;
     const { cost, costReported } = finalCost(ledger ?? {}, hasRun ? estimate : 0);
     const hasSteps = this.keepsTree(slot);
@@ -316,21 +326,21 @@ export class TreeWriter {
   }
 
   /** Why a replay of the task at this time may repeat the effect of a step in its tree, or ''. */
-  lateRiskOf(slot: number, now: number): string {
+  lateRiskOf(slot: number, now: number, ledger = this.ledgerOf(slot)): string {
     const { tasks, deadLetters } = this.options.state;
     // A first step that was cut off leaves no journal. Only a handler that has rejected its task is known to have ended.
     const mayBeCutOff =
       tasks.kind[slot] === Kind.task &&
       tasks.deliveries[slot]! > 0 &&
       deadLetters.get(slot)?.reason !== 'rejected';
-    const mayRepeat = mayBeCutOff || this.keepsTree(slot) || Boolean(this.ledgerOf(slot)?.nodes.length);
+    const mayRepeat = mayBeCutOff || this.keepsTree(slot) || Boolean(ledger?.nodes.length);
     return mayRepeat ? lateReplayRisk(this.firstAcceptedAt(slot), now) : '';
   }
 
   /** Why a replay of the task may succeed without the work of a sub-task, or ''. */
-  leftBehindOf(slot: number): string {
+  leftBehindOf(slot: number, ledger = this.ledgerOf(slot)): string {
     const { hasSteps = false } = this.options.events.journalOf(slot);
-    const node = this.keepsTree(slot) ? this.ledgerOf(slot)?.leftBehind(hasSteps) : undefined;
+    const node = hasSteps || ledger?.mustStay ? ledger?.leftBehind(hasSteps) : undefined;
     if (!node) return '';
     return `the sub-task ${node.id} in ${node.mailbox} has not succeeded, and stays undone if a finished step or sub-task has published it; in that case, publish its work yourself`;
   }

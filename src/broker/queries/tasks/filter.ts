@@ -6,6 +6,7 @@ import { INDEXED_PAYLOAD_BYTES } from '../../../history/history.ts';
 import { TaskMatcher } from '../../../wire/native/search/task-matcher.ts';
 import type { MatchResult } from '../../../wire/native/search/text-matcher.ts';
 import { entryBodyStart } from '../../../wire/records/entry.ts';
+import { keysOf } from '../../owner/base/task-fields.ts';
 import type { OwnerView } from '../../owner/view.ts';
 import { stateOf } from '../../tasks/views.ts';
 import type { Selection } from './selection.ts';
@@ -56,7 +57,7 @@ export class TaskFilter {
     const mailbox = this.owner.state.tasks.mailbox[slot]!;
     const inclusion = this.inclusions[mailbox];
     if (inclusion === Inclusion.excluded || !this.hasSelectedColumns(slot)) return 'mismatch';
-    if (!this.isInReach(slot)) return 'mismatch';
+    if (!this.hasFairnessKey(slot) || !this.isInReach(slot)) return 'mismatch';
     if (this.matcher.isEmpty) return this.isInMailbox(mailbox) ? 'match' : 'mismatch';
     if (inclusion !== Inclusion.included && !this.isInMailbox(mailbox)) return 'mismatch';
     const result = this.testEnvelope(slot);
@@ -87,6 +88,13 @@ export class TaskFilter {
     if (states.length > 0 && !states.includes(stateOf(owner, slot, this.now))) return false;
     if (deadLetterGroup !== '' && owner.tasks.deadLetterIndex.keyOf(slot) !== deadLetterGroup) return false;
     return executor === '' || (leaseTable.isLeased(slot) && leaseTable.executor(slot) === executor);
+  }
+
+  private hasFairnessKey(slot: number): boolean {
+    const { fairnessKey } = this.selection;
+    if (fairnessKey === '') return true;
+    this.work += READ_WORK;
+    return keysOf(this.owner.state, slot).fairnessKey === fairnessKey;
   }
 
   private isInReach(slot: number): boolean {

@@ -12,6 +12,7 @@ export interface Selection extends Omit<SearchTasksRequest, '$typeName' | 'pageT
   readonly namespace: string;
   readonly deadLetterGroup: string;
   readonly serialKey: string;
+  readonly fairnessKey: string;
   readonly schedules: boolean;
   readonly isInReach: ReachTest | undefined;
   /** If false, dead letters and queued results match too, and so do kept results if `states` names their state. */
@@ -37,6 +38,7 @@ export function searchSelection({ namespace, request, reach }: TasksRequest<Sear
     ...request,
     deadLetterGroup: '',
     serialKey: '',
+    fairnessKey: '',
     schedules: false,
     isInReach: reach && reachTest(reach),
   };

@@ -9,8 +9,10 @@ import { GetTaskRequestSchema, TaskState, WaitCause } from '../../../wire/gen/ag
 import type { TreeLedger, TreeNode } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
 import type { TaskParent } from '../../../wire/gen/agenthub/v1/task_pb.ts';
 import type { NamespaceMapper } from '../../../wire/native/namespace-mapper.ts';
+import { isUnfinished } from '../../../wire/native/tasks/task-state.ts';
 import type { TaskFinder } from '../../tasks/finder.ts';
 import type { LedgerReader } from '../../trees/ledger-reader.ts';
+import { latestNodes } from './tree.ts';
 
 interface InspectorBroker {
   readonly finder: TaskFinder;
@@ -74,14 +76,19 @@ export class TreeInspector {
     return { mailbox: qualified(this.names.namespace, mailbox), id };
   }
 
-  private async ledger(root: TaskName): Promise<TreeLedger | undefined> {
+  /** The ledger of a task, with one node for each descendant. */
+  async ledger(root: TaskName): Promise<TreeLedger | undefined> {
     const key = taskKey(root);
-    if (!this.ledgers.has(key))
-      this.ledgers.set(
-        key,
-        await promised<TreeLedger | undefined>((done) => this.broker.trees.ledger(root, done)),
-      );
+    if (!this.ledgers.has(key)) {
+      const ledger = await promised<TreeLedger | undefined>((done) => this.broker.trees.ledger(root, done));
+      this.ledgers.set(key, ledger && { ...ledger, nodes: latestNodes(ledger.nodes) });
+    }
     return this.ledgers.get(key);
+  }
+
+  /** Whether the root of a tree has ended, or is a dead letter. */
+  async hasEnded(root: TaskName): Promise<boolean> {
+    return !isUnfinished((await this.get(root, {})).task);
   }
 
   private get(

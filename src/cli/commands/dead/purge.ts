@@ -15,7 +15,8 @@ export function addDeadPurge(dead: Command, cli: Cli): void {
   addBulkAction(
     command,
     cli,
-    { what: 'dead letters', done: 'purged', states: ['dead'] },
-    (broker, mailbox, ids) => purge(broker, deadMailbox(sourceMailbox(mailbox)), ids),
+    { what: 'dead letters', done: 'purged', states: ['dead'], hasKeyFilter: true },
+    (broker, selection) =>
+      purge(broker, { ...selection, mailbox: deadMailbox(sourceMailbox(selection.mailbox)) }),
   );
 }

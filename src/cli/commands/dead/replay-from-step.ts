@@ -6,6 +6,7 @@ import type {
   StepReplay,
 } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
+import type { BulkSelection } from '../../bulk.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { BadOutcome } from '../../failure.ts';
@@ -26,15 +27,14 @@ export interface ReplayFlags {
 export async function replayFromStep(
   cli: Cli,
   command: Command,
-  mailbox: string,
-  ids: string[],
+  { mailbox, taskIds, group }: BulkSelection,
 ): Promise<void> {
   const { from: step, confirm = false, budget = 0 } = command.opts<ReplayFlags>();
   if (!step) throw invalidFlag('--from', 'must name a step; agenthub dead show lists them');
   using broker = cli.caller(command);
   const output = cli.output(command);
   const request = { mailbox: sourceMailbox(mailbox), step, budget: BigInt(budget) };
-  const plan = await broker.call(Admin.method.replayFromStep, { ...request, taskIds: [...new Set(ids)] });
+  const plan = await broker.call(Admin.method.replayFromStep, { ...request, taskIds, group });
   if (plan.tasks.length > 0) showPlan(output.json ? new Output(cli.terminal.stderr, false) : output, plan);
   warnOfCautions(cli, plan);
   warnOfSkipped(cli, plan);
@@ -62,8 +62,7 @@ export async function replayFromStep(
     throw new BadOutcome(
       `${count(remaining)} of the dead letters did not fit into this list; repeat the command`,
     );
-  if (outcome.skippedCount > 0n || (ids.length > 0 && skipped > 0))
-    throw new HubError('precondition', `skipped ${count(skipped)} of the dead letters`);
+  if (skipped > 0) throw new HubError('precondition', `skipped ${count(skipped)} of the dead letters`);
 }
 
 function showPlan(output: Output, { tasks }: ReplayFromStepResponse): void {

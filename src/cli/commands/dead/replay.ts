@@ -1,3 +1,5 @@
+import type { TaskQuery } from '../../../client/index.ts';
+import { fairnessKeyOfGroup } from '../../../core/dead-letter-group.ts';
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import { HubError } from '../../../std/errors.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
@@ -6,10 +8,14 @@ import type { Command } from '../../command.ts';
 import { addBulkAction } from '../../bulk.ts';
 import type { Caller } from '../../caller.ts';
 import { integerParser } from '../../options.ts';
-import { warn } from '../../output/output.ts';
-import { REPLAY_REFUSALS, deadTask, replayRefusal } from '../../output/replay-advice.ts';
+import { count } from '../../output/format.ts';
+import { ancestorAdvice, deadTask } from '../../output/replay-advice.ts';
+import { listTasks } from '../../tasks.ts';
 import type { ReplayFlags } from './replay-from-step.ts';
 import { replayFromStep } from './replay-from-step.ts';
+
+/** How many remaining dead letters are searched for an example. */
+const MAX_EXAMINED = 10;
 
 /** `agenthub dead replay` */
 export function addDeadReplay(dead: Command, cli: Cli): void {
@@ -17,7 +23,7 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
     .command('replay')
     .summary('Put dead letters back into their mailbox, with a new set of attempts')
     .description(
-      'Put dead letters back into their mailbox, with a new set of attempts. A task with steps continues at the step that has failed: it keeps its finished steps, its answers and its idempotency keys. With --from, it repeats that step and all later steps and questions; the command lists them and asks first. --all skips the tasks that were run again.',
+      'Put dead letters back into their mailbox, with a new set of attempts. A task with steps continues at the step that has failed: it keeps its finished steps, its answers and its idempotency keys. With --from, it repeats that step and all later steps and questions; the command lists them and asks first. A sub-task is replayed by itself once its root has ended. --all skips the tasks that were run again. The command fails if a selected dead letter stays.',
     )
     .option(
       '--from <step>',
@@ -35,6 +41,7 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
     .examples(
       ['agenthub dead replay planner order-17', 'one task'],
       ['agenthub dead replay planner --all', 'all tasks'],
+      ['agenthub dead replay planner --fairness-key acme', 'the tasks of one customer'],
       ['agenthub dead replay planner order-17 --from model', 'call the model again, with a corrected prompt'],
       ['agenthub dead replay planner order-17 --budget 80000', 'a task that has spent its budget'],
     );
@@ -45,36 +52,66 @@ export function addDeadReplay(dead: Command, cli: Cli): void {
       what: 'dead letters',
       done: 'replayed',
       states: ['dead'],
-      whySkipped,
+      hasKeyFilter: true,
     },
-    async (broker, mailbox, taskIds) => {
+    async (broker, { mailbox, taskIds, group }) => {
       const { confirm = false, budget = 0 } = command.opts<ReplayFlags>();
       try {
-        const { replayed, skipped, warning } = await broker.call(Admin.method.replayDeadLetters, {
-          mailbox: sourceMailbox(mailbox),
-          taskIds,
-          confirm,
-          budget: BigInt(budget),
-        });
-        if (warning !== '') warn(cli.terminal.stderr, warning);
-        return { changed: replayed, skipped };
+        const { replayed, skipped, skippedReruns, warning } = await broker.call(
+          Admin.method.replayDeadLetters,
+          {
+            mailbox: sourceMailbox(mailbox),
+            taskIds,
+            group,
+            confirm,
+            budget: BigInt(budget),
+          },
+        );
+        if (skipped + skippedReruns === 0n) return { changed: replayed };
+        // A broker of the previous release gives no reason.
+        const reason = warning || `skipped ${count(Number(skipped))} of the dead letters`;
+        const query = { mailbox, fairnessKey: fairnessKeyOfGroup(group) };
+        const next = skipped > 0n ? await nextCommand(cli, broker, query, taskIds[0]) : undefined;
+        return { changed: replayed, refusal: next ? `${reason}\n${next}` : reason };
       } catch (error) {
         if (!(error instanceof HubError) || (error.field !== 'confirm' && error.field !== 'budget'))
           throw error;
-        const refusal = error.field === 'confirm' ? `${error.message} with --confirm` : error.message;
+        const refusal =
+          error.field === 'confirm' || budget === 0
+            ? `${error.message}${error.field === 'budget' ? ',' : ''} with --${error.field}`
+            : error.message;
         // With --all, only the message has the number of the replayed tasks.
         if (taskIds.length === 0) throw new HubError('precondition', refusal, { cause: error });
         return { changed: 0n, refusal };
       }
     },
-    (mailbox, ids) =>
-      command.opts<ReplayFlags>().from === undefined ? undefined : replayFromStep(cli, command, mailbox, ids),
+    (selection) =>
+      command.opts<ReplayFlags>().from === undefined ? undefined : replayFromStep(cli, command, selection),
   );
 }
 
-async function whySkipped(broker: Caller, mailbox: string, ids: string[]): Promise<string> {
-  // A caller that may replay dead letters need not be allowed to read them.
-  const tasks = await Promise.all(ids.map((id) => deadTask(broker, { mailbox, id }).catch(() => undefined)));
-  const reasons = new Set(tasks.map((task) => (task && replayRefusal(task)) ?? REPLAY_REFUSALS));
-  return [...reasons].join('. ') || REPLAY_REFUSALS;
+/** What to do about the sub-task with this id, or about the first remaining one, if one of its ancestors keeps it. */
+async function nextCommand(
+  cli: Cli,
+  broker: Caller,
+  query: TaskQuery & { mailbox: string },
+  id: string | undefined,
+): Promise<string | undefined> {
+  const mailbox = sourceMailbox(query.mailbox);
+  try {
+    const listed =
+      id === undefined
+        ? listTasks(cli, broker, { ...query, mailbox, states: ['dead'], pageSize: MAX_EXAMINED })
+        : [{ id }];
+    let examined = 0;
+    for await (const one of listed) {
+      const advice = await ancestorAdvice(broker, await deadTask(broker, { mailbox, id: one.id }));
+      if (advice !== undefined) return id === undefined ? `task ${one.id}: ${advice}` : advice;
+      if (++examined === MAX_EXAMINED) break;
+    }
+  } catch (error) {
+    // A caller that may replay dead letters need not be allowed to read them.
+    if (!(error instanceof HubError)) throw error;
+  }
+  return undefined;
 }

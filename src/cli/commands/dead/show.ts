@@ -4,6 +4,7 @@ import type { ListedStep } from '../../../wire/native/streams/step-list.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { commandWith } from '../../../client/tasks/task-commands.ts';
+import { forbidsReplay } from '../../output/replay-advice.ts';
 import { stepColumns, stepRows, stepView } from '../../output/step-views.ts';
 import { stepsOf } from '../../steps.ts';
 import { getTask } from '../../tasks.ts';
@@ -39,7 +40,7 @@ export function addDeadShow(dead: Command, cli: Cli): void {
         value: ({ step }) => selectors.get(step.id) ?? '',
       });
       output.formatted(`\n${output.table(stepRows(steps), columns)}`);
-      if (selectors.size === 0 || view?.task?.noReplay) return;
+      if (selectors.size === 0 || (view?.task && forbidsReplay(view.task))) return;
       const replay = commandWith('agenthub dead replay --from <FROM>', sourceMailbox(mailbox), id);
       output.line(`To repeat a step whose result was wrong: ${replay}`);
     });

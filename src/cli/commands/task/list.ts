@@ -4,7 +4,7 @@ import { UNFINISHED_NAMES } from '../../../wire/native/tasks/task-state.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { hintAtCapability } from '../../output/suggestions.ts';
-import { integerParser } from '../../options.ts';
+import { fairnessKeyFilter, integerParser } from '../../options.ts';
 import { limited } from '../../paged.ts';
 import { listTasks, showTasks } from '../../tasks.ts';
 
@@ -12,6 +12,7 @@ interface Flags {
   readonly state?: readonly Exclude<TaskState, 'unknown'>[];
   readonly type?: string;
   readonly requester?: string;
+  readonly fairnessKey?: string;
   readonly held?: boolean;
   readonly limit: number;
 }
@@ -32,6 +33,7 @@ export function addTaskList(task: Command, cli: Cli): void {
     .option('--held', 'only held tasks, whose handler has changed or decides outside a step')
     .option('--type <type>', 'only tasks of this type')
     .option('--requester <agent>', 'only tasks of this requester')
+    .addOption(fairnessKeyFilter('only tasks with this fairness key'))
     .option('--limit <number>', 'maximum number of rows', integerParser(1), 100)
     .examples(
       ['agenthub task list', 'the first 100'],
@@ -45,7 +47,7 @@ export function addTaskList(task: Command, cli: Cli): void {
     )
     .action(async (mailbox: string | undefined, flags: Flags) => {
       using broker = cli.caller(command);
-      const { state, type, requester, held, limit } = flags;
+      const { state, type, requester, fairnessKey, held, limit } = flags;
       const isRunning = state?.every((one) => one === 'running') === true;
       const query = {
         pageSize: isRunning ? 1000 : Math.min(limit + 1, 1000),
@@ -53,6 +55,7 @@ export function addTaskList(task: Command, cli: Cli): void {
         states: state,
         type,
         requester,
+        fairnessKey,
         held,
       };
       const found = listTasks(cli, broker, query);

@@ -19,7 +19,7 @@ export function addTaskTree(task: Command, cli: Cli): void {
     .command('tree')
     .summary('Show a task and its sub-tasks, with their states, times and cost')
     .description(
-      'Show a task and its sub-tasks. QUEUED is the time until its last delivery, and RAN the time since then. COST is that of the task itself, with ~ for an estimate, and TOTAL includes its descendants. A detached task has a tree of its own. A tree of more than 50 tasks is shortened, except in JSON.',
+      'Show a task and its sub-tasks, with the keys that their parents have given them. QUEUED is the time until its last delivery, and RAN the time since then. COST is that of the task itself, with ~ for an estimate, and TOTAL includes its descendants. A detached task has a tree of its own. A tree of more than 50 tasks is shortened, except in JSON.',
     )
     .argument('<id>', 'id of the task')
     .option('--mailbox <mailbox>', 'its mailbox (default: search all unfinished tasks)')
@@ -34,7 +34,15 @@ export function addTaskTree(task: Command, cli: Cli): void {
       const output = cli.output(command);
       if (output.json) return output.document({ tasks: tree.tasks.map(treeTaskView), budget: tree.budget });
       const rows = treeRows(tree.tasks, all);
-      output.formatted(output.table(rows, columnsAt(cli.clock.now())));
+      output.formatted(
+        output.table(
+          rows,
+          columnsAt(
+            cli.clock.now(),
+            tree.tasks.some(({ key }) => key !== undefined),
+          ),
+        ),
+      );
       output.line('', summaryOf(tree));
       if (rows.some((row) => 'omitted' in row)) output.line('To see all tasks, add --all.');
     });
@@ -55,7 +63,7 @@ function treeTaskView({ acceptedAtMs, startedAtMs, finishedAtMs, ...task }: Tree
   return { ...task, acceptedAt, startedAt, finishedAt };
 }
 
-function columnsAt(now: number): Column<TreeRow>[] {
+function columnsAt(now: number, hasKeys: boolean): Column<TreeRow>[] {
   const cell =
     (ofTask: (task: TreeTask) => string, ofOmitted = (_tasks: readonly TreeTask[]): string => '') =>
     (row: TreeRow): string =>
@@ -68,6 +76,7 @@ function columnsAt(now: number): Column<TreeRow>[] {
   const endOf = (task: TreeTask): number | undefined => task.finishedAtMs ?? (task.waitsFor && now);
   return [
     { head: 'ID', value: (row) => row.prefix + name(row) },
+    ...(hasKeys ? [{ head: 'KEY', value: cell(({ key = '' }) => key) }] : []),
     { head: 'MAILBOX', value: cell(({ mailbox }) => mailbox) },
     { head: 'STATE', value: cell(stateText, stateCounts) },
     numberColumn(

@@ -9,6 +9,10 @@ import { causeSchema } from './wait.ts';
 const treeTaskSchema = z.object({
   depth: z.int().describe('0 for the requested task, 1 for its children, and so on.'),
   id: z.string(),
+  key: z
+    .string()
+    .optional()
+    .describe('The beginning of the key that its parent has given it. End users do not get it.'),
   mailbox: z.string(),
   type: z.string().optional(),
   state: taskSchema.shape.state,
@@ -41,6 +45,7 @@ export function treeDocument({ tasks, budget }: GetTaskTreeResponse): z.infer<ty
     tasks: tasks.map((task) => ({
       depth: task.depth,
       id: task.id,
+      key: task.key || undefined,
       mailbox: task.mailbox,
       type: task.type || undefined,
       state: stateName(task.state),

@@ -4,6 +4,7 @@ import {
   ListAgentsRequestSchema,
   ListMailboxesRequestSchema,
   PurgeMailboxRequestSchema,
+  CancelTasksRequestSchema,
 } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { DescribeClusterRequestSchema } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { ADMINISTRATION } from '../authentication.ts';
@@ -47,6 +48,14 @@ export function addAdminRoutes(app: App): void {
       create(PurgeMailboxRequestSchema, request),
     );
     return json(context, 200, { purged: Number(purged) });
+  });
+
+  app.openapi(cancelRoute, async (context) => {
+    const request = { ...context.req.valid('param'), ...context.req.valid('query') };
+    const { cancelled } = await context.var.client.admin.cancelTasks(
+      create(CancelTasksRequestSchema, request),
+    );
+    return json(context, 200, { cancelled: Number(cancelled) });
   });
 
   app.openapi(agentsRoute, async (context) => {
@@ -104,6 +113,23 @@ const purgeRoute = createRoute({
     headers: commonHeaders,
   },
   responses: okOrProblem('How many were deleted. Running tasks stay.', z.object({ purged: z.int() })),
+});
+
+const cancelRoute = createRoute({
+  method: 'post',
+  path: '/v1/mailboxes/{mailbox}/cancel',
+  operationId: 'cancelTasks',
+  ...ADMINISTRATION,
+  summary: 'Cancel the unfinished tasks with a fairness key, including the running ones',
+  request: {
+    params: mailboxPath,
+    query: z.strictObject({
+      fairnessKey: text.describe('The fairness key of the tasks. Schedules stay.'),
+      reason: z.string().default('').describe('For the requesters and the workers of the tasks.'),
+    }),
+    headers: commonHeaders,
+  },
+  responses: okOrProblem('How many were cancelled.', z.object({ cancelled: z.int() })),
 });
 
 const agentsRoute = createRoute({

@@ -1,6 +1,8 @@
 import { create } from '@bufbuild/protobuf';
 import { createRoute, z } from '@hono/zod-openapi';
+import { groupOfFairnessKey } from '../../../core/dead-letter-group.ts';
 import { deadMailbox } from '../../../core/mailbox-name.ts';
+import { invalid } from '../../../std/errors.ts';
 import {
   PurgeMailboxRequestSchema,
   ReplayDeadLettersRequestSchema,
@@ -22,12 +24,18 @@ export function addDeadLetterRoutes(app: App): void {
   });
 
   app.openapi(listRoute, async (context) => {
-    const { payload: includeTask = false, group: deadLetterGroup = '', ...same } = context.req.valid('query');
+    const {
+      payload: includeTask = false,
+      group: deadLetterGroup = '',
+      fairnessKey = '',
+      ...same
+    } = context.req.valid('query');
     const request = {
       ...context.req.valid('param'),
       ...same,
       includeTask,
       deadLetterGroup,
+      fairnessKey,
       states: [TaskState.DEAD],
     };
     const page = await context.var.client.listTasks(create(ListTasksRequestSchema, request));
@@ -68,12 +76,18 @@ export function selectionOf(query: z.infer<typeof selection.query>): {
   group: string;
   untilMs: bigint;
 } {
-  const { id = [], group = '', until } = query;
+  const { id = [], group = '', fairnessKey, until } = query;
+  if (fairnessKey !== undefined && group !== '') throw invalid('fairnessKey', "can't be combined with group");
   // 0 would select all.
-  return { taskIds: id, group, untilMs: boundOf(until) };
+  return {
+    taskIds: id,
+    group: fairnessKey === undefined ? group : groupOfFairnessKey(fairnessKey),
+    untilMs: boundOf(until),
+  };
 }
 
 const groupKey = text.optional().describe('Only the dead letters of the group with this key.');
+const ofFairnessKey = text.optional().describe('Only the dead letters with this fairness key.');
 
 /** The parameters that select dead letters. */
 export const selection = {
@@ -81,6 +95,7 @@ export const selection = {
   query: z.strictObject({
     id: repeated(text).optional().describe('The ids of the dead letters. Default: all.'),
     group: groupKey,
+    fairnessKey: ofFairnessKey,
     until: timeSchema.optional().describe('Only those that were dead-lettered at or before this time.'),
   }),
   headers: commonHeaders,
@@ -118,6 +133,7 @@ const listRoute = createRoute({
     query: z.strictObject({
       payload: boolean.optional().describe('Include the payloads.'),
       group: groupKey,
+      fairnessKey: ofFairnessKey,
       ...paging,
     }),
     headers: commonHeaders,
@@ -150,7 +166,7 @@ const replayRoute = createRoute({
     'How many were replayed.',
     z.object({
       replayed: z.int(),
-      warning: z.string().optional().describe('Explains `skippedReruns`.'),
+      warning: z.string().optional().describe('Explains `skipped` and `skippedReruns`.'),
       skippedReruns: z
         .int()
         .optional()
@@ -159,7 +175,7 @@ const replayRoute = createRoute({
         .int()
         .optional()
         .describe(
-          'Dead letters that are never replayed: attached sub-tasks, and tasks with `no_replay`, such as A2A tasks.',
+          'Dead letters that stay: tasks with `no_replay`, such as A2A tasks, and sub-tasks that their root or parent may still continue.',
         ),
     }),
   ),

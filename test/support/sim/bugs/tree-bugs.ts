@@ -9,9 +9,13 @@ import { SubtaskWaits } from '../../../../src/broker/owner/trees/subtask-waits.t
 import { TreeMessages } from '../../../../src/broker/owner/trees/tree-messages.ts';
 import { TreeWriter } from '../../../../src/broker/owner/trees/tree-writer.ts';
 import type { NewChild } from '../../../../src/broker/owner/trees/tree-writer.ts';
+import type { Ancestor } from '../../../../src/broker/trees/ancestors.ts';
+import { Ancestors } from '../../../../src/broker/trees/ancestors.ts';
 import { restartedEntry } from '../../../../src/broker/trees/continued-entry.ts';
 import type { EndedRoot } from '../../../../src/core/shard/tree-ledger.ts';
 import { ROOT, TreeLedger } from '../../../../src/core/shard/tree-ledger.ts';
+import type { TaskName } from '../../../../src/core/task-name.ts';
+import type { Done } from '../../../../src/std/done.ts';
 import type { ResultOutcome } from '../../../../src/wire/native/tasks/result.ts';
 import type { CopiedTask } from '../../../../src/wire/records/owner-record.ts';
 import { OwnerRecordWriter } from '../../../../src/wire/records/owner-record-writer.ts';
@@ -84,6 +88,21 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
     simulation: 'continued-trees',
     hint: 1,
     symptom: /has finished its step twice|continues with other keys/,
+  },
+  'a sub-task is detached from a parent that may continue it': {
+    plant: () =>
+      replace<Ancestors, [TaskName, Done<Ancestor>]>(Ancestors, 'get', (_, _original, [, done]) =>
+        done(undefined, { state: 'ended', outcome: 1, ledger: undefined, recorded: undefined }),
+      ),
+    simulation: 'detached-subtasks',
+    hint: 1,
+    symptom: /was detached from a parent/,
+  },
+  'a detached sub-task forgets where its children were created': {
+    plant: () => replace(TreeLedger, 'formerRootOf', () => undefined),
+    simulation: 'detached-subtasks',
+    hint: 1,
+    symptom: /has not succeeded|has finished its step twice/,
   },
   'a reservation is never returned': {
     plant: () =>

@@ -18,6 +18,8 @@ export interface ContinuedTask {
   readonly wait: WaitKind | undefined;
   /** The steps that each of its runs records after the payment. */
   readonly laterSteps: readonly string[];
+  /** In a batch, a task waits for all its children, and the root handles their failures. */
+  readonly isInBatch: boolean;
   /** How often it has yet to fail after its step. */
   failures: number;
   /** Whether a broker has acknowledged its step. */
@@ -33,7 +35,7 @@ interface Run {
   readonly task: ContinuedTask;
 }
 
-/** A worker whose handlers run a step, and then await their children beside a wait that never ends. */
+/** A worker whose handlers run a step, and then await their children, alone or beside a wait that never ends. */
 export class ContinuingWorker extends SimClient {
   private readonly tasks: ReadonlyMap<string, ContinuedTask>;
 
@@ -99,12 +101,14 @@ export class ContinuingWorker extends SimClient {
   private awaitChildren(run: Run): void {
     const { lease, task } = run;
     const subtasks = task.children.filter(({ end }) => !end).map(({ fields }) => fields.id);
-    if (task.children.some(({ end }) => end === 'dead') || task.failures-- > 0)
+    const mayFail = !task.isInBatch || (subtasks.length === 0 && task.fields.parent !== undefined);
+    if (mayFail && (task.children.some(({ end }) => end === 'dead') || task.failures-- > 0))
       return this.settle(lease, 'rejected', 'a bad release', 0);
     if (subtasks.length === 0) return this.settle(lease, 'completed', '', 0);
     if (!task.wait) return this.later(run, () => this.awaitChildren(run));
+    const waits = task.wait === WaitKind.SLEEP && subtasks.length % 2 === 1 ? [] : ['w'];
     const suspension = {
-      idle: toBinary(IdleSchema, create(IdleSchema, { waits: ['w'], subtasks, event: {} })),
+      idle: toBinary(IdleSchema, create(IdleSchema, { waits, subtasks, event: {} })),
     };
     this.later(run, () => this.settle(lease, 'suspended', '', 0, { suspension }));
   }

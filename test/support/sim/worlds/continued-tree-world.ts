@@ -24,7 +24,7 @@ const MAILBOXES = ['type:ocr', 'type:sum'];
 const REPLAY_MS = 100;
 
 /**
- * A cluster with faults, whose roots are replayed until they succeed. No step may finish twice, no task may get another time of
+ * A cluster with faults, whose roots or sub-tasks are replayed until they succeed. No step may finish twice, no task may get another time of
  * acceptance, from which its keys derive, and only the end of a child continues an idle parent.
  */
 export class ContinuedTreeWorld {
@@ -34,10 +34,16 @@ export class ContinuedTreeWorld {
   private readonly roots: ContinuedTask[];
   private readonly states: ShardState[] = [];
   private readonly repairer: Repairer | undefined;
+  private readonly isBatch: boolean;
 
-  /** @param fromStep whether the roots are replayed from a step */
-  constructor(seed: number, trace?: (line: string) => void, fromStep = false) {
-    this.repairer = fromStep ? new Repairer() : undefined;
+  /** @param replays what is replayed. Roots whose sub-tasks are replayed handle their failures. */
+  constructor(
+    seed: number,
+    trace?: (line: string) => void,
+    replays: 'roots' | 'steps' | 'sub-tasks' = 'roots',
+  ) {
+    this.isBatch = replays === 'sub-tasks';
+    this.repairer = replays === 'steps' ? new Repairer() : undefined;
     this.random = new SeededRandom(~seed);
     this.roots = ['r0', 'r1', 'r2'].map((id) => this.drawTask(id, 0));
     const workload: Workload = {
@@ -68,7 +74,8 @@ export class ContinuedTreeWorld {
     }
     for (const { fields } of roots)
       world.clock.after(this.random.below(1500), () => world.publish([{ fields, nonce: fields.id }]));
-    this.replayRoots();
+    const replayed = this.isBatch ? [...tasks.values()] : roots;
+    this.replayDead(replayed);
     const restore = together(
       replace<ShardState, [number, number]>(ShardState, 'finish', (state, original, [slot, outcome]) => {
         const task = outcome === Outcome.succeeded && this.states.includes(state) && this.taskAt(state, slot);
@@ -76,7 +83,7 @@ export class ContinuedTreeWorld {
         return original(slot, outcome);
       }),
       replace(ClusterWorld, 'convergenceProblems', function* (_world, original) {
-        for (const { fields, acceptedAt, end } of roots)
+        for (const { fields, acceptedAt, end } of replayed)
           if (acceptedAt && end !== 'succeeded') yield `${fields.id} has not succeeded`;
         yield* original() as Iterable<string>;
       }),
@@ -88,10 +95,10 @@ export class ContinuedTreeWorld {
     }
   }
 
-  private replayRoots(): void {
+  private replayDead(tasks: readonly ContinuedTask[]): void {
     const { clock, brokers, ledger } = this.world;
-    clock.after(this.random.float() * REPLAY_MS, () => this.replayRoots());
-    for (const { fields } of this.roots.filter(({ end }) => end === 'dead')) {
+    clock.after(this.random.float() * REPLAY_MS, () => this.replayDead(tasks));
+    for (const { fields } of tasks.filter(({ end }) => end === 'dead')) {
       ledger.redriving(ledger.history(fields.id));
       this.repairer?.repair(this.world, fields);
       for (const broker of this.repairer ? [] : brokers) {
@@ -112,6 +119,8 @@ export class ContinuedTreeWorld {
         void (this.world.ledger.violation ??= new InvariantViolation(`${task.fields.id} ${what}`));
       if (task.end === 'succeeded') fail('runs again after its success');
       if (task.acceptedAt !== acceptedAt && hasPaid(task)) fail('continues with other keys');
+      const parent = state.streams.get(slot)?.ledger?.formerRoots && this.tasks.get(task.fields.parent!.id);
+      if (parent && parent.end !== 'succeeded') fail('was detached from a parent that may continue it');
       const isReplayed = task.end === 'dead' && state.tasks.state[slot] !== State.dead;
       if (isReplayed && task.laterSteps.length > 0) checkDiscards(state.streams.get(slot)!, fail);
       task.acceptedAt = acceptedAt;
@@ -133,7 +142,7 @@ export class ContinuedTreeWorld {
     );
     const parent = above && {
       ...above,
-      detached: random.chance(0.15),
+      detached: random.chance(0.15) && !this.isBatch,
       rootMailbox: '',
       rootId: '',
       depth: 0,
@@ -147,6 +156,7 @@ export class ContinuedTreeWorld {
       wait,
       laterSteps: isRepaired ? REPEATED_STEPS : [],
       failures: wait && random.chance(0.5) ? 1 + random.below(2) : 0,
+      isInBatch: this.isBatch,
       hasPaid: false,
     };
     this.tasks.set(id, task);

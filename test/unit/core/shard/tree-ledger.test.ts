@@ -187,3 +187,17 @@ test('each delivery counts once in a stored ledger, however often it reports', (
   report(2, 5, true);
   expect(finalCost(ledger, 50)).toEqual({ cost: 35, costReported: true });
 });
+
+test('keys have a bounded room beside the limits of a tree, and leave a large ledger with the end of its root', () => {
+  const [keyed, plain] = [new TreeLedger(), new TreeLedger()];
+  const key = 'k'.repeat(256);
+  for (let number = 1; number <= 10_000; number++) {
+    keyed.apply({ nodes: [node(number, ROOT, keyed.hasRoomFor(key) && { key })] });
+    plain.apply({ nodes: [node(number)] });
+  }
+  expect(keyed.bytes).toBe(plain.bytes);
+  expect(keyed.keyBytes).toBeLessThanOrEqual(256 * 1024);
+  expect(encodeLedger(keyed).length).toBeLessThanOrEqual(keyed.bytes + keyed.keyBytes);
+  expect(decodeLedger(encodeLedger(keyed)).nodes[0]!.key).toBe(key);
+  expect(keyed.afterEnd({ cost: 0, budget: 0, keepsResult: true }).nodes[0]!.key).toBe('');
+});

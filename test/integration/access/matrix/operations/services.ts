@@ -30,6 +30,7 @@ export const SERVICES: readonly Operation[] = [
     variant: 'dead letters',
     ...ofDeadLetter,
   }),
+  rpc(admin.cancelTasks, 'repair', (aim) => ({ ...mailbox(aim), fairnessKey: 'unused' })),
   rpc(admin.eraseTasks, 'administer', ({ task }) => ({
     selector: { case: 'task', value: task },
     dryRun: true,

@@ -49,7 +49,7 @@ test.each([
     'a sub-task',
     'a',
     { noReplay: true, parent: ROOT },
-    /^a sub-task is never.*task why trip --mailbox type:plan$/,
+    /^to try again, without its parent: agenthub dead replay type:ocr a$/,
   ],
   ['an A2A task', 'a', { noReplay: true }, /^a task with no_replay is never replayed/],
   ['a damaged task', 'a', undefined, /^a replay would fail again/],
