@@ -16,6 +16,8 @@ const (
 	maxPrematureSuspensions = 2
 	// A goroutine loops if it makes so many calls after the suspension, or repeats a wait so often.
 	maxRefusedCalls, maxRefusedWaits = 1000, 3
+	// The pool of a parent may go on to each of its remaining items, of which a tree has at most so many.
+	extraCallsOfParent = 10_000
 )
 
 // errSettledAsIdle ends the context of a suspended handler. It tells a late call from one that the handler has cancelled.
@@ -30,6 +32,9 @@ type suspension struct {
 	// The number of earlier premature suspensions at this position.
 	mistakes int
 }
+
+// isOfParent reports whether the task is suspended for sub-tasks alone. s may be nil.
+func (s *suspension) isOfParent() bool { return s != nil && len(s.idle.Waits) == 0 }
 
 // unwinding is how a scope behaves after the suspension.
 type unwinding struct {
@@ -102,6 +107,10 @@ func (s *scope) refuseCall(c *scopeCall) error {
 	s.noteAction(c.ctx, c.branch)
 	put(&u.calls, c.branch, u.calls[c.branch]+1)
 	isLooping := u.calls[c.branch] > maxRefusedCalls
+	if s.job.suspension.isOfParent() {
+		// The goroutine of the next item reacts to this refusal.
+		isLooping, u.lastReturn = u.calls[c.branch] > maxRefusedCalls+extraCallsOfParent, time.Now()
+	}
 	if c.kind == callWait {
 		name := hashParts(append(c.name.parts, c.name.key))
 		put(&u.waits, name, u.waits[name]+1)
@@ -143,7 +152,7 @@ func (s *scope) noteAction(ctx context.Context, actor branch) {
 	// cleanup, or follow unrelated work. It counts as work the first time, which costs one more run. Taking work for a
 	// cleanup would leave the task suspended for a wait that the handler has abandoned.
 	// After a long quiet period, work is unlikely to end at this moment.
-	hasWaited := len(j.journal.premature) > 0 || (len(j.suspension.idle.Waits) == 0 && j.suspension.quiet >= parentQuiet)
+	hasWaited := len(j.journal.premature) > 0 || (j.suspension.isOfParent() && j.suspension.quiet >= parentQuiet)
 	mayBeWorking := !hasWaited && actor == mainBranch && !j.output.ended
 	if !isPrompt || mayBeWorking {
 		j.notePremature()

@@ -531,6 +531,7 @@ export class Run {
         )
           return;
     this.beginEnding();
+    if (idle?.waits.length === 0) this.guardOf(this.root).addItems();
     this.unwinding = new Unwinding(this.root, idle, this.recorder, this.deps.clock);
   }
 

@@ -12,6 +12,7 @@ import type { QuestionHandler } from '../publishing/question-responder.ts';
 import type { RequestOptions } from '../publishing/request.ts';
 import { abortError } from '../publishing/request.ts';
 import type { PreparedSubtask, SubtaskInput, SubtaskRequestOptions, Subtasks } from '../subtasks/subtasks.ts';
+import { Upload } from '../values/upload.ts';
 import type { CallName } from './call-name.ts';
 import type { Call, Outcome } from './order/call.ts';
 import { cancellationBy, hasTimer, recordedSignalOf } from './order/cancellation.ts';
@@ -44,6 +45,8 @@ export function request(
     return { ...givenOf('request', scope, prepared), signal: options.signal };
   };
   const given = { ...options };
+  // The call is refused, and a pool may open a file for each of its remaining items.
+  if (run.suspensionError && task?.payload instanceof Upload) task.payload.source.close?.();
   return run.call('request', validate, (site, { prepared }) => {
     if (given.onQuestion ?? given.onProgress) {
       site.scope.due?.allowCallbacks(site.scope.id, run.journal.beganInVersion1);

@@ -6,7 +6,7 @@
  * | id         | sub-tasks                                                                                |
  * | ---------- | ---------------------------------------------------------------------------------------- |
  * | `all`      | the keys 0 to 149 at once                                                                |
- * | `pool`     | the same, two at a time                                                                  |
+ * | `pool`     | the same, eight at a time                                                                |
  * | `race`     | the keys 0 and 1, of which the first result counts                                       |
  * | `upload`   | publishes `sent` and requests `file`, with the file `<payload>.file`; then the key 0     |
  * | `keyless`  | one without a key                                                                        |
@@ -116,7 +116,8 @@ export async function suspendAfterQuiet(worker: WorkerProgram): Promise<void> {
 
   for (const key of KEYS) {
     pod.open(`all/${key}`);
-    await pod.hub.request({ to: 'helper' });
+    // Spreads the ends over time.
+    if (key % 5 === 0) await pod.hub.request({ to: 'helper' });
   }
   await pod.expectResult('all', ALL_RESULTS, 'run list run');
   await pod.terminate();
@@ -130,7 +131,11 @@ export async function suspendAtShutdown(worker: WorkerProgram): Promise<void> {
   writeFileSync(`${pod.gate}.file`, 'upload/file');
   pod.open('upload/file');
   await Promise.all([...STAYING, 'plain-asks', 'plain-sleeps'].map((id) => pod.runParent(id)));
-  await Promise.all([pod.runParent('upload'), pod.runParent('race', [0, 1]), pod.runParent('pool', [0, 1])]);
+  await Promise.all([
+    pod.runParent('upload'),
+    pod.runParent('race', [0, 1]),
+    pod.runParent('pool', KEYS.slice(0, 8)),
+  ]);
   rmSync(`${pod.gate}.file`);
 
   await pod.terminate();
@@ -147,7 +152,7 @@ export async function suspendAtShutdown(worker: WorkerProgram): Promise<void> {
   pod.open('race/1', 'upload/0', 'pool/1');
   await pod.expectResult('race', '1', 'run list run');
   await pod.expectResult('upload', '0', 'run list run');
-  await pod.untilStarted('pool/2');
+  await pod.untilStarted('pool/8');
   pod.open(...KEYS.map((key) => `pool/${key}`));
   await pod.expectResult('pool', ALL_RESULTS, 'run list run');
   expect(pod.started.filter((name) => name === 'upload/file')).toHaveLength(2);

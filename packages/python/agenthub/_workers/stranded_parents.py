@@ -71,6 +71,7 @@ def obstacle_of(session: Session, grace: GracePeriod, request: Call) -> tuple[st
 def wait_of(session: Session, mailbox: str, task_id: str) -> broker_pb2.TaskWait:
     link, query = session.link, broker_pb2.GetTaskRequest(mailbox=mailbox, task_id=task_id, explain=True)
     try:
-        return link.call(lambda: link.broker.GetTask, query, retry_s=0).wait
+        wait: broker_pb2.TaskWait = link.call(lambda: link.broker.GetTask, query, retry_s=0).wait
     except (HubError, RuntimeError):  # The next round repeats the lookup, unless the hub has closed.
         return broker_pb2.TaskWait()
+    return wait

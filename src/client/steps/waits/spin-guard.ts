@@ -12,6 +12,11 @@ export class SpinGuard {
     this.calls += 10 * count;
   }
 
+  /** The pool of a parent may go on to each of its remaining items, of which a tree has at most so many. */
+  addItems(): void {
+    this.calls += 10_000;
+  }
+
   /** Counts a refused call, and returns whether the scope spins. */
   refused(method: Method): boolean {
     if (kindOf(method) === 'wait') this.waits--;

@@ -143,7 +143,7 @@ func results(ctx context.Context, task *agenthub.Task) (text string, err error) 
 	case "all":
 		return fanOut(ctx, task, 150, 150), nil
 	case "pool":
-		return fanOut(ctx, task, 150, 2), nil
+		return fanOut(ctx, task, 150, 8), nil
 	case "race":
 		first := make(chan string, 2)
 		for key := range 2 {

@@ -30,7 +30,7 @@ def results_in_threads(task, job):
             concurrent.futures.wait(requests)
             return ",".join(map(caught, requests))
         case "pool":
-            with concurrent.futures.ThreadPoolExecutor(2) as pool:
+            with concurrent.futures.ThreadPoolExecutor(8) as pool:
                 return ",".join(pool.map(job.bind(lambda key: caught(part(task, job, key))), KEYS))
         case "race":
             requests = [part(task, job, 0), part(task, job, 1)]
@@ -58,7 +58,7 @@ def parent_in_threads(task, job):
 
 
 async def results_on_loop(task, job):
-    lanes = asyncio.Semaphore(2 if task.id == "pool" else len(KEYS))
+    lanes = asyncio.Semaphore(8 if task.id == "pool" else len(KEYS))
 
     async def limited(key):
         async with lanes:

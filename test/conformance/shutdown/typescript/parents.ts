@@ -15,7 +15,7 @@ async function results(id: string, path: string, context: TaskContext): Promise<
     const lane = async (): Promise<void> => {
       for (const key of keys) texts[key] = await caught(key);
     };
-    await Promise.all([lane(), lane()]);
+    await Promise.all(Array.from({ length: 8 }, lane));
     return texts.join();
   }
   if (id === 'race') return Promise.race([part(0), part(1)]);

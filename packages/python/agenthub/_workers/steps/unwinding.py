@@ -21,6 +21,8 @@ from agenthub.v1 import session_pb2, stream_pb2
 # Each branch may make calls in its `except` and `finally` blocks. More come from a loop that catches the suspension.
 MAX_CALLS = 100
 EXTRA_CALLS_PER_BRANCH = 4
+# The pool of a parent may go on to each of its remaining items, of which a tree has at most so many.
+EXTRA_CALLS_OF_PARENT = 10_000
 # How often a task is delivered again at one position because its handler was still working.
 MAX_PREMATURE = 2
 
@@ -45,6 +47,8 @@ class Unwinding:
         self._reacted: set[Branch | None] = set()
         self._reaction = Pause(self._shared.lock, lambda: None)
         self._calls_left = MAX_CALLS + EXTRA_CALLS_PER_BRANCH * (len(idle.waits) + len(idle.requests))
+        if idle.requests and not idle.waits:
+            self._calls_left += EXTRA_CALLS_OF_PARENT
         self._timers: list[Timer] = []
         self.is_abandoned = False
 
