@@ -2,6 +2,7 @@ import type { Command } from 'commander';
 import type { TaskQuery } from '../client/index.ts';
 import { groupOfFairnessKey } from '../core/dead-letter-group.ts';
 import { HubError } from '../std/errors.ts';
+import { KEY_FILTER_LEVEL } from '../wire/feature-level.ts';
 import { Admin } from '../wire/gen/agenthub/v1/admin_pb.ts';
 import type { Caller } from './caller.ts';
 import type { Cli } from './cli.ts';
@@ -53,14 +54,18 @@ export function addBulkAction(
       ) => {
         checkChoice(ids, all || (fairnessKey !== undefined && ids.length === 0));
         const group = fairnessKey === undefined ? '' : groupOfFairnessKey(fairnessKey);
+        const explain = (error: unknown): never => {
+          if (group !== '') explainKeyRefusal(error);
+          throw error;
+        };
         const handled = alternative?.({ mailbox, taskIds: [...new Set(ids)], group });
-        if (handled) return handled;
+        if (handled) return handled.catch(explain);
         using broker = cli.caller(command);
         // One call each, to know which ids were not found.
         const calls = ids.length === 0 ? [[]] : [...new Set(ids)].map((id) => [id]);
         const counts = await Promise.all(
           calls.map((taskIds) => operation(broker, { mailbox, taskIds, group })),
-        );
+        ).catch(explain);
         const total = Number(counts.reduce((sum, one) => sum + one.changed, 0n));
         cli.output(command).item({ mailbox, [done]: total }, { mailbox, [done]: count(total) });
         const refusals = counts.flatMap(({ refusal }) => refusal ?? []);
@@ -79,6 +84,14 @@ export function addBulkAction(
     );
   if (hasKeyFilter)
     command.addOption(fairnessKeyFilter(`instead of --all: the ${what} with this fairness key`));
+}
+
+/** Throws the error of a change by fairness key. A broker of the previous release knows neither its group nor its call. */
+export function explainKeyRefusal(error: unknown): never {
+  if (!(error instanceof HubError) || (error.field !== 'group' && error.code !== 'unimplemented'))
+    throw error;
+  const message = `--fairness-key needs feature level ${KEY_FILTER_LEVEL}, which this broker lacks; upgrade all brokers`;
+  throw new HubError('precondition', message, { cause: error });
 }
 
 /** Deletes tasks permanently. */

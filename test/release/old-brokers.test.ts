@@ -33,3 +33,31 @@ test.each([
   },
   TIMEOUT_MS,
 );
+
+test(
+  'release 0.8.0 changes nothing by fairness key, and its lists are filtered',
+  async () => {
+    await using sandbox = new Sandbox();
+    const { cli } = RELEASES.find((release) => release.version === '0.8.0')!;
+    const { grpc: address } = await sandbox.serve(cli, '--data-log', 'memory');
+    await using hub = await connect({ address, logger: false });
+    for (const id of ['a', 'b'])
+      await hub.request({ to: 'docs', id, fairnessKey: id, ttlMs: 1 }).catch(() => {});
+    await hub.publish({ to: 'docs', id: 'c', fairnessKey: 'c' });
+    for (const command of ['dead replay docs', 'dead purge docs', 'task cancel --mailbox docs']) {
+      const { code, stderr } = await new TestTerminal().run(
+        '--broker',
+        address,
+        ...command.split(' '),
+        '--fairness-key=a',
+      );
+      expect([code, stderr]).toEqual([5, expect.stringMatching(/upgrade/i)]);
+    }
+    const list = async (fairnessKey?: string) =>
+      (await Array.fromAsync(hub.listTasks({ fairnessKey, mailbox: 'docs' }))).map(
+        ({ id, state }) => `${id} ${state}`,
+      );
+    expect([await list(), await list('b')]).toEqual([['a dead', 'b dead', 'c queued'], ['b dead']]);
+  },
+  TIMEOUT_MS,
+);

@@ -1,6 +1,10 @@
 /** The replay of a sub-task whose root has ended, and what a tree shows. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { describe, expect, test } from '@jest/globals';
 import { Admin, connect, PermanentError } from '../../../src/client/index.ts';
+import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { TestTerminal } from '../../support/brokers/terminal.ts';
 import { Agent } from '../../support/clients/agent.ts';
@@ -323,4 +327,36 @@ test('a tree shows the beginning of each key as text', async () => {
   const { stdout } = await cli(broker, `task tree b --mailbox ${BATCH}`);
   expect(stdout).toMatch(/KEY.* bad .*a\.md/s);
   expect(stdout).not.toContain('\u001b');
+});
+
+test('an end user gets no keys, neither in the tree nor in the record of their task', async () => {
+  const dir = mkdtempSync(join(tmpdir(), 'agenthub-keys-'));
+  using cleanup = new DisposableStack();
+  cleanup.defer(() => rmSync(dir, { recursive: true }));
+  const auth = { tokensFile: join(dir, 'tokens'), policyFile: join(dir, 'policy.yaml') };
+  const rules = [
+    { who: ['token:user'], be: ['#caller'], publish: [BATCH] },
+    { who: ['token:app'], be: ['*'], publish: ['*'], work: ['*'], read: ['*'] },
+  ];
+  writeFileSync(auth.tokensFile, 'the-secret-token-of-user user\nthe-secret-token-of-app app');
+  writeFileSync(auth.policyFile, JSON.stringify({ rules }));
+  const broker = await start({ auth });
+  await using app = await service(broker, { token: 'the-secret-token-of-app' });
+  await using user = await connect({
+    address: addressOf(broker),
+    env: {},
+    logger: false,
+    token: 'the-secret-token-of-user',
+  });
+  await user.request({ to: BATCH, id: 'b', payload: { documents: ['good'] } });
+  const keysOf = async (hub) => {
+    const { record } = await hub.call(Broker.method.getTask, {
+      mailbox: BATCH,
+      taskId: 'b',
+      includeHistory: true,
+    });
+    return [(await hub.taskTree(ROOT)).tasks[1].key, record.ledger?.nodes[0].key || undefined];
+  };
+  expect((await keysOf(app.hub))[0]).toBe('good');
+  expect(await keysOf(user)).toEqual([undefined, undefined]);
 });

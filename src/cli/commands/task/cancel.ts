@@ -2,6 +2,7 @@ import { HubError } from '../../../std/errors.ts';
 import { cancellationOf } from '../../../client/tasks/messages.ts';
 import { Admin } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { Broker } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
+import { explainKeyRefusal } from '../../bulk.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { fairnessKeyFilter, invalidFlag } from '../../options.ts';
@@ -55,7 +56,9 @@ async function cancelByKey(cli: Cli, command: Command, request: Required<Flags>)
   const { mailbox } = request;
   if (mailbox === '') throw invalidFlag('--fairness-key', 'needs --mailbox');
   using broker = cli.caller(command);
-  const cancelled = Number((await broker.call(Admin.method.cancelTasks, request)).cancelled);
+  const cancelled = Number(
+    (await broker.call(Admin.method.cancelTasks, request).catch(explainKeyRefusal)).cancelled,
+  );
   cli.output(command).item({ mailbox, cancelled }, { mailbox, cancelled: count(cancelled) });
   if (cancelled === 0) await hintAtCapability(cli, command, broker, { mailbox });
 }

@@ -5,6 +5,9 @@ import { OutboxWriter } from '../../../../src/broker/owner/log/outbox-writer.ts'
 import { TaskListener } from '../../../../src/broker/owner/listener.ts';
 import { Owner } from '../../../../src/broker/owner/owner.ts';
 import type { OwnerOptions } from '../../../../src/broker/owner/options.ts';
+import { awaitsSubtasks, openSleep } from '../../../../src/broker/owner/base/open-wait.ts';
+import type { WaitsOptions } from '../../../../src/broker/owner/tasks/waits.ts';
+import { Waits } from '../../../../src/broker/owner/tasks/waits.ts';
 import { SubtaskWaits } from '../../../../src/broker/owner/trees/subtask-waits.ts';
 import { TreeMessages } from '../../../../src/broker/owner/trees/tree-messages.ts';
 import { TreeWriter } from '../../../../src/broker/owner/trees/tree-writer.ts';
@@ -73,6 +76,16 @@ export const TREE_BUGS: Readonly<Record<string, PlantedBug>> = {
       }),
     simulation: 'continued-trees',
     hint: 5,
+    symptom: /has not succeeded/,
+  },
+  'a parent that awaits only sub-tasks is not continued at their ends': {
+    plant: () =>
+      replace<{ options: WaitsOptions }, [number, number]>(Waits, 'continueRun', (self, original, args) => {
+        const { state } = self.options;
+        if (!awaitsSubtasks(state, ...args) || openSleep(state, ...args)) original(...args);
+      }),
+    simulation: 'continued-trees',
+    hint: 1,
     symptom: /has not succeeded/,
   },
   'a sub-task continues without its journal': {
