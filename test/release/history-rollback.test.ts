@@ -1,6 +1,8 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from '@jest/globals';
+import type { Hub } from '../../src/client/index.ts';
+import { connect } from '../../src/client/index.ts';
 import { HISTORY_FILE } from '../../src/history/sqlite/schema.ts';
 import { Sandbox, TIMEOUT_MS } from './sandbox.ts';
 import { CURRENT, LAST_RELEASE as release } from './versions.ts';
@@ -22,6 +24,37 @@ test(
     const reader = await CURRENT.connect(rolledBack.grpc, 'reader');
     const task = await reader.getTask({ mailbox: 'planner', id: 'queued' }).finally(() => reader.close());
     expect(task?.state).toBe('queued');
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  `no cost is recorded while ${release.name} can return, and that time is a gap after the upgrade`,
+  async () => {
+    await using sandbox = new Sandbox();
+    const run = async (
+      cli: typeof CURRENT.cli,
+      flags: string[],
+      use: (hub: Hub) => Promise<void>,
+    ): Promise<void> => {
+      const broker = await sandbox.serve(cli, '--data-dir', sandbox.dir, ...flags);
+      const hub = await connect({ address: broker.grpc, env: {}, logger: false });
+      await hub.work('planner', async (_task, { reportCost, emit }) => {
+        reportCost(5);
+        await emit('a write has the cost');
+      });
+      await hub.request({ to: 'planner' });
+      await use(hub).finally(() => hub.close());
+      await broker.stop('SIGTERM');
+    };
+    await run(CURRENT.cli, PIN, (hub) => expect(hub.cost()).rejects.toThrow('needs feature level 7'));
+    await run(release.cli, [], async (hub) => expect(await Array.fromAsync(hub.search())).toHaveLength(2));
+    await run(CURRENT.cli, [], async (hub) =>
+      expect(await hub.cost()).toMatchObject({
+        total: { tasks: 3, cost: 5 },
+        gaps: [{ cause: 'old_version' }],
+      }),
+    );
   },
   TIMEOUT_MS,
 );

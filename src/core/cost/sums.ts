@@ -52,7 +52,9 @@ export class CostSums {
     if ((after !== undefined && name <= after) || (this.last !== undefined && name > this.last)) return;
     const known = this.sums.get(name);
     if (known) return addTo(known, sum);
-    this.sums.set(name, { ...sum });
+    const added = emptySum();
+    addTo(added, sum);
+    this.sums.set(name, added);
     if (this.sums.size < 2 * limit) return;
     const kept = this.groups();
     this.sums = new Map(kept);
@@ -61,7 +63,7 @@ export class CostSums {
 }
 
 function emptySum(): CostSum {
-  return { tasks: 0, failures: 0, estimatedCost: 0 };
+  return { tasks: 0, failures: 0, cost: undefined, estimatedCost: 0 };
 }
 
 function addTo(target: CostSum, { tasks, failures, cost, estimatedCost }: CostSum): void {

@@ -1,54 +1,124 @@
 import type { CostSum } from '../../core/cost/sums.ts';
 import { CostSums } from '../../core/cost/sums.ts';
+import { namespaceOf } from '../../core/namespace.ts';
 import type { Clock } from '../../std/clock.ts';
+import { asBuffer, textOf } from '../../wire/codec/bytes.ts';
+import { Scanner } from '../../wire/codec/scanner.ts';
+import { COST_ENTRY_FIELD, CostEntryField } from '../../wire/native/streams/cost-entry.ts';
 import type { CostGap, CostPart, CostQuery } from '../cost-query.ts';
 import { SLICE_MS } from './search.ts';
-import type { CostEntry, Summary } from './summary.ts';
-import type { ScanStep } from './summary-table.ts';
+import { RECORD, RESULT, TASK } from './summary.ts';
+import type { RowBatch } from './summary-table.ts';
 
-/** A part ends after this many slices, so that other searches get their turn, and the indexer answers in time. */
-const SLICES_PER_PART = 100;
-/** Reading the clock takes about as long as adding a summary. */
-const STEPS_PER_CHECK = 16;
-
+/** A part ends after this many milliseconds, so that other searches get their turn, and the indexer answers in time. */
+const PART_MS = 1000;
 /** `agenthub.v1.Outcome.FAILED` and `EXPIRED`. Loading generated code would delay every start of the thread. */
 const FAILURES = [2, 4];
 
-/** Sums the first steps of a scan, in bounded time, and without blocking the thread for long. */
+/** What a sum needs of a row. Reading a whole `Summary` takes twice as long. */
+interface CostRow extends CostSum {
+  mailbox: string;
+  fairnessKey: string;
+  requester: string;
+  endedMs: number;
+  hasEntry: boolean;
+}
+
+const outer = new Scanner();
+const inner = new Scanner();
+
+/** Sums the first batches of a scan, in bounded time, and without blocking the thread for long. */
 export async function sumPart(
-  scan: Iterable<ScanStep>,
+  batches: Iterable<RowBatch>,
   query: CostQuery,
   clock: Clock,
 ): Promise<Omit<CostPart, 'sinceMs'>> {
   const sums = new CostSums(query);
   let unknown: CostGap | undefined;
   let restUntilMs: number | undefined;
-  let lastMs = query.untilMs;
-  let [steps, slices] = [0, 0];
+  const partEnd = clock.elapsed() + PART_MS;
   let sliceEnd = clock.elapsed() + SLICE_MS;
-  for (const { summary, endedMs } of scan) {
-    // A part has whole milliseconds, so that the rest is a period too.
-    if (slices >= SLICES_PER_PART && endedMs < lastMs) {
-      restUntilMs = lastMs;
+  for (const { rows, lowestMs } of batches) {
+    for (const bytes of rows) {
+      const row = readRow(asBuffer(bytes), query);
+      if (!matches(row, query)) continue;
+      sums.add(row[query.groupBy], row);
+      if (!row.hasEntry) unknown = extended(unknown, row.endedMs);
+    }
+    const now = clock.elapsed();
+    if (now < sliceEnd) continue;
+    if (now >= partEnd) {
+      restUntilMs = lowestMs;
       break;
     }
-    lastMs = endedMs;
-    if (summary && summary.costEntry === undefined)
-      unknown = { cause: 'old_version', sinceMs: endedMs, untilMs: unknown?.untilMs ?? endedMs };
-    if (summary) sums.add(summary[query.groupBy], sumOf(summary, summary.costEntry));
-    if (++steps % STEPS_PER_CHECK !== 0 || clock.elapsed() < sliceEnd) continue;
-    slices++;
     await new Promise<void>((resolve) => clock.soon(resolve));
     sliceEnd = clock.elapsed() + SLICE_MS;
   }
   return { groups: sums.groups(), total: sums.total, gaps: unknown ? [unknown] : [], restUntilMs };
 }
 
-function sumOf({ outcome }: Summary, entry: CostEntry | undefined): CostSum {
+function matches(row: CostRow, { namespace, mailbox, fairnessKey, requester }: CostQuery): boolean {
+  return (
+    (mailbox === undefined || mailbox === row.mailbox) &&
+    (fairnessKey === undefined || fairnessKey === row.fairnessKey) &&
+    (requester === undefined || requester === row.requester) &&
+    namespaceOf(row.mailbox) === namespace
+  );
+}
+
+function extended(gap: CostGap | undefined, ms: number): CostGap {
   return {
-    tasks: entry?.isAlone ? 0 : 1,
-    failures: FAILURES.includes(outcome) ? 1 : 0,
-    cost: entry?.cost,
-    estimatedCost: entry?.estimatedCost ?? 0,
+    cause: 'old_version',
+    sinceMs: Math.min(ms, gap?.sinceMs ?? ms),
+    untilMs: Math.max(ms, gap?.untilMs ?? ms),
   };
+}
+
+/** The index has checked the types of these fields. A stub has them too. */
+function readRow(bytes: Buffer, query: CostQuery): CostRow {
+  const row: CostRow = {
+    mailbox: '',
+    fairnessKey: '',
+    requester: '',
+    endedMs: 0,
+    hasEntry: false,
+    tasks: 1,
+    failures: 0,
+    cost: undefined,
+    estimatedCost: 0,
+  };
+  for (outer.open(bytes, 0, bytes.length); outer.next();) {
+    const { field, start, stop } = outer;
+    if (field !== RECORD.task && field !== RECORD.result && field !== COST_ENTRY_FIELD) continue;
+    inner.open(bytes, start, stop);
+    if (field === RECORD.task) readTask(row, query);
+    else if (field === RECORD.result) readResult(row);
+    else readEntry(row);
+  }
+  return row;
+}
+
+function readTask(row: CostRow, { requester }: CostQuery): void {
+  while (inner.next()) {
+    const { field, bytes, start, stop } = inner;
+    if (field === TASK.to) row.mailbox = textOf(bytes, start, stop);
+    else if (field === TASK.fairnessKey) row.fairnessKey = textOf(bytes, start, stop);
+    else if (field === TASK.requester && requester !== undefined) row.requester = textOf(bytes, start, stop);
+  }
+}
+
+function readResult(row: CostRow): void {
+  while (inner.next()) {
+    if (inner.field === RESULT.outcome) row.failures = FAILURES.includes(inner.value) ? 1 : 0;
+    else if (inner.field === RESULT.finishedAtMs) row.endedMs = inner.value;
+  }
+}
+
+function readEntry(row: CostRow): void {
+  row.hasEntry = true;
+  while (inner.next()) {
+    if (inner.field === CostEntryField.cost) row.cost = inner.value;
+    else if (inner.field === CostEntryField.estimatedCost) row.estimatedCost = inner.value;
+    else if (inner.field === CostEntryField.report) row.tasks = 0;
+  }
 }

@@ -11,9 +11,6 @@ export interface Query {
   readonly requester?: string | undefined;
   readonly executor?: string | undefined;
   readonly contextId?: string | undefined;
-  readonly fairnessKey?: string | undefined;
-  /** Whether the query sums cost. It then also matches the rows of cost entries, and needs no payloads. */
-  readonly isForCost?: boolean;
   readonly id?: string | undefined;
   readonly idPrefix?: string | undefined;
   readonly text?: string | undefined;
@@ -47,8 +44,7 @@ export function hasFields(summary: Summary, query: Query): boolean {
   const { idPrefix, headers, outcomes } = query;
   return (
     summary.namespace === query.namespace &&
-    (query.isForCost === true || summary.costEntry?.isAlone !== true) &&
-    (query.fairnessKey === undefined || query.fairnessKey === summary.fairnessKey) &&
+    !summary.isOnlyCost &&
     EXACT_FIELDS.every((field) => query[field] === undefined || query[field] === summary[field]) &&
     (idPrefix === undefined || summary.id.startsWith(idPrefix)) &&
     !(query.rootsOnly && summary.hasParent) &&

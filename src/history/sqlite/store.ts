@@ -180,13 +180,13 @@ export class Store {
 
   /** Sums the newest part of a period. Other operations may run meanwhile. */
   async sumCost(requested: CostQuery): Promise<CostPart> {
-    const { namespace, mailbox, fairnessKey, requester, untilMs } = requested;
+    const { namespace, mailbox, requester, untilMs } = requested;
     const beginningMs = this.beginningOf(namespace);
     // A period that ends before the history is one gap, and not an empty period.
     const sinceMs = requested.sinceMs ?? (beginningMs < untilMs ? beginningMs : 0);
-    const filters = { namespace, mailbox, fairnessKey, requester, headers: [], outcomes: [] };
-    const query = this.withinRetention({ ...filters, sinceMs, untilMs, limit: Infinity, isForCost: true });
-    const part = await sumPart(this.summaries.scan(query), requested, this.options.clock);
+    const filters = { namespace, mailbox, requester, headers: [], outcomes: [] };
+    const query = this.withinRetention({ ...filters, sinceMs, untilMs, limit: Infinity });
+    const part = await sumPart(this.summaries.batches(query), requested, this.options.clock);
     // After the scan, because tasks may be deleted while it runs.
     const lost = this.gaps.overlapping({ sinceMs, untilMs: untilMs - 1 });
     const gaps: CostGap[] = [

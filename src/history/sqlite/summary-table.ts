@@ -32,10 +32,17 @@ const SELECT_SEGMENTS = 'SELECT since_ms AS sinceMs, newest_ms AS newestMs, coun
 const HAS_PREFIX = "term >= ? AND term < (? || x'ff')";
 const SELECT_SUMMARIES = `SELECT key & ${MAX_SERIAL} AS serial, summary ${AT_ONE_TIME} ORDER BY key DESC LIMIT ${SUMMARIES_PER_READ}`;
 const SELECT_BEFORE = `SELECT key >> ${SERIAL_BITS} AS endedMs, key & ${MAX_SERIAL} AS serial, summary FROM summaries WHERE key < ${KEY} ORDER BY key DESC LIMIT ${SUMMARIES_PER_READ}`;
+const SELECT_AT_TIMES = `SELECT summary FROM json_each(?) CROSS JOIN summaries ON summaries.key BETWEEN (value << ${SERIAL_BITS}) AND ((value << ${SERIAL_BITS}) | ${MAX_SERIAL})`;
 
 /** A step of a scan: a summary that passes all filters but the text, or only the key that the scan has reached. */
 export interface ScanStep extends SummaryKey {
   readonly summary?: Summary | undefined;
+}
+
+/** The rows of some whole milliseconds, in any order. The scan has then passed all rows from `lowestMs`. */
+export interface RowBatch {
+  readonly rows: readonly Uint8Array[];
+  readonly lowestMs: number;
 }
 
 interface Row {
@@ -163,26 +170,45 @@ export class SummaryTable implements SharedTable {
    * The table may change between two steps.
    */
   *scan(query: Query): Generator<ScanStep> {
-    const { sinceMs, before } = query;
-    const top = highestKey(query.untilMs, before);
+    const top = highestKey(query.untilMs, query.before);
+    for (const { times, segmentMs } of this.candidateTimes(query, top.endedMs)) {
+      for (const endedMs of times) {
+        for (const row of this.rowsAt(endedMs, endedMs === top.endedMs ? top.serial : MAX_SERIAL))
+          yield { endedMs, serial: row.serial, summary: this.candidateIn(row, query) };
+      }
+      if (segmentMs !== undefined) yield { endedMs: segmentMs, serial: 0 };
+    }
+  }
+
+  /** Like {@link scan}, but yields unfiltered rows and stubs, many at a time. */
+  *batches(query: Query): Generator<RowBatch> {
+    for (const { times, segmentMs } of this.candidateTimes(query, query.untilMs - 1)) {
+      const rows = this.database.all<Pick<Row, 'summary'>>(SELECT_AT_TIMES, JSON.stringify(times));
+      yield { rows: rows.map(({ summary }) => summary), lowestMs: segmentMs ?? times.at(-1)! };
+    }
+  }
+
+  /** Yields the times that have candidates, in descending order. The last times of a segment come with its start. */
+  private *candidateTimes(
+    query: Query,
+    topMs: number,
+  ): Generator<{ times: number[]; segmentMs: number | undefined }> {
+    const { sinceMs } = query;
     const conditions = conditionsOf(query);
     const selectTimes = this.database.prepare(
       `${conditions.map(selectPostings).join(' INTERSECT ')} ORDER BY 1 DESC LIMIT ${TIMES_PER_READ}`,
     );
     const terms = conditions.flatMap((it) => ('prefix' in it ? [it.prefix, it.prefix] : it.anyOf));
     // The segment is looked up for each read, because segments may be merged meanwhile.
-    for (let highestMs = top.endedMs; ;) {
+    for (let highestMs = topMs; ;) {
       const found = this.segmentAt(highestMs);
       if (found === undefined || found.newestMs < sinceMs) return;
       const segment = found.sinceMs;
-      const times = selectTimes.all({ segment, sinceMs, highestMs }, ...terms) as { endedMs: number }[];
-      for (const { endedMs } of times) {
-        for (const row of this.rowsAt(endedMs, endedMs === top.endedMs ? top.serial : MAX_SERIAL))
-          yield { endedMs, serial: row.serial, summary: this.candidateIn(row, query) };
-      }
-      const isLastRead = times.length < TIMES_PER_READ;
-      if (isLastRead) yield { endedMs: segment, serial: 0 };
-      highestMs = (isLastRead ? segment : times.at(-1)!.endedMs) - 1;
+      const rows = selectTimes.all({ segment, sinceMs, highestMs }, ...terms) as { endedMs: number }[];
+      const times = rows.map(({ endedMs }) => endedMs);
+      const segmentMs = times.length < TIMES_PER_READ ? segment : undefined;
+      yield { times, segmentMs };
+      highestMs = (segmentMs ?? times.at(-1)!) - 1;
     }
   }
 
@@ -199,7 +225,7 @@ export class SummaryTable implements SharedTable {
   private candidateIn(row: Row, query: Query): Summary | undefined {
     const summary = readSummary(row.summary);
     if (!hasFields(summary, query)) return undefined;
-    if (!summary.isStub || query.isForCost) return summary;
+    if (!summary.isStub) return summary;
     const { rest, place } = decodeStub(summary.bytes);
     return readSummary(this.files?.read(place) ?? rest);
   }

@@ -6,14 +6,6 @@ import { COST_ENTRY_FIELD, CostEntryField } from '../../wire/native/streams/cost
 /** The index has 43 bits for times, in Unix milliseconds. That lasts until the year 2248. */
 export const MAX_TIME_MS = 2 ** 43 - 1;
 
-/** See `cost-entry.ts`. */
-export interface CostEntry {
-  cost: number | undefined;
-  estimatedCost: number;
-  /** Whether the row only has this entry, and does not stand for the end of a task. */
-  isAlone: boolean;
-}
-
 /** The searchable fields of an ended task. Names are qualified. */
 export interface Summary {
   /** The serialized `agenthub.v1.TaskRecord`. */
@@ -25,7 +17,6 @@ export interface Summary {
   requester: string;
   executor: string;
   contextId: string;
-  fairnessKey: string;
   hasParent: boolean;
   /** A value of `agenthub.v1.Outcome`. */
   outcome: number;
@@ -39,13 +30,15 @@ export interface Summary {
   fullPayloadBytes: number;
   /** Whether this is only the stub of a summary; see `stub.ts`. */
   isStub: boolean;
-  costEntry: CostEntry | undefined;
+  /** Whether the row only has a cost entry, and does not stand for the end of a task; see `cost-entry.ts`. */
+  isOnlyCost: boolean;
 }
 
 /** The field number in `agenthub.v1.TaskRecords`. */
 export const RECORDS = { records: 1 } as const;
-const RECORD = { task: 2, result: 3, payloadBytes: 6, resultBytes: 7 } as const;
-const TASK = {
+/** The field numbers in a record, its task and its result. */
+export const RECORD = { task: 2, result: 3, payloadBytes: 6, resultBytes: 7 } as const;
+export const TASK = {
   id: 1,
   to: 2,
   type: 3,
@@ -56,7 +49,7 @@ const TASK = {
   fairnessKey: 25,
   parent: 29,
 } as const;
-const RESULT = { outcome: 5, executor: 6, payload: 7, error: 9, finishedAtMs: 11 } as const;
+export const RESULT = { outcome: 5, executor: 6, payload: 7, error: 9, finishedAtMs: 11 } as const;
 const MAP_ENTRY = { key: 1, value: 2 } as const;
 
 /** The number of the payload's field, for each field of a record that has a payload. */
@@ -83,7 +76,6 @@ export function readSummary(record: Uint8Array): Summary {
     requester: '',
     executor: '',
     contextId: '',
-    fairnessKey: '',
     hasParent: false,
     outcome: 0,
     endedMs: 0,
@@ -92,7 +84,7 @@ export function readSummary(record: Uint8Array): Summary {
     payloadBytes: 0,
     fullPayloadBytes: 0,
     isStub: false,
-    costEntry: undefined,
+    isOnlyCost: false,
   };
   for (const field = scan(summary.bytes); field.next();) {
     if (field.field === RECORD.task) readTask(nested(field, 'task'), summary);
@@ -101,7 +93,7 @@ export function readSummary(record: Uint8Array): Summary {
       summary.fullPayloadBytes += numberOf(field, 'payload_bytes');
     else if (field.field === RECORD.resultBytes) summary.fullPayloadBytes += numberOf(field, 'result_bytes');
     else if (field.field === PLACE_FIELD) summary.isStub = true;
-    else if (field.field === COST_ENTRY_FIELD) summary.costEntry = readCostEntry(nested(field, 'cost_entry'));
+    else if (field.field === COST_ENTRY_FIELD) readCostEntry(nested(field, 'cost_entry'), summary);
   }
   if (summary.endedMs >= MAX_TIME_MS) throw malformed('finished_at_ms is out of range', 'finished_at_ms');
   summary.namespace = namespaceOf(summary.mailbox);
@@ -139,7 +131,7 @@ function readTask(field: Scanner, summary: Summary): void {
     else if (field.field === TASK.type) summary.type = textOf(bytes, field, 'type');
     else if (field.field === TASK.requester) summary.requester = textOf(bytes, field, 'requester');
     else if (field.field === TASK.contextId) summary.contextId = textOf(bytes, field, 'context_id');
-    else if (field.field === TASK.fairnessKey) summary.fairnessKey = textOf(bytes, field, 'fairness_key');
+    else if (field.field === TASK.fairnessKey) field.expectBytes('fairness_key');
     else if (field.field === TASK.payload) readPayload(field, summary);
     else if (field.field === TASK.parent) summary.hasParent = true;
     else if (field.field === TASK.headers) readHeader(nested(field, 'headers'), summary);
@@ -167,15 +159,8 @@ function readResult(field: Scanner, summary: Summary): void {
   }
 }
 
-function readCostEntry(field: Scanner): CostEntry {
-  const entry: CostEntry = { cost: undefined, estimatedCost: 0, isAlone: false };
-  while (field.next()) {
-    if (field.field === CostEntryField.cost) entry.cost = numberOf(field, 'cost');
-    else if (field.field === CostEntryField.estimatedCost)
-      entry.estimatedCost = numberOf(field, 'estimated_cost');
-    else if (field.field === CostEntryField.report) entry.isAlone = true;
-  }
-  return entry;
+function readCostEntry(field: Scanner, summary: Summary): void {
+  while (field.next()) if (field.field === CostEntryField.report) summary.isOnlyCost = true;
 }
 
 function readPayload(field: Scanner, summary: Summary): void {

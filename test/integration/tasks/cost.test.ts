@@ -25,8 +25,8 @@ const KEYS = ['acme', 'globex', 'initech', ''];
 const ESTIMATE = 1000;
 const ON_DISK = { log: 'file', sync: 'none' };
 
-const fixtures = new NatsFixtures();
 const { start } = brokers();
+const fixtures = new NatsFixtures();
 
 const addressOf = ({ embedded }: TestBroker) => `127.0.0.1:${embedded.grpcPort}`;
 const hubOf = (broker: TestBroker, namespace?: string) =>

@@ -50,8 +50,8 @@ export function CostScreen(): ReactNode {
   const query = usePolled(
     '/v1/cost',
     { query: { by, since, fairnessKey, mailbox: filters.mailbox, requester: filters.requester } },
-    // Each request reads the whole period.
-    { enabled, isFinal: () => true },
+    // Each request reads the whole period, so it is not repeated.
+    { enabled, frozen: true },
   );
   return (
     <Page

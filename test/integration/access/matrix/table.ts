@@ -34,7 +34,7 @@ listMailbox       -        -       ?    ?         ?    -       -     -        - 
 listRequester     -        -       ?    yes       yes  -       -     -        -      ?      ?       ?     ?        0      yes   yes
 listQuestions     -        ?       ?    ?         yes  -       -     -        -      ?      ?       yes   yes      0      yes   yes
 searchMailbox     -        -       ?    ?         ?    -       -     -        -      ?      ?       yes   yes      0      yes   yes
-sumMailbox        -        -       -    -         ?    -       -     -        -      -      -       yes   yes      0      yes   yes
+sumMailbox        -        -       ?    -         ?    -       -     -        -      -      -       yes   yes      0      yes   yes
 cancel            -        -       -    yes       yes  -       yes   yes      yes    -      -       yes   yes      -      yes   yes
 wake              -        -       -    -         -    -       -     -        -      -      -       yes   yes      -      yes   yes
 runAgain          -        -       -    yes       yes  -       -     -        -      -      -       -     -        -      yes   yes

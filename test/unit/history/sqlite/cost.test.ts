@@ -29,10 +29,10 @@ let service: StoreService;
 
 function open(maxAgeMs = HOUR, maxBytes = 2 ** 24): void {
   let elapsed = 0;
-  // Each look at the clock ends a slice, so a few thousand summaries need several parts.
+  // Each look at the clock takes long, so a few thousand summaries need several parts.
   const clock: Clock = Object.assign(Object.create(systemClock), {
     now: () => now,
-    elapsed: () => (elapsed += 10),
+    elapsed: () => (elapsed += 400),
   });
   service = new StoreService({ dir, maxAgeMs, maxBytes, flushRecords: false, clock, logger });
   service.append({ batches: [], gaps: [], beganMs: now });
@@ -78,11 +78,11 @@ test('the parts and pages of a long period have each task once, although a batch
     id: `${id}`,
     key: `key-${random.below(250)}`,
     cost: 1 + random.below(2 ** 32 - 1),
-    endedMs: BEGAN + random.below(100),
+    endedMs: BEGAN + random.below(4000),
   }));
   add(tasks);
   add(tasks.slice(0, 100));
-  now += 100;
+  now += 4000;
   let parts = 0;
   const counting = { sumCost: (query) => (parts++, service.sumCost(query)) };
   const found: [string, number][] = [];
