@@ -124,8 +124,8 @@ export function testTask(fixture: ConsoleFixture): void {
     await expectTexts(rows, [
       expect.stringMatching(/^crawler/),
       expect.stringMatching(/^plan/),
-      expect.stringMatching(/^pages.*[0-9a-f]{8} \{"page":1\}$/),
-      expect.stringMatching(/^pages.*[0-9a-f]{8} \{"page":2\}$/),
+      expect.stringMatching(/^pages.*s1 \{"page":1\}$/),
+      expect.stringMatching(/^pages.*s2 \{"page":2\}$/),
       expect.stringMatching(/^mail.*Two pages are ready\.$/),
       expect.stringMatching(/^merge/),
       expect.stringMatching(/^Ask: Publish/),

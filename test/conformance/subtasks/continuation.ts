@@ -195,7 +195,7 @@ export function testContinuation(fixture: SubtasksFixture): void {
       });
       return tasks.filter(({ costReported }) => costReported).map(({ cost }) => cost);
     };
-    await until(async () => (await costs()).length === 2);
-    expect(await costs()).toEqual([30n, 5n]);
+    await until(async () => ((await costs())[0] ?? 0n) > 30n);
+    expect(await costs()).toEqual([35n]);
   });
 }
