@@ -10,7 +10,7 @@ export type RunSeed = (seed: number, trace?: (line: string) => void) => void | P
 export interface Simulation {
   /** The title of its tests. */
   readonly title: string;
-  /** The number of seeds in CI, and in `make nightly`. */
+  /** The number of seeds in `make sim` and `make e2e`, of which CI runs a quarter, and in `make nightly`. */
   readonly seeds: { readonly short: number; readonly nightly: number };
   /** Only `clusters` takes a `plan`, which overrides what a seed would draw. */
   readonly load: (plan?: Partial<ClusterPlan>) => Promise<RunSeed>;
@@ -257,7 +257,16 @@ export const SIMULATIONS = {
     seeds: { short: 2, nightly: 100 },
     load: async () => {
       const { ContinuedTreeWorld } = await import('./worlds/continued-tree-world.ts');
-      return (seed, trace) => new ContinuedTreeWorld(seed, trace, true).run();
+      return (seed, trace) => new ContinuedTreeWorld(seed, trace, 'steps').run();
+    },
+  },
+  'detached-subtasks': {
+    title:
+      'a cluster with faults, whose roots handle failed sub-tasks, which are then replayed by themselves',
+    seeds: { short: 2, nightly: 150 },
+    load: async () => {
+      const { ContinuedTreeWorld } = await import('./worlds/continued-tree-world.ts');
+      return (seed, trace) => new ContinuedTreeWorld(seed, trace, 'sub-tasks').run();
     },
   },
   'continued-trees': {

@@ -28,7 +28,8 @@ export interface ParentFields {
   readonly privateId: boolean;
   /** Different values of `agenthub.v1.Outcome`. Absent unless the task is a cleanup. */
   readonly cleanupOn?: readonly number[];
-  /** These two are absent instead of false. */
+  /** These three are absent instead of false. */
+  readonly duplicateOnly?: boolean;
   readonly onlyIfExists?: boolean;
   readonly hasKey?: boolean;
   /** Absent instead of empty. */
@@ -66,6 +67,7 @@ const Field = {
   onlyIfExists: 13,
   hasKey: 14,
   key: 15,
+  duplicateOnly: 16,
 } as const;
 
 const NAME = 'task.parent';
@@ -77,6 +79,13 @@ export const ONLY_IF_EXISTS = `${NAME}.only_if_exists`;
 export function neverPublished(id: string): HubError {
   const message = `${ONLY_IF_EXISTS}: the parent has never had the sub-task or cleanup ${id}`;
   return new HubError('not_found', message, { field: ONLY_IF_EXISTS });
+}
+
+/** The refusal of a sub-task that has `duplicateOnly`. */
+export function noDuplicate(id: string): HubError {
+  const field = `${NAME}.duplicate_only`;
+  const message = `${field}: the sub-task ${id} is new or has to run again; send it with its payload`;
+  return new HubError('not_found', message, { field });
 }
 
 const taskScanner = new Scanner();
@@ -121,6 +130,7 @@ export function readParentField(task: Scanner, before = EMPTY_PARENT): ParentFie
     else if (field === Field.onlyIfExists) parent.onlyIfExists = readNumberField(scanner, NAME) !== 0;
     else if (field === Field.hasKey) parent.hasKey = readNumberField(scanner, NAME) !== 0;
     else if (field === Field.key) parent.key = readTextField(scanner, NAME);
+    else if (field === Field.duplicateOnly) parent.duplicateOnly = readNumberField(scanner, NAME) !== 0;
     else if (field === Field.cleanupOn)
       scanner.forEachVarint(NAME, (outcome) => (parent.cleanupOn = withOutcome(parent.cleanupOn, outcome)));
   }
@@ -153,6 +163,7 @@ export function writeParent(writer: ByteWriter, parent: ParentFields): void {
   writeNumberField(writer, Field.onlyIfExists, parent.onlyIfExists ?? false);
   writeNumberField(writer, Field.hasKey, parent.hasKey ?? false);
   writeTextField(writer, Field.key, parent.key ?? '');
+  writeNumberField(writer, Field.duplicateOnly, parent.duplicateOnly ?? false);
   writer.setLength(length);
 }
 

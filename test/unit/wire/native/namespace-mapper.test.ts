@@ -50,13 +50,15 @@ Released.outage Released.held TaskHold.reason Failed.stack TaskView.dead_stack I
 Content.text Content.json Content.content_type Input.id AttemptStarted.executor ReadEventsRequest.task_id
 SendInputRequest.task_id SendInputRequest.input_id SearchTasksRequest.type SearchTasksRequest.context_id
 SearchTasksRequest.headers SearchTasksRequest.id_prefix SearchTasksRequest.text SearchTasksRequest.page_token
-SearchTasksResponse.next_page_token
+SearchTasksResponse.next_page_token GetCostRequest.fairness_key GetCostRequest.page_token
+GetCostResponse.next_page_token CostGroup.fairness_key CostGap.cause
 ListTasksRequest.context_id Card.a2a_card
 Task.serial_key Task.fairness_key Task.affinity_key TaskView.serial_key TaskView.fairness_key TaskWait.blocked_by TaskWait.throttled_key TaskWait.set_aside ListTasksRequest.serial_key
 Card.description Card.examples Card.tags Card.input_schema Card.output_schema ListCardsRequest.prefix
 ListCardsRequest.page_token ListCardsResponse.next_page_token ListCardsResponse.missing_pools
 LimitUsage.limit ListMailboxesRequest.contains ListTasksRequest.dead_letter_group PurgeMailboxRequest.group
-ReplayDeadLettersRequest.group
+ReplayDeadLettersRequest.group TreeNode.key TreeTask.key TaskParent.key FormerRoot.mailbox
+FormerRoot.id ListTasksRequest.fairness_key CancelTasksRequest.fairness_key CancelTasksRequest.reason
 MailboxView.limits Throttle.mailboxes Throttle.limits SetThrottleRequest.mailboxes SetThrottleRequest.limits
 RemoveThrottleRequest.mailboxes PayloadRef.id
 ExportBackupRequest.page_token ExportBackupResponse.next_page_token BackupItem.task_token_keys BackupItem.webhook_keys
