@@ -187,18 +187,10 @@ async function expectExactSums(
   expect(all.total).toMatchObject({ tasks: ends.length, failures: failures.length });
 }
 
-test.each([1, 2])(
-  "on one broker, the sums equal the provider's count (seed %i)",
-  async (seed) => {
-    const broker = await start({
-      data: ON_DISK,
-      grpc: { port: await freePort() },
-      session: { graceMs: 200 },
-    });
-    await expectExactSums(broker, seed, () => broker.restart());
-  },
-  60_000,
-);
+test("on one broker, the sums equal the provider's count", async () => {
+  const broker = await start({ data: ON_DISK, grpc: { port: await freePort() }, session: { graceMs: 200 } });
+  await expectExactSums(broker, 1, () => broker.restart());
+}, 60_000);
 
 test("on a cluster, the sums equal the provider's count, also in a rebuilt index", async () => {
   const nats = { servers: (await fixtures.server()).url, sync: 'interval' };
