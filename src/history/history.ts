@@ -9,6 +9,9 @@ import type { TaskRecord } from '../wire/gen/agenthub/v1/stream_pb.ts';
 import type { HistoryFilter } from '../wire/native/streams/storable-record.ts';
 import type { CostPart, CostQuery } from './cost-query.ts';
 
+export type { CostGap, CostQuery } from './cost-query.ts';
+export { gapsWithin } from './cost-query.ts';
+
 /**
  * The stores for ended tasks. Mailboxes are those that publishers named, qualified with their namespace. A store that
  * is `undefined` is turned off.

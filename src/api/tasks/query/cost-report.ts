@@ -2,9 +2,8 @@ import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import type { CostSum } from '../../../core/cost/sums.ts';
 import { CostSums } from '../../../core/cost/sums.ts';
-import type { CostGap, CostQuery } from '../../../history/cost-query.ts';
-import { gapsWithin } from '../../../history/cost-query.ts';
-import type { SearchIndex } from '../../../history/history.ts';
+import type { CostGap, CostQuery, SearchIndex } from '../../../history/history.ts';
+import { gapsWithin } from '../../../history/history.ts';
 import { invalid } from '../../../std/errors.ts';
 import type {
   CostSumSchema,
