@@ -5,7 +5,6 @@ import { Broker, GetTaskRequestSchema, WaitCause } from '../../wire/gen/agenthub
 import type { Delivery } from '../connection/delivery.ts';
 import type { TaskRef } from '../tasks/task-address.ts';
 import type { StreamDependencies } from '../session/stream-dependencies.ts';
-import type { GracePeriod } from '../steps/grace-period.ts';
 import type { RequestedSubtask } from './subtasks.ts';
 
 /** Long enough for the broker to get the detachments of all workers of a closing client. */
@@ -23,7 +22,7 @@ export interface Parent {
 export interface StrandedParentsDependencies extends StreamDependencies {
   /** Whether this client has, or has had, a worker for the mailbox. */
   readonly hasServed: (mailbox: string) => boolean;
-  readonly grace: GracePeriod;
+  readonly grace: { remainingMs(now: number): number };
   readonly requeue: (delivery: Delivery) => void;
 }
 

@@ -148,7 +148,10 @@ export class TaskLists {
   private get index(): SearchIndex {
     const { index } = this.services.broker.history;
     if (index) return index;
-    throw new HubError('precondition', 'the history is turned off; see history.enabled and the log of the broker');
+    throw new HubError(
+      'precondition',
+      'the history is turned off; see history.enabled and the log of the broker',
+    );
   }
 
   /** Returns the reach of a list that needs one. Otherwise narrows the request, or audits and throws `permission`. */

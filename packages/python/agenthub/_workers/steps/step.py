@@ -190,7 +190,7 @@ class Step:
                 scope.marker = self._id, "step", self._name, self._key
         try:
             if self._estimate and run.may_limit_cost() and run.gate.admits(scope):
-                await self._reserve(runner, scope)
+                await self._reserve(runner, scope, self._estimate)
                 run.check_can_record(runner)
             if not run.gate.start(scope):
                 await run.gate.block(runner, scope)
@@ -245,9 +245,9 @@ class Step:
     def _retry_delay_ms(self, retry: Retry, failures: int) -> int:
         return delay_ms(retry, failures, random.random())
 
-    async def _reserve(self, runner: Runner, scope: Scope) -> None:
+    async def _reserve(self, runner: Runner, scope: Scope, estimate: int) -> None:
         run = self._run
-        reserve = partial(run.calls.reserve, self._id, self._estimate, lambda: scope.is_cancelled)
+        reserve = partial(run.calls.reserve, self._id, estimate, lambda: scope.is_cancelled)
         if await runner.call_blocking(partial(reserve, has_slot=True)):
             return
         with run.lock:
