@@ -54,7 +54,7 @@ type CostSum struct {
 // CostGap is a period for which the sums may be too low.
 type CostGap struct {
 	Since, Until time.Time
-	// Cause is not_started, deleted, erased, lost, old_version or lagging.
+	// Cause is not_started, deleted, erased, lost, worker_lost, old_version or lagging.
 	Cause string
 }
 

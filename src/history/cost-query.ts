@@ -15,7 +15,14 @@ export interface CostQuery extends GroupRange {
 }
 
 /** See `agenthub.v1.CostGap.cause`. */
-export type CostGapCause = 'not_started' | 'deleted' | 'erased' | 'lost' | 'old_version' | 'lagging';
+export type CostGapCause =
+  | 'not_started'
+  | 'deleted'
+  | 'erased'
+  | 'lost'
+  | 'worker_lost'
+  | 'old_version'
+  | 'lagging';
 
 /** A period for which sums may be too low. */
 export interface CostGap extends Period {

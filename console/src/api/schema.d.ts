@@ -4499,7 +4499,7 @@ export interface operations {
                             since: string;
                             /** Format: date-time */
                             until: string;
-                            /** @description `not_started`, `deleted`, `erased`, `lost`, `old_version` or `lagging`. */
+                            /** @description `not_started`, `deleted`, `erased`, `lost`, `worker_lost`, `old_version` or `lagging`. */
                             cause: string;
                         }[];
                     };

@@ -4107,6 +4107,7 @@ type CostGap struct {
 	// - `deleted`: the history's limits of age or size have deleted tasks
 	// - `erased`: an erasure has deleted tasks
 	// - `lost`: the index has missed tasks, for example because a broker was killed
+	// - `worker_lost`: a worker was lost with a matching task, and may not have reported its last calls
 	// - `old_version`: the brokers did not record cost yet
 	// - `lagging`: the indexer has not read the period yet
 	Cause         string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`

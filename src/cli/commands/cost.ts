@@ -21,6 +21,7 @@ const CAUSES: Readonly<Record<string, string>> = {
   deleted: 'history.maxAgeMs or history.maxBytes has deleted tasks',
   erased: 'tasks were erased',
   lost: 'the search index has missed tasks',
+  worker_lost: 'a worker was lost, and may not have reported its last calls',
   old_version: 'the brokers did not record cost yet',
   lagging: 'the indexer has not read that period yet',
 };
@@ -32,7 +33,7 @@ export function addCost(program: Command, cli: Cli): void {
     .command('cost')
     .summary('Sum the tasks, failures and reported cost of a period')
     .description(
-      'Sum the tasks that ended in a period, their failures, and the cost that handlers reported in it, highest cost first. ESTIMATED has the estimates of steps that reported nothing, which are not part of COST. A time is a duration before now, such as 2h, or ISO 8601, such as 2026-12-24 (UTC). A warning names each period for which the sums may be too low.',
+      'Sum the tasks that ended in a period, their failures, and the cost that handlers reported in it, highest cost first. ESTIMATED has the estimates of steps that ended without a report, which are not part of COST. A time is a duration before now, such as 2h, or ISO 8601, such as 2026-12-24 (UTC). A warning names each period for which the sums may be too low.',
     )
     .argument('[mailbox]', 'only tasks that were sent to this mailbox')
     .choiceOption('--by <group>', 'what each row stands for (default: fairness-key)', [
@@ -81,6 +82,8 @@ async function showCost(
       `${groups.length} of ${report.groups.length} rows are shown, and the total has all; raise --limit`,
     );
   if (groups.length === 0 && mailbox) await warnOfMissingPrefix(cli, hub, mailbox);
+  if (until !== undefined && until > report.untilMs)
+    warn(stderr, `the period lasts until ${time(until)}, so its sums are not complete yet`);
   for (const gap of report.gaps) warn(stderr, gapText(gap));
 }
 

@@ -41,7 +41,7 @@ export interface CostGroup extends CostSum {
 
 /** A period for which the sums may be too low. */
 export interface CostGap extends HistoryGap {
-  /** `not_started`, `deleted`, `erased`, `lost`, `old_version` or `lagging`. */
+  /** `not_started`, `deleted`, `erased`, `lost`, `worker_lost`, `old_version` or `lagging`. */
   readonly cause: string;
 }
 

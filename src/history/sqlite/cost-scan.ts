@@ -12,6 +12,8 @@ import type { RowBatch } from './summary-table.ts';
 
 /** A part ends after this many milliseconds, so that other searches get their turn, and the indexer answers in time. */
 const PART_MS = 1000;
+/** The lost workers of a minute are one gap, which bounds the size of a part. */
+const MINUTE_MS = 60_000;
 /** `agenthub.v1.Outcome.FAILED` and `EXPIRED`. Loading generated code would delay every start of the thread. */
 const FAILURES = [2, 4];
 
@@ -22,6 +24,7 @@ interface CostRow extends CostSum {
   requester: string;
   endedMs: number;
   hasEntry: boolean;
+  isLost: boolean;
 }
 
 const outer = new Scanner();
@@ -35,6 +38,7 @@ export async function sumPart(
 ): Promise<Omit<CostPart, 'sinceMs'>> {
   const sums = new CostSums(query);
   let unknown: CostGap | undefined;
+  const losses = new Map<number, CostGap>();
   let restUntilMs: number | undefined;
   const partEnd = clock.elapsed() + PART_MS;
   let sliceEnd = clock.elapsed() + SLICE_MS;
@@ -42,8 +46,10 @@ export async function sumPart(
     for (const bytes of rows) {
       const row = readRow(asBuffer(bytes), query);
       if (!matches(row, query)) continue;
-      sums.add(row[query.groupBy], row);
-      if (!row.hasEntry) unknown = extended(unknown, row.endedMs);
+      const minute = Math.floor(row.endedMs / MINUTE_MS);
+      if (row.isLost) losses.set(minute, extended(losses.get(minute), 'worker_lost', row.endedMs));
+      else sums.add(row[query.groupBy], row);
+      if (!row.hasEntry) unknown = extended(unknown, 'old_version', row.endedMs);
     }
     const now = clock.elapsed();
     if (now < sliceEnd) continue;
@@ -54,7 +60,8 @@ export async function sumPart(
     await new Promise<void>((resolve) => clock.soon(resolve));
     sliceEnd = clock.elapsed() + SLICE_MS;
   }
-  return { groups: sums.groups(), total: sums.total, gaps: unknown ? [unknown] : [], restUntilMs };
+  const gaps = [...losses.values(), ...(unknown ? [unknown] : [])];
+  return { groups: sums.groups(), total: sums.total, gaps, restUntilMs };
 }
 
 function matches(row: CostRow, { namespace, mailbox, fairnessKey, requester }: CostQuery): boolean {
@@ -66,9 +73,9 @@ function matches(row: CostRow, { namespace, mailbox, fairnessKey, requester }: C
   );
 }
 
-function extended(gap: CostGap | undefined, ms: number): CostGap {
+function extended(gap: CostGap | undefined, cause: CostGap['cause'], ms: number): CostGap {
   return {
-    cause: 'old_version',
+    cause,
     sinceMs: Math.min(ms, gap?.sinceMs ?? ms),
     untilMs: Math.max(ms, gap?.untilMs ?? ms),
   };
@@ -82,6 +89,7 @@ function readRow(bytes: Buffer, query: CostQuery): CostRow {
     requester: '',
     endedMs: 0,
     hasEntry: false,
+    isLost: false,
     tasks: 1,
     failures: 0,
     cost: undefined,
@@ -120,5 +128,6 @@ function readEntry(row: CostRow): void {
     if (inner.field === CostEntryField.cost) row.cost = inner.value;
     else if (inner.field === CostEntryField.estimatedCost) row.estimatedCost = inner.value;
     else if (inner.field === CostEntryField.report) row.tasks = 0;
+    else if (inner.field === CostEntryField.isLost) row.isLost = true;
   }
 }

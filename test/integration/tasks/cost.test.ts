@@ -173,7 +173,8 @@ async function expectExactSums(
   const total = Object.values(provider.sums('key')).reduce((a, b) => a + b);
   await until(async () => (await hub.cost()).total.cost! >= total);
   const all = await hub.cost();
-  expect([byName(all), all.gaps]).toEqual([provider.sums('key'), []]);
+  expect([byName(all), causesOf(all)]).toEqual([provider.sums('key'), ['worker_lost']]);
+  expect(causesOf(await hub.cost({ fairnessKey: 'globex' }))).toEqual([]);
   expect(all.total).toMatchObject({ cost: total, estimatedCost: provider.stepErrors * ESTIMATE });
   expect(byName(await hub.cost({ by: 'mailbox' }))).toEqual(provider.sums('mailbox'));
   expect(byName(await hub.cost({ since: first.untilMs }))).toEqual(provider.sums('key', chargedBefore));

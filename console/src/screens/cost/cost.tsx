@@ -32,6 +32,7 @@ const CAUSES: Readonly<Record<string, string>> = {
   deleted: "the history's limits have deleted tasks",
   erased: 'tasks were erased',
   lost: 'the search index has missed tasks',
+  worker_lost: 'a worker was lost, and may not have reported its last calls',
   old_version: 'the brokers did not record cost yet',
   lagging: 'the indexer has not read that period yet',
 };

@@ -42,7 +42,7 @@ class CostGap:
     since_ms: int
     until_ms: int
     cause: str
-    """`not_started`, `deleted`, `erased`, `lost`, `old_version` or `lagging`."""
+    """`not_started`, `deleted`, `erased`, `lost`, `worker_lost`, `old_version` or `lagging`."""
 
 
 @dataclass(frozen=True)

@@ -18,6 +18,7 @@ import type { Outages, Postponement } from '../queues/outages.ts';
 import type { Suspect, PoisonDetector } from '../queues/poison-detector.ts';
 import type { EventWriter } from '../streams/event-writer.ts';
 import type { TreeWriter } from '../trees/tree-writer.ts';
+import type { CostEntries } from './cost-entries.ts';
 import type { FailureWriter } from './failure-writer.ts';
 import type { Failure } from './failure.ts';
 import { failedAttempt, NO_EXECUTOR } from './failure.ts';
@@ -36,6 +37,7 @@ export interface AttemptsOptions {
   readonly trees: TreeWriter;
   readonly failures: Pick<FailureWriter, 'add'>;
   readonly transitions: Transitions;
+  readonly costEntries: Pick<CostEntries, 'workerLost'>;
   readonly delivery: DeliveryDefaults;
   readonly metrics: Metrics;
   readonly random: Random;
@@ -139,6 +141,7 @@ export class Attempts {
     const { state, leaseTable, events, trees, poisonDetector, shard } = this.options;
     const { tasks } = state;
     runCountersOf(this.options.metrics, state, slot)?.lost.add();
+    this.options.costEntries.workerLost(slot);
     // A broker is the worker of many webhooks. If its loss made them suspects, they would wait for each other forever.
     if (isIn(WEBHOOKS_NAMESPACE, state.mailboxes.name(tasks.mailbox[slot]!)))
       return this.retry(slot, error, 0, now, NO_EXECUTOR, Flag.lost);

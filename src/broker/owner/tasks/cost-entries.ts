@@ -9,6 +9,7 @@ import { ByteWriter } from '../../../wire/codec/bytes.ts';
 import { COST_ENTRY_LEVEL } from '../../../wire/feature-level.ts';
 import { NO_BYTES } from '../../../wire/native/frames/delivery.ts';
 import type { LeaseId } from '../../../wire/native/frames/lease.ts';
+import type { CostEntrySource } from '../../../wire/native/streams/cost-entry.ts';
 import type { RecordSource } from '../../../wire/native/streams/task-record.ts';
 import { readTaskRecord, withoutPayloads } from '../../../wire/native/streams/task-record.ts';
 import { writeResult } from '../../../wire/native/tasks/result.ts';
@@ -80,7 +81,7 @@ export class CostEntries {
 
   /** Adds the report of a task's holder. */
   add(counted: Counted): void {
-    if (this.needsRow(counted.increase)) this.write(this.spenderAt(counted.slot), counted);
+    if (this.needsRow(counted.increase)) this.write(this.spenderAt(counted.slot), entryOf(counted));
   }
 
   /** Like {@link add}, for a settlement: if its task ends before {@link flush}, the summary takes the entry. */
@@ -118,7 +119,15 @@ export class CostEntries {
   /** Adds the report of an aborted lease, unless its task was erased. */
   addLate(counted: Omit<Counted, 'slot'>): void {
     const task = this.needsRow(counted.increase) && this.abortedTasks.get(leaseKey(counted.lease));
-    if (task) this.write(task, counted);
+    if (task) this.write(task, entryOf(counted));
+  }
+
+  /** Call before the task of a lost worker is requeued. */
+  workerLost(slot: number): void {
+    const { state, leaseTable } = this.options;
+    if (!this.isOn || state.tasks.kind[slot] !== Kind.task) return;
+    const report = nameOf(leaseTable.leaseOf(slot));
+    this.write(this.spenderAt(slot), { ...NO_INCREASE, report, isLost: true });
   }
 
   /** The tasks whose aborted leases may still report. */
@@ -149,7 +158,7 @@ export class CostEntries {
     };
   }
 
-  private write(spender: Spender, { lease, report, increase }: Omit<Counted, 'slot'>): void {
+  private write(spender: Spender, costEntry: CostEntrySource): void {
     const { summaries, clock } = this.options;
     const { fields, result } = this;
     const { mailbox, task } = spender;
@@ -159,7 +168,14 @@ export class CostEntries {
     const outcome = { to: mailbox, outcome: 0, executor: '', error: '', attempts: 0, finishedAtMs: now };
     result.clear();
     writeResult(result, task, fields, outcome, undefined);
-    const costEntry = { ...increase, report: `${leaseKey(lease)}/${lease.epoch}/${report.cost}` };
     summaries.add({ ...EMPTY, ...spender, result: result.written(), costEntry }, 0);
   }
+}
+
+function entryOf({ lease, report, increase }: Omit<Counted, 'slot'>): CostEntrySource {
+  return { ...increase, report: `${nameOf(lease)}/${report.cost}` };
+}
+
+function nameOf(lease: LeaseId): string {
+  return `${leaseKey(lease)}/${lease.epoch}`;
 }

@@ -123,7 +123,13 @@ export class TaskGroup implements Lifecycle {
       lostWork: this.lostWork,
     };
     const transitions = (this.transitions = new Transitions(parts));
-    const attempts = (this.attempts = new Attempts({ ...parts, outages, failures, transitions }));
+    const attempts = (this.attempts = new Attempts({
+      ...parts,
+      outages,
+      failures,
+      transitions,
+      costEntries,
+    }));
     this.expiry = new Expiry({ ...parts, attempts, transitions });
     this.replies = new Replies({ ...parts, transitions });
     this.repairs = new Repairs({ ...parts, transitions });

@@ -101,7 +101,9 @@ const route = createRoute({
             until: timeSchema,
             cause: z
               .string()
-              .describe('`not_started`, `deleted`, `erased`, `lost`, `old_version` or `lagging`.'),
+              .describe(
+                '`not_started`, `deleted`, `erased`, `lost`, `worker_lost`, `old_version` or `lagging`.',
+              ),
           }),
         )
         .describe('The parts of the period for which the sums may be too low.'),

@@ -2167,6 +2167,7 @@ export type CostGap = Message<"agenthub.v1.CostGap"> & {
    * - `deleted`: the history's limits of age or size have deleted tasks
    * - `erased`: an erasure has deleted tasks
    * - `lost`: the index has missed tasks, for example because a broker was killed
+   * - `worker_lost`: a worker was lost with a matching task, and may not have reported its last calls
    * - `old_version`: the brokers did not record cost yet
    * - `lagging`: the indexer has not read the period yet
    *

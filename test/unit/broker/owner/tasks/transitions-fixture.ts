@@ -115,7 +115,11 @@ export class TransitionsFixture {
     random: { float: () => 0, uint32: () => 7, token: () => '' },
   };
   readonly transitions = new Transitions(this.parts);
-  readonly attempts = new Attempts({ ...this.parts, transitions: this.transitions });
+  readonly attempts = new Attempts({
+    ...this.parts,
+    transitions: this.transitions,
+    costEntries: { workerLost() {} },
+  });
   readonly expiry = new Expiry({ ...this.parts, attempts: this.attempts, transitions: this.transitions });
   readonly replies = new Replies({ ...this.parts, transitions: this.transitions });
   private sequence = 0;
