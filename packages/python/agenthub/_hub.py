@@ -688,9 +688,9 @@ class Hub:
         self._link.check_process()
         return self._threads.submit(lambda: controls.list_throttles(self._link))
 
-    def list_dead_letters(self, mailbox: str = "") -> Listing[TaskInfo]:
+    def list_dead_letters(self, mailbox: str = "", *, fairness_key: str | None = None) -> Listing[TaskInfo]:
         """Iterates over the dead letters of a mailbox, or of all mailboxes, with `for` or `async for`."""
-        return self.list_tasks(mailbox, states=["dead"])
+        return self.list_tasks(mailbox, states=["dead"], fairness_key=fairness_key)
 
     def replay_dead_letters(
         self,

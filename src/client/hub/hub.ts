@@ -539,8 +539,11 @@ export class Hub implements AsyncDisposable {
   // ── Dead letters and schedules ──────────────────────────────────────────────────────────
 
   /** The dead letters of a mailbox, or of all mailboxes. They are loaded as in {@link listTasks}. */
-  listDeadLetters(mailbox?: Mailbox): AsyncIterableIterator<TaskInfo> {
-    return this.lookups.list({ mailbox: mailbox && nameOf(mailbox), states: ['dead'] });
+  listDeadLetters(
+    mailbox?: Mailbox,
+    filters: Pick<TaskQuery, 'fairnessKey'> = {},
+  ): AsyncIterableIterator<TaskInfo> {
+    return this.lookups.list({ ...filters, mailbox: mailbox && nameOf(mailbox), states: ['dead'] });
   }
 
   /**

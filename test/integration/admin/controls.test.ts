@@ -53,6 +53,7 @@ describe('dead letters and schedules in the SDK', () => {
     await expect(hub.deleteDeadLetters(`reply:${mailbox}`, 'all')).rejects.toMatchObject({
       field: 'mailbox',
     });
+    expect(await idsOf(hub.listDeadLetters(mailbox, { fairnessKey: 'acme' }))).toEqual([]);
     const [letter] = await Array.fromAsync(hub.listDeadLetters(mailbox));
     expect(await hub.deleteDeadLetters(letter!.mailbox, ['other'])).toBe(1);
     expect(await hub.replayDeadLetters({ capability: 'ocr' }, 'all')).toEqual({

@@ -157,13 +157,13 @@ class Task(TypedMessage):
     """None unless the task is a sub-task."""
 
     @property
-    def occurrence_ms(self) -> int:
-        """When a task of a schedule was due, however late it runs. That time is the end of its id. 0 for other tasks."""
+    def occurrence_ms(self) -> int | None:
+        """When a task of a schedule was due, however late it runs; otherwise None. That time is the end of its id."""
         found = re.search(r"@(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)\Z", self.id)
         try:
-            return int(datetime.fromisoformat(found[1]).timestamp()) * 1000 if found else 0
+            return int(datetime.fromisoformat(found[1]).timestamp()) * 1000 if found else None
         except ValueError:
-            return 0
+            return None
 
 
 class Result(TypedMessage):

@@ -80,7 +80,7 @@ def test_a_schedule_is_listed_and_run_with_asyncio(hub, mailbox):
     hub.work(mailbox, lambda task, job: times.update({task.id: task.occurrence_ms}))
     until(lambda: len(times) == 3)
     assert times.pop(task_id) == datetime.fromisoformat(task_id.removeprefix("digest@")).timestamp() * 1000
-    assert list(times.values()) == [0, 0]
+    assert list(times.values()) == [None, None]
 
 
 @pytest.mark.parametrize(

@@ -55,9 +55,9 @@ def released(hub, monkeypatch):
     """The leases that the hub has released. Without a release, the broker frees a key only after its grace time."""
     leases, release = [], hub._session.release
 
-    def record(lease, cost=None):
+    def record(lease, *cost):
         leases.append(lease)
-        release(lease, cost)
+        release(lease, *cost)
 
     monkeypatch.setattr(hub._session, "release", record)
     return leases
