@@ -401,12 +401,12 @@ describe('search and administration', () => {
     expect((await http.get(task, { headers })).json).toMatchObject({ mailbox: 'upper', state: 'queued' });
   });
 
-  test('the OpenAPI document requires only the parameters in the path, the limit of a throttle, and the step of a replay', async () => {
+  test('the OpenAPI document requires only the parameters in the path, the limit of a throttle, the step of a replay, and the key of a cancellation', async () => {
     const { json } = await http.get('/v1/openapi.json');
     const operations = Object.values<object>(json.paths).flatMap((methods) => Object.values(methods));
     const required = operations.flatMap(({ parameters }) => parameters).filter((one) => one.required);
     expect(new Set(required.map(({ name }) => name))).toEqual(
-      new Set(['mailbox', 'mailboxes', 'broker', 'id', 'number', 'limit', 'step']),
+      new Set(['mailbox', 'mailboxes', 'broker', 'id', 'number', 'limit', 'step', 'fairnessKey']),
     );
   });
 

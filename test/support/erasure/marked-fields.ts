@@ -21,6 +21,7 @@ const EXEMPT = {
       'SubtaskQuestion.task_id',
     ],
     ...['AttemptStarted.executor', 'AttemptFailure.executor', 'JournalSummary.rerun_id'],
+    ...['FormerRoot.mailbox', 'FormerRoot.id'],
   ],
   'is a hash or a random id': [
     ...['PayloadRef.id', 'PayloadRef.sha256', 'Step.id', 'StepPart.step', 'StepEstimate.id', 'Content.step'],

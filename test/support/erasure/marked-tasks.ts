@@ -95,7 +95,7 @@ export async function workOnMarked(hub: Hub): Promise<void> {
     // Sub-tasks have no header, and the detached ones have another conversation.
     tree: async (task, { request, publish }) => {
       const payload = task.text();
-      await request({ to: 'type:branch', payload });
+      await request({ to: 'type:branch', payload }, { key: payload });
       await request({ to: 'type:fails', payload, maxAttempts: 1 }).catch(() => {});
       await publish({ to: 'type:branch', payload, contextId: `other-${payload}` }, { detached: true });
       return task.id.endsWith('waits') ? request({ to: 'type:runs', payload }) : payload;
