@@ -35,7 +35,8 @@ async function manyKeys(rig: Rig): Promise<Part> {
     text: `
 **Many keys.** One mailbox has the limits \`${LIMITS.join('` and `')}\`. Half of the keys have used up their starts, and each has a waiting task.
 The other keys each get ${STARTS} empty tasks while the mailbox is paused. The rate is that at which one TypeScript worker then completes them.
-The heap is measured afterwards, when every key has usage. The broker has its default settings.`,
+The heap is measured afterwards, when every key has usage. The broker has its default settings.
+A profile shows the added time in finding and updating each key's usage, and in garbage collection. Empty tasks are the worst case for the ratio.`,
     results: [
       { name: `rate with limits for ${short(keys)} keys`, value: `${short(median(ratios))} × that without` },
     ],
