@@ -29,6 +29,7 @@ const TASK_API: readonly PathMatch[] = [
   { type: 'Exact', value: '/v1/tasks' },
   { type: 'Exact', value: '/v1/unfinished-tasks' },
   { type: 'Exact', value: '/v1/schedules' },
+  { type: 'Exact', value: '/v1/cost' },
   { type: 'Exact', value: '/v1/cards' },
   { type: 'Exact', value: '/v1/caller' },
   { type: 'Exact', value: '/v1/permissions' },
