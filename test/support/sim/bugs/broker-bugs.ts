@@ -98,7 +98,7 @@ export const BROKER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'the log is truncated past a result that was not forwarded': {
     plant: () => replace(Outbox, 'oldest', () => Infinity),
     simulation: 'worlds',
-    hint: 23,
+    hint: 39,
   },
   'the log is truncated past a live task': {
     plant: () => replace(RetainedRecords, 'oldest', () => NONE),

@@ -303,7 +303,7 @@ export const CLUSTER_BUGS: Readonly<Record<string, PlantedBug>> = {
   'the log is truncated past a result that was not forwarded': {
     plant: () => replace(Outbox, 'oldest', () => Infinity),
     simulation: 'clusters',
-    hint: 3,
+    hint: 7,
     plan: only(
       {},
       { ...EAGER_COMPACTION, faultPhaseMs: 3000, logLoss: 0.1, busMs: 20, logMs: 20, compareEvery: 1 },

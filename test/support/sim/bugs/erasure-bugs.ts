@@ -46,7 +46,7 @@ export const ERASURE_BUGS: Readonly<Record<string, PlantedBug>> = {
         original(slot, cleanup);
       }),
     simulation: 'erasure',
-    hint: 1,
+    hint: 4,
     symptom: /has come back|erased bytes stay/,
   },
   'a pack that other tasks use is not rewritten': {

@@ -40,13 +40,13 @@ export const STEP_BUGS: Readonly<Record<string, PlantedBug>> = {
         },
       ),
     simulation: 'steps',
-    hint: 8,
+    hint: 10,
     symptom: /the finished step .* runs again/,
   },
   'a stale worker records a step': {
     plant: () => acceptFormerHolders((request) => request instanceof WriteScan && request.steps.count > 0),
     simulation: 'steps',
-    hint: 12,
+    hint: 14,
     symptom: /the stale run/,
   },
   'a late answer goes to the next question': {

@@ -232,8 +232,8 @@ export const WAIT_BUGS: Readonly<Record<string, PlantedBug>> = {
     hint: 1,
     symptom: /is published twice|is registered again/,
   },
-  'waits are lost in a migration': inMigration(withoutLaterWaits, 15),
-  'cleanups are lost in a migration': inMigration(withoutCleanups, 60),
+  'waits are lost in a migration': inMigration(withoutLaterWaits, 6),
+  'cleanups are lost in a migration': inMigration(withoutCleanups, 36),
   'waits are lost in a restore': inRestore(withoutLaterWaits, 2),
   'cleanups are lost in a restore': inRestore(withoutCleanups, 1),
 };
