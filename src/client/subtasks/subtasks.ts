@@ -91,7 +91,7 @@ export interface ParentJob {
   readonly mistake: (message: string) => void;
   /** Whether the mailbox is known to have no throttle. */
   readonly isUnthrottled: () => boolean;
-  /** Whether an earlier delivery may have sent sub-tasks, and the broker can say which. */
+  /** Whether an earlier delivery may have created sub-tasks, and the cluster supports `duplicateOnly`. */
   readonly mayHaveSubtasks: () => boolean;
   /** @throws HubError `precondition` if the handler has ended. */
   readonly checkRunning: (method: string) => void;
