@@ -60,6 +60,8 @@ type TaskInfo struct {
 	Record *TaskRecord
 	// HasSteps is true if the task is unfinished or a dead letter, and has steps; see [Client.Steps].
 	HasSteps bool
+	// Erased is true if an erasure has deleted the data of the task.
+	Erased bool
 	// Hold is set while the task is held, because its handler does not repeat its earlier calls.
 	Hold *TaskHold
 
@@ -254,6 +256,7 @@ func (s *session) taskInfoOf(view *pb.TaskView) *TaskInfo {
 		DeadAt:       optionalTime(view.DeadAtMs),
 		PayloadBytes: int(view.PayloadBytes),
 		HasSteps:     view.HasSteps,
+		Erased:       view.Erased,
 
 		replayWarnings: replayWarningsOf(view.ReplayWarnings),
 	}

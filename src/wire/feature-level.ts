@@ -39,3 +39,6 @@ export const DETACHMENT_LEVEL = 7;
 
 /** The feature level from which replays, purges and cancellations can select tasks by their fairness key. */
 export const KEY_FILTER_LEVEL = 7;
+
+/** The feature level from which a shard marks the ids of erased tasks. */
+export const ERASED_ID_LEVEL = 7;

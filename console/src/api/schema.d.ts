@@ -1178,9 +1178,15 @@ export interface components {
             error?: string;
             /** @description The agent to which the task is leased, or was leased last. */
             executor?: string;
-            attempts: number;
+            /** @description Absent if the broker knows only the last state of the task. */
+            attempts?: number;
             /** Format: date-time */
             finishedAt?: string;
+            /**
+             * @description An erasure has deleted the data of the task.
+             * @enum {boolean}
+             */
+            erased?: true;
             /**
              * @description The response lacks the result or the streamed output of the ended task.
              * @enum {boolean}
@@ -1205,7 +1211,7 @@ export interface components {
             unfinishedRun?: string;
             /**
              * Format: date-time
-             * @description The first occurrence that was skipped because of `unfinishedRun`.
+             * @description Since when occurrences are skipped, because of `unfinishedRun` or else a busy serial key.
              */
             skippedSince?: string;
             serialKey?: string;
@@ -1574,11 +1580,12 @@ export interface components {
         Mailbox: {
             mailbox: string;
             shard: number;
-            /** @description Tasks that wait to be delivered, including delayed ones. */
+            /** @description Tasks that wait to be delivered, including delayed ones, but no schedules. */
             queued: number;
             delayed: number;
             running: number;
             suspended: number;
+            schedules: number;
             bytes: number;
             workers: number;
             /** @description How many of the workers are set aside, if any. Only for callers who may read the mailbox. */
@@ -1683,15 +1690,15 @@ export interface components {
             pool: string;
             /** @description Increases with each change of its owner. */
             epoch: number;
-            /** @description Tasks, results and dead letters. 0 if its owner does not respond. */
-            tasks: number;
-            mailboxes: number;
+            /** @description Tasks, schedules, results and dead letters. Like the other figures, absent unless an owner responds. */
+            tasks?: number;
+            mailboxes?: number;
             /** @description Arriving tasks and results. */
-            tasksPerSecond: number;
+            tasksPerSecond?: number;
             /** @description The size of its log. */
-            bytes: number;
+            bytes?: number;
             /** @description Records that the owner has not applied yet. */
-            lag: number;
+            lag?: number;
             /** @description Its log does not respond, for example because NATS has no quorum. */
             stalled: boolean;
             /**
@@ -1748,7 +1755,7 @@ export interface components {
             totals: {
                 /** @description Mailboxes for tasks, without those for results and dead letters. */
                 mailboxes: number;
-                /** @description Including delayed tasks. */
+                /** @description Including delayed tasks, but no schedules. */
                 queued: number;
                 running: number;
                 suspended: number;
@@ -1766,6 +1773,9 @@ export interface components {
             samples: components["schemas"]["Sample"][];
             attention: {
                 unserved: components["schemas"]["Attention"];
+                unaccepted: components["schemas"]["Attention"];
+                stopped: components["schemas"]["Attention"];
+                outage: components["schemas"]["Attention"];
                 growing: components["schemas"]["Attention"];
                 paused: components["schemas"]["Attention"];
                 deadLetters: components["schemas"]["Attention"];
@@ -1774,6 +1784,12 @@ export interface components {
                 setAside: components["schemas"]["Attention"];
                 skipping: components["schemas"]["Attention"];
             };
+            /** @description The problems of the brokers and of NATS, the most severe first. */
+            problems: {
+                /** @enum {string} */
+                kind: "cutOff" | "stalled" | "drained" | "ownerless" | "logFull" | "memoryFull" | "dataLost" | "natsDegraded" | "lost";
+                brokers: string[];
+            }[];
             /** @description Pools without a live broker, whose entries are missing. */
             missingPools: string[];
             /** @description Brokers whose numbers are missing. */
@@ -1815,6 +1831,13 @@ export interface components {
                 growthPerMinute?: number;
                 /** @description The agents of up to five workers that are set aside. */
                 workers?: string[];
+                /** @description The latest errors of those workers. Only for callers who may manage the mailbox. */
+                errors?: {
+                    worker: string;
+                    error: string;
+                }[];
+                /** @description Up to five types that no worker accepts. */
+                types?: string[];
             }[];
         };
         Flow: {
@@ -2047,9 +2070,15 @@ export interface operations {
                         error?: string;
                         /** @description The agent to which the task is leased, or was leased last. */
                         executor?: string;
+                        /** @description Absent if the broker knows only the last state of the task. */
                         attempts?: number;
                         /** Format: date-time */
                         finishedAt?: string;
+                        /**
+                         * @description An erasure has deleted the data of the task.
+                         * @enum {boolean}
+                         */
+                        erased?: true;
                         /**
                          * @description The response lacks the result or the streamed output of the ended task.
                          * @enum {boolean}
@@ -2074,7 +2103,7 @@ export interface operations {
                         unfinishedRun?: string;
                         /**
                          * Format: date-time
-                         * @description The first occurrence that was skipped because of `unfinishedRun`.
+                         * @description Since when occurrences are skipped, because of `unfinishedRun` or else a busy serial key.
                          */
                         skippedSince?: string;
                         serialKey?: string;

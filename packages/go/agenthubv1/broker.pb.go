@@ -454,12 +454,15 @@ type TaskView struct {
 	RerunId string `protobuf:"bytes,34,opt,name=rerun_id,json=rerunId,proto3" json:"rerun_id,omitempty"`
 	// For a schedule: the id of its latest scheduled task, if that has not ended. Occurrences are skipped until it ends.
 	UnfinishedRun string `protobuf:"bytes,35,opt,name=unfinished_run,json=unfinishedRun,proto3" json:"unfinished_run,omitempty"`
-	// The first occurrence that was skipped because of `unfinished_run`, in Unix milliseconds; 0 if none was.
+	// Since when the schedule skips its occurrences, in Unix milliseconds; otherwise 0. The cause is `unfinished_run` or, if
+	// that is empty, a busy serial key.
 	SkippedSinceMs int64 `protobuf:"varint,36,opt,name=skipped_since_ms,json=skippedSinceMs,proto3" json:"skipped_since_ms,omitempty"`
 	// For dead letters: see `Result.public_error`.
 	DeadPublicError string `protobuf:"bytes,37,opt,name=dead_public_error,json=deadPublicError,proto3" json:"dead_public_error,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// An erasure has deleted the task. `state` is the last one that its shard knows.
+	Erased        bool `protobuf:"varint,38,opt,name=erased,proto3" json:"erased,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskView) Reset() {
@@ -749,6 +752,13 @@ func (x *TaskView) GetDeadPublicError() string {
 		return x.DeadPublicError
 	}
 	return ""
+}
+
+func (x *TaskView) GetErased() bool {
+	if x != nil {
+		return x.Erased
+	}
+	return false
 }
 
 // A `SubtaskQuestion` event of a root, with its number.
@@ -4794,7 +4804,7 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"durability\x12)\n" +
 	"\x10check_duplicates\x18\x03 \x03(\rR\x0fcheckDuplicates\"<\n" +
 	"\x0fPublishResponse\x12)\n" +
-	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\x8a\v\n" +
+	"\x03ack\x18\x01 \x01(\v2\x17.agenthub.v1.PublishAckR\x03ack\"\xa2\v\n" +
 	"\bTaskView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\amailbox\x18\x02 \x01(\tR\amailbox\x12,\n" +
@@ -4840,7 +4850,8 @@ const file_agenthub_v1_broker_proto_rawDesc = "" +
 	"\brerun_id\x18\" \x01(\tR\arerunId\x12%\n" +
 	"\x0eunfinished_run\x18# \x01(\tR\runfinishedRun\x12(\n" +
 	"\x10skipped_since_ms\x18$ \x01(\x03R\x0eskippedSinceMs\x12*\n" +
-	"\x11dead_public_error\x18% \x01(\tR\x0fdeadPublicError\"g\n" +
+	"\x11dead_public_error\x18% \x01(\tR\x0fdeadPublicError\x12\x16\n" +
+	"\x06erased\x18& \x01(\bR\x06erased\"g\n" +
 	"\x13OpenSubtaskQuestion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x128\n" +
 	"\bquestion\x18\x02 \x01(\v2\x1c.agenthub.v1.SubtaskQuestionR\bquestion\"\xbb\x02\n" +

@@ -3,6 +3,7 @@ import { noFindings } from '../../core/erasure/sweep.ts';
 import { Unlinked } from '../../core/erasure/unlinked.ts';
 import type { Clock } from '../../std/clock.ts';
 import type { ErasureDocument } from '../../wire/documents/erasure-document.ts';
+import type { ErasedIds } from './erased-ids.ts';
 import type { ErasureDocuments } from './erasure-documents.ts';
 import type { FindingBlobs } from './finding-blobs.ts';
 import type { Scanner, SweepStores } from './scanner.ts';
@@ -17,6 +18,7 @@ const LOST_FINDINGS =
 export interface DeletionOptions {
   readonly scanner: Pick<Scanner, 'share'>;
   readonly uploads: { erase(blobs: readonly string[]): Promise<void> };
+  readonly erasedIds?: Pick<ErasedIds, 'key' | 'mark'>;
   readonly documents: ErasureDocuments;
   readonly blobs: Pick<FindingBlobs, 'read' | 'write'>;
   readonly clock: Clock;
@@ -34,6 +36,8 @@ export class Deletion {
   readonly #loadedParts = new Set<string>();
   /** The part of {@link #recorded} that is not durable yet. */
   #unsaved = noFindings();
+  /** The hashed names of the deleted tasks whose ids are not marked yet. */
+  readonly #unmarked = new Set<string>();
   /** Of the last round. */
   #unlinked = new Unlinked();
 
@@ -104,18 +108,22 @@ export class Deletion {
     { selector, untilMs }: Progress,
     sweepStores: SweepStores,
   ): Promise<number> {
+    const { erasedIds } = this.#options;
     let erased = 0;
     this.#unlinked = new Unlinked();
     for (const recorded of this.#recorded.lists()) {
       await sweepStores(
-        { namespace, selector, untilMs, deletedAtMs, recorded, deletes: !isDryRun },
+        { namespace, selector, untilMs, deletedAtMs, recorded, deletes: !isDryRun, idKey: erasedIds?.key },
         (findings) => {
           this.#recorded.add(findings, this.#unsaved);
           this.#unlinked.add(findings);
           erased += findings.erased;
+          for (const name of findings.erasedNames ?? []) this.#unmarked.add(name);
         },
       );
     }
+    await erasedIds?.mark([...this.#unmarked]);
+    this.#unmarked.clear();
     return erased;
   }
 

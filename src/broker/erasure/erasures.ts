@@ -17,6 +17,7 @@ import { nothing } from '../rpc/method.ts';
 import type { BrokerResponse } from '../rpc/broker-rpc.ts';
 import type { ShardManager } from '../shards/shard-manager.ts';
 import { withCaveats } from './caveats.ts';
+import { ErasedIds } from './erased-ids.ts';
 import { ErasureDocuments } from './erasure-documents.ts';
 import { FindingBlobs } from './finding-blobs.ts';
 import { DUE_MS } from './limits.ts';
@@ -95,6 +96,7 @@ export class Erasures {
       shards,
       history,
       flushHistory: defineFlush(broker),
+      erasedIds: new ErasedIds(broker, clock),
       uploads: collector,
       // Deleted blobs leave bytes in the log's store, so the shards come last.
       scrubbed: [history, collector, shards],

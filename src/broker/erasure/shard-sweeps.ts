@@ -147,7 +147,10 @@ export class ShardSweeps {
     const sweeper = new Sweeper(sweeps);
     // Most of these events lack the fields by which a sweep selects their task.
     for (const namespace of new Set(sweeps.map((sweep) => sweep.namespace)))
-      for (const { streams } of owners) streams.watchBuffer.clear(namespace);
+      for (const { streams, delivery } of owners) {
+        streams.watchBuffer.clear(namespace);
+        delivery.health.forgetErrors(namespace);
+      }
     for (const [index, task] of progress.cachedTasks().entries()) {
       if (sweeper.visit(itemOfName(task))) progress.forget(task);
       if ((index + 1) % PROGRESS_SLICE === 0) yield;
@@ -156,7 +159,7 @@ export class ShardSweeps {
 }
 
 /** Calls `done` when the state has the owner's transitions so far, and the history has been given their summaries. */
-function afterApplied(owner: Owner, done: Done<undefined>): void {
+export function afterApplied(owner: Owner, done: Done<undefined>): void {
   const { logWriter, readBarrier } = owner.log;
   owner.tasks.summaries.flush();
   owner.settled(() => readBarrier.waitFor(logWriter.written, () => done(undefined, undefined)));
@@ -174,6 +177,7 @@ function merged(all: readonly Findings[]): Findings {
     items: all.flatMap(({ items }) => items),
     blobs: all.flatMap(({ blobs }) => blobs),
     erased: all.reduce((sum, { erased }) => sum + erased, 0),
+    erasedNames: all.flatMap(({ erasedNames = [] }) => erasedNames),
     blocked: all.find(({ blocked }) => blocked !== undefined)?.blocked,
     neededParents: all.flatMap(({ neededParents = [] }) => neededParents),
     hasAnonymousTurns: all.some(({ hasAnonymousTurns }) => hasAnonymousTurns),

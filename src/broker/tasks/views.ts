@@ -1,10 +1,9 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { create, fromBinary } from '@bufbuild/protobuf';
 import type { Repeat } from '../../core/cron.ts';
-import { firstSkipped } from '../../core/cron.ts';
 import { capabilityMailbox, routingKey, sourceMailbox } from '../../core/mailbox-name.ts';
 import { checkQualified, isIn } from '../../core/namespace.ts';
-import { partition, MAX_SPREAD, withoutPartition } from '../../core/placement/rules.ts';
+import { PARTITION_SUFFIXES, withoutPartition } from '../../core/placement/rules.ts';
 import type { StateView } from '../../core/shard/state-view.ts';
 import type { DeadLetterInfo } from '../../core/shard/state.ts';
 import { Outcome } from '../../core/shard/state.ts';
@@ -19,7 +18,7 @@ import type { TaskView as ViewMessage, TaskViewSchema } from '../../wire/gen/age
 import { TaskState } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Result } from '../../wire/gen/agenthub/v1/task_pb.ts';
 import { ResultSchema, TaskSchema } from '../../wire/gen/agenthub/v1/task_pb.ts';
-import { readOutcome } from '../../wire/native/tasks/result.ts';
+import { isErasedResult, readOutcome } from '../../wire/native/tasks/result.ts';
 import { withoutLabels } from '../../wire/native/tasks/task-labels.ts';
 import { MAX_ID_BYTES, priorityOf, taskHash } from '../../wire/native/tasks/task-scan.ts';
 import { endedState } from '../../wire/native/tasks/task-state.ts';
@@ -48,11 +47,6 @@ export interface ViewContext {
 }
 
 const CAPABILITY = capabilityMailbox('');
-/** What may follow the name of a capability: nothing, or the number of a partition. */
-const PARTITION_SUFFIXES = [
-  '',
-  ...Array.from({ length: MAX_SPREAD }, (_, n) => partition('', MAX_SPREAD, n)),
-];
 
 /**
  * A task that was found: live or a dead letter, or ended with an outcome (0 if the outcome is no longer known). `kept`
@@ -60,7 +54,7 @@ const PARTITION_SUFFIXES = [
  */
 export type Found<O extends OwnerView = Owner> =
   | { readonly owner: O; readonly slot: number }
-  | { readonly owner: O; readonly outcome: number; readonly kept?: number; readonly ledger?: number };
+  | { readonly owner: O; readonly outcome: number; readonly kept?: number; readonly ledger?: number; readonly isErased?: boolean };
 
 /**
  * Finds a task by mailbox and id in any of these shards, wherever the mailbox lives now. Throws HubError `invalid` if
@@ -82,7 +76,7 @@ function findHashIn(owners: readonly Owner[], hash: Uint32Array): Found | undefi
     if (slot !== NONE && owner.state.isKept(slot)) return foundKept(owner, slot);
     if (slot !== NONE) return { owner, slot };
     const outcome = owner.state.dedup.outcome(entry);
-    if (outcome !== Outcome.moved && outcome !== Outcome.rejected) ended = { owner, outcome };
+    if (outcome !== Outcome.moved && outcome !== Outcome.rejected) ended = { owner, outcome, isErased: owner.state.dedup.isErased(entry) };
   }
   return ended;
 }
@@ -184,7 +178,7 @@ export function viewTask(
   const { owner } = found;
   if ('slot' in found) return viewSlot(broker, owner, found.slot, now, withContent);
   if (found.kept !== undefined) return viewSlot(broker, owner, found.kept, now, withContent);
-  return { id, mailbox, state: endedState(found.outcome), shard: owner.shard };
+  return { id, mailbox, state: endedState(found.outcome), shard: owner.shard, erased: found.isErased ?? false };
 }
 
 /** The failure of a dead letter, or the kept result of a task without an offloaded payload, see `loadResult`. */
@@ -242,6 +236,7 @@ export function viewSlot(
     ...(waits || taskState === TaskState.SUSPENDED ? { waitsFor: causeOf(owner, slot, now) } : {}),
     ...(open ? { question: open.question, questionNumber: open.number } : {}),
     hasSteps: state.hasSteps(slot),
+    erased: state.isKept(slot) && isErasedResult(body),
     replayWarnings: [...warnings],
     ...(hold && { hold: { reason: hold.reason, sinceMs: milliseconds(hold.sinceMs) } }),
     hasSubtaskQuestions:
@@ -272,12 +267,11 @@ export function viewSlot(
 function viewSchedule(
   { state, tasks }: OwnerView,
   slot: number,
-): { repeat: Repeat; unfinishedRun?: string; skippedSinceMs?: bigint } {
+): { repeat: Repeat; unfinishedRun?: string; skippedSinceMs: bigint } {
   const repeat = fieldsOf(state, slot).repeat!;
   const unfinishedRun = tasks.schedules.unfinishedRun(slot);
-  if (unfinishedRun === undefined) return { repeat };
-  const skippedSince = firstSkipped(repeat, state.tasks.accepted[slot]!, state.tasks.notBefore[slot]!);
-  return { repeat, unfinishedRun, skippedSinceMs: milliseconds(skippedSince) };
+  const skippedSinceMs = milliseconds(tasks.schedules.skippedSince(slot));
+  return { repeat, skippedSinceMs, ...(unfinishedRun !== undefined && { unfinishedRun }) };
 }
 
 function viewDeadLetter({

@@ -115,6 +115,8 @@ export class TaskInfo {
   readonly id: string;
   readonly mailbox: string;
   readonly state: TaskState;
+  /** Whether an erasure has deleted its data. */
+  readonly erased: boolean;
   readonly type: string;
   readonly requester: string;
   readonly priority: Priority;
@@ -172,6 +174,7 @@ export class TaskInfo {
     this.id = view.id;
     this.mailbox = view.mailbox;
     this.state = stateOf(view.state);
+    this.erased = view.erased;
     this.type = view.type;
     this.requester = view.requester;
     this.priority = PRIORITIES[view.priority - 1] ?? 'medium';

@@ -1,3 +1,4 @@
+import type { IdKey } from '../../std/hash/id-hash.ts';
 import type { TaskName } from '../task-name.ts';
 import type { Lineage } from './lineage.ts';
 import type { HashedSelector } from './selector.ts';
@@ -24,6 +25,8 @@ export interface Sweep {
   readonly listsBlobs?: boolean | undefined;
   /** Makes the sweep report the tasks in `recorded` that the store has with their headers, and nothing else. */
   readonly listsStored?: boolean | undefined;
+  /** The key with which the shards hash ids. Makes the sweep report {@link Findings.erasedNames}. */
+  readonly idKey?: IdKey | undefined;
 }
 
 /** The sweep that only lists the blobs of a store. */
@@ -85,6 +88,8 @@ export interface Findings {
   readonly blobs: string[];
   /** The number of items that were deleted, or still have to be. */
   erased: number;
+  /** The `hashedName`s of the tasks of those items. They are never stored. */
+  erasedNames?: string[] | undefined;
   /** Why one of those items can't be deleted now. */
   blocked?: string | undefined;
   /** The digests of the parents of other items, whose lineage has a gap. Stored findings may lack them. */

@@ -2,6 +2,7 @@ import type { IdKey } from '../../std/hash/id-hash.ts';
 import { idKey } from '../../std/hash/id-hash.ts';
 import { namespaceOf } from '../namespace.ts';
 import { DIGEST_LENGTH, hasDigest } from './digest.ts';
+import { hashedName } from './hashed-name.ts';
 import { ItemDigests } from './item-digests.ts';
 import type { Findings, Item, Sweep, Swept } from './sweep.ts';
 import { noFindings } from './sweep.ts';
@@ -117,8 +118,11 @@ class Matcher {
     if (!isRecorded || isUnfinished) findings.tasks.push({ digest: task, parent, isUnfinished });
     if (!isRecorded && details !== undefined) findings.items.push(details);
     if (!isRecorded) findings.blobs.push(...blobs);
-    if (isRecorded && deletes) findings.erased++;
-    return isRecorded && deletes;
+    if (!isRecorded || !deletes) return false;
+    findings.erased++;
+    if (this.sweep.idKey && !item.isWebhook)
+      (findings.erasedNames ??= []).push(hashedName(this.sweep.idKey, item.task));
+    return true;
   }
 
   #belongs(item: Item, digests: ItemDigests, isTaskRecorded: boolean): boolean {

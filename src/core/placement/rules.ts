@@ -50,6 +50,12 @@ export interface Placement {
 /** The maximum number of partitions of a capability. */
 export const MAX_SPREAD = 256;
 
+/** What may follow the name of a capability: nothing, or the number of a partition. */
+export const PARTITION_SUFFIXES: readonly string[] = [
+  '',
+  ...Array.from({ length: MAX_SPREAD }, (_, n) => `~${n}`),
+];
+
 /** The error message for an invalid `spread`. */
 export const INVALID_SPREAD = `must be auto, or an integer from 1 to ${MAX_SPREAD}`;
 

@@ -9,6 +9,8 @@ export const NOT_LIVE = 0xffffffff;
 const MIN_ENTRIES = 64;
 const ENTRY_GROWTH = 1.25;
 const ID_BYTES = 16;
+/** Added to the outcome of an erased task. No task ends with an outcome that is as high. */
+const ERASED = 0x40;
 /** This many ended chosen ids stay after their time. Each checkpoint has them, so more would crowd a small log. */
 const LASTING_CHOSEN_IDS = 8192;
 /** The size of an id with its outcome in an exported ring. */
@@ -200,7 +202,29 @@ export class Dedup {
 
   /** The last outcome of a known id, as set by {@link finish}, or 0. */
   outcome(entry: number): number {
-    return this.outcomes[entry]!;
+    return this.outcomes[entry]! - (this.isErased(entry) ? ERASED : 0);
+  }
+
+  /** Marks an id whose task has ended, until the id gets another outcome. */
+  markErased(entry: number): void {
+    if (this.slots[entry] === NOT_LIVE && this.outcomes[entry]! < ERASED) this.outcomes[entry]! += ERASED;
+  }
+
+  /** Whether the last outcome of a known id has the mark of {@link markErased}. */
+  isErased(entry: number): boolean {
+    const outcome = this.outcomes[entry]!;
+    return outcome >= ERASED && outcome < 2 * ERASED;
+  }
+
+  /** The entries of the ids that are not live, and whose second word is one of these. */
+  endedWith(words: Pick<ReadonlySet<number>, 'has'>): number[] {
+    const entries: number[] = [];
+    for (let cell = 0; cell < this.table.length; cell += 2) {
+      const entry = this.table[cell]! - 1;
+      if (entry >= 0 && this.slots[entry] === NOT_LIVE && words.has(this.hashWord(entry, 1)))
+        entries.push(entry);
+    }
+    return entries;
   }
 
   /** The length of the exported ring in bytes. */

@@ -23,6 +23,7 @@ export const SWEEPS: z.ZodType<readonly Sweep[]> = z.array(
     deletes: z.boolean(),
     listsBlobs: z.boolean().optional(),
     listsStored: z.boolean().optional(),
+    idKey: z.object({ low: z.number(), high: z.number() }).optional(),
   }),
 );
 
@@ -34,6 +35,7 @@ export const FINDINGS: z.ZodType<Findings> = z.object({
   items: z.array(z.string()),
   blobs: z.array(z.string()),
   erased: z.number(),
+  erasedNames: z.array(z.string()).optional(),
   blocked: z.string().optional(),
   neededParents: z.array(z.string()).optional(),
   hasAnonymousTurns: z.boolean().optional(),

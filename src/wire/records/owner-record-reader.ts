@@ -194,6 +194,9 @@ export function readOwner(bytes: Uint8Array, cache: TextCache, visitor: OwnerOpe
       case Op.copyRecord:
         visitor.copyRecord({ mailbox: name(), id: reader.text(), sequence: reader.u48(), bytes: sized() });
         break;
+      case Op.erased:
+        visitor.erased(Uint32Array.of(reader.u32(), reader.u32(), reader.u32(), reader.u32()));
+        break;
       case Op.archived:
         visitor.archived(name(), reader.text(), reader.u48());
         break;

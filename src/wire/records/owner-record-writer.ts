@@ -288,6 +288,11 @@ export class OwnerRecordWriter implements OwnerOperations {
     this.name(order, tag, slot);
   }
 
+  erased(hash: Uint32Array): void {
+    this.op(Op.erased);
+    for (const word of hash) this.writer.u32(word);
+  }
+
   private recordOp(code: number, mailbox: string, id: string, sequence: number): void {
     this.op(code);
     this.writer.text(mailbox);

@@ -113,6 +113,8 @@ export interface OwnerOperations {
   archived(mailbox: string, id: string, sequence: number): void;
   /** The busy policy of the task was applied. Follows the cancellations that the policy has caused. */
   admit(order: number, tag: number, slot: number): void;
+  /** The ended task whose id has this hash of four words was erased. Needs feature level 7. */
+  erased(hash: Uint32Array): void;
 }
 
 /**
@@ -157,4 +159,5 @@ export const Op = {
   admit: 22,
   /** A `retain` whose result is in the entry of the next `copy`. */
   retainKept: 23,
+  erased: 24,
 } as const;

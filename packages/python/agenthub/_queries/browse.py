@@ -84,6 +84,8 @@ class TaskInfo:
     """Why runs of its handler may differ. For a task that has ended, they need `include_history`."""
     hold: TaskHold | None = None
     """Set while the task is held, because its handler does not repeat its earlier calls."""
+    erased: bool = False
+    """Whether an erasure has deleted the data of the task."""
 
 
 @dataclass(frozen=True)
@@ -237,6 +239,7 @@ def task_info(
         serial_key=view.serial_key,
         fairness_key=view.fairness_key,
         has_steps=view.has_steps,
+        erased=view.erased,
         subtask_questions=tuple(subtask_question_of(each.number, each.question) for each in view.subtask_questions),
         replay_warnings=warnings_of(view.replay_warnings) or (record.replay_warnings if record else ()),
         hold=TaskHold(view.hold.reason, view.hold.since_ms) if view.HasField("hold") else None,

@@ -102,4 +102,5 @@ const OPERATION_CHECKS: OwnerOperations = {
   retain() {},
   archived() {},
   admit() {},
+  erased() {},
 };

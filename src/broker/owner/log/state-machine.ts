@@ -540,6 +540,12 @@ export class StateMachine implements TasksVisitor, OwnerOperations {
     if (entry >= 0 && dedup.slot(entry) === NONE) dedup.finish(entry, outcome);
   }
 
+  erased(hash: Uint32Array): void {
+    const { dedup } = this.state;
+    const entry = dedup.findHash(hash);
+    if (entry >= 0) dedup.markErased(entry);
+  }
+
   /** The entry in `Dedup` for the task with this id in this mailbox, or -1. */
   private entryOf(id: string, mailbox: string): number {
     return this.state.dedup.findHash(taskHash(this.key, mailbox, id));

@@ -1,12 +1,13 @@
 import { withoutPartition } from '../../../core/placement/rules.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
 import { Outcome } from '../../../core/shard/state.ts';
-import { Flag, Kind, MAX_DELIVERIES, State } from '../../../core/shard/task-table.ts';
+import { Flag, Kind, MAX_DELIVERIES, NONE, State } from '../../../core/shard/task-table.ts';
 import type { LedgerChange } from '../../../core/shard/tree-ledger.ts';
 import type { Metrics } from '../../../obs/metrics.ts';
 import { BoundedCache } from '../../../std/collections/bounded-cache.ts';
+import { ERASED_ID_LEVEL } from '../../../wire/feature-level.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
-import { readOutcome } from '../../../wire/native/tasks/result.ts';
+import { isErasedResult, readOutcome } from '../../../wire/native/tasks/result.ts';
 import { hasRunKey } from '../base/serial-key.ts';
 import { bodyOf, deadLetterOutcome } from '../base/task-fields.ts';
 import type { LogWriter } from '../log/log-writer.ts';
@@ -39,6 +40,7 @@ export interface RepairsOptions {
   readonly lostWork: Pick<LostWork, 'add'>;
   readonly transitions: Transitions;
   readonly metrics: Metrics;
+  readonly featureLevel: () => number;
 }
 
 /** Replays dead letters, and deletes entries that no worker holds, for an operator or for retention. */
@@ -68,6 +70,13 @@ export class Repairs {
       if (!state.isOnlyLedger(slot)) logWriter.record.drop(tasks.order[slot]!, tasks.tag[slot]!, slot);
       else
         logWriter.record.finish(tasks.order[slot]!, tasks.tag[slot]!, slot, readOutcome(bodyOf(state, slot)));
+      const entry = tasks.entry[slot]!;
+      if (
+        entry !== NONE &&
+        isErasedResult(bodyOf(state, slot)) &&
+        this.options.featureLevel() >= ERASED_ID_LEVEL
+      )
+        logWriter.record.erased(state.dedup.hash(entry));
     } else {
       const failure = tasks.flags[slot]! & Flag.child ? deadLetterOutcome(state, slot) : undefined;
       if (!failure) {

@@ -1,6 +1,7 @@
 import { z } from '@hono/zod-openapi';
 import type { UnfinishedTask } from '../../../api/tasks/query/task-lists.ts';
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
+import { withoutPartition } from '../../../core/placement/rules.ts';
 import type { GetTaskResponse, TaskView } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import { TaskState } from '../../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { Ended, TaskRecord } from '../../../wire/gen/agenthub/v1/stream_pb.ts';
@@ -48,6 +49,8 @@ export const taskSchema = z
       .describe(
         '`suspended` waits for input. `finished` has ended in a way that the broker no longer knows.',
       ),
+    attempts: z.int().optional().describe('Absent if the broker knows only the last state of the task.'),
+    erased: z.literal(true).optional().describe('An erasure has deleted the data of the task.'),
     incomplete: z
       .literal(true)
       .optional()
@@ -71,7 +74,7 @@ export const taskSchema = z
       ),
     skippedSince: timeSchema
       .optional()
-      .describe('The first occurrence that was skipped because of `unfinishedRun`.'),
+      .describe('Since when occurrences are skipped, because of `unfinishedRun` or else a busy serial key.'),
     ...optionFields,
     cost: optionFields.cost.describe("The publisher's estimate."),
     reportedCost: z
@@ -144,6 +147,7 @@ export function taskDocument(
     replayWarnings: live.replayWarnings ?? stored.replayWarnings,
     ...(isKeptWhole ? endDocument(result) : {}),
     ...(isErased({ task: view, result }) && { state: live.state }),
+    ...(live.erased && { attempts: undefined }),
     payload: withPayload ? (live.payload ?? payload) : undefined,
     wait: wait && waitDocument(wait),
     failures: failuresDocument(record?.failures.length ? record.failures : failures),
@@ -158,19 +162,21 @@ export function isErased({ task: view, result }: Pick<GetTaskResponse, 'task' | 
 /** The document for a task in its shard. */
 export function viewDocument(view: TaskView): TaskDocument {
   const { id, attempts, task, question, deadReason } = view;
+  const mailbox = withoutPartition(sourceMailbox(view.mailbox));
   const subtaskQuestions = view.subtaskQuestions.map((open) => ({
     number: open.number,
     ...subtaskQuestionDocument(open.question!),
   }));
   return {
     id,
-    mailbox: sourceMailbox(view.mailbox),
+    mailbox,
     state: stateOf(view),
+    erased: view.erased || undefined,
     type: view.type || undefined,
     requester: view.requester || undefined,
     serialKey: view.serialKey || undefined,
     fairnessKey: view.fairnessKey || undefined,
-    ...(task && publishedFields(task, 0, sourceMailbox(view.mailbox))),
+    ...(task && publishedFields(task, 0, mailbox)),
     ...deliveryFields(view),
     ...repeatFields(view.repeat),
     unfinishedRun: view.unfinishedRun || undefined,
@@ -186,7 +192,7 @@ export function viewDocument(view: TaskView): TaskDocument {
         ? undefined
         : { reason: deadReason, stack: view.deadStack || undefined, rerunId: view.rerunId || undefined },
     executor: view.executor || undefined,
-    attempts,
+    attempts: view.acceptedAtMs > 0n ? attempts : undefined,
     acceptedAt: timeOf(view.acceptedAtMs),
     notBefore: timeOf(view.notBeforeMs),
     deadline: timeOf(view.deadlineMs),

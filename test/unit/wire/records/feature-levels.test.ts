@@ -82,7 +82,7 @@ type Level3Operation = 'events' | 'suspend' | 'resume' | 'retain' | 'copyRecord'
 
 /** One of each operation. A new operation needs a new feature level, and its own golden bytes. */
 const LEVEL_1: Readonly<
-  Record<Exclude<keyof OwnerOperations, 'repeat' | 'direct' | Level3Operation>, readonly unknown[]>
+  Record<Exclude<keyof OwnerOperations, 'repeat' | 'direct' | 'erased' | Level3Operation>, readonly unknown[]>
 > = {
   checkpoint: [Buffer.from('a checkpoint'), 0, 1],
   lease: [SESSION, FIRST, 9, 4, false],
@@ -196,7 +196,7 @@ describe('records of version 3', () => {
   const writer = { session: SESSION, delivery: 2, epoch: 3, attempt: 1, writes: 4 };
   const change = { events: Buffer.from('events'), writer, state: Buffer.from('state') };
   const extensions = encodeExtensions({ ...change, isSuspended: true });
-  const added: Record<Level3Operation | 'copy', readonly unknown[]> = {
+  const added: Record<Level3Operation | 'copy' | 'erased', readonly unknown[]> = {
     events: [FIRST, 9, 4, change],
     suspend: [FIRST, 9, 4, 2],
     resume: [FIRST, 9, 4],
@@ -204,6 +204,7 @@ describe('records of version 3', () => {
     copyRecord: [{ mailbox: 'planner', id: 'id', sequence: 7, bytes: BODY }],
     archived: ['planner', 'id', 7],
     admit: [FIRST, 9, 4],
+    erased: [Uint32Array.of(1, 2, 3, 4)],
     copy: [{ ...COPIED, extensions }, ENTRY],
   };
   const golden: Record<string, string> = {
@@ -216,6 +217,7 @@ describe('records of version 3', () => {
       '13070000000000010009000000040000000700706c616e6e657202006964000000c585317a42060000006120626f6479',
     copyRecord: '140700706c616e6e657202006964070000000000060000006120626f6479',
     admit: '1607000000000001000900000004000000',
+    erased: '1801000000020000000300000004000000',
     archived: '150700706c616e6e657202006964070000000000',
     copy:
       '08080000000000000009000000030000000700706c616e6e65720400706c616e00008056febc78420203000000000000' +
