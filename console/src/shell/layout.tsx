@@ -2,7 +2,7 @@ import type { ReactNode } from 'react';
 import { useEffect, useRef } from 'react';
 import { administers, useCaller } from '../api/caller.ts';
 import { deletions } from '../api/erasures.ts';
-import { isLive } from '../api/polling.ts';
+import { isLive, overdue } from '../api/polling.ts';
 import { disconnectedSince } from '../api/request.ts';
 import { DialogHost } from '../components/dialog.tsx';
 import { EmptyState } from '../components/empty-state.tsx';
@@ -81,11 +81,19 @@ export function Layout(): ReactNode {
 function ConnectionBanner(): ReactNode {
   const since = useStore(disconnectedSince);
   const live = useStore(isLive);
+  const arrivals = [...useStore(overdue).values()];
   if (since !== undefined) {
     return (
       <div className="banner" data-tone="danger" role="alert">
         <strong>Connection lost.</strong> The broker has not answered since {dateTime(since)}, so this screen
         may be out of date. Reconnecting…
+      </div>
+    );
+  }
+  if (arrivals.length > 0) {
+    return (
+      <div className="banner slim" data-tone="warning" role="status">
+        <strong>Updates are delayed.</strong> This screen has data from {dateTime(Math.min(...arrivals))}.
       </div>
     );
   }

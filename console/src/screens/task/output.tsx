@@ -43,6 +43,7 @@ export function Output({ task, transcript }: OutputProps): ReactNode {
     () => partsOf(entries).flatMap((part, key) => (part ? [{ part, key }] : [])),
     [entries],
   );
+  if (task.erased) return null;
   const last = parts.at(-1)?.part;
   // Many handlers stream their answer and also return it.
   const repeatsOutput =

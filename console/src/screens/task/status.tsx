@@ -17,16 +17,19 @@ const MAILBOX_CAUSES: readonly (WaitCause | undefined)[] = ['paused', 'throttle'
 const UNREADABLE_HOLD =
   'its handler does not repeat its earlier calls; to continue, start a worker that makes the recorded calls (see "Held tasks")';
 
+const ERASED = 'The task was erased. Its input, output and steps are deleted.';
+
 /** The state of a task in a sentence, with links to what it waits for. */
 export function Status({ task }: { readonly task: Task }): ReactNode {
   const caller = useCaller();
+  const now = useNow();
   const { mailbox, state, wait, progress, deadLetter, hold } = task;
   return (
     <section className="panel status" data-tone={STATE_TONES[state]} aria-label="Status">
       <div className="actions">
         <StateBadge state={state} />
         <p>
-          {visibleText(explain(task, useNow()))}{' '}
+          {task.erased ? ERASED : visibleText(explain(task, now))}{' '}
           {wait?.cause === 'serial-key' && wait.blockedBy !== undefined && (
             <a href={taskHref({ mailbox, id: wait.blockedBy })}>Open that task</a>
           )}

@@ -52,34 +52,38 @@ export function TaskScreen(): ReactNode {
       }
     >
       <Loaded query={query}>
-        {(task) => (
-          <>
+        {(task) =>
+          task.erased ? (
             <Status task={task} />
-            {task.schedule && <SchedulePanels schedule={task} />}
-            {warningsBesideStatus(task).map(({ kind, message }, index) => (
-              <Notice key={index} tone="warning">
-                {visibleText(`Replay warning (${kind}): ${message}`)}
-              </Notice>
-            ))}
-            <div className="columns">
-              <Panel title="Input">
-                {task.payload ? (
-                  <ContentView content={task.payload} />
-                ) : (
-                  <p className="muted">The input is not stored, or you may not read it.</p>
-                )}
-              </Panel>
-              {!task.schedule && (
-                <Panel title="Output">
-                  <Output task={task} transcript={transcript} />
+          ) : (
+            <>
+              <Status task={task} />
+              {task.schedule && <SchedulePanels schedule={task} />}
+              {warningsBesideStatus(task).map(({ kind, message }, index) => (
+                <Notice key={index} tone="warning">
+                  {visibleText(`Replay warning (${kind}): ${message}`)}
+                </Notice>
+              ))}
+              <div className="columns">
+                <Panel title="Input">
+                  {task.payload ? (
+                    <ContentView content={task.payload} />
+                  ) : (
+                    <p className="muted">The input is not stored, or you may not read it.</p>
+                  )}
                 </Panel>
-              )}
-            </div>
-            <Timeline task={task} steps={transcript.steps} />
-            <Attempts task={task} starts={transcript.starts} />
-            <Details task={task} />
-          </>
-        )}
+                {!task.schedule && (
+                  <Panel title="Output">
+                    <Output task={task} transcript={transcript} />
+                  </Panel>
+                )}
+              </div>
+              <Timeline task={task} steps={transcript.steps} />
+              <Attempts task={task} starts={transcript.starts} />
+              <Details task={task} />
+            </>
+          )
+        }
       </Loaded>
     </Page>
   );

@@ -1,6 +1,6 @@
 import type { UseQueryResult } from '@tanstack/react-query';
 import { useEffect, useState } from 'react';
-import { usePolled } from '../../api/polling.ts';
+import { refresh, usePolled } from '../../api/polling.ts';
 import type { Task, TaskRef } from '../../api/types.ts';
 import type { LiveTranscript } from './use-transcript.ts';
 import { useTranscript } from './use-transcript.ts';
@@ -16,7 +16,14 @@ export function useTask(path: TaskRef): { query: UseQueryResult<Task>; transcrip
       isFinal: ({ finishedAt, payload, deadLetter }) => Boolean(finishedAt && payload && !deadLetter),
     },
   );
-  const transcript = useTranscript(path, true, useReplayCount(query.data));
+  const task = query.data;
+  const hasEvents = task !== undefined && !task.erased;
+  const losses = useLossCount(hasEvents ? (task.finishedAt ?? '') : undefined);
+  const transcript = useTranscript(path, hasEvents, losses);
+  // The tree and the results of steps are out of date too.
+  useEffect(() => {
+    if (losses > 0) refresh();
+  }, [losses]);
   const { refetch } = query;
   const { changes } = transcript;
   useEffect(() => {
@@ -25,10 +32,15 @@ export function useTask(path: TaskRef): { query: UseQueryResult<Task>; transcrip
   return { query, transcript };
 }
 
-/** How often the task was replayed as a dead letter while it was shown. It may fail again between two polls. */
-function useReplayCount(task: Task | undefined): number {
-  const deadAt = task?.deadLetter && task.finishedAt;
-  const [seen, setSeen] = useState({ deadAt, count: 0 });
-  if (deadAt !== seen.deadAt) setSeen({ deadAt, count: seen.count + (seen.deadAt ? 1 : 0) });
-  return seen.count;
+/**
+ * How often the events that are shown have become invalid, because the task was erased, forgotten, replayed or published
+ * anew. `end` is the time of its end, '' before that, and `undefined` if there are no events to read.
+ */
+function useLossCount(end: string | undefined): number {
+  const [seen, setSeen] = useState({ end, count: 0 });
+  if (end === seen.end) return seen.count;
+  const isLost = seen.end !== undefined && (seen.end !== '' || end === undefined);
+  const count = seen.count + (isLost ? 1 : 0);
+  setSeen({ end, count });
+  return count;
 }

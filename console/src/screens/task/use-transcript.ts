@@ -1,6 +1,8 @@
-import { useEffect, useRef, useState, useSyncExternalStore } from 'react';
+import { useEffect, useRef, useState } from 'react';
 import { followEvents } from '../../api/events.ts';
+import { isVisible } from '../../api/polling.ts';
 import type { TaskEvent, TaskRef } from '../../api/types.ts';
+import { useStore } from '../../store.ts';
 import type { Transcript } from './transcript.ts';
 import { EMPTY_TRANSCRIPT, withEvents } from './transcript.ts';
 
@@ -12,20 +14,20 @@ export interface LiveTranscript extends Transcript {
 }
 
 /**
- * Follows the events of a task. A component must keep its task; use a `key` to show another one. The events are read
- * again when `replays` changes, because the stream of a dead letter has ended.
+ * Follows the events of a task. A component must keep its task; use a `key` to show another one. When `version` changes,
+ * the events so far are dropped, and all are read again.
  */
-export function useTranscript({ mailbox, id }: TaskRef, enabled = true, replays = 0): LiveTranscript {
+export function useTranscript({ mailbox, id }: TaskRef, enabled = true, version = 0): LiveTranscript {
   const [transcript, setTranscript] = useState<LiveTranscript>(EMPTY_TRANSCRIPT);
-  const cursor = useRef({ after: 0, replays });
+  const cursor = useRef({ after: 0, version });
   // A browser opens only six HTTP/1.1 connections to a host, so hidden tabs must give theirs up.
-  const isVisible = useSyncExternalStore(onVisibilityChange, () => !document.hidden);
+  const visible = useStore(isVisible);
   useEffect(() => {
-    if (!enabled || !isVisible) return undefined;
-    if (cursor.current.replays !== replays) {
-      cursor.current = { after: 0, replays };
+    if (cursor.current.version !== version) {
+      cursor.current = { after: 0, version };
       setTranscript(EMPTY_TRANSCRIPT);
     }
+    if (!enabled || !visible) return undefined;
     const abort = new AbortController();
     const follower = {
       cursor: cursor.current,
@@ -37,11 +39,6 @@ export function useTranscript({ mailbox, id }: TaskRef, enabled = true, replays 
       setTranscript((old) => ({ ...old, isInterrupted: false, refusal })),
     );
     return () => abort.abort();
-  }, [mailbox, id, enabled, isVisible, replays]);
+  }, [mailbox, id, enabled, visible, version]);
   return transcript;
-}
-
-function onVisibilityChange(listener: () => void): () => void {
-  document.addEventListener('visibilitychange', listener);
-  return () => document.removeEventListener('visibilitychange', listener);
 }
