@@ -3,6 +3,9 @@ import type { TaskRef } from './api/types.ts';
 import type { Query } from './api/url.ts';
 import { queryString } from './api/url.ts';
 
+const ENTRY_CHANGE = 'entrychange';
+const CHANGES = ['hashchange', 'popstate', ENTRY_CHANGE];
+
 /** A screen with its parameters. Both are in the fragment of the URL, so the broker serves only one page. */
 export interface Route {
   readonly screen: string;
@@ -16,6 +19,19 @@ export function useRoute(): Route {
     const [, screen = '', query = ''] = /^#?\/?([^?]*)\??(.*)$/s.exec(hash)!;
     return { screen, parameters: new URLSearchParams(query) };
   }, [hash]);
+}
+
+/**
+ * Like `useState`, but the value belongs to the current entry of the browser's history. So Back and a reload restore it,
+ * and a link starts without it.
+ */
+export function useEntryState<T>(key: string): [T | undefined, (value: T) => void] {
+  const json = useSyncExternalStore(subscribe, () => entryState()[key]);
+  const set = (value: T): void => {
+    history.replaceState({ ...entryState(), [key]: JSON.stringify(value) }, '');
+    dispatchEvent(new Event(ENTRY_CHANGE));
+  };
+  return [json === undefined ? undefined : (JSON.parse(json) as T), set];
 }
 
 /** The link to a screen. */
@@ -38,7 +54,13 @@ export function baseUrl(): string {
   return new URL('.', location.href).href;
 }
 
+function entryState(): Readonly<Record<string, string>> {
+  return (history.state as Record<string, string> | null) ?? {};
+}
+
 function subscribe(listener: () => void): () => void {
-  addEventListener('hashchange', listener);
-  return () => removeEventListener('hashchange', listener);
+  for (const name of CHANGES) addEventListener(name, listener);
+  return () => {
+    for (const name of CHANGES) removeEventListener(name, listener);
+  };
 }

@@ -1,6 +1,6 @@
 import { expect, test } from '@jest/globals';
 import axe from 'axe-core';
-import { defectsOf } from './support/defects.ts';
+import { defectsOf, layoutDefectsOf } from './support/defects.ts';
 import type { ConsoleFixture } from './support/fixture.ts';
 import { escaped, FAILED, QUEUED, RUNNING } from './support/hostile.ts';
 import { expectText, expectTexts, named, press, rowOf, visit } from './support/page.ts';
@@ -20,7 +20,8 @@ export function testAppearance(fixture: ConsoleFixture, looks: readonly Look[]):
       await page.evaluate(axe.source);
       const defects: string[] = [];
       const inspect = async (where: string): Promise<void> => {
-        defects.push(...(await defectsOf(page)).map((defect) => `${where}: ${defect}`));
+        const found = [...(await defectsOf(page)), ...(await layoutDefectsOf(page))];
+        defects.push(...found.map((defect) => `${where}: ${defect}`));
       };
 
       for (const stop of TOUR) {

@@ -1,4 +1,6 @@
-import type { ReactNode } from 'react';
+import type { CSSProperties, ReactNode } from 'react';
+import { UserText } from './user-text.tsx';
+import { visibleText } from './visible-text.ts';
 import './table.css';
 
 /** A column of a {@link Table}. */
@@ -24,9 +26,10 @@ interface TableProps<Row> {
 /** A table whose rows become blocks of labelled values on a narrow screen. */
 export function Table<Row>({ label, columns, rows, keyOf, isNarrow }: TableProps<Row>): ReactNode {
   const shown = columns.filter((column) => column !== false);
+  const tracks = shown.map(({ kind }) => (kind === 'main' ? '1fr' : 'auto')).join(' ');
   return (
     <div className={isNarrow ? 'table' : 'table wide'}>
-      <table aria-label={label}>
+      <table aria-label={label} style={{ '--tracks': tracks } as CSSProperties}>
         <thead>
           <tr>
             {shown.map(({ label, kind, head }) => (
@@ -49,5 +52,14 @@ export function Table<Row>({ label, columns, rows, keyOf, isNarrow }: TableProps
         </tbody>
       </table>
     </div>
+  );
+}
+
+/** A link in a cell. Its name is shortened to the width of the column, and is whole in the tooltip. */
+export function Name({ name, link }: { readonly name: string; readonly link: string }): ReactNode {
+  return (
+    <a className="one-line" href={link} title={visibleText(name)}>
+      <UserText text={name} />
+    </a>
   );
 }

@@ -11,7 +11,7 @@ rules:
 `;
 
 /** The namespaces for single tests. */
-export const NAMESPACES = Array.from({ length: 80 }, (_, index) => `team-${index}`);
+export const NAMESPACES = Array.from({ length: 150 }, (_, index) => `team-${index}`);
 
 /** The static token of a user. */
 export function tokenOf(user: User, namespace: string): string {

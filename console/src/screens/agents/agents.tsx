@@ -6,7 +6,7 @@ import { EmptyState } from '../../components/empty-state.tsx';
 import { Loaded } from '../../components/loaded.tsx';
 import { MissingPools } from '../../components/notice.tsx';
 import { Page, Panel } from '../../components/page.tsx';
-import { Pager, usePages } from '../../components/pager.tsx';
+import { EmptyPage, Pager, usePages } from '../../components/pager.tsx';
 import { SearchBox } from '../../components/search-box.tsx';
 import { href, useRoute } from '../../route.ts';
 import { WORKER_COMMAND } from '../snippets.ts';
@@ -22,7 +22,7 @@ const PAGE_SIZE = 24;
 export function AgentsScreen(): ReactNode {
   const listsAgents = administers(useCaller(), 'listAgents');
   const prefix = useRoute().parameters.get('prefix') ?? '';
-  const pages = usePages(prefix);
+  const pages = usePages(['cards', prefix]);
   const query = usePolled('/v1/cards', { query: { prefix, pageSize: PAGE_SIZE, pageToken: pages.token } });
   return (
     <Page
@@ -43,13 +43,15 @@ export function AgentsScreen(): ReactNode {
               <Cards cards={cards} />
             ) : (
               <div className="panel">
-                <EmptyState
-                  title={prefix ? 'No card matches' : 'No agent has a card yet'}
-                  snippet={`${WORKER_COMMAND} --description 'Converts text to upper case'`}
-                >
-                  A worker with a description has a card here. With an input schema, it also gets a form to
-                  try it.
-                </EmptyState>
+                <EmptyPage pages={pages} next={nextPageToken}>
+                  <EmptyState
+                    title={prefix ? 'No card matches' : 'No agent has a card yet'}
+                    snippet={`${WORKER_COMMAND} --description 'Converts text to upper case'`}
+                  >
+                    A worker with a description has a card here. With an input schema, it also gets a form to
+                    try it.
+                  </EmptyState>
+                </EmptyPage>
               </div>
             )}
             <Pager pages={pages} next={nextPageToken} />

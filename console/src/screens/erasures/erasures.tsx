@@ -27,7 +27,14 @@ const COLUMNS: readonly Column<Erasure>[] = [
   { label: 'Status', kind: 'main', cell: (erasure) => <Status erasure={erasure} /> },
   { label: 'Selects', cell: ({ selects }) => selects },
   { label: 'Tasks', kind: 'number', cell: ({ tasks }) => number(tasks) },
-  { label: 'Requested by', cell: ({ requestedBy }) => <UserText text={requestedBy} /> },
+  {
+    label: 'Requested by',
+    cell: ({ requestedBy }) => (
+      <span className="one-line" title={visibleText(requestedBy)}>
+        <UserText text={requestedBy} />
+      </span>
+    ),
+  },
   { label: 'Started', cell: ({ createdAt }) => <Ago time={createdAt} /> },
   { label: 'Done', cell: (erasure) => <Done erasure={erasure} /> },
 ];
@@ -49,7 +56,9 @@ export function ErasuresScreen(): ReactNode {
             </EmptyState>
           ) : (
             <>
-              <Table label="Erasures" rows={erasures} keyOf={({ id }) => id} columns={COLUMNS} />
+              <div className="panel">
+                <Table label="Erasures" rows={erasures} keyOf={({ id }) => id} columns={COLUMNS} />
+              </div>
               <OutOfReach of={erasures[0]} />
             </>
           )
@@ -75,7 +84,9 @@ function Done({ erasure: { doneAt, dueAt } }: { readonly erasure: Erasure }): Re
   const isOverdue = useNow() > Date.parse(dueAt);
   if (doneAt !== undefined) return <Ago time={doneAt} />;
   return isOverdue ? (
-    <Badge tone="danger">overdue since {dateTime(dueAt)}</Badge>
+    <>
+      <Badge tone="danger">overdue</Badge> since {dateTime(dueAt)}
+    </>
   ) : (
     `due by ${dateTime(dueAt)}`
   );

@@ -4,7 +4,7 @@ import type { Task } from '../../api/types.ts';
 import { StateBadge } from '../../components/badge.tsx';
 import { Loaded } from '../../components/loaded.tsx';
 import { Facts, Panel } from '../../components/page.tsx';
-import { Pager, usePages } from '../../components/pager.tsx';
+import { EmptyPage, Pager, usePages } from '../../components/pager.tsx';
 import type { Column } from '../../components/table.tsx';
 import { Table } from '../../components/table.tsx';
 import { Ago } from '../../components/time.tsx';
@@ -60,11 +60,9 @@ export function SchedulePanels({ schedule }: { readonly schedule: Task }): React
                   columns={COLUMNS}
                 />
               ) : (
-                <p className="muted">
-                  {nextPageToken
-                    ? 'This page has no tasks.'
-                    : 'The history has no ended tasks of this schedule.'}
-                </p>
+                <EmptyPage pages={pages} next={nextPageToken}>
+                  <p className="muted">The history has no ended tasks of this schedule.</p>
+                </EmptyPage>
               )}
               <Pager pages={pages} next={nextPageToken} />
             </>

@@ -3,14 +3,13 @@ import type { Task } from '../../api/types.ts';
 import { StateBadge } from '../../components/badge.tsx';
 import { previewOf } from '../../components/content.tsx';
 import type { Column } from '../../components/table.tsx';
-import { Table } from '../../components/table.tsx';
+import { Name, Table } from '../../components/table.tsx';
 import { Ago } from '../../components/time.tsx';
 import { duration } from '../../format.ts';
 import { href, taskHref } from '../../route.ts';
 import { isUnfinished, keyOf } from '../task/tree.ts';
 import { CAUSE_LABELS } from '../task/why.ts';
 import { UserText } from '../../components/user-text.tsx';
-import { visibleText } from '../../components/visible-text.ts';
 
 /** The tasks that the user has selected, by {@link keyOf}. */
 interface Selection {
@@ -96,14 +95,6 @@ export function TaskSummary({ task }: { readonly task: Task }): ReactNode {
         <UserText text={previewOf(isFailed ? { text: task.error! } : task.payload)} />
       </small>
     </>
-  );
-}
-
-function Name({ name, link }: { readonly name: string; readonly link: string }): ReactNode {
-  return (
-    <a className="one-line" href={link} title={visibleText(name)}>
-      <UserText text={name} />
-    </a>
   );
 }
 

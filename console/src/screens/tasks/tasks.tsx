@@ -7,7 +7,7 @@ import { EmptyState } from '../../components/empty-state.tsx';
 import { Loaded } from '../../components/loaded.tsx';
 import { MissingPools } from '../../components/notice.tsx';
 import { Page, Panel } from '../../components/page.tsx';
-import { Pager, usePages } from '../../components/pager.tsx';
+import { EmptyPage, Pager, usePages } from '../../components/pager.tsx';
 import { useRoute } from '../../route.ts';
 import { publishCommand } from '../snippets.ts';
 import { keyOf } from '../task/tree.ts';
@@ -55,7 +55,8 @@ function Results({
   // Rows must not move while the user selects them.
   const frozen = selected.size > 0;
   const [showsUnfinished, showsEnded] = [filters.unfinished.length > 0, filters.ended.length > 0];
-  const [unfinishedPages, endedPages] = [usePages(filters), usePages(filters)];
+  const unfinishedPages = usePages(['unfinished', filters]);
+  const endedPages = usePages(['ended', filters]);
   const common = { ...filters.common, actions: true };
   const pageSize = showsEnded ? SHORT_PAGE_SIZE : PAGE_SIZE;
   const unfinished = usePolled(
@@ -91,7 +92,11 @@ function Results({
                   label="Unfinished tasks"
                   tasks={tasks.filter((task) => !endedRuns.has(runKey(task)))}
                   selection={selection}
-                  empty={<p className="muted">{emptyText('unfinished', isFiltered, nextPageToken)}</p>}
+                  empty={
+                    <EmptyPage pages={unfinishedPages} next={nextPageToken}>
+                      <p className="muted">{emptyText('unfinished', isFiltered)}</p>
+                    </EmptyPage>
+                  }
                 />
                 <Pager pages={unfinishedPages} next={nextPageToken} />
               </>
@@ -111,11 +116,9 @@ function Results({
                   tasks={tasks}
                   selection={selection}
                   empty={
-                    isFiltered ? (
-                      <p className="muted">{emptyText('ended', true, nextPageToken)}</p>
-                    ) : (
-                      <FirstTask />
-                    )
+                    <EmptyPage pages={endedPages} next={nextPageToken}>
+                      {isFiltered ? <p className="muted">{emptyText('ended', true)}</p> : <FirstTask />}
+                    </EmptyPage>
                   }
                 />
                 <Pager pages={endedPages} next={nextPageToken} />
@@ -134,9 +137,7 @@ function runKey(task: Task): string {
   return `${keyOf(task)} ${task.acceptedAt}`;
 }
 
-function emptyText(kind: string, isFiltered: boolean, nextPageToken: string | undefined): string {
-  if (nextPageToken !== undefined)
-    return 'No match so far, but the search has not finished. Go on to the next page.';
+function emptyText(kind: string, isFiltered: boolean): string {
   return isFiltered
     ? `No ${kind} task matches. Filters are case-sensitive, except for the text with “Ignore case”.`
     : `There are no ${kind} tasks.`;
