@@ -24,8 +24,8 @@ def collect(result: Result, _job: Job) -> None:
 
 
 @asynccontextmanager
-async def lifespan(_api: FastAPI) -> AsyncIterator[None]:
-    async with app:
+async def lifespan(api: FastAPI) -> AsyncIterator[None]:
+    async with app.lifespan(api):
         app.hub.results("web", collect)
         yield
 

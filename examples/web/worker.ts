@@ -12,4 +12,6 @@ async function stop(): Promise<void> {
   await sql.end();
 }
 process.once('SIGTERM', () => void stop()).once('SIGINT', () => void stop());
-await writeReports(hub, sql);
+const worker = await writeReports(hub, sql);
+// If the broker refuses the worker, this ends the process, which the pool would keep alive.
+await worker.closed;

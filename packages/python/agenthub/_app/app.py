@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypedDict, TypeVar, Unpack
 
 from agenthub._app.contract_decorator import ContractDecorator
 from agenthub._app.handlers import AppHandler, WorkOptions, handler_of, name_of, shared_options
-from agenthub._app.lifespan import Lifespan, checked_lifespan, opened
+from agenthub._app.lifespan import Lifespan, checked_lifespan, opened, stop_server, wait_despite_cancellation
 from agenthub._base.arguments import checked_name, checked_seconds
 from agenthub._base.logs import log
 from agenthub._connection.session import DEFAULT_GRACE_S
@@ -138,29 +138,36 @@ class App:
         self._hub = None
 
     @contextlib.asynccontextmanager
-    async def lifespan(self, _application: object = None) -> AsyncIterator[None]:
-        """Runs the app as long as a web application: `FastAPI(lifespan=app.lifespan)`."""
+    async def lifespan(self, application: object = None) -> AsyncIterator[None]:
+        """Runs the app as long as a web application: `FastAPI(lifespan=app.lifespan)`.
+
+        If the app fails, it stops the server of `application` with SIGTERM, so that the server does not look healthy.
+        """
         if self._has_own_hub:
             raise RuntimeError("the app is running already")
         self._has_own_hub = True
         try:
-            async with self.resources(), self._connected():
+            async with self.resources(), self._connected(stop_server if application is not None else lambda: None):
                 yield
         finally:
             self._has_own_hub = False
 
     @contextlib.asynccontextmanager
-    async def _connected(self) -> AsyncIterator[None]:
+    async def _connected(self, on_failure: Callable[[], None]) -> AsyncIterator[None]:
         hub = Hub(**self.hub_options)
-        watcher = asyncio.create_task(log_failure(hub))
+        watcher = asyncio.create_task(report_failure(hub, on_failure))
         try:
             self.attach(hub)
             yield
+        except asyncio.CancelledError:
+            # A background job of a lifespan has failed.
+            on_failure()
+            raise
         finally:
             try:
                 # Returns at once on an event loop, which async handlers need to finish.
                 hub.close(self.grace_s)
-                await asyncio.shield(watcher)
+                await wait_despite_cancellation(watcher)
             finally:
                 self._hub = None
 
@@ -173,12 +180,13 @@ class App:
         await self._entered.aclose()
 
 
-async def log_failure(hub: Hub) -> None:
-    """Returns when the hub has closed. The surrounding program goes on after a failure, which must not be silent."""
+async def report_failure(hub: Hub, on_failure: Callable[[], None]) -> None:
+    """Returns when the hub has closed. The surrounding program may go on after a failure, which must not be silent."""
     try:
         await hub.wait_closed()
     except Exception as error:  # noqa: BLE001 - each call of the hub raises it too.
         log.error("the app has stopped, and takes no more tasks: %s", error)
+        on_failure()
 
 
 def names_of_caller() -> Mapping[str, Any]:

@@ -1,6 +1,7 @@
 """Runs an app as the program of this process, until it is told to stop."""
 
 import asyncio
+import contextlib
 import io
 import logging
 import os
@@ -13,6 +14,7 @@ import grpc
 
 from agenthub._app.app import App, HubOptions
 from agenthub._app.exits import FAILED, GRACEFUL, INVALID, NOT_AUTHORIZED, CommandError, StopSignals, exit_now
+from agenthub._app.lifespan import wait_despite_cancellation
 from agenthub._app.loading import Target, load_app
 from agenthub._app.runner_hub import RunnerHub
 from agenthub._base.errors import HubError
@@ -86,11 +88,22 @@ class Runner:
                 hub = RunnerHub(**(app.hub_options | self._options.hub))
             except ValueError as error:
                 raise CommandError(str(error)) from None
-            self._started = hub, app.grace_s if self._options.grace_s is None else self._options.grace_s
+            grace_s = app.grace_s if self._options.grace_s is None else self._options.grace_s
+            self._started = hub, grace_s
             app.attach(hub)
         threading.Thread(target=hub.report_connections, args=[", ".join(app.handlers)], daemon=True).start()
+        closed = asyncio.create_task(hub.wait_closed())
         try:
-            await hub.wait_closed()
+            await asyncio.shield(closed)
+        except asyncio.CancelledError:
+            log.error(
+                "worker %d is stopping, because its lifespan has failed; running tasks have %g s", os.getpid(), grace_s
+            )
+            hub.close(grace_s)
+            with contextlib.suppress(asyncio.CancelledError):
+                await wait_despite_cancellation(closed)
+            start_timer(EXIT_MS, give_up_waiting, FAILED)
+            raise
         except Exception as error:  # noqa: BLE001 - a token function may raise anything.
             code = EXIT_CODES.get(error.code, FAILED) if isinstance(error, HubError) else FAILED
             start_timer(EXIT_MS, give_up_waiting, code)

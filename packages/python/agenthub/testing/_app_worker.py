@@ -8,6 +8,7 @@ from concurrent.futures import Future, wait
 from typing import NamedTuple
 
 from agenthub._app.app import App, HubOptions
+from agenthub._app.lifespan import wait_despite_cancellation
 from agenthub._workers.worker import Worker
 from agenthub.testing._probe import Probe
 from agenthub.testing._probed_hub import ProbedHub
@@ -43,7 +44,7 @@ class Resources:
     async def _keep_open(self, app: App) -> None:
         async with app.resources():
             self._opened.set_result(None)
-            await asyncio.wrap_future(self._closing)
+            await wait_despite_cancellation(asyncio.wrap_future(self._closing))
 
     def _wait(self, goal: str, *futures: Future[None]) -> None:
         if not wait(futures, ATTACH_S, "FIRST_COMPLETED").done:

@@ -61,6 +61,28 @@ def own_hub(text: str) -> str:
         return hub.request("MAILBOX").result().text()
 """
 
+# Replaces `app = App()`. The background job fails when the file `fail` exists. GROUP is a task group.
+FAILING_LIFESPAN = """
+import anyio, contextlib
+
+async def refresh():
+    while not Path("fail").exists():
+        await asyncio.sleep(0.01)
+    raise ConnectionError("the token service is down")
+
+@contextlib.asynccontextmanager
+async def lifespan(app):
+    try:
+        async with GROUP as group:
+            group.create_task(refresh()) if isinstance(group, asyncio.TaskGroup) else group.start_soon(refresh)
+            yield
+    finally:
+        print("closes after the task" if Path("a").exists() else "closes under the task")
+
+app = App(lifespan=lifespan)
+"""
+TASK_GROUPS = ["asyncio.TaskGroup()", "anyio.create_task_group()"]
+
 
 class Program:
     """A process in a group of its own, as a terminal would start it."""

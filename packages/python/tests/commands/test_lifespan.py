@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 
 import pytest
+from programs import FAILING_LIFESPAN, TASK_GROUPS
 from waiting import TIMEOUT_S
 
 from agenthub import App
@@ -56,6 +57,22 @@ def test_its_error_fails_the_command(run, source, address, line):
         worker.process.terminate()
     assert worker.exit_code() == 1
     worker.printed("OSError: no database")
+
+
+@pytest.mark.parametrize("group", TASK_GROUPS)
+def test_a_failed_job_lets_running_tasks_finish_and_fails_the_command(
+    run, source, hub, address, mailbox, tmp_path, group
+):
+    source.write_text(source.read_text().replace(LIFESPAN, FAILING_LIFESPAN.replace("GROUP", group)))
+    request = hub.request(f"{mailbox}-async", id="a")
+    worker = run("agent", "--broker", address, "--grace=10m")
+    worker.printed("a runs in")
+    (tmp_path / "fail").touch()
+    assert worker.printed("is stopping|closes under")[0] == "is stopping"
+    (tmp_path / "a").touch()
+    assert request.result(TIMEOUT_S).text() == "one"
+    assert worker.exit_code() == 1
+    worker.printed("(?s)closes after the task.*the token service is down")
 
 
 def test_each_reload_has_its_own(run, source):
@@ -118,6 +135,37 @@ def test_its_error_fails_the_test(agenthub, failing):
 
     with pytest.raises(TimeoutError, match="no database"):
         agenthub.run(recording_app(Log(), "type:a"), "type:a")
+
+
+def test_a_failed_job_fails_the_test_after_the_handler(agenthub):
+    log, started, failed = [], asyncio.Event(), asyncio.Event()
+
+    async def refresh():
+        await started.wait()
+        failed.set()
+        raise ConnectionError
+
+    @contextlib.asynccontextmanager
+    async def lifespan(_app):
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(refresh())
+                yield
+        finally:
+            log.append("close")
+
+    app = App(lifespan=lifespan)
+
+    @app.handler("type:a")
+    async def handle(task, job):
+        started.set()
+        await failed.wait()
+        await job.step("store", lambda: log.append("store"))
+        log.append("end")
+
+    with pytest.RaisesGroup(ConnectionError):
+        agenthub.run(app, "type:a")
+    assert log == ["store", "end", "close"]
 
 
 def test_a_generator_without_the_decorator_is_refused():
