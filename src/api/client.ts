@@ -380,10 +380,13 @@ export class Client {
     return rerunTask(this.#services, request, this.#caller);
   }
 
-  /** Creates a run of a schedule now. The caller must be allowed to cancel the schedule, and to publish its type. */
-  runSchedule(request: pb.RunScheduleRequest): Promise<pb.RunScheduleResponse> {
+  /**
+   * Creates a run of a schedule now. The caller must be allowed to cancel the schedule, and to publish its type. With
+   * `acceptedAtMs`, rejects with `precondition` unless the schedule still has that time, which each run changes.
+   */
+  runSchedule(request: pb.RunScheduleRequest, acceptedAtMs?: bigint): Promise<pb.RunScheduleResponse> {
     return this.#caller.names.call(request, (qualified) =>
-      runSchedule(this.#services, qualified, this.#caller),
+      runSchedule(this.#services, qualified, this.#caller, acceptedAtMs),
     );
   }
 

@@ -1454,6 +1454,11 @@ export interface components {
              * @enum {string}
              */
             state: "succeeded" | "failed" | "waiting" | "timedOut" | "abandoned";
+            /**
+             * @description It has succeeded, but its result was discarded later, as by a replay from a step.
+             * @enum {boolean}
+             */
+            discarded?: true;
             /** Format: date-time */
             startedAt: string;
             /** Format: date-time */
@@ -3140,6 +3145,11 @@ export interface operations {
                          * @enum {string}
                          */
                         state: "succeeded" | "failed" | "waiting" | "timedOut" | "abandoned";
+                        /**
+                         * @description It has succeeded, but its result was discarded later, as by a replay from a step.
+                         * @enum {boolean}
+                         */
+                        discarded?: true;
                         /** Format: date-time */
                         startedAt: string;
                         /** Format: date-time */
@@ -3863,7 +3873,10 @@ export interface operations {
     };
     runSchedule: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description The schedule's `acceptedAt`, which each run changes. If it differs, the response is 409 with the field `acceptedAt`. So sending the request again creates no second task. */
+                acceptedAt?: string;
+            };
             header?: {
                 /** @description The namespace to work in. Default: the caller's own. */
                 "agenthub-namespace"?: string;
@@ -4329,6 +4342,7 @@ export interface operations {
             query?: {
                 mailbox?: string;
                 type?: string;
+                /** @description A task that was replayed no longer matches its earlier failure. */
                 state?: ("succeeded" | "failed" | "cancelled" | "expired" | "delivered")[];
                 /** @description The task ended at or after this time. */
                 since?: string;

@@ -6,7 +6,7 @@ import { taskNotFound } from '../../broker/tasks/views.ts';
 import { checkQualified } from '../../core/namespace.ts';
 import { withoutPartition } from '../../core/placement/rules.ts';
 import { promised } from '../../std/done.ts';
-import type { HubError } from '../../std/errors.ts';
+import { HubError } from '../../std/errors.ts';
 import type * as pb from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import { GetTaskRequestSchema, RunScheduleResponseSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskLookup } from './lookup.ts';
@@ -22,6 +22,7 @@ export async function runSchedule(
   { lookup, schedules: { finder, scheduleRunner } }: RunScheduleServices,
   request: pb.RunScheduleRequest,
   caller: Caller,
+  acceptedAtMs?: bigint,
 ): Promise<pb.RunScheduleResponse> {
   checkQualified(request.mailbox, 'mailbox');
   const { mailbox, taskId } = request;
@@ -33,6 +34,16 @@ export async function runSchedule(
   if (!task) throw taskNotFound(request);
   const refusal = runRefusal(caller.currentPermissions(), mailbox, task.type);
   if (refusal) caller.refuse(refusal);
+  if (acceptedAtMs !== undefined && acceptedAtMs !== task.acceptedAtMs) {
+    const [expected, actual] = [acceptedAtMs, task.acceptedAtMs].map((ms) =>
+      new Date(Number(ms)).toISOString(),
+    );
+    throw new HubError(
+      'precondition',
+      `the schedule has run or changed since: its acceptedAt is ${actual}, not ${expected}; check its latest task`,
+      { field: 'acceptedAt' },
+    );
+  }
   const id = await promised<string>((done) => scheduleRunner.run({ mailbox, id: taskId }, done));
   return create(RunScheduleResponseSchema, { id });
 }

@@ -1,6 +1,6 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
-import { connect } from '../../../src/client/index.ts';
+import { connect, PermanentError } from '../../../src/client/index.ts';
 import { Broker } from '../../../src/wire/gen/agenthub/v1/broker_pb.ts';
 import type { TaskSchema } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { BusyPolicy } from '../../../src/wire/gen/agenthub/v1/task_pb.ts';
@@ -164,4 +164,51 @@ describe('rerunning a task over HTTP', () => {
     expect((await acme.get(copy)).json).toMatchObject({ mailbox: 'tenant', requester: 'planner' });
     expect((await http.get(copy)).status).toBe(404);
   });
+});
+
+test.each(['', 'acme'])(
+  'a search by state omits a failure that a replay has replaced, in "%s"',
+  async (namespace) => {
+    const api = new HttpClient(http.port, { headers: namespace ? { 'agenthub-namespace': namespace } : {} });
+    const address = `127.0.0.1:${broker.embedded.grpcPort}`;
+    await using hub = await connect({ address, ...(namespace && { namespace }), env: {}, logger: false });
+    const found = async (query: string): Promise<string[]> =>
+      (await api.get(`/v1/tasks?mailbox=bills&${query}`)).json.tasks.map(({ id }) => id);
+    const waitForEnds = (count: number) => until(async () => (await found('')).length === count);
+    const replay = (id: string) => api.post(`/v1/mailboxes/bills/dead-letters/replay?id=${id}`);
+    let isBroken = true;
+    await hub.work('bills', ({ id }) => {
+      if (isBroken || id === 'again') throw new PermanentError('a bug');
+    });
+    for (const [index, id] of ['left', 'deleted', 'again', 'paid', 'queued'].entries()) {
+      await hub.publish({ to: 'bills', id });
+      await waitForEnds(index + 1);
+    }
+    isBroken = false;
+    await api.get('/v1/mailboxes/bills/dead-letters?id=deleted', { method: 'DELETE' });
+    await Promise.all([replay('again'), replay('paid')]);
+    await waitForEnds(7);
+    await api.post('/v1/mailboxes/bills/pause');
+    await replay('queued');
+
+    expect(await found('state=failed')).toEqual(['again', 'deleted', 'left']);
+    const pages: string[][] = [];
+    for (let token = ''; token !== undefined;) {
+      const { json } = await api.get(
+        `/v1/tasks?mailbox=bills&state=failed&pageSize=1${token && `&pageToken=${token}`}`,
+      );
+      pages.push(json.tasks.map(({ id }) => id));
+      token = json.nextPageToken;
+    }
+    expect(pages).toEqual([['again'], ['deleted'], ['left']]);
+  },
+);
+
+test('a request to run a schedule that names its acceptedAt can be repeated without a second run', async () => {
+  const schedule = await publish({ id: 'digest', to: 'reports', repeat: { cron: '0 7 29 2 *' } });
+  const path = `${schedule}/run?acceptedAt=${(await http.get(schedule)).json.acceptedAt}`;
+  const first = await http.post(path);
+  expect(first.status).toBe(202);
+  await http.post(`${first.headers.location}/cancel`);
+  expect((await http.post(path)).json).toMatchObject({ status: 409, field: 'acceptedAt' });
 });

@@ -29,13 +29,17 @@ import {
 } from '../task-access.ts';
 import { costPage } from './cost-report.ts';
 import { readablePage } from './readable-page.ts';
+import { withoutReplacedFailures } from './replaced-failures.ts';
+
+/** How long a search by state goes on while it finds only replaced failures, in milliseconds. */
+const REPLACED_PAGES_MS = 1000;
 
 /** A task in a page of {@link TaskLists.searchUnfinished}. */
 export type UnfinishedTask = ShardPage['tasks'][number];
 
 /** What the {@link TaskLists} of all callers share. */
 export interface TaskListServices {
-  readonly broker: Pick<Broker, 'history' | 'metrics' | 'cluster'>;
+  readonly broker: Pick<Broker, 'history' | 'metrics' | 'cluster' | 'finder'>;
   readonly shardTasks: ShardTasks;
   readonly clock: Clock;
 }
@@ -123,7 +127,7 @@ export class TaskLists {
           'states',
           'the history has only succeeded, failed, cancelled, expired and delivered tasks',
         );
-      return this.searchIndex(request);
+      return request.states.length > 0 ? this.searchByState(request) : this.searchIndex(request);
     });
   }
 
@@ -179,6 +183,22 @@ export class TaskLists {
     if (mailbox !== '' && !permissions.hasManageRule(mailbox)) return undefined;
     const own = caller.names.qualify(defaultRequesterOf(caller), 'requester');
     return { mailboxes: permissions.managedGlobs, requester: own };
+  }
+
+  private async searchByState(request: pb.SearchTasksRequest): Promise<pb.SearchTasksResponse> {
+    const { broker, clock } = this.services;
+    const sources = { finder: broker.finder, index: this.index, clock };
+    const deadline = clock.elapsed() + REPLACED_PAGES_MS;
+    let { pageToken } = request;
+    let partlySearched = 0;
+    for (;;) {
+      const page = await this.searchIndex({ ...request, pageToken });
+      const records = await withoutReplacedFailures(sources, page.records);
+      const isEmptied = records.length === 0 && page.records.length > 0;
+      if (page.partlySearched !== undefined) page.partlySearched = partlySearched += page.partlySearched;
+      pageToken = page.nextPageToken;
+      if (!isEmptied || pageToken === '' || clock.elapsed() >= deadline) return { ...page, records };
+    }
   }
 
   private async searchIndex(request: pb.SearchTasksRequest): Promise<pb.SearchTasksResponse> {

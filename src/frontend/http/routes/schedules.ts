@@ -5,8 +5,9 @@ import { ListTasksRequestSchema, RunScheduleRequestSchema } from '../../../wire/
 import { authenticate } from '../authentication.ts';
 import type { App } from '../context.ts';
 import { taskSchema, viewDocument } from '../documents/task.ts';
+import { boundOf, timeSchema } from '../documents/time.ts';
 import { locationHeader, locationOf } from '../location.ts';
-import { boolean, commonHeaders, noParameters, paging, taskPath, text } from '../parameters.ts';
+import { boolean, commonHeaders, paging, taskPath, text } from '../parameters.ts';
 import {
   json,
   jsonResponse,
@@ -37,8 +38,10 @@ export function addScheduleRoutes(app: App): void {
 
   app.openapi(runRoute, async (context) => {
     const { mailbox, id: taskId } = context.req.valid('param');
+    const { acceptedAt } = context.req.valid('query');
     const { id } = await context.var.client.runSchedule(
       create(RunScheduleRequestSchema, { mailbox, taskId }),
+      acceptedAt === undefined ? undefined : boundOf(acceptedAt),
     );
     context.env.response.setHeader('location', locationOf({ mailbox, id }));
     return json(context, 202, { id, mailbox });
@@ -80,7 +83,17 @@ const runRoute = createRoute({
     'The caller must be allowed to publish, and to be the requester or manage the mailbox. ' +
     'It is a 409 if the task is not a schedule, or the previous scheduled task has not ended.',
   middleware: [authenticate] as const,
-  request: { params: taskPath, ...noParameters },
+  request: {
+    params: taskPath,
+    query: z.strictObject({
+      acceptedAt: timeSchema
+        .optional()
+        .describe(
+          "The schedule's `acceptedAt`, which each run changes. If it differs, the response is 409 with the field `acceptedAt`. So sending the request again creates no second task.",
+        ),
+    }),
+    headers: commonHeaders,
+  },
   responses: {
     202: {
       ...jsonResponse('The scheduled task is durable.', z.object({ id: z.string(), mailbox: z.string() })),

@@ -49,7 +49,9 @@ export function addSearchRoute(app: App): void {
 const querySchema = z.strictObject({
   mailbox: text.optional(),
   type: text.optional(),
-  state: words(END_NAMES).optional(),
+  state: words(END_NAMES)
+    .optional()
+    .describe('A task that was replayed no longer matches its earlier failure.'),
   since: timeSchema.optional().describe('The task ended at or after this time.'),
   until: timeSchema.optional().describe('The task ended before this time.'),
   requester: text.optional(),
