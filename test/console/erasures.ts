@@ -16,7 +16,6 @@ export function testErasures(fixture: ConsoleFixture): void {
     await expectText(page.getByRole('dialog'), 'Erase 1 task?', 'the task a,');
     await press(page, 'Back');
 
-    await press(page, 'Erase');
     await page.getByLabel('What to erase').selectOption('conversation');
     await press(page, 'Count the tasks');
     // The console drops what it has loaded when its own poll of the erasure says so, which may be after the list does.

@@ -60,7 +60,7 @@ export function testQuestions(fixture: ConsoleFixture): void {
     await named(page, 'link', 'Questions').click();
     await named(page, 'textbox', 'Your answer').fill('Yes');
     await press(page, 'Answer');
-    await expectText(page.getByRole('status'), 'The answer was not sent');
+    await expectText(page.getByRole('alert'), 'The answer was not sent');
     await page.unrouteAll();
     await own.expectTask(task, { state: 'suspended' });
   });

@@ -14,7 +14,7 @@ export const disconnectedSince = createStore<number | undefined>(undefined);
 /** The broker's time minus the browser's, in milliseconds, if their clocks differ noticeably. */
 export const clockOffset = createStore(0);
 
-/** A refusal by the broker, or with status 0 a request that did not reach it. */
+/** A refusal by the broker, or with status 0 a request that got no response. */
 export class ApiError extends Error {
   readonly status: number;
   /** The parameter that the broker has refused, if it names one. */
@@ -30,6 +30,12 @@ export class ApiError extends Error {
 /** The HTTP status of a failed request: 0 if the broker did not answer, and `undefined` for other errors. */
 export function statusOf(error: unknown): number | undefined {
   return error instanceof ApiError ? error.status : undefined;
+}
+
+/** Whether the request that has failed with this error may have had its effect. */
+export function isOutcomeUnknown(error: unknown): boolean {
+  const status = statusOf(error);
+  return status !== undefined && (status === 0 || status >= 500);
 }
 
 /** The parameters of a route, with the body and the headers of the request. */
@@ -73,7 +79,8 @@ export async function send<M extends Method, R extends Route<M>>(
   }
   const isProblem = response.headers.get('content-type')?.startsWith('application/problem+json');
   if (!response.ok && !isProblem) {
-    if (response.status >= 500) unreachable(undefined);
+    // Some proxies answer 404 while they have no backend.
+    if (response.status >= 500 || response.status === 404) unreachable(undefined);
     throw new ApiError(response.status, `A proxy has answered with status ${response.status}`);
   }
   disconnectedSince.set(undefined);

@@ -21,6 +21,9 @@ export function AgentScreen(): ReactNode {
   const mayPublish = usePermissions([mailbox])(mailbox, 'publish');
   const [sent, setSent] = useState<TaskRef>();
   const hasNoCard = statusOf(useLatestError(query)) === 404;
+  // The form keeps its fields and its input while the broker or the worker is away.
+  const [form, setForm] = useState<{ readonly card: Card | undefined }>();
+  if (query.data ? query.data !== form?.card : hasNoCard && !form) setForm({ card: query.data });
   return (
     <Page
       title={mailbox || 'Agent'}
@@ -38,13 +41,13 @@ export function AgentScreen(): ReactNode {
           <Loaded query={query}>{(card) => <CardDetails card={card} />}</Loaded>
         )}
       </div>
-      {mayPublish && (hasNoCard || query.data) && (
+      {mayPublish && form && (
         <div className="columns">
           <Panel title="Try it">
             <TryForm
-              key={JSON.stringify(query.data?.inputSchema)}
+              key={JSON.stringify(form.card?.inputSchema)}
               mailbox={mailbox}
-              card={query.data}
+              card={form.card}
               onSent={setSent}
             />
           </Panel>

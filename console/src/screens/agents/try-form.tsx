@@ -1,10 +1,11 @@
 import { Send } from 'lucide-react';
 import type { ReactNode } from 'react';
-import { useRef, useState } from 'react';
+import { useState } from 'react';
 import { isJson } from '../../api/json.ts';
+import { withStableKey } from '../../api/memory.ts';
 import { newKey, request } from '../../api/request.ts';
 import type { Card, TaskRef } from '../../api/types.ts';
-import { ActionError, useAction } from '../../components/action.tsx';
+import { ActionError, NamedFailure, useAction } from '../../components/action.tsx';
 import { FieldInputs } from '../../components/field-inputs.tsx';
 import type { FreeText } from '../../components/free-input.tsx';
 import { freeBody, FreeInput } from '../../components/free-input.tsx';
@@ -24,20 +25,19 @@ export function TryForm({ mailbox, card, onSent }: TryFormProps): ReactNode {
   const [free, setFree] = useState<FreeText | undefined>(
     fields.length > 0 ? undefined : { text: '', isJson: card?.inputSchema !== undefined },
   );
-  // Sending the same input again after a failure must not publish a second task.
-  const unconfirmed = useRef<{ body: string; key: string }>(undefined);
-  const action = useAction(async () => {
+  const publish = async (): Promise<undefined> => {
     const { body, contentType } = freeBody(free ?? { text: payloadOf(fields, values), isJson: true });
-    if (unconfirmed.current?.body !== body) unconfirmed.current = { body, key: newKey() };
-    const headers = { 'content-type': contentType, 'idempotency-key': unconfirmed.current.key };
-    const { id } = await request('post', '/v1/mailboxes/{mailbox}/tasks', {
-      path: { mailbox },
-      headers,
-      body,
-    });
-    unconfirmed.current = undefined;
+    const { id } = await withStableKey(['publish', mailbox, contentType, body], newKey, (key) =>
+      request('post', '/v1/mailboxes/{mailbox}/tasks', {
+        path: { mailbox },
+        headers: { 'content-type': contentType, 'idempotency-key': key },
+        body,
+      }),
+    );
     onSent({ mailbox, id });
-    return undefined;
+  };
+  const action = useAction(publish, {
+    report: (failure) => <NamedFailure name={`Send a task to ${mailbox}`} failure={failure} />,
   });
   const fill = (example: string): void => {
     const filled = valuesOf(fields, example);
@@ -54,7 +54,7 @@ export function TryForm({ mailbox, card, onSent }: TryFormProps): ReactNode {
       className="stack"
       onSubmit={(event) => {
         event.preventDefault();
-        action.mutate();
+        action.start();
       }}
     >
       <div className="actions">
@@ -82,7 +82,7 @@ export function TryForm({ mailbox, card, onSent }: TryFormProps): ReactNode {
           <div className="actions end">{send}</div>
         </>
       )}
-      <ActionError error={action.error} />
+      <ActionError failure={action.failure} />
     </form>
   );
 }

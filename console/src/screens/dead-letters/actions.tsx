@@ -14,7 +14,7 @@ import { ReplayPlan } from './replay-plan.tsx';
 import type { Selection } from './selection.ts';
 import { StepSelect } from './step-select.tsx';
 
-const FROM_STEP = '/v1/mailboxes/{mailbox}/dead-letters/replay-from-step';
+const NONE_LEFT = 'Nothing has changed, because the selection was already replayed or deleted.';
 
 const BUDGET: Field = {
   name: 'budget',
@@ -44,7 +44,7 @@ function ReplayDialog(selection: Selection): ReactNode {
   const isFromStep = step !== '';
   // Frozen, so that the user confirms the list that they have read.
   const plan = usePolled(
-    FROM_STEP,
+    '/v1/mailboxes/{mailbox}/dead-letters/replay-from-step',
     { path: { mailbox }, query: { ...query, step, budget } },
     { enabled: isFromStep, frozen: true },
   );
@@ -59,6 +59,7 @@ function ReplayDialog(selection: Selection): ReactNode {
         path: { mailbox },
         query: { ...query, confirm: confirm || undefined, budget },
       });
+      if (replayed === 0 && !warning) return NONE_LEFT;
       return `Replayed ${plural(replayed, 'task')}.${warning ? ` Warning: ${warning}.` : ''}`;
     } catch (error) {
       if (error instanceof ApiError && error.field === 'confirm') setNeedsConfirmation(true);
@@ -71,6 +72,9 @@ function ReplayDialog(selection: Selection): ReactNode {
       verb={hasRisks ? 'Replay anyway' : `Replay ${plural(planned?.length ?? count, 'task')}`}
       isDestructive={hasRisks}
       isDisabled={isFromStep && (plan.isFetching || plan.isError || !planned?.length)}
+      howToCheck={
+        isFromStep ? 'The list above may be out of date. Go back, and check the dead letters.' : undefined
+      }
       run={run}
     >
       <p>
@@ -116,7 +120,7 @@ function ReplayDialog(selection: Selection): ReactNode {
 
 async function replayFromStep(mailbox: string, plan: StepReplayPlan): Promise<string> {
   const tasks = plan.tasks.map(({ id, confirmation }) => ({ id, confirmation }));
-  const { replayed } = await request('post', FROM_STEP, {
+  const { replayed } = await request('post', '/v1/mailboxes/{mailbox}/dead-letters/replay-from-step', {
     path: { mailbox },
     headers: { 'content-type': 'application/json' },
     body: JSON.stringify({ step: plan.step, budget: plan.budget, tasks }),
@@ -146,7 +150,7 @@ export function confirmDelete({ mailbox, count, name, query }: Selection): void 
         path: { mailbox },
         query,
       });
-      return `Deleted ${plural(purged, 'dead letter')}.`;
+      return purged === 0 ? NONE_LEFT : `Deleted ${plural(purged, 'dead letter')}.`;
     },
   });
 }

@@ -76,7 +76,8 @@ function EraseDialog({
     gcTime: 0,
   });
   // The fields may have changed during the dry run, so the confirmation is about what was counted.
-  if (count.isSuccess) return <ConfirmErasure {...count.variables} dryRun={count.data} />;
+  if (count.isSuccess)
+    return <ConfirmErasure {...count.variables} dryRun={count.data} onBack={count.reset} />;
   return (
     <Dialog title={title}>
       <form
@@ -102,7 +103,12 @@ function EraseDialog({
   );
 }
 
-function ConfirmErasure({ selector, subject, dryRun }: Selection & { readonly dryRun: Erasure }): ReactNode {
+interface ConfirmErasureProps extends Selection {
+  readonly dryRun: Erasure;
+  readonly onBack: () => void;
+}
+
+function ConfirmErasure({ selector, subject, dryRun, onBack }: ConfirmErasureProps): ReactNode {
   const tasks = plural(dryRun.tasks, 'task');
   const run = async (): Promise<string> => {
     await eraseTasks(selector);
@@ -110,7 +116,14 @@ function ConfirmErasure({ selector, subject, dryRun }: Selection & { readonly dr
     return 'Started the erasure.';
   };
   return (
-    <ConfirmDialog title={`Erase ${tasks}?`} verb={`Erase ${tasks}`} isDestructive run={run}>
+    <ConfirmDialog
+      title={`Erase ${tasks}?`}
+      verb={`Erase ${tasks}`}
+      isDestructive
+      howToCheck="A second attempt would start a second erasure. Check the screen Erasures, or go back and count again."
+      onBack={onBack}
+      run={run}
+    >
       <p>
         This erases {visibleText(subject)}, and all descendants: their input, output, steps, results and
         history. Matching tasks that arrive before you confirm are erased, too.{' '}

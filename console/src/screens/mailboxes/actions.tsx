@@ -83,6 +83,8 @@ function confirmPurge({ mailbox, queued, suspended }: Mailbox): void {
     title: `Purge ${count} from ${mailbox}?`,
     verb: `Purge ${count}`,
     isDestructive: true,
+    howToCheck:
+      'A second attempt would also delete the tasks that have arrived since. Go back, and check the mailbox.',
     children: (
       <p>
         This deletes {plural(queued, 'queued task')}

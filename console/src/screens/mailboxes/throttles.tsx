@@ -55,13 +55,14 @@ function ThrottleDialog({ mailboxes }: { readonly mailboxes: string }): ReactNod
   const { data } = usePolled('/v1/throttles', {}, { enabled, frozen: true });
   const current = data?.throttles.find((throttle) => throttle.mailboxes === mailboxes)?.limits ?? [];
   const [text = current.join(', '), setText] = useState<string>();
-  const limit = text.split(',').flatMap((each) => each.trim() || []);
+  // A comma between digits, as in 1,500/1m, may be meant as a part of the number, so the broker decides.
+  const limit = text.split(/(?<!\d),|,(?!\d)/).flatMap((each) => each.trim() || []);
   const run = async (): Promise<string> => {
     if (limit.length === 0) {
       const { removed } = await request('delete', '/v1/throttles/{mailboxes}', { path: { mailboxes } });
       return removed
         ? `Removed the throttle of ${mailboxes}.`
-        : `No throttle was set for ${mailboxes} at run time.`;
+        : `${mailboxes} has no throttle that was set at run time.`;
     }
     const { limits } = await request('put', '/v1/throttles/{mailboxes}', {
       path: { mailboxes },
@@ -69,7 +70,10 @@ function ThrottleDialog({ mailboxes }: { readonly mailboxes: string }): ReactNod
     });
     return `Throttled ${mailboxes} to ${limits.join(', ')}.`;
   };
-  const removes = limit.length === 0 && (current.length > 0 || !enabled);
+  // A removal whose response was lost must not turn the dialog into one that requires a limit.
+  const [hadThrottle, setHadThrottle] = useState(!enabled);
+  if (current.length > 0 && !hadThrottle) setHadThrottle(true);
+  const removes = limit.length === 0 && hadThrottle;
   return (
     <ConfirmDialog
       title={`Throttle ${mailboxes}`}
@@ -80,9 +84,9 @@ function ThrottleDialog({ mailboxes }: { readonly mailboxes: string }): ReactNod
         <span>Limits</span>
         <input value={text} required={!removes} onChange={({ target }) => setText(target.value)} />
         <small>
-          Up to four, separated by commas: <code>5</code> tasks at a time, <code>60/1m</code> starts a minute,
-          or <code>90000 cost/1m</code>. Add <code>per key</code> to limit each fairness key. No limit removes
-          the throttle.
+          Up to four, separated by a comma and a space: <code>5</code> tasks at a time, <code>60/1m</code>{' '}
+          starts a minute, or <code>90000 cost/1m</code>. Add <code>per key</code> to limit each fairness key.
+          No limit removes the throttle.
         </small>
       </label>
     </ConfirmDialog>

@@ -8,7 +8,7 @@ import { EmptyState } from '../../components/empty-state.tsx';
 import { Loaded } from '../../components/loaded.tsx';
 import { MissingPools } from '../../components/notice.tsx';
 import { Page } from '../../components/page.tsx';
-import { Pager, usePages } from '../../components/pager.tsx';
+import { EmptyPage, Pager, usePages } from '../../components/pager.tsx';
 import { SearchBox } from '../../components/search-box.tsx';
 import { Ago } from '../../components/time.tsx';
 import { taskHref, useRoute } from '../../route.ts';
@@ -48,11 +48,13 @@ export function QuestionsScreen(): ReactNode {
           {({ tasks, nextPageToken, missingPools }) => (
             <>
               <MissingPools pools={missingPools} />
-              {tasks.length === 0 && (
+              {tasks.length + missingPools.length === 0 && (
                 <div className="panel">
-                  <EmptyState title="No open questions" snippet={ASK_SNIPPET}>
-                    A handler can ask, and needs no worker until the answer comes. In Python:
-                  </EmptyState>
+                  <EmptyPage pages={pages} next={nextPageToken}>
+                    <EmptyState title="No open questions" snippet={ASK_SNIPPET}>
+                      A handler can ask, and needs no worker until the answer comes. In Python:
+                    </EmptyState>
+                  </EmptyPage>
                 </div>
               )}
               <ul

@@ -1,7 +1,8 @@
 import { Play } from 'lucide-react';
 import type { ReactNode } from 'react';
-import { request } from '../../api/request.ts';
-import type { Task } from '../../api/types.ts';
+import { withStableKey } from '../../api/memory.ts';
+import { ApiError, request } from '../../api/request.ts';
+import type { Task, TaskRef } from '../../api/types.ts';
 import { confirmAction } from '../../components/action.tsx';
 import { UserText } from '../../components/user-text.tsx';
 import { navigate, taskHref } from '../../route.ts';
@@ -28,9 +29,32 @@ function confirmRun({ mailbox, id }: Task): void {
       </p>
     ),
     async run() {
-      const run = await request('post', '/v1/mailboxes/{mailbox}/tasks/{id}/run', { path: { mailbox, id } });
-      navigate(taskHref(run));
-      return 'Created a scheduled task.';
+      const path = { mailbox, id };
+      const run = await withStableKey(
+        ['run', path],
+        () => latestRunAt(path),
+        (time) => runAfter(path, time),
+      );
+      navigate(taskHref(run ?? path));
+      return run
+        ? 'Created a scheduled task.'
+        : 'The schedule has run or changed since your first attempt, so no further task was created.';
     },
   });
+}
+
+/** The time on the screen may precede the latest occurrence. */
+async function latestRunAt(path: TaskRef): Promise<string | undefined> {
+  return (await request('get', '/v1/mailboxes/{mailbox}/tasks/{id}', { path, query: { peek: true } }))
+    .acceptedAt;
+}
+
+/** Resolves with `undefined` if the schedule has run since this time. */
+async function runAfter(path: TaskRef, acceptedAt: string | undefined): Promise<TaskRef | undefined> {
+  try {
+    return await request('post', '/v1/mailboxes/{mailbox}/tasks/{id}/run', { path, query: { acceptedAt } });
+  } catch (error) {
+    if (error instanceof ApiError && error.status === 409 && error.field === 'acceptedAt') return undefined;
+    throw error;
+  }
 }

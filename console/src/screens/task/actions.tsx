@@ -1,6 +1,7 @@
 import { AlarmClock, Ban, Eraser, Play, RotateCw, Terminal } from 'lucide-react';
 import type { ReactNode } from 'react';
 import { administers, useCaller, usePermissions } from '../../api/caller.ts';
+import { withStableKey } from '../../api/memory.ts';
 import { newKey, request, send } from '../../api/request.ts';
 import type { Task, TaskRef } from '../../api/types.ts';
 import { confirmAction } from '../../components/action.tsx';
@@ -46,8 +47,8 @@ export function TaskActions({ task }: { readonly task: Task }): ReactNode {
         </button>
       )}
       {actions.includes('cancel') && (
-        <button onClick={() => confirmCancel(task)}>
-          <Ban size={15} /> Cancel
+        <button onClick={() => (task.schedule ? confirmCancelSchedule : confirmCancel)(task)}>
+          <Ban size={15} /> {task.schedule ? 'Cancel schedule' : 'Cancel'}
         </button>
       )}
       {mayErase && (
@@ -68,8 +69,20 @@ export async function cancelTask({ mailbox, id }: TaskRef): Promise<boolean> {
   return outcome === 'cancelled';
 }
 
-/** Publishes a copy of an ended task. `key` is the id of the copy, so a repeated call publishes nothing. */
-export function rerunTask({ mailbox, id }: TaskRef, key: string): Promise<TaskRef> {
+/**
+ * Publishes a copy of an ended task, unless the task was replayed or run again since the user has seen it. `key` is the id
+ * of the copy, so a repeated call publishes nothing.
+ */
+export async function rerunTask({ mailbox, id, state, deadLetter }: Task, key: string): Promise<TaskRef> {
+  const current = await request('get', '/v1/mailboxes/{mailbox}/tasks/{id}', {
+    path: { mailbox, id },
+    query: { peek: true },
+  });
+  if (current.state !== state)
+    throw new Error(`The task’s state has changed from ${state} to ${current.state}. Check it on its page.`);
+  const copy = current.deadLetter?.rerunId;
+  if (copy !== undefined && copy !== key && copy !== deadLetter?.rerunId)
+    throw new Error(`The task was already run again, as ${copy}. To repeat it once more, use its page.`);
   return request('post', '/v1/mailboxes/{mailbox}/tasks/{id}/rerun', {
     path: { mailbox, id },
     headers: { 'idempotency-key': key },
@@ -91,10 +104,27 @@ function confirmCancel(task: Task): void {
   });
 }
 
+function confirmCancelSchedule(schedule: Task): void {
+  confirmAction({
+    title: 'Cancel 1 schedule?',
+    verb: 'Cancel the schedule',
+    isDestructive: true,
+    children: (
+      <p>
+        The schedule <UserText text={schedule.id} /> ends for good, and creates no more tasks. A task that it
+        has already created goes on. This can’t be undone.
+      </p>
+    ),
+    run: async () =>
+      (await cancelTask(schedule)) ? 'Cancelled the schedule.' : 'The schedule had ended already.',
+  });
+}
+
 function confirmWake({ mailbox, id, hold }: Task): void {
   confirmAction({
     title: 'Wake 1 task?',
     verb: 'Wake the task',
+    howToCheck: 'A second attempt could end the task’s next sleep. Go back, and check its timeline.',
     children: hold ? (
       <p>
         A worker tries the held task <UserText text={id} /> now.
@@ -112,7 +142,6 @@ function confirmWake({ mailbox, id, hold }: Task): void {
 }
 
 function confirmRerun(task: Task): void {
-  const key = newKey();
   confirmAction({
     title: 'Run 1 task again?',
     verb: 'Run again',
@@ -131,7 +160,8 @@ function confirmRerun(task: Task): void {
       </>
     ),
     async run() {
-      navigate(taskHref(await rerunTask(task, key)));
+      const name = ['rerun', task.mailbox, task.id];
+      navigate(taskHref(await withStableKey(name, newKey, (key) => rerunTask(task, key))));
       return 'Published a new task.';
     },
   });

@@ -1,7 +1,8 @@
 import type { ReactNode } from 'react';
-import { useRef, useState } from 'react';
+import { useRef } from 'react';
+import { dropDraft, useDraft, withStableKey } from '../../api/memory.ts';
 import { newKey, request, statusOf } from '../../api/request.ts';
-import type { OpenQuestion, Task } from '../../api/types.ts';
+import type { Task } from '../../api/types.ts';
 import { ActionError, useAction } from '../../components/action.tsx';
 import { FieldInputs } from '../../components/field-inputs.tsx';
 import type { Body } from '../../components/free-input.tsx';
@@ -19,42 +20,45 @@ import { useNow } from '../../components/time.tsx';
 import { duration } from '../../format.ts';
 import { UserText } from '../../components/user-text.tsx';
 import { visibleText } from '../../components/visible-text.ts';
-import { showToast } from '../../components/toast.tsx';
+import type { Asked } from './failed-answer.tsx';
+import { BOOLEAN_LABELS, FailedAnswer } from './failed-answer.tsx';
 
 /** More choices than this are a list instead of buttons. */
 const MAX_BUTTONS = 8;
 const LABEL = 'Your answer';
-const BOOLEAN_LABELS: Readonly<Record<string, string>> = { true: 'Yes', false: 'No' };
 
-interface AnswerFormProps {
-  /** The task that has asked, or its root. */
-  readonly task: Task;
-  /** The broker refuses the answer if this question has closed meanwhile. */
-  readonly question: OpenQuestion;
-  /** The user may see the task only in the list of questions. */
-  readonly isListedOnly: boolean;
+interface AnswerFormProps extends Asked {
+  /** Identifies the question. What the user has typed outlives the form under this name. */
+  readonly draft: string;
 }
 
 /** Sends the answer to a question: from buttons or fields if the question's schema allows that, or as free text. */
-export function AnswerForm({ task, question, isListedOnly }: AnswerFormProps): ReactNode {
+export function AnswerForm({ draft, ...asked }: AnswerFormProps): ReactNode {
+  const { task, question, isListedOnly } = asked;
   const { mailbox, id } = task;
   const { number, schema, timeoutAt } = question;
-  // Sending the same answer again after a failure must not be refused as a second answer.
-  const keys = useRef(new Map<string, string>());
-  const action = useAction(async (bodyOf: () => Body) => {
+  const sent = useRef<string>(undefined);
+  const answer = async (bodyOf: () => Body): Promise<string> => {
+    sent.current = undefined;
     const { body, contentType } = bodyOf();
-    const sent = `${contentType} ${body}`;
-    if (!keys.current.has(sent)) keys.current.set(sent, newKey());
+    sent.current = body;
     await (isListedOnly ? checkStillListed(task) : checkSameTask(task));
-    await request('post', '/v1/mailboxes/{mailbox}/tasks/{id}/input', {
-      path: { mailbox, id },
-      query: { question: number },
-      headers: { 'content-type': contentType, 'idempotency-key': keys.current.get(sent)! },
-      body,
-    });
+    await withStableKey(['answer', draft, contentType, body], newKey, (key) =>
+      request('post', '/v1/mailboxes/{mailbox}/tasks/{id}/input', {
+        path: { mailbox, id },
+        query: { question: number },
+        headers: { 'content-type': contentType, 'idempotency-key': key },
+        body,
+      }),
+    );
+    dropDraft(draft);
     return 'Sent the answer.';
+  };
+  const action = useAction(answer, {
+    report: (failure) => <FailedAnswer {...asked} answer={sent.current} failure={failure} />,
+    mayVanish: true,
   });
-  const sender = { send: action.mutate, disabled: action.isPending || action.isSuccess };
+  const sender = { send: action.start, disabled: action.isPending || action.isSuccess, draft };
   const whole = fieldOf(schema, LABEL);
   const fields = fieldsOf(schema);
   const reason = reasonFieldOf(schema);
@@ -72,7 +76,7 @@ export function AnswerForm({ task, question, isListedOnly }: AnswerFormProps): R
         <FieldsAnswer fields={[whole]} encode={(values) => jsonOf(whole, values[0]!)} {...sender} />
       )}
       {timeoutAt && <Timeout at={timeoutAt} />}
-      <ActionError error={action.error} />
+      <ActionError failure={action.failure} />
     </div>
   );
 }
@@ -87,7 +91,7 @@ async function checkSameTask({ mailbox, id, acceptedAt }: Task): Promise<void> {
     if (statusOf(error) !== 404) throw error;
   });
   if (!current || current.finishedAt || current.acceptedAt === acceptedAt) return;
-  refuse('The answer was not sent, because another task has this id now. Read its question.');
+  throw new Error('The answer was not sent, because another task has this id now. Read its question.');
 }
 
 /** Like {@link checkSameTask}, without the permission to read the task. */
@@ -97,23 +101,18 @@ async function checkStillListed({ mailbox, id, acceptedAt }: Task): Promise<void
     query: { mailbox, state: ['suspended'], idPrefix: id, since: acceptedAt!, until, pageSize: 1000 },
   });
   if (!tasks.some((task) => task.id === id))
-    refuse('The answer was not sent, because the task is no longer waiting.');
-}
-
-function refuse(reason: string): never {
-  // The next update replaces the form, and its error with it.
-  showToast(reason);
-  throw new Error(reason);
+    throw new Error('The answer was not sent, because the task is no longer waiting.');
 }
 
 interface Sender {
   /** An error of `bodyOf` is shown like a refusal. */
   readonly send: (bodyOf: () => Body) => void;
   readonly disabled: boolean;
+  readonly draft: string;
 }
 
 function ApprovalAnswer({ field, ...sender }: Sender & { readonly field: Field }): ReactNode {
-  const [values, setValues] = useState<Values>(['']);
+  const [values, setValues] = useDraft<Values>(sender.draft, ['']);
   const reason = values[0]!.trim();
   const encode = (choice: string): string =>
     reason === '' ? choice : JSON.stringify({ approved: choice === 'true', reason });
@@ -152,8 +151,11 @@ interface FieldsAnswerProps extends Sender {
   readonly encode: (values: Values) => string;
 }
 
-function FieldsAnswer({ fields, encode, send, disabled }: FieldsAnswerProps): ReactNode {
-  const [values, setValues] = useState<Values>(fields.map(({ initial }) => initial));
+function FieldsAnswer({ fields, encode, send, disabled, draft }: FieldsAnswerProps): ReactNode {
+  const [values, setValues] = useDraft<Values>(
+    draft,
+    fields.map(({ initial }) => initial),
+  );
   return (
     <Form onSubmit={() => send(() => freeBody({ text: encode(values), isJson: true }))}>
       <FieldInputs fields={fields} values={values} onChange={setValues} />
@@ -167,8 +169,8 @@ function FieldsAnswer({ fields, encode, send, disabled }: FieldsAnswerProps): Re
 }
 
 /** `schema` is one that no field can express. */
-function FreeAnswer({ schema, send, disabled }: Sender & { readonly schema: unknown }): ReactNode {
-  const [input, setInput] = useState({ text: '', isJson: schema !== undefined });
+function FreeAnswer({ schema, send, disabled, draft }: Sender & { readonly schema: unknown }): ReactNode {
+  const [input, setInput] = useDraft(draft, { text: '', isJson: schema !== undefined });
   return (
     <Form onSubmit={() => send(() => freeBody(input))}>
       <FreeInput label={LABEL} required value={input} onChange={setInput}>

@@ -38,7 +38,12 @@ export function QuestionView({ task, question, label, isListedOnly = false }: Qu
       </div>
       {task.actions?.includes('answer') &&
         (showsAll || !isLong(question) ? (
-          <AnswerForm task={task} question={question} isListedOnly={isListedOnly} />
+          <AnswerForm
+            task={task}
+            question={question}
+            isListedOnly={isListedOnly}
+            draft={questionKey(task, question)}
+          />
         ) : (
           <p className="muted">To answer, show the whole question.</p>
         ))}

@@ -1,11 +1,14 @@
 import { Ban, RotateCw } from 'lucide-react';
 import type { ReactNode } from 'react';
-import { newKey } from '../../api/request.ts';
+import { withStableKey } from '../../api/memory.ts';
+import { ApiError, isOutcomeUnknown, newKey } from '../../api/request.ts';
 import type { Task } from '../../api/types.ts';
 import { confirmAction } from '../../components/action.tsx';
+import { Notice } from '../../components/notice.tsx';
 import { number, plural } from '../../format.ts';
 import { cancelTask, rerunTask } from '../task/actions.tsx';
 import { AffectedSubtasks } from '../task/affected-subtasks.tsx';
+import { keyOf } from '../task/tree.ts';
 
 interface BulkBarProps {
   readonly tasks: readonly Task[];
@@ -38,14 +41,23 @@ export function BulkBar({ tasks, clear }: BulkBarProps): ReactNode {
 }
 
 function confirmCancel(tasks: readonly Task[], clear: () => void): void {
+  const schedules = tasks.filter(({ schedule }) => schedule).length;
   confirmAction({
     title: `Cancel ${plural(tasks.length, 'task')}?`,
     verb: `Cancel ${plural(tasks.length, 'task')}`,
     isDestructive: true,
     children: (
-      <p>
-        The tasks end as cancelled, and their workers are told to stop. <AffectedSubtasks tasks={tasks} />
-      </p>
+      <>
+        <p>
+          The tasks end as cancelled, and their workers are told to stop. <AffectedSubtasks tasks={tasks} />
+        </p>
+        {schedules > 0 && (
+          <Notice tone="warning">
+            The selection has {plural(schedules, 'schedule')}. A cancelled schedule ends for good, and creates
+            no more tasks.
+          </Notice>
+        )}
+      </>
     ),
     async run() {
       const cancelled = (await forAll(tasks, cancelTask)).filter(Boolean).length;
@@ -57,7 +69,6 @@ function confirmCancel(tasks: readonly Task[], clear: () => void): void {
 }
 
 function confirmRerun(tasks: readonly Task[], clear: () => void): void {
-  const key = newKey();
   confirmAction({
     title: `Run ${plural(tasks.length, 'task')} again?`,
     verb: 'Run again',
@@ -70,7 +81,10 @@ function confirmRerun(tasks: readonly Task[], clear: () => void): void {
       </p>
     ),
     async run() {
-      await forAll(tasks, (task, index) => rerunTask(task, `${key}-${index}`));
+      const sorted = tasks.toSorted((a, b) => keyOf(a).localeCompare(keyOf(b)));
+      await withStableKey(['rerun all', ...sorted.map(keyOf)], newKey, (key) =>
+        forAll(sorted, (task, index) => rerunTask(task, `${key}-${index}`)),
+      );
       clear();
       return `Published ${plural(tasks.length, 'new task')}.`;
     },
@@ -84,11 +98,14 @@ async function forAll<T>(
 ): Promise<T[]> {
   const outcomes = await Promise.allSettled(tasks.map(run));
   const values = outcomes.flatMap((outcome) => (outcome.status === 'fulfilled' ? [outcome.value] : []));
-  const index = outcomes.findIndex(({ status }) => status === 'rejected');
-  if (index < 0) return values;
-  const { message } = (outcomes[index] as PromiseRejectedResult).reason as Error;
-  const failed = `${number(tasks.length - values.length)} of ${plural(tasks.length, 'task')}`;
-  throw new Error(
-    `This has failed for ${failed}, and is done for the others. Task ${tasks[index]!.id}: ${message}`,
+  const errors = outcomes.flatMap((outcome, index) =>
+    outcome.status === 'rejected' ? [{ id: tasks[index]!.id, error: outcome.reason as Error }] : [],
   );
+  if (errors.length === 0) return values;
+  const unknown = errors.find(({ error }) => isOutcomeUnknown(error));
+  const { id, error } = unknown ?? errors.at(-1)!;
+  const share = `${number(errors.length)} of ${plural(tasks.length, 'task')}`;
+  const others = values.length > 0 ? ', and is done for the others' : '';
+  const message = `This ${unknown ? 'is not confirmed' : 'was refused'} for ${share}${others}. Task ${id}: ${error.message}`;
+  throw unknown ? new ApiError(0, message) : new Error(message);
 }
