@@ -429,7 +429,8 @@ describe('the runbook', () => {
         expect(section).toContain(word);
       const { groups } = parse(readFileSync(RULES, 'utf8')) as { groups: { rules: AlertRule[] }[] };
       const rule = groups.flatMap(({ rules }) => rules).find(({ alert }) => alert === name);
-      expect(rule?.annotations['runbook_url']).toBe(`docs/runbook.md#${name.toLowerCase()}`);
+      expect(rule?.annotations['runbook']).toBe(`docs/runbook.md#${name.toLowerCase()}`);
+      expect(rule?.annotations).not.toHaveProperty('runbook_url');
     },
   );
 });

@@ -60,7 +60,7 @@ describe(`the public surface of ${release.name}`, () => {
 
   test('every runbook URL in its alerts leads to a section', () => {
     const urls = globSync('charts/agenthub/alerts/*.yaml', { cwd: release.path() }).flatMap(
-      (file) => release.read(file).match(/(?<=runbook_url: )\S+/g) ?? [],
+      (file) => release.read(file).match(/(?<=runbook(?:_url)?: )\S+/g) ?? [],
     );
     expect(urls).not.toEqual([]);
     expect(urls.filter((url) => !leadsToSection(url))).toEqual([]);

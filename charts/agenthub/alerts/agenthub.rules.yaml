@@ -10,7 +10,7 @@ groups:
         annotations:
           summary: A broker is down
           description: "{{ or $labels.pod $labels.instance }} has not responded to scrapes for two minutes. Other brokers serve its shards."
-          runbook_url: docs/runbook.md#agenthubbrokerdown
+          runbook: docs/runbook.md#agenthubbrokerdown
       - alert: AgentHubNoBroker
         expr: sum by (namespace, service, job) (up{job=~".*agenthub.*"}) == 0
         for: 1m
@@ -19,7 +19,7 @@ groups:
         annotations:
           summary: All brokers are down
           description: No broker of the cluster has responded to scrapes for a minute. Agents are not served.
-          runbook_url: docs/runbook.md#agenthubnobroker
+          runbook: docs/runbook.md#agenthubnobroker
       - alert: AgentHubAgentsUnserved
         expr: max by (namespace, service, job) (agenthub_oldest_unserved_task_age_seconds) > 300
         for: 5m
@@ -28,7 +28,7 @@ groups:
         annotations:
           summary: Tasks are waiting for an agent that is not connected
           description: A task has waited for {{ $value | humanizeDuration }} in a mailbox without workers. `agenthub mailboxes` shows which.
-          runbook_url: docs/runbook.md#agenthubagentsunserved
+          runbook: docs/runbook.md#agenthubagentsunserved
       - alert: AgentHubTasksWait
         expr: max by (namespace, service, job) (agenthub_oldest_task_age_seconds) > 600
         for: 10m
@@ -37,7 +37,7 @@ groups:
         annotations:
           summary: Tasks have been waiting for more than ten minutes
           description: "The oldest task has waited for {{ $value | humanizeDuration }}: a mailbox has too few workers. `agenthub mailboxes` shows which."
-          runbook_url: docs/runbook.md#agenthubtaskswait
+          runbook: docs/runbook.md#agenthubtaskswait
       - alert: AgentHubTaskHangs
         expr: max by (namespace, service, job, task_type) (agenthub_oldest_held_task_age_seconds) > 3600 unless max by (namespace, service, job, task_type) (agenthub_oldest_held_task_age_seconds) < 10 * max_over_time((sum by (namespace, service, job, task_type) (agenthub_task_duration_seconds_sum) / sum by (namespace, service, job, task_type) (agenthub_task_duration_seconds_count))[7d:1h])
         for: 5m
@@ -46,7 +46,7 @@ groups:
         annotations:
           summary: A task takes far longer than usual
           description: A task of type {{ $labels.task_type }} has been running for {{ $value | humanizeDuration }}, more than ten times as long as usual. `agenthub task list --state running` shows it and its worker.
-          runbook_url: docs/runbook.md#agenthubtaskhangs
+          runbook: docs/runbook.md#agenthubtaskhangs
       - alert: AgentHubDeadLetters
         expr: sum by (namespace, service, job) (increase(agenthub_dead_letters_total[15m])) > 100
         for: 1m
@@ -55,7 +55,7 @@ groups:
         annotations:
           summary: Many tasks became dead letters
           description: "{{ $value | humanize }} tasks became dead letters within 15 minutes. `agenthub dead ls` shows why."
-          runbook_url: docs/runbook.md#agenthubdeadletters
+          runbook: docs/runbook.md#agenthubdeadletters
       - alert: AgentHubWorkDeleted
         expr: sum by (namespace, service, job, limit) (increase(agenthub_lost_work_total[15m]) > 0 or (agenthub_lost_work_total > 0 unless agenthub_lost_work_total offset 15m))
         for: 1m
@@ -64,7 +64,7 @@ groups:
         annotations:
           summary: A limit has deleted acknowledged tasks or unread results
           description: The limit {{ $labels.limit }} has deleted work within 15 minutes. The warning "a limit has deleted" in the log of a broker names the mailbox.
-          runbook_url: docs/runbook.md#agenthubworkdeleted
+          runbook: docs/runbook.md#agenthubworkdeleted
       - alert: AgentHubRefuses
         expr: sum by (namespace, service, job) (rate(agenthub_refused_total{reason="exhausted"}[5m])) > 1
         for: 5m
@@ -73,7 +73,7 @@ groups:
         annotations:
           summary: Publishes are refused because of a limit
           description: "{{ $value | humanize }} publishes per second exceed a limit. agenthub_limits_hit_total shows which."
-          runbook_url: docs/runbook.md#agenthubrefuses
+          runbook: docs/runbook.md#agenthubrefuses
       - alert: AgentHubSessionsRefused
         expr: sum by (namespace, service, job) (rate(agenthub_limits_hit_total{limit=~"limits.(sessions|agentsPerSession|attachmentsPerSession)"}[5m])) > 0
         for: 5m
@@ -82,7 +82,7 @@ groups:
         annotations:
           summary: Agents are refused because of a limit
           description: Sessions or attachments exceed a limit. agenthub_limits_hit_total shows which.
-          runbook_url: docs/runbook.md#agenthubsessionsrefused
+          runbook: docs/runbook.md#agenthubsessionsrefused
       - alert: AgentHubCopiesDropped
         expr: sum by (namespace, service, job) (rate(agenthub_listener_copies_dropped_total[5m])) > 0
         for: 10m
@@ -91,7 +91,7 @@ groups:
         annotations:
           summary: A listener is too slow and misses tasks
           description: "{{ $value | humanize }} copies per second are dropped, because their listener is not reading."
-          runbook_url: docs/runbook.md#agenthubcopiesdropped
+          runbook: docs/runbook.md#agenthubcopiesdropped
       - alert: AgentHubShardWithoutOwner
         expr: min by (namespace, service, job) (agenthub_shards_unowned) > 0
         for: 1m
@@ -100,7 +100,7 @@ groups:
         annotations:
           summary: Some shards have no owner
           description: "{{ $value }} shards have no owner. Tasks for their mailboxes are accepted, but not delivered."
-          runbook_url: docs/runbook.md#agenthubshardwithoutowner
+          runbook: docs/runbook.md#agenthubshardwithoutowner
       - alert: AgentHubHandOverStuck
         expr: agenthub_shards_coming > 0
         for: 2m
@@ -109,7 +109,7 @@ groups:
         annotations:
           summary: A broker can not take over its shards
           description: "{{ or $labels.pod $labels.instance }}{{ with $labels.worker }} (process {{ . }}){{ end }} has not yet taken over {{ $value }} shards that are assigned to it."
-          runbook_url: docs/runbook.md#agenthubhandoverstuck
+          runbook: docs/runbook.md#agenthubhandoverstuck
       - alert: AgentHubOwnerFailed
         expr: increase(agenthub_owner_failures_total[15m]) > 0 or (agenthub_owner_failures_total > 0 unless agenthub_owner_failures_total offset 15m)
         for: 1m
@@ -118,7 +118,7 @@ groups:
         annotations:
           summary: An unexpected error has stopped the owner of a shard
           description: "{{ or $labels.pod $labels.instance }}{{ with $labels.worker }} (process {{ . }}){{ end }} has had to recover a shard from the log. The broker has logged the error."
-          runbook_url: docs/runbook.md#agenthubownerfailed
+          runbook: docs/runbook.md#agenthubownerfailed
       - alert: AgentHubUnreadableRecord
         expr: increase(agenthub_unreadable_records_total[15m]) > 0 or (agenthub_unreadable_records_total > 0 unless agenthub_unreadable_records_total offset 15m)
         for: 1m
@@ -127,7 +127,7 @@ groups:
         annotations:
           summary: A record of the log can not be decoded
           description: "{{ or $labels.pod $labels.instance }}{{ with $labels.worker }} (process {{ . }}){{ end }} has skipped a record. Acknowledged tasks may be lost."
-          runbook_url: docs/runbook.md#agenthubunreadablerecord
+          runbook: docs/runbook.md#agenthubunreadablerecord
       - alert: AgentHubClockSkew
         expr: max by (namespace, service, job) (agenthub_clock_skew_seconds) > 1
         for: 2m
@@ -136,7 +136,7 @@ groups:
         annotations:
           summary: The clocks of the brokers differ
           description: The clocks of two brokers differ by {{ $value | humanizeDuration }}. Tasks expire and start too early or too late by that time.
-          runbook_url: docs/runbook.md#agenthubclockskew
+          runbook: docs/runbook.md#agenthubclockskew
       - alert: AgentHubLogSlow
         expr: histogram_quantile(0.99, sum by (namespace, service, job, le) (rate(agenthub_log_append_latency_seconds_bucket[5m]))) > 0.5
         for: 10m
@@ -145,7 +145,7 @@ groups:
         annotations:
           summary: Log appends are slow
           description: The p99 append latency is {{ $value | humanizeDuration }}. Every acknowledgement waits for an append.
-          runbook_url: docs/runbook.md#agenthublogslow
+          runbook: docs/runbook.md#agenthublogslow
       - alert: AgentHubDiskHangs
         expr: agenthub_disk_stall_seconds >= 20
         for: 1m
@@ -154,7 +154,7 @@ groups:
         annotations:
           summary: The disk of a broker does not respond
           description: Writes to the volume of data.dir on {{ or $labels.pod $labels.instance }} have made no progress for {{ $value | humanizeDuration }}. The broker is not ready.
-          runbook_url: docs/runbook.md#agenthubdiskhangs
+          runbook: docs/runbook.md#agenthubdiskhangs
       - alert: AgentHubLogFills
         expr: max by (namespace, service, job) (agenthub_log_fill_ratio) > 0.6
         for: 5m
@@ -163,7 +163,7 @@ groups:
         annotations:
           summary: The log is filling up
           description: The log is {{ $value | humanizePercentage }} full. New tasks are refused above 75 %.
-          runbook_url: docs/runbook.md#agenthublogfills
+          runbook: docs/runbook.md#agenthublogfills
       - alert: AgentHubMemoryHigh
         expr: agenthub_memory_needed_bytes / agenthub_memory_high_water_bytes > 0.9
         for: 5m
@@ -172,7 +172,7 @@ groups:
         annotations:
           summary: A broker is running out of memory
           description: "{{ or $labels.pod $labels.instance }}{{ with $labels.worker }} (process {{ . }}){{ end }} needs {{ $value | humanizePercentage }} of limits.memoryHighWaterBytes."
-          runbook_url: docs/runbook.md#agenthubmemoryhigh
+          runbook: docs/runbook.md#agenthubmemoryhigh
       - alert: AgentHubLoopBusy
         expr: agenthub_event_loop_utilization > 0.95
         for: 10m
@@ -181,7 +181,7 @@ groups:
         annotations:
           summary: The event loop utilization of a broker is above 95 %
           description: The event loop of {{ or $labels.pod $labels.instance }}{{ with $labels.worker }} (process {{ . }}){{ end }} is busy {{ $value | humanizePercentage }} of the time. A broker uses one core.
-          runbook_url: docs/runbook.md#agenthubloopbusy
+          runbook: docs/runbook.md#agenthubloopbusy
       - alert: AgentHubNatsUnreachable
         expr: agenthub_nats_connected == 0
         for: 1m
@@ -190,7 +190,7 @@ groups:
         annotations:
           summary: A broker has lost its connection to NATS
           description: "{{ or $labels.pod $labels.instance }}{{ with $labels.worker }} (process {{ . }}){{ end }} has no connection to NATS ({{ $labels.connection }}). It can not use the log, or can not reach other brokers."
-          runbook_url: docs/runbook.md#agenthubnatsunreachable
+          runbook: docs/runbook.md#agenthubnatsunreachable
       - alert: AgentHubBrokerCutOff
         expr: agenthub_broker_cut_off == 1 and on (namespace, service, job) agenthub_broker_cut_off == 0
         for: 1m
@@ -199,7 +199,7 @@ groups:
         annotations:
           summary: A broker is cut off from its cluster
           description: "{{ or $labels.pod $labels.instance }}{{ with $labels.worker }} (process {{ . }}){{ end }} does not reach a majority of the NATS servers in time, while other brokers do."
-          runbook_url: docs/runbook.md#agenthubbrokercutoff
+          runbook: docs/runbook.md#agenthubbrokercutoff
       - alert: AgentHubNatsServerProblem
         expr: count by (namespace, service, job, server, problem) (agenthub_nats_server_problem) > 0
         for: 2m
@@ -208,7 +208,7 @@ groups:
         annotations:
           summary: A NATS server is cut off or slow
           description: The NATS server {{ $labels.server }} is {{ $labels.problem }}, as seen by {{ $value }} of the brokers.
-          runbook_url: docs/runbook.md#agenthubnatsserverproblem
+          runbook: docs/runbook.md#agenthubnatsserverproblem
       - alert: AgentHubReaderBehind
         expr: max_over_time(agenthub_log_lag_seconds[1m]) > 5 unless agenthub_broker_cut_off == 1
         for: 2m
@@ -217,7 +217,7 @@ groups:
         annotations:
           summary: A broker reads its log late
           description: "{{ or $labels.pod $labels.instance }}{{ with $labels.worker }} (process {{ . }}){{ end }} reads acknowledged tasks {{ $value | humanizeDuration }} late or more, and so delivers them late."
-          runbook_url: docs/runbook.md#agenthubreaderbehind
+          runbook: docs/runbook.md#agenthubreaderbehind
       - alert: AgentHubNatsNoQuorum
         expr: max by (namespace, service, job) (agenthub_nats_streams_unavailable unless (agenthub_broker_cut_off == 1 and on (namespace, service, job) agenthub_broker_cut_off == 0)) > 0
         for: 1m
@@ -226,7 +226,7 @@ groups:
         annotations:
           summary: JetStream streams have no leader
           description: At least {{ $value }} streams are unavailable, because a majority of their servers is down or out of contact. Tasks for their shards are refused.
-          runbook_url: docs/runbook.md#agenthubnatsnoquorum
+          runbook: docs/runbook.md#agenthubnatsnoquorum
       - alert: AgentHubNatsReplicasBehind
         expr: sum by (namespace, service, job) (agenthub_nats_replicas_behind) > 0
         for: 10m
@@ -235,7 +235,7 @@ groups:
         annotations:
           summary: Replicas of the log are missing
           description: "{{ $value }} stream replicas are offline or lagging. The loss of one more server may stop these streams."
-          runbook_url: docs/runbook.md#agenthubnatsreplicasbehind
+          runbook: docs/runbook.md#agenthubnatsreplicasbehind
       - alert: AgentHubCertificateExpires
         expr: agenthub_tls_certificate_remaining_seconds < 1209600
         for: 10m
@@ -244,7 +244,7 @@ groups:
         annotations:
           summary: The certificate of a broker expires within two weeks
           description: The certificate of {{ or $labels.pod $labels.instance }}{{ with $labels.worker }} (process {{ . }}){{ end }} expires in {{ $value | humanizeDuration }}.
-          runbook_url: docs/runbook.md#agenthubcertificateexpires
+          runbook: docs/runbook.md#agenthubcertificateexpires
       - alert: AgentHubStoreLoss
         expr: time() - max by (namespace, service, job) (agenthub_store_loss_timestamp_seconds > 0) < 86400
         for: 1m
@@ -253,7 +253,7 @@ groups:
         annotations:
           summary: The log has lost acknowledged data
           description: "{{ $value | humanizeDuration }} ago, a broker found that the log was replaced, lacks records, or has replicas that differ."
-          runbook_url: docs/runbook.md#agenthubstoreloss
+          runbook: docs/runbook.md#agenthubstoreloss
       - alert: AgentHubErasureOverdue
         expr: max by (namespace, service, job) (agenthub_overdue_erasures) > 0
         for: 5m
@@ -262,7 +262,7 @@ groups:
         annotations:
           summary: An erasure is overdue
           description: "{{ $value }} erasures are unfinished after an hour. `agenthub task erasures` shows what they wait for."
-          runbook_url: docs/runbook.md#agenthuberasureoverdue
+          runbook: docs/runbook.md#agenthuberasureoverdue
       - alert: AgentHubServiceOutage
         expr: max by (namespace, service, job, exported_namespace, mailbox) (max_over_time(agenthub_mailbox_held{reason="outage"}[5m])) > 0
         for: 15m
@@ -271,7 +271,7 @@ groups:
         annotations:
           summary: A service that handlers need is unavailable
           description: The mailbox {{ $labels.mailbox }} of the namespace {{ or $labels.exported_namespace $labels.namespace }} starts only probes. `agenthub task why` shows the error.
-          runbook_url: docs/runbook.md#agenthubserviceoutage
+          runbook: docs/runbook.md#agenthubserviceoutage
       - alert: AgentHubTasksHeld
         expr: max by (namespace, service, job, exported_namespace, mailbox) (max_over_time(agenthub_mailbox_held_tasks[5m])) > 0
         for: 15m
@@ -280,7 +280,7 @@ groups:
         annotations:
           summary: A handler has changed, or decides outside a step, so its tasks are held
           description: The mailbox {{ $labels.mailbox }} of the namespace {{ or $labels.exported_namespace $labels.namespace }} has held tasks. `agenthub task list --held` shows them.
-          runbook_url: docs/runbook.md#agenthubtasksheld
+          runbook: docs/runbook.md#agenthubtasksheld
       - alert: AgentHubWorkerSetAside
         expr: max by (namespace, service, job, exported_namespace, mailbox) (max_over_time(agenthub_mailbox_set_aside_workers[2m])) > 0
         for: 5m
@@ -289,7 +289,7 @@ groups:
         annotations:
           summary: A worker gets only trial tasks, because it fails tasks that other workers complete
           description: The mailbox {{ $labels.mailbox }} of the namespace {{ or $labels.exported_namespace $labels.namespace }} has a worker that is set aside. The console's overview names it.
-          runbook_url: docs/runbook.md#agenthubworkersetaside
+          runbook: docs/runbook.md#agenthubworkersetaside
   - name: agenthub.operator
     rules:
       - alert: AgentHubOperatorNotLeading
@@ -300,7 +300,7 @@ groups:
         annotations:
           summary: No operator is the leader
           description: Brokers keep serving, but nothing is scaled, replaced or repaired.
-          runbook_url: docs/runbook.md#agenthuboperatornotleading
+          runbook: docs/runbook.md#agenthuboperatornotleading
       - alert: AgentHubReconcileFails
         expr: sum(rate(agenthub_operator_reconciles_total{result!="ok"}[10m])) by (result) > 0
         for: 15m
@@ -309,7 +309,7 @@ groups:
         annotations:
           summary: The operator fails to reconcile a cluster
           description: Reconciles have been failing with {{ $labels.result }} for 15 minutes.
-          runbook_url: docs/runbook.md#agenthubreconcilefails
+          runbook: docs/runbook.md#agenthubreconcilefails
       - alert: AgentHubDegraded
         expr: max by (namespace, cluster) (agenthub_operator_condition{condition="Degraded"}) == 1
         for: 10m
@@ -318,7 +318,7 @@ groups:
         annotations:
           summary: A BrokerCluster is degraded
           description: "`kubectl -n {{ $labels.namespace }} describe bc {{ $labels.cluster }}` shows why."
-          runbook_url: docs/runbook.md#agenthubdegraded
+          runbook: docs/runbook.md#agenthubdegraded
       - alert: AgentHubCapacityStale
         expr: max by (namespace, cluster) (agenthub_operator_condition{condition="CapacityStale"}) == 1
         for: 5m
@@ -327,7 +327,7 @@ groups:
         annotations:
           summary: A broker does not report its load
           description: The operator can not read /capacity of a broker of {{ $labels.cluster }}. Scale-downs are suspended.
-          runbook_url: docs/runbook.md#agenthubcapacitystale
+          runbook: docs/runbook.md#agenthubcapacitystale
       - alert: AgentHubDrainOverdue
         expr: min by (namespace, cluster, pool) (agenthub_operator_drain_left_seconds) < 0
         for: 1m
@@ -336,7 +336,7 @@ groups:
         annotations:
           summary: A drain has passed its deadline
           description: A broker of {{ $labels.cluster }} did not drain in time. drain.onTimeout is Hold, so it is not removed.
-          runbook_url: docs/runbook.md#agenthubdrainoverdue
+          runbook: docs/runbook.md#agenthubdrainoverdue
       - alert: AgentHubUnavailable
         expr: max by (namespace, cluster) (agenthub_operator_condition_info{condition="Available",status="False",reason!~"NoBrokers|Restoring"}) == 1
         for: 3m
@@ -345,7 +345,7 @@ groups:
         annotations:
           summary: A BrokerCluster does not serve agents
           description: "`kubectl -n {{ $labels.namespace }} describe bc {{ $labels.cluster }}` shows why."
-          runbook_url: docs/runbook.md#agenthubunavailable
+          runbook: docs/runbook.md#agenthubunavailable
       - alert: AgentHubDataLost
         expr: max by (namespace, cluster) (agenthub_operator_condition{condition="DataLost"}) == 1
         for: 1m
@@ -354,7 +354,7 @@ groups:
         annotations:
           summary: A BrokerCluster has lost acknowledged data
           description: "`kubectl -n {{ $labels.namespace }} describe bc {{ $labels.cluster }}` shows why."
-          runbook_url: docs/runbook.md#agenthubdatalost
+          runbook: docs/runbook.md#agenthubdatalost
       - alert: AgentHubNatsColocated
         expr: max by (namespace, cluster) (agenthub_operator_condition{condition="NatsColocated"}) == 1
         for: 15m
@@ -363,7 +363,7 @@ groups:
         annotations:
           summary: The failure of one node would cost the quorum of NATS
           description: "`kubectl -n {{ $labels.namespace }} describe bc {{ $labels.cluster }}` shows why."
-          runbook_url: docs/runbook.md#agenthubnatscolocated
+          runbook: docs/runbook.md#agenthubnatscolocated
       - alert: AgentHubIndexerUnavailable
         expr: max by (namespace, cluster) (agenthub_operator_condition{condition="IndexerUnavailable"}) == 1
         for: 10m
@@ -372,7 +372,7 @@ groups:
         annotations:
           summary: Ended tasks can not be searched
           description: "`kubectl -n {{ $labels.namespace }} describe bc {{ $labels.cluster }}` shows why."
-          runbook_url: docs/runbook.md#agenthubindexerunavailable
+          runbook: docs/runbook.md#agenthubindexerunavailable
       - alert: AgentHubBackupFailed
         expr: max by (namespace, cluster) (agenthub_operator_condition{condition="BackupFailed"}) == 1
         for: 5m
@@ -381,7 +381,7 @@ groups:
         annotations:
           summary: The last backup has failed, or can not start
           description: "`kubectl -n {{ $labels.namespace }} describe bc {{ $labels.cluster }}` shows why."
-          runbook_url: docs/runbook.md#agenthubbackupfailed
+          runbook: docs/runbook.md#agenthubbackupfailed
       - alert: AgentHubBackupOverdue
         expr: -max by (namespace, cluster) (agenthub_operator_backup_left_seconds) > 0
         for: 15m
@@ -390,7 +390,7 @@ groups:
         annotations:
           summary: The last backup is older than the schedule allows
           description: A backup of {{ $labels.cluster }} should have succeeded {{ $value | humanizeDuration }} ago.
-          runbook_url: docs/runbook.md#agenthubbackupoverdue
+          runbook: docs/runbook.md#agenthubbackupoverdue
       - alert: AgentHubFeatureLevelHeld
         expr: max by (namespace, cluster) (max_over_time(agenthub_operator_feature_level{state="held"}[15m])) < max by (namespace, cluster) (max_over_time(agenthub_operator_feature_level{state="latest"}[15m]))
         for: 7d
@@ -399,4 +399,4 @@ groups:
         annotations:
           summary: The feature level has been pinned for a week
           description: spec.featureLevel pins {{ $labels.cluster }} at level {{ $value }}, so the features of later levels are off.
-          runbook_url: docs/runbook.md#agenthubfeaturelevelheld
+          runbook: docs/runbook.md#agenthubfeaturelevelheld

@@ -10,7 +10,7 @@ groups:
         annotations:
           summary: No operator is the leader
           description: Brokers keep serving, but nothing is scaled, replaced or repaired.
-          runbook_url: docs/runbook.md#agenthuboperatornotleading
+          runbook: docs/runbook.md#agenthuboperatornotleading
       - alert: AgentHubReconcileFails
         expr: sum(rate(agenthub_operator_reconciles_total{result!="ok"}[10m])) by (result) > 0
         for: 15m
@@ -19,7 +19,7 @@ groups:
         annotations:
           summary: The operator fails to reconcile a cluster
           description: Reconciles have been failing with {{ $labels.result }} for 15 minutes.
-          runbook_url: docs/runbook.md#agenthubreconcilefails
+          runbook: docs/runbook.md#agenthubreconcilefails
       - alert: AgentHubDegraded
         expr: max by (namespace, cluster) (agenthub_operator_condition{condition="Degraded"}) == 1
         for: 10m
@@ -28,7 +28,7 @@ groups:
         annotations:
           summary: A BrokerCluster is degraded
           description: "`kubectl -n {{ $labels.namespace }} describe bc {{ $labels.cluster }}` shows why."
-          runbook_url: docs/runbook.md#agenthubdegraded
+          runbook: docs/runbook.md#agenthubdegraded
       - alert: AgentHubCapacityStale
         expr: max by (namespace, cluster) (agenthub_operator_condition{condition="CapacityStale"}) == 1
         for: 5m
@@ -37,7 +37,7 @@ groups:
         annotations:
           summary: A broker does not report its load
           description: The operator can not read /capacity of a broker of {{ $labels.cluster }}. Scale-downs are suspended.
-          runbook_url: docs/runbook.md#agenthubcapacitystale
+          runbook: docs/runbook.md#agenthubcapacitystale
       - alert: AgentHubDrainOverdue
         expr: min by (namespace, cluster, pool) (agenthub_operator_drain_left_seconds) < 0
         for: 1m
@@ -46,7 +46,7 @@ groups:
         annotations:
           summary: A drain has passed its deadline
           description: A broker of {{ $labels.cluster }} did not drain in time. drain.onTimeout is Hold, so it is not removed.
-          runbook_url: docs/runbook.md#agenthubdrainoverdue
+          runbook: docs/runbook.md#agenthubdrainoverdue
       - alert: AgentHubUnavailable
         expr: max by (namespace, cluster) (agenthub_operator_condition_info{condition="Available",status="False",reason!~"NoBrokers|Restoring"}) == 1
         for: 3m
@@ -55,7 +55,7 @@ groups:
         annotations:
           summary: A BrokerCluster does not serve agents
           description: "`kubectl -n {{ $labels.namespace }} describe bc {{ $labels.cluster }}` shows why."
-          runbook_url: docs/runbook.md#agenthubunavailable
+          runbook: docs/runbook.md#agenthubunavailable
       - alert: AgentHubDataLost
         expr: max by (namespace, cluster) (agenthub_operator_condition{condition="DataLost"}) == 1
         for: 1m
@@ -64,7 +64,7 @@ groups:
         annotations:
           summary: A BrokerCluster has lost acknowledged data
           description: "`kubectl -n {{ $labels.namespace }} describe bc {{ $labels.cluster }}` shows why."
-          runbook_url: docs/runbook.md#agenthubdatalost
+          runbook: docs/runbook.md#agenthubdatalost
       - alert: AgentHubNatsColocated
         expr: max by (namespace, cluster) (agenthub_operator_condition{condition="NatsColocated"}) == 1
         for: 15m
@@ -73,7 +73,7 @@ groups:
         annotations:
           summary: The failure of one node would cost the quorum of NATS
           description: "`kubectl -n {{ $labels.namespace }} describe bc {{ $labels.cluster }}` shows why."
-          runbook_url: docs/runbook.md#agenthubnatscolocated
+          runbook: docs/runbook.md#agenthubnatscolocated
       - alert: AgentHubIndexerUnavailable
         expr: max by (namespace, cluster) (agenthub_operator_condition{condition="IndexerUnavailable"}) == 1
         for: 10m
@@ -82,7 +82,7 @@ groups:
         annotations:
           summary: Ended tasks can not be searched
           description: "`kubectl -n {{ $labels.namespace }} describe bc {{ $labels.cluster }}` shows why."
-          runbook_url: docs/runbook.md#agenthubindexerunavailable
+          runbook: docs/runbook.md#agenthubindexerunavailable
       - alert: AgentHubBackupFailed
         expr: max by (namespace, cluster) (agenthub_operator_condition{condition="BackupFailed"}) == 1
         for: 5m
@@ -91,7 +91,7 @@ groups:
         annotations:
           summary: The last backup has failed, or can not start
           description: "`kubectl -n {{ $labels.namespace }} describe bc {{ $labels.cluster }}` shows why."
-          runbook_url: docs/runbook.md#agenthubbackupfailed
+          runbook: docs/runbook.md#agenthubbackupfailed
       - alert: AgentHubBackupOverdue
         expr: -max by (namespace, cluster) (agenthub_operator_backup_left_seconds) > 0
         for: 15m
@@ -100,7 +100,7 @@ groups:
         annotations:
           summary: The last backup is older than the schedule allows
           description: A backup of {{ $labels.cluster }} should have succeeded {{ $value | humanizeDuration }} ago.
-          runbook_url: docs/runbook.md#agenthubbackupoverdue
+          runbook: docs/runbook.md#agenthubbackupoverdue
       - alert: AgentHubFeatureLevelHeld
         expr: max by (namespace, cluster) (max_over_time(agenthub_operator_feature_level{state="held"}[15m])) < max by (namespace, cluster) (max_over_time(agenthub_operator_feature_level{state="latest"}[15m]))
         for: 7d
@@ -109,4 +109,4 @@ groups:
         annotations:
           summary: The feature level has been pinned for a week
           description: spec.featureLevel pins {{ $labels.cluster }} at level {{ $value }}, so the features of later levels are off.
-          runbook_url: docs/runbook.md#agenthubfeaturelevelheld
+          runbook: docs/runbook.md#agenthubfeaturelevelheld

@@ -43,7 +43,8 @@ export function alertRules({
     annotations: {
       summary: alert.summary,
       description: alert.description,
-      runbook_url: `docs/runbook.md#${alert.alert.toLowerCase()}`,
+      // Not `runbook_url`, which Grafana and Alertmanager turn into a link: the manual has no public address.
+      runbook: `docs/runbook.md#${alert.alert.toLowerCase()}`,
     },
   }));
 }
