@@ -1,6 +1,7 @@
 import type { Caller } from '../auth/access-control.ts';
 import { requireOperation } from '../auth/operations.ts';
 import type { ClusterOverview, Flows, Overview } from '../broker/queries/overview/overview.ts';
+import { qualified } from '../core/namespace.ts';
 
 export type { Overview };
 
@@ -18,7 +19,17 @@ export class OverviewClient {
   async get(): Promise<Overview> {
     requireOperation(this.#caller, 'stats');
     requireOperation(this.#caller, 'listMailboxes');
-    return this.#cluster.overview(this.#caller.names.namespace);
+    const { names } = this.#caller;
+    const overview = await this.#cluster.overview(names.namespace);
+    const { setAside } = overview.attention;
+    const permissions = this.#caller.currentPermissions();
+    // An error may quote its task.
+    const top = setAside.top.map(({ errors, ...rest }) =>
+      permissions.may({ verb: 'manage', resource: qualified(names.namespace, rest.mailbox) })
+        ? { ...rest, errors }
+        : rest,
+    );
+    return { ...overview, attention: { ...overview.attention, setAside: { ...setAside, top } } };
   }
 
   /** Who has recently sent tasks to whom. Needs the permission `listAgents`. */

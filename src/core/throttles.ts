@@ -68,6 +68,8 @@ class ThrottleIndex {
 export class Throttles {
   static readonly none = new Throttles([]);
   readonly empty: boolean;
+  /** Whether some limit is 0. Most brokers have none, and so need not look up each mailbox. */
+  private readonly hasZero: boolean;
   /** The throttles for all namespaces. */
   readonly configured: readonly Throttle[];
   private readonly common: ThrottleIndex;
@@ -78,6 +80,8 @@ export class Throttles {
     namespaces: ReadonlyMap<string, NamespaceThrottles> = new Map(),
   ) {
     this.empty = configured.length === 0 && namespaces.size === 0;
+    const all = [configured, ...Array.from(namespaces.values(), ({ throttles }) => throttles)].flat();
+    this.hasZero = all.some(({ max }) => max === 0);
     this.configured = configured;
     this.common = new ThrottleIndex(configured);
     for (const [namespace, { throttles, paused }] of namespaces) {
@@ -111,6 +115,12 @@ export class Throttles {
   /** Whether the mailbox has limits or is paused. */
   applyTo(mailbox: string): boolean {
     return this.of(mailbox) !== undefined;
+  }
+
+  /** Whether a limit of 0 lets no task of the mailbox start, although it is not paused. `name` is read only if needed. */
+  stops(name: () => string): boolean {
+    const found = this.hasZero ? this.of(name()) : undefined;
+    return found !== undefined && !found.paused && found.limits.some(({ max }) => max === 0);
   }
 
   /** The qualified names of the paused mailboxes of a namespace. */

@@ -1,10 +1,11 @@
 import { expect, test } from '@jest/globals';
 import { TestCluster } from '../support/brokers/cluster.ts';
+import { until } from '../support/inbox.ts';
 import { NatsServer } from '../support/nats/server.ts';
 import type { ConsoleFixture } from './support/fixture.ts';
 import { consoleFixture, fixedHttpPorts } from './support/fixture.ts';
 import { Namespace } from './support/namespace.ts';
-import { confirm, expectText, expectTexts, named, press, rowsOf } from './support/page.ts';
+import { confirm, expectText, expectTexts, named, press, rowsOf, visit } from './support/page.ts';
 
 /** The screen Cluster. */
 export function testCluster(fixture: ConsoleFixture): void {
@@ -58,8 +59,9 @@ export function testCluster(fixture: ConsoleFixture): void {
 /** The lost brokers of the screen Cluster, in a cluster of their own. */
 export function testLostBrokers(): void {
   let cluster: TestCluster;
+  let server: NatsServer;
   const fixture = consoleFixture(async (settings) => {
-    const server = await NatsServer.start();
+    server = await NatsServer.start();
     cluster = new TestCluster(server, settings);
     const near = await cluster.add({}, await fixedHttpPorts());
     return { brokers: [near], near, far: near, remove: () => cluster.remove().then(() => server.remove()) };
@@ -76,5 +78,23 @@ export function testLostBrokers(): void {
     await victim.end('SIGKILL');
     await expectText(lost, 'victim-', /\d:\d\d:\d\d/, 'ago');
     await expectTexts(live, []);
+    await visit(page, 'overview');
+    await expectText(named(page, 'region', 'Needs attention'), 'Brokers were lost', 'victim-');
+  });
+
+  test('without NATS, the overview says so, and what other brokers hold is unknown', async () => {
+    await cluster.add();
+    await until(() => cluster.served.join() === '3,3');
+    const page = await fixture.open('overview', {}, { namespace: 'default' });
+    await server.kill();
+    try {
+      await expectText(named(page, 'region', 'Needs attention'), 'NATS is unreachable');
+      await expectText(named(page, 'list', 'Totals'), 'Queued unknown');
+      await named(page, 'link', 'Show the cluster').first().click();
+      const shards = named(page, 'list', `Shards of ${cluster.brokers[1]!.broker.id}`).getByRole('listitem');
+      await expectTexts(shards, Array(3).fill(expect.stringContaining('no answer')));
+    } finally {
+      await server.start();
+    }
   });
 }

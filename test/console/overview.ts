@@ -1,7 +1,7 @@
 import { expect, test } from '@jest/globals';
 import type { ConsoleFixture } from './support/fixture.ts';
-import { ask, fail } from './support/handlers.ts';
-import { expectRows, expectText, expectTexts, named, retry, signIn } from './support/page.ts';
+import { ask, echo, fail } from './support/handlers.ts';
+import { expectRows, expectText, expectTexts, named, retry, rowOf, rowsOf, signIn } from './support/page.ts';
 
 const EMPTY_STATES = {
   Overview: ['No agent has connected yet', 'agenthub task publish upper hello'],
@@ -60,6 +60,40 @@ export function testOverview(fixture: ConsoleFixture): void {
     await page.goBack();
     await named(attention, 'link', 'curious').click();
     await expectText(page.getByRole('main'), 'input of d', 'Your answer');
+  });
+
+  test('the overview names stopped mailboxes and unaccepted types, and counts no schedule as queued', async () => {
+    const { own } = fixture;
+    await own.work('scans', echo, { types: ['pdf'] });
+    await own.http.get('/v1/throttles/mail?limit=0', { method: 'PUT' });
+    await own.work('mail', echo);
+    await own.publish('scans', 'a', { type: '<b>tiff' });
+    await own.publish('mail', 'yearly', { repeat: { cron: '0 0 1 7 *' } });
+
+    const page = await fixture.open('overview');
+    const attention = named(page, 'region', 'Needs attention');
+    await expectText(attention, '1 task that no connected worker accepts', '<b>tiff', '1 mailbox stopped');
+    await expectText(named(page, 'list', 'Totals'), 'Queued 1');
+    await named(attention, 'link', 'mail').click();
+    const row = rowOf(page, 'Mailboxes', 'mail');
+    await expectText(row, 'stopped by a throttle', '1 schedule');
+    expect(await named(row, 'button', 'Purge').isDisabled()).toBe(true);
+  });
+
+  test('the overview leads to a worker that is set aside, and shows its error', async () => {
+    const { own } = fixture;
+    const [broken, healthy] = [await own.agent('broken'), await own.agent('healthy')];
+    await broken.work('render', () => Promise.reject(new Error('no <b>GPU')));
+    await healthy.work('render', echo);
+    await retry(async () => {
+      await healthy.request({ to: 'render', payload: 'scene' });
+      expect((await own.get('/v1/overview')).attention.setAside.mailboxes).toBe(1);
+    });
+    const page = await fixture.open('overview');
+    const attention = named(page, 'region', 'Needs attention');
+    await expectText(attention, /Worker broken: .*no <b>GPU/);
+    await named(attention, 'link', 'broken').click();
+    await expectText(rowsOf(page, 'Connected agents'), 'set aside');
   });
 
   test('a chart has room for a time label at the end of its axis', async () => {

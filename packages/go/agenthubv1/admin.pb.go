@@ -134,7 +134,7 @@ type MailboxView struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Mailbox string                 `protobuf:"bytes,1,opt,name=mailbox,proto3" json:"mailbox,omitempty"`
 	Shard   uint32                 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
-	// Tasks that wait to be delivered, including delayed ones.
+	// Tasks that wait to be delivered, including delayed ones, but no schedules.
 	Queued  uint64 `protobuf:"varint,3,opt,name=queued,proto3" json:"queued,omitempty"`
 	Delayed uint64 `protobuf:"varint,4,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	Running uint64 `protobuf:"varint,5,opt,name=running,proto3" json:"running,omitempty"`
@@ -160,6 +160,7 @@ type MailboxView struct {
 	HeldUntilMs int64 `protobuf:"varint,15,opt,name=held_until_ms,json=heldUntilMs,proto3" json:"held_until_ms,omitempty"`
 	// How many of its workers are set aside; see `TaskWait.set_aside`. 0 if the caller may not read the mailbox.
 	SetAsideWorkers uint32 `protobuf:"varint,16,opt,name=set_aside_workers,json=setAsideWorkers,proto3" json:"set_aside_workers,omitempty"`
+	Schedules       uint64 `protobuf:"varint,17,opt,name=schedules,proto3" json:"schedules,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -302,6 +303,13 @@ func (x *MailboxView) GetHeldUntilMs() int64 {
 func (x *MailboxView) GetSetAsideWorkers() uint32 {
 	if x != nil {
 		return x.SetAsideWorkers
+	}
+	return 0
+}
+
+func (x *MailboxView) GetSchedules() uint64 {
+	if x != nil {
+		return x.Schedules
 	}
 	return 0
 }
@@ -3874,7 +3882,7 @@ type ShardView struct {
 	// Its log does not respond, for example because NATS has no quorum. Until it does, the shard's tasks wait and new
 	// ones are refused.
 	Stalled bool `protobuf:"varint,15,opt,name=stalled,proto3" json:"stalled,omitempty"`
-	// When the owner took it over, in Unix milliseconds. 0 if the owner does not respond.
+	// When the owner took it over, in Unix milliseconds. 0 if no owner responds; the counts and sizes are then unknown.
 	OwnedSinceMs  int64 `protobuf:"varint,16,opt,name=owned_since_ms,json=ownedSinceMs,proto3" json:"owned_since_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5369,7 +5377,7 @@ var File_agenthub_v1_admin_proto protoreflect.FileDescriptor
 
 const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x17agenthub/v1/admin.proto\x12\vagenthub.v1\x1a\x19agenthub/v1/session.proto\x1a\x16agenthub/v1/task.proto\"\xd9\x03\n" +
+	"\x17agenthub/v1/admin.proto\x12\vagenthub.v1\x1a\x19agenthub/v1/session.proto\x1a\x16agenthub/v1/task.proto\"\xf7\x03\n" +
 	"\vMailboxView\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x16\n" +
@@ -5387,7 +5395,8 @@ const file_agenthub_v1_admin_proto_rawDesc = "" +
 	"\x06limits\x18\r \x03(\tR\x06limits\x12-\n" +
 	"\x05usage\x18\x0e \x03(\v2\x17.agenthub.v1.LimitUsageR\x05usage\x12\"\n" +
 	"\rheld_until_ms\x18\x0f \x01(\x03R\vheldUntilMs\x12*\n" +
-	"\x11set_aside_workers\x18\x10 \x01(\rR\x0fsetAsideWorkers\"H\n" +
+	"\x11set_aside_workers\x18\x10 \x01(\rR\x0fsetAsideWorkers\x12\x1c\n" +
+	"\tschedules\x18\x11 \x01(\x04R\tschedules\"H\n" +
 	"\n" +
 	"LimitUsage\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\tR\x05limit\x12\x12\n" +

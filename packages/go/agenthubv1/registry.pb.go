@@ -126,7 +126,7 @@ type CardView struct {
 	UpdatedAtMs int64 `protobuf:"varint,3,opt,name=updated_at_ms,json=updatedAtMs,proto3" json:"updated_at_ms,omitempty"`
 	// The attached workers. The agent is online if there is at least one.
 	Workers uint32 `protobuf:"varint,4,opt,name=workers,proto3" json:"workers,omitempty"`
-	// Tasks that wait to be delivered, including delayed ones.
+	// Tasks that wait to be delivered, including delayed ones, but no schedules.
 	Queued  uint64 `protobuf:"varint,5,opt,name=queued,proto3" json:"queued,omitempty"`
 	Running uint64 `protobuf:"varint,6,opt,name=running,proto3" json:"running,omitempty"`
 	// Tasks that wait for input.
@@ -134,6 +134,7 @@ type CardView struct {
 	// How many of the workers are set aside, in the partition with the most; see `TaskWait.set_aside`. 0 if the caller may
 	// not read the mailbox.
 	SetAsideWorkers uint32 `protobuf:"varint,8,opt,name=set_aside_workers,json=setAsideWorkers,proto3" json:"set_aside_workers,omitempty"`
+	Schedules       uint64 `protobuf:"varint,9,opt,name=schedules,proto3" json:"schedules,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -220,6 +221,13 @@ func (x *CardView) GetSuspended() uint64 {
 func (x *CardView) GetSetAsideWorkers() uint32 {
 	if x != nil {
 		return x.SetAsideWorkers
+	}
+	return 0
+}
+
+func (x *CardView) GetSchedules() uint64 {
+	if x != nil {
+		return x.Schedules
 	}
 	return 0
 }
@@ -624,7 +632,7 @@ const file_agenthub_v1_registry_proto_rawDesc = "" +
 	"\x04tags\x18\x03 \x03(\tR\x04tags\x12!\n" +
 	"\finput_schema\x18\x04 \x01(\tR\vinputSchema\x12#\n" +
 	"\routput_schema\x18\x05 \x01(\tR\foutputSchema\x12\x19\n" +
-	"\ba2a_card\x18\x06 \x01(\tR\aa2aCard\"\x85\x02\n" +
+	"\ba2a_card\x18\x06 \x01(\tR\aa2aCard\"\xa3\x02\n" +
 	"\bCardView\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12%\n" +
 	"\x04card\x18\x02 \x01(\v2\x11.agenthub.v1.CardR\x04card\x12\"\n" +
@@ -633,7 +641,8 @@ const file_agenthub_v1_registry_proto_rawDesc = "" +
 	"\x06queued\x18\x05 \x01(\x04R\x06queued\x12\x18\n" +
 	"\arunning\x18\x06 \x01(\x04R\arunning\x12\x1c\n" +
 	"\tsuspended\x18\a \x01(\x04R\tsuspended\x12*\n" +
-	"\x11set_aside_workers\x18\b \x01(\rR\x0fsetAsideWorkers\"Q\n" +
+	"\x11set_aside_workers\x18\b \x01(\rR\x0fsetAsideWorkers\x12\x1c\n" +
+	"\tschedules\x18\t \x01(\x04R\tschedules\"Q\n" +
 	"\x0ePutCardRequest\x12\x18\n" +
 	"\amailbox\x18\x01 \x01(\tR\amailbox\x12%\n" +
 	"\x04card\x18\x02 \x01(\v2\x11.agenthub.v1.CardR\x04card\"\x11\n" +

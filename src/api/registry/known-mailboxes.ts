@@ -38,7 +38,8 @@ export class KnownMailboxes {
   async #hasWorkersOrTasks(mailbox: string): Promise<boolean> {
     const { views } = await this.#counts.of([mailbox]);
     return views.some(
-      ({ workers, queued, running, suspended }) => workers > 0 || queued + running + suspended > 0n,
+      ({ workers, queued, running, suspended, schedules }) =>
+        workers > 0 || queued + running + suspended + schedules > 0n,
     );
   }
 

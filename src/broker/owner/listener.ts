@@ -85,7 +85,7 @@ export class TaskListener implements StateListener {
     this.tasks.schedules.restore();
     ready.rebuild(now, (slot) => {
       timers.due(slot, since);
-      if (this.state.tasks.kind[slot] === Kind.schedule) this.tasks.schedules.queued(slot);
+      if (this.state.tasks.kind[slot] === Kind.schedule) this.tasks.schedules.adopt(slot);
     });
     for (const slot of tasks.slots()) {
       if (tasks.kind[slot] === Kind.result) replyQueues.track(tasks.mailbox[slot]!);
@@ -151,7 +151,6 @@ export class TaskListener implements StateListener {
     this.queues.keyScheduler.entered(slot);
     if (isDue(this.state, slot, this.now) || this.tasks.holds.isAdmitted(slot)) this.makeReady(slot);
     else this.queues.timers.due(slot);
-    if (tasks.kind[slot] === Kind.schedule) this.tasks.schedules.queued(slot);
   }
 
   /** The root of a sub-task has counted its end, so its result is not withheld any more. */
@@ -272,6 +271,7 @@ export class TaskListener implements StateListener {
       delivery.health.failedBy(slot) ||
       this.trees.writer.has(slot);
     this.assert(!isUsed, slot, 'a reused slot is not clean');
+    if (this.state.tasks.kind[slot] === Kind.schedule) this.tasks.schedules.adopt(slot);
   }
 
   duplicate(order: number, tag: number): void {
@@ -303,7 +303,7 @@ export class TaskListener implements StateListener {
     const { attempts, expiry, broadcasts, schedules, waits } = this.tasks;
     if (leaseTable.isLeased(slot)) {
       leaseTable.abort(slot, 'the task ran longer than its max_run_ms');
-      this.delivery.health.failed(slot);
+      this.delivery.health.failed(slot, 'the task ran longer than its max_run_ms');
       attempts.timedOut(slot, now);
       this.tasks.requeues.count(slot, 'timeout');
     } else if (this.log.uncommitted.transition[slot] !== PendingTransition.none) return;

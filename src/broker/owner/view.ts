@@ -60,7 +60,7 @@ export interface OwnerView extends Only<
     readonly leaseTable: LeaseTableView;
     readonly serialKeys: Only<SerialKeys, 'queueOf' | 'slotsOf'>;
     readonly throttling: ThrottlingView;
-    readonly outages: Only<Outages, 'isPostponed'>;
+    readonly outages: Only<Outages, 'isPostponed' | 'isEmpty'>;
   };
   readonly streams: {
     readonly quota: Only<StreamQuota, 'fill' | 'recordsFull'>;
@@ -76,14 +76,14 @@ export interface OwnerView extends Only<
       'pendingReply' | 'findPendingReply' | 'findReplied' | 'uncommittedOutcome'
     >;
     readonly holds: Only<Holds, 'count'>;
-    readonly schedules: Only<Schedules, 'maybeSkipping' | 'isSkipping' | 'unfinishedRun'>;
+    readonly schedules: Only<Schedules, 'maybeSkipping' | 'isUnknown' | 'skippedSince' | 'unfinishedRun'>;
     readonly failures: Only<FailureWriter, 'listOf'>;
     readonly migrator: Only<Migrator, 'isBusy' | 'heldBack'>;
   };
   readonly delivery: {
     readonly dispatcher: Only<Dispatcher, 'canDeliver'>;
     readonly chooser: Only<WorkerChooser, 'tiers' | 'choice' | 'setAsideFor'>;
-    readonly health: Only<WorkerHealth, 'setAside'>;
+    readonly health: Only<WorkerHealth, 'setAside' | 'errorOf'>;
     readonly poisonDetector: Only<PoisonDetector, 'accepts'>;
   };
 }

@@ -1,7 +1,7 @@
 import type { PartitionLoad } from '../../core/demand.ts';
 import { parsePartition } from '../../core/placement/rules.ts';
 import type { StateView } from '../../core/shard/state-view.ts';
-import { NONE, State } from '../../core/shard/task-table.ts';
+import { Kind, NONE, State } from '../../core/shard/task-table.ts';
 import type { Throttles } from '../../core/throttles.ts';
 import { sharedName } from '../../core/throttles.ts';
 import type { Consumer } from '../owner/queues/consumer.ts';
@@ -14,6 +14,7 @@ export interface MailboxLoad {
   readonly queued: bigint;
   readonly running: bigint;
   readonly suspended: bigint;
+  readonly schedules: bigint;
   readonly workers: number;
   readonly setAsideWorkers: number;
 }
@@ -24,6 +25,7 @@ export function mergeLoads(a: MailboxLoad, b: MailboxLoad): MailboxLoad {
     queued: a.queued + b.queued,
     running: a.running + b.running,
     suspended: a.suspended + b.suspended,
+    schedules: a.schedules + b.schedules,
     workers: Math.max(a.workers, b.workers),
     setAsideWorkers: Math.max(a.setAsideWorkers, b.setAsideWorkers),
   };
@@ -49,8 +51,13 @@ export class ShardLoad {
 
   /** The tasks that wait to be delivered, including delayed ones. Also the number of dead letters or results. */
   queued(id: number): number {
-    const { queued, suspended } = this.mailboxes;
-    return queued[id]! - suspended[id]! + (this.#corrections(id)?.queued ?? 0);
+    const { queued, suspended, schedules } = this.mailboxes;
+    return queued[id]! - suspended[id]! - schedules[id]! + (this.#corrections(id)?.queued ?? 0);
+  }
+
+  /** The schedules, which are never delivered, and so don't count as queued. */
+  schedules(id: number): number {
+    return this.mailboxes.schedules[id]! + (this.#corrections(id)?.schedules ?? 0);
   }
 
   /** The tasks that workers hold. */
@@ -63,7 +70,7 @@ export class ShardLoad {
     return this.mailboxes.suspended[id]!;
   }
 
-  /** The queued tasks that wait for a time: a delay, a back-off, or the next run of a schedule. */
+  /** The queued tasks that wait for a time: a delay, a back-off or a sleep. */
   delayed(id: number): number {
     if (this.#holdsEnded(id)) return 0;
     return Math.max(0, this.queued(id) - this.due(id) - (this.#corrections(id)?.inTransit ?? 0));
@@ -129,6 +136,7 @@ export class ShardLoad {
       queued: BigInt(this.queued(id)),
       running: BigInt(this.running(id)),
       suspended: BigInt(this.suspended(id)),
+      schedules: BigInt(this.schedules(id)),
       workers: this.workers(id),
       setAsideWorkers: this.setAside(id).length,
     };
@@ -213,6 +221,7 @@ function oldestQuestions({ tasks, mailboxes }: StateView): Float64Array {
 interface Corrections {
   queued: number;
   running: number;
+  schedules: number;
   /** The queued tasks that are in no queue, because they are being requeued or migrated. */
   inTransit: number;
 }
@@ -226,8 +235,12 @@ function pendingCorrections({ state: { tasks }, log: { uncommitted } }: OwnerVie
     const state = tasks.state[slot];
     if (state !== State.queued && state !== State.leased) continue;
     const id = tasks.mailbox[slot]!;
-    const corrections = byMailbox.get(id) ?? { queued: 0, running: 0, inTransit: 0 };
+    const corrections = byMailbox.get(id) ?? { queued: 0, running: 0, schedules: 0, inTransit: 0 };
     byMailbox.set(id, corrections);
+    if (tasks.kind[slot] === Kind.schedule) {
+      if (transition === PendingTransition.ending) corrections.schedules--;
+      continue;
+    }
     corrections[state === State.leased ? 'running' : 'queued']--;
     if (transition === PendingTransition.leasing) corrections.running++;
     else if (transition !== PendingTransition.ending) {

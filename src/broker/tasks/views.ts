@@ -54,7 +54,13 @@ const CAPABILITY = capabilityMailbox('');
  */
 export type Found<O extends OwnerView = Owner> =
   | { readonly owner: O; readonly slot: number }
-  | { readonly owner: O; readonly outcome: number; readonly kept?: number; readonly ledger?: number; readonly isErased?: boolean };
+  | {
+      readonly owner: O;
+      readonly outcome: number;
+      readonly kept?: number;
+      readonly ledger?: number;
+      readonly isErased?: boolean;
+    };
 
 /**
  * Finds a task by mailbox and id in any of these shards, wherever the mailbox lives now. Throws HubError `invalid` if
@@ -76,7 +82,8 @@ function findHashIn(owners: readonly Owner[], hash: Uint32Array): Found | undefi
     if (slot !== NONE && owner.state.isKept(slot)) return foundKept(owner, slot);
     if (slot !== NONE) return { owner, slot };
     const outcome = owner.state.dedup.outcome(entry);
-    if (outcome !== Outcome.moved && outcome !== Outcome.rejected) ended = { owner, outcome, isErased: owner.state.dedup.isErased(entry) };
+    if (outcome !== Outcome.moved && outcome !== Outcome.rejected)
+      ended = { owner, outcome, isErased: owner.state.dedup.isErased(entry) };
   }
   return ended;
 }
@@ -178,7 +185,13 @@ export function viewTask(
   const { owner } = found;
   if ('slot' in found) return viewSlot(broker, owner, found.slot, now, withContent);
   if (found.kept !== undefined) return viewSlot(broker, owner, found.kept, now, withContent);
-  return { id, mailbox, state: endedState(found.outcome), shard: owner.shard, erased: found.isErased ?? false };
+  return {
+    id,
+    mailbox,
+    state: endedState(found.outcome),
+    shard: owner.shard,
+    erased: found.isErased ?? false,
+  };
 }
 
 /** The failure of a dead letter, or the kept result of a task without an offloaded payload, see `loadResult`. */
@@ -223,7 +236,7 @@ export function viewSlot(
   const isKept = state.isKept(slot) || state.isCutOff(slot);
   const deadLetter = isKept ? undefined : state.deadLetters.get(slot);
   const holder = owner.queues.leaseTable.holderOf(slot);
-  const progress = broker.progress.of(addresseeOf(owner.state, slot), fields.id);
+  const progress = broker.progress.of(addresseeOf(owner.state, slot), fields.id, { owner, slot });
   const taskState = stateOf(owner, slot, now);
   const waits = taskState === TaskState.QUEUED || taskState === TaskState.DELAYED;
   const open = openQuestion(state, slot) ?? questionOfRun(state, slot, now);

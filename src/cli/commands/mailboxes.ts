@@ -14,7 +14,11 @@ import { limited, paged } from '../paged.ts';
 /** A mailbox as JSON. */
 export type MailboxRow = ReturnType<typeof viewOf>;
 
+const KEPT = keptMailbox('');
+
 const SUSPENDED = numberColumn<MailboxRow>('SUSPENDED', ({ suspended }) => count(suspended));
+const SCHEDULES = numberColumn<MailboxRow>('SCHEDULES', ({ schedules }) => count(schedules));
+const RESULTS = numberColumn<MailboxRow>('RESULTS', ({ results }) => count(results));
 
 const LIMITS: Column<MailboxRow> = {
   head: 'LIMITS',
@@ -22,11 +26,16 @@ const LIMITS: Column<MailboxRow> = {
 };
 
 const COLUMNS: readonly Column<MailboxRow>[] = [
-  { head: 'MAILBOX', value: ({ mailbox }) => mailbox },
-  numberColumn('QUEUED', ({ queued }) => count(queued)),
-  numberColumn('DELAYED', ({ delayed }) => count(delayed)),
+  {
+    head: 'MAILBOX',
+    value: (row) => (isKept(row) ? `${row.mailbox.slice(KEPT.length)} (kept results)` : row.mailbox),
+  },
+  numberColumn('QUEUED', ({ queued, results }) => count(results > 0 ? 0 : queued)),
+  numberColumn('DELAYED', ({ delayed, results }) => count(results > 0 ? 0 : delayed)),
   numberColumn('RUNNING', ({ running }) => count(running)),
   SUSPENDED,
+  SCHEDULES,
+  RESULTS,
   numberColumn('DEAD', ({ dead }) => count(dead)),
   numberColumn('SIZE', (row) => bytes(row.bytes)),
   numberColumn('WORKERS', ({ workers }) => count(workers)),
@@ -62,17 +71,29 @@ export function addMailboxes(program: Command, cli: Cli): void {
       const mailboxes = (await limited(cli, command, all)).map(viewOf);
       const which = prefix === undefined ? 'No mailbox' : `No mailbox whose id starts with ${prefix}`;
       const none = `${which} has tasks, workers or listeners.`;
-      cli.output(command).list(mailboxes, mailboxColumns(mailboxes), none);
+      const output = cli.output(command);
+      output.list(output.json ? mailboxes : keptResultsLast(mailboxes), mailboxColumns(mailboxes), none);
     });
 }
 
-/** The columns of a table of mailboxes. Suspended tasks and limits have a column only if there are any. */
+/** The columns of a table of mailboxes. Suspended tasks, schedules, results and limits have a column only if there are any. */
 export function mailboxColumns(rows: readonly MailboxRow[]): Column<MailboxRow>[] {
-  const hasSuspended = rows.some(({ suspended }) => suspended > 0);
-  const hasLimits = rows.some((row) => LIMITS.value(row) !== '');
-  return COLUMNS.filter(
-    (column) => (column !== SUSPENDED || hasSuspended) && (column !== LIMITS || hasLimits),
-  );
+  const isUsed = new Map([
+    [SUSPENDED, rows.some(({ suspended }) => suspended > 0)],
+    [SCHEDULES, rows.some(({ schedules }) => schedules > 0)],
+    [RESULTS, rows.some(({ results }) => results > 0)],
+    [LIMITS, rows.some((row) => LIMITS.value(row) !== '')],
+  ]);
+  return COLUMNS.filter((column) => isUsed.get(column) ?? true);
+}
+
+/** The rows of a table of mailboxes. Kept results wait for no worker, so they come last. */
+export function keptResultsLast(rows: readonly MailboxRow[]): MailboxRow[] {
+  return rows.toSorted((a, b) => Number(isKept(a)) - Number(isKept(b)));
+}
+
+function isKept({ mailbox }: { readonly mailbox: string }): boolean {
+  return mailbox.startsWith(KEPT);
 }
 
 /** The fullest mailboxes. */
@@ -101,7 +122,7 @@ function mailboxesOf(cli: Cli, broker: Caller, prefix: string, limit: number): A
 function viewOf(view: MailboxView) {
   const { mailbox, shard, workers, listeners, credit, paused, limits } = view;
   const held = Number(view.queued);
-  const isDead = mailbox.startsWith(deadMailbox('')) && !mailbox.startsWith(keptMailbox(''));
+  const isDead = mailbox.startsWith(deadMailbox('')) && !isKept(view);
   const dead = isDead ? held : 0;
   return {
     mailbox,
@@ -111,6 +132,9 @@ function viewOf(view: MailboxView) {
     delayed: Number(view.delayed),
     running: Number(view.running),
     suspended: Number(view.suspended),
+    schedules: Number(view.schedules),
+    // Scripts also find these in `queued` and `delayed`.
+    results: isKept(view) || mailbox.startsWith('reply:') ? held : 0,
     dead,
     bytes: Number(view.bytes),
     workers,

@@ -19,7 +19,7 @@ import { messageView } from '../output/views.ts';
 import type { BrokerRow } from './cluster/describe.ts';
 import { brokerColumns, brokerView } from './cluster/describe.ts';
 import type { MailboxRow } from './mailboxes.ts';
-import { fullestMailboxes, mailboxColumns } from './mailboxes.ts';
+import { fullestMailboxes, keptResultsLast, mailboxColumns } from './mailboxes.ts';
 import type { ShardRow } from './shards/ls.ts';
 import { SHARD_COLUMNS, shardView } from './shards/ls.ts';
 
@@ -39,6 +39,8 @@ interface Snapshot {
   readonly mailboxes: readonly MailboxRow[];
   readonly shards: readonly ShardRow[];
   readonly brokers: readonly BrokerRow[];
+  /** Whether the statistics lack a broker that they should cover. */
+  readonly isPartial: boolean;
 }
 
 type Field = readonly [name: string, value: string];
@@ -125,7 +127,8 @@ async function takeSnapshot(cli: Cli, broker: Caller, here: boolean): Promise<Sn
     broker.call(Broker.method.describeCluster, {}),
   ]);
   const own = here ? shards.filter(({ owner }) => owner === stats.broker) : shards;
-  return { stats, mailboxes, shards: own.map(shardView), brokers: brokers.map(brokerView) };
+  const isPartial = !here && stats.brokers < brokers.length;
+  return { stats, mailboxes, shards: own.map(shardView), brokers: brokers.map(brokerView), isPartial };
 }
 
 /** The shards, or none if the caller may not see them, as within a namespace. */
@@ -140,14 +143,17 @@ async function shardsOf(broker: Caller): Promise<Pick<ListShardsResponse, 'shard
 
 /** The shards without a working owner, then the busiest; none if all are idle. */
 function noteworthy(shards: readonly ShardRow[]): ShardRow[] {
-  const unserved = (row: ShardRow): number => Number(row.owner === '' || row.stalled);
-  return shards
-    .filter((row) => unserved(row) || row.tasksPerSecond > 0 || row.lag > 0 || row.tasks > 0)
-    .sort((a, b) => unserved(b) - unserved(a) || b.tasksPerSecond - a.tasksPerSecond || b.tasks - a.tasks)
-    .slice(0, MAX_SHARDS);
+  const isUnserved = ({ tasks, stalled }: ShardRow): boolean => tasks === undefined || stalled;
+  const isActive = ({ tasksPerSecond = 0, lag = 0, tasks = 0 }: ShardRow): boolean =>
+    tasksPerSecond + lag + tasks > 0;
+  const busiest = shards
+    .filter((row) => !isUnserved(row) && isActive(row))
+    .sort((a, b) => b.tasksPerSecond! - a.tasksPerSecond! || b.tasks! - a.tasks!);
+  return [...shards.filter(isUnserved), ...busiest].slice(0, MAX_SHARDS);
 }
 
-function screenOf(output: Output, { stats, mailboxes, shards, brokers }: Snapshot, now: number): string {
+function screenOf(output: Output, snapshot: Snapshot, now: number): string {
+  const { stats, mailboxes, shards, brokers, isPartial } = snapshot;
   const { routing, processing, endToEnd, append } = stats;
   const measured = { routing, processing, 'end to end': endToEnd, append };
   const latencies = Object.entries(measured).flatMap(([name, latency]) =>
@@ -162,6 +168,7 @@ function screenOf(output: Output, { stats, mailboxes, shards, brokers }: Snapsho
   const who = stats.brokers <= 1 ? stats.broker : `${stats.brokers} brokers`;
   return [
     `${bold(singleLine(who))}  ${singleLine(stats.version)}  up ${shortDuration(stats.uptimeSeconds * 1000)}  ${durabilityName(stats.durability)}  ${state}`,
+    ...(isPartial ? [yellow(`These figures cover only ${stats.brokers} of ${brokers.length} brokers.`)] : []),
     '',
     line('per second', [
       ['tasks', rate(stats.tasksPerSecond)],
@@ -210,7 +217,7 @@ function screenOf(output: Output, { stats, mailboxes, shards, brokers }: Snapsho
     '',
     output.table(brokers, brokerColumns(now)),
     ...tableIfAny(output, noteworthy(shards), SHARD_COLUMNS),
-    ...tableIfAny(output, mailboxes, mailboxColumns(mailboxes)),
+    ...tableIfAny(output, keptResultsLast(mailboxes), mailboxColumns(mailboxes)),
   ].join('\n');
 }
 

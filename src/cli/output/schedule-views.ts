@@ -3,7 +3,7 @@ import { withoutPartition } from '../../core/placement/rules.ts';
 import { taskCommand } from '../../client/tasks/task-commands.ts';
 import { time } from './format.ts';
 
-/** The unfinished task of a schedule, and the first occurrence that was skipped because of it, as JSON. */
+/** The unfinished task of a schedule, and since when it skips its occurrences, as JSON. */
 export function runsView({ unfinishedRun, skippedSinceMs }: TaskView): {
   unfinishedRun?: string;
   skippedSince?: string;
@@ -14,10 +14,13 @@ export function runsView({ unfinishedRun, skippedSinceMs }: TaskView): {
   };
 }
 
-/** Says that a schedule skips its occurrences; `undefined` unless the task is a schedule with an unfinished task. */
+/** Says that a schedule skips its occurrences; `undefined` for any other task. */
 export function explainSkips(view: TaskView): string | undefined {
   const { unfinishedRun: id, skippedSince } = runsView(view);
-  if (id === undefined) return undefined;
+  if (id === undefined)
+    return (
+      skippedSince && `it has skipped every occurrence since ${skippedSince}, because its serial key is busy`
+    );
   const skips = skippedSince
     ? `it has skipped every occurrence since ${skippedSince}, because its scheduled task ${id} has not ended`
     : `it repeats, but skips its occurrences until its scheduled task ${id} has ended`;

@@ -13,8 +13,9 @@ const KEPT = keptMailbox('');
  * refers to it, so unused names cost nothing.
  */
 export class Mailboxes {
-  /** The tasks that are not leased, including delayed and suspended ones. */
+  /** The tasks that are not leased, including delayed and suspended ones, and schedules. */
   queued = new Uint32Array(0);
+  schedules = new Uint32Array(0);
   suspended = new Uint32Array(0);
   leased = new Uint32Array(0);
   /** The size in bytes of the envelopes and payloads of all its tasks. */
@@ -166,6 +167,7 @@ export class Mailboxes {
   private grow(): void {
     const size = Math.max(16, this.queued.length * 2);
     this.queued = grown(this.queued, size);
+    this.schedules = grown(this.schedules, size);
     this.suspended = grown(this.suspended, size);
     this.leased = grown(this.leased, size);
     this.bytes = grown(this.bytes, size);

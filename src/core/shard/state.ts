@@ -333,6 +333,7 @@ export class ShardState {
     tasks.deadline[slot] = incoming.deadline;
     this.mailboxes.retain(incoming.mailbox);
     this.mailboxes.queued[incoming.mailbox]!++;
+    this.countSchedule(slot, 1);
     this.countBytes(slot, 1);
     this.types.retain(incoming.type);
     this.batches.retain(incoming.batch);
@@ -556,6 +557,7 @@ export class ShardState {
     this.makeQueued(slot);
     const mailbox = tasks.mailbox[slot]!;
     mailboxes.queued[mailbox]!--;
+    this.countSchedule(slot, -1);
     this.countBytes(slot, -1);
     this.offloaded.delete(slot, tasks.length[slot]!);
     if (tasks.state[slot] === State.dead) this.deleteDeadLetter(slot);
@@ -577,6 +579,12 @@ export class ShardState {
     if (this.isOffloadable(slot)) this.offloadableBytes += bytes;
     if (tasks.kind[slot] === Kind.result && tasks.state[slot] !== State.dead)
       this.resultBytes += sign * tasks.length[slot]!;
+  }
+
+  private countSchedule(slot: number, sign: 1 | -1): void {
+    const { tasks, mailboxes } = this;
+    if (tasks.kind[slot] === Kind.schedule && mailboxes.isForTasks(tasks.mailbox[slot]!))
+      mailboxes.schedules[tasks.mailbox[slot]!]! += sign;
   }
 
   private deleteDeadLetter(slot: number): void {
@@ -616,7 +624,9 @@ export class ShardState {
     mailboxes.bytes[from]! -= this.entryBytes(slot);
     mailboxes.queued[to]!++;
     mailboxes.bytes[to]! += this.entryBytes(slot);
+    this.countSchedule(slot, -1);
     tasks.mailbox[slot] = to;
+    this.countSchedule(slot, 1);
     mailboxes.release(from);
   }
 }

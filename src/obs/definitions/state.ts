@@ -87,7 +87,7 @@ export const STATE_METRICS = {
     type: 'gauge',
     labels: [],
     unit: 'tasks',
-    help: 'Tasks waiting in mailboxes, including delayed and sleeping ones.',
+    help: 'Tasks waiting in mailboxes, including delayed and sleeping ones, but no schedules.',
   },
   queuedBytes: {
     name: 'agenthub_queued_bytes',

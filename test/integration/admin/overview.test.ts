@@ -99,6 +99,9 @@ async function checkDefaultNamespace(http: HttpClient): Promise<void> {
         { mailbox: 'type:ocr', tasks: 1, oldestMs: AGE },
       ],
     },
+    unaccepted: NONE,
+    stopped: NONE,
+    outage: NONE,
     growing: NONE,
     paused: {
       mailboxes: 2,
@@ -141,6 +144,9 @@ async function checkAcme(http: HttpClient): Promise<void> {
     totals: { mailboxes: 1, queued: 3, running: 0, suspended: 0, deadLetters: 0, workers: 0 },
     attention: {
       unserved: { mailboxes: 1, tasks: 3, top: [{ mailbox: 'nobody', tasks: 3, oldestMs: AGE }] },
+      unaccepted: NONE,
+      stopped: NONE,
+      outage: NONE,
       growing: NONE,
       paused: NONE,
       deadLetters: NONE,
@@ -149,6 +155,7 @@ async function checkAcme(http: HttpClient): Promise<void> {
       setAside: NONE,
       skipping: NONE,
     },
+    problems: [],
     missingPools: [],
     missingBrokers: [],
   });

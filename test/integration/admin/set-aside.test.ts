@@ -29,7 +29,7 @@ function write(name, text) {
 function authIn(namespace) {
   const line = (user) =>
     `${tokenOf(user)} ${user} ${namespace === 'default' ? '' : `namespace=${namespace}`}`;
-  const policy = "rules: [{ who: ['token:lister'], admin: [listAgents, listMailboxes] }]";
+  const policy = "rules: [{ who: ['token:lister'], admin: [listAgents, listMailboxes, stats] }]";
   return {
     adminTokensFile: write('admins', `${tokenOf('root')} root\n${line('admin')}`),
     tokensFile: write('tokens', line('lister')),
@@ -87,6 +87,13 @@ test.each([
       expect(await shown(broker, 'admin')).toEqual({ agents, cards: [2], mailbox: 2 });
       expect(await shown(broker, 'lister')).toEqual({ agents: [], cards: [undefined], mailbox: 0 });
     }
+    const httpOf = (user) =>
+      new HttpClient(brokers[1].embedded.httpPort, { headers: { authorization: `Bearer ${tokenOf(user)}` } });
+    const overviewOf = async (user) =>
+      JSON.stringify((await httpOf(user).get('/v1/overview')).json.attention.setAside);
+    await until(async () => (await overviewOf('admin')).includes('no GPU'));
+    expect(await overviewOf('lister')).not.toMatch(/errors|no GPU/);
+
     const run = async (...args) =>
       (
         await new TestTerminal({ AGENTHUB_CLIENT_TOKEN: tokenOf('admin') }).run(

@@ -6,6 +6,7 @@ import { Agent } from '../../support/clients/agent.ts';
 import type { TestBroker } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { clusters } from '../../support/brokers/cluster.ts';
+import { TestTerminal } from '../../support/brokers/terminal.ts';
 import type { Reply } from '../../support/clients/http-api.ts';
 import { HttpClient } from '../../support/clients/http-api.ts';
 import { until } from '../../support/inbox.ts';
@@ -240,7 +241,14 @@ describe('on three brokers', () => {
       await server.kill();
       expect((await http.post(drainOf(other))).status).toBe(503);
       expect((await http.get(drainOf(gateway))).json).toMatchObject({ draining: false });
-      expect((await http.get('/v1/shards')).json.shards).toHaveLength(4);
+      const { shards } = (await http.get('/v1/shards')).json;
+      expect(shards).toHaveLength(4);
+      const silent = shards.filter(({ ownedSince }: Document) => !ownedSince);
+      expect(silent).not.toEqual([]);
+      for (const shard of silent) expect(shard).not.toHaveProperty('tasks');
+      const address = `127.0.0.1:${gateway.embedded.grpcPort}`;
+      const { stdout } = await new TestTerminal().run('shards', '--broker', address);
+      expect(stdout.match(/( +\?){8}$/gm)).toHaveLength(silent.length);
       expect((await http.get('/v1/nats')).json).toEqual(down);
 
       await server.start();

@@ -153,7 +153,13 @@ describe.each([1, 3])('mailboxes and dead letters on %i broker(s)', (count) => {
     try {
       expect(await purge('id=a&id=runs&id=unknown')).toEqual({ purged: 1 });
       expect(await purge('')).toEqual({ purged: 3 });
-      expect(await mailbox(own, 'full')).toMatchObject({ queued: 1, delayed: 1, suspended: 0, running: 1 });
+      expect(await mailbox(own, 'full')).toMatchObject({
+        queued: 0,
+        delayed: 0,
+        schedules: 1,
+        suspended: 0,
+        running: 1,
+      });
       expect(await purge('id=yearly')).toEqual({ purged: 1 });
     } finally {
       released.resolve();

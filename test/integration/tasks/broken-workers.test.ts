@@ -68,10 +68,20 @@ test('task why, the overview and the metrics show a worker that is set aside, an
   expect(stdout).toMatch(/waits for a busy worker, because the free ones \(1\) are set aside.*may get it in/);
   expect(stdout).toMatch(/set aside +broken, because other workers have completed/);
   expect((await http.get('/v1/overview')).json.attention.setAside.top).toMatchObject([
-    { mailbox: MAILBOX, workers: ['broken'] },
+    {
+      mailbox: MAILBOX,
+      workers: ['broken'],
+      errors: [{ worker: 'broken', error: expect.stringContaining('no GPU') }],
+    },
   ]);
   expect((await http.get('/metrics')).text).toMatch(/^agenthub_mailbox_set_aside_workers\{.*\} 1$/m);
 
   gate.resolve('done');
   expect((await Promise.all(requests)).map(({ executor }) => executor)).toEqual(many(10, () => 'healthy'));
+
+  // The error may quote an erased task.
+  const erasure = JSON.stringify({ contextId: 'any' });
+  expect((await http.post('/v1/erasures', erasure, { 'content-type': 'application/json' })).status).toBe(202);
+  await until(async () => !(await http.get('/v1/overview')).text.includes('no GPU'));
+  expect((await http.get('/v1/overview')).json.attention.setAside.mailboxes).toBe(1);
 });

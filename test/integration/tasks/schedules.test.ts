@@ -169,6 +169,17 @@ test('a busy key with the policy reject refuses a run on request, and its skips 
   expect((await httpOf(broker).post(`${SCHEDULE}/run`)).text).toContain('its serial key is busy');
   await publish(broker, { ...keys, id: 'often', repeat: OFTEN });
   await until(async () => (await skipsOf(broker, 'busy')) > 0);
+
+  const skipping = async (): Promise<number> =>
+    (await httpOf(broker).get('/v1/overview')).json.attention.skipping.tasks;
+  await until(async () => (await skipping()) === 1);
+  await until(async () =>
+    /skipped every occurrence since .*, because its serial key is busy/.test(
+      await cli(broker, 'task why often'),
+    ),
+  );
+  await httpOf(broker).post(`${TASKS}/often/cancel`);
+  await until(async () => (await skipping()) === 0);
 });
 
 test('a run on request needs the rights to publish and to manage, in the namespace of the schedule', async () => {

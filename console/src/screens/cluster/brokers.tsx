@@ -98,9 +98,19 @@ function State({ broker, mayDrain }: { readonly broker: Broker; readonly mayDrai
   return <Badge tone="success">serving</Badge>;
 }
 
-function confirmDrain({ id, pool, sessions }: Broker, { brokers, shards }: BrokersProps): void {
+function confirmDrain(
+  { id, pool, sessions, shards: count }: Broker,
+  { brokers, shards }: BrokersProps,
+): void {
   const owned = shards.filter(({ owner }) => owner === id);
-  const tasks = owned.reduce((sum, shard) => sum + shard.tasks, 0);
+  const counts = owned.flatMap(({ tasks }) => tasks ?? []);
+  const tasks =
+    counts.length === count
+      ? plural(
+          counts.reduce((a, b) => a + b, 0),
+          'task',
+        )
+      : 'their tasks';
   const isLast = !brokers.some(
     (other) => other.id !== id && other.pool === pool && !other.draining && !other.cutOff,
   );
@@ -112,8 +122,7 @@ function confirmDrain({ id, pool, sessions }: Broker, { brokers, shards }: Broke
       <>
         <p>
           The broker stops accepting tasks, asks {plural(sessions, 'session')} to leave, and hands over{' '}
-          {plural(owned.length, 'shard')} with {plural(tasks, 'task')}. The other broker processes of its pod
-          drain, too.
+          {plural(count, 'shard')} with {tasks}. The other broker processes of its pod drain, too.
         </p>
         {isLast && (
           <Notice tone="warning">

@@ -39,7 +39,7 @@ export function ClusterScreen(): ReactNode {
             {log === 'jetstream' && (
               <div className="columns">
                 <Moves shards={shards.data?.shards ?? []} />
-                <Nats />
+                <Nats brokers={brokers} />
               </div>
             )}
           </>

@@ -1,15 +1,21 @@
 import type { ReactNode } from 'react';
 import { usePolled } from '../../api/polling.ts';
+import type { Broker } from '../../api/types.ts';
 import { Badge } from '../../components/badge.tsx';
 import { Loaded } from '../../components/loaded.tsx';
+import { Notice } from '../../components/notice.tsx';
 import { Facts, Panel } from '../../components/page.tsx';
 import { duration, number, plural } from '../../format.ts';
 
-/** Each broker's connection to NATS, and the health of the streams. */
-export function Nats(): ReactNode {
+/** Each broker's connection to NATS, the servers with a problem, and the health of the streams. */
+export function Nats({ brokers }: { readonly brokers: readonly Broker[] }): ReactNode {
+  const problems = brokers.flatMap(({ natsProblems = [] }) =>
+    natsProblems.map(({ server, problem }) => `The server ${server} is ${problem}.`),
+  );
   const query = usePolled('/v1/nats', {});
   return (
     <Panel title="NATS">
+      {problems.length > 0 && <Notice tone="warning">{[...new Set(problems)].join(' ')}</Notice>}
       <Loaded query={query}>
         {({ connections, streams }) => (
           <>
@@ -31,7 +37,7 @@ export function Nats(): ReactNode {
                       server,
                       version,
                       rttMs !== undefined && `round trip ${duration(rttMs)}`,
-                      plural(reconnects, 'reconnect'),
+                      responding && plural(reconnects, 'reconnect'),
                     ]
                       .filter(Boolean)
                       .join(' · ')}

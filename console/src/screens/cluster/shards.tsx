@@ -45,7 +45,11 @@ export function Moves({ shards }: ShardsProps): ReactNode {
   return (
     <Panel title="Moves">
       {moving.length + moved.length === 0 && (
-        <p className="muted">No shard has moved in the last ten minutes.</p>
+        <p className="muted">
+          {shards.length > 0 && shards.every(({ ownedSince }) => ownedSince)
+            ? 'No shard has moved in the last ten minutes.'
+            : 'The moves are unknown until all brokers answer.'}
+        </p>
       )}
       <ul>
         {moving.map(({ shard, owner, assigned }) => (
@@ -77,16 +81,19 @@ function conditionOf(shard: Shard): readonly [Tone, string] {
   if (shard.stalled) return ['danger', 'stalled'];
   if (isMoving(shard)) return ['warning', 'moving'];
   if (shard.owner === undefined) return ['danger', 'offline'];
-  const tone = shard.tasks > 0 || shard.tasksPerSecond >= 0.1 ? 'info' : 'neutral';
-  return [tone, `${compact(shard.tasks)} ${shard.tasks === 1 ? 'task' : 'tasks'}`];
+  const { tasks, tasksPerSecond = 0 } = shard;
+  if (tasks === undefined) return ['danger', 'no answer'];
+  const tone = tasks > 0 || tasksPerSecond >= 0.1 ? 'info' : 'neutral';
+  return [tone, `${compact(tasks)} ${tasks === 1 ? 'task' : 'tasks'}`];
 }
 
 function describe({ pool, mailboxes, tasksPerSecond, bytes: size, pinned }: Shard): string {
   const facts = [
     `Pool ${pool}`,
-    plural(mailboxes, 'mailbox'),
-    `${number(tasksPerSecond)} tasks/s`,
-    bytes(size),
+    mailboxes !== undefined && plural(mailboxes, 'mailbox'),
+    tasksPerSecond !== undefined && `${number(tasksPerSecond)} tasks/s`,
+    size !== undefined && bytes(size),
+    pinned && `pinned to ${pinned}`,
   ];
-  return [...facts, ...(pinned ? [`pinned to ${pinned}`] : [])].join(', ');
+  return facts.filter(Boolean).join(', ');
 }

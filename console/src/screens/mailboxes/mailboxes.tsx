@@ -8,7 +8,7 @@ import { Loaded } from '../../components/loaded.tsx';
 import { Meter } from '../../components/meter.tsx';
 import { MissingPools } from '../../components/notice.tsx';
 import { Page } from '../../components/page.tsx';
-import { Pager, usePages } from '../../components/pager.tsx';
+import { EmptyPage, Pager, usePages } from '../../components/pager.tsx';
 import { SearchBox } from '../../components/search-box.tsx';
 import { Table } from '../../components/table.tsx';
 import { duration, number, plural } from '../../format.ts';
@@ -35,7 +35,7 @@ export function MailboxesScreen(): ReactNode {
   return (
     <Page
       title="Mailboxes"
-      description="Every mailbox that holds tasks, has workers or is paused."
+      description="Every mailbox that holds tasks or schedules, has workers or is paused."
       actions={
         <>
           <SearchBox name="name" label="Name contains" />
@@ -58,12 +58,14 @@ export function MailboxesScreen(): ReactNode {
               {mailboxes.length > 0 ? (
                 <MailboxTable mailboxes={mailboxes} />
               ) : (
-                <EmptyState
-                  title={contains ? 'No mailbox matches' : 'No mailboxes yet'}
-                  snippet={WORKER_COMMAND}
-                >
-                  A mailbox appears when it gets a task or a worker, such as this one:
-                </EmptyState>
+                <EmptyPage pages={pages} next={nextPageToken}>
+                  <EmptyState
+                    title={contains ? 'No mailbox matches' : 'No mailboxes yet'}
+                    snippet={WORKER_COMMAND}
+                  >
+                    A mailbox appears when it gets a task or a worker, such as this one:
+                  </EmptyState>
+                </EmptyPage>
               )}
               <Pager pages={pages} next={nextPageToken} />
             </>
@@ -98,7 +100,7 @@ function MailboxTable({ mailboxes }: { readonly mailboxes: readonly Mailbox[] })
           label: 'Throttles',
           cell: ({ usage }) =>
             usage.map(({ limit, used, max }) => (
-              <Meter key={limit} share={used / max}>
+              <Meter key={limit} share={max === 0 ? 1 : used / max}>
                 {number(used)} of {limit}
               </Meter>
             )),
@@ -122,13 +124,21 @@ function Name({
   listeners,
   heldUntil,
   setAsideWorkers,
+  schedules,
+  usage,
 }: Mailbox): ReactNode {
   return (
     <div className="actions">
       <a href={href('tasks', { mailbox: wholeMailbox(mailbox) })}>
         <UserText text={mailbox} />
       </a>
+      {schedules > 0 && (
+        <a className="muted" href={href('schedules', { mailbox: wholeMailbox(mailbox) })}>
+          {plural(schedules, 'schedule')}
+        </a>
+      )}
       {paused && <Badge tone="warning">paused</Badge>}
+      {usage.some(({ max }) => max === 0) && <Badge tone="warning">stopped by a throttle</Badge>}
       {heldUntil && <Badge tone="warning">held by a worker</Badge>}
       {setAsideWorkers && <Badge tone="warning">{plural(setAsideWorkers, 'worker')} set aside</Badge>}
       {queued > delayed && workers + listeners === 0 && <Badge tone="danger">no workers</Badge>}

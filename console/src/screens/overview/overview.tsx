@@ -12,6 +12,7 @@ import { WORKER_COMMAND } from '../snippets.ts';
 import { Attention } from './attention.tsx';
 import type { Series } from './chart.tsx';
 import { Chart } from './chart.tsx';
+import { problemsOf } from './problems.tsx';
 import { withSmoothRates } from './smoothing.ts';
 import './overview.css';
 
@@ -32,7 +33,7 @@ export function OverviewScreen(): ReactNode {
             <Totals {...overview} />
             <Charts {...overview} />
             <div className="overview-details">
-              {isUnused(overview) ? <FirstSteps /> : <Attention attention={overview.attention} />}
+              {isUnused(overview) ? <FirstSteps /> : <Attention overview={overview} />}
               {overview.latency && <Latencies latency={overview.latency} />}
             </div>
           </>
@@ -42,8 +43,14 @@ export function OverviewScreen(): ReactNode {
   );
 }
 
-function isUnused({ totals, samples, attention }: Overview): boolean {
-  const counts = [totals.mailboxes, totals.deadLetters, attention.paused.mailboxes];
+function isUnused(overview: Overview): boolean {
+  const { totals, samples, attention } = overview;
+  const counts = [
+    totals.mailboxes,
+    totals.deadLetters,
+    attention.paused.mailboxes,
+    problemsOf(overview).length,
+  ];
   return counts.every((count) => count === 0) && samples.every(({ accepted }) => accepted === 0);
 }
 
@@ -60,7 +67,11 @@ function FirstSteps(): ReactNode {
   );
 }
 
-function Totals({ totals }: Overview): ReactNode {
+function Totals({ totals, missingBrokers, missingPools, problems }: Overview): ReactNode {
+  const isPartial =
+    missingBrokers.length + missingPools.length > 0 || problems.some(({ kind }) => kind === 'ownerless');
+  const text = (count: number): string =>
+    !isPartial ? number(count) : count === 0 ? 'unknown' : `≥ ${number(count)}`;
   const tiles = [
     ['Queued', totals.queued, href('tasks', { state: ['queued', 'delayed'] })],
     ['Running', totals.running, href('tasks', { state: 'running' })],
@@ -74,7 +85,7 @@ function Totals({ totals }: Overview): ReactNode {
       {tiles.map(([label, count, link]) => (
         <li key={label}>
           <a className="panel" href={link}>
-            <span className="muted">{label}</span> <strong>{number(count)}</strong>
+            <span className="muted">{label}</span> <strong>{text(count)}</strong>
           </a>
         </li>
       ))}

@@ -121,8 +121,11 @@ function explainWait(task: Task, wait: Wait, now: number): string {
 }
 
 function explainSchedule({ unfinishedRun, skippedSince }: Task, until: string): string {
+  const cause = unfinishedRun
+    ? `its scheduled task ${unfinishedRun} has not ended`
+    : 'its serial key is busy';
   if (skippedSince)
-    return `The schedule has skipped every occurrence since ${dateTime(skippedSince)}, because its scheduled task ${unfinishedRun} has not ended.`;
+    return `The schedule has skipped every occurrence since ${dateTime(skippedSince)}, because ${cause}.`;
   return unfinishedRun
     ? `The task is a schedule. Its next occurrence is in ${until}, and is skipped unless its scheduled task ${unfinishedRun} has ended by then.`
     : `The task is a schedule. Its next occurrence is in ${until}.`;

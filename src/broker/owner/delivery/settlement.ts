@@ -113,7 +113,7 @@ function applyVerdict(
     return transitions.deadLetter(slot, 'rejected', error, now, { ...by, publicError });
   }
   if (isOutage) return attempts.postpone(slot, error, scan.retryAfterMs, now, by);
-  health.failed(slot);
+  health.failed(slot, error);
   attempts.retry(slot, error, scan.retryAfterMs, now, by);
 }
 

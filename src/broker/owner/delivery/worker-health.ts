@@ -12,8 +12,13 @@ import type { DeliveryDefaults } from '../base/delivery-defaults.ts';
 import type { Attempts } from '../tasks/attempts.ts';
 import type { Consumer } from '../queues/consumer.ts';
 
+/** How many characters of a worker's latest error are kept. */
+const MAX_ERROR_LENGTH = 500;
+
 /** The failures of a worker since its last success. */
 interface Streak {
+  /** The latest error, or '' after an erasure. */
+  error: string;
   failedRuns: number;
   /** How many of the failed tasks another worker has then completed. */
   completedElsewhere: number;
@@ -32,6 +37,8 @@ interface FailedTask {
   streaks?: Set<Streak>;
   /** The steps that are to be tried again, each with the delivery in which its last try has failed. */
   retriedSteps?: Map<string, { readonly delivery: number; readonly failedTries: number }>;
+  /** The error of the latest of those tries. */
+  stepError?: string;
   /** The delivery that was a trial for its worker. */
   trial?: number;
 }
@@ -94,6 +101,19 @@ export class WorkerHealth {
     return outliers.filter((outlier) => others.some((other) => shareType(outlier, other)));
   }
 
+  /** The latest error of a worker whose last run has failed, or ''. */
+  errorOf(worker: Consumer): string {
+    return this.streakOf(worker)?.error ?? '';
+  }
+
+  /** Forgets the errors of the workers of a namespace, because they may quote a task that is being erased. */
+  forgetErrors(namespace: string): void {
+    for (const [mailbox, streaks] of this.streaks) {
+      if (this.options.state.mailboxes.namespace(mailbox) !== namespace) continue;
+      for (const streak of streaks.values()) streak.error = '';
+    }
+  }
+
   /** Whether some outlier of the mailbox may get a trial task. */
   hasDueTrial(mailbox: number): boolean {
     const isDue = (worker: Consumer): boolean =>
@@ -125,6 +145,7 @@ export class WorkerHealth {
   stepsTried(slot: number, tries: readonly Step[]): void {
     for (const { id, retryAfterMs, error } of tries) {
       if (retryAfterMs !== undefined && error?.outageMs === undefined) {
+        this.track(slot).stepError = error?.message.slice(0, MAX_ERROR_LENGTH) ?? '';
         const steps = (this.track(slot).retriedSteps ??= new Map());
         const failedTries = (steps.get(id)?.failedTries ?? 0) + 1;
         steps.set(id, { delivery: this.options.leaseTable.delivery(slot), failedTries });
@@ -145,7 +166,7 @@ export class WorkerHealth {
   }
 
   /** Call when the holder has failed the task with a retryable error, or has exceeded its time limit. */
-  failed(slot: number): void {
+  failed(slot: number, error: string): void {
     const { state, subscriptions, leaseTable, attempts, delivery } = this.options;
     const { tasks, mailboxes, types } = state;
     // The workers of webhooks are brokers, whose failures are those of the receivers.
@@ -164,6 +185,7 @@ export class WorkerHealth {
       return;
     const streak = this.streakOf(worker) ?? this.beginStreak(worker);
     streak.failedRuns++;
+    streak.error = error.slice(0, MAX_ERROR_LENGTH).toWellFormed();
     streak.isExcused = false;
     (task.streaks ??= new Set()).add(streak);
     if (task.trial === leaseTable.delivery(slot)) streak.failedTrials++;
@@ -173,10 +195,10 @@ export class WorkerHealth {
 
   /** Call when the holder suspends or releases the task. That is a failure if a try in this delivery is to be repeated. */
   yielded(slot: number, isSuspension: boolean): void {
-    const steps = this.taskOf(slot)?.retriedSteps;
+    const { retriedSteps: steps, stepError = '' } = this.taskOf(slot) ?? {};
     if (steps?.size) {
       if (steps.values().some(({ delivery }) => delivery === this.options.leaseTable.delivery(slot)))
-        this.failed(slot);
+        this.failed(slot, stepError);
     } else if (isSuspension) {
       this.succeeded(slot);
       this.clear(slot);
@@ -216,7 +238,14 @@ export class WorkerHealth {
   }
 
   private beginStreak(worker: Consumer): Streak {
-    const streak = { failedRuns: 0, completedElsewhere: 0, isExcused: false, failedTrials: 0, trialAt: 0 };
+    const streak = {
+      error: '',
+      failedRuns: 0,
+      completedElsewhere: 0,
+      isExcused: false,
+      failedTrials: 0,
+      trialAt: 0,
+    };
     const streaks = this.streaks.get(worker.mailbox) ?? new Map<Consumer, Streak>();
     this.streaks.set(worker.mailbox, streaks.set(worker, streak));
     return streak;

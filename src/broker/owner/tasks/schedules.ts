@@ -37,6 +37,12 @@ const MOVING_RETRY_MS = 250;
 
 const MINUTE_MS = 60_000;
 
+/** Why a schedule has skipped its latest occurrences, and the first of them, in Unix milliseconds. */
+interface Skip {
+  readonly cause: 'unfinished' | 'busy';
+  readonly since: number;
+}
+
 /** Options of {@link Schedules}. */
 export interface SchedulesOptions extends UnfinishedRunsOptions {
   readonly logWriter: LogWriter;
@@ -58,7 +64,8 @@ export interface SchedulesOptions extends UnfinishedRunsOptions {
  */
 export class Schedules {
   private readonly options: SchedulesOptions;
-  private readonly candidates = new Set<number>();
+  /** Recorded at each occurrence, because evaluating a cron expression is slow. `unknown`: this owner has seen none. */
+  private readonly skips = new Map<number, Skip | 'unknown'>();
   private readonly runs: UnfinishedRuns;
 
   constructor(options: SchedulesOptions) {
@@ -71,30 +78,51 @@ export class Schedules {
     this.runs.restore();
   }
 
-  /** The slots of the schedules that may be skipping occurrences. {@link isSkipping} decides. */
-  get maybeSkipping(): ReadonlySet<number> {
-    return this.candidates;
+  /** The slots of the schedules that may be skipping occurrences. {@link skippedSince} decides. */
+  get maybeSkipping(): Iterable<number> {
+    return this.skips.keys();
   }
 
-  /** Call when a schedule is new to this owner, or has new times. */
-  queued(slot: number): void {
-    this.candidates.add(slot);
+  /** Call when a schedule is new to this owner. */
+  adopt(slot: number): void {
+    this.skips.set(slot, 'unknown');
   }
 
   /** Call when a schedule leaves the shard. */
   clear(slot: number): void {
-    this.candidates.delete(slot);
+    this.skips.delete(slot);
   }
 
-  /** Whether a schedule has skipped an occurrence because of a run that has still not ended. */
-  isSkipping(slot: number): boolean {
+  /** Whether the next {@link skippedSince} may evaluate the cron expression. */
+  isUnknown(slot: number): boolean {
+    return this.skips.get(slot) === 'unknown';
+  }
+
+  /**
+   * The first occurrence that a schedule has skipped because of a run that has still not ended, or of a serial key that is
+   * still busy; otherwise 0.
+   */
+  skippedSince(slot: number): number {
+    const known = this.skips.get(slot);
+    if (!known) return 0;
+    const hasRun = this.unfinishedRun(slot) !== undefined;
+    const skip = known === 'unknown' ? this.earlierSkip(slot, hasRun) : known;
+    if (!skip || !(skip.cause === 'busy' ? this.isKeyBusy(slot) : hasRun)) {
+      this.skips.delete(slot);
+      return 0;
+    }
+    this.skips.set(slot, skip);
+    // The busy policy has yet to reject that run, or has found the key free after all.
+    return skip.cause === 'busy' && hasRun ? 0 : skip.since;
+  }
+
+  /** The skip that the state shows, for a schedule whose latest occurrence another owner has handled. */
+  private earlierSkip(slot: number, hasRun: boolean): Skip | undefined {
     const { state } = this.options;
-    const { accepted, notBefore } = state.tasks;
-    const isSkipping =
-      this.unfinishedRun(slot) !== undefined &&
-      firstSkipped(fieldsOf(state, slot).repeat!, accepted[slot]!, notBefore[slot]!) > 0;
-    if (!isSkipping) this.candidates.delete(slot);
-    return isSkipping;
+    const last = state.tasks.accepted[slot]!;
+    if (!hasRun) return this.runs.wasRejected(slot) ? { cause: 'busy', since: last } : undefined;
+    const since = firstSkipped(fieldsOf(state, slot).repeat!, last, state.tasks.notBefore[slot]!);
+    return since > 0 ? { cause: 'unfinished', since } : undefined;
   }
 
   /** The id of a run of the schedule that has not ended, also one from before a change of the schedule. */
@@ -129,6 +157,7 @@ export class Schedules {
     if (latest === last) return this.setTimes(slot, last, next);
     const unfinished = this.unfinishedRun(slot);
     if (unfinished || this.isKeyBusy(slot)) this.reportSkip(slot, latest, next, unfinished);
+    else this.skips.delete(slot);
     // The busy policy rejects the run of a busy key.
     if (!unfinished) this.run(slot, runId(id, latest), ttlMs, now);
     this.setTimes(slot, unfinished ? last : latest, next);
@@ -157,6 +186,7 @@ export class Schedules {
     const id = runId(schedule, now);
     if (state.dedup.findHash(taskHash(idKey, state.mailboxes.name(tasks.mailbox[slot]!), id)) >= 0)
       throw refusal(`it has already run in this second, as ${id}; try again`);
+    this.skips.delete(slot);
     this.run(slot, id, ttlMs, now);
     this.setTimes(slot, now, tasks.notBefore[slot]!);
     return id;
@@ -205,14 +235,19 @@ export class Schedules {
     uncommitted.begin(slot, PendingTransition.requeuing);
   }
 
-  /** Counts an occurrence that is skipped, because of the unfinished `run` or else a busy key, and logs it. */
+  /** Records, counts and logs an occurrence that is skipped, because of the unfinished `run` or else a busy key. */
   private reportSkip(slot: number, due: number, next: number, run: string | undefined): void {
     const { state, metrics, logger } = this.options;
-    scheduleCountersOf(metrics, state, slot)?.[run ? 'unfinished' : 'busy'].add();
+    const cause = run ? 'unfinished' : 'busy';
+    scheduleCountersOf(metrics, state, slot)?.[cause].add();
     const { id, to, repeat } = fieldsOf(state, slot);
+    const earlier = firstSkipped(repeat!, state.tasks.accepted[slot]!, due);
+    const known = this.skips.get(slot);
+    if (known === 'unknown' || known?.cause !== cause)
+      this.skips.set(slot, { cause, since: (run && earlier) || due });
     // A schedule with seconds logs its first skip, and then the last one of each minute.
     const isLastOfMinute = Math.floor(due / MINUTE_MS) !== Math.floor(next / MINUTE_MS);
-    if (!isLastOfMinute && firstSkipped(repeat!, state.tasks.accepted[slot]!, due) > 0) return;
+    if (!isLastOfMinute && earlier > 0) return;
     const names = { namespace: nameOfNamespace(namespaceOf(to)), mailbox: bareName(to), task: id };
     logger.warn(
       { ...names, occurrence: new Date(due).toISOString(), run },

@@ -1,5 +1,6 @@
 import { runId, scheduleOf } from '../../../core/cron.ts';
 import type { ShardState } from '../../../core/shard/state.ts';
+import { Outcome } from '../../../core/shard/state.ts';
 import { Flag, Kind, NONE } from '../../../core/shard/task-table.ts';
 import type { IdKey } from '../../../std/hash/id-hash.ts';
 import { readTaskFields, taskHash } from '../../../wire/native/tasks/task-scan.ts';
@@ -47,18 +48,31 @@ export class UnfinishedRuns {
 
   /** The id of an unfinished run of the schedule in this slot. */
   of(schedule: number): string | undefined {
-    const { state, idKey, leaseTable, runIndex } = this.options;
+    const { state, leaseTable, runIndex } = this.options;
     const mailbox = state.mailboxes.name(state.tasks.mailbox[schedule]!);
     const { id } = fieldsOf(state, schedule);
     const name = scheduleName(mailbox, id);
     this.forgetArrived();
     const sent = this.inTransit.get(name);
     if (sent) return sent.id;
-    const entry = state.dedup.findHash(taskHash(idKey, mailbox, runId(id, state.tasks.accepted[schedule]!)));
+    const entry = this.latestEntry(schedule, mailbox, id);
     const latest = entry < 0 ? NONE : state.dedup.slot(entry);
     const earlier = runIndex.of(name).filter((slot) => !this.letsRunsQueue(slot, schedule));
     const run = [latest, ...earlier].find((slot) => slot !== NONE && !leaseTable.hasEnded(slot));
     return run === undefined ? undefined : fieldsOf(state, run).id;
+  }
+
+  /** Whether the busy policy has rejected the latest run of the schedule, as far as the shard still knows its id. */
+  wasRejected(schedule: number): boolean {
+    const { state } = this.options;
+    const mailbox = state.mailboxes.name(state.tasks.mailbox[schedule]!);
+    const entry = this.latestEntry(schedule, mailbox, fieldsOf(state, schedule).id);
+    return entry >= 0 && state.dedup.slot(entry) === NONE && state.dedup.outcome(entry) === Outcome.rejected;
+  }
+
+  private latestEntry(schedule: number, mailbox: string, id: string): number {
+    const { state, idKey } = this.options;
+    return state.dedup.findHash(taskHash(idKey, mailbox, runId(id, state.tasks.accepted[schedule]!)));
   }
 
   /** The replay of an old run should not cost an occurrence, if their common serial key keeps the two apart. */

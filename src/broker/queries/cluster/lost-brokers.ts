@@ -6,14 +6,14 @@ import type { RpcMethod } from '../../rpc/method.ts';
 /** The most lost brokers that are shown. */
 const MAX_LOST = 20;
 
+/** A {@link Departure} in a message between brokers. */
+export const departureSchema = z.object({ id: z.string(), heardAt: z.number(), hasLeft: z.boolean() });
+
 /** Asks a broker for the departures that it has observed. */
 export const LIST_DEPARTURES: RpcMethod<undefined, readonly Departure[]> = {
   name: 'ListDepartures',
   request: nothing,
-  response: json<readonly Departure[]>(
-    'list of departures',
-    z.array(z.object({ id: z.string(), heardAt: z.number(), hasLeft: z.boolean() })),
-  ),
+  response: json<readonly Departure[]>('list of departures', z.array(departureSchema)),
 };
 
 /**

@@ -10,6 +10,9 @@ export function emptyCounts(): Counts {
     totals: { mailboxes: 0, queued: 0, running: 0, suspended: 0, deadLetters: 0, workers: 0 },
     attention: {
       unserved: none(),
+      unaccepted: none(),
+      stopped: none(),
+      outage: none(),
       growing: none(),
       paused: none(),
       deadLetters: none(),

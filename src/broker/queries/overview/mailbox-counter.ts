@@ -1,6 +1,7 @@
 import { sourceMailbox } from '../../../core/mailbox-name.ts';
 import { bareName, namespaceOf } from '../../../core/namespace.ts';
 import type { ShardMap } from '../../../core/placement/shard-map.ts';
+import type { Throttles } from '../../../core/throttles.ts';
 import type { Clock } from '../../../std/clock.ts';
 import type { Sliced } from '../../../std/slices.ts';
 import { awaitSliced } from '../../../std/slices.ts';
@@ -9,23 +10,29 @@ import type { OwnerView } from '../../owner/view.ts';
 import { scanMailboxes } from '../../scans/scan.ts';
 import type { ShardLoad } from '../../scans/shard-load.ts';
 import { addAffected, emptyCounts } from './counts.ts';
-import type { Counts } from './messages.ts';
+import type { AffectedMailbox, Counts } from './messages.ts';
+import { UnacceptedTasks } from './unaccepted.ts';
 
-/** How many workers that are set aside are named for each mailbox. */
-const NAMED_WORKERS = 5;
-/** Few, because evaluating a cron expression is slow. */
-const SCHEDULES_PER_SLICE = 10;
+/** How many workers or types are named for each mailbox. */
+const MAX_NAMED = 5;
+const SCHEDULES_PER_SLICE = 1000;
+/** Evaluating the cron expression of a schedule takes as long as visiting so many others. */
+const VISITS_PER_EVALUATION = 50;
 
 interface CounterBroker {
   readonly owners: readonly OwnerView[];
-  readonly shardMap: ShardMap;
+  readonly shardMap: Pick<ShardMap, 'neverHadRules'>;
+  readonly throttles: () => Throttles;
 }
 
 /** Counts what the mailboxes of a broker hold, by namespace. It leaves `paused` and `growing` empty. */
 export async function countMailboxes(
-  { owners, shardMap }: CounterBroker,
-  clock: Clock,
+  broker: CounterBroker,
+  clock: Pick<Clock, 'now' | 'soon'>,
 ): Promise<ReadonlyMap<string, Counts>> {
+  const { owners, shardMap } = broker;
+  const throttles = broker.throttles();
+  const unaccepted = new UnacceptedTasks();
   const byNamespace = new Map<string, Counts>();
   const now = clock.now();
   const countsOf = (namespace: string): Counts => {
@@ -39,9 +46,16 @@ export async function countMailboxes(
     const counts = countsOf(mailboxes.namespace(id));
     if (mailboxes.isForDeadLetters(id)) return addDeadLetters(counts, load, id);
     addTasks(counts, load, id, now);
+    addBlocked(counts, load, id, throttles);
+    unaccepted.consider(load, id);
     counts.totals.workers += shardMap.neverHadRules ? load.workers(id) : load.summableWorkers(id);
   });
   await awaitSliced(clock, scan);
+  for (const { mailbox, tasks, types } of await awaitSliced(clock, unaccepted.count()))
+    addAffected(countsOf(namespaceOf(mailbox)).attention.unaccepted, tasks, () => ({
+      mailbox: bareName(mailbox),
+      types: [...types].sort().slice(0, MAX_NAMED),
+    }));
   for (const [mailbox, count] of await awaitSliced(clock, countSkipping(owners)))
     addAffected(countsOf(namespaceOf(mailbox)).attention.skipping, count, () => ({
       mailbox: bareName(mailbox),
@@ -52,14 +66,17 @@ export async function countMailboxes(
 /** The number of schedules that skip occurrences, by qualified mailbox. */
 function* countSkipping(owners: readonly OwnerView[]): Sliced<Map<string, number>> {
   const counts = new Map<string, number>();
-  let visited = 0;
+  let budget = SCHEDULES_PER_SLICE;
   for (const { state, tasks } of owners) {
     for (const slot of tasks.schedules.maybeSkipping) {
-      if (tasks.schedules.isSkipping(slot)) {
+      budget -= tasks.schedules.isUnknown(slot) ? VISITS_PER_EVALUATION : 1;
+      if (tasks.schedules.skippedSince(slot) > 0) {
         const mailbox = addresseeOf(state, slot);
         counts.set(mailbox, (counts.get(mailbox) ?? 0) + 1);
       }
-      if (++visited % SCHEDULES_PER_SLICE === 0) yield;
+      if (budget > 0) continue;
+      yield;
+      budget = SCHEDULES_PER_SLICE;
     }
   }
   return counts;
@@ -88,15 +105,39 @@ function addTasks({ totals, attention }: Counts, load: ShardLoad, id: number, no
       oldestMs: load.oldestMs(id, now),
     }));
   if (held > 0) addAffected(attention.held, held, () => ({ mailbox: bareName(load.mailboxes.name(id)) }));
-  const setAside = load.setAside(id);
-  if (setAside.length > 0)
-    addAffected(attention.setAside, load.queued(id), () => ({
-      mailbox: bareName(load.mailboxes.name(id)),
-      workers: setAside.slice(0, NAMED_WORKERS).map(({ spec }) => bareName(spec.agent)),
-    }));
+  if (load.setAside(id).length > 0)
+    addAffected(attention.setAside, load.queued(id), () => describeSetAside(load, id));
   if (suspended > 0)
     addAffected(attention.questions, suspended, () => ({
       mailbox: bareName(load.mailboxes.name(id)),
       oldestMs: load.oldestQuestionMs(id, now),
     }));
+}
+
+/** Adds a mailbox whose tasks can't start because of a limit of 0, or of the outage of a service. */
+function addBlocked({ attention }: Counts, load: ShardLoad, id: number, throttles: Throttles): void {
+  const name = (): string => load.mailboxes.name(id);
+  const describe = (): { mailbox: string } => ({ mailbox: bareName(name()) });
+  const queued = load.queued(id);
+  if (throttles.stops(name)) addAffected(attention.stopped, queued, describe);
+  const { throttling, outages } = load.owner.queues;
+  if (
+    queued > 0 &&
+    !outages.isEmpty &&
+    throttling.existingGate(name())?.isProbing &&
+    !throttling.isPaused(id)
+  )
+    addAffected(attention.outage, queued, describe);
+}
+
+function describeSetAside(load: ShardLoad, id: number): Omit<AffectedMailbox, 'tasks'> {
+  const named = load
+    .setAside(id)
+    .slice(0, MAX_NAMED)
+    .map((one) => ({ worker: bareName(one.spec.agent), error: load.owner.delivery.health.errorOf(one) }));
+  return {
+    mailbox: bareName(load.mailboxes.name(id)),
+    workers: named.map(({ worker }) => worker),
+    errors: named.filter(({ error }) => error !== ''),
+  };
 }

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import type { RpcMethod } from '../../rpc/method.ts';
 import { json, text } from '../../rpc/method.ts';
+import { departureSchema } from '../cluster/lost-brokers.ts';
 
 const count = z.number().nonnegative();
 
@@ -10,9 +11,14 @@ const affectedMailbox = z.object({
   oldestMs: count.optional(),
   growthPerMinute: count.optional(),
   workers: z.array(z.string()).optional(),
+  errors: z.array(z.object({ worker: z.string(), error: z.string() })).optional(),
+  types: z.array(z.string()).optional(),
 });
 
 const attention = z.object({ mailboxes: count, tasks: count, top: z.array(affectedMailbox) });
+
+/** For a reason that brokers of the previous release don't report. */
+const newAttention = attention.default(() => ({ mailboxes: 0, tasks: 0, top: [] }));
 
 const counts = z.object({
   totals: z.object({
@@ -25,6 +31,9 @@ const counts = z.object({
   }),
   attention: z.object({
     unserved: attention,
+    unaccepted: newAttention,
+    stopped: newAttention,
+    outage: newAttention,
     growing: attention,
     paused: attention,
     deadLetters: attention,
@@ -53,6 +62,9 @@ const brokerReport = counts.extend({
   shards: z.array(count),
   latency: z.object({ wait: latency, processing: latency, endToEnd: latency }).optional(),
   samples: z.array(sample),
+  /** The kinds of this broker's own problems. Those of later releases are ignored. */
+  problems: z.array(z.string()).default([]),
+  departures: z.array(departureSchema).default([]),
 });
 
 const flowList = z.object({

@@ -10,7 +10,9 @@ import { sumCounts } from './counts.ts';
 import { FLOW_WINDOW_MS, mergeFlows } from './flows.ts';
 import type { BrokerReport, FlowList } from './messages.ts';
 import { REPORT_FLOWS, REPORT_OVERVIEW } from './messages.ts';
-import type { RecorderOptions } from './recorder.ts';
+import type { Problem } from './problems.ts';
+import { clusterProblems } from './problems.ts';
+import type { ReporterOptions } from './reporter.ts';
 import { Reporter } from './reporter.ts';
 import { mergeSamples } from './samples.ts';
 
@@ -19,7 +21,8 @@ const OVERVIEW_MAX_AGE_MS = 500;
 const FLOWS_MAX_AGE_MS = 1000;
 
 /** The state of a namespace in the whole cluster, with unqualified names. */
-export interface Overview extends Omit<BrokerReport, 'shards'> {
+export interface Overview extends Omit<BrokerReport, 'shards' | 'problems' | 'departures'> {
+  readonly problems: Problem[];
   readonly missingPools: string[];
   /** The brokers that did not respond, or whose shards no broker has counted. */
   readonly missingBrokers: string[];
@@ -32,16 +35,16 @@ export interface Flows extends FlowList {
 
 /** Gathers overviews and flows from all brokers. A broker that does not respond makes them partial, not fail. */
 export class ClusterOverview {
-  readonly #broker: RecorderOptions['broker'];
+  readonly #options: ReporterOptions;
   readonly #overviewRpc: BrokerRpc<string, BrokerReport>;
   readonly #flowsRpc: BrokerRpc<string, FlowList>;
   readonly #overviews: SharedResults<Overview>;
   readonly #flows: SharedResults<Flows>;
 
-  constructor(options: RecorderOptions) {
+  constructor(options: ReporterOptions) {
     const { broker, clock } = options;
     const reporter = new Reporter(options);
-    this.#broker = broker;
+    this.#options = options;
     this.#overviews = new SharedResults(clock, OVERVIEW_MAX_AGE_MS);
     this.#flows = new SharedResults(clock, FLOWS_MAX_AGE_MS);
     this.#overviewRpc = broker.router.defineBrokerRpc(REPORT_OVERVIEW, (namespace, done) =>
@@ -56,11 +59,13 @@ export class ClusterOverview {
     return this.#overviews.get(namespace, async () => {
       const responses = await callAll(this.#overviewRpc, namespace);
       const reports = responses.flatMap(({ response }) => response ?? []);
+      const { hasOwnerless, ...missing } = this.#missing(responses);
       return {
         ...sumCounts(reports),
         latency: mergeLatencies(reports.flatMap(({ latency }) => latency ?? [])),
         samples: mergeSamples(reports.map(({ samples }) => samples)),
-        ...this.#missing(responses),
+        problems: clusterProblems(this.#options, namespace, responses, hasOwnerless),
+        ...missing,
       };
     });
   }
@@ -74,17 +79,19 @@ export class ClusterOverview {
 
   #missing(
     responses: readonly BrokerResponse<BrokerReport>[],
-  ): Pick<Overview, 'missingPools' | 'missingBrokers'> {
-    const { cluster, shards } = this.#broker;
+  ): Pick<Overview, 'missingPools' | 'missingBrokers'> & { hasOwnerless: boolean } {
+    const { cluster, shards } = this.#options.broker;
     const pools = poolsWithoutBrokers(cluster);
     const counted = new Set(responses.flatMap(({ response }) => response?.shards ?? []));
     const brokers = new Set(responses.filter(({ response }) => !response).map(({ broker }) => broker));
+    let hasOwnerless = false;
     for (let shard = 0; shard < shards.count; shard++) {
       if (counted.has(shard) || poolOf(pools, shard)) continue;
       const responsible = cluster.claim(shard) ?? cluster.assigned(shard);
       if (responsible) brokers.add(responsible.broker);
+      else hasOwnerless = true;
     }
-    return { missingPools: pools.map(({ name }) => name), missingBrokers: [...brokers].sort() };
+    return { missingPools: pools.map(({ name }) => name), missingBrokers: [...brokers].sort(), hasOwnerless };
   }
 }
 

@@ -4,19 +4,24 @@ import { SharedResults } from '../../../std/shared-results.ts';
 import { addAffected, emptyCounts, sumCounts } from './counts.ts';
 import { countMailboxes } from './mailbox-counter.ts';
 import type { BrokerReport, Counts, FlowList } from './messages.ts';
+import type { ProblemSources } from './problems.ts';
+import { ownProblems } from './problems.ts';
 import type { RecorderOptions } from './recorder.ts';
 import { Recorder } from './recorder.ts';
 
 /** How long the counts are cached, for all namespaces and all brokers that ask, in milliseconds. */
 const COUNTS_MAX_AGE_MS = 1500;
 
+/** The dependencies of a {@link Reporter}. */
+export type ReporterOptions = RecorderOptions & ProblemSources;
+
 /** Reports this broker's part of the overview and of the flows. */
 export class Reporter {
-  readonly #options: RecorderOptions;
+  readonly #options: ReporterOptions;
   readonly #recorder: Recorder;
   readonly #counts: SharedResults<ReadonlyMap<string, Counts>>;
 
-  constructor(options: RecorderOptions) {
+  constructor(options: ReporterOptions) {
     this.#options = options;
     this.#recorder = new Recorder(options);
     this.#counts = new SharedResults(options.clock, COUNTS_MAX_AGE_MS);
@@ -31,7 +36,13 @@ export class Reporter {
     const loads = new ShardLoads();
     this.#addPaused(counts, namespace, loads);
     this.#addGrowing(counts, namespace, loads);
-    const report = { ...counts, shards, samples: this.#recorder.samples.of(namespace) };
+    const report = {
+      ...counts,
+      shards,
+      samples: this.#recorder.samples.of(namespace),
+      problems: ownProblems(this.#options),
+      departures: [...broker.cluster.departures()],
+    };
     if (namespace !== DEFAULT_NAMESPACE) return report;
     const { routing: wait, processing, endToEnd } = latencies.read();
     return { ...report, latency: { wait, processing, endToEnd } };

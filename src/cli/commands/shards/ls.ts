@@ -25,19 +25,29 @@ export const SHARD_COLUMNS: readonly Column<ShardRow>[] = [
   { head: 'OWNER', value: ownerText },
   { head: 'POOL', value: ({ pool }) => pool },
   numberColumn('EPOCH', ({ epoch }) => epoch),
-  numberColumn('FIRST', ({ firstSequence }) => firstSequence),
-  numberColumn('LAST', ({ lastSequence }) => lastSequence),
-  numberColumn('LAG', ({ lag }) => count(lag)),
-  numberColumn('LOG', (row) => bytes(row.bytes)),
-  numberColumn('TASKS', ({ tasks }) => count(tasks)),
-  numberColumn('MAILBOXES', ({ mailboxes }) => count(mailboxes)),
-  numberColumn('TASKS/S', ({ tasksPerSecond }) => rate(tasksPerSecond)),
-  numberColumn('OUTBOX', ({ outbox }) => count(outbox)),
+  reportedColumn('FIRST', 'firstSequence', String),
+  reportedColumn('LAST', 'lastSequence', String),
+  reportedColumn('LAG', 'lag', count),
+  reportedColumn('LOG', 'bytes', bytes),
+  reportedColumn('TASKS', 'tasks', count),
+  reportedColumn('MAILBOXES', 'mailboxes', count),
+  reportedColumn('TASKS/S', 'tasksPerSecond', rate),
+  reportedColumn('OUTBOX', 'outbox', count),
 ];
 
-/** The shard's owner, whether its log is stalled, its next owner, and whether it is pinned. */
-function ownerText({ owner, assigned, pinned, stalled }: ShardRow): string {
-  const now = `${owner || 'none'}${stalled ? ' (log stalled)' : ''}`;
+/** A column for a figure that only the shard's owner knows. */
+function reportedColumn(
+  head: string,
+  field: keyof ReturnType<typeof figuresOf>,
+  show: (value: number) => string,
+): Column<ShardRow> {
+  return numberColumn(head, ({ [field]: value }) => (value === undefined ? '?' : show(value)));
+}
+
+/** The shard's owner, whether it responds, whether its log is stalled, its next owner, and whether it is pinned. */
+function ownerText({ owner, assigned, pinned, stalled, tasks }: ShardRow): string {
+  const isSilent = owner !== '' && tasks === undefined;
+  const now = `${owner || 'none'}${isSilent ? ' (no answer)' : ''}${stalled ? ' (log stalled)' : ''}`;
   const next = owner === assigned || assigned === '' ? now : `${now}, moving to ${assigned}`;
   if (pinned === '') return next;
   return pinned === (assigned || owner) ? `${next} (pinned)` : `${next} (pinned to ${pinned})`;
@@ -46,9 +56,9 @@ function ownerText({ owner, assigned, pinned, stalled }: ShardRow): string {
 /** A shard as JSON. */
 export type ShardRow = ReturnType<typeof shardView>;
 
-/** A shard as JSON. */
+/** A shard as JSON. It has no figures unless its owner has responded. */
 export function shardView(view: ShardView) {
-  const { shard, owner, pool, assigned, pinned, stalled, tasksPerSecond } = view;
+  const { shard, owner, pool, assigned, pinned, stalled } = view;
   return {
     shard,
     pool,
@@ -57,13 +67,19 @@ export function shardView(view: ShardView) {
     pinned,
     stalled,
     epoch: Number(view.epoch),
+    ...(view.ownedSinceMs > 0n && figuresOf(view)),
+  };
+}
+
+function figuresOf(view: ShardView) {
+  return {
     firstSequence: Number(view.firstSequence),
     lastSequence: Number(view.lastSequence),
     lag: Number(view.lag),
     bytes: Number(view.bytes),
     tasks: Number(view.tasks),
     mailboxes: Number(view.mailboxes),
-    tasksPerSecond,
+    tasksPerSecond: view.tasksPerSecond,
     outbox: Number(view.outbox),
   };
 }

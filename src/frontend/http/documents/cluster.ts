@@ -21,10 +21,11 @@ export const mailboxSchema = z
   .object({
     mailbox: z.string(),
     shard: z.int(),
-    queued: z.int().describe('Tasks that wait to be delivered, including delayed ones.'),
+    queued: z.int().describe('Tasks that wait to be delivered, including delayed ones, but no schedules.'),
     delayed: z.int(),
     running: z.int(),
     suspended: z.int(),
+    schedules: z.int(),
     bytes: z.int(),
     workers: z.int(),
     setAsideWorkers: z
@@ -123,6 +124,7 @@ export function mailboxDocument(view: MailboxView): z.infer<typeof mailboxSchema
     delayed: Number(view.delayed),
     running: Number(view.running),
     suspended: Number(view.suspended),
+    schedules: Number(view.schedules),
     bytes: Number(view.bytes),
     workers,
     setAsideWorkers: view.setAsideWorkers || undefined,

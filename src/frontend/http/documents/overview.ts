@@ -1,5 +1,6 @@
 import { z } from '@hono/zod-openapi';
 import type { Overview } from '../../../api/overview.ts';
+import { PROBLEM_KINDS } from '../../../wire/documents/problem-kinds.ts';
 import { missingPools } from '../responses.ts';
 import { formatTime, timeSchema } from './time.ts';
 
@@ -42,6 +43,11 @@ const attentionSchema = z
             .array(z.string())
             .optional()
             .describe('The agents of up to five workers that are set aside.'),
+          errors: z
+            .array(z.object({ worker: z.string(), error: z.string() }))
+            .optional()
+            .describe('The latest errors of those workers. Only for callers who may manage the mailbox.'),
+          types: z.array(z.string()).optional().describe('Up to five types that no worker accepts.'),
         }),
       )
       .describe('Up to five mailboxes, most tasks first.'),
@@ -53,7 +59,7 @@ export const overviewSchema = z
   .object({
     totals: z.object({
       mailboxes: z.int().describe('Mailboxes for tasks, without those for results and dead letters.'),
-      queued: z.int().describe('Including delayed tasks.'),
+      queued: z.int().describe('Including delayed tasks, but no schedules.'),
       running: z.int(),
       suspended: z.int(),
       deadLetters: z.int(),
@@ -66,6 +72,9 @@ export const overviewSchema = z
     samples: z.array(sampleSchema).describe('One every 3 seconds over the last 10 minutes, oldest first.'),
     attention: z.object({
       unserved: attentionSchema,
+      unaccepted: attentionSchema,
+      stopped: attentionSchema,
+      outage: attentionSchema,
       growing: attentionSchema,
       paused: attentionSchema,
       deadLetters: attentionSchema,
@@ -74,6 +83,9 @@ export const overviewSchema = z
       setAside: attentionSchema,
       skipping: attentionSchema,
     }),
+    problems: z
+      .array(z.object({ kind: z.enum(PROBLEM_KINDS), brokers: z.array(z.string()) }))
+      .describe('The problems of the brokers and of NATS, the most severe first.'),
     missingPools,
     missingBrokers: z.array(z.string()).describe('Brokers whose numbers are missing.'),
   })

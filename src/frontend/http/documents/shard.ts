@@ -2,7 +2,7 @@ import { z } from '@hono/zod-openapi';
 import type { ShardView } from '../../../wire/gen/agenthub/v1/admin_pb.ts';
 import { timeOf, timeSchema } from './time.ts';
 
-/** A shard with its owner and its load. */
+/** A shard with its owner and, if that responds, its load. */
 export const shardSchema = z
   .object({
     shard: z.int(),
@@ -14,11 +14,16 @@ export const shardSchema = z
     pinned: z.string().optional().describe('The broker that it is pinned to.'),
     pool: z.string(),
     epoch: z.int().describe('Increases with each change of its owner.'),
-    tasks: z.int().describe('Tasks, results and dead letters. 0 if its owner does not respond.'),
-    mailboxes: z.int(),
-    tasksPerSecond: z.number().describe('Arriving tasks and results.'),
-    bytes: z.int().describe('The size of its log.'),
-    lag: z.int().describe('Records that the owner has not applied yet.'),
+    tasks: z
+      .int()
+      .optional()
+      .describe(
+        'Tasks, schedules, results and dead letters. Like the other figures, absent unless an owner responds.',
+      ),
+    mailboxes: z.int().optional(),
+    tasksPerSecond: z.number().optional().describe('Arriving tasks and results.'),
+    bytes: z.int().optional().describe('The size of its log.'),
+    lag: z.int().optional().describe('Records that the owner has not applied yet.'),
     stalled: z.boolean().describe('Its log does not respond, for example because NATS has no quorum.'),
     ownedSince: timeSchema
       .optional()
@@ -35,11 +40,13 @@ export function shardDocument(view: ShardView): z.infer<typeof shardSchema> {
     pinned: view.pinned || undefined,
     pool: view.pool,
     epoch: Number(view.epoch),
-    tasks: Number(view.tasks),
-    mailboxes: Number(view.mailboxes),
-    tasksPerSecond: view.tasksPerSecond,
-    bytes: Number(view.bytes),
-    lag: Number(view.lag),
+    ...(view.ownedSinceMs > 0n && {
+      tasks: Number(view.tasks),
+      mailboxes: Number(view.mailboxes),
+      tasksPerSecond: view.tasksPerSecond,
+      bytes: Number(view.bytes),
+      lag: Number(view.lag),
+    }),
     stalled: view.stalled,
     ownedSince: timeOf(view.ownedSinceMs),
   };

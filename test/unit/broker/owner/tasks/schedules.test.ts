@@ -1,6 +1,10 @@
 import { beforeEach, describe, expect, jest, test } from '@jest/globals';
 import { fieldsOf } from '../../../../../src/broker/owner/base/task-fields.ts';
+import { countMailboxes } from '../../../../../src/broker/queries/overview/mailbox-counter.ts';
+import { CronSchedule } from '../../../../../src/core/cron.ts';
+import { Throttles } from '../../../../../src/core/throttles.ts';
 import { CancelOutcome } from '../../../../../src/wire/gen/agenthub/v1/session_pb.ts';
+import { BusyPolicy } from '../../../../../src/wire/gen/agenthub/v1/task_pb.ts';
 import { runOf } from '../../../../../src/wire/native/tasks/schedule.ts';
 import { taskBytes, taskRecord } from '../../../../support/tasks.ts';
 import { EAGER, MaintenanceFixture } from '../../../../support/fixtures/maintenance-fixture.ts';
@@ -27,8 +31,8 @@ describe('a run on request', () => {
     return { owner, slot };
   };
   const skipping = (): number => {
-    const { schedules } = ownerAndSlot().owner.tasks;
-    return [...schedules.maybeSkipping].filter((slot) => schedules.isSkipping(slot)).length;
+    const { owner, slot } = ownerAndSlot();
+    return Number(owner.tasks.schedules.skippedSince(slot) > 0);
   };
 
   function runNow(): string {
@@ -59,6 +63,41 @@ describe('a run on request', () => {
     expect(skipping()).toBe(0);
     pools.clock.advance(24 * HOUR);
     expect(ids()).toEqual(['daily', SECOND]);
+  });
+});
+
+describe('the overview', () => {
+  async function skipping(): Promise<number> {
+    const { owners, clock } = pools;
+    const ticks = { now: () => clock.now(), soon: (run: () => void) => void setImmediate(run) };
+    const broker = { owners, shardMap: { neverHadRules: true }, throttles: () => Throttles.none };
+    const counts = await countMailboxes(broker, ticks);
+    return counts.get('')!.attention.skipping.tasks;
+  }
+
+  test('evaluates no cron expression, except once for a new owner', async () => {
+    pools.publish(DAILY);
+    pools.clock.advance(25 * HOUR);
+    const next = jest.spyOn(CronSchedule.prototype, 'next');
+    try {
+      expect([await skipping(), await skipping(), next.mock.calls.length]).toEqual([1, 1, 0]);
+      pools.start(pools.tasks[0]!.shard);
+      expect([await skipping(), await skipping(), next.mock.calls.length]).toEqual([1, 1, 1]);
+    } finally {
+      next.mockRestore();
+    }
+  });
+
+  test('counts a schedule that skips for a busy key until the key is free, also at a new owner', async () => {
+    pools.publish({ to: 'planner', id: 'holder', serialKey: 'k' });
+    pools.publish({ ...DAILY, serialKey: 'k', ifBusy: BusyPolicy.REJECT });
+    expect(await skipping()).toBe(0);
+    pools.clock.advance(HOUR);
+    expect(await skipping()).toBe(1);
+    pools.start(pools.tasks[0]!.shard);
+    expect(await skipping()).toBe(1);
+    pools.complete('holder');
+    expect(await skipping()).toBe(0);
   });
 });
 

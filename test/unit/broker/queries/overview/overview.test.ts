@@ -13,7 +13,8 @@ function setUp(reporting = 3) {
   const [cluster] = brokers.slice(0, reporting).map(({ broker }) => {
     const latencies = new RecentLatencies(clock, broker.metrics);
     const namespaceQuotas = new NamespaceQuotas({ broker, clock });
-    return new ClusterOverview({ broker, clock, latencies, namespaceQuotas });
+    const status = { loss: undefined, natsProblems: () => [] };
+    return new ClusterOverview({ broker, clock, latencies, namespaceQuotas, status });
   });
   const attach = ['slow', 'flooded'].map((mailbox, index) => ({ attachment: index + 1, mailbox, window: 1 }));
   const client = brokers[0]!.connect({ hello: { incarnation: 1 }, attach });
