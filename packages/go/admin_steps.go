@@ -23,6 +23,8 @@ type StepInfo struct {
 	Name  string
 	Key   string
 	State StepState
+	// Discarded is true if it has succeeded, but its result was discarded later, as by a replay from a step.
+	Discarded bool
 	// EndedAt of a wait that has not ended is its planned end, or zero.
 	StartedAt, EndedAt time.Time
 	// Cost is what the step and the steps inside it have reported, or else its estimate. HasCost is false if it has neither.
@@ -173,7 +175,11 @@ func (l *stepList) add(message *pb.StreamEvent, number int) {
 
 func (l *stepList) addStep(step *pb.Step, number int) {
 	info := stepInfoOf(step, number)
-	if info.State == StepDiscarded || step.Subtask {
+	if info.State == StepDiscarded {
+		l.discard(step.Id)
+		return
+	}
+	if step.Subtask {
 		return
 	}
 	if result, isComplete := l.parts.take(step); isComplete {
@@ -183,6 +189,15 @@ func (l *stepList) addStep(step *pb.Step, number int) {
 		}
 	}
 	l.steps = append(l.steps, info)
+}
+
+func (l *stepList) discard(id string) {
+	for i := len(l.steps) - 1; i >= 0; i-- {
+		if step := &l.steps[i]; step.ID == id {
+			step.Discarded = step.State == StepSucceeded
+			return
+		}
+	}
 }
 
 func (l *stepList) addQuestion(question *pb.Question, number int) {

@@ -35,3 +35,13 @@ func TestWaitIsAbandonedIfItsTaskHasEndedFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestTheListMarksADiscardedResult(t *testing.T) {
+	var list stepList
+	for i, state := range []pb.StepState{pb.StepState_STEP_STATE_SUCCEEDED, pb.StepState_STEP_STATE_DISCARDED, pb.StepState_STEP_STATE_SUCCEEDED} {
+		list.add(&pb.StreamEvent{Event: &pb.StreamEvent_Step{Step: &pb.Step{Id: "a", State: state}}}, i+1)
+	}
+	if got := list.at(time.Now()); len(got) != 2 || !got[0].Discarded || got[1].Discarded {
+		t.Errorf("%+v", got)
+	}
+}

@@ -27,6 +27,7 @@ export function stepView(step: ListedStep): object {
     name: name || undefined,
     key: key || undefined,
     state,
+    discarded: step.discarded,
     startedAt: time(step.startedAtMs),
     [state === 'waiting' ? 'until' : 'endedAt']: endedAtMs > 0 ? time(endedAtMs) : undefined,
     cost,
@@ -79,7 +80,7 @@ export function stepColumns(now: number): Column<StepRow>[] {
   return [
     numberColumn('NUMBER', ({ step }) => step.number),
     { head: 'STEP', value: titleOf },
-    { head: 'STATE', value: ({ step }) => (step.state === 'timedOut' ? 'timed out' : step.state) },
+    { head: 'STATE', value: ({ step }) => stateText(step) },
     { head: 'STARTED', value: ({ step }) => time(step.startedAtMs) },
     numberColumn('TOOK', ({ step: { state, startedAtMs, endedAtMs } }) =>
       state === 'abandoned' ? '' : shortDuration((state === 'waiting' ? now : endedAtMs) - startedAtMs),
@@ -96,6 +97,11 @@ export function answerLines(rows: readonly StepRow[]): string[] {
       ? [`Step ${step.number} was answered at ${time(step.answeredAtMs)} by ${senderText(step)}`]
       : [],
   );
+}
+
+function stateText({ state, discarded }: ListedStep): string {
+  if (discarded) return 'discarded';
+  return state === 'timedOut' ? 'timed out' : state;
 }
 
 function titleOf({ step: { kind, name, key, depth }, level }: StepRow): string {

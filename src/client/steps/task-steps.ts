@@ -29,6 +29,8 @@ export interface TaskStep {
   readonly key: string;
   /** A wait is `abandoned` if its task has ended first. */
   readonly state: 'succeeded' | 'failed' | 'waiting' | 'timedOut' | 'abandoned';
+  /** Set if it has succeeded, but its result was discarded later, as by a replay from a step. */
+  readonly discarded?: true | undefined;
   /** Unix milliseconds. A wait that has not ended has its planned end, if any. */
   readonly startedAtMs: number;
   readonly endedAtMs: number | undefined;

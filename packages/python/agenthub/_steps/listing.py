@@ -31,6 +31,8 @@ class StepInfo:
     key: str = ""
     state: Literal["succeeded", "failed", "waiting", "timed_out", "abandoned"]
     """A wait is `abandoned` if it was withdrawn, or if its task has ended first."""
+    discarded: bool = False
+    """Whether it has succeeded, but its result was discarded later, as by a replay from a step."""
     started_at_ms: int
     ended_at_ms: int | None
     """In Unix milliseconds, like the start. A wait that has not ended has its planned end, or None."""
@@ -77,7 +79,9 @@ class StepList:
 
     def add(self, number: int, event: stream_pb2.StreamEvent) -> None:
         match event.WhichOneof("event"):
-            case "step" if event.step.state != stream_pb2.STEP_STATE_DISCARDED and not event.step.subtask:
+            case "step" if event.step.state == stream_pb2.STEP_STATE_DISCARDED:
+                self._discard(event.step.id)
+            case "step" if not event.step.subtask:
                 self._add_step(number, event.step)
             case "step_part":
                 self._parts.add(event.step_part)
@@ -105,6 +109,11 @@ class StepList:
         if wait.kind == "sleep" and (not is_last or (wait.ended_at_ms or 0) <= (self._finished_at_ms or now_ms)):
             return replace(wait, state="succeeded")
         return wait if is_last and self._finished_at_ms is None else abandoned(wait)
+
+    def _discard(self, step_id: str) -> None:
+        index = next((at for at in reversed(range(len(self._listed))) if self._listed[at].id == step_id), None)
+        if index is not None and self._listed[index].state == "succeeded":
+            self._listed[index] = replace(self._listed[index], discarded=True)
 
     def _add_step(self, number: int, step: stream_pb2.Step) -> None:
         listed = StepInfo(

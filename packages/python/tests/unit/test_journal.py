@@ -185,6 +185,14 @@ def test_the_list_has_each_execution_and_each_wait():
     assert listed.steps(500)[-1].state == "succeeded"
 
 
+def test_the_list_marks_a_discarded_result():
+    listed = StepList()
+    events = [step("a"), step("b"), step("c", "FAILED"), step("c", "DISCARDED"), step("b", "DISCARDED"), step("b")]
+    for number, event in enumerate(events, 1):
+        listed.add(number, StreamEvent(**event))
+    assert [each.discarded for each in listed.steps(0)] == [False, True, False, False]
+
+
 def test_the_list_keeps_the_waits_of_version_1_when_those_of_version_2_follow():
     events = [
         wait("s", at_ms=1, until_ms=2),

@@ -18,6 +18,10 @@ export const stepSchema = z
     state: z
       .enum(['succeeded', 'failed', 'waiting', 'timedOut', 'abandoned'])
       .describe('A wait is `abandoned` if its handler has withdrawn it, or its task has ended first.'),
+    discarded: z
+      .literal(true)
+      .optional()
+      .describe('It has succeeded, but its result was discarded later, as by a replay from a step.'),
     startedAt: timeSchema,
     endedAt: timeSchema.optional(),
     until: timeSchema.optional().describe('For a step that is waiting: when it ends at the latest.'),
@@ -54,6 +58,7 @@ export function stepDocument(step: ListedStep): z.infer<typeof stepSchema> {
     name: name || undefined,
     key: key || undefined,
     state,
+    discarded: step.discarded,
     startedAt: formatTime(step.startedAtMs),
     ...(state === 'waiting' ? { until: end } : { endedAt: end }),
     cost,

@@ -27,6 +27,8 @@ export interface ListedStep {
   readonly key: string;
   /** A wait is `abandoned` if it was withdrawn, or if its task has ended first. */
   readonly state: 'succeeded' | 'failed' | 'waiting' | 'timedOut' | 'abandoned';
+  /** Set if it has succeeded, but its result or answer was discarded later, as by a replay from a step. */
+  readonly discarded?: true | undefined;
   /** Unix milliseconds. A wait that has not ended has its planned end, or 0. */
   readonly startedAtMs: number;
   readonly endedAtMs: number;
@@ -99,6 +101,12 @@ export class StepList {
         this.inputs.set(firstNumber + index, event.value);
   }
 
+  /** Applies only the discards among later events. */
+  addDiscards(events: readonly StreamEvent[]): void {
+    for (const { event } of events)
+      if (event.case === 'step' && event.value.state === StepState.DISCARDED) this.discard(event.value.id);
+  }
+
   /** Adds consecutive events, of which the first has this number. */
   add(events: readonly StreamEvent[], firstNumber: number): this {
     for (const [index, { event }] of events.entries()) {
@@ -118,6 +126,12 @@ export class StepList {
     return this;
   }
 
+  private discard(id: string): void {
+    const index = this.listed.findLastIndex((step) => step.id === id);
+    const step = this.listed[index];
+    if (step?.state === 'succeeded') this.listed[index] = { ...step, discarded: true };
+  }
+
   private addPart({ step, offset, result }: StepPart): void {
     if (offset === 0) this.parts.set(step, [result]);
     else this.parts.get(step)?.push(result);
@@ -125,7 +139,8 @@ export class StepList {
 
   private addStep(step: Step, number: number): void {
     const { id, name, key, cost, error, result, resultBytes } = step;
-    if (step.state === StepState.DISCARDED || step.subtask) return;
+    if (step.state === StepState.DISCARDED) return this.discard(id);
+    if (step.subtask) return;
     const bytes =
       result.length === resultBytes ? result : Buffer.concat([...(this.parts.get(id) ?? []), result]);
     this.parts.delete(id);

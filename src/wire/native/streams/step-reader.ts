@@ -44,13 +44,18 @@ export async function readSteps(
   return { steps, next: following && following.number - 1 };
 }
 
-/** Reads until the first `limit` steps are complete, and a further one has begun. */
+/** Lists until the first `limit` steps are complete, and a further one has begun. Any later event may discard them. */
 async function listFrom(read: ReadPage, now: number, after: number, limit: number): Promise<StepList> {
   const list = new StepList();
+  let isComplete = false;
   for await (const { events, firstNumber } of pagesOf(read, after)) {
+    if (isComplete) {
+      list.addDiscards(events);
+      continue;
+    }
     const steps = list.add(events, firstNumber).steps(now);
     const hasMore = steps.length > limit && steps.at(-1)!.number > steps[limit - 1]!.number;
-    if (hasMore && steps.slice(0, limit).every(({ state }) => state !== 'waiting')) break;
+    isComplete = hasMore && steps.slice(0, limit).every(({ state }) => state !== 'waiting');
   }
   for (let number = list.missingInput(0); number; number = list.missingInput(number)) {
     const { events, firstNumber } = await read(number - 1);

@@ -31,6 +31,28 @@ const EVENTS = [
   event('end', { result: { finishedAtMs: 20n } }),
 ];
 
+test.each([1, 1000])(
+  'a discard marks the earlier result of its step, in pages of %i events',
+  async (size) => {
+    const step = (id: string, state = StepState.SUCCEEDED) => event('step', { id, state });
+    const { DISCARDED, FAILED } = StepState;
+    const events = [
+      step('a'),
+      step('b'),
+      step('c', FAILED),
+      step('c', DISCARDED),
+      step('b', DISCARDED),
+      step('b'),
+    ];
+    const read = (after: number) =>
+      Promise.resolve({ events: events.slice(after, after + size), firstNumber: after + 1 });
+    const marks = async (limit: number) =>
+      (await readSteps(read, 0, { limit })).steps.map(({ discarded }) => discarded === true);
+    expect(await marks(Infinity)).toEqual([false, true, false, false]);
+    expect(await marks(2)).toEqual([false, true]);
+  },
+);
+
 test.each([1, 7, 1000])('pages of %i events give the same steps, pages and results', async (size) => {
   const read = (after: number) =>
     Promise.resolve({ events: EVENTS.slice(after, after + size), firstNumber: after + 1 });
