@@ -414,7 +414,7 @@ func TestOversizedMessagesDoNotEndTheConnection(t *testing.T) {
 	}
 	for _, size := range []int{2_000, 200_000} {
 		_, err := client.Publish(t.Context(), TaskInput{To: "notebook", Payload: make([]byte, size)})
-		if status.Code(err) != codes.ResourceExhausted {
+		if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "limits.taskBytes") {
 			t.Error(err)
 		}
 	}

@@ -82,6 +82,11 @@ func (s *session) send(number uint64) {
 		return
 	}
 	if refusal := s.checkFrameSize(c.size); refusal != nil {
+		// Only a batch of one task can be this large.
+		if c.publish != nil {
+			refusal.Limit = "limits.taskBytes"
+			refusal.Message = fmt.Sprintf("the task has %d bytes; at most %d are accepted (limits.taskBytes)", c.size, s.limits.GetTaskBytes())
+		}
 		refusal.Message += "; " + uploadHint
 		s.answered(number, answer{err: refusal})
 		return

@@ -123,6 +123,11 @@ export class Api {
     return phase === 'ready' && cluster.isReachable ? cluster.isLive(id) : undefined;
   }
 
+  /** The size of the largest input, see `limits.chunkBytes`. */
+  get chunkBytes(): number {
+    return this.broker.streamLimits.chunkBytes;
+  }
+
   /** The number of open readers of task events. */
   get readers(): number {
     return this.services.events.readers;

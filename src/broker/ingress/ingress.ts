@@ -26,6 +26,7 @@ import {
 } from '../../wire/native/tasks/task-scan.ts';
 import { partitionKey } from '../../wire/native/tasks/task-keys.ts';
 import { partitionOfTask } from '../../wire/native/tasks/task-partition.ts';
+import { MAX_BATCH_SCHEDULES } from '../../wire/native/tasks/schedule.ts';
 import { TaskReader } from '../../wire/native/tasks/task.ts';
 import { hasTaskState, sessionWords } from '../../wire/records/entry.ts';
 import type { TaskAppenderOptions } from './appender.ts';
@@ -52,9 +53,6 @@ const NAMESPACE_BYTES = 256;
 
 /** How many bytes an imported entry may exceed the task size limit: a result repeats much of its task. */
 const IMPORT_EXTRA_BYTES = 64 * 1024;
-
-/** The maximum number of schedules in a batch. Computing the first due time of each can take a millisecond. */
-const MAX_SCHEDULES = 100;
 
 /** What the ingress needs to know about shards. The values may be slightly stale. */
 export interface Capacity {
@@ -428,9 +426,9 @@ export class Ingress {
 
   /** Validates the current task as a schedule, and returns its first due time. */
   private firstDueTime(): number {
-    if (++this.schedules > MAX_SCHEDULES) {
-      const message = `a batch has at most ${MAX_SCHEDULES} repeating tasks; publish this one again`;
-      throw limitReached('limits.batchTasks', message, 100);
+    if (++this.schedules > MAX_BATCH_SCHEDULES) {
+      const message = `a batch has at most ${MAX_BATCH_SCHEDULES} schedules; publish this one again`;
+      throw limitReached('maxBatchSchedules', message, 100);
     }
     return checkRepeat(this.scan.repeat, this.options.clock.now(), 'task.repeat');
   }

@@ -1,6 +1,9 @@
 import { create } from '@bufbuild/protobuf';
 import { asksForNumber, withNumberAdvice } from '../../core/question-number.ts';
+import { limitReached } from '../../std/errors.ts';
 import { Broker, SendInputRequestSchema } from '../../wire/gen/agenthub/v1/broker_pb.ts';
+import type { ContentValue } from '../../wire/native/frames/client-batch.ts';
+import { contentSize } from '../../wire/native/frames/client-batch.ts';
 import { checkOptionNames, count, name, optionNames, requiredName } from '../base/checks.ts';
 import type { TaskAddress } from '../tasks/task-address.ts';
 import { taskRefOf } from '../tasks/task-address.ts';
@@ -46,7 +49,7 @@ export async function sendInput(
     mailbox,
     taskId: id,
     inputId: name(options.id || deps.random.token(16), 'options.id'),
-    content: { value: encodeContent(content, 'answer') },
+    content: { value: answerOf(content, deps.session.writes.chunkBytes) },
     questionNumber: count(options.question, 'question'),
     // An unset variable must not answer whatever question is open.
     name: options.name === undefined ? '' : requiredName(options.name, 'name'),
@@ -60,4 +63,15 @@ export async function sendInput(
     },
   );
   return { number, duplicate: duplicate && Boolean(options.id) };
+}
+
+/** For a very large answer, the broker would name only the limit of a gRPC message. */
+function answerOf(value: unknown, chunkBytes: number): ContentValue {
+  const content = encodeContent(value, 'answer');
+  const bytes = contentSize(content);
+  if (bytes <= chunkBytes) return content;
+  throw limitReached(
+    'limits.chunkBytes',
+    `the answer has ${bytes} bytes; at most ${chunkBytes} are accepted`,
+  );
 }

@@ -5,11 +5,14 @@ import { ERRORS, HubError } from '../../std/errors.ts';
 import { PublishWriter, withDuplicateChecks } from '../../wire/native/frames/client-batch.ts';
 import type { PublishAck } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import { errorOfRefusal } from '../../wire/native/status.ts';
+import { MAX_BATCH_SCHEDULES } from '../../wire/native/tasks/schedule.ts';
+import type { Logger } from '../base/logger.ts';
 import { isTemporary } from '../tasks/failures.ts';
 import type { Durability, OutgoingTask } from '../tasks/messages.ts';
 import { durabilityName } from '../tasks/messages.ts';
 import type { SendBuffer } from '../connection/send-buffer.ts';
 import type { ProxyCutDetector } from '../connection/proxy-cuts.ts';
+import { LastingRefusals } from './lasting-refusals.ts';
 import { Stopwatch } from './stopwatch.ts';
 
 const SWEEP_MS = 500;
@@ -80,6 +83,8 @@ interface SingleTask {
   mayBeStored: boolean;
   /** The last refusal. */
   refusal?: HubError;
+  /** The sum of the pauses after refusals, in milliseconds. */
+  waitedMs?: number;
   readonly resolve: (handle: TaskHandle) => void;
   readonly reject: (error: HubError) => void;
 }
@@ -115,6 +120,7 @@ export class Publisher {
   private readonly stopwatch: Stopwatch;
   private readonly random: Random;
   private readonly limits: PublisherLimits;
+  private readonly lastingRefusals: LastingRefusals;
   private readonly writer = new PublishWriter();
   private readonly unacknowledged = new ChurnMap<number, PendingBatch>();
   private readonly retries = new Map<SingleTask, Timer>();
@@ -141,6 +147,7 @@ export class Publisher {
     clock: Clock,
     random: Random,
     limits: PublisherLimits,
+    logger: Logger,
   ) {
     this.sendBuffer = sendBuffer;
     this.proxyCuts = proxyCuts;
@@ -148,6 +155,7 @@ export class Publisher {
     this.stopwatch = new Stopwatch(clock);
     this.random = random;
     this.limits = limits;
+    this.lastingRefusals = new LastingRefusals(clock, logger);
   }
 
   /** Whether all tasks have been accepted or refused. */
@@ -199,16 +207,19 @@ export class Publisher {
       this.closeBatch();
       const sent: Outcome[] = [];
       const checks: number[] = [];
+      let schedules = 0;
       this.writer.open(++this.batch, durability);
       while (
         from < tasks.length &&
         sent.length < this.batchTasks &&
+        schedules < MAX_BATCH_SCHEDULES &&
         this.writer.bytes < this.sendBuffer.batchBytes
       ) {
         const outcome = outcomes[from]!;
         const task = tasks[from++]!;
         if (this.writer.add(task, this.taskBytes)) {
           if (task.hasChosenId) checks.push(sent.length);
+          if (task.repeat) schedules++;
           sent.push(outcome);
         } else outcome.error = this.tooLargeError();
       }
@@ -347,6 +358,8 @@ export class Publisher {
     if (!isTemporary(error) || this.stopwatch.read() + wait > single.deadline || !single.retry(error)) {
       return single.reject(error);
     }
+    single.waitedMs = (single.waitedMs ?? 0) + wait;
+    this.lastingRefusals.retrying(error, single.waitedMs);
     const timer = this.clock.after(wait, () => {
       this.retries.delete(single);
       this.add(single);

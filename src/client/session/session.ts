@@ -75,7 +75,7 @@ export class Session {
     this.options = options;
     this.sendBuffer = new SendBuffer(clock, () => this.collectOutgoing());
     this.proxyCuts = new ProxyCutDetector(clock, logger);
-    this.publisher = new Publisher(this.sendBuffer, this.proxyCuts, clock, random, options.publisher);
+    this.publisher = new Publisher(this.sendBuffer, this.proxyCuts, clock, random, options.publisher, logger);
     this.taskIds = new TaskIds(random);
     this.leaseUpdates = new LeaseUpdates(this.sendBuffer, logger);
     this.settler = new Settler(this.sendBuffer, this.leases, this.leaseUpdates, clock, logger);

@@ -56,7 +56,8 @@ export class WriteSender implements WriteQueue {
   private readonly unacknowledged = new ChurnMap<number, readonly Source[]>();
   private readonly retries = new Set<Timer>();
   private batch = 0;
-  private chunkBytes = Infinity;
+  /** The largest chunk, question, answer or state, in bytes. */
+  chunkBytes = Infinity;
   private frameBytes = Infinity;
   private writeBytes = Infinity;
   private batchWrites = MAX_BATCH_WRITES;

@@ -7,7 +7,7 @@ from functools import partial
 
 import grpc
 
-from agenthub._base.errors import UPLOAD_HINT, refused
+from agenthub._base.errors import refused
 from agenthub._base.logs import log
 from agenthub._connection.send_queue import ENVELOPE_BYTES, Ack, Item, SendQueue
 from agenthub.v1 import session_pb2
@@ -16,6 +16,15 @@ RESOURCE_EXHAUSTED = grpc.StatusCode.RESOURCE_EXHAUSTED.value[0]
 # Tasks that a limit has refused for this long cause a warning, and another one after each `REPEAT_WARNING_S`.
 WARN_AFTER_S = 5
 REPEAT_WARNING_S = 60
+
+
+def too_large(item: Item, limits: session_pb2.Limits) -> Exception:
+    """The error for an item that fits into no frame. A task gets the refusal that a smaller one gets from the broker."""
+    size = len(item.data)
+    if item.kind != "publish":
+        return ValueError(f"a batch of {size + ENVELOPE_BYTES} bytes: grpc.maxMessageBytes is {limits.frame_bytes}")
+    message = f"the task has {size} bytes; at most {limits.task_bytes} are accepted (limits.taskBytes)"
+    return refused([session_pb2.Refusal(code=RESOURCE_EXHAUSTED, message=message, limit="limits.taskBytes")])
 
 
 class Outbox:
@@ -140,10 +149,9 @@ class Outbox:
 
     def _prepare(self, item: Item, queue: SendQueue) -> bool:
         """Records that the item is about to be sent. If the broker can't take it, fails it and returns False."""
-        if (size := len(item.data) + ENVELOPE_BYTES) > (limit := queue.limits.frame_bytes):
+        if len(item.data) + ENVELOPE_BYTES > queue.limits.frame_bytes:
             # The broker would end the connection, and the next one as well.
-            hint = f"; {UPLOAD_HINT}" if item.kind == "publish" else ""
-            self._answer(item, ValueError(f"a batch of {size} bytes: grpc.maxMessageBytes is {limit}{hint}"))
+            self._answer(item, too_large(item, queue.limits))
             return False
         if item.may_be_stored:
             # A task must not be reported as a duplicate of its own copy.

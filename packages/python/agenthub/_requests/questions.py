@@ -47,6 +47,10 @@ class InputAck:
 
 def send_input(link: Link, request: broker_pb2.SendInputRequest) -> InputAck:
     """Blocks until the input is stored. The request must have an input id, which makes the retries idempotent."""
+    # For a very large answer, the broker would name only the limit of a gRPC message.
+    if 0 < (limit := link.limits.chunk_bytes) < (size := request.content.ByteSize()):
+        message = f"the answer has {size} bytes; at most {limit} are accepted (limits.chunkBytes)"
+        raise HubError(message, grpc.StatusCode.RESOURCE_EXHAUSTED, limit="limits.chunkBytes")
     try:
         response = link.call(lambda: link.broker.SendInput, request)
     except HubError as error:

@@ -108,7 +108,7 @@ def test_each_publish_of_a_shared_batch_gets_its_own_answer(hub, mailbox):
         broadcast = hub.publish("*")
     assert [each.result(TIMEOUT_S).duplicate for each in (first, again)] == [False, True]
     assert invalid.exception(TIMEOUT_S).field == "task.to"
-    assert "grpc.maxMessageBytes" in str(oversized.exception(TIMEOUT_S))
+    assert oversized.exception(TIMEOUT_S).limit == "limits.taskBytes"
     assert [[each.index for each in ack.result(TIMEOUT_S).recipients] for ack in (first, broadcast)] == [[], [0]]
     assert hub._link.batch_sizes() == [4]
 

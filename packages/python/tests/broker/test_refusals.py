@@ -24,6 +24,11 @@ def refusal(tmp_path_factory):
         yield publish
 
 
+def test_the_refusal_of_an_answer_that_fits_into_no_message_names_the_limit_of_answers(hub, mailbox):
+    hub.publish(mailbox, id="a").result(TIMEOUT_S)
+    assert hub.answer(mailbox, "a", "x" * 20_000_000).exception(TIMEOUT_S).limit == "limits.chunkBytes"
+
+
 def test_the_refusal_of_a_large_task_names_the_limit(refusal):
     error = refusal("tool", "x" * 2000)
     assert (error.code.name, error.limit) == ("RESOURCE_EXHAUSTED", "limits.taskBytes")

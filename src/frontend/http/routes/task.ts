@@ -71,6 +71,7 @@ export function addTaskRoutes(app: App): void {
     const { env, req } = context;
     const { mailbox, id: taskId } = req.valid('param');
     const { question = 0, name = '', onBehalfOf = '' } = req.valid('query');
+    const limit = { name: 'limits.chunkBytes', bytes: env.api.chunkBytes };
     const { number, duplicate } = await context.var.client
       .sendInput(
         create(SendInputRequestSchema, {
@@ -80,7 +81,7 @@ export function addTaskRoutes(app: App): void {
           questionNumber: question,
           name,
           onBehalfOf,
-          content: contentOf(await readBody(env), req.header('content-type') ?? ''),
+          content: contentOf(await readBody(env, limit), req.header('content-type') ?? ''),
         }),
       )
       .catch((error: unknown) => {

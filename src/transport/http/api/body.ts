@@ -7,12 +7,14 @@ import type { Reservation } from './buffer-budget.ts';
 /**
  * Reads the body of a request, and charges it to the request's buffer. The limits apply to the decompressed body.
  *
- * @throws HubError `exhausted` as soon as the body is known to exceed `limits.taskBytes` or the buffer budget.
+ * @throws HubError `exhausted` as soon as the body is known to exceed its limit, by default `limits.taskBytes`, or the buffer budget.
  */
-export async function readBody({ request, buffer, taskBytes }: BodySource): Promise<Buffer> {
+export async function readBody(
+  { request, buffer, taskBytes }: BodySource,
+  limit = { name: 'limits.taskBytes', bytes: taskBytes },
+): Promise<Buffer> {
   const checkSize = (bytes: number): void => {
-    if (bytes > taskBytes)
-      throw limitReached('limits.taskBytes', `the body has more than ${taskBytes} bytes`);
+    if (bytes > limit.bytes) throw limitReached(limit.name, `the body has more than ${limit.bytes} bytes`);
   };
   checkSize(Number(request.headers['content-length'] ?? 0));
   const chunks: Buffer[] = [];

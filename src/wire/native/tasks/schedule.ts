@@ -5,6 +5,9 @@ import { TaskSchema } from '../../gen/agenthub/v1/task_pb.ts';
 import { TaskField, withId } from './task-scan.ts';
 import { TRACEPARENT, TRACESTATE } from './trace-context.ts';
 
+/** The maximum number of schedules in a batch. Computing the first due time of each can take a millisecond. */
+export const MAX_BATCH_SCHEDULES = 100;
+
 /** Whether a serialized task has `repeat`. A malformed task does not. */
 export function isSchedule(task: Uint8Array): boolean {
   const scanner = new Scanner();

@@ -2,6 +2,7 @@ import { toBinary } from '@bufbuild/protobuf';
 import { describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../../../src/client/hub/hub.ts';
 import type { TaskInput } from '../../../../src/client/tasks/messages.ts';
+import { silent } from '../../../../src/std/logger.ts';
 import { HubError } from '../../../../src/std/errors.ts';
 import { ClientFrameSchema } from '../../../../src/wire/gen/agenthub/v1/session_pb.ts';
 import { FakeBroker, leaseNo } from '../../../support/brokers/fake-broker.ts';
@@ -186,6 +187,25 @@ describe('refusals', () => {
     await broker.pass(1);
     expect(broker.link.publishes[1]!.tasks.map(({ id }) => id)).toEqual(['b']);
     await published[1];
+  });
+
+  test('a limit that keeps refusing causes one warning, long before the timeout', async () => {
+    const broker = new FakeBroker();
+    broker.autoReplies.published = false;
+    const warnings: string[] = [];
+    const hub = await broker.connected({
+      logger: { ...silent, warn: (_fields, text) => warnings.push(text) },
+    });
+    hub.publish(task('a')).catch(() => {});
+    await broker.settle();
+    const counts: number[] = [];
+    for (let tries = 0; tries < 5; tries++) {
+      refuse(broker, { index: 0, code: 8, limit: 'namespaces.queued', retryAfterMs: 2000 });
+      await broker.pass(2000);
+      counts.push(warnings.length);
+    }
+    expect(counts).toEqual([0, 0, 1, 1, 1]);
+    expect(warnings).toEqual(['published tasks are retried, because the broker refuses them: why']);
   });
 
   test('a temporary refusal becomes the error if it outlasts the timeout', async () => {
