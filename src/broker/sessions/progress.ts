@@ -2,6 +2,7 @@ import { isIn, namespaceOf } from '../../core/namespace.ts';
 import { replyMailbox } from '../../core/mailbox-name.ts';
 import type { TaskName } from '../../core/task-name.ts';
 import { taskKey } from '../../core/task-name.ts';
+import { State } from '../../core/shard/task-table.ts';
 import type { Metrics } from '../../obs/metrics.ts';
 import type { Clock } from '../../std/clock.ts';
 import { BoundedCache } from '../../std/collections/bounded-cache.ts';
@@ -9,9 +10,11 @@ import { ChurnMap } from '../../std/collections/churn-map.ts';
 import type { ProgressUpdate } from '../../wire/gen/agenthub/v1/session_pb.ts';
 import type { Lease } from '../../wire/native/frames/lease.ts';
 import { milliseconds } from '../../wire/codec/milliseconds.ts';
+import { awaitsSubtasks, openSleep } from '../owner/base/open-wait.ts';
 import { addresseeOf, fieldsOf, originOf } from '../owner/base/task-fields.ts';
 import type { Owner } from '../owner/owner.ts';
 import type { Progress } from '../owner/queues/consumer.ts';
+import type { OwnerView } from '../owner/view.ts';
 import type { RelayedProgress, ProgressRelay } from '../rpc/progress-relay.ts';
 import type { SessionRegistry } from './registry.ts';
 
@@ -22,6 +25,18 @@ const MAX_CACHED_BYTES = 32 * 1024 * 1024;
 
 /** Receives the progress of the tasks that an agent has requested. */
 export type ProgressListener = (progress: Progress) => void;
+
+/** Where a task is in its shard. */
+interface TaskSlot {
+  readonly owner: OwnerView;
+  readonly slot: number;
+}
+
+/** The latest report of a task. `run` is unset if no worker held the task, as on the event bus. */
+interface Latest {
+  readonly progress: Progress;
+  readonly run: string | undefined;
+}
 
 /** Access to other brokers. */
 export interface RemoteProgress {
@@ -40,7 +55,7 @@ export class ProgressFanout {
   private readonly clock: Clock;
   private readonly metrics: Metrics;
   private readonly listeners = new Map<string, Set<ProgressListener>>();
-  private readonly latest = new BoundedCache<Progress>(MAX_CACHED, weightOf);
+  private readonly latest = new BoundedCache<Latest>(MAX_CACHED, weightOf);
   private readonly waiters = new ChurnMap<string, Set<() => void>>();
   private remote: RemoteProgress | undefined;
 
@@ -79,16 +94,17 @@ export class ProgressFanout {
         updatedAtMs: milliseconds(this.clock.now()),
       },
       originOf(owner.state, slot),
+      { owner, slot },
     );
   }
 
   /** Publishes progress. `origin` is the session that published the task, or ''. */
-  publish(progress: Progress, origin: string): void {
+  publish(progress: Progress, origin: string, task?: TaskSlot): void {
     this.metrics.progress.add();
     // Copied, because the payload is a view of the frame that brought it.
     const kept = { ...progress, payload: Buffer.from(progress.payload ?? []) };
     const key = taskKey({ mailbox: progress.to ?? '', id: progress.taskId ?? '' });
-    this.latest.set(key, kept);
+    this.latest.set(key, { progress: kept, run: task && runOf(task, this.clock.now()) });
     for (const waiter of this.waiters.get(key) ?? []) waiter();
     const { requester = '' } = progress;
     if (requester === '') return;
@@ -166,14 +182,17 @@ export class ProgressFanout {
     };
   }
 
-  /** The latest progress of a task, if it is cached. */
-  of(mailbox: string, taskId: string): Progress | undefined {
-    return this.latest.get(taskKey({ mailbox, id: taskId }));
+  /** The latest progress of a task, if it is cached, and if the run of the handler that has reported it is the current one. */
+  of(mailbox: string, taskId: string, task?: TaskSlot): Progress | undefined {
+    const { progress, run } = this.latest.get(taskKey({ mailbox, id: taskId })) ?? {};
+    return run === undefined || (task && run === runOf(task, this.clock.now())) ? progress : undefined;
   }
 
   /** The tasks whose progress is cached. */
   cachedTasks(): TaskName[] {
-    return this.latest.values().map(({ to = '', taskId = '' }) => ({ mailbox: to, id: taskId }));
+    return this.latest
+      .values()
+      .map(({ progress: { to = '', taskId = '' } }) => ({ mailbox: to, id: taskId }));
   }
 
   /** Removes the progress of a task from the cache. */
@@ -192,7 +211,24 @@ export class ProgressFanout {
   }
 }
 
-function weightOf({ payload, message }: Progress): number {
+/**
+ * Identifies the delivery whose handler is running or waiting, if there is one. The epoch counts too, because later reports
+ * may have gone to another owner.
+ */
+function runOf({ owner, slot }: TaskSlot, now: number): string | undefined {
+  const { state, queues, currentEpoch } = owner;
+  const { tasks } = state;
+  const isUnderWay =
+    queues.leaseTable.isLeased(slot) ||
+    tasks.state[slot] === State.suspended ||
+    awaitsSubtasks(state, slot, now) ||
+    openSleep(state, slot, now) !== undefined;
+  if (!isUnderWay) return undefined;
+  const { revision, counter } = currentEpoch;
+  return [revision, counter, tasks.order[slot], tasks.tag[slot], queues.leaseTable.delivery(slot)].join();
+}
+
+function weightOf({ progress: { payload, message } }: Latest): number {
   const bytes = (payload?.length ?? 0) + (message?.length ?? 0);
   return Math.max(1, (bytes * MAX_CACHED) / MAX_CACHED_BYTES);
 }

@@ -95,7 +95,7 @@ export class EventReader {
       return this.live.read(owner, place, cursor, (error, value) => {
         if (error) done(error, undefined);
         else if (value === 'changed') this.fetch(task, { ...cursor, wait: false }, done);
-        else done(undefined, value === 'stopped' ? this.live.withoutEvents(place, cursor) : value);
+        else done(undefined, value === 'stopped' ? this.live.withoutEvents(owner, place, cursor) : value);
       });
     const key = `${cursor.after}\n${cursor.progressAtMs}\n${cursor.hasEvents}\n${task.mailbox}\n${task.id}`;
     const shared = this.waiting.get(key);

@@ -73,7 +73,9 @@ export class LiveEvents {
     const progressWait =
       progressAtMs === undefined
         ? undefined
-        : this.waitForProgress(task, progressAtMs, () => done(undefined, this.withoutEvents(task, cursor)));
+        : this.waitForProgress(owner, task, progressAtMs, () =>
+            done(undefined, this.withoutEvents(owner, task, cursor)),
+          );
     owner.streams.waiters.add(slot, {
       wake: (result, shared) => {
         if (progressWait?.cancel() === false) return;
@@ -91,8 +93,8 @@ export class LiveEvents {
   }
 
   /** An empty page, which has any new progress if the reader has asked for that. */
-  withoutEvents(task: LiveTask, cursor: Cursor): EventsRead {
-    return this.readOf(task, cursor, livePage(undefined, cursor.after));
+  withoutEvents(owner: Owner, task: LiveTask, cursor: Cursor): EventsRead {
+    return this.readOf(owner, task, cursor, livePage(undefined, cursor.after));
   }
 
   private load(
@@ -104,28 +106,37 @@ export class LiveEvents {
   ): void {
     const { after, withResults } = cursor;
     if (shared.page?.firstNumber === after + 1)
-      return done(undefined, this.readOf(task, cursor, shared.page));
+      return done(undefined, this.readOf(owner, task, cursor, shared.page));
     const respond = (loaded: TaskStream | undefined): void =>
-      done(undefined, this.readOf(task, cursor, (shared.page = livePage(loaded, after, withResults))));
+      done(undefined, this.readOf(owner, task, cursor, (shared.page = livePage(loaded, after, withResults))));
     owner.offload.contents.loadEvents(task.slot, after, onValue(done, respond), withResults);
   }
 
-  private readOf(task: LiveTask, { progressAtMs }: Cursor, events: EventPage): EventsRead {
+  private readOf(owner: Owner, task: LiveTask, { progressAtMs }: Cursor, events: EventPage): EventsRead {
     const page =
-      progressAtMs === undefined ? events : events.withProgress(this.newProgress(task, progressAtMs));
+      progressAtMs === undefined ? events : events.withProgress(this.newProgress(owner, task, progressAtMs));
     return { page, requester: task.requester, place: task };
   }
 
   /** The latest report, unless the reader has it, or it belongs to another requester's earlier task with this id. */
-  private newProgress({ mailbox, id, requester }: LiveTask, knownAtMs: number): Progress | undefined {
-    const latest = this.progress.of(mailbox, id);
+  private newProgress(
+    owner: Owner,
+    { mailbox, id, requester, slot }: LiveTask,
+    knownAtMs: number,
+  ): Progress | undefined {
+    const latest = this.progress.of(mailbox, id, { owner, slot });
     // An event bus agent may report the time 0, which in a page means that there is no report.
     if (latest?.requester !== requester || !latest.updatedAtMs) return undefined;
     return Number(latest.updatedAtMs) === knownAtMs ? undefined : latest;
   }
 
   /** Calls `onProgress` once, shortly after the task has new progress. `cancel` returns false if that has happened. */
-  private waitForProgress(task: LiveTask, knownAtMs: number, onProgress: () => void): { cancel(): boolean } {
+  private waitForProgress(
+    owner: Owner,
+    task: LiveTask,
+    knownAtMs: number,
+    onProgress: () => void,
+  ): { cancel(): boolean } {
     let timer: Timer | undefined;
     let isWaiting = true;
     const cancel = (): boolean => {
@@ -136,7 +147,7 @@ export class LiveEvents {
       return wasWaiting;
     };
     const check = (): void => {
-      if (timer || !this.newProgress(task, knownAtMs)) return;
+      if (timer || !this.newProgress(owner, task, knownAtMs)) return;
       timer = this.clock.after(PROGRESS_DELAY_MS, () => {
         cancel();
         onProgress();

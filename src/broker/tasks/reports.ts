@@ -249,7 +249,8 @@ export class TaskReports {
     const target = findTarget(broker.servedHere(mailbox), mailbox, progress.message.taskId);
     if (!target) return ReportStatus.unknown;
     const by = requesterOf(target);
-    if (by) broker.progress.publish(nativeProgress(progress, { ...by, now: clock.now() }), by.origin);
+    const task = target.state === 'live' ? target : undefined;
+    if (by) broker.progress.publish(nativeProgress(progress, { ...by, now: clock.now() }), by.origin, task);
     return ReportStatus.accepted;
   }
 }
