@@ -31,7 +31,7 @@ type Options struct {
 
 	// CrashAfter makes the worker crash when this many steps of the task have ended. A new worker continues. Only for Run.
 	CrashAfter int
-	// CheckReplay runs a new task for each step of the undisturbed one, with a crash after that step. The test fails on
+	// CheckReplay runs a new task for each step and request of the undisturbed one, with a crash after it. The test fails on
 	// the replay warning late, if storing loses a part of a step's result, or if steps, questions, sub-tasks or
 	// the result differ. Only for Run.
 	CheckReplay bool

@@ -227,6 +227,14 @@ func testHolds(t *testing.T, h *Harness) {
 	expectFailure(t, "a task of type:a is held: ", func(t testing.TB) { h.Run(t, workers, input, options) })
 	options.OnChange = agenthub.Continue
 	expect(t, "3", h.Run(t, workers, input, options).Steps[1].Result.Text())
+
+	parent := program(0, func(ctx context.Context, task *agenthub.Task, _ any) (any, error) {
+		return request("type:mail", rand.Text())(ctx, task, nil)
+	})
+	check := &Options{CheckReplay: true}
+	expectFailure(t, "with a crash after sub-task 1 (type:mail)", func(t testing.TB) { h.Run(t, parent, input, check) })
+	h.Run(t, program(0, request("type:mail", "a")), input, check)
+	expectFailure(t, "nothing to check", func(t testing.TB) { h.Run(t, program(0), input, check) })
 }
 
 func testChanges(t *testing.T, h *Harness) {

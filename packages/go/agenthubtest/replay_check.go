@@ -1,6 +1,7 @@
 package agenthubtest
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -19,7 +20,7 @@ const (
 	mapAdvice = "In a loop over a map, give each step a Key, or sort the map's keys."
 )
 
-// checkReplay runs new tasks with a crash after each step of first.
+// checkReplay runs new tasks with a crash after each step and each sub-task of first.
 func checkReplay(s setup, workers StartWorkers, first *trial) error {
 	if err := first.checkWarnings("without a crash"); err != nil {
 		return err
@@ -27,6 +28,9 @@ func checkReplay(s setup, workers StartWorkers, first *trial) error {
 	if shown := first.losses[:min(len(first.losses), shownLosses)]; len(shown) > 0 {
 		return fmt.Errorf("a result changes by being stored:\n  %s\nReturn only the data that the handler needs, in exported fields. "+
 			"Tag a field `json:\"-\"` to omit it on purpose.", strings.Join(shown, "\n  "))
+	}
+	if len(first.points) == 0 {
+		return errors.New("the task has no step, wait or request, so CheckReplay has nothing to check; run it without that option")
 	}
 	points := crashPoints(first)
 	// A wait inside a transaction rolls it back in every run that is suspended, also in the undisturbed one.
@@ -83,10 +87,12 @@ func adviceFor(differences map[string]string, stateAdvice string) string {
 	return mapAdvice
 }
 
-// crashPoints returns a point for each step. Steps with one name, different results and no keys may be in a loop over a
-// map, whose order is often the same in two runs. So the crash after the first of them is repeated.
+// crashPoints returns a point for each step and sub-task. Steps with one name, different results and no keys may be in
+// a loop over a map, whose order is often the same in two runs. So the crash after the first of them is repeated.
 func crashPoints(first *trial) []reachedPoint {
-	points, results := first.pointsOf(kindStep), first.resultsWithoutKey()
+	// A suspension already makes the handler run again.
+	points := filter(first.points, func(each reachedPoint) bool { return each.kind != kindWait })
+	results := first.resultsWithoutKey()
 	for _, step := range first.Steps {
 		if entries := len(countsOf(results[step.Name])); step.Key == "" && entries > 1 {
 			at := filter(first.points, func(each reachedPoint) bool { return each.id == step.ID })

@@ -48,7 +48,7 @@ export interface RunOptions extends HandlerOptions, Pick<ConnectOptions, 'logger
   /** The worker crashes when this many steps of the task have ended, and a new worker continues. */
   readonly crashAfter?: number | undefined;
   /**
-   * After the undisturbed run, runs a new task for each step, with a crash after that step. Fails on the replay warning
+   * After the undisturbed run, runs a new task for each step and request, with a crash after it. Fails on the replay warning
    * `late`, or if steps, questions, sub-tasks or the result differ. A function is called before each run, to reset your fakes.
    */
   readonly checkReplay?: boolean | (() => unknown) | undefined;

@@ -6,14 +6,20 @@ import { describeDifferences, differences } from './comparison.ts';
 import { Timeline } from './timeline.ts';
 import type { Trial } from './trial.ts';
 
-/** Runs a new task for each step of `first`, with a crash after that step. @throws AssertionError that says where. */
+/** Runs a new task for each step and sub-task of `first`, with a crash after it. @throws AssertionError that says where. */
 export async function checkReplay(
   first: Trial,
   rerun: (timeline: Timeline) => Promise<Trial>,
   readsState: boolean,
 ): Promise<void> {
   checkWarnings(first, 'without a crash');
-  const timelines = first.timeline.pointsOf('step').map((point) => new Timeline(point));
+  const { points } = first.timeline;
+  if (points.length === 0)
+    fail(
+      'the task has no step, wait or request, so checkReplay has nothing to check; run it without that option',
+    );
+  // A suspension already makes the handler run again.
+  const timelines = points.filter(({ kind }) => kind !== 'wait').map((point) => new Timeline(point));
   // A wait inside a transaction rolls it back in every run that is suspended, also in the undisturbed one.
   if (readsState && first.timeline.pointsOf('wait').length > 0)
     timelines.push(new Timeline(undefined, first.timeline.loneWaits));
@@ -22,7 +28,7 @@ export async function checkReplay(
     const { crashAt } = planned;
     const where = ({ timeline }: Trial): string =>
       crashAt
-        ? `with a crash ${timeline.where(crashAt) ?? `after step ${crashAt.number} (not reached)`}`
+        ? `with a crash ${timeline.where(crashAt) ?? `after ${crashAt.kind} ${crashAt.number} (not reached)`}`
         : 'without a suspension';
     const crashed = await located(rerun(planned), where(first));
     checkWarnings(crashed, where(crashed));

@@ -175,6 +175,19 @@ describe('checkReplay finds', () => {
     await expect(checked).rejects.toThrow('is held: request("type:mail") has another payload');
   });
 
+  test('a sub-task that runs twice, in a parent without steps', async () => {
+    const parent =
+      (payload: () => string): Handler =>
+      async (_task, { request }) =>
+        (await request({ to: 'type:mail', payload: payload() })).text();
+    await check(parent(() => 'fixed'));
+    await expect(check(parent(randomUUID))).rejects.toThrow('with a crash after sub-task 1 (type:mail)');
+  });
+
+  test('a task that it can not crash', async () => {
+    await expect(check(() => 'done')).rejects.toThrow('nothing to check');
+  });
+
   test('a read outside a step, once the fake is reset', async () => {
     let isPaid = false;
     const handler: Handler = async (_task, { step }) => {

@@ -124,7 +124,7 @@ class Harness:
           question's `Content` and returns the answer. The value `AnswerTimeout` leaves the question unanswered.
         - `inputs`: for each name that `receive` waits for, such a list.
         - `crash_after`: the worker crashes when this many steps of the task have ended, and a new worker continues.
-        - `check_replay`: after the undisturbed run, runs a new task for each step, with a crash after that step. Fails on
+        - `check_replay`: after the undisturbed run, runs a new task for each step and request, with a crash after it. Fails on
           the replay warning `late`, or if steps, questions, sub-tasks or the result differ.
           A function in place of True is called before each run, to reset your fakes.
         - `read_state`: a function that returns plain values, such as a table's rows. `check_replay` calls it after each

@@ -50,7 +50,8 @@ class Trial:
     def describe(self, crash_at: Point | None) -> str:
         if not crash_at:
             return "without a suspension"
-        return f"with a crash {self.probe.timeline.points.get(crash_at, f'after step {crash_at.number} (not reached)')}"
+        missed = f"after {crash_at.kind} {crash_at.number} (not reached)"
+        return f"with a crash {self.probe.timeline.points.get(crash_at, missed)}"
 
     def check_warnings(self, where: str) -> None:
         # The other kinds fail the task, or name a change that `on_change` has accepted.
@@ -59,7 +60,7 @@ class Trial:
 
 
 def compare_with_crashes(first: Trial, rerun: Callable[[Timeline], Trial]) -> None:
-    """Runs a new task for each step of `first`, with a crash after that step. Raises AssertionError that says where."""
+    """Runs a new task for each step and sub-task of `first`, with a crash after it. Raises AssertionError that says where."""
 
     def located(timeline: Timeline, where: str) -> Trial:
         try:
@@ -68,7 +69,12 @@ def compare_with_crashes(first: Trial, rerun: Callable[[Timeline], Trial]) -> No
             raise AssertionError(f"{where}: {error}") from error
 
     first.check_warnings("without a crash")
-    timelines = [Timeline(point) for point in first.probe.timeline.points_of("step")]
+    if not (points := first.probe.timeline.points):
+        raise AssertionError(
+            "the task has no step, wait or request, so `check_replay` has nothing to check; run it without that option"
+        )
+    # A suspension already makes the handler run again.
+    timelines = [Timeline(point) for point in points if point.kind != "wait"]
     # A wait inside a transaction rolls it back in every run that is suspended, also in the undisturbed one.
     if first.state is not None and first.probe.timeline.points_of("wait"):
         timelines.append(Timeline(brief_sleeps=first.probe.timeline.lone_waits))

@@ -128,6 +128,22 @@ def test_a_sub_task_that_runs_twice_is_found(agenthub):
         agenthub.run(app, "type:a", check_replay=True)
 
 
+def test_a_parent_without_steps_is_crashed_after_its_sub_task(agenthub):
+    app = App()
+    app.handler("type:mail")(lambda task: "sent")
+    app.handler("type:right")(lambda task, job: job.request("type:mail", "a").result().text())
+    app.handler("type:wrong")(lambda task, job: job.request("type:mail", str(uuid.uuid4())).result().text())
+
+    agenthub.run(app, "type:right", check_replay=True)
+    with pytest.raises(AssertionError, match=r"with a crash after sub-task 1 \(type:mail\)"):
+        agenthub.run(app, "type:wrong", check_replay=True)
+
+
+def test_a_task_that_cannot_be_crashed_does_not_pass(agenthub):
+    with pytest.raises(AssertionError, match="nothing to check"):
+        agenthub.run(lambda task: "done", "type:a", check_replay=True)
+
+
 def test_a_read_outside_a_step_is_found_once_the_fake_is_reset(agenthub):
     paid = set()
 
