@@ -39,6 +39,11 @@ export function noTask(verb: 'get' | 'why' | 'tree' | 'cancel', id: string, mail
   return new HubError('not_found', message);
 }
 
+/** The error of a command that needs the data of an erased task. */
+export function erasedTask(id: string): HubError {
+  return new HubError('not_found', `task ${id} was erased`);
+}
+
 /** Lists unfinished tasks and dead letters, loaded page by page. */
 export function listTasks(cli: Cli, broker: Caller, query: TaskQuery): AsyncIterable<TaskInfo> {
   return listAllTasks(

@@ -5,7 +5,7 @@ import { integerParser, invalidFlag, pastTimeParser } from '../options.ts';
 import { time } from '../output/format.ts';
 import type { Column } from '../output/output.ts';
 import { numberColumn, warn } from '../output/output.ts';
-import { warnOfMissingPrefix } from '../output/suggestions.ts';
+import { warnOfUnknownMailbox } from '../output/suggestions.ts';
 
 interface Flags extends Pick<CostQuery, 'fairnessKey' | 'requester'> {
   readonly by?: 'fairness-key' | 'mailbox';
@@ -81,7 +81,7 @@ async function showCost(
       stderr,
       `${groups.length} of ${report.groups.length} rows are shown, and the total has all; raise --limit`,
     );
-  if (groups.length === 0 && mailbox) await warnOfMissingPrefix(cli, hub, mailbox);
+  if (groups.length === 0 && mailbox) await warnOfUnknownMailbox(cli, hub, mailbox);
   if (until !== undefined && until > report.untilMs)
     warn(stderr, `the period lasts until ${time(until)}, so its sums are not complete yet`);
   for (const gap of report.gaps) warn(stderr, gapText(gap));

@@ -21,7 +21,10 @@ export function forbidsReplay({ noReplay, parent }: Task): boolean {
 }
 
 /** What to do instead of replaying a sub-task that its root or its parent may still continue; otherwise `undefined`. */
-export async function ancestorAdvice(broker: Caller, task: Task | undefined): Promise<string | undefined> {
+export async function ancestorAdvice(
+  broker: Caller,
+  task: Task | undefined,
+): Promise<{ readonly reason: string; readonly next: string } | undefined> {
   const parent = task?.parent;
   if (!parent || parent.detached) return undefined;
   const ancestors = { root: { mailbox: parent.rootMailbox, id: parent.rootId }, parent };
@@ -34,9 +37,15 @@ export async function ancestorAdvice(broker: Caller, task: Task | undefined): Pr
       });
     const view = found?.task;
     if (isUnfinished(view))
-      return `its ${role} has not ended, and may still handle the failure: ${taskCommand('why', { mailbox, id })}`;
+      return {
+        reason: `its ${role} has not ended, and may still handle the failure`,
+        next: `to see its ${role}: ${taskCommand('why', { mailbox, id })}`,
+      };
     if (view?.state === TaskState.DEAD && !(view.task && forbidsReplay(view.task)))
-      return `its ${role} has failed too; to continue both: ${replayCommand({ mailbox, id }, view.task, view.deadError)}`;
+      return {
+        reason: `its ${role} has failed too`,
+        next: `to continue both: ${replayCommand({ mailbox, id }, view.task, view.deadError)}`,
+      };
   }
   return undefined;
 }

@@ -9,6 +9,7 @@ import type {
   TaskResult,
 } from '../../client/index.ts';
 import { stringifyJson } from '../../client/values/json.ts';
+import { withoutPartition } from '../../core/placement/rules.ts';
 import { shortDuration } from '../../std/duration.ts';
 import { unescapeUnicode } from '../../std/json-escapes.ts';
 import { eventBusContent } from '../../wire/eventbus/content.ts';
@@ -41,23 +42,23 @@ export function payloadView(message: HasPayload): object {
 }
 
 /** Whether the broker still stores the task. Of a finished task it knows only the outcome. */
-function isStored({ acceptedAtMs }: TaskInfo): boolean {
-  return acceptedAtMs > 0;
+function isStored({ acceptedAtMs, erased }: TaskInfo): boolean {
+  return acceptedAtMs > 0 && !erased;
 }
 
 /** Whether to show the kept result. A dead letter's own fields already include its error. */
 function hasKeptResult(info: TaskInfo): info is TaskInfo & { readonly result: TaskResult } {
-  return info.result !== undefined && info.state !== 'dead';
+  return info.result !== undefined && info.state !== 'dead' && !info.erased;
 }
 
 /** A task as JSON. Times are in ISO 8601. */
 export function taskView(info: TaskInfo): object {
-  const { id, mailbox, state, type, requester, priority, attempts, maxAttempts, shard } = info;
+  const { id, state, type, requester, priority, attempts, maxAttempts, shard } = info;
   const { notBeforeMs, deadlineMs, heldSinceMs, deadAtMs, progress, task } = info;
   const acceptedAt = time(info.acceptedAtMs);
   return {
     id,
-    mailbox,
+    mailbox: withoutPartition(info.mailbox),
     state,
     ...(info.erased && { erased: true }),
     ...(isStored(info) ? { type, requester, priority, attempts, maxAttempts } : {}),
@@ -94,7 +95,7 @@ export function taskFields(info: TaskInfo, now: number): Fields {
   const ago = (ms: number): string => pastTime(ms, now);
   return {
     id: info.id,
-    mailbox: info.mailbox,
+    mailbox: withoutPartition(info.mailbox),
     state: info.state,
     erased: info.erased ? 'yes' : undefined,
     type: info.type,

@@ -255,7 +255,9 @@ test('the command line says why a dead sub-task is not replayed', async () => {
     new TestTerminal().run(...args, '--broker', `127.0.0.1:${broker.embedded.grpcPort}`);
   const reason = expect.stringMatching(/its root has not ended.*task why root --mailbox planner/);
   expect(await run('task', 'why', 'a')).toMatchObject({ code: 0, stdout: reason });
-  expect(await run('dead', 'replay', MAILBOX, 'a')).toMatchObject({ code: 5, stderr: reason });
+  const { code, stderr } = await run('dead', 'replay', MAILBOX, 'a');
+  expect([code, stderr.match(/has not ended/g)]).toEqual([5, ['has not ended']]);
+  expect(stderr).toMatch(/its root root in planner has not ended.*task why root --mailbox planner/s);
   expect(await run('dead', 'replay', MAILBOX, '--all')).toMatchObject({
     code: 5,
     stderr: expect.stringMatching(/skipped 1.*task why root --mailbox planner/s),

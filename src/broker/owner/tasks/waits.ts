@@ -89,8 +89,9 @@ export class Waits {
     if (waits.length > 1) throw ambiguous(waits);
     if (waits[0]) return this.answerWait(slot, request, waits[0], now, asked);
     if (name === '' && open && this.shown(slot)) throw otherQuestion(open.number, questionNumber);
-    if (name === '') throw notWaiting(leaseTable.isLeased(slot) ? 'is running' : 'is queued');
     if (state.tasks.kind[slot] !== Kind.task) throw notWaiting('is a schedule');
+    if (name === '' && leaseTable.isLeased(slot)) throw notWaiting('is running');
+    if (name === '') throw notWaiting(state.tasks.notBefore[slot]! > now ? 'is delayed' : 'is queued');
     const number = waitWriter.earlyInput(slot, inputOf(request), now);
     logWriter.touch();
     return number;

@@ -106,7 +106,8 @@ async function nextCommand(
     let examined = 0;
     for await (const one of listed) {
       const advice = await ancestorAdvice(broker, await deadTask(broker, { mailbox, id: one.id }));
-      if (advice !== undefined) return id === undefined ? `task ${one.id}: ${advice}` : advice;
+      // The broker's refusal has the reason.
+      if (advice) return id === undefined ? `task ${one.id}: ${advice.next}` : advice.next;
       if (++examined === MAX_EXAMINED) break;
     }
   } catch (error) {

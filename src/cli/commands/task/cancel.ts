@@ -7,7 +7,7 @@ import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
 import { fairnessKeyFilter, invalidFlag } from '../../options.ts';
 import { count } from '../../output/format.ts';
-import { hintAtCapability } from '../../output/suggestions.ts';
+import { warnOfUnknownMailbox } from '../../output/suggestions.ts';
 import { noTask } from '../../tasks.ts';
 
 interface Flags {
@@ -60,5 +60,5 @@ async function cancelByKey(cli: Cli, command: Command, request: Required<Flags>)
     (await broker.call(Admin.method.cancelTasks, request).catch(explainKeyRefusal)).cancelled,
   );
   cli.output(command).item({ mailbox, cancelled }, { mailbox, cancelled: count(cancelled) });
-  if (cancelled === 0) await hintAtCapability(cli, command, broker, { mailbox });
+  if (cancelled === 0) await warnOfUnknownMailbox(cli, broker, mailbox);
 }

@@ -7,6 +7,7 @@ import { integerParser, MAX_EVENT_NUMBER } from '../../options.ts';
 import { note } from '../../output/output.ts';
 import { StreamPrinter } from '../../output/stream-printer.ts';
 import { streamEventView } from '../../output/views.ts';
+import { erasedTask } from '../../tasks.ts';
 
 interface Flags {
   readonly mailbox: string;
@@ -60,6 +61,9 @@ async function follow(cli: Cli, command: Command, id: string, { mailbox, after }
   } finally {
     printer.endLine();
   }
+  const lacksResult = end && (end.incomplete || end.result.outcome !== 'succeeded');
+  // A caller that may read the events need not be allowed to look the task up.
+  if (lacksResult && (await hub.getTask({ mailbox, id }).catch(() => {}))?.erased) throw erasedTask(id);
   if (end !== undefined) checkEnd(end);
   if (output.json) return;
   note(
@@ -76,6 +80,6 @@ function checkEnd({ result, incomplete }: EndEvent): void {
   if (incomplete)
     throw new HubError(
       'not_found',
-      `task ${taskId} has succeeded, but the broker does not store all of its output and result; unless the task was erased, see history.omitPayloads and cluster.poolPayloads`,
+      `task ${taskId} has succeeded, but the broker does not store all of its output and result; see history.omitPayloads and cluster.poolPayloads`,
     );
 }

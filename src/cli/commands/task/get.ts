@@ -1,5 +1,6 @@
 import { Option } from 'commander';
 import type { TaskRef } from '../../../client/index.ts';
+import { hasEnded } from '../../../client/queries/task-query.ts';
 import { TaskFailedError } from '../../../client/tasks/failures.ts';
 import { Content } from '../../../client/values/content.ts';
 import { HubError } from '../../../std/errors.ts';
@@ -16,7 +17,7 @@ import { questionLines } from '../../output/question-lines.ts';
 import { recordFields, recordView } from '../../output/record-views.ts';
 import { answerLines, stepColumns, stepRows, stepView } from '../../output/step-views.ts';
 import { journalOf, stepsOf } from '../../steps.ts';
-import { getTask, noTask } from '../../tasks.ts';
+import { erasedTask, getTask, noTask } from '../../tasks.ts';
 import { payloadText, taskFields, taskView } from '../../output/views.ts';
 
 const PARTS = ['payload', 'result'] as const;
@@ -106,6 +107,8 @@ async function printStep(cli: Cli, command: Command, task: TaskRef, number: numb
   const located = task.mailbox === '' ? (await getTask(broker, { taskId: task.id }))?.info : task;
   if (located === undefined) throw noTask('get', task.id, task.mailbox);
   const step = await readStep(journalOf(broker, located, { omitResults: false }), number, cli.clock.now());
+  if (!step && (await getTask(broker, { taskId: task.id, mailbox: located.mailbox }))?.info.erased)
+    throw erasedTask(task.id);
   if (!step) throw new HubError('not_found', `task ${task.id} has no step with the number ${number}`);
   const output = cli.output(command);
   if (output.json) return output.document(stepView(step));
@@ -127,7 +130,10 @@ async function printPart(cli: Cli, command: Command, mailbox: string, id: string
   const parts = { includeTask: isPayload, includeResult: !isPayload, includeHistory: mailbox !== '' };
   const info = await hub.getTask({ mailbox, id, ...parts });
   if (info === undefined) throw noTask('get', id, mailbox);
+  if (info.erased) throw erasedTask(id);
   const { task, result, record, state } = info;
+  if (!isPayload && !hasEnded(state))
+    throw new HubError('not_found', `task ${id} has no result, because it has not ended (${state})`);
   // The stored result of a dead letter has no payload, but its record has.
   const keptResult = state === 'dead' ? undefined : result;
   const body = isPayload ? (task ?? record?.task) : (keptResult ?? record?.result ?? result);

@@ -1,7 +1,7 @@
 import { ReadStream } from 'node:fs';
 import { Option } from 'commander';
 import { TaskFailedError } from '../../../client/tasks/failures.ts';
-import type { Durability, Hub, Payload, TaskInput, TaskProgress, TaskResult } from '../../../client/index.ts';
+import type { Durability, Hub, Payload, TaskInfo, TaskInput, TaskProgress, TaskResult } from '../../../client/index.ts';
 import { DURABILITIES } from '../../../client/tasks/messages.ts';
 import { withTimeout } from '../../../std/timeout.ts';
 import { HubError } from '../../../std/errors.ts';
@@ -15,6 +15,7 @@ import { collectValues, durationOption, headerOf, invalidFlag } from '../../opti
 import { Progress } from '../../output/progress.ts';
 import type { Output } from '../../output/output.ts';
 import { note, warn } from '../../output/output.ts';
+import { checkJson } from '../../input/json-payload.ts';
 import { readPayload, sendOrUpload } from '../../input/payload-input.ts';
 import { PayloadPrinter } from '../../output/payload-printer.ts';
 import { publishLines } from '../../input/publish-lines.ts';
@@ -23,6 +24,7 @@ import type { ParentFlags } from '../../input/task-parent.ts';
 import { parentFlags, parentOf, withRetryNote } from '../../input/task-parent.ts';
 import { payloadText, readable, resultView } from '../../output/views.ts';
 import { WaitReporter } from '../../output/wait-reporter.ts';
+import { requestAgain } from '../../repeated-request.ts';
 
 /** The flags that this command reads itself. {@link optionsOf} reads the other task options. */
 interface Flags extends ParentFlags {
@@ -174,7 +176,8 @@ async function publishAndWait(
   { durability, timeout: timeoutMs }: Flags,
 ): Promise<void> {
   const { stdout, stderr } = cli.terminal;
-  const isDuplicate = await isIdInUse(cli, hub, task);
+  const earlier = await taskWithId(cli, hub, task);
+  const isDuplicate = earlier !== undefined;
   if (isDuplicate && !output.json)
     note(stderr, `The id ${task.id} is already in use, so no new task is created.`);
   using interruption = cli.terminal.untilInterrupted();
@@ -196,7 +199,7 @@ async function publishAndWait(
   const onProgress = (progress: TaskProgress): void => watch?.progressed(progress);
   try {
     const options = { durability, timeoutMs, signal, onProgress };
-    await print(await sendOrUpload(hub, named, (one) => hub.request(one, options)));
+    await print(await requestAgain(hub, named, earlier, options));
   } catch (error) {
     // Print the payload that the worker has attached to its error.
     if (error instanceof TaskFailedError && error.result.size > 0) await print(error.result);
@@ -204,17 +207,21 @@ async function publishAndWait(
   }
 }
 
-/** Whether the broker is known to have a task with this id. `Hub.request` does not expose its acknowledgement. */
-async function isIdInUse({ clock }: Cli, hub: Hub, { id, to: mailbox }: TaskInput): Promise<boolean> {
-  let isInUse = false;
-  if (!id) return isInUse;
-  const lookup = hub.getTask({ mailbox, id }).then((info) => (isInUse = info !== undefined));
+/** The task that the broker is known to have under this id. `Hub.request` does not expose its acknowledgement. */
+async function taskWithId(
+  { clock }: Cli,
+  hub: Hub,
+  { id, to: mailbox }: TaskInput,
+): Promise<TaskInfo | undefined> {
+  let found: TaskInfo | undefined;
+  if (!id) return found;
+  const lookup = hub.getTask({ mailbox, id }).then((info) => (found = info));
   await withTimeout(
     clock,
     LOOKUP_MS,
     lookup.catch(() => {}),
   );
-  return isInUse;
+  return found;
 }
 
 function duplicateText(duplicate: boolean | 'unknown' | undefined): string | undefined {
@@ -270,6 +277,7 @@ async function payloadOf(
         stderr,
         'the payload has U+FFFD, which replaces bytes that are not UTF-8; --file keeps such bytes',
       );
+    if (argument !== '') checkJson(argument, contentType, 'the payload');
     return argument;
   }
   if (file === undefined && argument === undefined) {

@@ -24,7 +24,8 @@ export function addTaskRerun(task: Command, cli: Cli): void {
       if (flags.newId === taskId) throw invalidFlag('--new-id', 'must differ from the id of the task');
       using broker = cli.caller(command);
       const request = { mailbox: sourceMailbox(flags.mailbox), taskId, newId: flags.newId ?? '' };
-      const earlier = (await getTask(broker, request))?.view.rerunId;
+      const { rerunId: earlier, erased } = (await getTask(broker, request))?.view ?? {};
+      if (erased) throw new HubError('precondition', "the task can't be rerun: it was erased");
       if (earlier && earlier !== flags.newId && !flags.confirm)
         throw new HubError(
           'precondition',

@@ -1,7 +1,7 @@
 import { checkUnambiguous } from '../../../core/task-name.ts';
 import { HubError } from '../../../std/errors.ts';
 import { TaskFailedError } from '../../../client/tasks/failures.ts';
-import type { BatchWorker, Delivery, Hub, TaskRef, TaskResult } from '../../../client/index.ts';
+import type { BatchWorker, Delivery, TaskResult } from '../../../client/index.ts';
 import { replyMailbox } from '../../../core/mailbox-name.ts';
 import { shortDuration } from '../../../std/duration.ts';
 import type { Cli } from '../../cli.ts';
@@ -10,6 +10,7 @@ import { durationOption, integerParser, invalidFlag } from '../../options.ts';
 import type { Output } from '../../output/output.ts';
 import { PayloadPrinter } from '../../output/payload-printer.ts';
 import { payloadText, readable, resultView } from '../../output/views.ts';
+import { storedResult } from '../../stored-result.ts';
 
 interface Flags {
   readonly mailbox?: string;
@@ -132,20 +133,6 @@ async function consumeResults(
     );
   }
   if (!output.json) output.line(`No results are waiting for ${requester}.`);
-}
-
-/** The result of an ended task, if it is kept or in the history. @throws HubError `not_found` if it is truncated. */
-async function storedResult(hub: Hub, task: TaskRef, requester: string): Promise<TaskResult | undefined> {
-  const info = await hub.getTask({ ...task, includeResult: true, includeHistory: true });
-  // The stored result of a dead letter has no payload, but its record has.
-  const result = info?.state === 'dead' ? info.record?.result : (info?.result ?? info?.record?.result);
-  if (result?.requester !== requester) return undefined;
-  const fullBytes = info?.record?.resultBytes ?? 0;
-  if (result.size >= fullBytes) return result;
-  throw new HubError(
-    'not_found',
-    `the result of task ${task.id} is truncated in the history, to ${result.size} of ${fullBytes} bytes; agenthub task get shows that part`,
-  );
 }
 
 async function printResult(result: TaskResult, output: Output, printer: PayloadPrinter): Promise<void> {

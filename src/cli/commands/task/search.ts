@@ -1,4 +1,4 @@
-import type { SearchFilters, TaskRecord } from '../../../client/index.ts';
+import type { Hub, SearchFilters, TaskRecord } from '../../../client/index.ts';
 import { shortDuration } from '../../../std/duration.ts';
 import type { Cli } from '../../cli.ts';
 import type { Command } from '../../command.ts';
@@ -90,11 +90,17 @@ function filtersOf(mailbox: string | undefined, flags: Flags): SearchFilters {
 }
 
 /** Prints the ended tasks that match, up to the command's `--limit`. */
-export async function showSearch(cli: Cli, command: Command, filters: SearchFilters): Promise<void> {
+export async function showSearch(
+  cli: Cli,
+  command: Command,
+  filters: SearchFilters,
+  checkEmpty?: (hub: Hub) => Promise<void>,
+): Promise<void> {
   const output = cli.output(command);
   await using hub = await cli.connect(command);
   const found = hub.search(filters);
   const records = await limited(cli, command, found);
+  if (records.length === 0) await checkEmpty?.(hub);
   if (output.json) output.document(records.map((record) => recordView(record)));
   else output.list(records, COLUMNS, 'No tasks.');
   if (records.length === 0 && filters.mailbox) await warnOfMissingPrefix(cli, hub, filters.mailbox);

@@ -9,7 +9,7 @@ import type { Command } from '../../command.ts';
 import { count, time } from '../../output/format.ts';
 import type { Column } from '../../output/output.ts';
 import { numberColumn } from '../../output/output.ts';
-import { noTask } from '../../tasks.ts';
+import { erasedTask, getTask, noTask } from '../../tasks.ts';
 import type { TreeRow } from '../../output/tree-rows.ts';
 import { treeRows } from '../../output/tree-rows.ts';
 
@@ -31,6 +31,14 @@ export function addTaskTree(task: Command, cli: Cli): void {
     .action(async (id: string, { mailbox = '', all = false }: { mailbox?: string; all?: boolean }) => {
       using broker = cli.caller(command);
       const tree = await getTree(broker, id, mailbox);
+      const root = tree.tasks[0]!;
+      const isBare =
+        tree.tasks.length === 1 && root.finishedAtMs === undefined && root.waitsFor === undefined;
+      if (
+        (isBare || root.state === 'finished') &&
+        (await getTask(broker, { taskId: id, mailbox: root.mailbox }))?.info.erased
+      )
+        throw erasedTask(id);
       const output = cli.output(command);
       if (output.json) return output.document({ tasks: tree.tasks.map(treeTaskView), budget: tree.budget });
       const rows = treeRows(tree.tasks, all);

@@ -36,9 +36,10 @@ export function addTaskWhy(task: Command, cli: Cli): void {
       const now = cli.clock.now();
       const hint = await suggestMailbox(broker, info.mailbox);
       const dead = info.state === 'dead' ? await deadTask(broker, info) : undefined;
+      const ancestor = await ancestorAdvice(broker, dead);
       const advice =
         info.state === 'dead'
-          ? `; ${(await ancestorAdvice(broker, dead)) ?? replayAdvice(info, dead, found.view.rerunId)}`
+          ? `; ${ancestor ? `${ancestor.reason}; ${ancestor.next}` : replayAdvice(info, dead, found.view.rerunId)}`
           : '';
       const why = [explainSkips(found.view) ?? explainTask(info, wait, now) + advice, hint]
         .filter(Boolean)
@@ -224,6 +225,7 @@ function explainBusyKey({ serialKey }: TaskInfo, wait: TaskWait): string {
 
 function explainOutcome(info: TaskInfo, now: number): string {
   const { state, deadReason, deadError, deadAtMs = now } = info;
+  if (info.erased) return 'it has ended, and was erased';
   switch (state) {
     case 'dead': {
       const error = deadError === '' ? '' : `: ${deadError}`;
