@@ -73,7 +73,9 @@ function ReplayDialog(selection: Selection): ReactNode {
       isDestructive={hasRisks}
       isDisabled={isFromStep && (plan.isFetching || plan.isError || !planned?.length)}
       howToCheck={
-        isFromStep ? 'The list above may be out of date. Go back, and check the dead letters.' : undefined
+        isFromStep
+          ? 'A second attempt could run the steps once more. Go back, and check the dead letters.'
+          : undefined
       }
       run={run}
     >
@@ -103,7 +105,7 @@ function ReplayDialog(selection: Selection): ReactNode {
         </p>
       )}
       <FieldInputs fields={[BUDGET]} values={values} onChange={setValues} />
-      {hasRisks && (
+      {(hasRisks || confirm) && (
         <label className="checkbox">
           <input
             type="checkbox"
