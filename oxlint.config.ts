@@ -64,6 +64,7 @@ const TEST_GLOBALS = Object.fromEntries(
     ...['NodeJS', 'RequestInit', 'ResponseInit'],
     ...['document', 'history', 'location', 'EventSource', 'HTMLDetailsElement'],
     ...['dispatchEvent', 'DOMRect', 'NodeFilter', 'Range'],
+    ...['Element', 'getComputedStyle', 'requestAnimationFrame', 'Text'],
   ].map((name) => [name, 'readonly']),
 );
 

@@ -66,6 +66,14 @@ export function testLists(fixture: ConsoleFixture): void {
     }
     await page.reload();
     await expectText(page.getByRole('main'), 'Page 2');
+    // A token that the broker refuses leads to the first page.
+    await page.route(
+      /dead-letters\?.*pageToken=/,
+      (route) => route.continue({ url: route.request().url().replace('pageToken=', 'pageToken=old') }),
+      { times: 1 },
+    );
+    await page.reload();
+    await expectText(page.getByRole('main'), 'Page 1');
     await named(page, 'link', 'Tasks').click();
     await expectText(named(page, 'region', 'Unfinished'), 'Page 1');
   });

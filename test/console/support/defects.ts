@@ -40,7 +40,7 @@ export function layoutDefectsOf(page: Page): Promise<string[]> {
     const defects = new Set<string>();
     const inspect = (label: string, box: DOMRect, parent: Element, isText: boolean): void => {
       let { left, right } = box;
-      for (let outer: Element | null = parent; outer; outer = outer.parentElement) {
+      for (let outer = parent; outer; outer = outer.parentElement) {
         const { overflowX, clipPath } = getComputedStyle(outer);
         // It is only for screen readers.
         if (clipPath !== 'none') return;
@@ -68,7 +68,7 @@ export function layoutDefectsOf(page: Page): Promise<string[]> {
     for (const element of document.querySelectorAll('main *')) {
       if (!element.checkVisibility() || element.closest('svg *')) continue;
       const box = element.getBoundingClientRect();
-      if (box.width > 1) inspect(element.outerHTML.slice(0, 80), box, element.parentElement!, false);
+      if (box.width > 1) inspect(element.outerHTML.slice(0, 80), box, element.parentElement, false);
       for (const node of element.childNodes) {
         if (!(node instanceof Text) || node.data.trim() === '') continue;
         const range = new Range();

@@ -13,7 +13,7 @@ export interface Attempt {
 
 /** The failed attempts of a task, and then its current or last attempt unless that has failed. */
 export function attemptsOf(task: Task, starts: Transcript['starts']): Attempt[] {
-  const { state, attempts, failures = [] } = task;
+  const { state, attempts = 0, failures = [] } = task;
   const failed = failures.map((failure): Attempt => ({ ...failure, state: 'failed' }));
   const cause = task.wait?.cause;
   const isHeld = state === 'running' || state === 'suspended' || cause === 'sleep' || cause === 'subtasks';

@@ -50,7 +50,7 @@ export function explain(task: Task, now: number): string {
 }
 
 function explainWait(task: Task, wait: Wait, now: number): string {
-  const { mailbox, attempts, maxAttempts, executor = 'A worker', startedAt } = task;
+  const { mailbox, attempts = 0, maxAttempts, executor = 'A worker', startedAt } = task;
   const until = wait.until ? duration(Date.parse(wait.until) - now) : 'a moment';
   // The limit of a task with steps counts only the attempts since its last finished step.
   const limit = maxAttempts && !task.hasSteps ? ` of ${maxAttempts}` : '';
@@ -132,7 +132,7 @@ function explainSchedule({ unfinishedRun, skippedSince }: Task, until: string): 
 }
 
 function avoidanceReason(task: Task, { awaitsTrial, setAside = [], avoided = 0 }: Wait): string {
-  const { mailbox, hasSteps, attempts, maxAttempts = Infinity } = task;
+  const { mailbox, hasSteps, attempts = 0, maxAttempts = Infinity } = task;
   const free = `the free workers of ${mailbox}`;
   if (awaitsTrial || setAside.length >= avoided) return `${free} are set aside`;
   const failed = `${free} have failed or have not completed a task yet`;
@@ -156,7 +156,7 @@ function positionOf({ ahead = 0 }: Wait): string {
     : `${number(ahead)} or more tasks are ahead of it.`;
 }
 
-function explainOutcome({ state, attempts, executor, deadLetter, error, parent }: Task): string {
+function explainOutcome({ state, attempts = 0, executor, deadLetter, error, parent }: Task): string {
   // `SubtaskRemedy` has the advice for a sub-task.
   const isSpent = error?.includes('(task.budget)') && (!parent || parent.detached);
   const remedy = isSpent ? ' To continue, replay it with a higher budget.' : '';
