@@ -24,6 +24,9 @@ data:
 |---|---|
 | duration | \`500ms\`, \`30s\`, \`2 min\`, \`1h30m\`, \`7d\`, \`1w\`; a number alone is milliseconds |
 | size | binary: \`64KiB\`, \`4Mi\`, \`0.7GiB\`; decimal, as in Kubernetes: \`10MB\`, \`512M\`; a number alone is bytes |
+| number | \`100000\` or \`100_000\`; \`100.000\` and \`100,000\` are refused, also before a unit, except for seconds such as \`1.250s\` |
+| path | absolute, or relative to the current folder; \`~/\` is the home folder, and variables such as \`$HOME\` are not expanded |
+| mailbox or glob | as in \`type:gpt-*\`; quotation marks that would be part of the name are refused, so write \`?\` for one that belongs to it |
 | list | a YAML list, or items separated by commas |
 | one of several words | in any case; log levels also as \`trace\` (debug), \`warning\`, \`critical\` or \`fatal\` (error) |
 

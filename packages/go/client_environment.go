@@ -149,9 +149,17 @@ func (f tlsFiles) load(serverName string) (*tls.Config, error) {
 	return config, nil
 }
 
+// expandHome replaces a leading ~/ with the home folder, as the agenthub command does for the same variables.
+func expandHome(path string) string {
+	if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(path, "~/") {
+		return home + path[1:]
+	}
+	return path
+}
+
 // readText reads the file that a variable names as UTF-8, or as UTF-16 if a byte order mark says so.
 func readText(variable, path string) ([]byte, error) {
-	content, err := os.ReadFile(path)
+	content, err := os.ReadFile(expandHome(path))
 	if err == nil {
 		content, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), content)
 	}

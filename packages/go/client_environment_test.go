@@ -109,6 +109,15 @@ func TestTokenFileIsReadForEachConnectionInAnyUnicodeEncoding(t *testing.T) {
 	}
 }
 
+func TestTildeInThePathOfAFileIsTheHomeFolder(t *testing.T) {
+	home := t.TempDir()
+	t.Setenv("HOME", home)
+	writeFile(t, filepath.Join(home, "token"), "mine")
+	if got, err := readText(tokenFileVariable, "~/token"); string(got) != "mine" || err != nil {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
+
 func TestTokenFileThatHasAlwaysBeenEmptyMeansNoToken(t *testing.T) {
 	path := writeFile(t, filepath.Join(t.TempDir(), "token"), "")
 	d, err := newDialer("", &Options{}, variables{tokenFileVariable: path}.lookup)

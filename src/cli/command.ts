@@ -1,11 +1,27 @@
-import type { ErrorOptions } from 'commander';
+import type { Argument, ErrorOptions } from 'commander';
 import { Command as BaseCommand, Option } from 'commander';
-import { withChoices } from './options.ts';
+import { parsePathArg, withChoices } from './options.ts';
+
+/** The names of the values and arguments that are paths. */
+const PATH_NAMES = ['path', 'file', 'folder', 'new-folder'];
 
 /** A command of Commander, with shorthands for what many of our commands declare. */
 export class Command extends BaseCommand {
   override createCommand(name?: string): Command {
     return new Command(name);
+  }
+
+  /** Reads the value of `--name <path>`, `<file>` or `<folder>` as a path. */
+  override addOption(option: Option): this {
+    const isPath = PATH_NAMES.some((name) => option.flags.endsWith(`<${name}>`));
+    return super.addOption(isPath ? option.argParser(parsePathArg) : option);
+  }
+
+  /** Like {@link addOption}. */
+  override addArgument(argument: Argument): this {
+    return super.addArgument(
+      PATH_NAMES.includes(argument.name()) ? argument.argParser(parsePathArg) : argument,
+    );
   }
 
   /** Commander suggests only names with few other letters, so it would not find `dead` for `deadletters`. */

@@ -2,10 +2,12 @@ import type { Argument, Command } from 'commander';
 import { InvalidArgumentError, Option } from 'commander';
 import type { Clock } from '../std/clock.ts';
 import { HubError } from '../std/errors.ts';
+import { expandHome } from '../std/system.ts';
 import type { ConfigKey } from '../config/keys.ts';
 import { describeConfig } from '../config/keys.ts';
 import type { Kind } from '../config/kinds.ts';
-import { advice, count, duration, flag, size, UNBOUNDED } from '../config/kinds.ts';
+import { adviceFor, count, duration, flag, size, UNBOUNDED } from '../config/kinds.ts';
+import { pathMistake } from '../config/paths.ts';
 import { requiredClaims } from '../config/required-claims.ts';
 
 const YEAR_MS = 365 * 86_400_000;
@@ -18,10 +20,20 @@ export const MAX_EVENT_NUMBER = 2 ** 32 - 1;
 export function parserOf<T>(kind: Kind<T>): (input: string) => T {
   return (input) => {
     const value = kind.parse(input);
-    if (value === undefined)
-      throw new InvalidArgumentError(`${advice(kind)[0]!.toUpperCase()}${advice(kind).slice(1)}.`);
+    if (value === undefined) throw refusedValue(adviceFor(kind, input));
     return value;
   };
+}
+
+/** Parses a path. A shell does not expand the `~` in `--file=~/a.txt`. */
+export function parsePathArg(input: string): string {
+  const mistake = pathMistake(input);
+  if (mistake !== undefined) throw refusedValue(mistake);
+  return expandHome(input);
+}
+
+function refusedValue(advice: string): InvalidArgumentError {
+  return new InvalidArgumentError(`${advice[0]!.toUpperCase()}${advice.slice(1)}.`);
 }
 
 /** Parses a whole number from `min` to `max`. */

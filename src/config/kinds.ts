@@ -1,7 +1,7 @@
 import { withHttpScheme, redactUrl } from '../std/redact-url.ts';
 import { LOG_LEVELS } from '../std/logger.ts';
 import type { LogLevel } from '../std/logger.ts';
-import { formatDuration, formatSize, parseDuration, parseSize } from './units.ts';
+import { formatDuration, formatSize, parseDuration, parseSize, separatorMistake } from './units.ts';
 
 /** How one kind of value is read from files, variables and flags, and how it is printed. */
 export interface Kind<T> {
@@ -13,6 +13,8 @@ export interface Kind<T> {
   readonly secret: boolean;
   /** Parses a value; undefined if it is not accepted. `input` is never undefined or null. */
   parse(input: unknown): T | undefined;
+  /** What is wrong with a refused value and how to correct it, if that is more exact than {@link accepts}. */
+  mistake?(input: unknown): string | undefined;
   /** Formats a value for display. {@link parse} accepts the result, unless the value is secret. */
   format(value: T): string;
 }
@@ -28,6 +30,11 @@ export const UNBOUNDED = Number.MAX_SAFE_INTEGER;
 /** Advice for error messages about values that are not accepted. */
 export function advice({ accepts, hint }: Pick<AnyKind, 'accepts' | 'hint'>): string {
   return hint === '' ? `use ${accepts}` : `use ${accepts} (${hint})`;
+}
+
+/** Like {@link advice}, for one refused value. */
+export function adviceFor(kind: AnyKind, input: unknown): string {
+  return kind.mistake?.(input) ?? advice(kind);
 }
 
 /** Whether a value is a string, a number or a boolean, as opposed to a list, a map or null. */
@@ -175,6 +182,7 @@ export function count(min: number, max: number): Kind<number> {
   return {
     ...plain,
     accepts: `a whole number from ${min} to ${max}`,
+    mistake: separatorMistake,
     parse: (input) => {
       const written = scalarText(input);
       return /^\d[\d_]*$/.test(written) ? within(Number(written.replaceAll('_', '')), min, max) : undefined;
@@ -213,6 +221,7 @@ export function duration(minMs: number, maxMs: number): Kind<number> {
     accepts: `a duration from ${formatDuration(minMs)} to ${formatDuration(maxMs)}`,
     hint: `${examples(['500ms', '30s', '1h30m', '7d'], parse)}a bare number counts milliseconds`,
     parse,
+    mistake: separatorMistake,
     format: formatDuration,
   };
 }
@@ -228,6 +237,7 @@ export function size(min: number, max: number): Kind<number> {
         : `a size from ${formatSize(min)}`,
     hint: `${examples(['64KiB', '4MiB', '1.5GiB'], parse)}a bare number counts bytes`,
     parse,
+    mistake: separatorMistake,
     format: formatSize,
   };
 }

@@ -2,6 +2,7 @@ import { availableParallelism, totalmem } from 'node:os';
 import { redactUrl } from '../std/redact-url.ts';
 import { envValue, parseBrokerAddresses } from '../core/broker-address.ts';
 import { HubError } from '../std/errors.ts';
+import { expandHome } from '../std/system.ts';
 import { closest } from '../std/did-you-mean.ts';
 import { documentIn, writtenIn } from './document.ts';
 import { BROKER_FLAG, configKeys, ENV_PREFIX, FILE_ENV, FILE_FLAG, LAUNCHER_ENV } from './keys.ts';
@@ -11,6 +12,7 @@ import { containerMemory } from './memory.ts';
 import { readText } from './read-text.ts';
 import { configSchema } from './schema.ts';
 import type { Config } from './schema.ts';
+import { separatorMistake } from './units.ts';
 
 /** Sources of a configuration. */
 export interface ConfigInputs {
@@ -76,7 +78,7 @@ export function loadConfig(inputs: ConfigInputs): LoadedConfig {
     return suggestion === undefined ? [] : error.message;
   });
   const path = inputs.file ?? flags.file ?? env.file;
-  const file = path === undefined ? new Map<string, Setting>() : fromFile(keys, path);
+  const file = path === undefined ? new Map<string, Setting>() : fromFile(keys, expandHome(path));
   const given = [...file, ...env.settings, ...flags.settings].filter(([key]) => isNeeded(key));
   const settings = splitBrokerAddress(new Map(given));
   const { memoryBytes = containerMemory() ?? totalmem(), cores = availableParallelism() } = inputs;
@@ -225,8 +227,9 @@ function fromFile(keys: readonly ConfigKey[], path: string): Map<string, Setting
     const kind = known.get(prefix);
     if (kind !== undefined) {
       // Prefer the written text, so that a password such as 0123 stays a string. Some number formats need YAML's
-      // parser.
-      const input = kind.parse(written) === undefined ? node : written;
+      // parser, but that reads 100.000 as 100.
+      const needsParser = kind.parse(written) === undefined && separatorMistake(written) === undefined;
+      const input = needsParser ? node : written;
       settings.set(prefix, { input, source });
     } else if (typeof node === 'object' && !Array.isArray(node)) {
       for (const [name, inner] of Object.entries(node))

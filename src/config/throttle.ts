@@ -1,6 +1,9 @@
-import { parseEach } from './kinds.ts';
+import { parseMailbox } from '../core/mailbox-name.ts';
+import { parsePartition } from '../core/placement/rules.ts';
+import { globMistake, WILDCARD_CURE } from './globs.ts';
+import { itemsOf, parseEach } from './kinds.ts';
 import type { Kind } from './kinds.ts';
-import { formatDuration, parseDuration } from './units.ts';
+import { formatDuration, parseDuration, separatorMistake } from './units.ts';
 
 /** What follows the `=` of a throttle: `5`, `60/1m`, `90000 cost/1m`, each optionally followed by `per key` and `shared <name>`. */
 interface LimitSetting {
@@ -33,7 +36,7 @@ const THROTTLE = new RegExp(String.raw`^(\S+?)\s*=\s*${LIMIT}$`);
 /** Parses a throttle; undefined if `text` is not one. */
 export function parseThrottle(text: string): ThrottleSetting | undefined {
   const [, mailboxes, digits, cost, period, perKey, shared] = THROTTLE.exec(text.trim()) ?? [];
-  if (mailboxes === undefined) return undefined;
+  if (mailboxes === undefined || mailboxesMistake(mailboxes) !== undefined) return undefined;
   const max = Number(digits);
   const perMs = period === undefined ? 0 : (parseDuration(/^\d/.test(period) ? period : `1${period}`) ?? 0);
   if (period !== undefined && (max < 1 || perMs < 1 || perMs > DAY)) return undefined;
@@ -48,6 +51,24 @@ export function parseThrottle(text: string): ThrottleSetting | undefined {
     ...(perKey === undefined ? {} : { isPerKey: true }),
     ...(shared === undefined ? {} : { shared }),
   };
+}
+
+/** What is wrong with a text that {@link parseThrottle} refuses, with the cure, if it is a usual mistake. */
+export function throttleMistake(text: string): string | undefined {
+  const [, mailboxes = text, limit] = /^(.*?)\s*=([^=]*)$/s.exec(text.trim()) ?? [];
+  return mailboxesMistake(mailboxes) ?? separatorMistake(limit);
+}
+
+function mailboxesMistake(glob: string): string | undefined {
+  const { kind } = parseMailbox(glob);
+  if (kind === 'reply' || kind === 'dead')
+    return 'results and dead letters are never held; name an agent or type:<capability>';
+  const partition = parsePartition(glob);
+  if (partition) return `a limit applies to a whole capability; write ${partition.base}`;
+  if (glob === 'type:') return 'a capability must follow type:; write type:* for all of them';
+  if (/[,;]|=$|=type:/.test(glob))
+    return `${glob} would be one name; write one glob, one = and one limit (${WILDCARD_CURE})`;
+  return globMistake(glob);
 }
 
 /** Parses what follows the `=` of a throttle; undefined if `text` is not that. */
@@ -70,5 +91,12 @@ export const throttles: Kind<readonly ThrottleSetting[]> = {
   accepts: 'throttles: a mailbox or a glob, `=`, and a concurrency limit or a rate limit',
   hint: 'such as type:gpt-*=5 or type:crawl=60/1m; 0 pauses',
   parse: (input) => parseEach(input, parseThrottle),
+  mistake: (input) => {
+    const items = itemsOf(input) ?? [];
+    const at = items.findIndex((item) => parseThrottle(item) === undefined);
+    // The comma in `type:a=1,500/1m` has ended an item.
+    const isRest = at > 0 && /^\d{3}[^=]*$/.test(items[at]!);
+    return throttleMistake(items.slice(isRest ? at - 1 : at, at + 1).join(','));
+  },
   format: (list) => list.map((throttle) => `${throttle.mailboxes}=${formatLimit(throttle)}`).join(', '),
 };

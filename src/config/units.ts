@@ -41,6 +41,18 @@ const SIZE_SPELLINGS: Spellings = [
   [/^(b|bytes?)$/i, 1],
 ];
 
+/** Digits in groups of three, as in `100.000` or `1,500`. Three decimals of a second are its milliseconds. */
+const GROUPED =
+  /(?<![\d.,])[1-9]\d{0,2}(?:[,'’ \u00a0\u202f]\d{3}|\.\d{3}(?!\s*s(?:ec|\b)))(?:[.,'’ \u00a0\u202f]\d{3})*(?!\d)/i;
+
+/** The cure for a number with a thousands separator, which may also be a decimal mark; or `undefined`. */
+export function separatorMistake(input: unknown): string | undefined {
+  const grouped = typeof input === 'string' ? GROUPED.exec(input)?.[0] : undefined;
+  if (grouped === undefined) return undefined;
+  const digits = grouped.replaceAll(/\D/g, '');
+  return `the separator in ${grouped} is ambiguous; write a whole number without one, such as ${digits}`;
+}
+
 /**
  * Parses a duration such as `500`, `500ms`, `1.5s`, `2 min`, `1h30m` or `1w`. Returns milliseconds, or undefined if it
  * is not a duration or not a whole number of milliseconds.
@@ -78,6 +90,7 @@ function parseSum(
   if (typeof input === 'number') return whole(input);
   if (typeof input !== 'string' || input.length > 64) return undefined;
   const text = input.trim();
+  if (GROUPED.test(text)) return undefined;
   if (/^\d[\d_]*$/.test(text)) return whole(Number(text.replaceAll('_', '')));
   let sum = 0;
   let read = 0;

@@ -1,6 +1,6 @@
 import type { ControlStore } from '../api/controls/control-store.ts';
 import type { ThrottleSetting } from '../config/throttle.ts';
-import { parseLimit, parseThrottle, throttles } from '../config/throttle.ts';
+import { parseLimit, parseThrottle, throttleMistake, throttles } from '../config/throttle.ts';
 import { advice } from '../config/kinds.ts';
 import { contentLines } from '../config/lines.ts';
 import type { NamespaceThrottles } from '../core/throttles.ts';
@@ -100,7 +100,7 @@ function readThrottles(text: string, what: string): ThrottleSetting[] {
     if (throttle) return throttle;
     throw new HubError(
       'invalid',
-      `${what}, line ${number}: ${content} is not accepted; ${advice(throttles)}`,
+      `${what}, line ${number}: ${content} is not accepted; ${throttleMistake(content) ?? advice(throttles)}`,
     );
   });
 }

@@ -1,5 +1,6 @@
 import { randomFillSync } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
+import { homedir } from 'node:os';
 import type { Clock, Random, Timer } from './clock.ts';
 
 /** The longest delay that setTimeout accepts; a longer one would fire at once. */
@@ -25,6 +26,11 @@ export const systemClock: Clock = createSystemClock(globalThis);
  * each immediate, and the NATS client writes to its socket in a microtask, so each immediate would cost a system call.
  */
 export const brokerClock: Clock = { ...systemClock, soon: createTickQueue() };
+
+/** Replaces a leading `~` with the home folder, as a shell does. */
+export function expandHome(path: string): string {
+  return path.replace(/^~(?=$|[/\\])/, () => homedir());
+}
 
 /** A cryptographically strong random number generator. */
 export const systemRandom: Random = createSystemRandom();

@@ -4,7 +4,6 @@ import argparse
 import re
 import signal
 import sys
-from pathlib import Path
 from typing import Any, cast
 
 from agenthub._app.app import HubOptions
@@ -12,6 +11,7 @@ from agenthub._app.dev.mode import BrokerOptions, run_dev
 from agenthub._app.exits import SIGNALLED, CommandError
 from agenthub._app.loading import parse_target
 from agenthub._app.runner import Runner, RunOptions
+from agenthub._connection.settings import expand_home
 
 DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
 UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
@@ -71,7 +71,7 @@ def create_parser() -> argparse.ArgumentParser:
     add("--dev", action="store_true", help="start a broker, and restart the app when a Python file changes")
     add("--port", type=int, help=f"gRPC port of that broker; 0 is any free port (default: {BrokerOptions.port})")
     add("--http-port", type=int, metavar="PORT", help=f"port of its console (default: {BrokerOptions.http_port})")
-    add("--data-dir", type=Path, metavar="PATH", help=f"folder of its tasks (default: {BrokerOptions.data_dir})")
+    add("--data-dir", type=expand_home, metavar="PATH", help=f"folder of its tasks (default: {BrokerOptions.data_dir})")
     add("--local-groups", metavar="NAMES", help="comma-separated groups of all its callers, such as clerks")
     return parser
 

@@ -1,4 +1,6 @@
+import { globMistake } from '../../config/globs.ts';
 import { formatLimit, parseLimit } from '../../config/throttle.ts';
+import { separatorMistake } from '../../config/units.ts';
 import { checkMailbox, parseMailbox } from '../../core/mailbox-name.ts';
 import { parsePartition } from '../../core/placement/rules.ts';
 import { invalid } from '../../std/errors.ts';
@@ -20,6 +22,13 @@ export function checkGlob(mailboxes: string): void {
   checkTaskMailbox(mailboxes, 'mailboxes');
 }
 
+/** Like {@link checkGlob}, and refuses a glob that is mistyped. A stored one must still be restored and removed. */
+export function checkNewGlob(mailboxes: string): void {
+  checkGlob(mailboxes);
+  const mistake = globMistake(mailboxes);
+  if (mistake) throw invalid('mailboxes', `${JSON.stringify(mailboxes)} is not accepted; ${mistake}`);
+}
+
 /** The limits in their shortest form, without repetitions. @throws HubError `invalid` */
 export function normalizeLimits(limits: readonly string[]): string[] {
   if (limits.length === 0 || limits.length > MAX_LIMITS)
@@ -27,9 +36,10 @@ export function normalizeLimits(limits: readonly string[]): string[] {
   const normalized = limits.map((text) => {
     const limit = parseBounded(text);
     if (limit) return formatLimit(limit);
+    const shown = text.slice(0, MAX_LIMIT_LENGTH);
     throw invalid(
       'limits',
-      `${JSON.stringify(text.slice(0, MAX_LIMIT_LENGTH))} is not accepted; ${LIMIT_ADVICE}`,
+      `${JSON.stringify(shown)} is not accepted; ${separatorMistake(shown) ?? LIMIT_ADVICE}`,
     );
   });
   return [...new Set(normalized)];

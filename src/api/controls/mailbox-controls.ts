@@ -10,7 +10,7 @@ import { HubError } from '../../std/errors.ts';
 import type { Controls, StoredThrottle } from '../../wire/documents/controls-document.ts';
 import { KEY_LIMIT_LEVEL } from '../../wire/feature-level.ts';
 import { withLimits, withPause } from './changes.ts';
-import { checkGlob, checkPausable, isLimitPerKey, normalizeLimits } from './checks.ts';
+import { checkGlob, checkNewGlob, checkPausable, isLimitPerKey, normalizeLimits } from './checks.ts';
 import type { ControlStore } from './control-store.ts';
 
 type ControlsBroker = Pick<Broker, 'router' | 'cluster'>;
@@ -52,7 +52,7 @@ export class MailboxControls {
     mailboxes: string,
     written: readonly string[],
   ): Promise<StoredThrottle> {
-    checkGlob(mailboxes);
+    checkNewGlob(mailboxes);
     const limits = this.#accepted(written);
     await this.#change((controls) => withLimits(controls, namespace, mailboxes, limits));
     return { mailboxes, limits };

@@ -28,7 +28,8 @@ const memberSchema = z
     'must be one principal or group, such as token:planner or group:acme',
   );
 
-const limitSchema = z.number().int().min(0).max(Number.MAX_SAFE_INTEGER).optional();
+const numberSchema = z.number('must be a whole number, without quotation marks or a unit');
+const limitSchema = numberSchema.int().min(0).max(Number.MAX_SAFE_INTEGER).optional();
 
 const namespaceSchema = z.strictObject({
   name: z
@@ -38,7 +39,7 @@ const namespaceSchema = z.strictObject({
       NAMESPACE_ADVICE,
     ),
   who: z.array(memberSchema).max(MAX_PATTERNS).default([]),
-  weight: z.number().int().min(1).max(1000).default(1),
+  weight: numberSchema.int().min(1).max(1000).default(1),
   limits: z
     .strictObject({
       agents: limitSchema,
@@ -155,6 +156,12 @@ export class Namespaces {
   /** Whether an entry names the principal. */
   has(principal: Principal): boolean {
     return this.assignedTo(principal) !== undefined;
+  }
+
+  /** Each member, with the index of its entry and its index there. */
+  *patterns(): Generator<{ readonly path: readonly [number, 'who', number]; readonly pattern: string }> {
+    for (const [entry, { who }] of this.entries.entries())
+      for (const [index, pattern] of who.entries()) yield { path: [entry, 'who', index], pattern };
   }
 
   /** Whether no namespaces are configured. */

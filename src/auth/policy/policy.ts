@@ -149,6 +149,13 @@ export class Policy {
     });
   }
 
+  /** Each pattern, with its rule's index, its key and its index there. */
+  *patterns(): Generator<{ readonly path: readonly [number, string, number]; readonly pattern: string }> {
+    for (const [rule, { written }] of this.rules.entries())
+      for (const key of ['who', 'types', ...GRANTS] as const)
+        for (const [index, pattern] of written[key].entries()) yield { path: [rule, key, index], pattern };
+  }
+
   /** The rules that apply to a principal, in the order of the file. */
   rulesFor(principal: Pick<Principal, 'name' | 'groups'>): readonly Rule[] {
     return this.rules.filter(({ who }) => who.has(principal)).map(({ rule }) => rule);

@@ -121,7 +121,8 @@ function checkWritable(path: string): void {
 }
 
 function sizes(input: string): number[] {
-  return input.split(',').map(parseSizeArg);
+  // A size with a leading zero is the rest of a number such as 100,000, which the parser then refuses.
+  return input.split(/,(?!0\d)/).map(parseSizeArg);
 }
 
 function planOf(flags: Flags): BenchPlan {

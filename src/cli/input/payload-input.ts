@@ -4,6 +4,7 @@ import type { Hub, TaskInput, Upload } from '../../client/index.ts';
 import { upload } from '../../client/values/upload.ts';
 import { HubError } from '../../std/errors.ts';
 import type { Terminal } from '../terminal.ts';
+import { checkedJson, checkJson } from './json-payload.ts';
 import { isText, textChunks, textPayload } from './text-payload.ts';
 
 /** The largest `limits.taskBytes` that a broker can have. */
@@ -23,8 +24,14 @@ export async function readPayload(
   const source = file ?? 'standard input';
   const rest = chunksOf(file === undefined ? stdin : createReadStream(file), file);
   const start = await readStart(rest);
-  if (start.length <= MAX_INLINE_BYTES) return isText(contentType) ? textPayload(start, source) : start;
-  if (isText(contentType)) return upload(textChunks(joined(start, rest), source));
+  if (start.length <= MAX_INLINE_BYTES) {
+    if (!isText(contentType)) return start;
+    const payload = textPayload(start, source);
+    checkJson(payload.toString(), contentType, source);
+    return payload;
+  }
+  if (isText(contentType))
+    return upload(checkedJson(textChunks(joined(start, rest), source), contentType, source));
   // Pipes and devices have the size 0, and can't be read again.
   if (file === undefined || (await stat(file)).size < start.length) return upload(joined(start, rest));
   await rest.return(undefined);

@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { brokerAddressesFromEnv, envValue, parseBrokerAddresses } from '../../core/broker-address.ts';
 import type { Environment } from '../../std/environment.ts';
 import { HubError, messageOf } from '../../std/errors.ts';
+import { expandHome } from '../../std/system.ts';
 import { pemIn, textIn } from '../../std/text.ts';
 import { invalidField, text } from '../base/checks.ts';
 import type { TlsOptions } from './dial.ts';
@@ -79,7 +80,7 @@ function flag(env: Environment, variable: string): boolean {
 
 function readFile(path: string, field: string, decode: (bytes: Uint8Array) => string): string {
   try {
-    return decode(readFileSync(path));
+    return decode(readFileSync(expandHome(path)));
   } catch (cause) {
     const message = `${field}: the file ${path} can't be read: ${messageOf(cause)}`;
     throw new HubError('invalid', message, { field, cause });

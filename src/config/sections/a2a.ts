@@ -1,5 +1,6 @@
+import { mailboxGlobs } from '../globs.ts';
 import type { Kind } from '../kinds.ts';
-import { itemsOf, text } from '../kinds.ts';
+import { text } from '../kinds.ts';
 import { baseUrl } from '../origins.ts';
 import { key, optional, section } from './builders.ts';
 
@@ -25,14 +26,6 @@ export function a2aSection() {
     ),
   });
 }
-
-const mailboxGlobs: Kind<readonly string[]> = {
-  secret: false,
-  accepts: 'mailboxes or globs',
-  hint: 'comma-separated, such as planner or type:chat-*',
-  parse: itemsOf,
-  format: (list) => list.join(', '),
-};
 
 const hostAndPort: Kind<string> = {
   ...text,

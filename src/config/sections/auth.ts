@@ -1,4 +1,5 @@
-import { oneOf, text, tokens } from '../kinds.ts';
+import { oneOf, tokens } from '../kinds.ts';
+import { path } from '../paths.ts';
 import { groups } from '../names.ts';
 import { key, optional, section } from './builders.ts';
 
@@ -7,12 +8,12 @@ export function authSection() {
   return section('Authentication and authorization. By default only clients on this machine may connect.', {
     tokens: key(tokens, '', 'Bearer tokens of agents.'),
     tokensFile: optional(
-      text,
+      path,
       'File with more agent tokens, one per line: the token or its `sha256:` hash, then optionally a name and groups. Reloaded when it changes.',
     ),
     adminTokens: key(tokens, '', 'Bearer tokens of administrators.'),
     adminTokensFile: optional(
-      text,
+      path,
       'File with more administrator tokens, in the format of `auth.tokensFile`.',
     ),
     localGroups: optional(
@@ -25,11 +26,11 @@ export function authSection() {
       'Which part of a client certificate (`tls.clientCaFile`) names the principal: the common name, or the first subject alternative name (SAN) of that type.',
     ),
     policyFile: optional(
-      text,
+      path,
       'File with the authorization policy. Without one, agents may do everything except administer. Reloaded when it changes.',
     ),
     namespacesFile: optional(
-      text,
+      path,
       'File with namespaces: their members, limits and weights. Reloaded when it changes.',
     ),
   });

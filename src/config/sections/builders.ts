@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import type { AnyKind, Kind } from '../kinds.ts';
-import { advice } from '../kinds.ts';
+import { adviceFor } from '../kinds.ts';
 import { formatDuration } from '../units.ts';
 
 declare module 'zod' {
@@ -32,7 +32,7 @@ function parsed<T>(kind: Kind<T>) {
   return z.unknown().transform((input, check): T => {
     const value = kind.parse(input);
     if (value !== undefined) return value;
-    check.addIssue(`is not accepted; ${advice(kind)}`);
+    check.addIssue(`is not accepted; ${adviceFor(kind, input)}`);
     return z.NEVER;
   });
 }

@@ -1,4 +1,5 @@
 import { flag, port, text, token } from '../kinds.ts';
+import { path } from '../paths.ts';
 import { key, optional, section, together } from './builders.ts';
 
 /** The configuration keys `client.*`. */
@@ -11,16 +12,16 @@ export function clientSection() {
     ),
     port: key(port, '50051', 'Port of its gRPC services, if the address has none.'),
     token: optional(token, 'Bearer token sent with every call.'),
-    tokenFile: optional(text, 'File with that token, read again for each connection.'),
+    tokenFile: optional(path, 'File with that token, read again for each connection.'),
     namespace: optional(text, 'Namespace to work in, for administrators of the default namespace.'),
     tls: key(
       flag,
       'false',
       'Whether to use TLS. Implied by `caFile`, `certFile`, `keyFile` and `serverName`.',
     ),
-    caFile: optional(text, 'CA certificates that verify the broker, PEM.'),
-    certFile: optional(text, 'Certificate of the client, PEM, if the broker requires one.'),
-    keyFile: optional(text, 'Private key of that certificate, PEM.'),
+    caFile: optional(path, 'CA certificates that verify the broker, PEM.'),
+    certFile: optional(path, 'Certificate of the client, PEM, if the broker requires one.'),
+    keyFile: optional(path, 'Private key of that certificate, PEM.'),
     serverName: optional(text, 'Name in the certificate of the broker, if it differs from the host.'),
   }).superRefine((client, check) => together(check, client, 'certFile', 'keyFile'));
 }

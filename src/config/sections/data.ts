@@ -1,4 +1,5 @@
-import { duration, oneOf, size, text, UNBOUNDED } from '../kinds.ts';
+import { duration, oneOf, size, UNBOUNDED } from '../kinds.ts';
+import { path } from '../paths.ts';
 import { GIB, key, MIB, SECOND, section } from './builders.ts';
 
 /** The configuration keys `data.*`. */
@@ -9,7 +10,7 @@ export function dataSection() {
       'file',
       '`file`: in `dir`. `jetstream`: in NATS, see `nats`. `memory`: nowhere; tasks are lost when the process ends.',
     ),
-    dir: key(text, './agenthub-data', 'Folder of the log.'),
+    dir: key(path, './agenthub-data', 'Folder of the log.'),
     sync: key(
       oneOf('always', 'interval', 'none'),
       'always',

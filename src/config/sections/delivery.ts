@@ -1,4 +1,5 @@
-import { count, duration, oneOf, text } from '../kinds.ts';
+import { count, duration, oneOf } from '../kinds.ts';
+import { path } from '../paths.ts';
 import { throttles } from '../throttle.ts';
 import { DAY, key, optional, ordered, section, YEAR } from './builders.ts';
 
@@ -37,7 +38,7 @@ export function deliverySection() {
       '',
       'Cluster-wide limits for mailboxes: concurrency limits (`type:gpt-*=5`) or rate limits (`type:crawl=60/1m`). A limit can count cost, and be shared (`type:gpt-*=90000 cost/1m shared openai`). All throttles that match a mailbox apply.',
     ),
-    throttlesFile: optional(text, 'File with more throttles, one per line. Reloaded when it changes.'),
+    throttlesFile: optional(path, 'File with more throttles, one per line. Reloaded when it changes.'),
   }).superRefine((delivery, check) => {
     ordered(check, 'delivery', delivery, 'backoffInitialMs', 'backoffMaxMs');
   });

@@ -1,5 +1,6 @@
 import type { z } from 'zod';
 import { duration, flag, text, texts } from '../kinds.ts';
+import { path, urlOrPath } from '../paths.ts';
 import { requiredClaims } from '../required-claims.ts';
 import { HOUR, key, optional, section, together } from './builders.ts';
 
@@ -10,8 +11,8 @@ export function jwtSection() {
     {
       issuer: optional(text, 'Issuer (`iss`) of the tokens. Without it JWTs are not accepted.'),
       audience: key(texts, 'agenthub', 'Accepted audiences (`aud`).'),
-      jwks: optional(text, 'JWKS of the issuer: a URL, or a file, which is reloaded when it changes.'),
-      caFile: optional(text, 'CA certificates that verify the `jwks` URL, PEM.'),
+      jwks: optional(urlOrPath, 'JWKS of the issuer: a URL, or a file, which is reloaded when it changes.'),
+      caFile: optional(path, 'CA certificates that verify the `jwks` URL, PEM.'),
       clockSkewMs: key(
         duration(0, HOUR),
         '30s',

@@ -1,4 +1,5 @@
-import { count, flag, texts } from '../kinds.ts';
+import { mailboxGlobs } from '../globs.ts';
+import { count, flag } from '../kinds.ts';
 import { key, section } from './builders.ts';
 
 /** The configuration keys `metrics.*`. */
@@ -15,7 +16,7 @@ export function metricsSection() {
       'Maximum number of namespaces with their own label value. Further namespaces count as `other`.',
     ),
     mailboxes: key(
-      texts,
+      mailboxGlobs,
       'type:*',
       'Globs of the mailboxes that have metrics of their demand, backlog, cost and steps, in any namespace. Everyone who may read the metrics sees their names.',
     ),

@@ -1,4 +1,5 @@
 import { count, flag, name, oneOf, secret, size, text, UNBOUNDED } from '../kinds.ts';
+import { path } from '../paths.ts';
 import { natsServers, natsServersProblem } from '../nats-servers.ts';
 import { key, optional, section, together } from './builders.ts';
 
@@ -11,16 +12,16 @@ export function natsSection() {
       'NATS servers: `host:port`, or a `nats://` or `tls://` URL, which may have percent-encoded credentials. `tls://` requires TLS. One reachable server is enough.',
     ),
     credentialsFile: optional(
-      text,
+      path,
       'File with user credentials, as `nsc` writes it. Like the other files with credentials, it is reloaded when it changes, and used as soon as NATS accepts it.',
     ),
-    nkeyFile: optional(text, 'File with the NKey seed of a user.'),
+    nkeyFile: optional(path, 'File with the NKey seed of a user.'),
     token: optional(secret, 'Token, if the servers need one.'),
-    tokenFile: optional(text, 'File with `nats.token`.'),
+    tokenFile: optional(path, 'File with `nats.token`.'),
     user: optional(text, 'User, if the servers need one.'),
     password: optional(secret, 'Password of the user.'),
-    userFile: optional(text, 'File with the name of the user.'),
-    passwordFile: optional(text, 'File with the password of the user.'),
+    userFile: optional(path, 'File with the name of the user.'),
+    passwordFile: optional(path, 'File with the password of the user.'),
     tls: key(
       flag,
       'false',
@@ -31,9 +32,9 @@ export function natsSection() {
       'false',
       'Whether the servers expect the TLS handshake before they send INFO (`handshake_first` in their configuration).',
     ),
-    caFile: optional(text, 'CA certificates that verify the servers, PEM.'),
-    certFile: optional(text, 'Client certificate of the broker, PEM.'),
-    keyFile: optional(text, 'Private key of that certificate, PEM.'),
+    caFile: optional(path, 'CA certificates that verify the servers, PEM.'),
+    certFile: optional(path, 'Client certificate of the broker, PEM.'),
+    keyFile: optional(path, 'Private key of that certificate, PEM.'),
     streamPrefix: key(
       name,
       'agenthub',

@@ -1,4 +1,5 @@
 import { duration, flag, text, texts } from '../kinds.ts';
+import { path, urlOrPath } from '../paths.ts';
 import { HOUR, key, optional, section } from './builders.ts';
 
 /** The configuration keys `serviceAccounts.*`. */
@@ -15,10 +16,10 @@ export function serviceAccountsSection() {
       'Whether the Kubernetes namespace of an agent is also its namespace here. `default` is the default one.',
     ),
     jwks: optional(
-      text,
+      urlOrPath,
       'JWKS of the issuer: a URL or a file. Default: the API server of the cluster that the broker runs in.',
     ),
-    caFile: optional(text, 'CA certificates that verify the `jwks` URL, PEM.'),
+    caFile: optional(path, 'CA certificates that verify the `jwks` URL, PEM.'),
     clockSkewMs: key(
       duration(0, HOUR),
       '30s',

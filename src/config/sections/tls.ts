@@ -1,12 +1,13 @@
-import { duration, oneOf, text } from '../kinds.ts';
+import { duration, oneOf } from '../kinds.ts';
+import { path } from '../paths.ts';
 import { DAY, key, optional, section, together } from './builders.ts';
 
 /** The configuration keys `tls.*`. */
 export function tlsSection() {
   return section('TLS for the gRPC and HTTP ports. Without a certificate they use plaintext.', {
-    certFile: optional(text, 'Certificate chain, PEM.'),
-    keyFile: optional(text, 'Private key of the certificate, PEM.'),
-    clientCaFile: optional(text, 'CA certificates that verify clients (mutual TLS), PEM.'),
+    certFile: optional(path, 'Certificate chain, PEM.'),
+    keyFile: optional(path, 'Private key of the certificate, PEM.'),
+    clientCaFile: optional(path, 'CA certificates that verify clients (mutual TLS), PEM.'),
     clientCertificates: key(
       oneOf('require', 'request'),
       'require',

@@ -1,7 +1,8 @@
 import { isIP } from 'node:net';
 import { OriginPattern } from '../../std/origin-pattern.ts';
 import type { Kind } from '../kinds.ts';
-import { count, duration, itemsOf, text } from '../kinds.ts';
+import { count, duration, itemsOf } from '../kinds.ts';
+import { path } from '../paths.ts';
 import { HOUR, key, optional, SECOND, section } from './builders.ts';
 
 /** The configuration keys `webhooks.*`. */
@@ -22,7 +23,7 @@ export function webhooksSection() {
       '',
       'Secrets that sign each request. Webhooks need one, and two during a rotation.',
     ),
-    secretsFile: optional(text, 'File with further secrets, one per line. Reloaded when it changes.'),
+    secretsFile: optional(path, 'File with further secrets, one per line. Reloaded when it changes.'),
     timeoutMs: key(
       duration(100, 60 * SECOND),
       '10s',

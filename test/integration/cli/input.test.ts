@@ -1,7 +1,9 @@
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { execFile } from 'node:child_process';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { homedir, tmpdir } from 'node:os';
+import { join, relative } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
+import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from '@jest/globals';
 import type { Hub } from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
@@ -62,6 +64,59 @@ async function payloadsIn(mailbox: string): Promise<Buffer[]> {
     payloads.push(Buffer.from(task!.payload));
   return payloads;
 }
+
+describe('a mistyped input', () => {
+  const AS_JSON = ['--content-type', 'application/json'];
+
+  test.each([
+    ['an argument', () => ['{a: 1}']],
+    ['a file', () => ['--file', file('comma.json', '{"a": 1,}')]],
+    ['an upload', () => ['--file', file('cut.json', `["${'a'.repeat(7 * 2 ** 20)}"`)]],
+  ])('is not published as JSON from %s', async (_, payload) => {
+    const { code, stderr } = await cli('task', 'publish', 'type:not-json', ...payload(), ...AS_JSON);
+    expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining('it is not JSON') });
+    expect(await payloadsIn('type:not-json')).toEqual([]);
+  });
+
+  test('is not seen in valid JSON, from a path that begins with ~', async () => {
+    const path = `~/${relative(homedir(), file('valid.json', '{"a": 1}'))}`;
+    expect(await cli('task', 'publish', 'type:json', `--file=${path}`, ...AS_JSON)).toMatchObject({
+      code: 0,
+    });
+    expect(await payloadsIn('type:json')).toEqual([Buffer.from('{"a": 1}')]);
+  });
+
+  test.each([
+    [['throttle', 'set', "'type:gpt-*'", '5'], 'quotation marks'],
+    [['throttle', 'set', 'type:gpt', '1,500/1m'], 'such as 1500'],
+    [['backup', '$HOME/none/backup'], 'the full path'],
+  ])('%j is refused', async (args, cure) => {
+    expect(await cli(...args)).toMatchObject({ code: 2, stderr: expect.stringContaining(cure) });
+  });
+
+  test.each([
+    ['taskTypes: type:ocr', 'as taskTypes: ocr'],
+    ['agents: “planner-*”', 'quotation marks'],
+    ['range: { prefix: a, first: 1, last: 10.000 }', 'such as 10000'],
+  ])('%s in a placement file is refused, with its line', async (line, cure) => {
+    const rules = file('rules.yaml', `rules:\n  - pool: default\n    ${line}\n`);
+    const { code, stderr } = await cli('placement', 'set', rules);
+    expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringMatching(`line 3: .*${cure}`) });
+  });
+
+  test('~ is refused if a folder of that name may hold the data', async () => {
+    mkdirSync(join(dir, '~/hub'), { recursive: true });
+    const args = [
+      join(import.meta.dirname, '../../../src/cli/main.ts'),
+      'config',
+      'show',
+      '--data-dir=~/hub',
+    ];
+    await expect(promisify(execFile)(process.execPath, args, { cwd: dir })).rejects.toThrow(
+      `it means ${homedir()}/hub, but ./~/hub exists`,
+    );
+  });
+});
 
 describe('a capability without type:', () => {
   const HINT = 'type:summarize has workers; did you mean that?';

@@ -160,13 +160,18 @@ def read_pem(env: Environment, variable: str) -> bytes | None:
     return text.encode()
 
 
+def expand_home(path: str) -> Path:
+    """Replaces a leading `~/`, which a shell leaves in `--data-dir=~/hub` and in a quoted variable."""
+    return Path(path).expanduser() if path == "~" or path.startswith("~/") else Path(path)
+
+
 def read_text(env: Environment, variable: str) -> str | None:
     """The content of the file that the variable names, or None if the variable is unset."""
     if not (path := value_of(env, variable)):
         return None
     try:
         # UTF-16 without a byte order mark decodes, with NUL characters.
-        if "\0" not in (text := Path(path).read_text("utf-8-sig")):
+        if "\0" not in (text := expand_home(path).read_text("utf-8-sig")):
             return text
     except UnicodeError:
         pass

@@ -51,6 +51,12 @@ def test_a_file_in_another_encoding_is_refused_by_name(tmp_path, variable, encod
     assert str(raised.value) == f"{variable}: {str(file)!r} is not valid UTF-8; save it as UTF-8"
 
 
+def test_a_tilde_in_the_path_of_a_file_is_the_home_folder(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    (tmp_path / "token").write_text("mine")
+    assert resolve_settings({"AGENTHUB_CLIENT_TOKEN_FILE": "~/token"}).token() == "mine"
+
+
 def test_a_token_file_that_has_always_been_empty_means_no_token(tmp_path):
     (file := tmp_path / "token").touch()
     assert resolve_settings({"AGENTHUB_CLIENT_TOKEN_FILE": str(file)}).token() == ""

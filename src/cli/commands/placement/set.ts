@@ -1,4 +1,6 @@
-import { documentIn } from '../../../config/document.ts';
+import type { Mistake } from '../../../config/document.ts';
+import { documentWithCounts, refuseMistakes } from '../../../config/document.ts';
+import { spacingMistake } from '../../../config/globs.ts';
 import { readText } from '../../../config/read-text.ts';
 import { HubError } from '../../../std/errors.ts';
 import { readRequestedRules } from '../../../wire/documents/cluster-documents.ts';
@@ -45,10 +47,24 @@ export function addPlacementSet(placement: Command, cli: Cli): void {
 
 /** Reads the document, without the pools that `placement get` adds. */
 function read(file: string): { version?: unknown } {
-  const document = documentIn(readText(file, file), file);
+  const text = readText(file, file);
+  const document = documentWithCounts(text, file);
   if (typeof document !== 'object' || document === null || Array.isArray(document)) {
     throw new HubError('invalid', `${file}: must be an object with the key "rules"`, { field: 'file' });
   }
-  const { pools: _, ...rules } = document as { version?: unknown; pools?: unknown };
+  const { pools: _, ...rules } = document as { version?: unknown; pools?: unknown; rules?: unknown };
+  if (Array.isArray(rules.rules)) refuseMistakes(text, file, rules.rules.flatMap(mistakesIn));
   return rules;
+}
+
+/** The globs of a rule that would match nothing. The schema refuses all other mistakes. */
+function mistakesIn(rule: Readonly<Record<string, unknown>> | null, index: number): Mistake[] {
+  return ['agents', 'taskTypes', 'region'].flatMap((key) => {
+    const value = rule?.[key];
+    if (typeof value !== 'string') return [];
+    const problem = value.startsWith('type:')
+      ? `write a capability without its prefix, as taskTypes: ${value.slice('type:'.length)}`
+      : spacingMistake(value);
+    return problem === undefined ? [] : { path: ['rules', index, key], value, problem };
+  });
 }

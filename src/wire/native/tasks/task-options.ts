@@ -124,7 +124,7 @@ export const TASK_OPTIONS = {
       name: '--content-type',
       value: 'type',
       allowsEmpty: true,
-      help: 'media type of the payload (default: text/plain for an argument or a line). A file or standard input is published unchanged, unless this is text/plain or JSON: then it must be UTF-8, and a byte order mark is removed',
+      help: 'media type of the payload (default: text/plain for an argument or a line). A file or standard input is published unchanged, unless this is text/plain or JSON: then it must be UTF-8, and a byte order mark is removed. JSON must be valid',
     },
   },
   headers: { type: { kind: 'structure' }, copy: 'always' },

@@ -2,7 +2,7 @@ import { Readable } from 'node:stream';
 import { expect, test } from '@jest/globals';
 import { readPayload } from '../../../../src/cli/input/payload-input.ts';
 
-const TEXT = 'Menu\r\nCafé\n';
+const TEXT = '\r\n"Café"\n';
 const MARKED = Buffer.from(`\uFEFF${TEXT}`);
 const UTF_16 = Buffer.from(`\uFEFF${TEXT}`, 'utf16le');
 const LATIN_1 = Buffer.from(TEXT, 'latin1');
@@ -31,3 +31,12 @@ test.each([undefined, 'application/octet-stream', 'text/plain; charset=utf-16', 
       expect(await read(bytes, type)).toEqual(bytes);
   },
 );
+
+test.each([
+  ['application/json', "{'a': 1}", 'it is not JSON'],
+  ['application/json', '{"a": 1}\n{"a": 2}', 'it is not JSON'],
+  ['application/ld+json; charset=utf-8', '', 'it is not JSON'],
+  ['application/x-ndjson', '{"a": 1}\n\n{“a”: 2}', 'line 3 is not JSON'],
+])('a payload of type %s is refused if it is %j', async (type, text, problem) => {
+  await expect(read(Buffer.from(text), type)).rejects.toThrow(`standard input was not published: ${problem}`);
+});

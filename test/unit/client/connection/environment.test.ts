@@ -1,6 +1,6 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { homedir, tmpdir } from 'node:os';
+import { join, relative } from 'node:path';
 import { afterAll, expect, test } from '@jest/globals';
 import { withEnvironment } from '../../../../src/client/connection/environment.ts';
 
@@ -60,6 +60,11 @@ test('arguments take precedence, and their variables are not read', () => {
     targets: ['a:1', 'b:50051'],
     ...credentials,
   });
+});
+
+test('~ in the path of a file is the home folder', () => {
+  const env = { AGENTHUB_CLIENT_TOKEN_FILE: `~/${relative(homedir(), file('at-home', 'mine'))}` };
+  expect(resolved(withEnvironment({}, env).token)).toBe('mine');
 });
 
 test('the token file takes precedence over the token, and is read for each connection', () => {
