@@ -83,7 +83,7 @@ function misreadNodes(document: Document, check: ScalarCheck): WrongNode[] {
     },
     Scalar(_, node, ancestors) {
       const pair = ancestors.at(-1);
-      const isLabel = isPair(pair) && pair.value === node && String(pair.key) === 'name';
+      const isLabel = isPair(pair) && pair.value === node && isScalar(pair.key) && pair.key.value === 'name';
       const hasQuotes = node.type === 'PLAIN' && !isLabel && isQuoted(node.source ?? '');
       const problem = hasQuotes ? QUOTES_AS_TEXT : check(node);
       if (problem !== undefined) wrong.push({ node, problem });
