@@ -8,12 +8,21 @@ const KUBERNETES_CLIENT = '@kubernetes/client-node';
 
 interface Manifest {
   readonly dependencies: Readonly<Record<string, string>>;
+  readonly bundleDependencies?: readonly string[];
   readonly devDependencies?: Readonly<Record<string, string>>;
 }
 
 interface Lock {
   readonly packages: Readonly<
-    Record<string, { readonly integrity?: string; readonly link?: boolean; readonly dev?: boolean }>
+    Record<
+      string,
+      {
+        readonly integrity?: string;
+        readonly link?: boolean;
+        readonly dev?: boolean;
+        readonly peerDependencies?: object;
+      }
+    >
   >;
 }
 
@@ -50,6 +59,18 @@ describe('dependencies', () => {
         path.includes('node_modules/') && link !== true && integrity === undefined,
     );
     expect(unlocked.map(([path]) => path)).toEqual([]);
+  });
+
+  test("are bundled together with their peers, so that they never use those of the user's project", () => {
+    const names = Object.keys(broker.dependencies);
+    const needed = names.flatMap((name) => {
+      // The copies of OpenTelemetry's API are made to work together.
+      const peers = Object.keys(locked[`node_modules/${name}`]?.peerDependencies ?? {}).filter(
+        (peer) => names.includes(peer) && peer !== '@opentelemetry/api',
+      );
+      return peers.length > 0 ? [name, ...peers] : [];
+    });
+    expect(new Set(broker.bundleDependencies)).toEqual(new Set(needed));
   });
 
   test("of the operator are all in the root's node_modules, the only one that the image contains", () => {
