@@ -9,6 +9,8 @@ import { ROOT } from '../suites.ts';
 
 /** `make adapter-ai-sdk-newest` sets the variable. */
 const { AI_VERSION = OLDEST_AI } = process.env;
+/** By default, the first version with background tools. */
+const BACKGROUND_VERSION = AI_VERSION === OLDEST_AI ? '7.1.17' : AI_VERSION;
 const SUITES = ['ai-sdk', 'ai-sdk-providers', 'ai-sdk-stored-steps'].map(
   (name) => `frameworks/${name}.test.ts`,
 );
@@ -24,22 +26,24 @@ const RECENT = [
 const install = (sandbox: Sandbox, ...packages: string[]) =>
   sandbox.run('npm', 'install', '--prefix=.', '--no-audit', '--no-fund', ...packages);
 
-test(`the adapter's suites pass with ai@${AI_VERSION}`, async () => {
+/** Returns the report of jest. */
+async function testWith(version: string, ...args: string[]): Promise<unknown> {
   await using sandbox = new Sandbox();
-  await install(sandbox, `ai@${AI_VERSION}`);
-  const filter = AI_VERSION === OLDEST_AI ? [`--testNamePattern=^(?!.*(${RECENT.join('|')}))`] : [];
+  await install(sandbox, `ai@${version}`);
   const mapper = JSON.stringify({ '^ai(/test|)$': join(sandbox.dir, 'node_modules/ai/dist$1/index.js') });
   const jest = ['--experimental-vm-modules', 'node_modules/jest/bin/jest.js', '--runInBand', '--json'];
-  const report = await sandbox.runIn(
-    ROOT,
-    'node',
-    ...jest,
-    `--moduleNameMapper=${mapper}`,
-    ...filter,
-    '--',
-    ...SUITES,
-  );
-  expect(JSON.parse(report)).toMatchObject({ numPassedTestSuites: SUITES.length });
+  return JSON.parse(await sandbox.runIn(ROOT, 'node', ...jest, `--moduleNameMapper=${mapper}`, ...args));
+}
+
+test(`the adapter's suites pass with ai@${AI_VERSION}`, async () => {
+  const filter = AI_VERSION === OLDEST_AI ? [`--testNamePattern=^(?!.*(${RECENT.join('|')}))`] : [];
+  const report = await testWith(AI_VERSION, ...filter, '--', ...SUITES);
+  expect(report).toMatchObject({ numPassedTestSuites: SUITES.length });
+});
+
+test(`the background tools' suites pass with ai@${BACKGROUND_VERSION}`, async () => {
+  const paths = ['--testMatch=**/ai-sdk-background.ts', '--testPathIgnorePatterns=/node_modules/'];
+  expect(await testWith(BACKGROUND_VERSION, ...paths)).toMatchObject({ numPassedTestSuites: 1 });
 });
 
 test.each(['5', '7.0.0', '7.0.87'])('the import says what to install instead of ai@%s', async (version) => {

@@ -66,8 +66,18 @@ function policyOf({ needsApproval }: ToolSet[string]): ToolApprovalStatus | Tool
     statusOf(await needsApproval(input, { toolCallId, messages, context }));
 }
 
-/** Every call passes here in the order of the response, so its key is the same in every run. */
 async function approve(
+  run: AgentRun,
+  call: ToolCall,
+  policy: ToolApprovalStatus | Decision,
+): Promise<ToolApprovalStatus> {
+  const status = await decideCall(run, call, policy);
+  if (run.background.hasOpenCalls) await run.background.decided();
+  return status;
+}
+
+/** Every call passes here in the order of the response, so its key is the same in every run. */
+async function decideCall(
   run: AgentRun,
   call: ToolCall,
   policy: ToolApprovalStatus | Decision,

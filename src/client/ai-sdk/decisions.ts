@@ -33,7 +33,8 @@ export function recordingDecisions(turns: Turns, settings: DecisionSettings): De
     experimental_refineToolInput: refinements,
   } = settings;
   const given = [stopWhen].flat();
-  const conditions = given.map((one) => (isBuiltIn(one) ? ignoringRefusals(turns, one) : one));
+  // The AI SDK knows its limits of turns by their identity. Any other condition makes it run background tools inline.
+  const conditions = given.map((one) => (isLike(ai.hasToolCall(), one) ? ignoringRefusals(turns, one) : one));
   return {
     ...(given.length > 0 && {
       stopWhen: given.every(isBuiltIn) ? conditions : recordingStop(turns, conditions),
@@ -46,9 +47,11 @@ export function recordingDecisions(turns: Turns, settings: DecisionSettings): De
 
 /** These depend only on recorded steps. */
 function isBuiltIn(condition: Condition): boolean {
-  return [ai.isStepCount(1), ai.hasToolCall(), ai.isLoopFinished()].some(
-    (one) => one.toString() === condition.toString(),
-  );
+  return [ai.isStepCount(1), ai.hasToolCall(), ai.isLoopFinished()].some((one) => isLike(one, condition));
+}
+
+function isLike(builtIn: Condition, condition: Condition): boolean {
+  return builtIn.toString() === condition.toString();
 }
 
 /** Without the adapter, the model reads a person's refusal, even if `hasToolCall` names the refused tool. */

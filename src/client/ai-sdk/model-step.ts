@@ -4,6 +4,7 @@ import { isError, messageOf } from '../../std/errors.ts';
 import type { Job } from '../job/job.ts';
 import type { RunningStep } from '../steps/context.ts';
 import { hasTimedOut } from './aborts.ts';
+import type { BackgroundCalls } from './background-calls.ts';
 import { reportedError } from './finish-reasons.ts';
 import { hasMiddleware } from './forced-streams.ts';
 import { rejectionOf, violationOf } from './invalid-responses.ts';
@@ -20,7 +21,7 @@ import type { AgentRun, RunHashes } from './runs.ts';
 import type { Agent, Outcome } from './steps.ts';
 import { notesOf, recordOf, refuse, runStep } from './steps.ts';
 import { keptHeaders } from './stored-errors.ts';
-import { fromStored, toStored } from './stored-values.ts';
+import { fromStored, INTERIM, toStored } from './stored-values.ts';
 import { Verdicts } from './verdicts.ts';
 
 /** Like the AI SDK. */
@@ -39,6 +40,8 @@ export interface Turn {
   readonly isOfAgent: boolean;
   /** Gets the verdicts on each response. */
   readonly verdicts: Verdicts[];
+  /** Gets the tool calls of each response. */
+  readonly backgroundOf: Map<string, BackgroundCalls>;
   /** Set by the first call of the model, if the tap emits the response. */
   tapped?: TappedTurn;
 }
@@ -113,7 +116,9 @@ export async function modelStep(
     const failure = reportedError(response);
     if (failure) throw failure;
     checkUsage(agent, call.model.modelId, response.usage);
-    return toStored(kept(response, include, listener && parts));
+    const stored = toStored(kept(response, include, listener && parts)) as object;
+    const callsTool = response.content.some((one) => one.type === 'tool-call' && !one.providerExecuted);
+    return run.background.hasOpenCalls && !callsTool ? { ...stored, ...INTERIM } : stored;
   }
 
   run.signal = call.params.abortSignal;
@@ -154,6 +159,9 @@ export async function modelStep(
   }
   const isCause = rejectionOf(response, call.params, violation !== undefined);
   scope.failures.doubt(step, (error) => run.modelCalls === modelCalls && isCause(error));
+  for (const part of response.content)
+    if (part.type === 'tool-call') turn.backgroundOf.set(part.toolCallId, run.background);
+  if (run.background.hasOpenCalls) await run.background.responded();
   return { ...outcome, response };
 }
 

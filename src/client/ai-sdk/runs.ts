@@ -4,6 +4,7 @@ import { MAX_NAME_BYTES } from '../../wire/native/streams/step-events.ts';
 import { shared } from '../base/brand.ts';
 import type { Scope } from '../steps/scope.ts';
 import { idOf } from '../subtasks/subtask-ids.ts';
+import { BackgroundCalls } from './background-calls.ts';
 import type { TappedTurn } from './output/tapped-turn.ts';
 import type { RunInput } from './run-inputs.ts';
 import {
@@ -77,6 +78,7 @@ export class AgentRun {
   /** Set by a tool's error that ends the run, after which `toolCallConcurrency` would start further tools. */
   interruption: object | undefined;
   readonly toolSteps = new Set<string>();
+  readonly background: BackgroundCalls = new BackgroundCalls(this);
   /** Whether its stream ends in a tap. Set at its first streamed call. */
   hasTap: boolean | undefined;
   /** Its current turn, if a tap emits the responses. */
@@ -121,7 +123,8 @@ export class AgentRun {
     if (agent.options.key && this.modelCalls === 0)
       agent.job.scope.due?.called({ id: '', method: 'step', name, key });
     this.modelCalls++;
-    this.reservedKeys.clear();
+    // A background call may still wait for `toolCallConcurrency`.
+    if (!this.background.hasOpenCalls) this.reservedKeys.clear();
     this.refusals.clear();
     runs.last = this;
     runs.running = signal;

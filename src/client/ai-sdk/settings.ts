@@ -2,6 +2,7 @@ import type {
   GenerateTextOnStartCallback,
   GenerateTextOnStepEndCallback,
   LanguageModel,
+  OnToolExecutionEndCallback,
   StreamTextOnChunkCallback,
   StreamTextTransform,
   ToolSet,
@@ -21,7 +22,8 @@ import { checkOptions } from './options.ts';
 import { AgentOutput } from './output/agent-output.ts';
 import type { Agent } from './steps.ts';
 import { refuse } from './steps.ts';
-import { recordingTools } from './tools.ts';
+import { isObject } from './stored-values.ts';
+import { endCallbacks, recordingTools } from './tools.ts';
 import type { TurnSettings } from './turns.ts';
 import { Turns } from './turns.ts';
 import { checkTools } from './unrecorded.ts';
@@ -31,13 +33,15 @@ import { checkVersion } from './version.ts';
 checkVersion();
 
 /** The settings that the adapter reads or replaces. */
-interface Settings extends TurnSettings, DecisionSettings {
+interface Settings extends Omit<TurnSettings, 'stopWhen'>, DecisionSettings {
   readonly id?: string;
   readonly toolApproval?: ToolApproval;
   readonly onStart?: GenerateTextOnStartCallback;
   readonly experimental_onStart?: GenerateTextOnStartCallback;
   readonly onStepEnd?: GenerateTextOnStepEndCallback;
   readonly onStepFinish?: GenerateTextOnStepEndCallback;
+  readonly onToolExecutionEnd?: OnToolExecutionEndCallback<ToolSet>;
+  readonly experimental_onToolCallFinish?: OnToolExecutionEndCallback<ToolSet>;
   readonly onStepError?: TurnSettings['onError'];
   readonly experimental_transform?: StreamTextTransform<ToolSet> | StreamTextTransform<ToolSet>[];
   readonly onChunk?: StreamTextOnChunkCallback<ToolSet>;
@@ -77,6 +81,7 @@ export function durable<Given extends { readonly model: LanguageModel }>(
     ...settings,
     ...errorCallbacksOf(context, settings as Settings),
     ...endingTurns(context, settings as Settings, output),
+    ...endingToolCalls(settings as Settings),
   };
   const { prepareCall, onError } = given;
   if (prepareCall === undefined) return adapted(agent, given, output) as Given;
@@ -137,6 +142,19 @@ function endingTurns(job: Job, settings: Settings, output: AgentOutput): Setting
     checkTools(job, output.tools, step);
     output.turnEnded(step);
     return settings[name]?.(step);
+  };
+  return { [name]: callback };
+}
+
+function endingToolCalls(settings: Settings): Settings {
+  const name = settings.onToolExecutionEnd ? 'onToolExecutionEnd' : 'experimental_onToolCallFinish';
+  const given = settings[name];
+  if (given === undefined) return {};
+  const callback: OnToolExecutionEndCallback<ToolSet> = (event) => {
+    const input: unknown = event.toolCall.input;
+    const result = given(event);
+    if (isObject(input)) endCallbacks.set(input, result);
+    return result;
   };
   return { [name]: callback };
 }

@@ -21,7 +21,14 @@ const DECODERS = {
   bigint: BigInt,
   number: (text: string) => Number(text),
   instance: instanceOf,
+  interim: () => true,
 };
+
+/**
+ * A field for a response without tool calls, after which the model waits for background calls. Release 0.8.0 runs those calls
+ * inline, and would take the response for the answer. It can't decode this field.
+ */
+export const INTERIM = { isInterim: { [TAG]: 'interim', value: null } };
 
 interface Tagged {
   readonly [TAG]: keyof typeof DECODERS;

@@ -3,7 +3,7 @@ import { types } from 'node:util';
 import type { JSONValue, Tool, ToolExecutionOptions, ToolSet } from 'ai';
 import { shared } from '../base/brand.ts';
 import type { StepError } from '../tasks/failures.ts';
-import { lacksBudget, standsFor } from '../tasks/failures.ts';
+import { lacksBudget, standsFor, unrecordedErrors } from '../tasks/failures.ts';
 import type { RunningStep } from '../steps/context.ts';
 import { failureOf, typeOf } from '../tasks/handler-error.ts';
 import { hasTimedOut, repeatAbort, withTimeout } from './aborts.ts';
@@ -20,6 +20,7 @@ import { inputHashes, inputPatches, recordingSchema } from './tool-inputs.ts';
 import { runAsTool } from './tool-step.ts';
 import type { Turns } from './turns.ts';
 import { noteToolCall, recordedTools } from './unrecorded.ts';
+import { isWaitTool, recordingWaits } from './wait-tools.ts';
 
 type Options = ToolExecutionOptions<unknown>;
 type ModelOutput = Awaited<ReturnType<NonNullable<Tool['toModelOutput']>>>;
@@ -48,6 +49,9 @@ const TAP_SILENCE_MS = 100;
 /** The recorded results of `toModelOutput`, by the input of the call. */
 const modelOutputs = shared('modelOutputs', () => new WeakMap<object, ModelOutput>());
 
+/** What the program's `onToolExecutionEnd` has returned, by the input of the call. */
+export const endCallbacks = shared('endCallbacks', () => new WeakMap<object, unknown>());
+
 /** Wraps the tools' `execute` and `inputSchema`. */
 export function recordingTools(turns: Turns, tools: ToolSet): ToolSet {
   const wrap = (name: string, tool: Tool): Tool => {
@@ -73,7 +77,7 @@ export function recordingTools(turns: Turns, tools: ToolSet): ToolSet {
     Object.entries(tools).map(([name, tool]) => [
       name,
       {
-        ...(tool.execute ? wrap(name, tool) : tool),
+        ...(tool.execute ? wrap(name, tool) : isWaitTool(tool) ? recordingWaits(turns, tool as Tool) : tool),
         ...(!turns.agent.job.beganInVersion1 &&
           tool.type !== 'provider' && { inputSchema: recordingSchema(turns, name, tool.inputSchema) }),
       },
@@ -84,7 +88,9 @@ export function recordingTools(turns: Turns, tools: ToolSet): ToolSet {
 class ToolCall {
   private readonly turns: Turns;
   private readonly run: AgentRun;
+  private readonly toolName: string;
   private readonly name: string;
+  private readonly isInBackground: boolean;
   private readonly tool: Tool;
   private readonly input: unknown;
   private readonly options: Options;
@@ -94,7 +100,9 @@ class ToolCall {
   constructor(turns: Turns, name: string, tool: Tool, input: unknown, options: Options) {
     this.turns = turns;
     this.run = turns.runWithMessages(options.messages);
+    this.toolName = name;
     this.name = `tool:${name}`;
+    this.isInBackground = this.run.background.has(options.toolCallId);
     this.tool = tool;
     this.input = input;
     this.options = options;
@@ -102,9 +110,20 @@ class ToolCall {
 
   /** Rejects with an error for the model. */
   async output(): Promise<unknown> {
-    const key = this.run.takeKey(this.options.toolCallId, this.input);
-    noteToolCall(this.run.agent.job, this.options.toolCallId);
-    return withTimeout(this.run, this.run.agent.job.scope.ids.peekStep(this.name, key), () => this.step(key));
+    const { run, input } = this;
+    const { toolCallId } = this.options;
+    const key = run.takeKey(toolCallId, input);
+    noteToolCall(run.agent.job, toolCallId);
+    if (this.isInBackground)
+      return this.step(key).finally(() =>
+        run.background.whenDue(toolCallId, () => endCallbacks.get(input as object)),
+      );
+    run.background.inline.set(key, this.toolName);
+    try {
+      return await withTimeout(run, run.agent.job.scope.ids.peekStep(this.name, key), () => this.step(key));
+    } finally {
+      run.background.inline.delete(key);
+    }
   }
 
   private async step(key: string): Promise<unknown> {
@@ -120,19 +139,21 @@ class ToolCall {
         name,
         key,
         signal: abortSignal,
-        body: (step, signal) => this.execute(step, signal),
+        body: (step, signal) => this.unlessCutOff(() => this.execute(step, signal)),
         notes: (thrown): ToolNotes => ({
           inputHash,
           inputPatch: thrown ? undefined : inputPatches.get(input as object),
           ...(thrown ? { isOfAgent: standsFor.has(thrown.error as Error) } : this.notes),
-          ...(abortSignal?.aborted && !hasTimedOut(run.agent.job, abortSignal) && { isAborted: true }),
+          ...(abortSignal?.aborted &&
+            !this.isInBackground &&
+            !hasTimedOut(run.agent.job, abortSignal) && { isAborted: true }),
         }),
       });
       // Otherwise the loop would go on.
       if (record && abortSignal?.aborted === false && outcome.notes.isAborted)
         await repeatAbort(run, record.durationMs, abortSignal);
     } catch (error) {
-      if (abortSignal?.aborted && error === abortSignal.reason) throw error;
+      if (this.isCutOff || (abortSignal?.aborted && error === abortSignal.reason)) throw error;
       return this.interrupt(error);
     }
     const { value, failure, notes, isLive } = outcome;
@@ -147,6 +168,25 @@ class ToolCall {
     if (notes.forModel && isObject(input)) modelOutputs.set(input, fromStored(notes.forModel) as ModelOutput);
     if (!isLive) for (const stored of [...(notes.earlier ?? []), value]) this.onValue?.(this.read(stored));
     return this.read(value);
+  }
+
+  /** Whether the agent has ended without this call. The timeout of a single tool is an error for the model instead. */
+  private get isCutOff(): boolean {
+    const { abortSignal } = this.options;
+    if (!this.isInBackground || !abortSignal?.aborted) return false;
+    return this.run.signal?.aborted === true || typeOf(abortSignal.reason) !== 'TimeoutError';
+  }
+
+  /** Such a call gets no record, so it runs again if a later attempt continues the agent, as after an outage of the model. */
+  private async unlessCutOff(body: () => Promise<unknown>): Promise<unknown> {
+    try {
+      if (!this.isCutOff) return await body();
+    } catch (error) {
+      if (!this.isCutOff) throw error;
+    }
+    const error = new DOMException(`the agent has ended before its ${this.name}`, 'AbortError');
+    unrecordedErrors.add(error);
+    throw error;
   }
 
   /** The model gets only JSON, so a lost field matters only if the program reads it. */

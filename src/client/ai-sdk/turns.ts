@@ -1,6 +1,7 @@
 /** Follows the loops of one agent, any number of which may share its settings. */
 import type { LanguageModel, ModelMessage, PrepareStepFunction, PrepareStepResult, ToolSet } from 'ai';
 import * as ai from 'ai';
+import type { BackgroundCalls } from './background-calls.ts';
 import { guarded } from './hook-steps.ts';
 import type { ErrorSettings } from './middleware.ts';
 import { recordingMiddleware } from './middleware.ts';
@@ -18,6 +19,7 @@ type Step = Parameters<PrepareStepFunction<ToolSet>>[0];
 export interface TurnSettings extends ErrorSettings, Contexts {
   readonly maxRetries?: number;
   readonly tools?: ToolSet;
+  readonly stopWhen?: unknown;
   readonly include?: Turn['include'];
   readonly experimental_include?: Turn['include'];
   readonly prepareStep?: PrepareStepFunction<ToolSet>;
@@ -35,6 +37,8 @@ export class Turns {
   readonly settings: TurnSettings;
   /** Those of each response, oldest first. A schema does not learn its run, so the search begins with the latest response. */
   readonly verdicts: Verdicts[] = [];
+  /** By the id of a tool call, because the protocol of a wait tool does not name the run. */
+  readonly backgroundOf = new Map<string, BackgroundCalls>();
   /** By a run's list of steps, and by the last message of each turn. */
   private readonly runs = new WeakMap<object, AgentRun>();
 
@@ -67,6 +71,7 @@ export class Turns {
     const run = this.runs.get(step.steps) ?? this.start(step);
     if (run.claiming) await run.claiming;
     if (run.timeout) throw run.timeout.error;
+    await run.background.beginTurn(step.stepNumber, step.messages);
     const { activeTools, toolChoice, ...given } =
       (await guarded(run, 'prepareStep', step.stepNumber, () => settings.prepareStep?.(step))) ?? {};
     // With other tools than in an earlier run, a recorded call that was rejected would be executed.
@@ -88,6 +93,7 @@ export class Turns {
       output: this.output,
       isOfAgent,
       verdicts: this.verdicts,
+      backgroundOf: this.backgroundOf,
     };
     const middleware = recordingMiddleware(turn, settings);
     return {
