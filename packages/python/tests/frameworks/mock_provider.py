@@ -8,13 +8,14 @@ from dataclasses import dataclass, field, replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from mock_formats import Chat, Responses
-from mock_vendors import Anthropic, Bedrock, Google
+from mock_vendors import Anthropic, Bedrock, Google, Interactions
 
 # By a part of the path.
 FORMATS = {
     "/chat/completions": Chat(),
     "/messages": Anthropic(),
     "generatecontent": Google(),
+    "/interactions": Interactions(),
     "/converse": Bedrock(),
     "/": Responses(),
 }

@@ -1,4 +1,4 @@
-"""The formats of Anthropic's Messages, Google's generateContent and Bedrock's Converse."""
+"""The formats of Anthropic's Messages, Google's generateContent and Interactions, and Bedrock's Converse."""
 
 import json
 import struct
@@ -102,6 +102,23 @@ class Google(Format):
         if is_last:
             candidate["finishReason"] = reply.reason("STOP", "STOP", "MAX_TOKENS", "SAFETY")
         return head | {"candidates": [candidate | {"index": 0}]}
+
+
+class Interactions(Google):
+    """Only streams of text."""
+
+    def as_chat(self, body):
+        return {}
+
+    def events(self, reply, name, body):
+        head = {"id": name, "model": body["model"]}
+        yield {"event_type": "interaction.created", "interaction": head | {"status": "in_progress"}}
+        yield {"event_type": "step.start", "index": 0, "step": {"type": "model_output"}}
+        for word in words(reply.text):
+            yield {"event_type": "step.delta", "index": 0, "delta": {"type": "text", "text": word}}
+        if reply.is_whole:
+            yield {"event_type": "step.stop", "index": 0}
+            yield {"event_type": "interaction.completed", "interaction": head | {"status": reply.finish or "completed"}}
 
 
 class Bedrock(Format):

@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from typing import Any
 
 from agenthub._workers.current import running_job
-from agenthub.frameworks._shared.refusals import refuse
+from agenthub.frameworks._shared.private_names import unsupported
 
 DONE_LINE = re.compile(rb"[\r\n]data: ?\[DONE\]")
 
@@ -44,10 +44,8 @@ class StreamEnd:
             vars(stream)["_iterator"] = self._chunks_async(chunks)
         elif chunks:
             vars(stream)["_iterator"] = self._chunks(chunks)
-        elif job := running_job():
-            name, version = type(stream).__name__, sys.modules["openai"].__version__
-            problem = f"the adapter needs `{name}._iterator`, which openai {version} has removed or changed"
-            raise refuse(job, f"{problem}: upgrade agenthub, or install openai 3.80")
+        elif running_job():
+            raise unsupported("openai", f"{type(stream).__name__}._iterator")
         response.iter_bytes = functools.partial(self._read, response.iter_bytes)
         response.aiter_bytes = functools.partial(self._read_async, response.aiter_bytes)
 

@@ -63,7 +63,7 @@ def durable(
         Options(state, cost, stall_timeout_s, answerers, output, stream),
         tuple(types),
         any(map(has_own_model_hook, given)),
-        Transformers(factory for each in given for factory in getattr(each, "transformers", ())),
+        Transformers(factory for each in given for factory in each.transformers),
     )
     if any(isinstance(each, ModelSteps) for each in given):
         raise TypeError("the middleware is durable already: call `durable` only once")

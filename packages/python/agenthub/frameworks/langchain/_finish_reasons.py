@@ -12,8 +12,10 @@ from langchain_core.outputs import Generation
 
 from agenthub._workers.current import running_job
 from agenthub.frameworks._shared.finish_reasons import ReportedFailure, reported_failure
+from agenthub.frameworks._shared.private_names import require
 
 REASON_FIELDS = "finish_reason", "stop_reason", "stopReason", "done_reason", "status"
+CACHING_METHODS = "_generate_with_cache", "_agenerate_with_cache"
 
 
 def reported_error(*messages: object) -> Exception | None:
@@ -53,10 +55,15 @@ class CacheWithoutFailures(BaseCache):
         self._cache.clear(**kwargs)
 
 
-@functools.cache
 def guard_caches() -> None:
+    require("langchain-core", BaseChatModel, *CACHING_METHODS)
+    wrap_caching_methods()
+
+
+@functools.cache
+def wrap_caching_methods() -> None:
     """No hook reaches the models that tools and nodes call. Outside a handler, these private methods are unchanged."""
-    for name in "_generate_with_cache", "_agenerate_with_cache":
+    for name in CACHING_METHODS:
         setattr(BaseChatModel, name, guarded(getattr(BaseChatModel, name)))
 
 

@@ -9,10 +9,19 @@ from typing import Any
 from langchain.agents.middleware import ToolCallRequest
 from langgraph.config import get_config
 
+from agenthub.frameworks._shared.private_names import unsupported
 from agenthub.frameworks.langchain._parts import open_calls
 
 # The functions with which each task of a node, and then its edge, reads and writes the channels of the graph.
 READ, SEND = "__pregel_read", "__pregel_send"
+
+
+def require_routes(request: ToolCallRequest) -> None:
+    """Call before a tool whose call may need `route_by_last_call`."""
+    if request.tool and request.tool.return_direct:
+        for name in READ, SEND:
+            if name not in get_config()["configurable"]:
+                raise unsupported("langgraph", name)
 
 
 def route_by_last_call(request: ToolCallRequest, *, is_refused: bool) -> None:

@@ -33,7 +33,7 @@ from agenthub.frameworks._shared.steps import is_recorded, recorded_step
 from agenthub.frameworks.langchain._calls import Call, Hook, Settings, open_call
 from agenthub.frameworks.langchain._errors import is_final
 from agenthub.frameworks.langchain._invocations import Rules
-from agenthub.frameworks.langchain._routes import route_by_last_call
+from agenthub.frameworks.langchain._routes import require_routes, route_by_last_call
 
 Approvals = HumanInTheLoopMiddleware[Any, Any, Any]
 
@@ -50,8 +50,10 @@ async def tool_step(
     rules: list[Rules] = [each.interrupt_on for each in approvals if id(each.interrupt_on) not in call.invocation.rules]
     rules += () if opened else call.invocation.rules.values()
     message = await refusal_of(call, rules, request)
+    if is_routed := (rules or message) and not any(each.interrupt_mode == "per_call" for each in approvals):
+        require_routes(request)
     result = message or await (resolved(handler(request)) if opened else run_tool(call, request, handler))
-    if (rules or message) and not any(each.interrupt_mode == "per_call" for each in approvals):
+    if is_routed:
         if message:
             call.invocation.refused.add(message.id)
         route_by_last_call(request, is_refused=bool(message) and not has_ended_at_refusal(call))

@@ -39,6 +39,7 @@ from agenthub.frameworks.langchain._output_mark import marked_output
 from agenthub.frameworks.langchain._results import fields_of
 from agenthub.frameworks.langchain._texts import NodeTexts
 from agenthub.frameworks.langgraph._checkpoints import Graph, with_whole_writes
+from agenthub.frameworks.langgraph._loops import require_internals
 from agenthub.frameworks.langgraph._questions import answer_to, answerers_of
 from agenthub.frameworks.langgraph._turn import NO_BREAKPOINTS, TURN, Position, Turn, checkpoint_of
 
@@ -74,6 +75,7 @@ async def run_turn(
     output = marked_output(graph) if output is None else output
     job, config = current_job(), config or {}
     options = Options(state, cost, stall_timeout_s, answerers, output, stream)
+    require_internals()
     if graph.checkpointer in (None, False, True):
         raise refuse(job, "`run_turn` needs a graph with its own checkpointer, which all workers share")
     graphs: list[Any] = [graph, *dict(graph.get_subgraphs(recurse=True)).values()]

@@ -1,6 +1,7 @@
 """Adapts each graph that runs in a turn. No hook reaches subgraphs, so this wraps parts of LangGraph's loop."""
 
 import functools
+import sys
 from typing import Any
 
 from langchain_core.runnables import RunnableConfig
@@ -11,6 +12,7 @@ from langgraph.types import Interrupt
 
 from agenthub._workers.output import READY
 from agenthub.frameworks._shared.changes import stop_at_change
+from agenthub.frameworks._shared.private_names import require, unsupported
 from agenthub.frameworks._steps import continue_from_checkpoint
 from agenthub.frameworks.langchain._answerers import HAS_ANSWERERS, note_answerers
 from agenthub.frameworks.langchain._calls import NO_CHECKPOINTS
@@ -21,6 +23,21 @@ UNTRACKED = "agenthub_untracked"
 RUN_COUNTS = "run_model_call_count", "run_tool_call_count"
 # Built-in middleware fills these fields again.
 REFILLED = "_blob_payloads", "shell_session_resources"
+# The keys of a task's config and the channels that a turn uses.
+PRIVATE_KEYS = "__pregel_send", "__pregel_scratchpad", "__interrupt__", "__error__", "__resume__", "__no_writes__"
+
+
+def require_internals() -> None:
+    """With another key, a failed node would count as finished, or an answer would be lost."""
+    require("langgraph", PregelLoop, "_first", "_put_checkpoint", "put_writes")
+    require("langgraph", _algo, "_scratchpad")
+    # A loop has this attribute only after its first writes.
+    if "tasks" not in PregelLoop.__annotations__:
+        raise unsupported("langgraph", "tasks")
+    constants = getattr(sys.modules.get("langgraph._internal._constants"), "__dict__", {})
+    for key in PRIVATE_KEYS:
+        if key not in constants.values():
+            raise unsupported("langgraph", key)
 
 
 @functools.cache

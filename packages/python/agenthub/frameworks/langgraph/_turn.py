@@ -76,7 +76,7 @@ class Turn:
     ) -> None:
         self._run, self._job, self._options = run, run.job, run.options
         self._texts = texts
-        transformers = Transformers(getattr(graph, "stream_transformers", ()))
+        transformers = Transformers(graph.stream_transformers)
         self.output = TurnOutput(Listener(self._job, self._options, node_texts=texts).output, transformers)
         self._nodes, self._places = RunningNodes(self._job), Places(self._check_tool)
         self._rounds, self._graph_run = 0, ""

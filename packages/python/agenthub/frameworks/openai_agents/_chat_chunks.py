@@ -5,6 +5,7 @@ from typing import Any
 
 import agents
 
+from agenthub.frameworks._shared.private_names import imported_class, require
 from agenthub.frameworks._shared.stalls import note_chunk
 from agenthub.frameworks._shared.stream_ends import StreamEnd, are_done
 from agenthub.frameworks.openai_agents._finish_reasons import native_reason, note_reason
@@ -43,4 +44,7 @@ class CheckedChunks(Proxy):
 
 def is_invented(chunks: object) -> bool:
     """LiteLLM ends a cut stream with a finish reason and a usage of its own."""
-    return not any(getattr(chunks, f"{each}_finish_reason", True) for each in ("received", "intermittent"))
+    names = "received_finish_reason", "intermittent_finish_reason"
+    if isinstance(chunks, imported_class("litellm", "litellm", "CustomStreamWrapper")):
+        require("litellm", chunks, *names)
+    return not any(getattr(chunks, name, True) for name in names)

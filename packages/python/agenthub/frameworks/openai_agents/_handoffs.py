@@ -31,7 +31,7 @@ async def hand_off(
     recording: Recording, handoff: Handoff[Any, Any], context: RunContextWrapper[Any], arguments: str
 ) -> Any:
     # No step can store an agent. So a function that chooses the agent runs in each run, and must repeat its choice.
-    declared = target_of(recording.job, handoff)
+    declared = target_of(handoff)
     chosen = None if declared else await handoff.on_invoke_handoff(context, arguments)
 
     async def invoke(context: RunContextWrapper[Any]) -> dict[str, Any]:

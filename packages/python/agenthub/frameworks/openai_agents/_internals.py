@@ -9,20 +9,18 @@ from typing import Any, cast
 import agents
 from openai.types.responses import Response, ResponseCompletedEvent
 
-from agenthub._workers.job import Job
-from agenthub.frameworks._shared.refusals import refuse
+from agenthub.frameworks._shared.private_names import imported_class, require, unsupported
 from agenthub.frameworks.openai_agents._proxies import Proxy, original
 
 # OpenAI's client documents `_request_id` as public.
 RESPONSE_DETAILS = {"request_id": "_request_id", "raw_usage": "_agents_sdk_raw_usage"}
 # Version 0.30 of the Agents SDK has added them.
 TURN_DETAILS = ("end_turn", "checkpoint_reason") if hasattr(agents.ModelResponse, "end_turn") else ()
-CHAT_MODELS = "OpenAIChatCompletionsModel", "LitellmModel"
+SDK = "openai-agents"
 
 
-def unsupported(job: Job, name: str) -> Exception:
-    problem = f"the adapter needs `{name}`, which openai-agents {agents.__version__} has removed or changed"
-    return refuse(job, f"{problem}: upgrade agenthub, or install openai-agents 0.30")
+def litellm_classes() -> tuple[type, ...]:
+    return imported_class(SDK, "agents.extensions.models.litellm_model", "LitellmModel")
 
 
 def wrap_default_runner(wrapper: type[Proxy]) -> None:
@@ -34,18 +32,18 @@ def has_default_runner() -> bool:
     return hasattr(agents.run, "get_default_agent_runner") and hasattr(agents.run, "set_default_agent_runner")
 
 
-def require_default_runner(job: Job) -> None:
+def require_default_runner() -> None:
     if not has_default_runner():
-        raise unsupported(job, "set_default_agent_runner")
+        raise unsupported(SDK, "set_default_agent_runner")
 
 
-def unwrap_last_agent(job: Job, result: agents.RunResult) -> None:
+def unwrap_last_agent(result: agents.RunResult) -> None:
     agent = vars(result)["_last_agent"] = original(result.last_agent)
     if result.last_agent is not agent:
-        raise unsupported(job, "_last_agent")
+        raise unsupported(SDK, "_last_agent")
 
 
-def target_of(job: Job, handoff: agents.Handoff[Any, Any]) -> Any:
+def target_of(handoff: agents.Handoff[Any, Any]) -> Any:
     """The agent that was given to `handoff()`, or None."""
 
     def read(handoff: object) -> object:
@@ -54,19 +52,19 @@ def target_of(job: Job, handoff: agents.Handoff[Any, Any]) -> Any:
 
     probe = agents.Agent[None]("probe")
     if read(agents.handoff(probe)) is not probe:
-        raise unsupported(job, "_agent_ref")
+        raise unsupported(SDK, "_agent_ref")
     return read(handoff)
 
 
-def require_details(job: Job, settings: agents.ModelSettings) -> None:
+def require_details(settings: agents.ModelSettings) -> None:
     """Each detail is optional, so a response can't show that its attribute has another name."""
     probe = dict(zip(TURN_DETAILS, (False, "probe")))
     event = with_details(ResponseCompletedEvent.model_construct(response=None), probe)
     if not probe.items() <= details_of(event).items():
-        raise unsupported(job, "_agents_control")
+        raise unsupported(SDK, "_agents_control")
     raw_usage = RESPONSE_DETAILS["raw_usage"]
     if settings.preserve_raw_usage and getattr(agents.usage, "_RAW_USAGE_ATTRIBUTE", None) != raw_usage:
-        raise unsupported(job, raw_usage)
+        raise unsupported(SDK, raw_usage)
 
 
 def details_of(completed: Any) -> dict[str, Any]:
@@ -85,21 +83,23 @@ def with_details(completed: Any, details: dict[str, Any]) -> Any:
 
 def usage_of_error(error: agents.ModelBehaviorError) -> agents.Usage | None:
     """The tokens of a response that the SDK has rejected, as at the token limit."""
-    return getattr(error, "_terminal_usage", None)
+    require(SDK, error, "_terminal_usage")
+    return error._terminal_usage  # noqa: SLF001
 
 
-def checked_stream(job: Job, model: Any, request: dict[str, Any], check: Callable[[object], object]) -> Any:
+def checked_stream(model: Any, request: dict[str, Any], check: Callable[[object], object]) -> Any:
     """The SDK takes a cut Chat Completions stream for a whole answer, unless the server is OpenAI's own.
 
     `check` wraps the chunks of such a stream.
     """
     fetch = getattr(model, "_fetch_response", None)
     method = getattr(model.stream_response, "__func__", None)
-    if method and any(each.__name__ == "AnyLLMModel" for each in model.__class__.__mro__):
-        return method(checking_any_llm(job, model, check), **request)
-    sdk_methods = [each.stream_response for each in model.__class__.__mro__ if each.__name__ in CHAT_MODELS]
+    if method and isinstance(model, imported_class(SDK, "agents.extensions.models.any_llm_model", "AnyLLMModel")):
+        return method(checking_any_llm(model, check), **request)
+    kinds: tuple[Any, ...] = (agents.OpenAIChatCompletionsModel, *litellm_classes())
+    sdk_methods = [each.stream_response for each in kinds if isinstance(model, each)]
     if sdk_methods and not fetch:
-        raise unsupported(job, "_fetch_response")
+        raise unsupported(SDK, "_fetch_response")
     if not fetch or not method or isinstance(model, agents.OpenAIResponsesModel):
         return model.stream_response(**request)
     is_checked = False
@@ -116,7 +116,7 @@ def checked_stream(job: Job, model: Any, request: dict[str, Any], check: Callabl
         async with contextlib.aclosing(events):
             async for event in events:
                 if not is_checked:
-                    raise unsupported(job, "_fetch_response")
+                    raise unsupported(SDK, "_fetch_response")
                 yield event
 
     events = method(Proxy(model, _fetch_response=fetch_checked), **request)
@@ -124,10 +124,10 @@ def checked_stream(job: Job, model: Any, request: dict[str, Any], check: Callabl
     return requiring_check(events) if method in sdk_methods else events
 
 
-def checking_any_llm(job: Job, model: Any, check: Callable[[object], object]) -> Proxy:
+def checking_any_llm(model: Any, check: Callable[[object], object]) -> Proxy:
     try:
         stream, normalize = attrgetter("_stream_response_via_chat.__func__", "_normalize_chat_stream")(model)
     except AttributeError as error:
-        raise unsupported(job, str(error.name)) from None
+        raise unsupported(SDK, str(error.name)) from None
     inner = Proxy(model, _normalize_chat_stream=lambda *args, **kwargs: check(normalize(*args, **kwargs)))
     return Proxy(model, _stream_response_via_chat=partial(stream, inner))

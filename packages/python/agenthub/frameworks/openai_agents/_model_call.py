@@ -21,7 +21,7 @@ from agenthub.frameworks._shared.stream_ends import watch_next_streams
 from agenthub.frameworks.openai_agents._approvals import keep_questions
 from agenthub.frameworks.openai_agents._chat_chunks import CheckedChunks
 from agenthub.frameworks.openai_agents._events import EXTRAS, Json, append_event, derived_events, json_of, stored_events
-from agenthub.frameworks.openai_agents._finish_reasons import checking_finish_reason, observed_get_response
+from agenthub.frameworks.openai_agents._finish_reasons import checking_finish_reason, observed_response
 from agenthub.frameworks.openai_agents._internals import (
     RESPONSE_DETAILS,
     TURN_DETAILS,
@@ -53,7 +53,7 @@ class ModelCall:
         settings, schema = request["model_settings"], request["output_schema"]
         if getattr(getattr(settings.reasoning, "experimental", None), "persistent", None) is not None:
             raise refuse(recording.job, "persistent reasoning can't be recorded: remove it from the model's settings")
-        require_details(recording.job, settings)
+        require_details(settings)
         self._recording, self._model, self._name, self._on_event = recording, model, name, on_event
         self._timeout_s = recording.agent.model_settings.resolve(recording.config.model_settings).timeout
         # Without this setting, only OpenAI's own endpoint reports the tokens of a Chat Completions stream.
@@ -101,8 +101,10 @@ class ModelCall:
         self._events, self._held, self._has_begun, self._has_reported = [], [], False, False
         self._blocks = self._recording.output.target.blocks()
         try:
-            with checking_finish_reason():
+            with checking_finish_reason(self._model) as responses:
                 response, extras = await self._respond_in_time()
+                if response["output"]:
+                    responses.require_data()
         except Exception as error:
             # The SDK does not retry a stream after such an event, so a later run needs one too.
             if begun := self._first_event():
@@ -148,8 +150,8 @@ class ModelCall:
 
     async def _stream(self) -> tuple[Json, Json]:
         model, request, is_checked = self._model, self._request, self._recording.options.requires_finish_reason
-        job, check = self._recording.job, partial(CheckedChunks, watch_next_streams(), self._reasons.append)
-        stream = checked_stream(job, model, request, check) if is_checked else model.stream_response(**request)
+        check = partial(CheckedChunks, watch_next_streams(), self._reasons.append)
+        stream = checked_stream(model, request, check) if is_checked else model.stream_response(**request)
         last, items = None, []
         async with contextlib.AsyncExitStack() as stack:
             if inspect.isasyncgen(stream):
@@ -176,7 +178,7 @@ class ModelCall:
         return json_of(last.response.model_copy(update={"output": last.response.output or items})), details_of(last)
 
     async def _get_whole(self) -> tuple[Json, Json]:
-        whole: ModelResponse = await observed_get_response(self._model)(**self._request)
+        whole: ModelResponse = await observed_response(self._model, self._request)
         self._report(whole.usage)
         usage = USAGE.dump_python(whole.usage, mode="json")
         response = {

@@ -63,7 +63,7 @@ class RunnerCall:
                     result: RunResult = await self._runner.run(**self._arguments)
                     if not await self.is_resumed(result):
                         vars(result).update(original_fields(result))
-                        unwrap_last_agent(self.recording.job, result)
+                        unwrap_last_agent(result)
                         return result
 
     def start_stream(self) -> RunResultStreaming:

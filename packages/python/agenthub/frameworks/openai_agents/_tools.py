@@ -54,7 +54,7 @@ current_agent_tool: ContextVar[AgentToolCall | None] = ContextVar("agenthub.curr
 
 def recorded_function_tool(recording: Recording, tool: FunctionTool) -> FunctionTool:
     if is_agent(tool):
-        require_default_runner(recording.job)
+        require_default_runner()
     raising = sdk.set_function_tool_failure_error_function(copy.copy(tool), None)
     recorded = copy.copy(raising)
     recorded.on_invoke_tool = Invoker(raising.on_invoke_tool, _recording=recording, _tool=tool, _raising=raising)

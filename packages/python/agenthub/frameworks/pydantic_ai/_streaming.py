@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any, cast
 
 from pydantic_ai import ModelMessage, ModelResponse, ModelSettings, RunContext
-from pydantic_ai.exceptions import ModelConnectionError
+from pydantic_ai.exceptions import ModelConnectionError, UnexpectedModelBehavior
 from pydantic_ai.messages import ModelResponseStreamEvent, PartDeltaEvent, TextPartDelta
 from pydantic_ai.models import Model, ModelRequestParameters, StreamedResponse
 from pydantic_ai.models.fallback import FallbackModel
@@ -14,6 +14,7 @@ from pydantic_ai.models.function import FunctionModel
 from pydantic_ai.models.wrapper import WrapperModel
 
 from agenthub.frameworks._shared.output import StreamOption
+from agenthub.frameworks._shared.private_names import imported_class
 from agenthub.frameworks._shared.stalls import note_chunk, note_stream_end
 from agenthub.frameworks._shared.stream_ends import are_done, watch_next_streams
 from agenthub.frameworks.pydantic_ai._events import streamed_events
@@ -21,12 +22,17 @@ from agenthub.frameworks.pydantic_ai._responses import ResponseWriter
 from agenthub.frameworks.pydantic_ai._showing import Showing
 from agenthub.frameworks.pydantic_ai._side_requests import in_side_request
 
-# Pydantic AI accepts a stream of these APIs that ends before its finish reason.
-APIS_WITH_FINISH_REASON = tuple(
-    f"pydantic_ai.models.{api}" for api in ("anthropic", "bedrock", "cohere", "groq", "huggingface", "xai")
-)
-CHAT_COMPLETIONS_STREAM = "OpenAIStreamedResponse"
-GEMINI_STREAM = "GeminiStreamedResponse"
+# Modules of `pydantic_ai.models` with their classes. Pydantic AI accepts such a stream that ends before its finish reason.
+STREAMS_WITH_FINISH_REASON = {
+    "anthropic": "AnthropicStreamedResponse",
+    "bedrock": "BedrockStreamedResponse",
+    "cohere": "CohereStreamedResponse",
+    "groq": "GroqStreamedResponse",
+    "huggingface": "HuggingFaceStreamedResponse",
+    "xai": "XaiStreamedResponse",
+}
+# The last event of Gemini's Interactions API. The error for its absence has no class of its own, but names the event.
+INTERACTION_END = "`interaction.completed`"
 REQUIRES_FINISH_REASON = "openai_chat_streaming_requires_finish_reason"
 CUT = (
     "the stream has ended before its last event: if the server never sends a finish reason, "
@@ -72,7 +78,12 @@ class WatchedModel(WrapperModel):
         async with super().request_stream(messages, model_settings, model_request_parameters, run_context) as stream:
             writer = self._showing.writer(stream.model_request_parameters) if self._showing else None
             watched = WatchedStream(stream, writer)
-            yield cast(StreamedResponse, watched)
+            try:
+                yield cast(StreamedResponse, watched)
+            except UnexpectedModelBehavior as error:
+                if INTERACTION_END in error.message:
+                    raise ModelConnectionError(self.model_name, error.message, phase="read") from None
+                raise
             try:
                 profile: Any = self.profile
             except NotImplementedError:  # Of a FallbackModel. The stream has that of the model that has answered.
@@ -116,23 +127,26 @@ class WatchedStream:
         stream, response = self._stream, self._stream.get()
         if response.state in ("suspended", "interrupted") or "finish_reason" in (response.provider_details or {}):
             return False
-        if self._has_class(CHAT_COMPLETIONS_STREAM):
+        if self._has_class("openai", "OpenAIStreamedResponse"):
             # Some compatible servers send no finish reason. Their usage also marks the end, unless every chunk has one.
             ends_with_usage = response.usage.output_tokens and not self._first_tokens
             return not (ends_with_usage or response.finish_reason == "content_filter")
-        expects_more = stream.state == "incomplete" or type(stream).__module__.startswith(APIS_WITH_FINISH_REASON)
-        return expects_more and response.finish_reason is None
+        return response.finish_reason is None and (
+            stream.state == "incomplete" or any(self._has_class(*each) for each in STREAMS_WITH_FINISH_REASON.items())
+        )
 
     def as_plain_response(self) -> ModelResponse:
         """A plain response lacks the text before a block of Gemini, or before a refusal of OpenAI."""
         response = self._stream.get()
+        if response.finish_reason != "content_filter":
+            return response
         details = response.provider_details or {}
-        withholds = self._has_class(GEMINI_STREAM) or ("refusal" in details and "finish_reason" not in details)
-        return replace(response, parts=[]) if withholds and response.finish_reason == "content_filter" else response
+        is_refusal = "refusal" in details and "finish_reason" not in details
+        withholds = is_refusal or self._has_class("google", "GeminiStreamedResponse")
+        return replace(response, parts=[]) if withholds else response
 
-    def _has_class(self, name: str) -> bool:
-        """By name, because the module of each provider needs its client."""
-        return any(kind.__name__ == name for kind in type(self._stream).__mro__)
+    def _has_class(self, module: str, name: str) -> bool:
+        return isinstance(self._stream, imported_class("pydantic-ai-slim", f"pydantic_ai.models.{module}", name))
 
 
 def can_stream(model: Model) -> bool:

@@ -29,9 +29,9 @@ def model_of(world, api):
     local = {"base_url": world.origin, "api_key": "unused"}
     if api == "anthropic":
         return ChatAnthropic(model="main", max_retries=0, **local)
-    if api == "google":
-        tls = {"verify": TLS}
-        return ChatGoogleGenerativeAI(model="main", vertexai=False, max_retries=1, client_args=tls, **local)
+    if api in ("google", "interactions"):
+        local |= {"client_args": {"verify": TLS}} | ({"use_interactions_api": True} if api == "interactions" else {})
+        return ChatGoogleGenerativeAI(model="main", vertexai=False, max_retries=1, **local)
     if api == "bedrock":
         config = Config(retries={"total_max_attempts": 1})
         client = AWS.client("bedrock-runtime", endpoint_url=world.origin, config=config)
@@ -70,6 +70,10 @@ class TestProviders(ProviderSuite):
             return [last_text(state), last.response_metadata.get("normalized_finish_reason"), refusals, invalid]
 
         return program
+
+    def test_a_cut_stream_of_the_interactions_api_uses_no_attempt(self, task):
+        seen = task("interactions", lambda request: ANSWER if request.repeats else Reply("The refund of 4", cut=True))
+        assert (seen.output, seen.ended.attempts) == (ANSWER, 1), seen.ended.error
 
 
 @all_apis

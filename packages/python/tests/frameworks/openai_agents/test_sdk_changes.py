@@ -1,11 +1,15 @@
 """A version of the SDK that has changed a private or experimental name makes no silent difference."""
 
 import agents
+import openai
 import pytest
-from mock_provider import Call, turns
+from agents.extensions.models import any_llm_model
+from mock_provider import FORMATS, Call, Reply, turns
 from programs import agent_of, by_agent, output_of, report
+from renaming import renamed_class
 
 from agenthub.frameworks.openai_agents import Runner
+from agenthub.frameworks.openai_agents._finish_reasons import observe_openai_client
 
 Chat = agents.OpenAIChatCompletionsModel
 stream_response = Chat.stream_response
@@ -40,6 +44,60 @@ def test_a_changed_name_fails_the_task_at_once(run, provider, monkeypatch, name,
     stream = run(handler)
     assert f"the adapter needs `{name}`" in stream.output
     assert stream.result.attempts == 1
+
+
+def answering(agent, **options):
+    async def handler():
+        return (await Runner.run(agent, "Hello", **options)).final_output
+
+    return handler
+
+
+@pytest.mark.parametrize(
+    ("stream", "chat", "reason"),
+    [
+        pytest.param("always", True, "error", marks=pytest.mark.short),
+        ("auto", True, "error"),
+        ("always", False, "cancelled"),
+    ],
+)
+def test_a_client_that_bypasses_its_private_method_fails_the_task(run, provider, monkeypatch, stream, chat, reason):
+    observe_openai_client()
+    monkeypatch.setattr(openai.AsyncOpenAI, "_process_response_data", openai.OpenAI._process_response_data)
+    provider.reset(turns(Reply("Half", finish=reason)))
+    ended = run(answering(agent_of(provider, chat=chat), stream=stream))
+    assert f"the adapter needs `_process_response_data`, which openai {openai.__version__}" in ended.output
+    assert ended.result.attempts == 1
+
+
+def test_a_stream_without_data_is_no_change_of_the_client(run, provider, monkeypatch):
+    monkeypatch.setattr(FORMATS["/chat/completions"], "events", lambda *_: ["[DONE]"])
+    assert run(answering(agent_of(provider, chat=True), requires_finish_reason=False)).result.outcome == "succeeded"
+
+
+def test_a_client_without_its_private_method_fails_the_task_at_once(run, provider, monkeypatch):
+    for kind in openai.AsyncOpenAI.__mro__:
+        if "_process_response_data" in vars(kind):
+            monkeypatch.delattr(kind, "_process_response_data")
+    ended = run(answering(agent_of(provider)))
+    assert "the adapter needs `_process_response_data`" in ended.output
+    assert (ended.result.attempts, provider.requests) == (1, [])
+
+
+@pytest.mark.parametrize("keeps_alias", [False, True])
+def test_a_renamed_class_of_a_model_lets_no_cut_stream_pass(run, provider, keeps_alias):
+    agent = agent_of(provider)
+    agent.model = any_llm_model.AnyLLMModel("gemini/main", provider.origin, "unused", api="chat_completions")
+    provider.reset(lambda request: "All of it." if request.repeats else Reply("Half", cut=True))
+    with renamed_class(any_llm_model, "AnyLLMModel", keeps_alias=keeps_alias):
+        assert ("All of it." if keeps_alias else "the adapter needs `AnyLLMModel`") in run(answering(agent)).output
+
+
+def test_a_rejected_response_without_its_usage_fails_the_task(run, provider, monkeypatch):
+    monkeypatch.setattr(agents.ModelBehaviorError, "_terminal_usage", property(fset=lambda *_: None))
+    provider.reset(turns(Reply(finish="length")))
+    ended = run(answering(agent_of(provider, chat=True), stream="auto"))
+    assert "the adapter needs `_terminal_usage`" in ended.output
 
 
 def test_an_agent_tool_that_bypasses_the_default_runner_fails_the_task(compare, monkeypatch):

@@ -17,14 +17,20 @@ def anthropic(world):
     return AnthropicModel("mock", provider=AnthropicProvider(anthropic_client=client), settings={"max_tokens": 100})
 
 
-def google(world):
+def google(world, api=None):
     from google.genai.types import HttpRetryOptions
     from pydantic_ai.models.google import GoogleModel
     from pydantic_ai.providers.google import GoogleProvider
 
     http, once = httpx2.AsyncClient(verify=TLS, trust_env=False, timeout=600), HttpRetryOptions(attempts=1)
     provider = GoogleProvider(base_url=world.origin, api_key="unused", http_client=http, retry_options=once)
-    return GoogleModel("gemini-mock", provider=provider)
+    return (api or GoogleModel)("gemini-mock", provider=provider)
+
+
+def interactions(world):
+    from pydantic_ai.models.google_interactions import GoogleInteractionsModel
+
+    return google(world, GoogleInteractionsModel)
 
 
 def bedrock_client(world):

@@ -1,7 +1,7 @@
 """The real clients of OpenAI, Anthropic, Google and Bedrock, with plain requests and with the adapter's streams."""
 
 import pytest
-from clients import MODELS, bedrock_client
+from clients import MODELS, bedrock_client, interactions
 from mock_provider import FAILURES, Call, HttpError, Reply, turns
 from programs import agent_of, pay_tool, report
 from pydantic_ai import Agent
@@ -75,6 +75,20 @@ def test_an_outage_leaves_no_part_of_an_answer(run, provider, api, fault):
     ended = run(answering(durable(MODELS[api](provider))))
     assert (ended.output, ended.text, ended.result.attempts) == ("All of it.", "All of it.", 1)
     assert [each.repeats for each in provider.requests] == [0, 1]
+
+
+@pytest.mark.parametrize(
+    ("fault", "attempts"),
+    [
+        pytest.param(Reply("The refund of 4", cut=True), 1, marks=pytest.mark.short),
+        (Reply(cut=True), 1),
+        (Reply("The refund of 4", finish="failed"), 2),
+    ],
+)
+def test_only_a_cut_stream_of_the_interactions_api_uses_no_attempt(run, provider, fault, attempts):
+    provider.reset(lambda request: "All of it." if request.repeats else fault)
+    ended = run(answering(durable(interactions(provider))))
+    assert (ended.output, ended.text, ended.result.attempts) == ("All of it.", "All of it.", attempts)
 
 
 @each_stream
