@@ -444,10 +444,10 @@ describe('request bodies', () => {
   });
 
   test.each([
-    ['too large after decompression', gzipSync(Buffer.alloc(5 * MIB)), 413, 'limits.taskBytes'],
+    ['too large after decompression', gzipSync(Buffer.alloc(5 * MIB)), 413, 'limits.chunkBytes'],
     ['truncated', gzipSync('[1]').subarray(0, -1), 400, 'body: is not valid gzip'],
     ['not gzip', Buffer.from('[1]'), 400, 'body: is not valid gzip'],
-    ['too deep, before it is parsed', gzipSync('['.repeat(MIB)), 400, 'body: is nested more than'],
+    ['too deep, before it is parsed', gzipSync('['.repeat(MIB / 4)), 400, 'body: is nested more than'],
   ])('a gzip body is refused if it is %s', async (_, body, status, detail) => {
     const { json } = await http.post('/v1/mailboxes/a/tasks/b/input', body, { ...JSON_TYPE, ...GZIP });
     expect(json).toMatchObject({ status, detail: expect.stringContaining(detail) });
