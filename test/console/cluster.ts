@@ -93,6 +93,7 @@ export function testLostBrokers(): void {
       await named(page, 'link', 'Show the cluster').first().click();
       const shards = named(page, 'list', `Shards of ${cluster.brokers[1]!.broker.id}`).getByRole('listitem');
       await expectTexts(shards, Array(3).fill(expect.stringContaining('no answer')));
+      await expectText(rowsOf(page, 'Brokers'), 'cut off', 'not responding');
     } finally {
       await server.start();
     }

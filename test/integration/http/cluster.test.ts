@@ -246,8 +246,8 @@ describe('on three brokers', () => {
       const silent = shards.filter(({ ownedSince }: Document) => !ownedSince);
       expect(silent).not.toEqual([]);
       for (const shard of silent) expect(shard).not.toHaveProperty('tasks');
-      const address = `127.0.0.1:${gateway.embedded.grpcPort}`;
-      const { stdout } = await new TestTerminal().run('shards', '--broker', address);
+      const grpc = `127.0.0.1:${gateway.embedded.grpcPort}`;
+      const { stdout } = await new TestTerminal().run('shards', '--broker', grpc);
       expect(stdout.match(/( +\?){8}$/gm)).toHaveLength(silent.length);
       expect((await http.get('/v1/nats')).json).toEqual(down);
 

@@ -18,7 +18,11 @@ interface BrokersProps {
 }
 
 /** The brokers with their load, and the buttons that drain them. */
-export function Brokers({ brokers, shards }: BrokersProps): ReactNode {
+export function Brokers({
+  brokers,
+  shards,
+  answering,
+}: BrokersProps & { readonly answering: string }): ReactNode {
   const mayDrain = administers(useCaller(), 'drain');
   return (
     <Panel title="Brokers">
@@ -39,7 +43,10 @@ export function Brokers({ brokers, shards }: BrokersProps): ReactNode {
               </>
             ),
           },
-          { label: 'State', cell: (broker) => <State broker={broker} mayDrain={mayDrain} /> },
+          {
+            label: 'State',
+            cell: (broker) => <State broker={broker} mayDrain={mayDrain} answers={broker.id === answering} />,
+          },
           { label: 'Load', cell: ({ load }) => <Meter share={load}>{Math.round(load * 100)} %</Meter> },
           { label: 'Tasks/s', kind: 'number', cell: ({ tasksPerSecond }) => number(tasksPerSecond) },
           { label: 'Shards', kind: 'number', cell: (broker) => number(broker.shards) },
@@ -85,14 +92,21 @@ export function LostBrokers({ brokers }: { readonly brokers: readonly LostBroker
   );
 }
 
-function State({ broker, mayDrain }: { readonly broker: Broker; readonly mayDrain: boolean }): ReactNode {
+interface StateProps {
+  readonly broker: Broker;
+  readonly mayDrain: boolean;
+  /** Whether the description of the cluster is from this broker. */
+  readonly answers: boolean;
+}
+
+function State({ broker, mayDrain, answers }: StateProps): ReactNode {
   const { id, cutOff, draining, stalledShards } = broker;
   const { data: drain } = usePolled(
     '/v1/brokers/{broker}/drain',
     { path: { broker: id } },
     { enabled: mayDrain && draining && !cutOff },
   );
-  if (cutOff) return <Badge tone="danger">not responding</Badge>;
+  if (cutOff) return <Badge tone="danger">{answers ? 'cut off' : 'not responding'}</Badge>;
   if (draining) return <Badge tone="warning">{drain?.finished ? 'drained' : 'draining'}</Badge>;
   if (stalledShards > 0) return <Badge tone="danger">{plural(stalledShards, 'stalled shard')}</Badge>;
   return <Badge tone="success">serving</Badge>;

@@ -28,11 +28,11 @@ export function ClusterScreen(): ReactNode {
                 }}
               />
             </div>
-            <Brokers brokers={brokers} shards={shards.data?.shards ?? []} />
+            <Brokers brokers={brokers} answering={broker} shards={shards.data?.shards ?? []} />
             {lostBrokers && <LostBrokers brokers={lostBrokers} />}
             <Panel
               title="Shard map"
-              description="A mailbox belongs to one shard, and a shard to one broker. The counts include results and dead letters."
+              description="A mailbox belongs to one shard, and a shard to one broker. The counts include schedules, results and dead letters."
             >
               <Loaded query={shards}>{({ shards }) => <ShardMap shards={shards} />}</Loaded>
             </Panel>

@@ -22,10 +22,12 @@ interface ChartProps {
   readonly samples: readonly Sample[];
   readonly series: readonly Series[];
   readonly format: (value: number) => string;
+  /** Whether the samples lack some brokers. */
+  readonly isPartial: boolean;
 }
 
 /** A time series chart. Its legend has the values under the pointer, or else the latest ones. */
-export function Chart({ title, samples, series, format }: ChartProps): ReactNode {
+export function Chart({ title, samples, series, format, isPartial }: ChartProps): ReactNode {
   const container = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot>(null);
   const [pointed, setPointed] = useState<number>();
@@ -47,9 +49,9 @@ export function Chart({ title, samples, series, format }: ChartProps): ReactNode
       ...series.map(({ field }) => samples.map((sample) => sample[field] ?? null)),
     ]);
   }, [samples, series]);
-  const sample = samples.at(pointed ?? -1);
+  const sample = isPartial ? undefined : samples.at(pointed ?? -1);
   return (
-    <Panel title={title}>
+    <Panel title={isPartial ? `${title} (incomplete)` : title}>
       <ul className="legend">
         {series.map(({ field, label, color }) => {
           const value = sample?.[field];

@@ -67,9 +67,13 @@ function FirstSteps(): ReactNode {
   );
 }
 
-function Totals({ totals, missingBrokers, missingPools, problems }: Overview): ReactNode {
-  const isPartial =
-    missingBrokers.length + missingPools.length > 0 || problems.some(({ kind }) => kind === 'ownerless');
+function lacksShards({ missingBrokers, missingPools, problems }: Overview): boolean {
+  return missingBrokers.length + missingPools.length > 0 || problems.some(({ kind }) => kind === 'ownerless');
+}
+
+function Totals(overview: Overview): ReactNode {
+  const { totals } = overview;
+  const isPartial = lacksShards(overview);
   const text = (count: number): string =>
     !isPartial ? number(count) : count === 0 ? 'unknown' : `≥ ${number(count)}`;
   const tiles = [
@@ -109,13 +113,27 @@ const LATENCY: readonly Series[] = [
   { field: 'p50', label: 'p50', color: '#06b6d4' },
 ];
 
-function Charts({ samples, latency }: Overview): ReactNode {
+function Charts(overview: Overview): ReactNode {
+  const { samples, latency } = overview;
+  const isPartial = lacksShards(overview);
   return (
     <div className="columns">
-      <Chart title="Tasks per second" samples={withSmoothRates(samples)} series={RATES} format={compact} />
-      <Chart title="Backlog" samples={samples} series={BACKLOG} format={compact} />
+      <Chart
+        title="Tasks per second"
+        samples={withSmoothRates(samples)}
+        series={RATES}
+        isPartial={isPartial}
+        format={compact}
+      />
+      <Chart title="Backlog" samples={samples} series={BACKLOG} isPartial={isPartial} format={compact} />
       {latency && (
-        <Chart title="End-to-end latency" samples={samples} series={LATENCY} format={shortDuration} />
+        <Chart
+          title="End-to-end latency"
+          samples={samples}
+          series={LATENCY}
+          isPartial={isPartial}
+          format={shortDuration}
+        />
       )}
     </div>
   );
