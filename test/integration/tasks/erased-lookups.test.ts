@@ -56,7 +56,9 @@ test('a lookup marks an erased task wherever it was, and no other task, also aft
     expect((await reader.getTask({ mailbox: 'idle', id: 'ended' }))?.erased).toBe(false);
   };
   await check();
-  expect(await hub.call(Admin.method.purgeMailbox, { mailbox: 'dead:reply:done' })).toMatchObject({ purged: 1n });
+  expect(await hub.call(Admin.method.purgeMailbox, { mailbox: 'dead:reply:done' })).toMatchObject({
+    purged: 1n,
+  });
   await Promise.all(hubs.splice(0).map((each) => each.close()));
   await broker.restart();
   await check();
@@ -78,5 +80,11 @@ test('a task of a split capability has the name of the capability, and no attemp
   for (const id of ids) await Array.fromAsync(hub.events({ mailbox, id }));
   await hub.erase(ANN);
   for (const id of ids)
-    expect(await documentOf(second, mailbox, id)).toEqual({ mailbox, id, state: 'succeeded', erased: true, incomplete: true });
+    expect(await documentOf(second, mailbox, id)).toEqual({
+      mailbox,
+      id,
+      state: 'succeeded',
+      erased: true,
+      incomplete: true,
+    });
 }, 60_000);

@@ -1,7 +1,15 @@
 import { ReadStream } from 'node:fs';
 import { Option } from 'commander';
 import { TaskFailedError } from '../../../client/tasks/failures.ts';
-import type { Durability, Hub, Payload, TaskInfo, TaskInput, TaskProgress, TaskResult } from '../../../client/index.ts';
+import type {
+  Durability,
+  Hub,
+  Payload,
+  TaskInfo,
+  TaskInput,
+  TaskProgress,
+  TaskResult,
+} from '../../../client/index.ts';
 import { DURABILITIES } from '../../../client/tasks/messages.ts';
 import { withTimeout } from '../../../std/timeout.ts';
 import { HubError } from '../../../std/errors.ts';
