@@ -12,6 +12,8 @@ export default defineConfig({
   build: {
     // The Content Security Policy allows no `data:` URLs.
     assetsInlineLimit: 0,
+    // In kB before compression. One script suffices, because the broker serves it compressed.
+    chunkSizeWarningLimit: 600,
     // Packages build into the broker's dist/, which Vite would not empty by default.
     emptyOutDir: true,
     license: { fileName: 'licenses.md' },
