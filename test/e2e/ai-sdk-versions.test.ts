@@ -9,8 +9,8 @@ import { ROOT } from '../suites.ts';
 
 /** `make adapter-ai-sdk-newest` sets the variable. */
 const { AI_VERSION = OLDEST_AI } = process.env;
-/** By default, the first version with background tools. */
-const BACKGROUND_VERSION = AI_VERSION === OLDEST_AI ? '7.1.17' : AI_VERSION;
+/** By default, an early version with background tools. */
+const BACKGROUND_VERSION = AI_VERSION === OLDEST_AI ? '7.1.20' : AI_VERSION;
 const SUITES = ['ai-sdk', 'ai-sdk-providers', 'ai-sdk-stored-steps'].map(
   (name) => `frameworks/${name}.test.ts`,
 );

@@ -77,6 +77,8 @@ def test_an_outage_leaves_no_part_of_an_answer(run, provider, api, fault):
     assert [each.repeats for each in provider.requests] == [0, 1]
 
 
+# The oldest release imports httpx for this API, but does not install it.
+@pytest.mark.recent
 @pytest.mark.parametrize(
     ("fault", "attempts"),
     [
