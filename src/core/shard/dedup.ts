@@ -33,7 +33,7 @@ export interface KnownId {
  *
  * An id is a 128-bit hash, given as four unsigned 32-bit words. It is referred to by its *entry*, a small integer that
  * is stable while the id is known. A live id has a slot (the row of its task in the caller's tables). A finished id has
- * an outcome, a byte that the caller defines. Any other id is evicted, and its entry is reused.
+ * an outcome, a byte that the caller defines, except that 64 to 127 are for {@link markErased}. Any other id is evicted, and its entry is reused.
  *
  * Everything is in typed arrays, which grow with use and never shrink. Each id takes 22 bytes for its entry (28 right
  * after growing), 11 to 21 in the hash table and 4 to 8 in the ring: at most 60 bytes per id, at the peak number of

@@ -89,6 +89,23 @@ describe('Dedup', () => {
     expect(known(dedup, 1)).toBe(false);
   });
 
+  test('the mark of an erased task keeps its outcome, survives an export, and ends with the next outcome', () => {
+    const [dedup, copy] = [new Dedup(10), new Dedup(10)];
+    const [ended, live, moved] = [accept(dedup, id(1), 1), accept(dedup, id(2), 2), accept(dedup, id(3), 3)];
+    dedup.finish(ended, 1);
+    dedup.finish(moved, 255);
+    for (const entry of [ended, ended, live, moved]) dedup.markErased(entry);
+    copy.importRing(dedup.exportRing());
+    const entries = [1, 2, 3].map((number) => copy.find(...id(number)));
+    expect(entries.map((entry) => `${copy.outcome(entry)} ${copy.isErased(entry)}`)).toEqual([
+      '1 true',
+      '0 false',
+      '255 false',
+    ]);
+    dedup.finish(ended, 2);
+    expect(dedup.isErased(ended)).toBe(false);
+  });
+
   test('detaching an id keeps its previous outcome', () => {
     const dedup = new Dedup(2);
     const entry = accept(dedup, id(1), 1);
@@ -257,7 +274,8 @@ describe('Dedup under random operations', () => {
       'reload',
     ),
     number: fc.nat(60),
-    value: fc.nat(255),
+    // The other outcomes are those with the mark of an erased task.
+    value: fc.oneof(fc.nat(63), fc.integer({ min: 128, max: 255 })),
   });
 
   test('the known ids match a reference model, and their entries never change', () => {
