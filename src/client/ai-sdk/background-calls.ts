@@ -4,8 +4,16 @@
  */
 import { setImmediate, setTimeout } from 'node:timers/promises';
 import type { ModelMessage, ToolResultPart } from 'ai';
-import type { AgentRun } from './runs.ts';
+import type { Agent } from './steps.ts';
 import { hold, notesOf, recordOf, refuse, runStep } from './steps.ts';
+
+/** What {@link BackgroundCalls} needs of an `AgentRun`. */
+interface Run {
+  readonly agent: Agent;
+  readonly nextModelStep: [string, string];
+  keyOf(text: string): string;
+  noteFailure(error: unknown): void;
+}
 
 /** The notes of the step that follows each turn with background calls. The ids are those of tool calls. */
 interface TurnRecord {
@@ -34,7 +42,7 @@ const STALL_MS = 10_000;
 export class BackgroundCalls {
   /** The names of the tools that run inline, by their steps' keys. */
   readonly inline = new Map<string, string>();
-  private readonly run: AgentRun;
+  private readonly run: Run;
   /** The calls whose results the model lacks. Each promise resolves when the AI SDK has the result. */
   private readonly open = new Map<string, PromiseWithResolvers<void>>();
   private readonly recordedWaits = new Map<string, ToolResultPart['output']>();
@@ -44,7 +52,7 @@ export class BackgroundCalls {
   private decisions = 0;
   private taker: Taker | undefined;
 
-  constructor(run: AgentRun) {
+  constructor(run: Run) {
     this.run = run;
   }
 
