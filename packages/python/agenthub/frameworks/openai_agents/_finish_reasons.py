@@ -14,7 +14,7 @@ from openai.types.responses import Response
 
 from agenthub.frameworks._shared.calling import setting
 from agenthub.frameworks._shared.finish_reasons import reported_failure
-from agenthub.frameworks._shared.private_names import require, unsupported
+from agenthub.frameworks._shared.private_names import imported_class, require, unsupported
 from agenthub.frameworks.openai_agents._internals import SDK, litellm_classes
 from agenthub.frameworks.openai_agents._proxies import Proxy
 
@@ -96,6 +96,7 @@ async def observed_response(model: Any, request: dict[str, Any]) -> Any:
     if not (isinstance(model, kinds) and (method := getattr(model.get_response, "__func__", None))):
         return await model.get_response(**request)
     require(SDK, model, "_fetch_response")
+    require_native_reason()
     is_observed = False
 
     async def observed(*args: object, **kwargs: object) -> object:
@@ -115,3 +116,11 @@ async def observed_response(model: Any, request: dict[str, Any]) -> Any:
 
 def native_reason(choice: object) -> object:
     return (getattr(choice, "provider_specific_fields", None) or {}).get("native_finish_reason")
+
+
+def require_native_reason() -> None:
+    """LiteLLM sets the field only for a reason that it has replaced, so a response can't show that it is gone."""
+    for kind in imported_class("litellm", "litellm", "Choices"):
+        failed = kind(finish_reason="error")
+        if (native_reason(failed) or failed.finish_reason) != "error":
+            raise unsupported("litellm", "native_finish_reason")

@@ -1,5 +1,8 @@
 """A version of the SDK that has changed a private or experimental name makes no silent difference."""
 
+import sys
+from types import SimpleNamespace
+
 import agents
 import openai
 import pytest
@@ -9,7 +12,7 @@ from programs import agent_of, by_agent, output_of, report
 from renaming import renamed_class
 
 from agenthub.frameworks.openai_agents import Runner
-from agenthub.frameworks.openai_agents._finish_reasons import observe_openai_client
+from agenthub.frameworks.openai_agents._finish_reasons import observe_openai_client, require_native_reason
 
 Chat = agents.OpenAIChatCompletionsModel
 stream_response = Chat.stream_response
@@ -106,3 +109,20 @@ def test_an_agent_tool_that_bypasses_the_default_runner_fails_the_task(compare, 
 
     monkeypatch.setattr(agents.run, "Runner", agents.run.AgentRunner())
     compare(program, MODEL, stops="has run without steps")
+
+
+@pytest.mark.parametrize(
+    ("reason", "fields", "is_refused"),
+    [("stop", {"native_finish_reason": "error"}, False), ("error", None, False), ("stop", {"renamed": "error"}, True)],
+)
+def test_litellm_must_keep_the_reason_of_a_failure(run, monkeypatch, reason, fields, is_refused):
+    class Choices(SimpleNamespace):
+        def __init__(self, finish_reason):
+            super().__init__(finish_reason=reason, provider_specific_fields=fields)
+
+    async def handler():
+        require_native_reason()
+        return "accepted"
+
+    monkeypatch.setitem(sys.modules, "litellm", SimpleNamespace(Choices=Choices))
+    assert ("the adapter needs `native_finish_reason`" if is_refused else "accepted") in run(handler).output
