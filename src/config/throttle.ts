@@ -30,14 +30,14 @@ const MAX_STARTS = 100_000;
 const MAX_RUNNING = 1_000_000;
 const DAY = 86_400_000;
 
-const LIMIT = String.raw`(\d{1,12})(\s*cost)?(?:\s*/\s*(.+?))?(\s+per\s+key)?(?:\s+shared\s+([\w.-]{1,32}))?`;
+const LIMIT = String.raw`(\d(?:_?\d){0,11})(\s*cost)?(?:\s*/\s*(.+?))?(\s+per\s+key)?(?:\s+shared\s+([\w.-]{1,32}))?`;
 const THROTTLE = new RegExp(String.raw`^(\S+?)\s*=\s*${LIMIT}$`);
 
 /** Parses a throttle; undefined if `text` is not one. */
 export function parseThrottle(text: string): ThrottleSetting | undefined {
   const [, mailboxes, digits, cost, period, perKey, shared] = THROTTLE.exec(text.trim()) ?? [];
   if (mailboxes === undefined || mailboxesMistake(mailboxes) !== undefined) return undefined;
-  const max = Number(digits);
+  const max = Number(digits!.replaceAll('_', ''));
   const perMs = period === undefined ? 0 : (parseDuration(/^\d/.test(period) ? period : `1${period}`) ?? 0);
   if (period !== undefined && (max < 1 || perMs < 1 || perMs > DAY)) return undefined;
   if (cost === undefined && max > (perMs === 0 ? MAX_RUNNING : MAX_STARTS)) return undefined;

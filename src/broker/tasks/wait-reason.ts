@@ -111,14 +111,16 @@ export function causeOf(owner: OwnerView, slot: number, now: number): WaitCause 
   if (owner.log.uncommitted.transition[slot] === PendingTransition.migrating) return WaitCause.OWNER;
   if (owner.queues.throttling.isPaused(tasks.mailbox[slot]!)) return WaitCause.PAUSED;
   const workers = subscriptions.workers(tasks.mailbox[slot]!);
-  if (workers.length === 0) return WaitCause.NO_WORKER;
+  const canDeliver = owner.delivery.dispatcher.canDeliver(now);
+  // A drained broker has sent its workers away, and admits no new one.
+  if (workers.length === 0) return canDeliver ? WaitCause.NO_WORKER : WaitCause.OWNER;
   const type = types.text(tasks.type[slot]!);
   const isWilling = (worker: Consumer): boolean =>
     acceptsType(worker, type) && canContinue(owner, slot, worker);
   if (!workers.some(isWilling))
     return workers.some((worker) => acceptsType(worker, type)) ? WaitCause.OLD_WORKERS : WaitCause.TYPE;
   if (ready.isBlocked(slot)) return WaitCause.SERIAL_KEY;
-  if (!owner.delivery.dispatcher.canDeliver(now)) return WaitCause.OWNER;
+  if (!canDeliver) return WaitCause.OWNER;
   if (owner.queues.throttling.gate(tasks.mailbox[slot]!)?.isProbing) return WaitCause.OUTAGE;
   if (throttledFor(owner, slot, now) > 0) return WaitCause.THROTTLE;
   const free = workers.filter((worker) => worker.credit > 0 && isWilling(worker));

@@ -137,6 +137,14 @@ describe('brokers', () => {
     await overviewWhen(http, ({ problems }) => problems.length === 0);
   });
 
+  test('a task at a drained broker does not ask for a worker, which could not connect', async () => {
+    await using own = await open();
+    const { broker, hub, http } = own;
+    await hub.publish({ to: 'docs', id: 'a' });
+    await http.post(`/v1/brokers/${broker.broker.id}/drain`);
+    await until(async () => /draining/.test(await cli(broker, 'task', 'why', 'a')));
+  });
+
   test('a broker that refuses tasks for lack of memory needs attention', async () => {
     const { broker, embedded } = await single.start({ limits: { memoryHighWaterBytes: '64MiB' } });
     const { problems } = (await new HttpClient(embedded.httpPort).get('/v1/overview')).json;

@@ -254,6 +254,12 @@ describe('beyond one task', () => {
     expect((await cli('task get q --mailbox quote'))[1]).toMatch(/price discarded.*price succeeded/);
   });
 
+  test('task why counts the attempts of a task whose result is kept', async () => {
+    await hub.work('kept', () => 'done');
+    await hub.request({ to: 'kept', id: 'k', keepResult: true });
+    expect((await cli('task why k --mailbox kept'))[1]).toContain('attempts 1 of');
+  });
+
   test('task publish --wait says so if the result of the earlier task is gone', async () => {
     await hub.work('large', () => 'x'.repeat(20_000));
     await hub.request({ to: 'large', id: 'l', payload: 'in' });

@@ -4,6 +4,7 @@ import { formatLimit, parseLimit } from '../../../src/config/throttle.ts';
 test.each([
   ['1000 cost', { max: 1000, perMs: 0, countsCost: true }, '1000 cost'],
   ['2000000cost / m', { max: 2_000_000, perMs: 60_000, countsCost: true }, '2000000 cost/1m'],
+  ['90_000 cost/1m', { max: 90_000, perMs: 60_000, countsCost: true }, '90000 cost/1m'],
   ['5 per  key', { max: 5, perMs: 0, isPerKey: true }, '5 per key'],
   [
     '9 cost/m per key shared a',

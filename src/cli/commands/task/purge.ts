@@ -7,7 +7,7 @@ export function addTaskPurge(task: Command, cli: Cli): void {
   const command = task
     .command('purge')
     .description(
-      'Delete tasks that wait in a mailbox. Their requests end as cancelled. Running tasks are kept, and so are scheduled tasks unless you give their ids',
+      'Delete tasks that wait in a mailbox. Their requests end as cancelled. Running tasks are kept, and so are schedules unless you give their ids',
     )
     .examples(
       ['agenthub task purge planner order-17', 'one task'],

@@ -148,7 +148,7 @@ function explainWait(info: TaskInfo, wait: TaskWait, now: number): string {
       const next =
         wait.untilMs > 0n
           ? `the next task starts in ${until}`
-          : 'a running task must end first, or a shared limit must have room';
+          : 'a running task must end first, a shared limit must have room, or a limit of 0 must be raised';
       return `${throttledName(mailbox, wait)} is throttled: ${next}; ${position}. agenthub mailboxes shows its limits`;
     }
     case WaitCause.SERIAL_KEY:
