@@ -35,7 +35,7 @@ export function testAgents(fixture: ConsoleFixture): void {
     const page = await fixture.open('agents');
     const cards = named(page, 'list', 'Cards');
     const card = (name: string) => cards.getByRole('listitem').filter({ has: named(page, 'heading', name) });
-    await expectText(card('planner'), 'Plans trips', 'travel', 'online', '1 worker · 1 running · 1 queued');
+    await expectText(card('planner'), 'Plans trips', 'travel', 'online', '1 worker · 1 running · 1 waiting');
     await expectText(card('translator'), 'Translates', 'offline');
     await expectTexts(page.getByTitle('sender sent 2 tasks to planner'), ['2']);
     await expectText(rowOf(page, 'Connected agents', 'planner'), 'online', '1 of 1');

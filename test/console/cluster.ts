@@ -89,7 +89,7 @@ export function testLostBrokers(): void {
     await server.kill();
     try {
       await expectText(named(page, 'region', 'Needs attention'), 'NATS is unreachable');
-      await expectText(named(page, 'list', 'Totals'), 'Queued unknown');
+      await expectText(named(page, 'list', 'Totals'), 'Queued or delayed unknown');
       await named(page, 'link', 'Show the cluster').first().click();
       const shards = named(page, 'list', `Shards of ${cluster.brokers[1]!.broker.id}`).getByRole('listitem');
       await expectTexts(shards, Array(3).fill(expect.stringContaining('no answer')));

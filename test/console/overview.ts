@@ -43,7 +43,7 @@ export function testOverview(fixture: ConsoleFixture): void {
     const page = await fixture.open('overview');
     await expectText(
       named(page, 'list', 'Totals'),
-      'Queued 2',
+      'Queued or delayed 2',
       'Open questions 1',
       'Dead letters 1',
       'Workers 2',
@@ -73,7 +73,7 @@ export function testOverview(fixture: ConsoleFixture): void {
     const page = await fixture.open('overview');
     const attention = named(page, 'region', 'Needs attention');
     await expectText(attention, '1 task that no connected worker accepts', '<b>tiff', '1 mailbox stopped');
-    await expectText(named(page, 'list', 'Totals'), 'Queued 1');
+    await expectText(named(page, 'list', 'Totals'), 'Queued or delayed 1');
     await named(attention, 'link', 'mail').click();
     const row = rowOf(page, 'Mailboxes', 'mail');
     await expectText(row, 'stopped by a throttle', '1 schedule');

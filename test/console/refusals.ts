@@ -174,6 +174,26 @@ export function testRefusals(fixture: ConsoleFixture): void {
       outcome: 'Cancelled the schedule.',
     });
     await fixture.own.expectJson('/v1/schedules', { schedules: [] });
+    await expectTexts(page.getByRole('heading', { level: 1 }), ['Tasks']);
+  });
+
+  test('the overview does not say that all is well after its update has failed', async () => {
+    await fixture.own.work('orders', () => 'done');
+    const page = await fixture.open('overview');
+    const attention = named(page, 'region', 'Needs attention');
+    await expectText(attention, 'Nothing needs attention');
+    await page.route(/\/v1\/overview/, (route) => route.abort());
+    await update(page);
+    await expectText(attention, 'The state is unknown');
+    await page.unrouteAll({ behavior: 'ignoreErrors' });
+  });
+
+  test('a purge counts delayed tasks apart from queued ones', async () => {
+    await fixture.own.publish('orders', 'now');
+    await fixture.own.publish('orders', 'later', { delay: 3_600_000 });
+    const page = await fixture.open('mailboxes');
+    await press(page, 'Purge');
+    await expectText(page.getByRole('dialog'), 'deletes 1 queued task, 1 delayed task');
   });
 
   test('a comma between digits does not separate two limits', async () => {

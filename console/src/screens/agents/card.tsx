@@ -36,7 +36,7 @@ export function CardSummary({
           </Badge>
         )}
         <small>
-          {plural(workers, 'worker')} · {number(running)} running · {number(queued)} queued
+          {plural(workers, 'worker')} · {number(running)} running · {number(queued)} waiting
         </small>
         {children}
       </div>

@@ -39,15 +39,15 @@ export function MailboxActions({ mailbox, may }: MailboxActionsProps): ReactNode
   );
 }
 
-function confirmPause({ mailbox: name, queued }: Mailbox): void {
+function confirmPause({ mailbox: name, queued, delayed }: Mailbox): void {
   const mailbox = wholeMailbox(name);
   confirmAction({
     title: `Pause ${mailbox}?`,
     verb: 'Pause',
     children: (
       <p>
-        This holds back {backlogOf(name, queued)} and all new ones until the mailbox is resumed. Running tasks
-        go on.
+        This holds back {backlogOf(name, queued - delayed)} and all new ones until the mailbox is resumed.
+        Running tasks go on.
       </p>
     ),
     async run() {
@@ -57,12 +57,12 @@ function confirmPause({ mailbox: name, queued }: Mailbox): void {
   });
 }
 
-function confirmResume({ mailbox: name, queued }: Mailbox): void {
+function confirmResume({ mailbox: name, queued, delayed }: Mailbox): void {
   const mailbox = wholeMailbox(name);
   confirmAction({
     title: `Resume ${mailbox}?`,
     verb: 'Resume',
-    children: <p>This releases {backlogOf(name, queued)} to the workers. Throttles still apply.</p>,
+    children: <p>This releases {backlogOf(name, queued - delayed)} to the workers. Throttles still apply.</p>,
     async run() {
       await request('post', '/v1/mailboxes/{mailbox}/resume', { path: { mailbox } });
       return `Resumed ${mailbox}.`;
@@ -77,7 +77,7 @@ function backlogOf(mailbox: string, queued: number): string {
   return `${plural(queued, 'queued task')}${others}`;
 }
 
-function confirmPurge({ mailbox, queued, suspended }: Mailbox): void {
+function confirmPurge({ mailbox, queued, delayed, suspended }: Mailbox): void {
   const count = plural(queued + suspended, 'task');
   confirmAction({
     title: `Purge ${count} from ${mailbox}?`,
@@ -87,10 +87,10 @@ function confirmPurge({ mailbox, queued, suspended }: Mailbox): void {
       'A second attempt would also delete the tasks that have arrived since. Go back, and check the mailbox.',
     children: (
       <p>
-        This deletes {plural(queued, 'queued task')}
-        {suspended > 0 && ` and ${plural(suspended, 'task')} with an open question`}, and any that arrive
-        before you confirm. Their requests end as cancelled. Running tasks and schedules stay. This can’t be
-        undone.
+        This deletes {plural(queued - delayed, 'queued task')}
+        {delayed > 0 && `, ${plural(delayed, 'delayed task')} (which may have finished steps)`}
+        {suspended > 0 && `, ${plural(suspended, 'task')} with an open question`}, and any that arrive before
+        you confirm. Their requests end as cancelled. Running tasks and schedules stay. This can’t be undone.
       </p>
     ),
     async run() {

@@ -87,7 +87,8 @@ function MailboxTable({ mailboxes }: { readonly mailboxes: readonly Mailbox[] })
       keyOf={({ mailbox, shard }) => `${shard} ${mailbox}`}
       columns={[
         { label: 'Mailbox', kind: 'main', cell: (mailbox) => <Name {...mailbox} /> },
-        { label: 'Queued', kind: 'number', cell: ({ queued }) => number(queued) },
+        { label: 'Queued', kind: 'number', cell: ({ queued, delayed }) => number(queued - delayed) },
+        { label: 'Delayed', kind: 'number', cell: ({ delayed }) => number(delayed) },
         { label: 'Running', kind: 'number', cell: ({ running }) => number(running) },
         { label: 'Questions', kind: 'number', cell: ({ suspended }) => number(suspended) },
         {

@@ -115,18 +115,21 @@ const CAUSES: readonly Cause[] = [
   },
 ];
 
+interface AttentionProps {
+  readonly overview: Overview;
+  /** The latest update has failed. */
+  readonly isStale: boolean;
+}
+
 /** What a person should look at, with a link to each mailbox. */
-export function Attention({ overview }: { readonly overview: Overview }): ReactNode {
+export function Attention({ overview, isStale }: AttentionProps): ReactNode {
   const { attention } = overview;
   const problems = problemsOf(overview);
   const causes = CAUSES.filter(({ name }) => attention[name].mailboxes > 0);
   return (
     <Panel title="Needs attention">
       {problems.length + causes.length === 0 ? (
-        <EmptyState title="Nothing needs attention">
-          The brokers serve, every due task has a worker, no backlog grows, and there are no dead letters or
-          open questions.
-        </EmptyState>
+        <NoFindings isStale={isStale} />
       ) : (
         <ul className="attention">
           {problems.map((problem) => (
@@ -138,6 +141,19 @@ export function Attention({ overview }: { readonly overview: Overview }): ReactN
         </ul>
       )}
     </Panel>
+  );
+}
+
+function NoFindings({ isStale }: { readonly isStale: boolean }): ReactNode {
+  return isStale ? (
+    <EmptyState title="The state is unknown">
+      The latest update has failed. Check that the brokers run.
+    </EmptyState>
+  ) : (
+    <EmptyState title="Nothing needs attention">
+      The brokers serve, every due task has a worker, no backlog grows, and there are no dead letters or open
+      questions.
+    </EmptyState>
   );
 }
 

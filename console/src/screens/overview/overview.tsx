@@ -31,11 +31,15 @@ export function OverviewScreen(): ReactNode {
               </Notice>
             )}
             <Totals {...overview} />
-            <Charts {...overview} />
             <div className="overview-details">
-              {isUnused(overview) ? <FirstSteps /> : <Attention overview={overview} />}
+              {isUnused(overview) ? (
+                <FirstSteps />
+              ) : (
+                <Attention overview={overview} isStale={query.isError} />
+              )}
               {overview.latency && <Latencies latency={overview.latency} />}
             </div>
+            <Charts {...overview} />
           </>
         )}
       </Loaded>
@@ -77,7 +81,7 @@ function Totals(overview: Overview): ReactNode {
   const text = (count: number): string =>
     !isPartial ? number(count) : count === 0 ? 'unknown' : `≥ ${number(count)}`;
   const tiles = [
-    ['Queued', totals.queued, href('tasks', { state: ['queued', 'delayed'] })],
+    ['Queued or delayed', totals.queued, href('tasks', { state: ['queued', 'delayed'] })],
     ['Running', totals.running, href('tasks', { state: 'running' })],
     ['Open questions', totals.suspended, href('questions')],
     ['Dead letters', totals.deadLetters, href('dead-letters')],
@@ -104,7 +108,7 @@ const RATES: readonly Series[] = [
 ];
 
 const BACKLOG: readonly Series[] = [
-  { field: 'queued', label: 'Queued', color: '#f59e0b' },
+  { field: 'queued', label: 'Queued or delayed', color: '#f59e0b' },
   { field: 'running', label: 'Running', color: '#3b82f6' },
 ];
 

@@ -8,7 +8,7 @@ import { confirmAction } from '../../components/action.tsx';
 import { Dialog, openDialog } from '../../components/dialog.tsx';
 import { Notice } from '../../components/notice.tsx';
 import { Snippet } from '../../components/snippet.tsx';
-import { navigate, taskHref } from '../../route.ts';
+import { href, navigate, taskHref } from '../../route.ts';
 import { confirmReplay } from '../dead-letters/actions.tsx';
 import { selectionOf } from '../dead-letters/selection.ts';
 import { EraseTaskDialog } from '../erasures/dialogs.tsx';
@@ -20,7 +20,7 @@ import { UserText } from '../../components/user-text.tsx';
 /** The buttons for what the user may do with a task. */
 export function TaskActions({ task }: { readonly task: Task }): ReactNode {
   const { actions = [], payload, mailbox, deadLetter } = task;
-  const mayErase = administers(useCaller(), 'eraseTasks');
+  const mayErase = administers(useCaller(), 'eraseTasks') && !task.erased;
   const keeper = useKeeper(task);
   const isReplayable = deadLetter !== undefined && keeper === undefined;
   const may = usePermissions(isReplayable ? [mailbox] : []);
@@ -115,8 +115,12 @@ function confirmCancelSchedule(schedule: Task): void {
         has already created goes on. This can’t be undone.
       </p>
     ),
-    run: async () =>
-      (await cancelTask(schedule)) ? 'Cancelled the schedule.' : 'The schedule had ended already.',
+    async run() {
+      const isCancelled = await cancelTask(schedule);
+      // A cancelled schedule has no page.
+      navigate(href('tasks', { mailbox: schedule.mailbox }));
+      return isCancelled ? 'Cancelled the schedule.' : 'The schedule had ended already.';
+    },
   });
 }
 

@@ -82,7 +82,7 @@ function explainWait(task: Task, wait: Wait, now: number): string {
     case 'paused':
       return `The mailbox ${mailbox} is paused. ${position}`;
     case 'throttle':
-      return `The ${throttledKey ?? 'mailbox'} ${mailbox} is throttled: its next task starts ${wait.until ? `in ${until}` : 'when the limit has room'}. ${position}`;
+      return `The ${throttledKey ?? 'mailbox'} ${mailbox} is throttled: its next task starts ${wait.until ? `in ${until}` : 'when the limit has room, or is raised above 0'}. ${position}`;
     case 'serial-key':
       return wait.blockedBy === undefined
         ? 'The serial key of the task is busy, because the handler of an aborted task may still be running, or a task that you may not read has not ended.'
