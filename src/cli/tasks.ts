@@ -12,7 +12,7 @@ import type { Cli } from './cli.ts';
 import { bytes } from './output/format.ts';
 import type { Column } from './output/output.ts';
 import { numberColumn } from './output/output.ts';
-import { taskView } from './output/views.ts';
+import { attemptsOf, taskView } from './output/views.ts';
 
 /** Looks a task up; undefined if it is unknown. Without its mailbox, all unfinished tasks are searched. */
 export async function getTask(
@@ -64,9 +64,10 @@ export function showTasks(cli: Cli, command: Command, tasks: readonly TaskInfo[]
     { head: 'STATE', value: ({ state }: TaskInfo) => state },
     { head: 'TYPE', value: ({ type }: TaskInfo) => type },
     { head: 'PRIORITY', value: ({ priority }: TaskInfo) => priority },
-    numberColumn('ATTEMPTS', ({ attempts, maxAttempts, hasSteps }: TaskInfo) =>
-      hasSteps ? attempts : `${attempts}/${maxAttempts}`,
-    ),
+    numberColumn('ATTEMPTS', (info: TaskInfo) => {
+      const attempts = attemptsOf(info);
+      return attempts === undefined || info.hasSteps ? (attempts ?? '?') : `${attempts}/${info.maxAttempts}`;
+    }),
     numberColumn('STORED', ({ payloadBytes }: TaskInfo) => bytes(payloadBytes)),
     numberColumn('AGE', ({ acceptedAtMs }: TaskInfo) => shortDuration(now - acceptedAtMs)),
     ...unlessEmpty(

@@ -258,9 +258,7 @@ export function viewSlot(
     type: fields.type,
     requester: fields.requester,
     priority: priorityOf(tasks.priority[slot]!),
-    attempts: state.isKept(slot)
-      ? fromBinary(ResultSchema, keptBytes(state, slot)).attempts
-      : owner.queues.leaseTable.attempts(slot),
+    attempts: owner.queues.leaseTable.attempts(slot),
     maxAttempts: entryMaxAttempts(bytes, tasks.offset[slot]!) || owner.tasks.attempts.defaultMaxAttempts,
     acceptedAtMs: milliseconds(tasks.accepted[slot]!),
     notBeforeMs: tasks.state[slot] === State.queued ? milliseconds(tasks.notBefore[slot]!) : 0n,

@@ -8,6 +8,7 @@ import type {
   TaskRef,
   TaskResult,
 } from '../../client/index.ts';
+import { hasEnded } from '../../client/queries/task-query.ts';
 import { stringifyJson } from '../../client/values/json.ts';
 import { withoutPartition } from '../../core/placement/rules.ts';
 import { shortDuration } from '../../std/duration.ts';
@@ -46,6 +47,11 @@ function isStored({ acceptedAtMs, erased }: TaskInfo): boolean {
   return acceptedAtMs > 0 && !erased;
 }
 
+/** The attempts of a task. Of an ended task that is no dead letter, only its result knows them. */
+export function attemptsOf({ state, attempts, result }: TaskInfo): number | undefined {
+  return hasEnded(state) && state !== 'dead' ? result?.attempts : attempts;
+}
+
 /** Whether to show the kept result. A dead letter's own fields already include its error. */
 function hasKeptResult(info: TaskInfo): info is TaskInfo & { readonly result: TaskResult } {
   return info.result !== undefined && info.state !== 'dead' && !info.erased;
@@ -53,7 +59,7 @@ function hasKeptResult(info: TaskInfo): info is TaskInfo & { readonly result: Ta
 
 /** A task as JSON. Times are in ISO 8601. */
 export function taskView(info: TaskInfo): object {
-  const { id, state, type, requester, priority, attempts, maxAttempts, shard } = info;
+  const { id, state, type, requester, priority, maxAttempts, shard } = info;
   const { notBeforeMs, deadlineMs, heldSinceMs, deadAtMs, progress, task } = info;
   const acceptedAt = time(info.acceptedAtMs);
   return {
@@ -61,7 +67,7 @@ export function taskView(info: TaskInfo): object {
     mailbox: withoutPartition(info.mailbox),
     state,
     ...(info.erased && { erased: true }),
-    ...(isStored(info) ? { type, requester, priority, attempts, maxAttempts } : {}),
+    ...(isStored(info) ? { type, requester, priority, attempts: attemptsOf(info), maxAttempts } : {}),
     shard,
     ...(isStored(info) ? { storedBytes: info.payloadBytes, acceptedAt } : {}),
     ...(notBeforeMs === undefined ? {} : { notBefore: time(notBeforeMs) }),
@@ -134,7 +140,10 @@ export function taskFields(info: TaskInfo, now: number): Fields {
   };
 }
 
-function attemptsText({ attempts, maxAttempts, hasSteps }: TaskInfo): string {
+function attemptsText(info: TaskInfo): string | undefined {
+  const { maxAttempts, hasSteps } = info;
+  const attempts = attemptsOf(info);
+  if (attempts === undefined) return undefined;
   return hasSteps
     ? `${attempts} (at most ${maxAttempts} between two finished steps)`
     : `${attempts} of ${maxAttempts}`;

@@ -120,6 +120,7 @@ export class TaskInfo {
   readonly type: string;
   readonly requester: string;
   readonly priority: Priority;
+  /** For a task whose result is kept, use those of `result`. */
   readonly attempts: number;
   readonly maxAttempts: number;
   readonly acceptedAtMs: number;

@@ -254,10 +254,12 @@ describe('beyond one task', () => {
     expect((await cli('task get q --mailbox quote'))[1]).toMatch(/price discarded.*price succeeded/);
   });
 
-  test('task why counts the attempts of a task whose result is kept', async () => {
+  test('no command shows 0 attempts for a task whose result is kept', async () => {
     await hub.work('kept', () => 'done');
     await hub.request({ to: 'kept', id: 'k', keepResult: true });
-    expect((await cli('task why k --mailbox kept'))[1]).toContain('attempts 1 of');
+    expect((await cli('task get k --mailbox kept'))[1]).toContain('attempts 1');
+    expect(await cli('task why k --mailbox kept')).toEqual([0, expect.not.stringContaining('attempts')]);
+    expect((await cli('task list kept --state succeeded'))[1]).toMatch(/ medium \? /);
   });
 
   test('task publish --wait says so if the result of the earlier task is gone', async () => {
