@@ -142,7 +142,7 @@ describe('the Python SDK', () => {
         result: { attempts: 1 },
       });
     }
-    expect((await request('say too much')).text()).toMatch(/grpc\.maxMessageBytes .*; connections: 1$/);
+    expect((await request('say too much')).text()).toMatch(/limits\.taskBytes.*; connections: 1$/);
 
     await hub.publish({ to: 'patient', payload: 'end', requester: '' });
     await worker;
