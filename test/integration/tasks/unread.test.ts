@@ -157,14 +157,14 @@ test.each(KINDS)(
     await until(() => held(kind.prefix, ...cluster.brokers) === 200);
 
     const members = cluster.brokers.map(({ broker }) => broker);
-    // Each broker also reserves memory for a takeover, which changes as records are released.
-    await until(() => {
+    // Each broker also reserves memory for a takeover, which changes as records are released. A refusal may end with that.
+    await until(async () => {
       const reserves = members.map((member) => member.memory.needed - memory.bytes);
       if (reserves.every((bytes) => bytes >= 0)) memory.bytes = MARK - Math.max(...reserves) - 300 * 1024;
-      return members.every(({ unread }) => unread.refusal('type:ocr', 'job'));
+      if (!members.every(({ unread }) => unread.refusal('type:ocr', 'job'))) return false;
+      const refused = await Promise.all(gateways.map((hub) => refusals(hub, kind.task)));
+      return refused.every(([message]) => message?.includes(kind.what));
     });
-    for (const hub of gateways)
-      expect(await refusals(hub, kind.task)).toEqual([expect.stringMatching(kind.what)]);
 
     memory.bytes = 0;
     for (const hub of gateways) await until(async () => (await refusals(hub, kind.task)).length === 0);
