@@ -132,7 +132,7 @@ test.each(['running', 'succeeded'])(
 test('a task that only a listener has got ends for its requester', async () => {
   await using world = await setUp();
   const [listener, requester] = [await Agent.connect(world.broker), await Agent.connect(world.broker)];
-  await listener.attach(1, 'bus', { listener: true, consume: true });
+  await listener.attach(1, 'bus', { listener: true });
   await requester.attach(1, 'reply:app');
   await requester.publish([{ to: 'bus', id: 't', requester: 'app' }]);
   await listener.delivery();
