@@ -129,16 +129,16 @@ test.each(['running', 'succeeded'])(
   },
 );
 
-test('a task that only a listener has got ends for its requester', async () => {
+test('a task that a listener has consumed stays delivered for its requester', async () => {
   await using world = await setUp();
   const [listener, requester] = [await Agent.connect(world.broker), await Agent.connect(world.broker)];
-  await listener.attach(1, 'bus', { listener: true });
+  await listener.attach(1, 'bus', { listener: true, consume: true });
   await requester.attach(1, 'reply:app');
   await requester.publish([{ to: 'bus', id: 't', requester: 'app' }]);
   await listener.delivery();
   await sweepAll(world.shards, { kind: 'task', mailbox: 'bus', id: 't' });
   const { result } = await requester.delivery();
-  expect(result).toMatchObject({ taskId: 't', requester: 'app', outcome: Outcome.CANCELLED, error: ERASED });
+  expect(result).toMatchObject({ taskId: 't', requester: 'app', outcome: Outcome.DELIVERED });
 });
 
 test('a full file log with packs is scrubbed, and the other tasks survive a restart', async () => {

@@ -229,16 +229,17 @@ export class ScrapeTargets {
       },
       { concurrency: 20 },
     );
-    await worker.work('flaky', async (_, { attempt, step }) => {
-      try {
-        return await step('try', () => (attempt === 1 ? Promise.reject(new Error('bad luck')) : 'done'), {
+    await worker.work(
+      'flaky',
+      async (_, { attempt, step }) => {
+        // The new name causes a replay warning.
+        await step(`prepare-${attempt}`, () => {});
+        return step('try', () => (attempt === 1 ? Promise.reject(new Error('bad luck')) : 'done'), {
           retry: false,
         });
-      } finally {
-        // After an error that is not final, this step causes a replay warning.
-        await step('undo', () => {});
-      }
-    });
+      },
+      { onChange: 'continue' },
+    );
     await worker.work('picky', () => {
       throw new PermanentError('no point');
     });

@@ -90,6 +90,14 @@ export class FeatureData implements Disposable {
     }
   }
 
+  /** Removes a field from the reports, because an older release can't report it. */
+  omit(field: string): void {
+    for (const [at, stored] of this.stored.entries()) {
+      const json = JSON.stringify(stored.report, (name, value) => (name === field ? undefined : value));
+      this.stored[at] = { ...stored, report: JSON.parse(json) };
+    }
+  }
+
   /** Checks that a broker reports everything as the release did. The broker may report further fields. */
   async expectIntact(broker: BrokerProcess, only?: Features): Promise<void> {
     await using clients = await this.connect(broker);

@@ -68,6 +68,7 @@ async function expectRollback(count: number): Promise<void> {
   expect(await description(upgraded)).toContain(`${release.level}, held by cluster.featureLevel`);
 
   const rolledBack = await replaceAll(release);
+  data.omit('reportedCost');
   await data.expectIntact(rolledBack);
   await data.expectToResume(rolledBack);
   {
