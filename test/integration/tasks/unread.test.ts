@@ -157,14 +157,18 @@ test.each(KINDS)(
     await until(() => held(kind.prefix, ...cluster.brokers) === 200);
 
     const members = cluster.brokers.map(({ broker }) => broker);
-    // Each broker also reserves memory for a takeover, which changes as records are released. A refusal may end with that.
-    await until(async () => {
+    // Each broker also reserves memory for a takeover, which changes as records are released. So the fake value follows it.
+    const follower = setInterval(() => {
       const reserves = members.map((member) => member.memory.needed - memory.bytes);
       if (reserves.every((bytes) => bytes >= 0)) memory.bytes = MARK - Math.max(...reserves) - 300 * 1024;
-      if (!members.every(({ unread }) => unread.refusal('type:ocr', 'job'))) return false;
-      const refused = await Promise.all(gateways.map((hub) => refusals(hub, kind.task)));
-      return refused.every(([message]) => message?.includes(kind.what));
-    });
+    }, 5);
+    try {
+      await until(() => members.every(({ unread }) => unread.refusal('type:ocr', 'job')));
+      for (const hub of gateways)
+        expect(await refusals(hub, kind.task)).toEqual([expect.stringMatching(kind.what)]);
+    } finally {
+      clearInterval(follower);
+    }
 
     memory.bytes = 0;
     for (const hub of gateways) await until(async () => (await refusals(hub, kind.task)).length === 0);
