@@ -66,7 +66,8 @@ export function showTasks(cli: Cli, command: Command, tasks: readonly TaskInfo[]
     { head: 'PRIORITY', value: ({ priority }: TaskInfo) => priority },
     numberColumn('ATTEMPTS', (info: TaskInfo) => {
       const attempts = attemptsOf(info);
-      return attempts === undefined || info.hasSteps ? (attempts ?? '?') : `${attempts}/${info.maxAttempts}`;
+      if (attempts === undefined) return '?';
+      return info.hasSteps ? attempts : `${attempts}/${info.maxAttempts}`;
     }),
     numberColumn('STORED', ({ payloadBytes }: TaskInfo) => bytes(payloadBytes)),
     numberColumn('AGE', ({ acceptedAtMs }: TaskInfo) => shortDuration(now - acceptedAtMs)),

@@ -17,7 +17,7 @@ const CALL_NAMES = 10_000;
 
 const MARK_ERASED = { name: 'MarkErased', request: json('names', z.array(z.string())), response: nothing };
 
-/** Marks the ids that the shards still know of erased tasks, so that a lookup can say why nothing else is left. */
+/** Marks erased tasks in the deduplication tables of the shards, so that a lookup can report them as erased. */
 export class ErasedIds {
   readonly #broker: SweepBroker;
   readonly #rpc: ShardRpc<string[], undefined>;
