@@ -157,8 +157,8 @@ export function apiHandler(config: Config, api: Api, logger: Logger, processes =
 /** Makes a drain wait for the requests of a handler. Readers of event streams resume at another broker instead. */
 export function trackedBy(departure: Departure, handle: ExchangeHandler): ExchangeHandler {
   return (exchange) => {
-    const { method, headers } = exchange.request;
-    if (method !== 'GET' || !acceptsEventStream(headers.accept)) departure.track(exchange.response);
+    const { method, headers, socket } = exchange.request;
+    if (method !== 'GET' || !acceptsEventStream(headers.accept)) departure.track(exchange.response, socket);
     return handle(exchange);
   };
 }

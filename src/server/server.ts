@@ -216,6 +216,7 @@ export async function startBroker(
     broker,
     clock,
     settings: config.stop,
+    keepAliveMs: config.http.idleTimeoutMs,
     noticed: () => grpc.goAway(),
   });
   const drain = drainOf(broker, config.stop.deadlineMs, () => departure.isPending);

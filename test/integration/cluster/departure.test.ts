@@ -1,8 +1,13 @@
 import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { Agent, request as httpRequest } from 'node:http';
+import { text } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { SendMessageRequest } from '@a2a-js/sdk';
 import { A2AService } from '@a2a-js/sdk/server/grpc';
 import { Metadata } from '@grpc/grpc-js';
 import { afterAll, beforeAll, expect, test } from '@jest/globals';
+import { connect } from '../../../src/client/index.ts';
 import { clusters } from '../../support/brokers/cluster.ts';
 import { until } from '../../support/inbox.ts';
 import { bodyOf } from '../../support/load/plain-calls.ts';
@@ -50,4 +55,43 @@ test('blocking calls that outlast the drain return their unfinished tasks', asyn
   await leaving.stop();
   expect(await a2a).toMatchObject({ payload: { $case: 'task' } });
   expect((await http).status).toBe(202);
+});
+
+test('a stopping broker serves the next request on a connection that it has promised to keep alive', async () => {
+  const { brokers } = await started.start(nats, 2, {
+    stop: { deadlineMs: '1m', callsMs: '1m' },
+    http: { idleTimeoutMs: '1m' },
+  });
+  const leaving = brokers[0]!;
+  const mailbox = `http://127.0.0.1:${leaving.embedded.httpPort}/v1/mailboxes/idle`;
+  const agent = new Agent({ keepAlive: true });
+  const post = async (path) => {
+    const [response] = await once(
+      httpRequest(mailbox + path, { method: 'POST', agent }).end('x'),
+      'response',
+    );
+    await text(response);
+    return [response.statusCode, response.headers.connection];
+  };
+  const gate = Promise.withResolvers();
+  let isRunning = false;
+  await using worker = await connect({
+    address: `127.0.0.1:${brokers[1]!.embedded.grpcPort}`,
+    agent: 'worker',
+    logger: false,
+  });
+  await worker.work('idle', () => {
+    isRunning = true;
+    return gate.promise;
+  });
+  const first = post('/tasks?wait=50s');
+  await until(() => isRunning);
+  const { broker } = leaving;
+  const stopped = leaving.stop();
+  await until(() => broker.phase === 'draining');
+  gate.resolve('done');
+  expect(await first).toEqual([200, 'keep-alive']);
+  await sleep(2000);
+  expect(await post('/tasks')).toEqual([202, 'close']);
+  await stopped;
 });
