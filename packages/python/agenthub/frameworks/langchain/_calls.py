@@ -16,12 +16,13 @@ from agenthub._workers.job import Job
 from agenthub.frameworks._shared.agent_run import AgentRun
 from agenthub.frameworks._shared.budgets import Budget
 from agenthub.frameworks._shared.calling import dispatch, resolved
+from agenthub.frameworks._shared.changes import report_change
 from agenthub.frameworks._shared.fingerprints import subject_of
 from agenthub.frameworks._shared.options import Options
 from agenthub.frameworks._shared.refusals import began_in_version_1, refuse
 from agenthub.frameworks.langchain._effects import Effects
 from agenthub.frameworks.langchain._errors import NO_INTERRUPTS, Signal, recording_subtasks, wrapping_signals
-from agenthub.frameworks.langchain._invocations import current_invocation, report_missing_events
+from agenthub.frameworks.langchain._invocations import current_invocation, streams_events
 from agenthub.frameworks.langchain._listener import Listener, current_listener
 from agenthub.frameworks.langchain._results import Results
 from agenthub.frameworks.langchain._transforms import Transformers
@@ -96,6 +97,7 @@ class Call(Listener):
 
     async def step(self, record: Hook, name: str, function: Callable[[], object], key: str, **options: Any) -> Any:
         """`record` makes the step, like the methods of `AgentRun`."""
+        has_event_stream = streams_events()
         try:
             stored = await resolved(record(name, functools.partial(self._try, name, function), key, **options))
         except Signal as signal:
@@ -103,8 +105,9 @@ class Call(Listener):
             if isinstance(error, GraphInterrupt) and not self.is_in_turn:
                 raise refuse(self.job, NO_INTERRUPTS) from None
             raise error from error.__cause__
-        if not self.has_run:
-            await report_missing_events(self.job)
+        if has_event_stream and not self.has_run:
+            advice = "use `astream` with the modes 'messages', 'updates' and 'custom'"
+            await report_change(self.job, "`astream_events` lacks the events of the calls that this run skips", advice)
         try:
             return self.results.load(self.effects.take(stored, is_replay=not self.has_run))
         except LookupError as error:

@@ -9,6 +9,7 @@ from uuid import UUID
 from langchain.agents.middleware import InterruptOnConfig
 from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.messages import BaseMessage, ToolCall
+from langchain_core.tracers import event_stream, log_stream
 from langchain_core.tracers.context import register_configure_hook
 from langgraph.config import get_config
 from langgraph.constants import TAG_NOSTREAM
@@ -16,10 +17,9 @@ from langgraph.errors import GraphInterrupt, GraphRecursionError, ParentCommand
 
 from agenthub._tasks.failures import mark_permanent
 from agenthub._workers.current import current_job, running_job
-from agenthub._workers.job import Job
 from agenthub._workers.steps.scope import Scope, current_scope
 from agenthub.frameworks._shared.agent_run import AgentRun
-from agenthub.frameworks._shared.changes import report_change
+from agenthub.frameworks._shared.private_names import require
 from agenthub.frameworks._shared.refusals import refuse
 from agenthub.frameworks._shared.repeats import FinishedScope
 from agenthub.frameworks.langchain._errors import NO_INTERRUPTS, is_final
@@ -28,7 +28,7 @@ from agenthub.frameworks.langchain._showing import Showing
 
 Rules = Mapping[str, InterruptOnConfig]
 
-EVENT_STREAMS = "langchain_core.tracers.event_stream", "langchain_core.tracers.log_stream"
+EVENT_HANDLERS = (event_stream, "_AstreamEventsCallbackHandler"), (log_stream, "LogStreamCallbackHandler")
 ADVICE = "use `durable` for all agents and middleware, or `create_deep_agent` of agenthub.frameworks.deepagents"
 
 
@@ -132,12 +132,12 @@ def is_node(tags: list[str] | None) -> bool:
     return any(each.startswith("graph:step:") for each in tags or ())
 
 
-async def report_missing_events(job: Job) -> None:
-    """Called in a hook whose step was skipped."""
-    for handler in cast(Any, get_config()["callbacks"]).handlers:
-        if type(handler).__module__ in EVENT_STREAMS:
-            advice = "use `astream` with the modes 'messages', 'updates' and 'custom'"
-            await report_change(job, "`astream_events` lacks the events of the calls that this run skips", advice)
+def streams_events() -> bool:
+    """Whether the current hook runs under `astream_events` or `astream_log`."""
+    for module, name in EVENT_HANDLERS:
+        require("langchain-core", module, name)
+    classes = tuple(getattr(module, name) for module, name in EVENT_HANDLERS)
+    return any(isinstance(handler, classes) for handler in cast(Any, get_config()["callbacks"]).handlers)
 
 
 def current_invocation() -> Invocation:

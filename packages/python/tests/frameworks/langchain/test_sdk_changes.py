@@ -7,6 +7,7 @@ from langchain.agents import create_agent
 from langchain.agents import middleware as mw
 from langchain_core.language_models import BaseChatModel
 from langchain_core.tools import tool
+from langchain_core.tracers import event_stream, log_stream
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.pregel import _algo
 from langgraph.pregel._loop import PregelLoop
@@ -65,6 +66,14 @@ def test_a_turn_needs_the_tasks_of_the_loop(hub, monkeypatch):
 def test_a_model_call_needs_the_method_with_the_cache(hub, monkeypatch, handler_of):
     monkeypatch.delattr(BaseChatModel, "_agenerate_with_cache")
     assert_refused(run(hub, handler_of(model_of(reply("Hi.")))), "_agenerate_with_cache")
+
+
+@pytest.mark.parametrize(
+    ("module", "name"), [(event_stream, "_AstreamEventsCallbackHandler"), (log_stream, "LogStreamCallbackHandler")]
+)
+def test_a_model_call_needs_the_handlers_of_event_streams(hub, monkeypatch, module, name):
+    monkeypatch.delattr(module, name)
+    assert_refused(run(hub, invocation_of(model_of(reply("Hi.")))), name)
 
 
 @pytest.mark.parametrize("name", ["__pregel_read", "__pregel_send"])
