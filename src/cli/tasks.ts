@@ -2,6 +2,7 @@ import type { MessageInitShape } from '@bufbuild/protobuf';
 import type { Command } from 'commander';
 import type { TaskQuery } from '../client/index.ts';
 import { reasonOf } from '../client/queries/task-summary.ts';
+import { withoutPartition } from '../core/placement/rules.ts';
 import { HubError } from '../std/errors.ts';
 import { listAllTasks, TaskInfo } from '../client/queries/task-query.ts';
 import { shortDuration } from '../std/duration.ts';
@@ -60,7 +61,7 @@ export function showTasks(cli: Cli, command: Command, tasks: readonly TaskInfo[]
   const now = cli.clock.now();
   const columns = [
     { head: 'ID', value: ({ id }: TaskInfo) => id },
-    { head: 'MAILBOX', value: ({ mailbox }: TaskInfo) => mailbox },
+    { head: 'MAILBOX', value: ({ mailbox }: TaskInfo) => withoutPartition(mailbox) },
     { head: 'STATE', value: ({ state }: TaskInfo) => state },
     { head: 'TYPE', value: ({ type }: TaskInfo) => type },
     { head: 'PRIORITY', value: ({ priority }: TaskInfo) => priority },

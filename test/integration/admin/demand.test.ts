@@ -5,6 +5,7 @@ import { Admin, connect, PermanentError, RetryLater } from '../../../src/client/
 import type { TestBroker } from '../../support/brokers/broker.ts';
 import { brokers } from '../../support/brokers/broker.ts';
 import { TestCluster } from '../../support/brokers/cluster.ts';
+import { TestTerminal } from '../../support/brokers/terminal.ts';
 import { HttpClient } from '../../support/clients/http-api.ts';
 import { until } from '../../support/inbox.ts';
 import { NatsServer } from '../../support/nats/server.ts';
@@ -171,6 +172,19 @@ describe('the demand in a cluster', () => {
       await expectDemand(4);
     },
   );
+
+  test('task list names the capability of a task that counts in a partition', async () => {
+    await place(6);
+    await publish(tasks(1));
+    const target = [
+      '--broker',
+      `127.0.0.1:${cluster.brokers[0]!.embedded.grpcPort}`,
+      '--namespace',
+      namespace,
+    ];
+    const { stdout } = await new TestTerminal().run(...target, 'task', 'list', MAILBOX);
+    expect(stdout).toMatch(/ type:ocr +queued /);
+  });
 
   test('tasks that still run in a former partition count', async () => {
     await place(6);

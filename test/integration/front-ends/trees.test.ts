@@ -163,7 +163,7 @@ describe('the command line', () => {
     const { stdout } = await run('task', 'tree', 'trip');
     expect(stdout.replaceAll(/\b(\d+(ms|s|m))+\b/g, 'T').replaceAll(/(?<=\w|\)) {2,}/g, ' | ')).toBe(
       [
-        'ID | MAILBOX | STATE | QUEUED | RAN | COST | TOTAL',
+        'ID | MAILBOX | STATE | WAITED | RAN | COST | TOTAL',
         'trip | type:plan | running (subtasks) | T | T | ~50 | 278',
         '├─ flights | type:search | succeeded | T | T | 120 | 120',
         '├─ hotels | type:search | running (subtasks) | T | T | ~100 | 107',

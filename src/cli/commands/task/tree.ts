@@ -19,7 +19,7 @@ export function addTaskTree(task: Command, cli: Cli): void {
     .command('tree')
     .summary('Show a task and its sub-tasks, with their states, times and cost')
     .description(
-      'Show a task and its sub-tasks, with the keys that their parents have given them. QUEUED is the time until its last delivery, and RAN the time since then. COST is that of the task itself, with ~ for an estimate, and TOTAL includes its descendants. A detached task has a tree of its own. A tree of more than 50 tasks is shortened, except in JSON.',
+      'Show a task and its sub-tasks, with the keys that their parents have given them. WAITED is the time until its last delivery, in a queue or suspended, and RAN the time since then. COST is that of the task itself, with ~ for an estimate, and TOTAL includes its descendants. A detached task has a tree of its own. A tree of more than 50 tasks is shortened, except in JSON.',
     )
     .argument('<id>', 'id of the task')
     .option('--mailbox <mailbox>', 'its mailbox (default: search all unfinished tasks)')
@@ -88,7 +88,7 @@ function columnsAt(now: number, hasKeys: boolean): Column<TreeRow>[] {
     { head: 'MAILBOX', value: cell(({ mailbox }) => mailbox) },
     { head: 'STATE', value: cell(stateText, stateCounts) },
     numberColumn(
-      'QUEUED',
+      'WAITED',
       cell((task) => between(task.acceptedAtMs, task.startedAtMs ?? endOf(task))),
     ),
     numberColumn(
