@@ -31,6 +31,7 @@ const MANUAL_READERS =
 
 /** The number of parts of each file that is too long for one unit. */
 const PARTS: Readonly<Record<string, number>> = {
+  'test/e2e/install.test.ts': 2,
   'test/e2e/partitions.test.ts': 3,
   'test/e2e/release-upgrade.test.ts': 3,
   'test/integration/frameworks/adapters.test.ts': 3,
