@@ -7,6 +7,7 @@ import agents
 import httpx2
 import pytest
 from agents import Agent, GuardrailFunctionOutput, ModelResponse, ModelSettings, RunConfig, Usage
+from agents.models import get_default_model_settings
 from agents.testing import assistant_message
 from openai import AsyncOpenAI
 from openai.types.responses import ResponseTextDeltaEvent
@@ -104,9 +105,10 @@ def test_the_responses_api_gets_its_own_items_back_after_an_approval(run, handle
     assert api.requests[1]["input"][1:-1] == first
 
 
-def test_a_request_has_the_settings_that_it_has_without_the_adapter(run):
+@pytest.mark.parametrize("model", [None, "gpt-5.4"])
+def test_a_request_has_the_settings_that_it_has_without_the_adapter(run, model):
     api = ResponsesApi([message("Hi.")], [message("Hi.")])
-    agent = Agent("a", instructions="Be brief.", tools=[refund_tool()[0]])
+    agent = Agent("a", model=model, instructions="Be brief.", tools=[refund_tool()[0]])
 
     async def handler():
         async for _ in Runner.run_streamed(agent, "Hello", run_config=api.config).stream_events():
@@ -115,7 +117,8 @@ def test_a_request_has_the_settings_that_it_has_without_the_adapter(run):
     asyncio.run(handler())
     run(handler)
     assert api.requests[0] == api.requests[1]
-    assert "reasoning" in api.requests[0]
+    # The SDK has no reasoning effort for the default model of every version.
+    assert ("reasoning" in api.requests[0]) == bool(model or get_default_model_settings().reasoning)
 
 
 def test_a_chain_of_responses_continues_after_an_approval(run, handler_of):
