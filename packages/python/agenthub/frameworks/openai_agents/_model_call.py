@@ -193,6 +193,8 @@ class ModelCall:
 
     async def _pass_on(self, event: Any) -> None:
         if self._on_event:
+            if not self._events:
+                self._replay.note_start()
             self._replay.note_outcomes(self._events)
             append_event(self._events, event)
             self._on_event(event)

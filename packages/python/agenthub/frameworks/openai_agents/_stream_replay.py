@@ -32,6 +32,16 @@ class StreamReplay:
         self._job, self._order = job, scope.turns.order
         self._first = self._noted = self._order.handed
 
+    def note_start(self) -> None:
+        """Called in the step, before the program gets its first event.
+
+        The program's reactions may get records before the step does. After a crash, the step must not count as new.
+        """
+        run = run_of(self._job)
+        with run.lock:
+            # Without a name and a key, the marker does not oblige a later run to repeat the step.
+            run.recorder.mark(run.scope().id, "step")
+
     def note_outcomes(self, stored: list[Json]) -> None:
         if self._order.handed != self._noted:
             self._noted = self._order.handed

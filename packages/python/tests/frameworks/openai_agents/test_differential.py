@@ -17,6 +17,8 @@ from programs import agent_of, by_agent, client_of, output_of, report, run, runn
 from pydantic import BaseModel, Field, field_validator
 
 from agenthub import current_job
+from agenthub.frameworks import run_key
+from agenthub.frameworks.openai_agents import Runner
 
 RETRY = agents.ModelRetrySettings(max_retries=3, backoff={"initial_delay": 0.001}, policy=lambda _: True)
 
@@ -512,6 +514,21 @@ def test_a_program_checks_a_stream_and_cancels_it(compare, stall):
         return text
 
     assert compare(program, by_agent(a=turns(Reply("One two", stall=stall)), b=turns("!"))).result == "One two!"
+
+
+def test_a_check_with_a_key_gets_the_new_text_of_a_stream_that_a_crash_has_cut(harness, provider):
+    async def handler(task, job):
+        result, text = Runner.run_streamed(agent_of(provider), "Hello"), ""
+        async for event in result.stream_events():
+            text += getattr(getattr(event, "data", None), "delta", "")
+            if text in ("One two", "One six"):
+                with run_key(text):
+                    verdict = await Runner.run(agent_of(provider, "b"), text)
+                result.cancel()
+                return text + verdict.final_output
+
+    provider.reset(by_agent(a=lambda each: Reply("One six" if each.repeats else "One two", stall=True), b=turns("!")))
+    assert harness.run(handler, "type:a", crash_after=1).result.text() == "One six!"
 
 
 def test_an_mcp_server_whose_tools_change(compare):
