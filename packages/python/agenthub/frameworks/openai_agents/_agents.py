@@ -1,7 +1,7 @@
 """The agents that the SDK's runner gets. They read the program's agents at each use, because hooks may change those."""
 
 import copy
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any
 
@@ -10,6 +10,7 @@ from agents import Agent, FunctionTool, Handoff, RunContextWrapper
 from agenthub.frameworks.openai_agents._decisions import decide, recorded_condition, recorded_guardrails
 from agenthub.frameworks.openai_agents._errors import call_hook
 from agenthub.frameworks.openai_agents._handoffs import recorded_handoff
+from agenthub.frameworks.openai_agents._internals import SERVER_READER, TOOL_READERS, require_recordable
 from agenthub.frameworks.openai_agents._models import recorded_model, runner_settings
 from agenthub.frameworks.openai_agents._native_tools import recorded_native_tool, recorded_server
 from agenthub.frameworks.openai_agents._proxies import Proxy, original
@@ -44,6 +45,16 @@ class Wrappers:
     def tool(self, tool: object) -> Any:
         return self.of(tool, recorded_function_tool if isinstance(tool, FunctionTool) else recorded_native_tool)
 
+    def conditional(self, tool: object) -> Any:
+        return self.of(tool, conditional_tool) if callable(getattr(tool, "is_enabled", None)) else tool
+
+    def configured_tool(self, tool: object) -> Any:
+        """The SDK may pass a tool that it has got from here."""
+        return self.tool(self.conditional(self._originals.get(id(tool), tool)))
+
+    def server(self, server: object) -> Any:
+        return self.of(server, recorded_server)
+
     def hooks(self, hooks: object) -> Any:
         """Hooks are no steps. They only get the program's own agents and tools."""
 
@@ -55,6 +66,7 @@ class Wrappers:
         return None if hooks is None else Proxy(hooks, **methods)
 
     def _wrap_agent(self, recording: Recording, agent: Agent[Any]) -> "RecordedAgent":
+        require_recordable(recording.job, agent)
         return RecordedAgent(agent, _recording=recording, _wrappers=self)
 
 
@@ -73,9 +85,13 @@ class RecordedAgent(Proxy):
             case "output_type" if value not in (None, str):
                 value = wrappers.of(value, RecordedSchema)
             case "tools":
-                value = list(map(wrappers.tool, self._conditional_tools()))
+                value = list(map(wrappers.configured_tool, value))
+            case _ if name in TOOL_READERS:
+                value = wrapping_results(value, wrappers.configured_tool)
             case "mcp_servers":
-                value = [wrappers.of(each, recorded_server) for each in value]
+                value = list(map(wrappers.server, value))
+            case _ if name == SERVER_READER:
+                value = wrapping_results(value, wrappers.server)
             case "handoffs":
                 value = list(map(wrappers.handoff, value))
             case "hooks":
@@ -97,14 +113,14 @@ class RecordedAgent(Proxy):
         """The SDK calls this before each turn. It may copy tools, so their calls are wrapped afterwards."""
         agent = self._recording.agent = self.wrapped
         get_mcp_tools = partial(type(agent).get_mcp_tools, self)
-        lister = Proxy(agent, tools=self._conditional_tools(), get_mcp_tools=get_mcp_tools)
+        tools = list(map(self._wrappers.conditional, agent.tools))
+        lister = Proxy(agent, tools=tools, _configured_tools=lambda: tools, get_mcp_tools=get_mcp_tools)
         return list(map(self._wrappers.tool, await type(agent).get_all_tools(lister, run_context)))
 
-    def _conditional_tools(self) -> list[Any]:
-        return [
-            self._wrappers.of(tool, conditional_tool) if callable(getattr(tool, "is_enabled", None)) else tool
-            for tool in self.wrapped.tools
-        ]
+
+def wrapping_results(method: Callable[..., Iterable[object]], wrap: Callable[[object], object]) -> Callable[..., Any]:
+    """For a method that is bound to the program's agent, and so returns the program's objects."""
+    return lambda *args, **kwargs: list(map(wrap, method(*args, **kwargs)))
 
 
 def conditional_tool(recording: Recording, tool: FunctionTool) -> FunctionTool:

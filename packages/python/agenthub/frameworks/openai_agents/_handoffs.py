@@ -10,7 +10,7 @@ from agents import Agent, Handoff, ModelBehaviorError, RunContextWrapper
 from agenthub._tasks.step_errors import StepError
 from agenthub.frameworks._shared.refusals import refuse
 from agenthub.frameworks.openai_agents._decisions import decide, recorded_condition
-from agenthub.frameworks.openai_agents._internals import target_of
+from agenthub.frameworks.openai_agents._internals import require_recordable, target_of
 from agenthub.frameworks.openai_agents._proxies import call_program
 from agenthub.frameworks.openai_agents._recording import Recording
 
@@ -31,7 +31,8 @@ async def hand_off(
     recording: Recording, handoff: Handoff[Any, Any], context: RunContextWrapper[Any], arguments: str
 ) -> Any:
     # No step can store an agent. So a function that chooses the agent runs in each run, and must repeat its choice.
-    declared = target_of(handoff)
+    if declared := target_of(handoff):
+        require_recordable(recording.job, declared)
     chosen = None if declared else await handoff.on_invoke_handoff(context, arguments)
 
     async def invoke(context: RunContextWrapper[Any]) -> dict[str, Any]:

@@ -9,13 +9,17 @@ from typing import Any, cast
 import agents
 from openai.types.responses import Response, ResponseCompletedEvent
 
+from agenthub._workers.job import Job
 from agenthub.frameworks._shared.private_names import imported_class, require, unsupported
+from agenthub.frameworks._shared.refusals import refuse
 from agenthub.frameworks.openai_agents._proxies import Proxy, original
 
 # OpenAI's client documents `_request_id` as public.
 RESPONSE_DETAILS = {"request_id": "_request_id", "raw_usage": "_agents_sdk_raw_usage"}
 # Version 0.30 of the Agents SDK has added them.
 TURN_DETAILS = ("end_turn", "checkpoint_reason") if hasattr(agents.ModelResponse, "end_turn") else ()
+# Since version 0.32, which has added skills and plugins, the SDK reads an agent's tools and servers through these methods.
+TOOL_READERS, SERVER_READER = ("_configured_tools", "_local_tools"), "_all_mcp_servers"
 SDK = "openai-agents"
 
 
@@ -35,6 +39,17 @@ def has_default_runner() -> bool:
 def require_default_runner() -> None:
     if not has_default_runner():
         raise unsupported(SDK, "set_default_agent_runner")
+
+
+def require_recordable(job: Job, agent: agents.Agent[Any]) -> None:
+    if hasattr(agents, "Skill"):
+        require(SDK, agent, *TOOL_READERS, SERVER_READER)
+    if hasattr(agents, "Lazy"):
+        require(SDK, agent, "_lazy_config")
+    if getattr(agent, "_lazy_config", None):
+        raise refuse(
+            job, f"the lazy values of the agent {agent.name!r} can't be recorded: load them before creating it"
+        )
 
 
 def unwrap_last_agent(result: agents.RunResult) -> None:

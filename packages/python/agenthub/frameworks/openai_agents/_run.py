@@ -19,7 +19,7 @@ from agenthub.frameworks.openai_agents._agents import Wrappers
 from agenthub.frameworks.openai_agents._approvals import arguments_of
 from agenthub.frameworks.openai_agents._decisions import decide, recorded_guardrails
 from agenthub.frameworks.openai_agents._errors import error_of_run
-from agenthub.frameworks.openai_agents._internals import unwrap_last_agent
+from agenthub.frameworks.openai_agents._internals import require_recordable, unwrap_last_agent
 from agenthub.frameworks.openai_agents._models import recorded_model, recorded_provider, runner_settings
 from agenthub.frameworks.openai_agents._proxies import Proxy, call_program, original, original_fields
 from agenthub.frameworks.openai_agents._recording import Recording, current_recording
@@ -38,6 +38,7 @@ class RunnerCall:
             raise refuse(job, "compaction can't be recorded: pass the underlying session, and compact it in a step")
         if config.sandbox is not None:
             raise refuse(job, "a sandbox can't be recorded: call the SDK's own `Runner.run` in one step")
+        require_recordable(job, arguments["starting_agent"])
         self._runner, self._owns_provider = runner, isinstance(given, dict) and "model_provider" not in given
         self.recording = recording = Recording(job, arguments, config, options)
         wrappers, handlers = Wrappers(recording), arguments.get("error_handlers")

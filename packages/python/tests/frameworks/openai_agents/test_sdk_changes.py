@@ -49,6 +49,33 @@ def test_a_changed_name_fails_the_task_at_once(run, provider, monkeypatch, name,
     assert stream.result.attempts == 1
 
 
+@pytest.mark.parametrize("name", ["_configured_tools", "_local_tools", "_all_mcp_servers"])
+def test_an_agent_without_a_method_that_reads_its_tools_fails_the_task(run, provider, monkeypatch, name):
+    agent = agent_of(provider)
+    # An SDK without skills has none of these methods.
+    monkeypatch.setattr(agents, "Skill", getattr(agents, "Skill", object), raising=False)
+    for each in "_configured_tools", "_local_tools", "_all_mcp_servers":
+        monkeypatch.setattr(agents.AgentBase, each, getattr(agents.AgentBase, each, list), raising=False)
+    monkeypatch.delattr(agents.AgentBase, name)
+    ended = run(answering(agent))
+    assert f"the adapter needs `{name}`" in ended.output
+    assert (ended.result.attempts, provider.requests) == (1, [])
+
+
+@pytest.mark.parametrize("field", ["instructions", "tools"])
+@pytest.mark.parametrize("is_first", [True, False])
+def test_an_agent_with_lazy_values_fails_the_task(run, provider, field, is_first):
+    if hasattr(agents, "lazy"):
+        lazy = agent_of(provider, "b", **{field: [agents.lazy(list)] if field == "tools" else agents.lazy(str)})
+    else:
+        lazy = agent_of(provider, "b")
+        lazy._lazy_config = SimpleNamespace(fields=[field])
+    provider.reset(turns(Call("transfer_to_b")))
+    ended = run(answering(lazy if is_first else agent_of(provider, handoffs=[agents.handoff(lazy)])))
+    assert "the lazy values of the agent 'b' can't be recorded" in ended.output
+    assert ended.result.attempts == 1
+
+
 def answering(agent, **options):
     async def handler():
         return (await Runner.run(agent, "Hello", **options)).final_output
