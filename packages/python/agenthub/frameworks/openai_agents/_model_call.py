@@ -35,6 +35,7 @@ from agenthub.frameworks.openai_agents._output import hold
 from agenthub.frameworks.openai_agents._recording import Recording
 from agenthub.frameworks.openai_agents._stream_replay import OUTCOMES, StreamReplay
 from agenthub.frameworks.openai_agents._structured import RecordedSchema
+from agenthub.frameworks.openai_agents._unstored import add_stand_ins
 from agenthub.frameworks.openai_agents._usage import USAGE
 
 USAGE_FIELDS = "input_tokens", "input_tokens_details", "output_tokens", "output_tokens_details", "total_tokens"
@@ -78,6 +79,7 @@ class ModelCall:
             response = dict(await (self._replay.feed(key, step, self._on_event) if self._on_event else step()))
         except Exception as error:
             recording.agent_errors.append(error)
+            add_stand_ins(error)
             raise
         extras = response.pop(EXTRAS, {})
         keep_questions(recording, response, self._request["tools"])

@@ -24,6 +24,7 @@ from agenthub.frameworks.openai_agents._models import recorded_model, recorded_p
 from agenthub.frameworks.openai_agents._proxies import Proxy, call_program, original, original_fields
 from agenthub.frameworks.openai_agents._recording import Recording, current_recording
 from agenthub.frameworks.openai_agents._sessions import recorded_session
+from agenthub.frameworks.openai_agents._unstored import remove_stand_ins
 
 
 class RunnerCall:
@@ -78,6 +79,7 @@ class RunnerCall:
         try:
             yield
         except Exception as error:
+            remove_stand_ins(error)
             if type(error) is agents.ModelBehaviorError and self.recording.has_continued_before():
                 await report_change(self.recording.job, REJECTED_RESPONSE)
             if (raised := self.recording.signal or error_of_run(self.recording, error)) is error:
