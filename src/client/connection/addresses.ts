@@ -56,12 +56,12 @@ export class Addresses {
     return (this.target = this.redirect || configured[(this.first + this.failures) % configured.length]!);
   }
 
-  /** The timeout of the next attempt, in milliseconds. */
-  timeoutMs(dialMs: number, isFirstConnection: boolean): number {
+  /** The timeout of the next attempt, in milliseconds. `leftMs` is the time that remains for all attempts. */
+  timeoutMs(dialMs: number, leftMs: number): number {
     if (this.quickDials > 0) return Math.min(dialMs, this.lastDialMs + QUICK_DIAL_MS);
     // Lengthen the timeout after failures. A broker that is slow because all its clients reconnect at once would become
-    // slower still if they all timed out and started over.
-    return dialMs * (isFirstConnection ? 1 : Math.min(Math.max(this.failures, 1), MAX_DIAL_TIMEOUT_FACTOR));
+    // slower still if they all timed out and started over. Half of the time stays for the other addresses.
+    return Math.max(dialMs, Math.min(dialMs * Math.min(this.failures, MAX_DIAL_TIMEOUT_FACTOR), leftMs / 2));
   }
 
   /** The pause before the next attempt, in milliseconds. */

@@ -223,7 +223,8 @@ export class Connector {
     const { dialMs, clock } = this.options;
     const isRedirect = addresses.redirect !== '';
     const target = addresses.next();
-    this.timer = clock.after(addresses.timeoutMs(dialMs, this.opening !== undefined), () => {
+    const leftMs = (this.opening?.deadline ?? Infinity) - clock.now();
+    this.timer = clock.after(addresses.timeoutMs(dialMs, leftMs), () => {
       this.reconnect(new HubError('unavailable', 'the broker did not answer in time'));
     });
     if (isRedirect) this.watchRedirect();

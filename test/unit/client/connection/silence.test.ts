@@ -91,3 +91,23 @@ test('no configured address is checked after the welcome at a redirect address',
   await cluster.pass(30_000);
   expect([cluster.asked, cluster.dialed]).toEqual([[], ['a:1', 'pod:1']]);
 });
+
+test.each([
+  { connectMs: 600_000, attemptMs: 20_000 },
+  { connectMs: 40_000, attemptMs: 5_000 },
+])(
+  'the attempts of a first connection get longer, as far as a limit of $connectMs ms allows',
+  async ({ connectMs, attemptMs }) => {
+    const broker = new FakeBroker();
+    broker.autoReplies.welcome = false;
+    void broker
+      .client({ connectMs })
+      .open()
+      .catch(() => {});
+    while (broker.links.length < 5) await broker.pass(10);
+    await broker.pass(attemptMs - 100);
+    expect(broker.links[4]!.destroyed).toBe(false);
+    await broker.pass(200);
+    expect(broker.links[4]!.destroyed).toBe(true);
+  },
+);
