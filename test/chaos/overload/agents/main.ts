@@ -15,7 +15,8 @@ const TIMEOUT_MS = 600_000;
 const { sdk, addresses, names, recipients } = JSON.parse(process.argv[2]!) as AgentsOptions;
 const { connect } = (await import(sdk)) as typeof Sdk;
 const finished = Promise.withResolvers<void>();
-const hubs = await Promise.all(names.map(startAgent));
+// On a busy machine, simultaneous handshakes delay each other beyond their timeout, in every attempt.
+const hubs = await Array.fromAsync(names, startAgent);
 let round = 0;
 let unanswered = new Set<string>();
 let isFinishing = false;
