@@ -42,7 +42,7 @@ async def carrier_of(
         whole["error"] = described(error, SHORT_VALUE_BYTES, 1)
     carrier.fields[NOTE] = whole
     if len(json.dumps(whole)) > NOTE_BYTES:
-        details = {name: whole.pop(name) for name in ("error", "state", "filled") if name in whole}
+        details = {name: whole.pop(name) for name in ("error", "state", "filled", "edited") if name in whole}
         key = digest(json.dumps(details))[:16]
         whole["details"] = run.scope().prepare().peek(DETAILS_STEP, key)
         await resolved(adapter_step(job, "framework", DETAILS_STEP, lambda: {NOTE: details}, key=key))

@@ -11,7 +11,7 @@ from agenthub._steps.notes import Note
 from agenthub._workers.job import Job
 from agenthub.frameworks._shared.budgets import Budget
 from agenthub.frameworks._shared.fingerprints import amounts_of, subject_of
-from agenthub.frameworks._shared.identity import deps_budget, has_unbounded_hashes
+from agenthub.frameworks._shared.identity import deps_budget, has_unbounded_hashes, snapshot_types
 from agenthub.frameworks._shared.options import StateOption
 from agenthub.frameworks._shared.plain_objects import is_readable, is_scalar, parts_in
 from agenthub.frameworks._shared.refusals import refuse, run_of
@@ -52,6 +52,8 @@ class Writer:
     watch: Watch | None
     """For the undeclared fields."""
     repeats: bool
+    thorough: Snapshot | None = None
+    """For a step that a later run repeats, if `before` has only a sample of a field."""
     beside: list["Writer"] = field(default_factory=list)
     may_have_changed: bool = True
     delegations: int = 0
@@ -131,6 +133,10 @@ class State:
         now = self._snapshot()
         return {name: now.hash_of(name) for name in names}
 
+    def thorough_hashes_of(self, names: Iterable[str]) -> dict[str, str]:
+        now = self._thorough_snapshot()
+        return {name: now.hash_of(name) for name in names}
+
     def begin(self, step_id: str, name: str, *, repeats: bool = False) -> None:
         """Called before each try of a step."""
         with self._lock:
@@ -139,7 +145,9 @@ class State:
                 return
             # With `state=False`, the step is still a writer, because an agent inside it may declare fields.
             before = self._snapshot() if repeats or self.has_declared_fields else self._base
-            writer = Writer(step_id, name, before, self._watch(), repeats, self._others(step_id))
+            writer = Writer(step_id, name, before, self._watch(), repeats, beside=self._others(step_id))
+            if repeats and any(each.refused for each in before.budgets):
+                writer.thorough = self._thorough_snapshot()
             if all(each.delegations for each in writer.beside):
                 self._base = writer.before
             for other in writer.beside:
@@ -160,16 +168,13 @@ class State:
                 for name, value in writer.before.skipped_changes(now):
                     self._check_skipped(writer, name, value)
             changed = now.changed_since(writer.before)
-            filled = {}
-            for name in itertools.filterfalse(self._declared.covers, changed if writer.repeats else ()):
-                # A change inside a queue or a client is an effect, and no reason to run again.
-                if not writer.before.is_opaque(name) and now.hash_of(name) != writer.before.hash_of(name):
-                    filled[name] = now.hash_of(name)
-            self._check_undeclared(writer, filled)
+            filled = self._new_hashes(writer.before, now, changed) if writer.repeats else {}
+            edited = self._changes_outside_samples(writer, filled)
+            self._check_undeclared(writer, filled | edited)
             names = list(filter(self._declared.covers, changed))
             writer.may_have_changed = bool(names)
             if not names:
-                return {"filled": filled} if filled else {}
+                return {key: hashes for key, hashes in (("filled", filled), ("edited", edited)) if hashes}
             # A later run skips the steps inside this one.
             has_inner = run_of(self._job).scope().has_calls and not writer.beside
             try:
@@ -248,6 +253,22 @@ class State:
 
     def _snapshot(self, max_parts: int = UNDECLARED_PARTS) -> StateSnapshot:
         return StateSnapshot(self._root, self._declared, max_parts)
+
+    def _thorough_snapshot(self) -> Snapshot:
+        kind, _ = snapshot_types(self._job)
+        return kind(self._root, lambda _: False)
+
+    def _new_hashes(self, before: Snapshot, now: Snapshot, names: Iterable[str]) -> dict[str, str]:
+        """Of undeclared fields. A change inside a queue or a client is an effect, and no reason to run again."""
+        names = (name for name in names if not (self._declared.covers(name) or before.is_opaque(name)))
+        return {name: new for name in names if (new := now.hash_of(name)) != before.hash_of(name)}
+
+    def _changes_outside_samples(self, writer: Writer, filled: Container[str]) -> dict[str, str]:
+        """The thorough hashes of the fields whose samples hide a change, such as one word of a long text."""
+        if not (before := writer.thorough):
+            return {}
+        now = self._thorough_snapshot()
+        return self._new_hashes(before, now, (name for name in now.changed_since(before) if name not in filled))
 
     def _watch(self) -> Watch | None:
         def undeclared() -> dict[str, Any]:

@@ -12,9 +12,11 @@ from agenthub._workers.steps.outcomes import recorded_error
 from agenthub.frameworks._shared import closures
 from agenthub.frameworks._shared.calling import Function, dispatch, resolved, setting
 from agenthub.frameworks._shared.errors import carrier_of, own_error, take_note
+from agenthub.frameworks._shared.identity import snapshot_types
 from agenthub.frameworks._shared.output import block_around_step, current_block
 from agenthub.frameworks._shared.refusals import is_signal, run_of
 from agenthub.frameworks._shared.repeats import call_again, report_lost_change
+from agenthub.frameworks._shared.snapshots import Snapshot
 from agenthub.frameworks._shared.state import State
 from agenthub.v1 import task_pb2
 
@@ -102,7 +104,7 @@ class FrameworkStep:
     note: Note = field(default_factory=dict, init=False)
     """What the record has besides the outcome."""
     _carrier: StepError | None = field(default=None, init=False)
-    _enclosed: dict[str, str] = field(default_factory=dict, init=False)
+    _enclosed: dict[type[Snapshot], dict[str, str]] = field(default_factory=dict, init=False)
     _raised: Exception | None = field(default=None, init=False)
 
     async def call(self) -> Any:
@@ -125,13 +127,16 @@ class FrameworkStep:
         return value
 
     async def _repeat(self, hook: Function, *, has_failed: bool) -> None:
-        filled = self.note.get("filled", {})
+        filled, edited = recorded = self.note.get("filled", {}), self.note.get("edited", {})
 
         def hashes() -> object:
-            return self.state.hashes_of(filled) if self.state and filled else filled
+            if not self.state:
+                return recorded
+            return filled and self.state.hashes_of(filled), edited and self.state.thorough_hashes_of(edited)
 
         def lacks_changes() -> bool:
-            return hashes() != filled or bool(closures.lost(self.note.get("closures", {}), self.functions))
+            changes, kinds = self.note.get("closures", {}), snapshot_types(self.job)
+            return hashes() != recorded or any(closures.lost(changes, self.functions, kind) for kind in kinds)
 
         if not lacks_changes():
             return
@@ -142,7 +147,7 @@ class FrameworkStep:
             # The recorded outcome stands, but the agent must not continue with half of the changes.
             if is_signal(error) or (lacks_changes() and not has_failed):
                 raise
-        if before == hashes() != filled:
+        if before == hashes() != recorded:
             await report_lost_change(self.job, self.name)
 
     def _step(self) -> object:
@@ -165,8 +170,8 @@ class FrameworkStep:
             self.job.report_cost(0)
         if self.state:
             self.state.begin(self.id, self.name, repeats=bool(self.hook))
-        if self.hook:
-            self._enclosed = self._enclosed or closures.hashes_of(self.functions)
+        if self.hook and not self._enclosed:
+            self._enclosed = {kind: closures.hashes_of(self.functions, kind) for kind in snapshot_types(self.job)}
         try:
             with setting(block_around_step, current_block.get()):
                 value = await resolved(self.function())
@@ -180,7 +185,10 @@ class FrameworkStep:
         return with_note(value, self._note())
 
     def _note(self) -> Note:
-        changed = closures.changed(self._enclosed, self.functions)
+        changed: dict[str, str] = {}
+        # The hash of a sample comes last. So a record has a thorough one only if the sample hides the change.
+        for kind, before in self._enclosed.items():
+            changed |= closures.changed(before, self.functions, kind)
         return (
             self.new_note()
             | ({"closures": changed} if changed else {})

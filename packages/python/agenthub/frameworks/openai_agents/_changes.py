@@ -1,15 +1,12 @@
 """Notices what a callback changes in memory: in its closure, in agents, and in a context without declared state."""
 
-from collections.abc import Container, Iterable
+from collections.abc import Iterable
 
 from agents import Agent
 
 from agenthub._base.digests import digest
-from agenthub._workers.job import Job
 from agenthub.frameworks._shared import closures
-from agenthub.frameworks._shared.refusals import run_of
 from agenthub.frameworks._shared.snapshots import Snapshot
-from agenthub.frameworks._shared.state import state_for
 
 
 def hashes_of(callback: object, agent: object, context: object, kind: type[Snapshot]) -> dict[str, str]:
@@ -26,17 +23,6 @@ def hashes_of(callback: object, agent: object, context: object, kind: type[Snaps
         hashes |= {f"the context's {name or 'content'}": digest(text)[:8] for name, text in fields.items()}
         hashes["the context's fields"] = digest(*snapshot.values)[:8]
     return hashes
-
-
-def allow_large_changes(job: Job, context: object, changed: Container[str], kind: type[Snapshot]) -> None:
-    """Called in the step of a callback that a later run calls again, with the names of the hashes that have changed.
-
-    `State` hashes only a sample of a large field, and so would refuse a change outside that sample as lost.
-    """
-    if (state := state_for(job, context, None)) and not state.has_declared_fields:
-        sampled = hashes_of(None, None, context, kind).items() - hashes_of(None, None, context, Snapshot).items()
-        if any(name in changed for name, _ in sampled):
-            state.end(run_of(job).scope().id)
 
 
 def names_of(parts: Iterable[object]) -> list[str]:

@@ -16,7 +16,7 @@ from agenthub.frameworks._shared.refusals import is_signal, refuse, run_of
 from agenthub.frameworks._shared.repeats import call_again, report_lost_change
 from agenthub.frameworks._shared.steps import next_step_id
 from agenthub.frameworks._shared.values import dump_value, load_value
-from agenthub.frameworks.openai_agents._changes import allow_large_changes, hashes_of
+from agenthub.frameworks.openai_agents._changes import hashes_of
 from agenthub.frameworks.openai_agents._errors import call_hook, is_final_in_hook
 from agenthub.frameworks.openai_agents._proxies import Proxy, call_program
 from agenthub.frameworks.openai_agents._recording import Recording
@@ -64,7 +64,6 @@ async def decide(
         live.append(value)
         if changes := dict(sorted(before.items() - hashes(kind).items())):
             stored |= {"changes": changes, "has_calls": run_of(recording.job).scope().has_calls}
-            allow_large_changes(recording.job, deps, changes, kind)
         return stored | dumped(recording, name, live[-1])
 
     try:
