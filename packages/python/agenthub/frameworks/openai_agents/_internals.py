@@ -43,13 +43,37 @@ def require_default_runner() -> None:
 
 def require_recordable(job: Job, agent: agents.Agent[Any]) -> None:
     if hasattr(agents, "Skill"):
-        require(SDK, agent, *TOOL_READERS, SERVER_READER)
+        require(SDK, agent, *TOOL_READERS, SERVER_READER, "_skill_plan")
     if hasattr(agents, "Lazy"):
         require(SDK, agent, "_lazy_config")
     if getattr(agent, "_lazy_config", None):
         raise refuse(
             job, f"the lazy values of the agent {agent.name!r} can't be recorded: load them before creating it"
         )
+    if name := unselected_skill_with_files(agent):
+        raise refuse(
+            job,
+            f"the skill {name!r} of the agent {agent.name!r} has resources or scripts, and the model's access to them "
+            "can't be recorded: list it in `selected_skills` of the agent's `skill_config`",
+        )
+
+
+def unselected_skill_with_files(agent: agents.Agent[Any]) -> str | None:
+    """The name of a skill whose resources or scripts only `read_skill` unlocks.
+
+    That tool notes the access in memory, which a later run lacks. The SDK also checks the access only for its own
+    script tool, and not for a copy. So an approved script would not run, and one that is still locked might.
+    """
+    if (plan := getattr(agent, "_skill_plan", None)) is None:
+        return None
+    try:
+        if (binding := plan.skills) is None:
+            return None
+        skills = [each.skill for each in plan.registrations if each.skill._pin in binding.resource_pins]  # noqa: SLF001
+        skills += [each.skill for each in binding.scripts]
+        return next((each.name for each in skills if each not in binding.selected), None)
+    except AttributeError as error:
+        raise unsupported(SDK, str(error.name)) from None
 
 
 def unwrap_last_agent(result: agents.RunResult) -> None:
