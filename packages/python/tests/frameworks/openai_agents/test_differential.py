@@ -204,9 +204,11 @@ def test_branches_that_start_in_another_order_keep_their_answers(compare):
 
 @pytest.mark.parametrize("place", ["closure", "context", "session"])
 def test_branches_with_equal_prompts_keep_their_customers(compare, place):
-    async def serve(world, name):
+    async def serve(world, name, barrier):
         if place == "session":
             await (session := SQLiteSession(name)).add_items([{"role": "system", "content": name}])
+            # After a crash between the two starts, the unrecorded run can't be told from a changed one, and is held.
+            await barrier.wait()
             return await output_of(world, agent_of(world), session=session)
         if place == "context":
             agent = agent_of(world, instructions=lambda context, _: context.context.items[0])
@@ -215,7 +217,8 @@ def test_branches_with_equal_prompts_keep_their_customers(compare, place):
 
     async def program(world):
         (names := world.store.setdefault("names", ["Ann", "Bob"])).reverse()
-        return dict(zip(names, await asyncio.gather(*(serve(world, name) for name in names))))
+        barrier = asyncio.Barrier(len(names))
+        return dict(zip(names, await asyncio.gather(*(serve(world, name, barrier) for name in names))))
 
     seen = compare(program, turns(lambda request: request.system or Call("look"), report))
     assert seen.result == {"Ann": "Ann", "Bob": "Bob"}
