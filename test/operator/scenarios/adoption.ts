@@ -1,7 +1,7 @@
 import { describe, expect, test } from '@jest/globals';
 import { controllerOf } from '../../../operator/api/object.ts';
 import type { KubeObject } from '../../../operator/api/object.ts';
-import { BROKER_CLUSTER, CHILDREN, SECRET } from '../../../operator/controller/kinds.ts';
+import { BROKER_CLUSTER, CHILDREN, DEPLOYMENT, SECRET } from '../../../operator/controller/kinds.ts';
 import type { KubeType } from '../../../operator/kube/kube.ts';
 import { ROTATE_NATS } from '../../../operator/plan/context.ts';
 import { NATS_KEYS } from '../../../operator/plan/nats/keys.ts';
@@ -32,7 +32,7 @@ const SMALL = { replicas: 1, image: undefined };
 const POOLS = [{ name: 'default' }, { name: 'big', replicas: 1, rules: [{ agents: 'box*' }] }];
 
 async function ownedObjects(): Promise<{ type: KubeType; object: KubeObject }[]> {
-  const lists = [SECRET, ...CHILDREN].map(async (type) =>
+  const lists = [SECRET, DEPLOYMENT, ...CHILDREN].map(async (type) =>
     (await direct.list(type, { namespace })).items.map((object) => ({ type, object })),
   );
   return (await Promise.all(lists)).flat().filter(({ object }) => controllerOf(object) !== undefined);

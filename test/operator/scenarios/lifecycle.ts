@@ -468,7 +468,7 @@ describe('the operator, on a real API server', () => {
       await eventually(async () => (await condition('Progressing'))?.reason === 'FormerLeaving');
       expect(await condition('Degraded')).toMatchObject({ status: 'False' });
       // Simulates garbage collection.
-      for (const type of [SECRET, ...CHILDREN]) {
+      for (const type of [SECRET, DEPLOYMENT, ...CHILDREN]) {
         for (const object of (await direct.list(type, { namespace })).items) {
           const owner = controllerOf(object);
           if (owner?.kind === BROKER_CLUSTER.kind && owner.uid !== uid)
