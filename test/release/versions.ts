@@ -7,6 +7,7 @@ import { IS_FULL_FORM } from '../suites.ts';
 export class Version {
   readonly name: string;
   private readonly root: string;
+  private imported: Promise<typeof Sdk> | undefined;
 
   constructor(name: string, root: string) {
     this.name = name;
@@ -36,7 +37,8 @@ export class Version {
 
   /** Loads this version's TypeScript SDK. The types are today's, so use only what the version has. */
   importSdk(): Promise<typeof Sdk> {
-    return import(this.sdk) as Promise<typeof Sdk>;
+    // Jest refuses an import after any test has ended and before the next begins, even in a concurrent test.
+    return (this.imported ??= import(this.sdk) as Promise<typeof Sdk>);
   }
 
   /** Connects with this version's TypeScript SDK. */
