@@ -38,8 +38,9 @@ const cli = (broker: TestBroker, args: string[], token = ROOT, terminal = new Te
 const ONCE = ['restore', '--once', file];
 
 /** Without a server, the broker has a log in memory. */
-async function started(server?: NatsServer, nats = {}): Promise<TestBroker> {
+async function started(server?: NatsServer, nats = {}, config = {}): Promise<TestBroker> {
   const broker = new TestBroker({
+    ...config,
     shards: 1,
     auth: { tokensFile: join(dir, 'tokens'), adminTokensFile: join(dir, 'admins'), adminTokens: ROOT },
     ...(server && { data: { log: 'jetstream' }, nats: { servers: server.url, streamPrefix: 't', ...nats } }),
@@ -95,13 +96,14 @@ async function restart(broker: TestBroker, server: NatsServer, change: () => voi
 }
 
 longTest.each([
-  ['stream', {}, SMALL_STREAM],
-  ['account', SMALL_ACCOUNT, {}],
+  ['stream', {}, SMALL_STREAM, {}],
+  // The account has no room for the history.
+  ['account', SMALL_ACCOUNT, {}, { history: { enabled: false } }],
 ])(
   'the %s that tenants fill and drain has lost nothing, but its older, full copy has',
-  async (_, options, nats) => {
+  async (_, options, nats, config) => {
     const server = await fixtures.server(options);
-    const broker = await started(server, nats);
+    const broker = await started(server, nats, config);
     await fill(broker, GLOBEX, 1);
     const count = await fill(broker, ACME);
     await untilMarked(broker);
@@ -123,7 +125,7 @@ longTest.each([
       stderr: expect.stringContaining(loss!.id),
     });
     await broker.stop();
-    await (await started(server, { ...nats, acceptLoss: loss!.id })).stop();
+    await (await started(server, { ...nats, acceptLoss: loss!.id }, config)).stop();
     await broker.start();
     expect((await stateOf(broker)).loss).toEqual({ ...loss, accepted: true });
     expect(await drain(broker, GLOBEX, 1)).toEqual(['t0']);
