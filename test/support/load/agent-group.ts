@@ -1,4 +1,11 @@
-import type { BatchWorker, ConnectOptions, Delivery, Hub, Priority } from '../../../src/client/index.ts';
+import type {
+  BatchWorker,
+  ConnectOptions,
+  Delivery,
+  Hub,
+  Priority,
+  TaskInput,
+} from '../../../src/client/index.ts';
 import { connect } from '../../../src/client/index.ts';
 import { Lease, LEASE_BYTES } from '../../../src/wire/native/frames/lease.ts';
 import { TaskReader } from '../../../src/wire/native/tasks/task.ts';
@@ -7,6 +14,7 @@ import type { SeededRandom } from '../random.ts';
 
 /** The number of unacknowledged tasks above which an agent group stops publishing. */
 const MAX_UNACKNOWLEDGED = 400;
+const ID_UNCHECKED = 'it is not known yet whether another task has the id';
 const PRIORITIES: readonly Priority[] = ['low', 'high'];
 
 /**
@@ -121,7 +129,7 @@ export class AgentGroup {
   }
 
   private async publishBatch(size: number): Promise<void> {
-    const { random, ledger, hub } = this;
+    const { random, ledger } = this;
     const tasks = Array.from({ length: size }, () => {
       const id = `${this.name}-${this.next++}`;
       const to = this.mailboxes[random.below(this.mailboxes.length)]!;
@@ -130,12 +138,24 @@ export class AgentGroup {
       return { id, to, type: 'chaos', priority, payload: `do ${id}` };
     });
     this.unacknowledged += size;
-    const { outcomes } = await hub.publishBatch(tasks);
+    await this.send(tasks, false);
     this.unacknowledged -= size;
-    for (const { id, error } of outcomes) {
+  }
+
+  /** Repeats the tasks whose shard has no owner, as the manual says. They are stored already, so the order stays. */
+  private async send(tasks: readonly TaskInput[], areStored: boolean): Promise<void> {
+    const { ledger, hub } = this;
+    const { outcomes } = await hub.publishBatch(tasks);
+    const unconfirmed: TaskInput[] = [];
+    for (const [index, { id, error }] of outcomes.entries()) {
       if (error === undefined) ledger.acknowledge(id);
-      else if (error.code === 'exhausted') ledger.refuse(id);
-      else ledger.faults.push(`${id} was not accepted: ${error.message}`);
+      else if (error.message.includes(ID_UNCHECKED)) unconfirmed.push(tasks[index]!);
+      else if (error.code !== 'exhausted') ledger.faults.push(`${id} was not accepted: ${error.message}`);
+      else if (areStored) unconfirmed.push(tasks[index]!);
+      else ledger.refuse(id);
     }
+    if (unconfirmed.length === 0) return;
+    await new Promise((resolve) => setTimeout(resolve, 200));
+    await this.send(unconfirmed, true);
   }
 }
