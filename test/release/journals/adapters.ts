@@ -73,7 +73,20 @@ export async function expectAgentToContinue(
     await worker.end('SIGKILL');
     if (kill === 'approval') await hub.answer(stream, true);
   }
-  await using worker = startWorker(kills.length);
+  const isGraphExample = agent.name === 'LangGraph' && !agent.folder && release !== REPLAY_1_RELEASE;
+  // Release 0.4.0 has hashed the random id of the example's `HumanMessage`, so no later run has the same prompt.
+  const needsCure = isGraphExample && release.name === 'release 0.4.0';
+  if (needsCure) {
+    await using worker = startWorker(kills.length);
+    await using current = await site.connect(CURRENT);
+    const lookUp = () => current.getTask({ mailbox: stream.mailbox, id: stream.id });
+    await worker.during(poll(async () => (await lookUp())?.waitsFor === 'held'));
+    expect((await lookUp())!.hold!.reason).toMatch(/another prompt.*on_change="continue"/);
+    await worker.end('SIGKILL');
+  }
+  await using worker = needsCure
+    ? site.startWorker(CURRENT, (source) => source.replace('App(', 'App(on_change="continue", '))
+    : startWorker(kills.length);
   expect(await worker.during(ended)).toBe(ANSWER);
 
   expect(stream.text).toBe(
@@ -86,12 +99,10 @@ export async function expectAgentToContinue(
   expect(approvals).toMatchObject([{ tool: 'refund', arguments: refund }]);
   expect(services.refunds.at(-1)).toEqual({ key, ...refund });
   // The LangGraph example appends the id of the tool call. From release 0.4.0 on, it makes a UUID of both.
-  const isGraphExample = agent.name === 'LangGraph' && !agent.folder && release !== REPLAY_1_RELEASE;
   if (!isGraphExample) await expectReleasedKeys(release, hub, stream, key.split(':', 1), namespace);
-  if (isGraphExample && release.name === 'release 0.4.0') {
-    // Release 0.4.0 has hashed the random id of the example's `HumanMessage`, so no later run has the same prompt.
+  if (needsCure) {
     const task = await hub.getTask({ mailbox: stream.mailbox, id: stream.id, includeHistory: true });
-    expect(task!.replayWarnings).toMatchObject([{ kind: 'changed' }]);
+    expect(task!.replayWarnings).toMatchObject([{ kind: 'held' }, { kind: 'changed' }]);
   } else if (release !== REPLAY_1_RELEASE) await expectNoReplayWarning(hub, stream);
   expect((await hub.taskTree(stream))!.tasks[0]!.totalCost).toBe(services.tokens);
 }

@@ -56,8 +56,8 @@ export async function openSite(sandbox: Sandbox, release: Version, { grpc }: Bro
   const namespace = `shop-${randomUUID().slice(0, 8)}`;
   symlinkSync(CURRENT.path('node_modules'), join(sandbox.dir, 'node_modules'));
 
-  function commandOf(sdk: Version): string[] {
-    const source = programFor(sdk, readFileSync(join(folder, file), 'utf8'));
+  function commandOf(sdk: Version, edit: (source: string) => string): string[] {
+    const source = edit(programFor(sdk, readFileSync(join(folder, file), 'utf8')));
     if (environment) {
       writeFileSync(join(sandbox.dir, file), source);
       return [pythonOf(environment), '-m', 'agenthub', 'run', file.replace('.py', ':app')];
@@ -69,8 +69,8 @@ export async function openSite(sandbox: Sandbox, release: Version, { grpc }: Bro
     return [process.execPath, join(sandbox.dir, 'agent.mts'), ...args];
   }
 
-  const startWorker = (sdk: Version): WorkerProcess =>
-    new WorkerProcess(commandOf(sdk), {
+  const startWorker = (sdk: Version, edit = (source: string) => source): WorkerProcess =>
+    new WorkerProcess(commandOf(sdk, edit), {
       ...NO_TELEMETRY,
       AGENTHUB_BROKER_ADDR: grpc,
       AGENTHUB_CLIENT_NAMESPACE: namespace,
