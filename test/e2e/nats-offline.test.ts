@@ -21,7 +21,7 @@ test('a starting broker waits while a stream is offline, and opens the log when 
   await holder.stop();
   await eventually(() => expect(jsm.streams.info(streamName('t', 0))).rejects.toThrow('stream is offline'));
 
-  const nats = { servers: urls, streamPrefix: 't' };
+  const nats = { servers: urls, streamPrefix: 't', replicas: 1 };
   const config = configSchema(2 ** 33).parse({ shards: 1, data: { log: 'jetstream' }, nats });
   const { logger, lines } = recordingLogger();
   const opening = openBackend(config, logger, () => {
